@@ -1,6 +1,6 @@
 import { parseArgs } from "node:util";
 import { algorithms } from "../src/app/shared/genesis/index.ts";
-import { note, sayJson, sayTable } from "../src/cli/lib/output.ts";
+import { printJson, printStderr, printTable } from "../src/cli/lib/output.ts";
 import { benchBroadcast, benchSoak } from "./broadcast.ts";
 import { benchCommand } from "./command.ts";
 import { benchConsensus } from "./consensus.ts";
@@ -145,15 +145,15 @@ for (const name of positionals.length === 0 ? usual : positionals) {
   const bench = benches[name];
   if (bench === undefined)
     throw new Error(`unknown benchmark ${name}; use one of ${Object.keys(benches).join(", ")}`);
-  note(`${name} …`);
+  printStderr(`${name} …`);
   const rows = await bench();
   results[name] = rows;
   if (values.json) continue;
   const [first = {}] = rows;
   const heads = Object.keys(first);
-  sayTable(
+  printTable(
     heads,
     rows.map((row) => heads.map((head) => text((row as Row)[head]))),
   );
 }
-if (values.json) sayJson(results);
+if (values.json) printJson(results);

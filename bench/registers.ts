@@ -2,7 +2,10 @@ import { cp, mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { HttpWay, type ServerOf } from "../src/app/client/registers/index.ts";
+import {
+  HttpRegisterTransport,
+  type RegisterServerAddress,
+} from "../src/app/client/registers/index.ts";
 import { EpochTrust } from "../src/app/client/trees/index.ts";
 import { createTestnet } from "../src/app/host/setup/index.ts";
 import { defined } from "../src/core/base/index.ts";
@@ -14,10 +17,10 @@ import {
   encodeRequest,
   type Proposal,
   type RegisterRequest,
-  Shelf,
+  RegisterStore,
   signProposal,
 } from "../src/core/register/index.ts";
-import { signTogether } from "../src/core/register/together.ts";
+import { signBatch } from "../src/core/register/together.ts";
 import { loadKeyFile } from "../src/io/files/index.ts";
 import { openStateStore } from "../src/io/storage/index.ts";
 import { joinerOf } from "../test/support/hosts/joiner.ts";
@@ -137,13 +140,13 @@ async function measureExchanges(
   { trust, key }: Publisher,
   runMs: number,
 ): Promise<Readonly<Record<"read" | "prepare" | "write", Exchange>>> {
-  const way = new HttpWay(new EpochTrust(trust));
+  const way = new HttpRegisterTransport(new EpochTrust(trust));
   const { network, verifier } = trust;
   const { signal } = new AbortController();
   const spent = { read: [0, 0, 0], prepare: [0, 0, 0], write: [0, 0, 0] };
   const ask = async (
     kind: keyof typeof spent,
-    server: ServerOf,
+    server: RegisterServerAddress,
     what: object,
   ): Promise<Uint8Array> => {
     const cpu = process.cpuUsage();
@@ -242,11 +245,11 @@ async function fill(net: Net, network: Network, count: number): Promise<void> {
       proposalOf(network, `full/${String(i + k).padStart(8, "0")}`, signer),
     );
     const messages = some.map(({ id }) => statementBytes("register-consent", { epoch: 0, id }));
-    const votes = cosigners.map((one) => signTogether(messages, one.signer));
+    const votes = cosigners.map((one) => signBatch(messages, one.signer));
     for (const [k, proposal] of some.entries()) {
       const own = votes.map((of, author) => [author, defined(of[k], "a vote")] as const);
-      const shelf = new Shelf(store);
-      shelf.keep({ ...proposal, consents: { epoch: 0, votes: own } });
+      const shelf = new RegisterStore(store);
+      shelf.putRecord({ ...proposal, consents: { epoch: 0, votes: own } });
       store.write(shelf.writes);
     }
     if (i % 4096 === 0) await store.flushed();

@@ -26,7 +26,7 @@ interface Trick {
   /** What the writer that takes the update gets of its content; all by default. */
   readonly isKept?: "all" | "list" | "nothing";
   /** Gives the same update to all writers instead of one. */
-  readonly isAgain?: boolean;
+  readonly isResharing?: boolean;
   readonly outcomes: readonly Outcome[];
 }
 
@@ -68,7 +68,7 @@ const tricks: Readonly<Record<string, Trick>> = {
   },
   "what another one sent": {
     changes: (count) => [put(`again ${count}`)],
-    isAgain: true,
+    isResharing: true,
     outcomes: ["published", ...open],
   },
   "a tree of others": {
@@ -119,7 +119,7 @@ export class Mallory {
     this.#expected.set(update.id, { trick: name, outcomes: trick.outcomes });
     await this.#keep(via, { digest: update.record.changes.digest, bytes }, trick);
     // Bypasses the checks of a writer's desk, as a cheating writer would.
-    for (const taker of trick.isAgain === true ? takers : [via]) taker.order(update);
+    for (const taker of trick.isResharing === true ? takers : [via]) taker.order(update);
     this.#world.misdeed(`publisher: ${name}`);
   }
 

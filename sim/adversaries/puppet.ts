@@ -47,7 +47,7 @@ export class Puppet {
   readonly #writer: SimWriter;
   readonly #world: Realm;
   readonly #strings: Strings & Acting;
-  readonly #links = new Map<Author, { session: number; isGreeted: boolean }>();
+  readonly #links = new Map<Author, { session: number; hasHandshake: boolean }>();
   readonly #known = new Map<string, VerifiedBlock>();
   readonly #rounds = new Map<number, Map<Author, Ref>>();
   readonly #own: Block[] = [];
@@ -65,7 +65,7 @@ export class Puppet {
   hear(input: HostInput): void {
     if (input.type === "peer-down") this.#links.delete(input.peer);
     if (input.type === "peer-up") {
-      this.#links.set(input.peer, { session: input.session, isGreeted: false });
+      this.#links.set(input.peer, { session: input.session, hasHandshake: false });
       const { group, epoch } = this.#config;
       const nothing = { lastCommit: 0, newestOfYou: undefined, newestOfMe: undefined };
       this.#send(
@@ -86,7 +86,7 @@ export class Puppet {
     if (!message.ok) return;
     const link = this.#links.get(peer);
     if (message.value.type === "hello" && link !== undefined) {
-      link.isGreeted = true;
+      link.hasHandshake = true;
       for (const block of this.#own.slice(-100)) this.#show(peer, block);
     }
     if (message.value.type === "block") this.#learn(message.value.wire);
@@ -144,7 +144,7 @@ export class Puppet {
   }
 
   #show(peer: Author, block: Block): void {
-    if (this.#links.get(peer)?.isGreeted !== true) return;
+    if (this.#links.get(peer)?.hasHandshake !== true) return;
     for (const junk of this.#strings.junk(block, peer))
       this.#send(peer, encodeMessage({ type: "block", wire: junk.wire }));
     if (this.#strings.shows(block, peer))

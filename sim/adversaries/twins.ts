@@ -168,9 +168,9 @@ export class TwinsScenario {
     return this.#queue.length > 0;
   }
 
-  #deliver({ to, from, block, how }: Carried): void {
+  #deliver({ to, from, block, how: delivery }: Carried): void {
     const sender = this.#instances[from]?.author ?? Author(0);
-    this.#step(to, { type: "block", block, from: sender, how }, from);
+    this.#step(to, { type: "block", block, from: sender, delivery }, from);
   }
 
   #step(i: number, input: DagInput, from = i): void {

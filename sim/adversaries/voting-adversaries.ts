@@ -1,6 +1,5 @@
 import type { Author, Digest } from "../../src/core/base/index.ts";
 import {
-  changeBytes,
   decodePbftMessage,
   encodePbftMessage,
   genesisTip,
@@ -10,6 +9,7 @@ import {
   pbftConfigOf,
   readBatch,
   type Vote,
+  viewChangeBytes,
   voteBytes,
 } from "../../src/core/pbft/index.ts";
 import type { AdversaryName } from "../consensus/plan.ts";
@@ -160,7 +160,7 @@ const hider = perMessage("hider", "leaves a view and hides what was prepared in 
     const { certificate: _, ...tip } = genesisTip(config);
     const signature = world
       .signersOf(author)
-      .block.sign(changeBytes(config, { view, tip, isReturning: false }));
+      .block.sign(viewChangeBytes(config, { view, tip, isReturning: false }));
     const change = { view, tip, isReturning: false, author, signature };
     return [{ message: { ...said, change, certificate: undefined } }];
   },
@@ -217,7 +217,7 @@ const forcer = beside(
     const { certificate: _, ...tip } = genesisTip(config);
     const signature = world
       .signersOf(author)
-      .block.sign(changeBytes(config, { view: count, tip, isReturning: false }));
+      .block.sign(viewChangeBytes(config, { view: count, tip, isReturning: false }));
     const change = { view: count, tip, isReturning: false, author, signature };
     const aside = { accepted: 0, clockMs: world.epochMs };
     return [{ type: "view-change", change, certificate: undefined, ...aside }];

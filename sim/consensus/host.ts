@@ -1,6 +1,6 @@
-import { HostLoop, type LaterEffect } from "../../src/app/host/loop/index.ts";
-import type { Question } from "../../src/app/host/store/index.ts";
-import { type Author, type Digest, type LinkName, limits } from "../../src/core/base/index.ts";
+import { type DelegatedEffect, HostLoop } from "../../src/app/host/loop/index.ts";
+import type { LogRequest } from "../../src/app/host/store/index.ts";
+import { type Author, type Digest, type LinkId, limits } from "../../src/core/base/index.ts";
 import { type Segment, segmentOf } from "../../src/core/consensus/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import { type ChangesRef, messageKinds, type SignedUpdate } from "../../src/core/mirror/index.ts";
@@ -97,7 +97,7 @@ export class SimWriter extends SimHost {
       isPublishing: plan.isPublishing,
       leaseEveryMs: plan.isPublishing ? 5000 : 60_000,
       spreading: {
-        way: this.#passesOn ? "epidemic" : "direct",
+        mode: this.#passesOn ? "epidemic" : "direct",
         from: worthPassingOn[plan.consensus],
       },
       recovery,
@@ -173,7 +173,7 @@ export class SimWriter extends SimHost {
     this.store = undefined;
   }
 
-  #perform(effect: LaterEffect): void {
+  #perform(effect: DelegatedEffect): void {
     switch (effect.type) {
       case "send":
         return this.transmit(effect.link, effect.frame);
@@ -202,7 +202,7 @@ export class SimWriter extends SimHost {
   }
 
   /** Sends what the adversary in this host, if there is one, makes of a frame. */
-  transmit({ peer, session }: LinkName, frame: Uint8Array): void {
+  transmit({ peer, session }: LinkId, frame: Uint8Array): void {
     if (this.isHonest) this.world.check.sent(this, frame);
     for (const { frame: sent, extraMs } of this.outgoing(frame, peer))
       this.world.links.send(this.linksOf?.id ?? this.id, peer, {
@@ -213,7 +213,7 @@ export class SimWriter extends SimHost {
       });
   }
 
-  async #serve(effect: Question): Promise<void> {
+  async #serve(effect: LogRequest): Promise<void> {
     const { store, life } = this;
     if (store === undefined) return;
     try {
@@ -224,7 +224,7 @@ export class SimWriter extends SimHost {
     }
   }
 
-  #onMirror(event: Extract<LaterEffect, { type: "mirror" }>["event"]): void {
+  #onMirror(event: Extract<DelegatedEffect, { type: "mirror" }>["event"]): void {
     failOnSkip(event);
     switch (event.type) {
       case "accepted":

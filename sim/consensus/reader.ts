@@ -1,4 +1,4 @@
-import { HostLoop, type LaterEffect } from "../../src/app/host/loop/index.ts";
+import { type DelegatedEffect, HostLoop } from "../../src/app/host/loop/index.ts";
 import {
   type FollowerEffect,
   FollowerHost,
@@ -63,7 +63,7 @@ export class SimReader extends SimHost {
     this.#taken();
   }
 
-  #perform(effect: LaterEffect<FollowerEffect>, life: number): void {
+  #perform(effect: DelegatedEffect<FollowerEffect>, life: number): void {
     switch (effect.type) {
       case "changes-needed":
         return void this.bring(effect.changes).then((isHere) => {

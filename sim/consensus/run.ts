@@ -213,7 +213,7 @@ async function starve(world: World, clients: Clients, on: Healed): Promise<void>
   const accepted = asked.find((text) => text !== undefined && check.messages.includes(text));
   if (accepted !== undefined) check.fail("I6", `${few.length} writers accepted "${accepted}"`);
   world.sometimes("a writer too few");
-  for (const writer of others) writer.isGone = writer.isHonest && !on.core.includes(writer);
+  for (const writer of others) writer.isCancelled = writer.isHonest && !on.core.includes(writer);
   for (const writer of others) void writer.boot();
 }
 
@@ -229,7 +229,7 @@ function leastQuorum(network: World["network"]): number {
 
 function leave(writer: SimWriter): void {
   writer.crash("kill");
-  writer.isGone = true;
+  writer.isCancelled = true;
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { LaterEffect, LoopClock } from "../../src/app/host/loop/index.ts";
+import type { DelegatedEffect, LoopClock } from "../../src/app/host/loop/index.ts";
 import {
   Archive,
   type CertifiedHead,
@@ -60,7 +60,7 @@ export abstract class SimHost {
   isHonest: boolean;
   isUp = false;
   /** Down for good: {@link boot} does nothing. */
-  isGone = false;
+  isCancelled = false;
   /** Stopped by a signal. What happens meanwhile reaches it when it resumes. */
   isPaused = false;
   readonly #missed: (() => void)[] = [];
@@ -98,7 +98,7 @@ export abstract class SimHost {
 
   /** Starts the host from its disk. */
   async boot(): Promise<void> {
-    if (this.isUp || this.isGone) return;
+    if (this.isUp || this.isCancelled) return;
     this.isUp = true;
     this.world.note("up", this.id, "starts");
     this.halted = undefined;
@@ -214,7 +214,7 @@ export abstract class SimHost {
   };
 
   /** Performs an effect that writers and readers share. Returns false for any other. */
-  protected performShared(effect: LaterEffect): boolean {
+  protected performShared(effect: DelegatedEffect): boolean {
     const { check } = this.world;
     switch (effect.type) {
       case "accepted":
@@ -231,11 +231,11 @@ export abstract class SimHost {
       case "certified":
         check.certified(this, effect.due, effect.note);
         this.head = effect;
-        new Archive(this.state).keepCheckpoint(effect.due.size, effect.note);
+        new Archive(this.state).storeCheckpoint(effect.due.size, effect.note);
         return true;
       case "certificate":
         check.certificate(this, effect.certificate);
-        this.store?.batches.keepCertificate(effect.certificate);
+        this.store?.batches.addCertificate(effect.certificate);
         return true;
       case "evidence":
         this.world.check.found(this, effect.verdict);

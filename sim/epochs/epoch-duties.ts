@@ -1,4 +1,4 @@
-import { isDecided, makeSnapshot } from "../../src/app/host/store/index.ts";
+import { createSnapshot, isContestDecided } from "../../src/app/host/store/index.ts";
 import { defined, limits } from "../../src/core/base/index.ts";
 import {
   joinerOf,
@@ -44,7 +44,7 @@ export class EpochDuties {
     const isStopped = (): boolean => life !== this.#host.life;
     if (store === undefined || ended === undefined) return;
     const by = { isStopped, pause: () => world.scheduler.sleep(1) };
-    const made = await makeSnapshot(ended, store, by).catch(() => undefined);
+    const made = await createSnapshot(ended, store, by).catch(() => undefined);
     if (made === undefined || isStopped()) return;
     const say = (): void => {
       const { writer, stage } = this.#host;
@@ -145,7 +145,7 @@ export class EpochDuties {
     const { parent } = network;
     const refounded = parent?.at.refounded;
     if (writer === undefined || refounded === undefined) return;
-    if (isDecided(state, refounded.document)) return;
+    if (isContestDecided(state, refounded.document)) return;
     const here = new Set(network.writers.map(({ nodeKey }) => nodeKey));
     const lost = defined(parent, "it was founded anew").network.writers.flatMap(
       ({ nodeKey, name }) => (here.has(nodeKey) ? [] : (world.reach(this.#host, name) ?? [])),

@@ -1,6 +1,6 @@
 import { lineageOf } from "../../src/core/committee/index.ts";
 import { cosign, writeNote } from "../../src/core/crypto/index.ts";
-import { certifiedBy } from "../../src/core/proof/index.ts";
+import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { EpochWorld } from "./epoch-world.ts";
 
 /**
@@ -23,7 +23,7 @@ export function forgeWithOldKeys(world: EpochWorld): void {
       return [cosign(checkpoint, { name: cosigner.name, timeS, signer })];
     });
     const note = writeNote(checkpoint, lines, known.cosigners);
-    if (certifiedBy({ network: known, verifier: world.verifier }, note).ok)
+    if (verifyCertified({ network: known, verifier: world.verifier }, note).ok)
       world.failed.push(
         new Error(`retired keys certify a forged checkpoint of epoch ${known.epoch}`),
       );

@@ -1,21 +1,21 @@
-import { HostLoop, type LaterEffect, type LoopClock } from "../../src/app/host/loop/index.ts";
+import { type DelegatedEffect, HostLoop, type LoopClock } from "../../src/app/host/loop/index.ts";
 import {
   Archive,
-  type Contest,
-  contestIn,
+  type ContestedRefounding,
+  type EpochPosition,
   type HostStore,
   installSnapshot,
-  isDecided,
-  isPassed,
-  keepContest,
+  isContestDecided,
+  isEpochFinished,
   openHostStore,
+  readContest,
+  readGroupEpoch,
   rebuildState,
   reopenHostStore,
+  resolveEpochPosition,
   rewind,
-  type Stage,
   scheduleInstall,
-  stageIn,
-  stageOf,
+  storeContest,
   unfinishedTransfer,
 } from "../../src/app/host/store/index.ts";
 import { defined } from "../../src/core/base/index.ts";
@@ -51,7 +51,7 @@ export class EpochHost implements EpochNode {
   /** Names of the key pairs on its disk, which are synced when made, and the epochs in which it has signed. */
   readonly keys = new Set<string>();
   readonly entered = new Set<number>();
-  stage: Stage | undefined;
+  stage: EpochPosition | undefined;
   store: HostStore | undefined;
   writer: WriterHost | undefined;
   follower: FollowerHost | undefined;
@@ -134,8 +134,8 @@ export class EpochHost implements EpochNode {
       const { store, isGuardWhole, stage } = await this.#open(before);
       if (life !== this.life) return;
       const { network } = stage;
-      const self = contestIn(store.state) === undefined ? stage.self : undefined;
-      const isNewHere = stageIn(store.state)?.epoch !== network.epoch;
+      const self = readContest(store.state) === undefined ? stage.self : undefined;
+      const isNewHere = readGroupEpoch(store.state)?.epoch !== network.epoch;
       const hasSignedElsewhere =
         self !== undefined && network.epoch > 0 && isNewHere && this.entered.has(network.epoch);
       const recovery = await store.recover(network, {
@@ -143,7 +143,7 @@ export class EpochHost implements EpochNode {
         ...{ hasSignedElsewhere, isAway: self !== stage.self },
       });
       if (life !== this.life) return;
-      if (isPassed(store.state, stage)) return await this.#begin(store, left);
+      if (isEpochFinished(store.state, stage)) return await this.#begin(store, left);
       this.store = store;
       this.stage = stage;
       this.head = new Archive(store.state).certified();
@@ -160,12 +160,12 @@ export class EpochHost implements EpochNode {
 
   async #open(
     before: HostStore | undefined,
-  ): Promise<{ store: HostStore; isGuardWhole: boolean; stage: Stage }> {
-    let stage: Stage | undefined;
+  ): Promise<{ store: HostStore; isGuardWhole: boolean; stage: EpochPosition }> {
+    let stage: EpochPosition | undefined;
     const { verifier, genesis: chosen } = this.world;
     const { nodeKey } = this.member;
     const guardName = (state: HostStore["state"]): string => {
-      stage = stageOf({ chosen, state, verifier, role: "writer", nodeKey });
+      stage = resolveEpochPosition({ chosen, state, verifier, role: "writer", nodeKey });
       return stage.network.epoch === 0 ? "guard" : `guard-${stage.network.epoch}`;
     };
     const opened =
@@ -189,10 +189,10 @@ export class EpochHost implements EpochNode {
     const signed = epoch > 0 ? { epoch, writers: chosen.writers.length } : undefined;
     const rebuilder = { network: chosen, verifier, directory: home, signed };
     if ((await rebuildState(store, rebuilder))?.ok) return this.#open(store);
-    const chosenStage = defined<Stage>(stage, "chosen while it opens");
+    const chosenStage = defined<EpochPosition>(stage, "chosen while it opens");
     const { newest } = chosenStage;
-    const named = unfinishedTransfer(store.state);
-    if (named !== undefined) await installSnapshot(store, { named, newest });
+    const snapshot = unfinishedTransfer(store.state);
+    if (snapshot !== undefined) await installSnapshot(store, { snapshot, newest });
     else if (!(await rewind(store, { newest, verifier }))) return { ...opened, stage: chosenStage };
     return this.#open(store);
   }
@@ -278,7 +278,7 @@ export class EpochHost implements EpochNode {
     this.push({ type: "submit", ticket: 0, segment: segmentOf(kind, [wire]) });
   }
 
-  #perform(effect: LaterEffect | LaterEffect<FollowerEffect>): void {
+  #perform(effect: DelegatedEffect | DelegatedEffect<FollowerEffect>): void {
     const { world } = this;
     switch (effect.type) {
       case "send":
@@ -301,10 +301,10 @@ export class EpochHost implements EpochNode {
       case "accepted":
         return world.accepted(this, effect.batch);
       case "certificate":
-        return this.store?.batches.keepCertificate(effect.certificate);
+        return this.store?.batches.addCertificate(effect.certificate);
       case "certified":
         this.head = effect;
-        new Archive(this.state).keepCheckpoint(effect.due.size, effect.note);
+        new Archive(this.state).storeCheckpoint(effect.due.size, effect.note);
         world.certified(this, effect.due, effect.note);
         return queueMicrotask(() => this.#look());
       case "execution-paused":
@@ -341,7 +341,9 @@ export class EpochHost implements EpochNode {
     void (async () => {
       await (writerLoop ?? followerLoop)?.stop();
       if (life !== this.life || !this.isUp) return;
-      const unstepped = (writerLoop?.unstepped() ?? []).filter((input) => input.type === "submit");
+      const unstepped = (writerLoop?.takeUnprocessed() ?? []).filter(
+        (input) => input.type === "submit",
+      );
       const submissions = (
         left.isWhole ? [...(writer?.outstanding ?? []), ...unstepped] : []
       ).filter(({ segment }) => segment.kind < messageKinds.freshKeys);
@@ -372,7 +374,7 @@ export class EpochHost implements EpochNode {
   /** Asks another host for news. A writer only wants to know whether there is a later epoch. */
   async ask(other: EpochHost): Promise<void> {
     const { life, stage } = this;
-    if (stage === undefined || !this.isUp || contestIn(this.state) !== undefined) return;
+    if (stage === undefined || !this.isUp || readContest(this.state) !== undefined) return;
     const { network, newest } = stage;
     const commit = this.follower?.lastCommit.index ?? Number.MAX_SAFE_INTEGER;
     const told = await tellOf(other, {
@@ -389,9 +391,9 @@ export class EpochHost implements EpochNode {
     this.#duties.lookForTheLost();
   }
 
-  contest(about: Contest): void {
-    if (!this.isUp || isDecided(this.state, about.document)) return;
-    if (contestIn(this.state) === undefined) keepContest(this.state, about);
+  contest(about: ContestedRefounding): void {
+    if (!this.isUp || isContestDecided(this.state, about.document)) return;
+    if (readContest(this.state) === undefined) storeContest(this.state, about);
     else if (this.writer === undefined) return;
     this.#moveOn({ isWhole: false });
   }

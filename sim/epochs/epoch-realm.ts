@@ -1,4 +1,9 @@
-import type { CertifiedHead, Contest, HostStore, Stage } from "../../src/app/host/store/index.ts";
+import type {
+  CertifiedHead,
+  ContestedRefounding,
+  EpochPosition,
+  HostStore,
+} from "../../src/app/host/store/index.ts";
 import type { Author, Prng } from "../../src/core/base/index.ts";
 import type { EpochConfiguration, Member, Network } from "../../src/core/committee/index.ts";
 import type { AcceptedBatch } from "../../src/core/consensus/index.ts";
@@ -15,7 +20,7 @@ export interface EpochNode {
   readonly life: number;
   readonly epoch: number;
   readonly network: Network;
-  readonly stage: Stage | undefined;
+  readonly stage: EpochPosition | undefined;
   readonly store: HostStore | undefined;
   readonly member: Member;
   readonly writer: WriterHost | undefined;
@@ -29,7 +34,7 @@ export interface EpochNode {
   push(input: HostInput): void;
   order(kind: number, wire: Uint8Array): void;
   /** Tells the host that two networks have one name. It orders nothing until its operator decides. */
-  contest(about: Contest): void;
+  contest(about: ContestedRefounding): void;
   /** Returns the name of the key pair that `network` lists for this host. */
   pair(network: Network): string | undefined;
 }

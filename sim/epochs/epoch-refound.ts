@@ -1,9 +1,9 @@
 import { Archive } from "../../src/app/host/store/index.ts";
 import { assert, defined } from "../../src/core/base/index.ts";
-import { resized } from "../../src/core/committee/index.ts";
+import { resizeCommittee } from "../../src/core/committee/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import { decodeLeaf } from "../../src/core/mirror/index.ts";
-import { hopTo, signRefounding, verifyLastCheckpoint } from "../../src/core/proof/index.ts";
+import { signRefounding, verifyHop, verifyLastCheckpoint } from "../../src/core/proof/index.ts";
 import type { EpochHost } from "./epoch-host.ts";
 import type { EpochWorld } from "./epoch-world.ts";
 
@@ -48,7 +48,7 @@ export function refound(
     .slice(0, Math.max(joining.length, 4 - kept.length))
     .map((one) => world.joinOf(one));
   const members = [...kept, ...requests.map(({ member }) => member)];
-  const size = resized(network.configuration, members.length, network.algorithms);
+  const size = resizeCommittee(network.configuration, members.length, network.algorithms);
   if (!size.ok) throw new Error(size.error.detail);
   const configuration = { ...network.configuration, ...size.value, members, epoch: epoch + 1 };
   const { group } = network;
@@ -56,8 +56,8 @@ export function refound(
   const [one, two] = world.administrators as [Signer, Signer];
   const wire = signRefounding(document, [one, two]);
   const trust = { network, verifier: world.verifier };
-  assert(!hopTo(trust, signRefounding(document, [one])).ok, "one of three founds nothing");
-  const founded = hopTo(trust, wire);
+  assert(!verifyHop(trust, signRefounding(document, [one])).ok, "one of three founds nothing");
+  const founded = verifyHop(trust, wire);
   if (!founded.ok) throw new Error(founded.error.detail);
   const commit = decodeLeaf(last.leaf);
   if (!commit.ok || commit.value.kind !== "commit") throw new Error("a commit's leaf");

@@ -1,19 +1,19 @@
 import {
-  certifiedName,
+  certifiedSnapshotRecord,
+  type EpochSnapshot,
+  followerEpochFault,
   type HostStore,
-  hopsIn,
-  isRefused,
-  keepHop,
-  listOf,
-  madeSnapshot,
-  type NamedSnapshot,
-  snapshotHere,
-  stageFault,
+  isRefoundingRefused,
+  readHops,
+  readOfferedSnapshot,
+  readPieceList,
+  readUnconfirmedSnapshot,
+  storeHop,
 } from "../../src/app/host/store/index.ts";
 import { defined } from "../../src/core/base/index.ts";
 import { epochOf, type Network } from "../../src/core/committee/index.ts";
 import type { BatchRange } from "../../src/core/consensus/index.ts";
-import { hopTo } from "../../src/core/proof/index.ts";
+import { verifyHop } from "../../src/core/proof/index.ts";
 import type { EpochNode } from "./epoch-realm.ts";
 
 /** The answer to a follower: news, or the hops that lead out of its epoch. */
@@ -25,13 +25,13 @@ export type Told =
 /** Returns the answer of a host to a follower. */
 export async function tellOf(
   host: EpochNode,
-  asked: Parameters<typeof stageFault>[1],
+  asked: Parameters<typeof followerEpochFault>[1],
 ): Promise<Told> {
   const { store, life, isUp, stage } = host;
   if (store === undefined || !isUp || stage === undefined) return { kind: "nothing" };
   const { network } = stage;
-  if (stageFault(network, asked) !== undefined)
-    return { kind: "hops", hops: [...hopsIn(host.state, network, asked.known)] };
+  if (followerEpochFault(network, asked) !== undefined)
+    return { kind: "hops", hops: [...readHops(host.state, network, asked.known)] };
   const range = await store.batches.range(asked.commit);
   if (life !== host.life) return { kind: "nothing" };
   const isOwn = asked.epoch === network.epoch;
@@ -42,11 +42,11 @@ export async function tellOf(
 const replayMax = 30;
 
 /** Returns the snapshot that a host offers to a follower: one that a quorum named, if the follower is far behind it. */
-export function snapshotFor(host: EpochNode, follower: EpochNode): NamedSnapshot | undefined {
+export function snapshotFor(host: EpochNode, follower: EpochNode): EpochSnapshot | undefined {
   const { state } = host;
-  const here = madeSnapshot(state) ?? snapshotHere(state);
+  const here = readUnconfirmedSnapshot(state) ?? readOfferedSnapshot(state);
   const size = host.head?.due.size ?? 0;
-  const named = here && certifiedName(state, { epoch: here.epoch, size });
+  const named = here && certifiedSnapshotRecord(state, { epoch: here.epoch, size });
   if (host.store === undefined || here === undefined || named?.digest !== here.digest)
     return undefined;
   const { newest } = defined(follower.stage, "it runs");
@@ -56,11 +56,11 @@ export function snapshotFor(host: EpochNode, follower: EpochNode): NamedSnapshot
 
 /** Copies all pieces of a snapshot, as state transfer does. Returns false if one is missing. */
 export async function copySnapshot(
-  named: NamedSnapshot,
+  named: EpochSnapshot,
   from: HostStore,
   to: HostStore,
 ): Promise<boolean> {
-  const list = await listOf(from.snapshots, named);
+  const list = await readPieceList(from.snapshots, named);
   for (const piece of [named, ...(list.ok ? list.value.pieces : [])]) {
     const bytes = await from.snapshots.read(piece);
     if (bytes === undefined) return false;
@@ -75,9 +75,9 @@ export function keepWay(host: EpochNode, hops: readonly Uint8Array[]): Network {
   const { verifier } = host.world;
   let { newest } = defined(stage, "it runs");
   for (const wire of hops) {
-    const next = hopTo({ network: newest, verifier }, wire);
-    if (!next.ok || isRefused(next.value, { state, note: head?.note, verifier })) break;
-    keepHop(state, newest, wire);
+    const next = verifyHop({ network: newest, verifier }, wire);
+    if (!next.ok || isRefoundingRefused(next.value, { state, note: head?.note, verifier })) break;
+    storeHop(state, newest, wire);
     newest = next.value;
   }
   return newest;

@@ -10,15 +10,15 @@ import {
 } from "../../src/core/committee/index.ts";
 import type { AcceptedBatch } from "../../src/core/consensus/index.ts";
 import { readNote, type Signer, type Verifier } from "../../src/core/crypto/index.ts";
-import { dag, dagOf } from "../../src/core/dag/index.ts";
+import { dag, dagGenesisSettings } from "../../src/core/dag/index.ts";
 import {
   cutSnapshot,
   type DueRecord,
   messageKinds,
   signChange,
 } from "../../src/core/mirror/index.ts";
-import { collector, pbft, votingOf } from "../../src/core/pbft/index.ts";
-import { certifiedBy } from "../../src/core/proof/index.ts";
+import { collector, pbft, votingGenesisSettings } from "../../src/core/pbft/index.ts";
+import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
 import { signaturesOf } from "../kernel/crypto.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
@@ -30,8 +30,11 @@ import type { Turncoat } from "./epoch-turncoat.ts";
 const startMs = 1_700_000_000_000;
 
 /** Returns the settings of an algorithm for a committee of `n`. */
-export function consensusFor(name: ConsensusName, n: number): ReturnType<typeof votingOf> {
-  return name === "dag" ? dagOf(n) : votingOf(name, n);
+export function consensusFor(
+  name: ConsensusName,
+  n: number,
+): ReturnType<typeof votingGenesisSettings> {
+  return name === "dag" ? dagGenesisSettings(n) : votingGenesisSettings(name, n);
 }
 
 /** The last epoch of a lost committee, and the place from which the refounded network goes on. */
@@ -369,7 +372,7 @@ export class EpochWorld implements EpochRealm {
     const ledger = this.#ledgerOf(host);
     ledger.certified(host.name, size, root);
     const { network } = host;
-    const isCertified = certifiedBy({ network, verifier: this.verifier }, note).ok;
+    const isCertified = verifyCertified({ network, verifier: this.verifier }, note).ok;
     ledger.require(isCertified, `${note} is not certified`);
     const read = readNote(note);
     const began = network.parent?.at.size ?? 0;

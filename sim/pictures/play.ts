@@ -78,7 +78,7 @@ class SimStage implements Stage {
   fail(host: Letter): void {
     const writer = this.#writer(host);
     writer.crash("kill");
-    writer.isGone = true;
+    writer.isCancelled = true;
   }
 
   opinion(host: Letter, about: Letter): Opinion | undefined {

@@ -1,18 +1,18 @@
-import { type RegisterWay } from "../../src/app/client/registers/index.ts";
-import { RegisterDesk } from "../../src/app/host/register-server/index.ts";
+import type { RegisterTransport } from "../../src/app/client/registers/index.ts";
+import { RegisterReplica } from "../../src/app/host/register-server/index.ts";
 import type { Prng } from "../../src/core/base/index.ts";
 import type { Member, Network } from "../../src/core/committee/index.ts";
 import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
 import {
-  answerTransfer,
   decodeRecord,
   decodeRequest,
   RegisterServer,
+  RegisterStore,
   type RegisterView,
   type RegisterWrites,
-  Shelf,
+  respondToTransfer,
   signProposal,
-  wireIn,
+  storedWire,
 } from "../../src/core/register/index.ts";
 import type { StateStore } from "../../src/io/ports/index.ts";
 import { SimStateStore } from "../kernel/stores.ts";
@@ -24,7 +24,7 @@ export interface RegisterRealm {
   readonly nowMs: number;
   signer(name: string): Signer;
   network(epoch: number): Network;
-  wayOf(name: string, known: () => number, learn: (epoch: number) => void): RegisterWay;
+  wayOf(name: string, known: () => number, learn: (epoch: number) => void): RegisterTransport;
   sleep(ms: number): Promise<void>;
 }
 
@@ -51,7 +51,7 @@ export class RegisterHost {
   readonly name: string;
   readonly #realm: RegisterRealm;
   readonly store: SimStateStore;
-  #desk: RegisterDesk | undefined;
+  #desk: RegisterReplica | undefined;
   #lying: { readonly how: RegisterLie; readonly view: RegisterView } | undefined;
   life = 0;
   epoch = 0;
@@ -97,16 +97,16 @@ export class RegisterHost {
     const { signer, verifier } = this.#realm;
     const life = ++this.life;
     this.epoch = epoch;
-    const way = this.#realm.wayOf(
+    const transport = this.#realm.wayOf(
       this.name,
       () => this.epoch,
       () => undefined,
     );
-    this.#desk = new RegisterDesk({
+    this.#desk = new RegisterReplica({
       ...{
         store: this.#storeIn(life),
         verifier,
-        way,
+        transport,
         node: signer.call(this.#realm, `${this.name} node`),
       },
       nowMs: () => this.#realm.nowMs,
@@ -125,11 +125,11 @@ export class RegisterHost {
     }
   }
 
-  async #enter(epoch: number, isWhole: boolean): Promise<void> {
+  async #enter(epoch: number, isIntact: boolean): Promise<void> {
     const author = this.#authorIn(epoch);
     const signer = this.#realm.signer(`${this.name} cosign ${epoch}`);
-    const seat = author === undefined ? undefined : { author, signer };
-    await this.#desk?.enter(this.#realm.network(epoch), { seat, isWhole });
+    const writer = author === undefined ? undefined : { author, signer };
+    await this.#desk?.enter(this.#realm.network(epoch), { writer, isIntact });
   }
 
   /** The store of one life: a flush takes time, and nothing is written after the end of that life. */
@@ -195,10 +195,10 @@ export class RegisterHost {
     const other = others[this.#realm.random.below(others.length + 1)]?.[1];
     const own = stored.get(key);
     const chosen = this.#realm.random.chance(0.5) ? own : other;
-    const found = chosen && decodeRecord(wireIn(chosen));
+    const found = chosen && decodeRecord(storedWire(chosen));
     if (found?.ok !== true || this.#realm.random.chance(0.5)) return chosen;
-    const shelf = new Shelf({ get: () => undefined, range: () => [], keys: () => [] });
-    shelf.keep({ ...found.value, consents: { ...found.value.consents, votes: [] } });
+    const shelf = new RegisterStore({ get: () => undefined, range: () => [], keys: () => [] });
+    shelf.putRecord({ ...found.value, consents: { ...found.value.consents, votes: [] } });
     return [...shelf.writes.values()].find((value) => value !== undefined && value.length > 6);
   }
 
@@ -208,23 +208,30 @@ export class RegisterHost {
     const by = this.#realm.signer(`${this.name} node`);
     const at = { n: 2 ** 20, client: by.publicKey };
     const value = Buffer.from(`forged ${this.name}`);
-    const shelf = new Shelf({ get: () => undefined, range: () => [], keys: () => [] });
+    const shelf = new RegisterStore({ get: () => undefined, range: () => [], keys: () => [] });
     const votes = [0, 1, 2, 3].map((author) => [author, by.sign(value)] as const);
-    shelf.keep({ ...signProposal({ group, name, at, value }, by), consents: { epoch: 0, votes } });
+    shelf.putRecord({
+      ...signProposal({ group, name, at, value }, by),
+      consents: { epoch: 0, votes },
+    });
     return shelf.writes;
   }
 
   async answer(wire: Uint8Array): Promise<Said | undefined> {
     if (this.#lying !== undefined) return this.#lie(wire, this.#lying);
     if (this.#desk === undefined) return { refused: "ECONNREFUSED" };
-    const said = await this.#desk.answer(wire);
+    const said = await this.#desk.respond(wire);
     return said.ok ? said.value : { refused: said.error.code };
   }
 
-  #handOver(asked: Parameters<typeof answerTransfer>[1], view: RegisterView): Said {
+  #handOver(asked: Parameters<typeof respondToTransfer>[1], view: RegisterView): Said {
     const { group } = this.#realm.network(0);
     const signer = this.#realm.signer(`${this.name} node`);
-    return answerTransfer(view, asked, { group, author: this.#authorIn(asked.of) ?? 0, signer });
+    return respondToTransfer(view, asked, {
+      group,
+      author: this.#authorIn(asked.sourceEpoch) ?? 0,
+      signer,
+    });
   }
 
   /** Signs any answer, in every epoch whose key it still has, and stores nothing. */
@@ -237,7 +244,7 @@ export class RegisterHost {
     const asked = request.value;
     const { epoch } = asked;
     if (asked.kind === "inventory" || asked.kind === "fetch")
-      return how === "denying" && asked.of < epoch
+      return how === "denying" && asked.sourceEpoch < epoch
         ? { refused: "NOT_FOUND" }
         : this.#handOver(asked, view);
     const author = this.#authorIn(epoch);
@@ -248,7 +255,7 @@ export class RegisterHost {
       mayWrite: () => true,
     });
     const handled = server.handle(asked);
-    const reply = handled.ok ? server.sign([handled.value.said])[0] : undefined;
+    const reply = handled.ok ? server.sign([handled.value.reply])[0] : undefined;
     return reply ?? { refused: handled.ok ? "" : handled.error.code };
   }
 }

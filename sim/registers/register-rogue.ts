@@ -1,10 +1,10 @@
-import type { RegisterWay } from "../../src/app/client/registers/index.ts";
+import type { RegisterTransport } from "../../src/app/client/registers/index.ts";
 import type { Prng } from "../../src/core/base/index.ts";
 import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
 import {
   decodeReply,
   encodeRequest,
-  isStated,
+  isStatementSigned,
   type Proposal,
   type RegisterRecord,
   type RegisterRequest,
@@ -24,7 +24,7 @@ const noBytes = { base: undefined, rivals: [] };
 
 /** A cheating client that may write. It talks to each server separately and ignores the protocol. */
 export class RegisterRogue {
-  readonly #way: RegisterWay;
+  readonly #way: RegisterTransport;
   readonly #signer: Signer;
   readonly #verifier: Verifier;
   readonly #random: Prng;
@@ -37,7 +37,7 @@ export class RegisterRogue {
 
   /** `signed` gets every proposal that it signs, since any of them may end up written. */
   constructor(options: {
-    readonly way: RegisterWay;
+    readonly way: RegisterTransport;
     readonly signer: Signer;
     readonly verifier: Verifier;
     readonly random: Prng;
@@ -114,7 +114,7 @@ export class RegisterRogue {
         });
         const { signature } = reply ?? {};
         const of = { id: proposal.id, author: member, signature: signature ?? new Uint8Array(0) };
-        return isStated("register-consent", { network, verifier: this.#verifier }, of)
+        return isStatementSigned("register-consent", { network, verifier: this.#verifier }, of)
           ? [[member, of.signature]]
           : [];
       }),

@@ -1,9 +1,9 @@
 import { Prng } from "../../src/core/base/index.ts";
 import {
-  beginning,
   isLater,
   type RegisterRecord,
   type Timestamp,
+  zeroTimestamp,
 } from "../../src/core/register/index.ts";
 import { isLinearizable, type Operation } from "../kernel/linearizable.ts";
 import { registerLies } from "./register-host.ts";
@@ -151,7 +151,7 @@ class RegisterRun {
         name,
         kind,
         value,
-        at: beginning,
+        at: zeroTimestamp,
         invoked: ++this.#instant,
         responded: Number.POSITIVE_INFINITY,
       };
@@ -209,7 +209,7 @@ class RegisterRun {
 
   #told(done: Done, record: RegisterRecord | undefined): void {
     done.value = record?.value === undefined ? undefined : Buffer.from(record.value).toString();
-    done.at = record?.at ?? beginning;
+    done.at = record?.at ?? zeroTimestamp;
     done.responded = ++this.#instant;
     this.world.note(`${done.kind} ${done.name} ${done.value}`);
   }
@@ -242,7 +242,7 @@ class RegisterRun {
         name,
         kind: "read",
         value: undefined,
-        at: beginning,
+        at: zeroTimestamp,
         invoked: ++this.#instant,
         responded: Number.POSITIVE_INFINITY,
       };

@@ -1,13 +1,13 @@
 import { createHash } from "node:crypto";
 import {
   RegisterClient,
-  type RegisterWay,
-  type ServerOf,
+  type RegisterServerAddress,
+  type RegisterTransport,
 } from "../../src/app/client/registers/index.ts";
 import { CodedError, type Digest, defined, Prng, toHex } from "../../src/core/base/index.ts";
 import { type Network, networkOf, successorOf } from "../../src/core/committee/index.ts";
 import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
-import { dag, dagOf } from "../../src/core/dag/index.ts";
+import { dag, dagGenesisSettings } from "../../src/core/dag/index.ts";
 import { signaturesOf } from "../kernel/crypto.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { RegisterHost, type RegisterRealm } from "./register-host.ts";
@@ -35,7 +35,9 @@ export class RegisterWorld implements RegisterRealm {
     const writers = this.hosts.slice(0, founders).map((host) => host.member(0));
     const administrators = [this.signer("administrator").publicKey];
     const about = { name: `registers ${seed}`, timeMs: startMs, administrators, threshold: 1 };
-    const made = networkOf({ ...about, ...dagOf(founders), writers, publishers: [] }, [dag]);
+    const made = networkOf({ ...about, ...dagGenesisSettings(founders), writers, publishers: [] }, [
+      dag,
+    ]);
     if (!made.ok) throw new Error(made.error.detail);
     this.#networks.push(made.value);
   }
@@ -101,7 +103,9 @@ export class RegisterWorld implements RegisterRealm {
     const epoch = before.epoch + 1;
     const { configuration } = before;
     const { faults, consensus } =
-      members.length === configuration.members.length ? configuration : dagOf(members.length);
+      members.length === configuration.members.length
+        ? configuration
+        : dagGenesisSettings(members.length);
     const next = successorOf(before, {
       configuration: {
         ...configuration,
@@ -132,7 +136,7 @@ export class RegisterWorld implements RegisterRealm {
     return new RegisterClient({ way, verifier: this.verifier, nowMs: () => this.nowMs });
   }
 
-  clientWay({ isPinned = false } = {}): RegisterWay {
+  clientWay({ isPinned = false } = {}): RegisterTransport {
     let known = 0;
     const learn = (epoch: number): void => {
       if (!isPinned) known = Math.max(known, epoch);
@@ -140,7 +144,7 @@ export class RegisterWorld implements RegisterRealm {
     return this.wayOf("client", () => known, learn);
   }
 
-  wayOf(name: string, known: () => number, learn: (epoch: number) => void): RegisterWay {
+  wayOf(name: string, known: () => number, learn: (epoch: number) => void): RegisterTransport {
     const network = (): Network => this.network(known());
     return {
       get network(): Network {
@@ -167,7 +171,11 @@ export class RegisterWorld implements RegisterRealm {
   /** Carries a request and its answer. If either is lost, the promise stays pending until the caller aborts. */
   async #carry(
     from: string,
-    of: { readonly server: ServerOf; readonly request: Uint8Array; readonly signal: AbortSignal },
+    of: {
+      readonly server: RegisterServerAddress;
+      readonly request: Uint8Array;
+      readonly signal: AbortSignal;
+    },
   ): Promise<Uint8Array> {
     const { server, request, signal } = of;
     const lost = new Promise<never>((_, reject) => {

@@ -1,15 +1,15 @@
 import type { Prng, PublicKey } from "../../src/core/base/index.ts";
 import {
-  type Ask,
-  Following,
+  FollowerSlots,
   Gossip,
   isAhead,
   noProgress,
-  Places,
+  PlumtreeBroadcast,
   type Progress,
   type SignedRecord,
+  type SourceRequest,
+  type SourceResult,
   signRecord,
-  type Told,
 } from "../../src/core/broadcast/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import type { Signatures } from "../kernel/crypto.ts";
@@ -30,14 +30,14 @@ export interface SwarmWorld {
   readonly anchors: readonly { readonly url: string; readonly key: PublicKey }[];
   after(ms: number, run: () => void): () => void;
   exchange(from: SwarmHost, encounter: NonNullable<ReturnType<Gossip["due"]>>): void;
-  follow(from: SwarmHost, ask: Ask): void;
+  follow(from: SwarmHost, ask: SourceRequest): void;
 }
 
 /** A follower whose request waits for news. */
 interface Waiting {
   readonly by: SwarmHost;
   readonly isLazy: boolean;
-  readonly answer: (told: Told, progress: Progress) => void;
+  readonly answer: (told: SourceResult, progress: Progress) => void;
 }
 
 /** Followers that a host accepts at once, and the time that a request waits for news, milliseconds. */
@@ -54,7 +54,7 @@ export class SwarmHost {
   readonly key: PublicKey;
   readonly #world: SwarmWorld;
   readonly gossip: Gossip;
-  readonly following: Following;
+  readonly following: PlumtreeBroadcast;
   isUp = false;
   progress = noProgress;
   /** Commit → when the host got it, virtual milliseconds. */
@@ -62,7 +62,7 @@ export class SwarmHost {
   /** Totals of what it sent. */
   readonly sent = { messages: 0, bytes: 0 };
   #record: SignedRecord | undefined;
-  readonly #places = new Places(places);
+  readonly #places = new FollowerSlots(places);
   readonly #waiting = new Set<Waiting>();
   #cancelWake: () => void = () => undefined;
 
@@ -80,22 +80,22 @@ export class SwarmHost {
       secret: Buffer.from(sha256(Buffer.from(`secret ${name}`)), "hex"),
       anchors: () => anchors.filter(({ url }) => url !== this.url),
       isAnchor: () => kind === "writer",
-      own: () => this.record,
+      ownRecord: () => this.record,
       progress: () => this.progress,
-      heard: (url, progress) => {
+      onClaim: (url, progress) => {
         if (!hasSources) return;
-        this.following.heard(url, progress, world.nowMs);
+        this.following.onClaim(url, progress, world.nowMs);
         this.look();
       },
       // Sybils ask only one another.
-      mayAsk: (url) => kind !== "sybil" || url.includes("sybil"),
+      mayContact: (url) => kind !== "sybil" || url.includes("sybil"),
     });
-    this.following = new Following({
+    this.following = new PlumtreeBroadcast({
       anchors: anchors.map(({ url }) => url),
       neighbours: () => this.gossip.sources,
-      onMisled: () => this.gossip.renew(),
+      onWithheld: () => this.gossip.renew(),
       random,
-      atOnce: hasSources ? 2 : 0,
+      followedMax: hasSources ? 2 : 0,
     });
   }
 
@@ -104,7 +104,14 @@ export class SwarmHost {
     if (this.kind === "idle") return undefined;
     if (this.#record === undefined || nowMs > this.#record.madeS * 1000 + renewMs) {
       const madeS = Math.floor(nowMs / 1000);
-      const about = { url: this.url, trees: [], places, labels: {}, from: 1, room: 0 };
+      const about = {
+        url: this.url,
+        trees: [],
+        followerSlots: places,
+        labels: {},
+        from: 1,
+        spareBytes: 0,
+      };
       this.#record = signRecord(
         group,
         { ...about, height: this.progress.commit, madeS },
@@ -131,7 +138,7 @@ export class SwarmHost {
     if (!isAhead(progress, this.progress)) return;
     this.progress = progress;
     this.cameMs.set(progress.commit, this.#world.nowMs);
-    this.following.advanced(progress);
+    this.following.onProgress(progress);
     if (this.kind === "mute" || this.kind === "sybil") return;
     for (const one of this.#waiting)
       one.answer(one.isLazy ? { ahead: progress } : "news", progress);
@@ -151,18 +158,18 @@ export class SwarmHost {
   }
 
   /** Answers a follower at once, or when there is news. */
-  followed(by: SwarmHost, { how }: Ask, answer: Waiting["answer"]): void {
+  followed(by: SwarmHost, { mode }: SourceRequest, answer: Waiting["answer"]): void {
     const { kind, progress } = this;
     if (kind === "idle") return answer("full", noProgress);
-    if (how !== "now" && !this.#places.take(by.name, by.name, this.#world.nowMs))
+    if (mode !== "now" && !this.#places.take(by.name, by.name, this.#world.nowMs))
       return answer("full", progress);
     if (kind === "boaster")
-      return answer(how === "lazy" ? { ahead: boast(progress) } : "nothing", progress);
+      return answer(mode === "lazy" ? { ahead: boast(progress) } : "nothing", progress);
     const isMute = kind === "mute" || kind === "sybil";
     const isNews = !isMute && isAhead(progress, by.progress);
-    if (isNews) return answer(how === "lazy" ? { ahead: progress } : "news", progress);
-    if (how === "now") return answer("nothing", progress);
-    const waiting = { by, isLazy: how === "lazy", answer };
+    if (isNews) return answer(mode === "lazy" ? { ahead: progress } : "news", progress);
+    if (mode === "now") return answer("nothing", progress);
+    const waiting = { by, isLazy: mode === "lazy", answer };
     this.#waiting.add(waiting);
     this.#world.after(waitMs, () => {
       if (this.#waiting.delete(waiting)) answer("nothing", this.progress);

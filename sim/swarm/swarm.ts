@@ -1,5 +1,10 @@
 import { Prng } from "../../src/core/base/index.ts";
-import type { Ask, Encounter, Progress, Told } from "../../src/core/broadcast/index.ts";
+import type {
+  GossipRequest,
+  Progress,
+  SourceRequest,
+  SourceResult,
+} from "../../src/core/broadcast/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import { signaturesOf } from "../kernel/crypto.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
@@ -111,29 +116,29 @@ export class Swarm implements SwarmWorld {
     return 10 + this.random.below(90);
   }
 
-  exchange(from: SwarmHost, encounter: Encounter): void {
+  exchange(from: SwarmHost, encounter: GossipRequest): void {
     const to = this.#byUrl.get(encounter.url);
     const give = (answer: Uint8Array | undefined, ms: number): void => {
       this.after(ms, () => {
-        from.gossip.answered(encounter, answer, this.nowMs);
+        from.gossip.onResponse(encounter, answer, this.nowMs);
         from.look();
       });
     };
     if (to === undefined || !this.#arrives(from, to, encounter.message.length))
       return give(undefined, timeoutMs);
     this.after(this.#delayMs, () => {
-      const answer = to.gossip.asked(encounter.message, this.nowMs);
+      const answer = to.gossip.onRequest(encounter.message, this.nowMs);
       if (!answer.ok || !this.#arrives(to, from, answer.value.length)) give(undefined, timeoutMs);
       else give(answer.value, this.#delayMs);
     });
   }
 
-  follow(from: SwarmHost, ask: Ask): void {
+  follow(from: SwarmHost, ask: SourceRequest): void {
     const to = this.#byUrl.get(ask.source);
     const isThere = to !== undefined && this.#arrives(from, to, askBytes);
     if (!isThere) {
       this.after(timeoutMs, () => {
-        from.following.told(ask, "silent", this.nowMs);
+        from.following.onResult(ask, "silent", this.nowMs);
         from.look();
       });
       return;
@@ -147,7 +152,7 @@ export class Swarm implements SwarmWorld {
 
   #tell(
     { from, to }: Pick<SwarmWay, "from" | "to">,
-    { ask, told, progress }: { ask: Ask; told: Told; progress: Progress },
+    { ask, told, progress }: { ask: SourceRequest; told: SourceResult; progress: Progress },
   ): void {
     const [isNews, sentMs] = [told === "news", this.nowMs];
     const isLost = !this.#arrives(from, to, isNews ? newsBytes : askBytes);
@@ -156,7 +161,7 @@ export class Swarm implements SwarmWorld {
       if (!isLost && isNews && commit > to.progress.commit)
         this.ways.push({ from, to, sentMs, atMs: this.nowMs, commit });
       if (!isLost && isNews) to.advance(progress);
-      to.following.told(ask, isLost ? "silent" : told, this.nowMs);
+      to.following.onResult(ask, isLost ? "silent" : told, this.nowMs);
       to.look();
     });
   }

@@ -11,7 +11,7 @@ const startDelayMs = 250;
  * at run time, so this applies only to the version that was tested. A writer is long-lived, and gains nothing
  * (`docs/decisions/51-cold-code.md`).
  */
-export function optimiseLater(): void {
+export function deferOptimisation(): void {
   if (!process.versions.v8.startsWith("11.3.")) return;
   setTimeout(() => void raiseBudgetWhileYoung(), startDelayMs).unref();
 }
@@ -27,6 +27,6 @@ async function raiseBudgetWhileYoung(): Promise<void> {
 }
 
 /** Calls {@link deferOptimisation} if the host is a reader. */
-export function optimiseLaterIn({ role }: { readonly role: string }): void {
-  if (role === "reader") optimiseLater();
+export function deferOptimisationInReader({ role }: { readonly role: string }): void {
+  if (role === "reader") deferOptimisation();
 }

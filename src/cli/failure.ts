@@ -1,6 +1,6 @@
 import { pc } from "./lib/colours.ts";
-import { keepEvidence } from "./lib/context.ts";
-import { exitCodeOf, note } from "./lib/output.ts";
+import { saveEvidence } from "./lib/context.ts";
+import { exitCodeOf, printStderr } from "./lib/output.ts";
 
 /** Returns advice for an error whose own message gives none. */
 function hintFor(error: unknown): string | undefined {
@@ -13,14 +13,14 @@ function hintFor(error: unknown): string | undefined {
 }
 
 /** Prints why a command failed, and saves the proofs that the error carries. Returns the exit code. */
-export async function tellFailure(error: unknown): Promise<number> {
+export async function reportFailure(error: unknown): Promise<number> {
   const { code } = error as { code?: unknown };
   const message = error instanceof Error ? error.message : String(error);
   const suffix = typeof code === "string" ? pc.dim(` [${code}]`) : "";
-  note(`${pc.red("smalti:")} ${message}${suffix}`);
+  printStderr(`${pc.red("smalti:")} ${message}${suffix}`);
   const hint = hintFor(error);
-  if (hint !== undefined) note(hint);
-  for (const file of await keepEvidence(error))
-    note(`proof saved to ${file}; submit it with: smalti evidence submit ${file}`);
+  if (hint !== undefined) printStderr(hint);
+  for (const file of await saveEvidence(error))
+    printStderr(`proof saved to ${file}; submit it with: smalti evidence submit ${file}`);
   return exitCodeOf(error);
 }

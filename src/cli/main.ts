@@ -13,7 +13,7 @@
 
 // These imports bypass index.ts, which would load the whole module.
 import { version } from "../app/host/config/version.ts";
-import { optimiseLater } from "./cold-code.ts";
+import { deferOptimisation } from "./cold-code.ts";
 import { helpText } from "./help.ts";
 import { exitCodes } from "./lib/exit-codes.ts";
 
@@ -27,7 +27,7 @@ process.stdout.on("error", (error: NodeJS.ErrnoException) => {
 });
 const args = process.argv.slice(2);
 // `smalti start` decides this by the host's role.
-if (!args.includes("start")) optimiseLater();
+if (!args.includes("start")) deferOptimisation();
 // Loading commander takes half as long as starting Node, so `--version` and `--help` do without it.
 const soleArgument = args.length === 1 ? args[0] : undefined;
 if (soleArgument === "--version") process.stdout.write(`${version}\n`);

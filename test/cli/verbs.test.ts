@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { Command, Help } from "commander";
 import { allCommands, commandFor, commandTable } from "../../src/cli/command-table.ts";
 import { addHelp, helpText } from "../../src/cli/help.ts";
-import { delaysOf } from "../../src/cli/trees/import-command.ts";
+import { splitDelay } from "../../src/cli/trees/import-command.ts";
 import { cliPage } from "../support/cli-page.ts";
 
 async function programOf(commands = allCommands): Promise<Command> {
@@ -117,7 +117,7 @@ test("an adversary that the algorithm does not have is a usage error", async () 
 
 test("a long delay is split into delays that a timer accepts", () => {
   const monthMs = 30 * 86_400_000;
-  const delays = [...delaysOf(monthMs)];
+  const delays = [...splitDelay(monthMs)];
   assert.ok(delays.every((ms) => ms > 0 && ms < 2 ** 31));
   assert.equal(
     delays.reduce((sum, ms) => sum + ms, 0),

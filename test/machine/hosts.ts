@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { SimStateStore } from "../../sim/index.ts";
-import { type Outside, outside } from "../../src/app/host/node/index.ts";
+import { defaultPorts, type HostPorts } from "../../src/app/host/node/index.ts";
 import { run } from "../../src/cli/run.ts";
 import type { StateStore } from "../../src/io/ports/index.ts";
 import type { Ran } from "../support/hosts/net.ts";
@@ -49,7 +49,7 @@ export function copyStores(directory: string): () => void {
 }
 
 // Hosts are unmodified otherwise: `smalti start` runs them.
-Object.assign(outside, { openLinks: openMemoryLinks, openState } satisfies Partial<Outside>);
+Object.assign(defaultPorts, { openLinks: openMemoryLinks, openState } satisfies Partial<HostPorts>);
 
 /** Interval at which a host that starts is asked whether it serves, milliseconds. */
 const askEveryMs = 20;

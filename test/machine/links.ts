@@ -1,10 +1,10 @@
-import type { Outside } from "../../src/app/host/node/index.ts";
-import type { Author, LinkName, PublicKey } from "../../src/core/base/index.ts";
+import type { HostPorts } from "../../src/app/host/node/index.ts";
+import type { Author, LinkId, PublicKey } from "../../src/core/base/index.ts";
 import { type Life, life, plan, trueMs } from "./events.ts";
 import { Way } from "./sockets.ts";
 import { someMs } from "./time.ts";
 
-type OpenLinks = Outside["openLinks"];
+type OpenLinks = HostPorts["openLinks"];
 type Options = Parameters<OpenLinks>[0];
 type Links = Awaited<ReturnType<OpenLinks>>;
 
@@ -100,7 +100,7 @@ class MemoryLinks implements Pick<Links, keyof Links> {
     return link;
   }
 
-  send({ peer, session }: LinkName, frame: Uint8Array): void {
+  send({ peer, session }: LinkId, frame: Uint8Array): void {
     const link = this.#links.get(peer);
     if (link?.session !== session) return;
     this.sentBytes += frame.length;
@@ -109,7 +109,7 @@ class MemoryLinks implements Pick<Links, keyof Links> {
     link.way.send(() => to.#receive(this.#key, theirs, copy));
   }
 
-  broadcast(to: readonly LinkName[], frame: Uint8Array): void {
+  broadcast(to: readonly LinkId[], frame: Uint8Array): void {
     for (const link of to) this.send(link, frame);
   }
 

@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { blockKeysIn } from "../../src/app/host/committee/index.ts";
+import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import { type Digest, defined } from "../../src/core/base/index.ts";
-import { signJointWord } from "../../src/core/mirror/threshold/messages.ts";
-import { numberProofBytes } from "../../src/core/secret/index.ts";
+import { signThresholdMessage } from "../../src/core/mirror/threshold/messages.ts";
+import { scalarProofBytes } from "../../src/core/secret/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 import type { Ran } from "../support/hosts/net.ts";
 import { until } from "../support/until.ts";
@@ -129,17 +129,19 @@ async function refounding(world: World): Promise<void> {
 /** Submits a complaint of w0 that execution ignores. */
 async function complain(world: World): Promise<void> {
   const { group } = world.net.trust.network;
-  const [key] = (await blockKeysIn(join(world.host("w0").home, "config", "keys"))).values();
-  const made = await keyChangeId(world);
+  const [key] = (await loadBlockKeys(join(world.host("w0").home, "config", "keys"))).values();
+  const changeId = await keyChangeId(world);
   const says = {
     kind: "complains",
     dealer: 2,
     dealing: group,
     value: new Uint8Array(32),
-    proof: new Uint8Array(numberProofBytes),
+    proof: new Uint8Array(scalarProofBytes),
   } as const;
-  const message = { key: "k", made, round: 0, epoch: 0, place: 1, says };
-  const body = Buffer.from(signJointWord(message, defined(key, "a block key").signer, group));
+  const message = { key: "k", changeId, round: 0, epoch: 0, index: 1, body: says };
+  const body = Buffer.from(
+    signThresholdMessage(message, defined(key, "a block key").signer, group),
+  );
   const headers = { "content-type": "application/octet-stream" };
   const url = `${world.host("w0").url}/.smalti/v1/joint-keys`;
   const response = await fetch(url, { method: "POST", headers, body });

@@ -1,23 +1,28 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { VerifiedHead } from "../../src/core/proof/index.ts";
-import { answerOf } from "../../src/page/console/answer.ts";
-import type { Host, Shape, View } from "../../src/page/console/view.ts";
+import { summarise } from "../../src/page/console/answer.ts";
+import type { HostState, HostView, NetworkView } from "../../src/page/console/view.ts";
 
 const nowMs = 1_800_000_000_000;
 
 /** Four writers, of which one may lie, and two readers. `w1: "silent"` changes one of them. */
-function viewOf(changed: Readonly<Record<string, Shape>> = {}, height: number | "none" = 3): View {
+function viewOf(
+  changed: Readonly<Record<string, HostState>> = {},
+  height: number | "none" = 3,
+): NetworkView {
   const names = ["w0", "w1", "w2", "w3", "r0", "r1"];
   const hosts = names.map(
-    (name): Host => ({
+    (name): HostView => ({
       ...{ name, url: `http://${name}`, isWriter: name.startsWith("w") },
-      ...{ is: changed[name] ?? "right", word: "", why: "" },
+      ...{ state: changed[name] ?? "right", label: "", reason: "" },
     }),
   );
   const signers = ["smalti/x/w0", "smalti/x/w1", "smalti/x/w2"];
   const head = { height, leaseS: nowMs / 1000 - 41, signers } as unknown as VerifiedHead;
-  const trust = { network: { quorum: 3, faults: { f: 1, c: 0 } } } as unknown as View["trust"];
+  const trust = {
+    network: { quorum: 3, faults: { f: 1, c: 0 } },
+  } as unknown as NetworkView["trust"];
   return {
     trust,
     hosts,
@@ -27,11 +32,11 @@ function viewOf(changed: Readonly<Record<string, Shape>> = {}, height: number | 
     newest: height === "none" ? undefined : head,
   };
 }
-const silent = (...names: readonly string[]): Record<string, Shape> =>
+const silent = (...names: readonly string[]): Record<string, HostState> =>
   Object.fromEntries(names.map((name) => [name, "silent"]));
 
 describe("the console says whether the hosts agree, and what to do", () => {
-  const rows: readonly (readonly [string, View, title: RegExp, next: RegExp])[] = [
+  const rows: readonly (readonly [string, NetworkView, title: RegExp, next: RegExp])[] = [
     ["being asked", { ...viewOf(), isDone: false }, /^Asking six hosts…$/, /^$/],
     ["no answer", viewOf(silent("w0", "w1", "w2", "w3", "r0", "r1")), /cannot tell/, /connection/],
     ["a fork", { ...viewOf(), isFork: true }, /^No\. Stop relying/, /Keep the proofs/],
@@ -47,16 +52,16 @@ describe("the console says whether the hosts agree, and what to do", () => {
   ];
   for (const [name, view, title, next] of rows)
     test(name, () => {
-      const answer = answerOf(view, nowMs);
+      const answer = summarise(view, nowMs);
       assert.match(answer.title, title);
       assert.match(`${answer.next ?? ""}${answer.command ?? ""}`, next);
     });
 
   test("it says who confirmed the state, when, and how many more may fail", () => {
     assert.equal(
-      answerOf(viewOf(), nowMs).text,
+      summarise(viewOf(), nowMs).text,
       "State 3, confirmed 41 seconds ago by w0, w1 and w2. One of the four writers may fail or lie without harm.",
     );
-    assert.match(answerOf(viewOf({ w1: "silent" }), nowMs).text, /w1 did, so no other may\.$/);
+    assert.match(summarise(viewOf({ w1: "silent" }), nowMs).text, /w1 did, so no other may\.$/);
   });
 });

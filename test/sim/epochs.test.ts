@@ -2,7 +2,11 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { drawEpoch, EpochWorld, refound } from "../../sim/index.ts";
-import { hopsIn, madeSnapshot, snapshotHere } from "../../src/app/host/store/index.ts";
+import {
+  readHops,
+  readOfferedSnapshot,
+  readUnconfirmedSnapshot,
+} from "../../src/app/host/store/index.ts";
 import { decode, encode, type Value } from "../../src/core/codec/index.ts";
 import {
   decodeConfiguration,
@@ -17,7 +21,7 @@ import {
   writeNote,
 } from "../../src/core/crypto/index.ts";
 import { messageKinds, signAppend } from "../../src/core/mirror/index.ts";
-import { certifiedBy, hopTo } from "../../src/core/proof/index.ts";
+import { verifyCertified, verifyHop } from "../../src/core/proof/index.ts";
 
 async function untilEpoch(world: EpochWorld, epoch: number): Promise<void> {
   for (let i = 0; i < 400 && world.writers.some((one) => one.epoch < epoch); i++)
@@ -54,9 +58,9 @@ describe("changing the epoch", () => {
     }
     assert.equal(world.newest.machine?.state.membership.erased.size, 4);
     assert.ok(head !== undefined);
-    assert.ok(certifiedBy({ network, verifier: world.verifier }, head.note).ok);
+    assert.ok(verifyCertified({ network, verifier: world.verifier }, head.note).ok);
     // A client that still is in the first epoch does not mistake it for a checkpoint of that committee.
-    const known = certifiedBy({ network: before, verifier: world.verifier }, head.note);
+    const known = verifyCertified({ network: before, verifier: world.verifier }, head.note);
     assert.ok(!known.ok && known.error.code === "OTHER_EPOCH");
     // A log that continues beyond the end of the epoch, signed with the old keys, is not accepted.
     const size = (network.parent?.at.size ?? 0) + 5;
@@ -75,7 +79,10 @@ describe("changing the epoch", () => {
       verifyNote(forged, { ...before, verifier: world.verifier }).ok,
       "valid before the end of the epoch",
     );
-    assert.ok(!certifiedBy({ network, verifier: world.verifier }, forged).ok, "refused after it");
+    assert.ok(
+      !verifyCertified({ network, verifier: world.verifier }, forged).ok,
+      "refused after it",
+    );
   });
 
   test("an epoch ends although one writer is silent, and that writer follows later", async () => {
@@ -152,13 +159,13 @@ describe("changing the epoch", () => {
     world.change({ kind: "end-epoch" });
     await untilEpoch(world, 1);
     const { genesis: network, verifier } = world;
-    const [wire] = hopsIn(world.newest.state, network);
+    const [wire] = readHops(world.newest.state, network);
     assert.ok(wire !== undefined);
     assert.ok(wire.length <= 2048, `${wire.length} bytes at n = 4`);
-    const good = hopTo({ network, verifier }, wire);
+    const good = verifyHop({ network, verifier }, wire);
     assert.ok(good.ok && good.value.epoch === 1);
     assert.equal(good.value.origin, network.origin);
-    const again = hopTo({ network: good.value, verifier }, wire);
+    const again = verifyHop({ network: good.value, verifier }, wire);
     assert.ok(!again.ok && again.error.code === "OTHER_EPOCH", "it starts from one epoch only");
     const read = decode(wire);
     assert.ok(read.ok);
@@ -167,7 +174,7 @@ describe("changing the epoch", () => {
       ...[number, Uint8Array, number, string, number, Uint8Array, Uint8Array[], Uint8Array],
     ];
     const alter = (place: number, value: Value): string => {
-      const led = hopTo(
+      const led = verifyHop(
         { network, verifier },
         encode(parts.map((one, i) => (i === place ? value : one))),
       );
@@ -232,18 +239,18 @@ describe("an old committee that is compromised later", () => {
     const { world, before, forged } = await handedOver();
     const { verifier } = world;
     assert.ok(
-      certifiedBy({ network: before, verifier }, forged()).ok,
+      verifyCertified({ network: before, verifier }, forged()).ok,
       "a client that does not know the hop accepts it",
     );
     const { network } = world.newest;
-    const seen = certifiedBy({ network, verifier }, forged());
+    const seen = verifyCertified({ network, verifier }, forged());
     assert.ok(!seen.ok && seen.error.code === "OTHER_EPOCH");
   });
 
   test("the old committee cannot renew the lease of its last state after its epoch", async () => {
     const { world, before, old, signedByOld } = await handedOver();
     const leaseS = (network: Network, note: string): number => {
-      const seen = certifiedBy({ network, verifier: world.verifier }, note);
+      const seen = verifyCertified({ network, verifier: world.verifier }, note);
       return seen.ok ? seen.value.leaseS : assert.fail(seen.error.code);
     };
     const read = readNote(old);
@@ -345,14 +352,14 @@ describe("costs and effects of an epoch", () => {
     world.change({ kind: "end-epoch" });
     await untilEpoch(world, 1);
     await world.run(5000);
-    const names = new Set(world.writers.map(({ state }) => madeSnapshot(state)?.digest));
+    const names = new Set(world.writers.map(({ state }) => readUnconfirmedSnapshot(state)?.digest));
     assert.equal(names.size, 1);
     const late = world.host("h4");
     void late.boot();
     await world.run(5000);
     assert.deepEqual(world.failed, []);
     assert.equal(late.epoch, 1);
-    assert.ok(snapshotHere(late.state) !== undefined, "it started from a snapshot");
+    assert.ok(readOfferedSnapshot(late.state) !== undefined, "it started from a snapshot");
     assert.equal(late.machine?.state.log.size, world.newest.machine?.state.log.size);
   });
 

@@ -51,7 +51,7 @@ class Scene {
   cheaterLeaves(): void {
     const [cheater] = this.world.writers.slice(3);
     cheater?.crash("kill");
-    if (cheater !== undefined) cheater.isGone = true;
+    if (cheater !== undefined) cheater.isCancelled = true;
   }
 
   commitOf(i: number): number {

@@ -5,16 +5,16 @@ import type { RegisterHost } from "../../sim/registers/register-host.ts";
 import type { RegisterClient } from "../../src/app/client/registers/index.ts";
 import type { Digest } from "../../src/core/base/index.ts";
 import {
-  answerTransfer,
   decodeReply,
   decodeRequest,
   encodeRequest,
-  isStated,
+  isStatementSigned,
+  RegisterStore,
   registerKeys,
-  Shelf,
+  respondToTransfer,
   signProposal,
 } from "../../src/core/register/index.ts";
-import { timeMax } from "../../src/core/register/proposal.ts";
+import { timestampMax } from "../../src/core/register/proposal.ts";
 import { draws } from "../support/scope.ts";
 
 /** Runs the world until `work` settles. Returns `undefined` if it does not within a simulated minute. */
@@ -129,12 +129,12 @@ describe("simulated registers", () => {
     const [mallory, alice] = [world.signer("mallory"), world.signer("alice")];
     await within(world, world.client().write("stable", Buffer.from("a"), alice));
     const { group } = world.newest;
-    const at = { n: timeMax, client: mallory.publicKey };
+    const at = { n: timestampMax, client: mallory.publicKey };
     const proposal = signProposal(
       { group, name: "stable", at, value: Buffer.from("last") },
       mallory,
     );
-    const shelf = new Shelf({ get: () => undefined, range: () => [], keys: () => [] });
+    const shelf = new RegisterStore({ get: () => undefined, range: () => [], keys: () => [] });
     shelf.propose(proposal);
     const made = [...shelf.writes].flatMap(([key, value]) =>
       key.startsWith(registerKeys.start) && value !== undefined ? [[key, value] as const] : [],
@@ -150,7 +150,7 @@ describe("simulated registers", () => {
       const asked = decodeRequest(wire);
       if (!asked.ok || (asked.value.kind !== "inventory" && asked.value.kind !== "fetch"))
         return answer(wire);
-      return answerTransfer(view, asked.value, {
+      return respondToTransfer(view, asked.value, {
         group,
         author: 0,
         signer: world.signer("h0 node"),
@@ -172,7 +172,7 @@ describe("simulated registers", () => {
       assert.ok(reply?.ok, name);
       const author = network.writers.findIndex((one) => one.name === name);
       const by = { id: proposal.id, author, signature: reply.value.signature };
-      assert.ok(!isStated("register-consent", { network, verifier }, by), name);
+      assert.ok(!isStatementSigned("register-consent", { network, verifier }, by), name);
     }
     const written = await within(world, world.client().write("stable", Buffer.from("b"), alice));
     assert.ok(written !== undefined && !(written instanceof Error), String(written));

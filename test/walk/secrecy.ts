@@ -10,17 +10,21 @@ import {
   writeElement,
   writeMultiple,
 } from "../../src/core/crypto/index.ts";
-import { openedUpdates } from "../../src/core/mirror/embargo/embargo-terms.ts";
-import { aboutDealing, isKind, type KeyMessage } from "../../src/core/mirror/threshold/messages.ts";
+import { decryptUpdates } from "../../src/core/mirror/embargo/embargo-terms.ts";
 import {
+  dealingContext,
+  isKind,
+  type KeyMessage,
+} from "../../src/core/mirror/threshold/messages.ts";
+import {
+  combineResharings,
+  decryptVssShare,
   deriveShareKey,
+  type EncryptedShare,
   type HolderKey,
-  joinDealt,
-  keyFrom,
-  openNumber,
-  type SealedShare,
-  shareAt,
-  showShare,
+  reconstructKey,
+  revealShare,
+  verificationShare,
 } from "../../src/core/secret/index.ts";
 import type { SealRecord, Transcript } from "./transcript.ts";
 import type { World } from "./world.ts";
@@ -38,41 +42,41 @@ function subtract(a: Uint8Array, b: Uint8Array): Uint8Array {
 
 /** The ECDH secret of each honest complaint or blame, and what it becomes if the liar had blinded the ephemeral key. */
 function publishedSecrets(transcript: Transcript, network: Network): readonly Uint8Array[] {
-  const secrets = transcript.keyMessages.flatMap(({ says, epoch, place }) => {
-    if (says.kind !== "blames" && says.kind !== "complains") return [];
-    const blockKey = epochOf(network, epoch)?.writers[place - 1]?.blockKey;
+  const secrets = transcript.keyMessages.flatMap(({ body, epoch, index }) => {
+    if (body.kind !== "blames" && body.kind !== "complains") return [];
+    const blockKey = epochOf(network, epoch)?.writers[index - 1]?.blockKey;
     const shareKeys = transcript.keyMessages.flatMap((message) =>
-      isKind(message, "deals") ? (message.says.encryption?.recipients[place - 1] ?? []) : [],
+      isKind(message, "deals") ? (message.body.encryption?.recipients[index - 1] ?? []) : [],
     );
-    const point = readElement(says.value);
+    const point = readElement(body.value);
     const unblinded = [...new Set([blockKey ?? [], shareKeys].flat())].flatMap(
       (key) => point?.subtract(defined(elementOfKey(key), "a key")) ?? [],
     );
-    return [says.value, ...unblinded.map(writeElement)];
+    return [body.value, ...unblinded.map(writeElement)];
   });
   return [...new Map(secrets.map((secret) => [toHex(secret), secret])).values()];
 }
 
 /** The indexes of the shares in a dealing that the attacker can decrypt. */
 function knownShares(dealing: KeyMessage<"deals">, { keys, secrets }: Knowledge): number[] {
-  const { says } = dealing;
-  const about = aboutDealing(dealing, says.to);
-  return says.shares.flatMap(({ masked }, i) => {
-    const place = i + 1;
-    const commitment = toHex(writeElement(shareAt(says.coefficients, place)));
+  const { body } = dealing;
+  const context = dealingContext(dealing, body.to);
+  return body.shares.flatMap(({ ciphertext }, i) => {
+    const index = i + 1;
+    const commitment = toHex(writeElement(verificationShare(body.coefficients, index)));
     const decrypts = (secret: Uint8Array): boolean => {
-      const pad = scalars.from(sha512(secret, concatBytes([about, bigEndian(place, 2)])));
-      return toHex(writeMultiple(scalars.subtract(scalars.from(masked), pad))) === commitment;
+      const pad = scalars.from(sha512(secret, concatBytes([context, bigEndian(index, 2)])));
+      return toHex(writeMultiple(scalars.subtract(scalars.from(ciphertext), pad))) === commitment;
     };
     const isOwn = (key: HolderKey): boolean =>
-      openNumber(says, { place, key, about }) !== undefined;
-    return secrets.some(decrypts) || keys.some(isOwn) ? [place] : [];
+      decryptVssShare(body, { index, key, context }) !== undefined;
+    return secrets.some(decrypts) || keys.some(isOwn) ? [index] : [];
   });
 }
 
 /** Decrypts the attacker's own share among ElGamal ciphertexts for these keys. */
 function ownShare(
-  shares: readonly SealedShare[],
+  shares: readonly EncryptedShare[],
   recipients: readonly string[],
   { keys }: Knowledge,
 ): readonly [number, Uint8Array] | undefined {
@@ -80,15 +84,21 @@ function ownShare(
     const index = recipients.indexOf(key.publicKey);
     const share = shares[index];
     if (share !== undefined)
-      return [index + 1, showShare({ about: new Uint8Array(0), share }, key, randomBytes).value];
+      return [
+        index + 1,
+        revealShare({ context: new Uint8Array(0), share }, key, randomBytes).value,
+      ];
   }
   return undefined;
 }
 
 /** Guesses at the shares of other holders: each ciphertext, decrypted with each published secret. */
-function guesses(shares: readonly SealedShare[], { secrets }: Knowledge): [number, Uint8Array][] {
-  return shares.flatMap(({ masked }, i) =>
-    secrets.map((secret): [number, Uint8Array] => [i + 1, subtract(masked, secret)]),
+function guesses(
+  shares: readonly EncryptedShare[],
+  { secrets }: Knowledge,
+): [number, Uint8Array][] {
+  return shares.flatMap(({ ciphertext }, i) =>
+    secrets.map((secret): [number, Uint8Array] => [i + 1, subtract(ciphertext, secret)]),
   );
 }
 
@@ -98,15 +108,20 @@ function resharedGuesses(
   { transcript, network }: { readonly transcript: Transcript; readonly network: Network },
   knowledge: Knowledge,
 ): [number, Uint8Array][] {
-  return transcript.shareMessages.flatMap(({ says, number, keys, ...message }) => {
-    if (says.kind !== "dealt" || message.about !== about || message.epoch !== epoch) return [];
-    const blockKeys = epochOf(network, says.epoch)?.writers.map(({ blockKey }) => blockKey);
-    const own = ownShare(says.shares, keys?.recipients ?? blockKeys ?? [], knowledge);
+  return transcript.shareMessages.flatMap(({ body, index: number, keys, ...message }) => {
+    if (body.kind !== "dealt" || message.context !== about || message.epoch !== epoch) return [];
+    const blockKeys = epochOf(network, body.epoch)?.writers.map(({ blockKey }) => blockKey);
+    const own = ownShare(body.shares, keys?.recipients ?? blockKeys ?? [], knowledge);
     if (own === undefined) return [];
-    const others = guesses(says.shares, knowledge).filter(([index]) => index !== own[0]);
+    const others = guesses(body.shares, knowledge).filter(([index]) => index !== own[0]);
     return others.map((guess): [number, Uint8Array] => {
-      const points = [own, guess].map(([index, p]) => [index, [{ mask: p, masked: p }]] as const);
-      return [number, defined(joinDealt(new Map(points))[0], "an interpolation").masked];
+      const points = [own, guess].map(
+        ([index, p]) => [index, [{ ephemeralKey: p, ciphertext: p }]] as const,
+      );
+      return [
+        number,
+        defined(combineResharings(new Map(points))[0], "an interpolation").ciphertext,
+      ];
     });
   });
 }
@@ -122,7 +137,7 @@ function opens(
   if (own === undefined) return false;
   const all = [...guesses(shares, knowledge), ...resharedGuesses(record, context, knowledge)];
   const candidates = [[own], ...all.filter(([i]) => i !== own[0]).map((guess) => [own, guess])];
-  return candidates.some((points) => openedUpdates(keyFrom(new Map(points)), body).ok);
+  return candidates.some((points) => decryptUpdates(reconstructKey(new Map(points)), body).ok);
 }
 
 /** Dealing → the number of published secrets that were tried against it. */
@@ -136,9 +151,9 @@ export async function assertSecrecy(world: World): Promise<void> {
   if (world.observer === undefined) return;
   const { transcript, liar } = world.observer;
   const closed = [...transcript.seals.values()].filter(({ id }) => !world.model.lifted.has(id));
-  for (const { says, about } of transcript.shareMessages)
+  for (const { body, context: about } of transcript.shareMessages)
     assert.ok(
-      says.kind !== "shown" || !closed.some((record) => record.about === about),
+      body.kind !== "shown" || !closed.some((record) => record.about === about),
       "no honest writer reveals a share of a closed embargo",
     );
   if (liar === undefined) return;

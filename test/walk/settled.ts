@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { blockKeysIn } from "../../src/app/host/committee/index.ts";
+import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
 import type { EpochReport } from "../../src/app/host/gateway/index.ts";
 import { lineageOf, type Network } from "../../src/core/committee/index.ts";
 import { until } from "../support/until.ts";
@@ -67,7 +67,7 @@ export async function leftovers(
   // A writer that leaves keeps the keys that it prepared for the next epoch. Nothing was ever encrypted to them.
   const isOld = (key: string): boolean =>
     !names(network, key) && lineageOf(network).some((epoch) => names(epoch, key));
-  const blockKeys = [...(await blockKeysIn(directory)).keys()].filter(isOld).length;
+  const blockKeys = [...(await loadBlockKeys(directory)).keys()].filter(isOld).length;
   const shares = (await readdir(directory)).filter((name) => name.endsWith(".share")).length;
   return { blockKeys, shares };
 }

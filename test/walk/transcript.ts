@@ -1,12 +1,12 @@
 import { type Digest, toHex } from "../../src/core/base/index.ts";
 import type { Seal } from "../../src/core/mirror/embargo/embargo-state.ts";
-import type { SignedWord } from "../../src/core/mirror/embargo/share-message.ts";
+import type { SignedShareMessage } from "../../src/core/mirror/embargo/share-message.ts";
 import {
   decodeSeal,
   messageKinds,
-  readJointWord,
-  readShareWord,
-  type SignedJointWord,
+  readShareMessage,
+  readThresholdMessage,
+  type SignedThresholdMessage,
   stateKeys,
 } from "../../src/core/mirror/index.ts";
 import type { Replica, Submission } from "./tap.ts";
@@ -27,8 +27,8 @@ export interface SealRecord {
 /** Everything about shares that honest writers and publishers have published. */
 export class Transcript {
   readonly submissions: Submission[] = [];
-  readonly keyMessages: SignedJointWord[] = [];
-  readonly shareMessages: SignedWord[] = [];
+  readonly keyMessages: SignedThresholdMessage[] = [];
+  readonly shareMessages: SignedShareMessage[] = [];
   readonly seals: Map<string, SealRecord> = new Map();
   readonly #seen = new Set<string>();
 
@@ -41,17 +41,18 @@ export class Transcript {
   add(submission: Submission): void {
     const { kind, bytes } = submission;
     this.submissions.push(submission);
-    const keyMessage = kind === messageKinds.joint ? readJointWord(bytes) : undefined;
+    const keyMessage = kind === messageKinds.joint ? readThresholdMessage(bytes) : undefined;
     if (keyMessage?.ok === true) this.keyMessages.push(keyMessage.value);
-    const shareMessage = kind === messageKinds.share ? readShareWord(bytes) : undefined;
+    const shareMessage = kind === messageKinds.share ? readShareMessage(bytes) : undefined;
     if (shareMessage?.ok === true) this.shareMessages.push(shareMessage.value);
   }
 
   /** Records the encrypted shares of the embargoes in a replica. A resharing overwrites them there. */
   addSeals({ state, get }: Replica): void {
-    for (const [id, { about, epoch }] of state.embargoes) {
+    for (const [id, { context, epoch }] of state.embargoes) {
       const stored = this.seals.has(`${id} ${epoch}`) ? undefined : get(stateKeys.seal(id));
-      if (stored) this.seals.set(`${id} ${epoch}`, { id, about, epoch, seal: decodeSeal(stored) });
+      if (stored)
+        this.seals.set(`${id} ${epoch}`, { id, about: context, epoch, seal: decodeSeal(stored) });
     }
   }
 }

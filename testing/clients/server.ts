@@ -1,10 +1,10 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
-import { bulkHead } from "../../src/app/shared/http/index.ts";
+import { bulkHeader } from "../../src/app/shared/http/index.ts";
 import { type Digest, isDigest, toBase64 } from "../../src/core/base/index.ts";
 import { encode } from "../../src/core/codec/index.ts";
 import { decodeStateBody, MissingNodeError } from "../../src/core/mirror/index.ts";
-import { nodesOnTheWay, writePathProof } from "../../src/core/proof/index.ts";
+import { nodesAlongPath, writePathProof } from "../../src/core/proof/index.ts";
 import { chunksOf, type Shown, type World } from "./world.ts";
 
 /** In what a server differs from an honest one. */
@@ -124,7 +124,7 @@ export class WorldServer {
     if (!state.ok) return undefined;
     try {
       const read = (root: Digest) => this.#world.nodes.get(root);
-      const nodes = nodesOnTheWay(read, state.value.trees, path.split("/"));
+      const nodes = nodesAlongPath(read, state.value.trees, path.split("/"));
       const changed = nodes.map((node) => this.#lie.node?.(node) ?? node);
       return Buffer.from(writePathProof({ ...shown, path, nodes: changed }));
     } catch (error) {
@@ -159,7 +159,7 @@ function bulk(
   return Buffer.concat(
     digests.flatMap((digest) => {
       const bytes = read(digest);
-      return bytes === undefined ? [] : [bulkHead(digest, bytes.length), bytes];
+      return bytes === undefined ? [] : [bulkHeader(digest, bytes.length), bytes];
     }),
   );
 }

@@ -18,7 +18,7 @@ import {
   sha256Bytes,
   writeNote,
 } from "../../src/core/crypto/index.ts";
-import { dagOf } from "../../src/core/dag/index.ts";
+import { dagGenesisSettings } from "../../src/core/dag/index.ts";
 import {
   applyChanges,
   type Change,
@@ -29,7 +29,12 @@ import {
   type Leaf,
   stateDigest,
 } from "../../src/core/mirror/index.ts";
-import { encodeHop, hopTo, type Refounding, signRefounding } from "../../src/core/proof/index.ts";
+import {
+  encodeHop,
+  type Refounding,
+  signRefounding,
+  verifyHop,
+} from "../../src/core/proof/index.ts";
 import { Log } from "./log.ts";
 
 /** What a server shows of one state: the checkpoint, and the way from there to the root of all trees. */
@@ -83,7 +88,7 @@ export class World {
     this.#name = name;
     this.#nowS = nowS;
     const genesis: Genesis = {
-      ...{ name, timeMs: 1_767_225_600_000, ...dagOf(writers.length), threshold: 2 },
+      ...{ name, timeMs: 1_767_225_600_000, ...dagGenesisSettings(writers.length), threshold: 2 },
       writers: writers.map((writer) => this.#member(writer, 0)),
       administrators: [0, 1, 2].map((i) => this.administrator(i).publicKey),
       publishers: [],
@@ -211,7 +216,7 @@ export class World {
   }
 
   #moveOn(wire: Uint8Array): void {
-    const next = hopTo({ network: this.#network, verifier: new Ed25519Verifier() }, wire);
+    const next = verifyHop({ network: this.#network, verifier: new Ed25519Verifier() }, wire);
     if (!next.ok) throw new Error(next.error.detail);
     this.hops.push(wire);
     this.#network = next.value;

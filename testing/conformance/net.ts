@@ -1,5 +1,5 @@
 import { Scheduler, SimBlobStore, SimDisk, SimStateStore, signaturesOf } from "../../sim/index.ts";
-import { HostLoop, type LaterEffect, type LoopClock } from "../../src/app/host/loop/index.ts";
+import { type DelegatedEffect, HostLoop, type LoopClock } from "../../src/app/host/loop/index.ts";
 import { type HostStore, openHostStore } from "../../src/app/host/store/index.ts";
 import { type Author, Prng } from "../../src/core/base/index.ts";
 import { type Network, networkOf } from "../../src/core/committee/index.ts";
@@ -157,7 +157,7 @@ export class ConformanceWriter extends Machine {
     this.push({ type: "submit", ticket, segment });
   }
 
-  #perform(effect: LaterEffect): void {
+  #perform(effect: DelegatedEffect): void {
     switch (effect.type) {
       case "send":
         return this.net.carry(this.author, effect.link.peer, effect.frame);
@@ -176,7 +176,7 @@ export class ConformanceWriter extends Machine {
       case "accepted":
         return void this.accepted.push(effect.batch);
       case "certificate":
-        return this.store?.batches.keepCertificate(effect.certificate);
+        return this.store?.batches.addCertificate(effect.certificate);
       case "execution-paused":
         return this.push({ type: "changes-here" });
       case "evidence":
@@ -223,9 +223,9 @@ export class ConformanceReader extends Machine {
     this.#loop?.push({ type: "news", source: "somebody", range, note: undefined });
   }
 
-  #perform(effect: LaterEffect<FollowerEffect>): void {
+  #perform(effect: DelegatedEffect<FollowerEffect>): void {
     if (effect.type === "accepted") this.accepted.push(effect.batch);
-    if (effect.type === "certificate") this.store?.batches.keepCertificate(effect.certificate);
+    if (effect.type === "certificate") this.store?.batches.addCertificate(effect.certificate);
     if (effect.type === "news-taken") this.faults.push(effect.fault?.code);
   }
 }

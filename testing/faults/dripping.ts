@@ -1,5 +1,5 @@
 import type { ServerResponse } from "node:http";
-import type { Outside } from "../../src/app/host/node/index.ts";
+import type { HostPorts } from "../../src/app/host/node/index.ts";
 import { limits } from "../../src/core/base/index.ts";
 
 /** Requests for content by its digest: many small blobs, a large one, or a part of one. */
@@ -8,7 +8,7 @@ const content = /^\/\.smalti\/(blob\/|v1\/blobs($|\/[0-9a-f]+\/part))/;
 const everyMs = 250;
 
 /** Opens a gateway that answers requests for content a byte at a time, and never gets to the end. */
-export function dripping(open: Outside["openGateway"]): Outside["openGateway"] {
+export function dripping(open: HostPorts["openGateway"]): HostPorts["openGateway"] {
   return async (...asked) => {
     const gateway = await open(...asked);
     const { server } = gateway.server;

@@ -3,16 +3,16 @@ import { createServer, type Server } from "node:net";
 import {
   accountabilityFeature,
   type Feature,
-  type Outside,
-  type Served,
+  type GatewayContext,
+  type HostPorts,
 } from "../../src/app/host/node/index.ts";
-import { possessionAnswer, signPossession } from "../../src/core/accountability/index.ts";
+import { possessionHash, signPossession } from "../../src/core/accountability/index.ts";
 import { type Digest, Height, ok, toBase64 } from "../../src/core/base/index.ts";
 import { messagesOf, type Segment, segmentOf } from "../../src/core/consensus/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import { over } from "./over.ts";
 
-type OpenGateway = Outside["openGateway"];
+type OpenGateway = HostPorts["openGateway"];
 /** Consecutive messages, and the index of the first one. */
 interface TailFrame {
   readonly first: number;
@@ -59,7 +59,7 @@ const shortAnswer = 16;
  * Makes a host flip a bit in all content, batches and messages that it serves, sign receipts for the content, and answer
  * challenges wrongly. It offers all pieces, and misstates where a file has changed.
  */
-export function corrupted(host: Served, signer: Pick<Signer, "sign">): Served {
+export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): GatewayContext {
   const { blobs, neighbours, network } = offeringAll(host);
   const accountability = host.use(accountabilityFeature);
   const { possession } = accountability;
@@ -75,11 +75,11 @@ export function corrupted(host: Served, signer: Pick<Signer, "sign">): Served {
         const content = claim.content && (await digestOfLie(claim.content));
         return possession.receipt({ ...claim, content });
       },
-      answer: async (content, question) => {
+      respond: async (content, question) => {
         const { nonce } = question;
-        const truth = await possession.answer(content, question);
+        const truth = await possession.respond(content, question);
         if (!truth.ok) return truth;
-        const answer = possessionAnswer(nonce, new Uint8Array(0));
+        const answer = possessionHash(nonce, new Uint8Array(0));
         const { key } = truth.value;
         const claim = { group: network.group, key, content, nonce, answer };
         const { signature } = signPossession(claim, signer as Signer);
@@ -116,13 +116,13 @@ export function corrupted(host: Served, signer: Pick<Signer, "sign">): Served {
 }
 
 /** Makes a host offer its neighbours every piece of an update that they ask for, whether it has it or not. */
-export function offeringAll(host: Served): Served {
-  const offers: Served["neighbours"]["offers"] = (_, __, wanted) => Promise.resolve(wanted);
+export function offeringAll(host: GatewayContext): GatewayContext {
+  const offers: GatewayContext["neighbours"]["offers"] = (_, __, wanted) => Promise.resolve(wanted);
   return over(host, { neighbours: over(host.neighbours, { offers }) });
 }
 
 /** Makes a host serve the state before the newest one as the newest. */
-export function stale(host: Served): Served {
+export function stale(host: GatewayContext): GatewayContext {
   const { archive } = host;
   const older = (height: number): number => Math.max(Math.min(1, height), height - 1);
   return over(host, {
@@ -139,7 +139,7 @@ export function stale(host: Served): Served {
 }
 
 /** Makes a host deny that it has half of all files. */
-export function hiding(host: Served): Served {
+export function hiding(host: GatewayContext): GatewayContext {
   const { archive } = host;
   const isHidden = (names: readonly string[]): boolean =>
     [...names.join("/")].reduce((sum, c) => sum + c.charCodeAt(0), 0) % 2 === 1;
@@ -155,12 +155,18 @@ export function hiding(host: Served): Served {
 }
 
 /** Opens a gateway that lies about the host, in each of its epochs. */
-export function lying(open: OpenGateway, lie: (host: Served) => Served): OpenGateway {
+export function lying(
+  open: OpenGateway,
+  lie: (host: GatewayContext) => GatewayContext,
+): OpenGateway {
   return (now, ...at) => open(() => lie(now()), ...at);
 }
 
 /** Opens a gateway that lies to clients with odd port numbers, and tells the others the truth. */
-export function twoFaced(open: OpenGateway, lie: (host: Served) => Served): OpenGateway {
+export function twoFaced(
+  open: OpenGateway,
+  lie: (host: GatewayContext) => GatewayContext,
+): OpenGateway {
   return async (now, listen, proxies) => {
     const nowhere = { host: "127.0.0.1", port: 0 };
     const honest = await open(now, nowhere, proxies);

@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { homeOf, type LieKind, loadConfig, loadGenesis } from "../../src/app/host/config/index.ts";
-import { type Outside, outside } from "../../src/app/host/node/index.ts";
+import { defaultPorts, type HostPorts } from "../../src/app/host/node/index.ts";
 import { Ed25519Verifier, type Signer } from "../../src/core/crypto/index.ts";
 import { dagConfigOf } from "../../src/core/dag/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
@@ -18,31 +18,34 @@ export { type Bend, equivocating, withholding } from "./links.ts";
  * Makes the host of a home directory lie, to test that others notice. The host itself is unmodified: the returned
  * gateway and links alter what it sends. Throws KEY_*, CONFIG_*.
  */
-export async function lyingOutside(kind: LieKind, directory: string): Promise<Outside> {
+export async function lyingOutside(kind: LieKind, directory: string): Promise<HostPorts> {
   const home = homeOf(directory, await loadConfig(directory));
   const keyOf = async (role: "node" | "block"): Promise<Signer> =>
     (await loadKeyFile(join(home.keysDirectory, `${role}.json`), role)).signer;
-  const { openGateway } = outside;
+  const { openGateway } = defaultPorts;
   switch (kind) {
     case "no":
-      return outside;
+      return defaultPorts;
     case "corrupt": {
       const signer = await keyOf("node");
-      return { ...outside, openGateway: lying(openGateway, (host) => corrupted(host, signer)) };
+      return {
+        ...defaultPorts,
+        openGateway: lying(openGateway, (host) => corrupted(host, signer)),
+      };
     }
     case "drip":
-      return { ...outside, openGateway: dripping(lying(openGateway, offeringAll)) };
+      return { ...defaultPorts, openGateway: dripping(lying(openGateway, offeringAll)) };
     case "stale":
-      return { ...outside, openGateway: lying(openGateway, stale) };
+      return { ...defaultPorts, openGateway: lying(openGateway, stale) };
     case "withhold":
       return {
-        ...outside,
+        ...defaultPorts,
         openGateway: lying(openGateway, hiding),
         openLinks: bentLinks(() => Promise.resolve(withholding)),
       };
     case "equivocate":
       return {
-        ...outside,
+        ...defaultPorts,
         openGateway: twoFaced(openGateway, stale),
         openLinks: bentLinks(async () =>
           equivocating({
@@ -53,20 +56,20 @@ export async function lyingOutside(kind: LieKind, directory: string): Promise<Ou
         ),
       };
     case "reopen":
-      return reopening(outside, keysIn(home.keysDirectory));
+      return reopening(defaultPorts, keysIn(home.keysDirectory));
     case "forget": {
       const signer = await keyOf("node");
       const lie = forgetful(keysIn(home.keysDirectory), signer);
-      return { ...outside, openGateway: lying(openGateway, lie) };
+      return { ...defaultPorts, openGateway: lying(openGateway, lie) };
     }
   }
 }
 
 /** Opens links that alter every broadcast. */
-function bentLinks(bendOf: () => Promise<Bend>): Outside["openLinks"] {
+function bentLinks(bendOf: () => Promise<Bend>): HostPorts["openLinks"] {
   return async (options) => {
     const bend = await bendOf();
-    const links = await outside.openLinks(options);
+    const links = await defaultPorts.openLinks(options);
     return over(links, {
       broadcast: (to, frame) => {
         for (const part of bend(to, frame)) links.broadcast(part.to, part.frame);

@@ -1,4 +1,4 @@
-import type { LinkName } from "../../src/core/base/index.ts";
+import type { LinkId } from "../../src/core/base/index.ts";
 import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
 import {
   blockSigningBytes,
@@ -14,11 +14,11 @@ import { decodePbftMessage, isPbftMessage } from "../../src/core/pbft/index.ts";
 
 /** A frame, and the peers that receive it. */
 interface Part {
-  readonly to: readonly LinkName[];
+  readonly to: readonly LinkId[];
   readonly frame: Uint8Array;
 }
 /** Returns what a cheating writer sends instead of a broadcast. */
-export type Bend = (to: readonly LinkName[], frame: Uint8Array) => readonly Part[];
+export type Bend = (to: readonly LinkId[], frame: Uint8Array) => readonly Part[];
 
 /** Sends blocks and proposals to one peer only: the others must request them, or change the view. */
 export const withholding: Bend = (to, frame) =>

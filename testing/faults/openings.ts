@@ -1,10 +1,9 @@
-import type { Outside } from "../../src/app/host/node/index.ts";
-import type { Author, LinkName } from "../../src/core/base/index.ts";
+import type { HostPorts } from "../../src/app/host/node/index.ts";
+import type { Author, LinkId } from "../../src/core/base/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";
 import { encodePayload, segmentOf } from "../../src/core/consensus/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
 import {
-  changeBytes,
   decodePbftMessage,
   encodePbftMessage,
   genesisBatch,
@@ -14,8 +13,9 @@ import {
   nextBatch,
   type PbftMessage,
   pbftConfigOf,
-  requestMaker,
+  requestSigner,
   type Vote,
+  viewChangeBytes,
   voteBytes,
 } from "../../src/core/pbft/index.ts";
 import type { KeyOf } from "./keys.ts";
@@ -53,7 +53,7 @@ class Reopener {
   /** Makes writer 2 wait for a request that nobody else has, until it leaves the first view alone. */
   begin(): void {
     const payload = encodePayload([segmentOf(0, [Buffer.from("x")])]);
-    const { wire } = requestMaker(this.#config, 0 as Author, this.#sign)(1, payload);
+    const { wire } = requestSigner(this.#config, 0 as Author, this.#sign)(1, payload);
     this.#say(2, { type: "request", wire });
   }
 
@@ -97,7 +97,7 @@ class Reopener {
 
   #change(view: number): Leaving["change"] {
     const change = { view, tip: genesisTip(this.#config), isReturning: false };
-    const signature = this.#sign(changeBytes(this.#config, change));
+    const signature = this.#sign(viewChangeBytes(this.#config, change));
     return { ...change, author: 0 as Author, signature };
   }
 }
@@ -113,10 +113,10 @@ function messageIn(frame: Uint8Array): PbftMessage | undefined {
  * Makes a writer hand out second openings of views. That is possible for the first of four writers that run PBFT or the
  * collector; in any other place, it only casts no votes.
  */
-export function reopening(honest: Outside, keyOf: KeyOf): Outside {
+export function reopening(honest: HostPorts, keyOf: KeyOf): HostPorts {
   let now: (() => { readonly network: Network }) | undefined;
-  const openLinks: Outside["openLinks"] = async (options) => {
-    const sessions = new Map<number, LinkName>();
+  const openLinks: HostPorts["openLinks"] = async (options) => {
+    const sessions = new Map<number, LinkId>();
     const greeted = new Set<Author>();
     let liar: Reopener | undefined;
     const say: Say = (peer, message) => {
@@ -160,7 +160,7 @@ export function reopening(honest: Outside, keyOf: KeyOf): Outside {
       },
     });
   };
-  const openGateway: Outside["openGateway"] = (served, ...at) => {
+  const openGateway: HostPorts["openGateway"] = (served, ...at) => {
     now = served;
     return honest.openGateway(served, ...at);
   };

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { loadGenesis } from "../../src/app/host/config/index.ts";
-import { type Outside, outside, startNodeWithin } from "../../src/app/host/node/index.ts";
+import { defaultPorts, type HostPorts, startNodeWithPorts } from "../../src/app/host/node/index.ts";
 import { createTestnet, type Testnet, type TestnetHost } from "../../src/app/host/setup/index.ts";
 import type { LoadedTrust } from "../../src/app/shared/genesis/index.ts";
 import { type Author, CodedError } from "../../src/core/base/index.ts";
@@ -198,9 +198,9 @@ class Host implements TestHost {
   readonly url: string;
   readonly home: string;
   /** The connections that the host opens: those of a liar, if it is one. */
-  around: Outside = outside;
+  around: HostPorts = defaultPorts;
   wires = new Wires();
-  #running: Promise<Awaited<ReturnType<typeof startNodeWithin>>> | undefined;
+  #running: Promise<Awaited<ReturnType<typeof startNodeWithPorts>>> | undefined;
   /** Cuts off the clients of the running host. */
   #cutOff: () => void = () => undefined;
 
@@ -218,7 +218,7 @@ class Host implements TestHost {
   async start(): Promise<void> {
     this.wires.isDead = false;
     const { around } = this;
-    this.#running ??= startNodeWithin(this.home, {
+    this.#running ??= startNodeWithPorts(this.home, {
       ...around,
       openLinks: this.wires.over(around.openLinks),
       openGateway: async (...options) => {

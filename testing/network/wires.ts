@@ -1,5 +1,5 @@
-import type { Outside } from "../../src/app/host/node/index.ts";
-import type { Author, LinkName } from "../../src/core/base/index.ts";
+import type { HostPorts } from "../../src/app/host/node/index.ts";
+import type { Author, LinkId } from "../../src/core/base/index.ts";
 import { over } from "../faults/over.ts";
 
 /** What happens to messages on their way from one writer to another. */
@@ -26,13 +26,13 @@ export class Wires {
   }
 
   /** Opens links that pass through these wires. */
-  over(open: Outside["openLinks"]): Outside["openLinks"] {
+  over(open: HostPorts["openLinks"]): HostPorts["openLinks"] {
     return async (options) => {
       const links = await open(options);
       return over(links, {
         send: (to, frame) => this.#send(to, () => links.send(to, frame)),
         broadcast: (to, frame) => {
-          const isSlow = ({ peer }: LinkName): boolean => this.#isSlow(peer);
+          const isSlow = ({ peer }: LinkId): boolean => this.#isSlow(peer);
           const direct = to.filter((link) => !isSlow(link));
           if (!this.isDead && direct.length > 0) links.broadcast(direct, frame);
           for (const link of to.filter(isSlow)) this.#send(link, () => links.send(link, frame));
@@ -51,7 +51,7 @@ export class Wires {
     return this.#faults.has(peer) || (this.#queues.get(peer)?.length ?? 0) > 0;
   }
 
-  #send({ peer }: LinkName, send: () => void): void {
+  #send({ peer }: LinkId, send: () => void): void {
     if (this.isDead) return;
     if (!this.#isSlow(peer)) return send();
     const queue = this.#queues.get(peer) ?? [];

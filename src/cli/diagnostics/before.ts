@@ -1,6 +1,6 @@
 import * as v from "valibot";
 import type { EpochTrust } from "../../app/client/trees/index.ts";
-import { askBytes, askFields, askJson, type Fields } from "../../app/shared/http/index.ts";
+import { askJson, getBytes, getJsonObject, type JsonObject } from "../../app/shared/http/index.ts";
 import { CodedError, type Digest, limits } from "../../core/base/index.ts";
 import { read } from "../../core/codec/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
@@ -12,8 +12,8 @@ import {
   refKey,
   verifySignedHeader,
 } from "../../core/dag/index.ts";
-import { chainBetween, type Deed, vectorClocks } from "../../core/time/index.ts";
-import { believed } from "../lib/believed.ts";
+import { type CausalEvent, chainBetween, vectorClocks } from "../../core/time/index.ts";
+import { confirmedResponse } from "../lib/believed.ts";
 
 const timeSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0), v.maxValue(8.64e15));
 const indexSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
@@ -27,11 +27,11 @@ const timelineSchema = v.object({
 });
 
 /** The steps that a finished update took through consensus, as `f + 1` writers report them. */
-export type Way = v.InferOutput<typeof timelineSchema>;
+export type UpdateTimeline = v.InferOutput<typeof timelineSchema>;
 
 /** Requests the timeline of an update from the writers. Throws NO_QUORUM. */
-export function wayOf(id: Digest, network: Network): Promise<Way> {
-  return believed(network, async (server, signal) =>
+export function fetchTimeline(id: Digest, network: Network): Promise<UpdateTimeline> {
+  return confirmedResponse(network, async (server, signal) =>
     v.parse(timelineSchema, await askJson(`${server}/.smalti/v1/updates/${id}/way`, { signal })),
   );
 }
@@ -39,14 +39,14 @@ export function wayOf(id: Digest, network: Network): Promise<Way> {
 /**
  * The outcome of an update or a change, as `f + 1` writers report it; `undefined` if they do not report it as finished.
  */
-export function outcomeOf(id: string, network: Network): Promise<string | undefined> {
-  return believed(network, async (server, signal) => {
+export function fetchOutcome(id: string, network: Network): Promise<string | undefined> {
+  return confirmedResponse(network, async (server, signal) => {
     const url = `${server}/.smalti/v1/updates/${id}`;
-    const { state, outcome, receipt } = await askFields(url, { signal });
+    const { state, outcome, receipt } = await getJsonObject(url, { signal });
     if (state === "finished") return String(outcome);
     if (state !== "settled")
       throw new CodedError("NOT_FOUND", `${server} does not know this update`);
-    const { outcome: receiptOutcome, height } = (receipt ?? {}) as Fields;
+    const { outcome: receiptOutcome, height } = (receipt ?? {}) as JsonObject;
     return height === 0
       ? String(receiptOutcome)
       : `${String(receiptOutcome)} at height ${String(height)}`;
@@ -54,7 +54,7 @@ export function outcomeOf(id: string, network: Network): Promise<string | undefi
 }
 
 export async function isDone(id: string, network: Network): Promise<boolean> {
-  return (await outcomeOf(id, network)) !== undefined;
+  return (await fetchOutcome(id, network)) !== undefined;
 }
 
 /**
@@ -64,7 +64,7 @@ export async function isDone(id: string, network: Network): Promise<boolean> {
 type Relation = "before" | "after" | "concurrent" | "together";
 
 /** How two updates relate, and the blocks through which the later writer knew of the earlier update. */
-export interface Related {
+export interface CausalRelation {
   readonly relation: Relation;
   readonly chain: readonly string[];
 }
@@ -76,8 +76,12 @@ const batchesApartMax = 10 * limits.gcRounds;
  * Determines the happened-before relation of two updates. A signed block names the blocks that its writer had seen, so
  * the result needs no clock. Algorithms with a primary build each batch on the previous one. Throws NO_QUORUM.
  */
-export async function relationOf(a: Way, b: Way, trust: EpochTrust): Promise<Related> {
-  const withoutChain = (relation: Relation): Related => ({ relation, chain: [] });
+export async function compareCausally(
+  a: UpdateTimeline,
+  b: UpdateTimeline,
+  trust: EpochTrust,
+): Promise<CausalRelation> {
+  const withoutChain = (relation: Relation): CausalRelation => ({ relation, chain: [] });
   if (positionKey(a) === positionKey(b)) return withoutChain("together");
   const [first, last] = [a.in.commit, b.in.commit].sort((x, y) => x - y) as [number, number];
   const network = networkAt(first, trust.network);
@@ -86,7 +90,7 @@ export async function relationOf(a: Way, b: Way, trust: EpochTrust): Promise<Rel
     if (a.in.commit === b.in.commit) return withoutChain("concurrent");
     return withoutChain(a.in.commit < b.in.commit ? "before" : "after");
   }
-  return believed(trust.network, async (server) => {
+  return confirmedResponse(trust.network, async (server) => {
     const outline = await fetchHeaders(server, [first, last]);
     const { blocks, blockByPosition } = indexBlocks(outline, { network, verifier: trust.verifier });
     const clocks = vectorClocks(blocks.values());
@@ -111,7 +115,7 @@ export async function relationOf(a: Way, b: Way, trust: EpochTrust): Promise<Rel
   });
 }
 
-const positionKey = ({ in: { commit, payload } }: Pick<Way, "in">): string =>
+const positionKey = ({ in: { commit, payload } }: Pick<UpdateTimeline, "in">): string =>
   `${commit}/${payload}`;
 
 function networkAt(commit: number, newest: Network): Network {
@@ -127,7 +131,7 @@ async function fetchHeaders(
   const outline: OutlinedCommit[] = [];
   for (let after = first - 1; after < last; ) {
     const url = `${server}/.smalti/v1/commits?after=${after}&tell=headers`;
-    const decoded = read(await askBytes(url, limits.frameBytesMax), outlineShape, "commits");
+    const decoded = read(await getBytes(url, limits.frameBytesMax), outlineShape, "commits");
     const commits = decoded.ok ? decoded.value.filter(({ commit }) => commit !== undefined) : [];
     const next = commits.at(-1)?.commit?.index ?? after;
     outline.push(...commits);
@@ -142,11 +146,11 @@ function indexBlocks(
   outline: readonly OutlinedCommit[],
   { network, verifier }: Pick<EpochTrust, "network" | "verifier">,
 ): {
-  readonly blocks: ReadonlyMap<string, Deed>;
+  readonly blocks: ReadonlyMap<string, CausalEvent>;
   readonly blockByPosition: ReadonlyMap<string, string>;
 } {
   const config = dagConfigOf(network);
-  const blocks: Deed[] = [];
+  const blocks: CausalEvent[] = [];
   const blockByPosition = new Map<string, string>();
   for (const { commit, headers } of outline) {
     let payload = 0;

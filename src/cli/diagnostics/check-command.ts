@@ -1,23 +1,27 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { type EpochTrust, type HeldFile, holdersOf } from "../../app/client/trees/index.ts";
-import { askFields } from "../../app/shared/http/index.ts";
+import {
+  type EpochTrust,
+  type FileAvailability,
+  sampleAvailability,
+} from "../../app/client/trees/index.ts";
+import { getJsonObject } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
-import { type CommonOptions, clientOf, withOutput, withTrust } from "../lib/context.ts";
-import { say, sayJson } from "../lib/output.ts";
+import { type CommonOptions, openClient, withOutput, withTrust } from "../lib/context.ts";
+import { printJson, printLine } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
 import { isDone } from "./before.ts";
-import { embargoText, type Finding, isNote, secretFindings } from "./secret-findings.ts";
-import type { Sources } from "./secret-reports.ts";
+import { embargoText, isNote, type SecretFinding, secretFindings } from "./secret-findings.ts";
+import type { ReportSources } from "./secret-reports.ts";
 import { skipFindings } from "./skip-findings.ts";
 import {
-  hopeOf,
+  fetchStableReports,
+  findObstacles,
+  findWaitResolver,
   isStuck,
-  obstaclesOf,
+  type PendingReports,
   type Reason,
-  settledReports,
-  type Waiting,
 } from "./waiting.ts";
 
 /** `smalti check`: checks the current health of the whole network. */
@@ -36,11 +40,11 @@ export function checkCommand(program: Command): void {
 }
 
 async function check(options: CommonOptions & { readonly sample: number }): Promise<void> {
-  const { trust, client } = await clientOf(options);
+  const { trust, client } = await openClient(options);
   const head = await client.newestHead();
   const { height } = head;
   const { writers, quorum, faults } = trust.network;
-  const pendingReports = settledReports(trust);
+  const pendingReports = fetchStableReports(trust);
   // Avoids an unhandled rejection until the promise is awaited below.
   pendingReports.catch(() => undefined);
   const heights = await fetchServedHeights(trust);
@@ -63,7 +67,7 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
     problems.push({ why: "nothing new can be published until more writers respond" });
   const waiting = await pendingReports;
   const servers = writers.flatMap(({ name, http }) => (unreachable.includes(name) ? [] : [http]));
-  const files = await holdersOf(client, head, { servers, sample: options.sample });
+  const files = await sampleAvailability(client, head, { servers, sample: options.sample });
   const findings = await persistentFindings({
     network: trust.network,
     servers,
@@ -79,7 +83,7 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
     problems.push(...(await deadlockedUpdates(waiting, trust)));
   problems.push(...(await blockedUpdates(waiting, trust, findings)));
   if (options.output === "json")
-    sayJson({ ok: problems.length === 0, height, silent: unreachable, problems, notes });
+    printJson({ ok: problems.length === 0, height, silent: unreachable, problems, notes });
   else printResult({ height, silent: unreachable, problems, notes });
   if (problems.length > 0)
     throw new CodedError("INCOMPLETE", "the check found problems in the network");
@@ -91,7 +95,7 @@ function fetchServedHeights({
 }: EpochTrust): Promise<readonly { readonly name: string; readonly height: number | undefined }[]> {
   return Promise.all(
     network.writers.map(async ({ name, http }) => {
-      const status = await askFields(`${http}/.smalti/status.json`, { timeoutMs: 1500 }).catch(
+      const status = await getJsonObject(`${http}/.smalti/status.json`, { timeoutMs: 1500 }).catch(
         () => undefined,
       );
       const { height: served } = status ?? {};
@@ -100,13 +104,13 @@ function fetchServedHeights({
   );
 }
 
-const toReason = ({ why, next }: Finding): Reason => ({ why, next });
+const toReason = ({ why, next }: SecretFinding): Reason => ({ why, next });
 
 /** How long key generation and resharing may take to finish, and the poll interval, milliseconds. */
 const settleMs = { longest: 10_000, pause: 500 };
 
 /** Finds problems with threshold keys and embargoes. Waits briefly if a new key or a new epoch could explain them. */
-async function persistentFindings(sources: Sources): Promise<readonly Finding[]> {
+async function persistentFindings(sources: ReportSources): Promise<readonly SecretFinding[]> {
   for (const endMs = performance.now() + settleMs.longest; ; await sleep(settleMs.pause)) {
     const findings = await secretFindings(sources);
     const mayBeTransient = findings.some(
@@ -117,7 +121,7 @@ async function persistentFindings(sources: Sources): Promise<readonly Finding[]>
 }
 
 /** Reports a file that too few writers store. Writers that did not respond may still have it. */
-function missingCopies({ path, has, lacks }: HeldFile, quorum: number): readonly Reason[] {
+function missingCopies({ path, has, lacks }: FileAvailability, quorum: number): readonly Reason[] {
   if (lacks.length === 0 || has.length >= quorum) return [];
   const why = `${path} is published, but only ${has.length} of ${has.length + lacks.length} writers have it`;
   const next =
@@ -129,7 +133,7 @@ function missingCopies({ path, has, lacks }: HeldFile, quorum: number): readonly
 
 /** Finds the pending updates that cannot complete, according to the writers' reports. */
 async function deadlockedUpdates(
-  waiting: Waiting,
+  waiting: PendingReports,
   { network }: EpochTrust,
 ): Promise<readonly Reason[]> {
   const reportCount = [...waiting.writers.values()].filter((report) => report !== undefined).length;
@@ -138,7 +142,7 @@ async function deadlockedUpdates(
       ? [{ why: "too few writers reported their pending updates", next: "smalti status" }]
       : [];
   for (const update of waiting.updates)
-    if (hopeOf(update, waiting) !== "some" && !(await isDone(update.id, network)))
+    if (findWaitResolver(update, waiting) !== "some" && !(await isDone(update.id, network)))
       problems.push({
         why: `an update of ${update.tree} needs content that no reachable writer has`,
         next: `smalti why ${update.id.slice(0, 16)}`,
@@ -148,9 +152,9 @@ async function deadlockedUpdates(
 
 /** Finds the updates that a quorum stores, but that cannot be published. */
 async function blockedUpdates(
-  reported: Waiting,
+  reported: PendingReports,
   { network }: EpochTrust,
-  findings: readonly Finding[],
+  findings: readonly SecretFinding[],
 ): Promise<readonly Reason[]> {
   // Resharing may have ended since the writers reported.
   const unusableKeys = (reported.unusableKeys ?? []).filter((key) =>
@@ -165,7 +169,7 @@ async function blockedUpdates(
       embargo === undefined
         ? `update ${id.slice(0, 16)} of ${tree}`
         : `the release of ${embargoText({ id: embargo, tree })}`;
-    for (const reason of obstaclesOf(update, waiting))
+    for (const reason of findObstacles(update, waiting))
       problems.push({ ...reason, why: `${subjectText} is stuck: ${reason.why}` });
   }
   return problems;
@@ -183,12 +187,12 @@ function printResult({
   readonly notes: readonly Reason[];
 }): void {
   if (problems.length === 0)
-    say(`${pc.green("healthy")}: a quorum serves height ${height}, and no update is stuck`);
+    printLine(`${pc.green("healthy")}: a quorum serves height ${height}, and no update is stuck`);
   for (const { why, next } of problems) {
-    say(`${pc.red("problem")}: ${why}`);
-    if (next !== undefined) say(`  ${next}`);
+    printLine(`${pc.red("problem")}: ${why}`);
+    if (next !== undefined) printLine(`  ${next}`);
   }
-  for (const { why, next } of notes) say(`${pc.yellow("note")}: ${why}\n  ${next}`);
+  for (const { why, next } of notes) printLine(`${pc.yellow("note")}: ${why}\n  ${next}`);
   if (unreachable.length > 0)
-    say(`no response from ${unreachable.join(", ")}: their content was not checked`);
+    printLine(`no response from ${unreachable.join(", ")}: their content was not checked`);
 }

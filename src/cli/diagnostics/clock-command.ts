@@ -5,8 +5,8 @@ import { CodedError } from "../../core/base/index.ts";
 import type { TimeInterval } from "../../core/time/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, withOutput, withTrust } from "../lib/context.ts";
-import { say, sayJson, sayTable } from "../lib/output.ts";
-import { newestTrust } from "../members/change.ts";
+import { printJson, printLine, printTable } from "../lib/output.ts";
+import { loadNewestTrust } from "../members/change.ts";
 
 interface ClockOptions extends CommonOptions {
   readonly report?: string;
@@ -29,13 +29,13 @@ export function clockCommand(program: Command): void {
 }
 
 async function clock(options: ClockOptions): Promise<void> {
-  const trust = await newestTrust(options);
+  const trust = await loadNewestTrust(options);
   const reading = await readClocks(trust);
   const { agreed, clocks, responses } = reading;
   if (options.report !== undefined)
     await writeFile(options.report, `${JSON.stringify({ responses }, undefined, 2)}\n`);
   const spreadMs = clockSpreadMs(clocks.filter((hostClock) => !isWrong(hostClock, reading)));
-  if (options.output === "json") sayJson({ agreed: agreed ?? null, spreadMs, clocks });
+  if (options.output === "json") printJson({ agreed: agreed ?? null, spreadMs, clocks });
   else printClocks(reading, spreadMs);
   if (agreed === undefined)
     throw new CodedError(
@@ -46,7 +46,7 @@ async function clock(options: ClockOptions): Promise<void> {
 
 function printClocks(reading: ClockReading, spreadMs: number): void {
   const { agreed, clocks } = reading;
-  sayTable(
+  printTable(
     ["clock", "ahead of this machine", ""],
     clocks.map((hostClock) => [
       hostClock.name,
@@ -59,12 +59,12 @@ function printClocks(reading: ClockReading, spreadMs: number): void {
     ]),
   );
   if (agreed === undefined) return;
-  say(`precision: the clocks that agree are within ${secondsText(spreadMs)} of one another`);
+  printLine(`precision: the clocks that agree are within ${secondsText(spreadMs)} of one another`);
   const isAccurate = agreed.fromMs <= 0 && agreed.toMs >= 0;
   const aheadMs = (agreed.fromMs + agreed.toMs) / 2;
   const skewText = `this machine is ${secondsText(Math.abs(aheadMs))} ${aheadMs > 0 ? "behind" : "ahead"}; set its clock`;
   const withinMs = (agreed.toMs - agreed.fromMs) / 2;
-  say(
+  printLine(
     `accuracy: ${isAccurate ? `this machine is accurate to within ${secondsText(withinMs)}` : pc.red(skewText)}`,
   );
 }

@@ -1,20 +1,20 @@
 import { isKeyLost } from "../../app/host/committee/index.ts";
 import type { PublicKey } from "../../core/base/index.ts";
 import { epochOf, lineageOf, type Network } from "../../core/committee/index.ts";
-import { signersOf, unsealedTreeName } from "../../core/mirror/index.ts";
+import { thresholdKeyHolders, unsealedTreeName } from "../../core/mirror/index.ts";
 import {
   confirmedRow,
   type EmbargoRow,
-  embargoReports,
+  fetchEmbargoReports,
+  fetchKeyReports,
   isConfirmed,
   type KeyRow,
-  keyReports,
-  type Reports,
-  type Sources,
+  type ReportSources,
+  type ServerReports,
 } from "./secret-reports.ts";
 
 /** A problem with a threshold key or an embargo, and its remedy. */
-export interface Finding {
+export interface SecretFinding {
   /** The name of the key, or the id of the embargo. */
   readonly subject: string;
   /**
@@ -28,20 +28,20 @@ export interface Finding {
 }
 
 /** Whether a finding is only a note, and does not fail the check. */
-export const isNote = ({ kind }: Finding): boolean =>
+export const isNote = ({ kind }: SecretFinding): boolean =>
   kind === "uncertain" || kind === "unconfirmed";
 
 /** Time after which key generation should have ended, milliseconds. */
 const generationMs = 900_000;
 
 /** Instructions for replacing a key. */
-export function keyCure(name: string, publicKey: PublicKey | undefined): string {
+export function keyRemedy(name: string, publicKey: PublicKey | undefined): string {
   const key = publicKey ?? "KEY";
   return `replace it: smalti publisher revoke ${key} --key FILE (updates that wait for its signature are then published unsigned), smalti key create ${name} --sign-with FILE, smalti key sign ${name} PATTERN --sign-with FILE; then give its users the new public key`;
 }
 
 /** Instructions for replacing an embargo. */
-export function embargoCure(id: string): string {
+export function embargoRemedy(id: string): string {
   return `smalti embargo withdraw ${id.slice(0, 16)} --key FILE, then publish the release again`;
 }
 
@@ -49,7 +49,8 @@ export function embargoCure(id: string): string {
 function isLostSince(network: Network, epoch: number): boolean {
   const configuration = epochOf(network, epoch)?.configuration;
   return (
-    configuration !== undefined && isKeyLost(network, { epoch, holders: signersOf(configuration) })
+    configuration !== undefined &&
+    isKeyLost(network, { epoch, holders: thresholdKeyHolders(configuration) })
   );
 }
 
@@ -59,10 +60,10 @@ function holdersText(network: Network, epoch: number): string {
   return `the writers of epoch ${epoch} (${names.join(", ")})`;
 }
 
-type FindingBody = Omit<Finding, "subject">;
+type FindingBody = Omit<SecretFinding, "subject">;
 
 function exposureFindings<Row extends Pick<KeyRow, "exposure">>(
-  reports: Reports<Row>,
+  reports: ServerReports<Row>,
   { what, next }: { readonly what: string; readonly next: string },
 ): readonly FindingBody[] {
   const count = (exposure: string | undefined): number =>
@@ -97,7 +98,10 @@ function exposureFindings<Row extends Pick<KeyRow, "exposure">>(
   ];
 }
 
-function unfinishedFindings(reports: Reports<KeyRow>, network: Network): readonly FindingBody[] {
+function unfinishedFindings(
+  reports: ServerReports<KeyRow>,
+  network: Network,
+): readonly FindingBody[] {
   const { writers, quorum } = network;
   const missing = writers
     .map(({ name }) => name)
@@ -118,7 +122,7 @@ function unfinishedFindings(reports: Reports<KeyRow>, network: Network): readonl
 }
 
 /** Names of the hosts that have left the committee, and hold a key's fallback shares from earlier epochs. */
-function formerHolders(reports: Reports<KeyRow>, network: Network): readonly string[] {
+function formerHolders(reports: ServerReports<KeyRow>, network: Network): readonly string[] {
   const currentKeys = new Set(network.writers.map(({ nodeKey }) => nodeKey));
   const holders = lineageOf(network)
     .filter(({ group }) => group === network.group)
@@ -129,7 +133,10 @@ function formerHolders(reports: Reports<KeyRow>, network: Network): readonly str
   return [...new Set(holders.map(({ name }) => name))];
 }
 
-function unconfirmedFindings(reports: Reports<KeyRow>, network: Network): readonly FindingBody[] {
+function unconfirmedFindings(
+  reports: ServerReports<KeyRow>,
+  network: Network,
+): readonly FindingBody[] {
   const unconfirmedBy = network.writers
     .map(({ name }) => name)
     .filter((name) => isConfirmed(reports, (row) => row.unconfirmed?.includes(name) === true));
@@ -146,7 +153,10 @@ function unconfirmedFindings(reports: Reports<KeyRow>, network: Network): readon
   ];
 }
 
-function keyShareFindings(reports: Reports<KeyRow>, network: Network): readonly FindingBody[] {
+function keyShareFindings(
+  reports: ServerReports<KeyRow>,
+  network: Network,
+): readonly FindingBody[] {
   const { name, publicKey } = reports.rows[0];
   if (publicKey === undefined) return unfinishedFindings(reports, network);
   // Lagging hosts still report the previous shareholders.
@@ -154,7 +164,7 @@ function keyShareFindings(reports: Reports<KeyRow>, network: Network): readonly 
     return unconfirmedFindings(reports, network);
   const epoch = confirmedRow(reports, (row) => row.epoch)?.epoch;
   if (epoch === undefined) return [];
-  const [holders, remedy] = [holdersText(network, epoch), keyCure(name, publicKey)];
+  const [holders, remedy] = [holdersText(network, epoch), keyRemedy(name, publicKey)];
   if (isLostSince(network, epoch)) {
     const why = `key ${name} is lost: the refounding kept too few of ${holders}`;
     return [{ kind: "lost", why, next: remedy }];
@@ -165,10 +175,10 @@ function keyShareFindings(reports: Reports<KeyRow>, network: Network): readonly 
 }
 
 /** Finds the problems with threshold keys. */
-export async function keyFindings(sources: Sources): Promise<readonly Finding[]> {
-  return (await keyReports(sources)).flatMap((reports) => {
+export async function keyFindings(sources: ReportSources): Promise<readonly SecretFinding[]> {
+  return (await fetchKeyReports(sources)).flatMap((reports) => {
     const { name, publicKey } = reports.rows[0];
-    const remedy = keyCure(name, publicKey);
+    const remedy = keyRemedy(name, publicKey);
     const next = publicKey === undefined ? `wait until it is generated, then ${remedy}` : remedy;
     return [
       ...keyShareFindings(reports, sources.network),
@@ -178,38 +188,38 @@ export async function keyFindings(sources: Sources): Promise<readonly Finding[]>
 }
 
 /** Whether an embargo is still encrypted. */
-export const isClosed = ({ phase }: Pick<EmbargoRow, "phase">): boolean =>
+export const isStillEncrypted = ({ phase }: Pick<EmbargoRow, "phase">): boolean =>
   phase === "sealed" || phase === "due";
 
 export const embargoText = ({ id, tree }: Pick<EmbargoRow, "id" | "tree">): string =>
   `embargo ${id.slice(0, 16)} of ${unsealedTreeName(tree)}`;
 
 function embargoShareFindings(
-  reports: Reports<EmbargoRow>,
+  reports: ServerReports<EmbargoRow>,
   network: Network,
 ): readonly FindingBody[] {
   if (isConfirmed(reports, ({ epoch = network.epoch }) => epoch >= network.epoch)) return [];
   const row = confirmedRow(reports, ({ epoch, needs }) => `${epoch} ${needs}`);
   if (row?.epoch === undefined) return [];
-  const { epoch, needs, id } = row;
+  const { epoch, needs: threshold, id } = row;
   const holders = holdersText(network, epoch);
-  if (isKeyLost(network, { epoch, holders: { needs } })) {
+  if (isKeyLost(network, { epoch, holders: { threshold } })) {
     const why = `${embargoText(row)} cannot be decrypted: the refounding kept too few of ${holders}`;
-    return [{ kind: "lost", why, next: embargoCure(id) }];
+    return [{ kind: "lost", why, next: embargoRemedy(id) }];
   }
   const why = `the current writers have not received their key shares for ${embargoText(row)}, and cannot decrypt it`;
-  const next = `start ${holders} until they have reshared it; if they are gone: ${embargoCure(id)}`;
+  const next = `start ${holders} until they have reshared it; if they are gone: ${embargoRemedy(id)}`;
   return [{ kind: "not-received", why, next }];
 }
 
 /** Finds the problems with embargoes that are not decrypted yet. */
-export async function embargoFindings(sources: Sources): Promise<readonly Finding[]> {
-  const encrypted = (await embargoReports(sources)).filter((candidate) =>
-    isConfirmed(candidate, isClosed),
+export async function embargoFindings(sources: ReportSources): Promise<readonly SecretFinding[]> {
+  const encrypted = (await fetchEmbargoReports(sources)).filter((candidate) =>
+    isConfirmed(candidate, isStillEncrypted),
   );
   return encrypted.flatMap((reports) => {
     const [row] = reports.rows;
-    const next = `treat the release as disclosed, and publish it now (smalti embargo lift ${row.id.slice(0, 16)} --key FILE), or encrypt it again: ${embargoCure(row.id)}`;
+    const next = `treat the release as disclosed, and publish it now (smalti embargo lift ${row.id.slice(0, 16)} --key FILE), or encrypt it again: ${embargoRemedy(row.id)}`;
     return [
       ...embargoShareFindings(reports, sources.network),
       ...exposureFindings(reports, { what: embargoText(row), next }),
@@ -218,6 +228,6 @@ export async function embargoFindings(sources: Sources): Promise<readonly Findin
 }
 
 /** Finds the problems with threshold keys and with embargoes that are not decrypted yet. */
-export async function secretFindings(sources: Sources): Promise<readonly Finding[]> {
+export async function secretFindings(sources: ReportSources): Promise<readonly SecretFinding[]> {
   return (await Promise.all([keyFindings(sources), embargoFindings(sources)])).flat();
 }

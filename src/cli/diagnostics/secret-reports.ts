@@ -1,5 +1,5 @@
 import * as v from "valibot";
-import { mostOf } from "../../app/client/trees/index.ts";
+import { requestQuorum } from "../../app/client/trees/index.ts";
 import { askJson } from "../../app/shared/http/index.ts";
 import { isDigest, isPublicKey, limits, type PublicKey } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
@@ -33,7 +33,7 @@ export type KeyRow = v.InferOutput<typeof keySchema>;
 export type EmbargoRow = v.InferOutput<typeof embargoSchema>;
 
 /** What the servers report about one threshold key or embargo. None of it is verified. */
-export interface Reports<Row> {
+export interface ServerReports<Row> {
   /** One row from each server that lists it. */
   readonly rows: readonly [Row, ...Row[]];
   /** How many servers must report a fact for at least one of them to be honest. */
@@ -42,7 +42,7 @@ export interface Reports<Row> {
 
 /** Whether enough servers report a fact. */
 export function isConfirmed<Row>(
-  { rows, enough }: Reports<Row>,
+  { rows, enough }: ServerReports<Row>,
   fact: (row: Row) => boolean,
 ): boolean {
   return rows.filter(fact).length >= enough;
@@ -50,14 +50,14 @@ export function isConfirmed<Row>(
 
 /** The first row of a kind that enough servers report. */
 export function confirmedRow<Row>(
-  reports: Reports<Row>,
+  reports: ServerReports<Row>,
   kindOf: (row: Row) => unknown,
 ): Row | undefined {
   return reports.rows.find((row) => isConfirmed(reports, (other) => kindOf(other) === kindOf(row)));
 }
 
 /** The network, and the servers to query about it. */
-export interface Sources {
+export interface ReportSources {
   readonly network: Network;
   readonly servers: readonly string[];
   /** How many of them must report a fact. Default: `f + 1`, or all servers if there are fewer. */
@@ -68,14 +68,14 @@ export interface Sources {
 const timeoutMs = 3000;
 
 async function fetchReports<Row>(
-  { network, servers, enough = Math.min(network.faults.f + 1, servers.length) }: Sources,
+  { network, servers, enough = Math.min(network.faults.f + 1, servers.length) }: ReportSources,
   list: {
     readonly path: string;
     readonly parse: (json: unknown) => readonly Row[];
     readonly idOf: (row: Row) => string;
   },
-): Promise<readonly Reports<Row>[]> {
-  const responses = await mostOf(servers, async (server, signal) =>
+): Promise<readonly ServerReports<Row>[]> {
+  const responses = await requestQuorum(servers, async (server, signal) =>
     list.parse(await askJson(`${server}/.smalti/v1/${list.path}`, { signal, timeoutMs })),
   );
   const byId = new Map<string, [Row, ...Row[]]>();
@@ -88,13 +88,15 @@ async function fetchReports<Row>(
     .map((rows) => ({ rows, enough }));
 }
 
-const keysSchema = v.object({ keys: v.pipe(v.array(keySchema), v.maxLength(limits.jointKeysMax)) });
+const keysSchema = v.object({
+  keys: v.pipe(v.array(keySchema), v.maxLength(limits.thresholdKeysMax)),
+});
 const embargoesSchema = v.object({
   embargoes: v.pipe(v.array(embargoSchema), v.maxLength(limits.embargoesMax)),
 });
 
 /** The threshold keys that enough servers list. */
-export function keyReports(sources: Sources): Promise<readonly Reports<KeyRow>[]> {
+export function fetchKeyReports(sources: ReportSources): Promise<readonly ServerReports<KeyRow>[]> {
   return fetchReports(sources, {
     path: "joint-keys",
     parse: (json) => v.parse(keysSchema, json).keys,
@@ -103,7 +105,9 @@ export function keyReports(sources: Sources): Promise<readonly Reports<KeyRow>[]
 }
 
 /** The embargoes that enough servers list. */
-export function embargoReports(sources: Sources): Promise<readonly Reports<EmbargoRow>[]> {
+export function fetchEmbargoReports(
+  sources: ReportSources,
+): Promise<readonly ServerReports<EmbargoRow>[]> {
   return fetchReports(sources, {
     path: "embargoes",
     parse: (json) => v.parse(embargoesSchema, json).embargoes,

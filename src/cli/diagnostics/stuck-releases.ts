@@ -1,6 +1,6 @@
 import type { EpochTrust, ListedEmbargo } from "../../app/client/trees/index.ts";
 import { embargoFindings, embargoText } from "./secret-findings.ts";
-import { isStuck, obstaclesOf, type Reason, settledReports } from "./waiting.ts";
+import { fetchStableReports, findObstacles, isStuck, type Reason } from "./waiting.ts";
 
 /** A problem with an embargo that needs manual action. */
 export interface EmbargoProblem extends Reason {
@@ -22,12 +22,12 @@ export async function embargoProblems(
   });
   // Only writers know why an update waits, and the caller may be able to reach readers only.
   const waiting = embargoes.some(({ phase }) => phase === "open")
-    ? await settledReports(trust).catch(() => undefined)
+    ? await fetchStableReports(trust).catch(() => undefined)
     : undefined;
   const decrypted = waiting?.updates.flatMap((update) => {
     const { embargo: id, tree } = update;
     if (id === undefined || !isStuck(update, waiting)) return [];
-    return obstaclesOf(update, waiting).map((reason) => {
+    return findObstacles(update, waiting).map((reason) => {
       const why = `${embargoText({ id, tree })} is decrypted, but its release is stuck: ${reason.why}`;
       return { ...reason, id, why, isStuck: true };
     });

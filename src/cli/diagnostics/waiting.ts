@@ -1,14 +1,14 @@
 import * as v from "valibot";
-import { askAny, type EpochTrust } from "../../app/client/trees/index.ts";
-import { askFields, askJson } from "../../app/shared/http/index.ts";
+import { type EpochTrust, requestAny } from "../../app/client/trees/index.ts";
+import { askJson, getJsonObject } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";
-import { stuckAmong, type Wait } from "../../core/time/index.ts";
+import { findDeadlocked, type WaitNode } from "../../core/time/index.ts";
 import {
   certifiedRules,
   type UnusableKey,
   unusableKeys,
 } from "../threshold-keys/signing-obstacles.ts";
-import { embargoCure } from "./secret-findings.ts";
+import { embargoRemedy } from "./secret-findings.ts";
 
 /** Why something is pending, and the next step that resolves it. */
 export interface Reason {
@@ -17,7 +17,7 @@ export interface Reason {
 }
 
 /** The subject of a query, and the reasons why it is pending. Without reasons, it is not pending. */
-export interface Explained {
+export interface Explanation {
   readonly what: string;
   readonly reasons: readonly Reason[];
 }
@@ -43,11 +43,11 @@ type Update = v.InferOutput<typeof updateSchema>;
 type Report = v.InferOutput<typeof reportSchema>;
 
 /** The writers' reports of pending updates. A writer that sent no valid report maps to `undefined`. */
-export interface Waiting {
+export interface PendingReports {
   /** How many writers must store an update. */
   readonly needed: number;
   /** The pending updates that at least `f + 1` writers report. */
-  readonly updates: readonly Ordered[];
+  readonly updates: readonly ReportedUpdate[];
   readonly writers: ReadonlyMap<string, Report | undefined>;
   /** Writers that sent no report, but respond to status requests. */
   readonly busy: ReadonlySet<string>;
@@ -60,7 +60,7 @@ export interface Waiting {
 }
 
 /** The part of a pending update that is replicated state, and so is the same on every host. */
-export type Ordered = Pick<
+export type ReportedUpdate = Pick<
   Update,
   | "id"
   | "tree"
@@ -80,7 +80,7 @@ const timeoutMs = { status: 1500, report: 3000 };
 async function fetchReports(
   { network }: EpochTrust,
   up: ReadonlySet<string>,
-): Promise<Pick<Waiting, "updates" | "writers">> {
+): Promise<Pick<PendingReports, "updates" | "writers">> {
   const { writers, faults } = network;
   const results = await Promise.all(
     writers.map(async ({ name, http }) => {
@@ -99,7 +99,7 @@ async function fetchReports(
       "NO_QUORUM",
       `only ${valid.length} of ${writers.length} writers reported pending updates; at least ${faults.f + 1} are needed. Try again, or see: smalti status`,
     );
-  const updates = orderedIn(valid, faults.f + 1);
+  const updates = confirmedUpdates(valid, faults.f + 1);
   return { updates, writers: new Map(results) };
 }
 
@@ -107,7 +107,7 @@ async function fetchReports(
 async function findResponsive({ network }: EpochTrust): Promise<ReadonlySet<string>> {
   const up = await Promise.all(
     network.writers.map(({ name, http }) =>
-      askFields(`${http}/.smalti/status.json`, { timeoutMs: timeoutMs.status }).then(
+      getJsonObject(`${http}/.smalti/status.json`, { timeoutMs: timeoutMs.status }).then(
         () => [name],
         () => [],
       ),
@@ -121,7 +121,10 @@ async function findResponsive({ network }: EpochTrust): Promise<ReadonlySet<stri
 }
 
 /** Returns the pending updates, with the facts that at least `enough` reports agree on. */
-export function orderedIn(valid: readonly Report[], enough: number): readonly Ordered[] {
+export function confirmedUpdates(
+  valid: readonly Report[],
+  enough: number,
+): readonly ReportedUpdate[] {
   const rowsByUpdate = new Map<string, Update[]>();
   for (const { updates } of valid)
     for (const update of new Map(updates.map((row) => [row.id, row])).values()) {
@@ -171,10 +174,10 @@ const opinionsSchema = v.object({
 async function fetchOpinions(
   writers: readonly { readonly http: string }[],
 ): Promise<ReadonlyMap<string, string>> {
-  const { answer: response } = await askAny(
+  const { response } = await requestAny(
     writers.map(({ http }) => http),
     (server, signal) => askJson<unknown>(`${server}/.smalti/opinions.json`, { signal }),
-  ).catch(() => ({ answer: undefined }));
+  ).catch(() => ({ response: undefined }));
   const parsed = v.safeParse(opinionsSchema, response);
   const rows = parsed.success ? parsed.output.reasons : [];
   return new Map(
@@ -192,7 +195,7 @@ const roundsMax = 5;
  * after its request was sent, so all these waits existed at the moment between the two rounds. Facts from different
  * moments could show a phantom deadlock.
  */
-export async function settledReports(trust: EpochTrust): Promise<Waiting> {
+export async function fetchStableReports(trust: EpochTrust): Promise<PendingReports> {
   const { writers, quorum } = trust.network;
   const up = await findResponsive(trust);
   let latest = await fetchReports(trust, up);
@@ -211,7 +214,7 @@ export async function settledReports(trust: EpochTrust): Promise<Waiting> {
   return { ...waiting, unusableKeys: await unusableKeys(rules, trust, servers) };
 }
 
-function waitsKey({ writers }: Pick<Waiting, "writers">): string {
+function waitsKey({ writers }: Pick<PendingReports, "writers">): string {
   const all = [...writers].map(([name, report]) => [
     name,
     report?.updates.map(({ id, heldBy, missingApprovals, lacks }) => [
@@ -229,7 +232,10 @@ function waitsKey({ writers }: Pick<Waiting, "writers">): string {
  * those waits for any writer that has the content it lacks. Returns `some` if a reachable writer can end the wait,
  * `silent` if only an unreachable one might, and `none` if no writer can.
  */
-export function hopeOf(update: Ordered, waiting: Waiting): "some" | "silent" | "none" {
+export function findWaitResolver(
+  update: ReportedUpdate,
+  waiting: PendingReports,
+): "some" | "silent" | "none" {
   const { needed, writers, busy } = waiting;
   const missing = needed - update.heldBy.length;
   const others = [...writers.keys()].filter((name) => !update.heldBy.includes(name));
@@ -237,8 +243,8 @@ export function hopeOf(update: Ordered, waiting: Waiting): "some" | "silent" | "
     report === undefined && !busy.has(name) ? [name] : [],
   );
   const isDeadlocked = (mayReturn: boolean): boolean => {
-    const waits = new Map<string, Wait>([[update.id, { needs: missing, of: others }]]);
-    for (const name of unreachable) if (!mayReturn) waits.set(name, { needs: 1, of: [] });
+    const waits = new Map<string, WaitNode>([[update.id, { needs: missing, on: others }]]);
+    for (const name of unreachable) if (!mayReturn) waits.set(name, { needs: 1, on: [] });
     for (const name of others) {
       const lacks = findRow(update, writers.get(name))?.lacks;
       if (lacks === undefined) continue;
@@ -246,21 +252,21 @@ export function hopeOf(update: Ordered, waiting: Waiting): "some" | "silent" | "
       const providers = writersWithBlob(update, lacks.digest, waiting).map(
         (source) => `content of ${source}`,
       );
-      waits.set(name, { needs: 1, of: [...providers, ...unreachable] });
+      waits.set(name, { needs: 1, on: [...providers, ...unreachable] });
     }
-    return missing > 0 && stuckAmong(waits).has(update.id);
+    return missing > 0 && findDeadlocked(waits).has(update.id);
   };
   return isDeadlocked(true) ? "none" : isDeadlocked(false) ? "silent" : "some";
 }
 
-const findRow = ({ id }: Ordered, report: Report | undefined): Update | undefined =>
+const findRow = ({ id }: ReportedUpdate, report: Report | undefined): Update | undefined =>
   report?.updates.find((other) => other.id === id);
 
 /** The writers that appear to have a blob of an update. Each report names only the first blob that its writer lacks. */
 function writersWithBlob(
-  update: Ordered,
+  update: ReportedUpdate,
   digest: string,
-  { writers, busy }: Waiting,
+  { writers, busy }: PendingReports,
 ): readonly string[] {
   return [...writers].flatMap(([name, report]) => {
     const own = findRow(update, report);
@@ -269,7 +275,7 @@ function writersWithBlob(
 }
 
 /** Explains what an update is waiting for. */
-export function aboutUpdate(update: Ordered, waiting: Waiting): Explained {
+export function explainUpdate(update: ReportedUpdate, waiting: PendingReports): Explanation {
   const { needed } = waiting;
   const { id, tree, publisher, heldBy, missingApprovals } = update;
   const reasons: Reason[] = [];
@@ -281,7 +287,7 @@ export function aboutUpdate(update: Ordered, waiting: Waiting): Explained {
   if (heldBy.length < needed) reasons.push(...explainReplication(update, waiting));
   if (update.unsigned !== undefined) reasons.push(...explainSigning(update, waiting));
   const prefix = isStuck(update, waiting) ? "it is stuck: " : "";
-  for (const reason of obstaclesOf(update, waiting))
+  for (const reason of findObstacles(update, waiting))
     reasons.push({ ...reason, why: prefix + reason.why });
   const origin =
     update.embargo === undefined
@@ -292,21 +298,21 @@ export function aboutUpdate(update: Ordered, waiting: Waiting): Explained {
 }
 
 /** Whether an update needs manual action to be published. With a signing timeout, it is published eventually. */
-export function isStuck(update: Ordered, waiting: Waiting): boolean {
-  return !hasTimeout(update) && obstaclesOf(update, waiting).length > 0;
+export function isStuck(update: ReportedUpdate, waiting: PendingReports): boolean {
+  return !hasTimeout(update) && findObstacles(update, waiting).length > 0;
 }
 
-const hasTimeout = ({ forbidden, unsigned }: Ordered): boolean =>
+const hasTimeout = ({ forbidden, unsigned }: ReportedUpdate): boolean =>
   forbidden === undefined && unsigned?.untilMs !== undefined;
 
 /** The obstacles that keep an update from being published although the writers store it. Each needs manual action. */
-export function obstaclesOf(
-  update: Ordered,
-  { unusableKeys: keys = [] }: Waiting,
+export function findObstacles(
+  update: ReportedUpdate,
+  { unusableKeys: keys = [] }: PendingReports,
 ): readonly Reason[] {
   const { tree, publisher, unsigned, embargo, forbidden } = update;
   const obstacles: Required<Reason>[] = [];
-  const withdraw = embargo === undefined ? "" : `${embargoCure(embargo)}; or `;
+  const withdraw = embargo === undefined ? "" : `${embargoRemedy(embargo)}; or `;
   if (forbidden !== undefined)
     obstacles.push({
       why: `its publisher may no longer write ${forbidden}`,
@@ -322,7 +328,7 @@ export function obstaclesOf(
 }
 
 /** Why the writers have not signed the files of an update yet. */
-function explainSigning(update: Ordered, waiting: Waiting): readonly Reason[] {
+function explainSigning(update: ReportedUpdate, waiting: PendingReports): readonly Reason[] {
   const { id, unsigned } = update;
   const { writers } = waiting;
   const { untilMs } = unsigned ?? {};
@@ -336,11 +342,11 @@ function explainSigning(update: Ordered, waiting: Waiting): readonly Reason[] {
       : [{ why: `${name}: ${problem}` }];
   });
   const why = `until the writers have signed its files${deadlineText}`;
-  if (obstaclesOf(update, waiting).length > 0) return [{ why }, ...problems];
+  if (findObstacles(update, waiting).length > 0) return [{ why }, ...problems];
   return [{ why, next: "check that the current writers have the key: smalti key ls" }, ...problems];
 }
 
-function explainReplication(update: Ordered, waiting: Waiting): readonly Reason[] {
+function explainReplication(update: ReportedUpdate, waiting: PendingReports): readonly Reason[] {
   const { needed, writers } = waiting;
   const { heldBy } = update;
   const holdersText =
@@ -357,7 +363,7 @@ function explainReplication(update: Ordered, waiting: Waiting): readonly Reason[
         next: "publish it again",
       },
     ],
-  }[hopeOf(update, waiting)];
+  }[findWaitResolver(update, waiting)];
   return [
     {
       why: `until ${needed - heldBy.length} more of the writers store all of its content; ${holdersText}`,
@@ -376,7 +382,7 @@ function explainUnreachable(name: string, opinion: string | undefined): Reason {
 function explainWriter(
   name: string,
   report: Report | undefined,
-  { update, waiting }: { readonly update: Ordered; readonly waiting: Waiting },
+  { update, waiting }: { readonly update: ReportedUpdate; readonly waiting: PendingReports },
 ): Reason {
   if (waiting.busy.has(name)) return { why: `${name} is too busy to report what it is missing` };
   if (report === undefined) return explainUnreachable(name, waiting.opinions.get(name));

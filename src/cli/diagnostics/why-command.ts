@@ -1,19 +1,25 @@
 import type { Command } from "commander";
-import { HttpWay, RegisterClient } from "../../app/client/registers/index.ts";
+import { HttpRegisterTransport, RegisterClient } from "../../app/client/registers/index.ts";
 import { type EpochTrust, listEmbargoes } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, isDigest } from "../../core/base/index.ts";
 import { unsealedTreeName } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";
-import { type CommonOptions, serversOf, withOutput, withTrust } from "../lib/context.ts";
-import { note, say, sayJson } from "../lib/output.ts";
-import { epochReport, newestTrust } from "../members/change.ts";
+import { type CommonOptions, selectServers, withOutput, withTrust } from "../lib/context.ts";
+import { printJson, printLine, printStderr } from "../lib/output.ts";
+import { fetchEpochReport, loadNewestTrust } from "../members/change.ts";
 import { certifiedRules, unusableKeys } from "../threshold-keys/signing-obstacles.ts";
 import { splitTarget } from "../trees/reading.ts";
-import { isDone, outcomeOf, relationOf, type Way, wayOf } from "./before.ts";
-import { embargoText, isClosed } from "./secret-findings.ts";
+import {
+  compareCausally,
+  fetchOutcome,
+  fetchTimeline,
+  isDone,
+  type UpdateTimeline,
+} from "./before.ts";
+import { embargoText, isStillEncrypted } from "./secret-findings.ts";
 import { embargoProblems } from "./stuck-releases.ts";
-import { aboutUpdate, type Explained, type Reason, settledReports } from "./waiting.ts";
+import { type Explanation, explainUpdate, fetchStableReports, type Reason } from "./waiting.ts";
 
 /** `smalti why`: explains what an update, a change, a tree or a register is waiting for. */
 export function whyCommand(program: Command): void {
@@ -36,15 +42,15 @@ interface WhyOptions extends CommonOptions {
 }
 
 async function why(target: string, options: WhyOptions): Promise<void> {
-  const trust = await newestTrust(options);
+  const trust = await loadNewestTrust(options);
   if (options.before !== undefined) return compare([target, options.before], trust, options);
   const explanations = await explain(target, trust, options);
-  if (options.output === "json") return sayJson(explanations);
+  if (options.output === "json") return printJson(explanations);
   for (const { what: subject, reasons } of explanations) {
-    say(reasons.length === 0 ? pc.green(subject) : `${pc.yellow(subject)}, and is waiting:`);
+    printLine(reasons.length === 0 ? pc.green(subject) : `${pc.yellow(subject)}, and is waiting:`);
     for (const { why: reason, next } of reasons) {
-      say(`- ${reason}`);
-      if (next !== undefined) say(`  ${next}`);
+      printLine(`- ${reason}`);
+      if (next !== undefined) printLine(`  ${next}`);
     }
   }
 }
@@ -53,13 +59,13 @@ async function explain(
   target: string,
   trust: EpochTrust,
   options: CommonOptions,
-): Promise<readonly Explained[]> {
+): Promise<readonly Explanation[]> {
   if (target.startsWith("ref:")) return [await explainRegister(target.slice("ref:".length), trust)];
-  const waiting = await settledReports(trust);
+  const waiting = await fetchStableReports(trust);
   if (!waiting.isSettled)
-    note("smalti: the state is changing quickly, so this report may already be out of date");
+    printStderr("smalti: the state is changing quickly, so this report may already be out of date");
   const { tree } = splitTarget(target);
-  const servers = serversOf(options, trust);
+  const servers = selectServers(options, trust);
   const updates = waiting.updates.filter(
     (update) =>
       update.tree === tree || matchesId(update.id, target) || matchesId(update.embargo, target),
@@ -67,7 +73,7 @@ async function explain(
   const pending = [...(await explainEmbargoes(target, trust, servers))];
   // Lagging writers still list updates that have finished.
   for (const update of updates)
-    if (!(await isDone(update.id, trust.network))) pending.push(aboutUpdate(update, waiting));
+    if (!(await isDone(update.id, trust.network))) pending.push(explainUpdate(update, waiting));
   if (pending.length > 0) return pending;
   if (/^[0-9a-f]{8,64}$/.test(target)) {
     const explanation =
@@ -96,10 +102,11 @@ async function explainEmbargoes(
   target: string,
   trust: EpochTrust,
   servers: readonly string[],
-): Promise<readonly Explained[]> {
+): Promise<readonly Explanation[]> {
   const { tree } = splitTarget(target);
   const encrypted = (await listEmbargoes(trust, servers)).filter(
-    (row) => isClosed(row) && (unsealedTreeName(row.tree) === tree || matchesId(row.id, target)),
+    (row) =>
+      isStillEncrypted(row) && (unsealedTreeName(row.tree) === tree || matchesId(row.id, target)),
   );
   const problems = await embargoProblems(encrypted, trust, servers);
   return encrypted.map((row) => {
@@ -127,22 +134,27 @@ async function compare(
       "USAGE",
       "--before needs the full ids of both updates; list them with: smalti log -o json",
     );
-  const [timelineA, timelineB] = [await wayOf(a, trust.network), await wayOf(b, trust.network)];
-  const { relation, chain } = await relationOf(timelineA, timelineB, trust);
-  if (options.output === "json") return sayJson({ relation, chain, ways: [timelineA, timelineB] });
+  const [timelineA, timelineB] = [
+    await fetchTimeline(a, trust.network),
+    await fetchTimeline(b, trust.network),
+  ];
+  const { relation, chain } = await compareCausally(timelineA, timelineB, trust);
+  if (options.output === "json")
+    return printJson({ relation, chain, ways: [timelineA, timelineB] });
   const [first, last] = relation === "after" ? [b, a] : [a, b];
   const names = [first.slice(0, 16), last.slice(0, 16)] as const;
-  if (relation === "together") return say(`both are in the same block: ${names.join(" and ")}`);
-  say(
+  if (relation === "together")
+    return printLine(`both are in the same block: ${names.join(" and ")}`);
+  printLine(
     relation === "concurrent"
       ? `concurrent: neither update's writer had seen the other update: ${names.join(" and ")}`
       : `${names[0]} happened before ${names[1]}, whose writer had seen it`,
   );
-  if (chain.length > 0) say(`through the blocks of ${chain.join(", ")}`);
+  if (chain.length > 0) printLine(`through the blocks of ${chain.join(", ")}`);
 }
 
 /** Formats the timeline of a finished update, with the last writer that it waited for. */
-function stepsText({ steps, doneMs, endedBy }: Way): readonly string[] {
+function stepsText({ steps, doneMs, endedBy }: UpdateTimeline): readonly string[] {
   const [first] = steps;
   if (first === undefined) return [];
   const after = (atMs: number): string => `+${((atMs - first.atMs) / 1000).toFixed(3)} s`;
@@ -161,10 +173,10 @@ function stepsText({ steps, doneMs, endedBy }: Way): readonly string[] {
 async function explainFinished(
   id: string,
   { network }: EpochTrust,
-): Promise<Explained | undefined> {
-  const outcome = isDigest(id) ? await outcomeOf(id, network) : undefined;
+): Promise<Explanation | undefined> {
+  const outcome = isDigest(id) ? await fetchOutcome(id, network) : undefined;
   if (outcome === undefined || !isDigest(id)) return undefined;
-  const timeline = await wayOf(id, network).catch(() => undefined);
+  const timeline = await fetchTimeline(id, network).catch(() => undefined);
   const steps = timeline === undefined ? [] : stepsText(timeline);
   return { what: [`it is done: ${outcome}`, ...steps].join("\n"), reasons: [] };
 }
@@ -175,8 +187,8 @@ async function explainChange(
   text: string,
   trust: EpochTrust,
   options: CommonOptions,
-): Promise<Explained | undefined> {
-  const { proposals, planned, joining, nowMs } = await epochReport(options, trust);
+): Promise<Explanation | undefined> {
+  const { proposals, planned, joining, nowMs } = await fetchEpochReport(options, trust);
   const proposal = proposals.find(({ id }) => id.startsWith(text));
   if (proposal !== undefined) {
     const hours = Math.max(0, (proposal.untilMs - nowMs) / 3_600_000).toFixed(1);
@@ -201,9 +213,9 @@ async function explainChange(
 
 // ── registers ──
 
-async function explainRegister(name: string, trust: EpochTrust): Promise<Explained> {
+async function explainRegister(name: string, trust: EpochTrust): Promise<Explanation> {
   const client = new RegisterClient({
-    way: new HttpWay(trust),
+    way: new HttpRegisterTransport(trust),
     verifier: trust.verifier,
     timeoutMs: 3000,
   });

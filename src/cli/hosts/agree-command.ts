@@ -2,7 +2,7 @@ import { writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
 import { homeOf, loadGenesis, memberFault } from "../../app/host/config/index.ts";
-import { type Agreed, holdCeremony } from "../../app/host/setup/index.ts";
+import { type CeremonyResult, runCeremony } from "../../app/host/setup/index.ts";
 import {
   ConfigError,
   formatJoinRequest,
@@ -19,12 +19,12 @@ import {
 import { Ed25519Verifier, type Signer } from "../../core/crypto/index.ts";
 import { type LoadedKey, loadKeyFile } from "../../io/files/index.ts";
 import { type CommonOptions, homeDirectory, withHome } from "../lib/context.ts";
-import { note, say } from "../lib/output.ts";
-import { publicKeyIn } from "../lib/public-key.ts";
-import { type CeremonyFlags, ceremonyOf, withCeremony } from "./ceremony-flags.ts";
+import { printLine, printStderr } from "../lib/output.ts";
+import { parsePastedKey } from "../lib/public-key.ts";
+import { type CeremonyFlags, ceremonySettings, withCeremony } from "./ceremony-flags.ts";
 import {
-  entryIn,
   type GenesisFlags,
+  readWriterEntry,
   refuseUnreachable,
   withGenesis,
   writeGenesis,
@@ -61,21 +61,21 @@ export function agreeCommand(genesis: Command): void {
 }
 
 async function agree(options: AgreeFlags): Promise<void> {
-  const entry = await entryIn(options.writer);
+  const entry = await readWriterEntry(options.writer);
   const keys = await loadWriterKeys(options, entry);
   const { name, consensus, rule = "", threshold = 0, epoch } = options;
   const { embargoes = false, jointKeys = false } = options;
-  const administrators = (options.administrator ?? []).map(publicKeyIn).sort();
+  const administrators = (options.administrator ?? []).map(parsePastedKey).sort();
   const verifier = new Ed25519Verifier();
   const { protocol } = options;
   const plan = { name, administrators, threshold, consensus, rule, epoch };
   // Earlier releases compare and sign this plan too, so version 1 keeps their form. Later versions ignore both flags.
   const rules = protocol === protocolVersions.oldest ? { embargoes, jointKeys } : { protocol };
-  const agreed = await holdCeremony({
+  const agreed = await runCeremony({
     plan: { ...plan, ...rules },
     signer: keys.node,
     verifier,
-    ...ceremonyOf(options, entry.nodeKey),
+    ...ceremonySettings(options, entry.nodeKey),
     // The signatures prove possession of all three keys, and are valid for this ceremony only.
     value: (ceremony) => {
       const request = formatJoinRequest(ceremony, signJoinRequest(ceremony, entry, keys));
@@ -87,7 +87,7 @@ async function agree(options: AgreeFlags): Promise<void> {
   const writers = await collectWriters(agreed, { verifier, out: options.out });
   await writeGenesis(writers, options.at, { ...options, administrator: administrators });
   const { group } = await loadGenesis(options.out);
-  say(`all agreed after ${agreed.rounds} rounds; the network's identity is ${group}`);
+  printLine(`all agreed after ${agreed.rounds} rounds; the network's identity is ${group}`);
 }
 
 /** Loads the keys that an entry names. Throws KEY_*, USAGE. */
@@ -124,13 +124,13 @@ interface EntryCheckOptions {
  * conflicts.
  */
 async function collectWriters(
-  agreed: Agreed,
+  agreed: CeremonyResult,
   options: EntryCheckOptions,
 ): Promise<readonly Member[]> {
   const { decisions, ceremony } = agreed;
   const writers: Member[] = [];
   const problems: string[] = [];
-  for (const [key, { value, said: signedValues }] of decisions) {
+  for (const [key, { value, signedValues }] of decisions) {
     const entry = parseEntry(value, { key, ceremony, verifier: options.verifier });
     if (typeof entry !== "string") writers.push(entry);
     if (signedValues.length > 1)
@@ -145,7 +145,7 @@ async function collectWriters(
       "NO_AGREEMENT",
       `the ceremony failed, and no genesis was written\n  ${problems.join("\n  ")}`,
     );
-  for (const problem of problems) note(`smalti: ${problem}`);
+  for (const problem of problems) printStderr(`smalti: ${problem}`);
   return writers;
 }
 
@@ -156,7 +156,7 @@ function parseEntry(
     key,
     ceremony,
     verifier,
-  }: Pick<Agreed, "ceremony"> & { key: string } & Pick<EntryCheckOptions, "verifier">,
+  }: Pick<CeremonyResult, "ceremony"> & { key: string } & Pick<EntryCheckOptions, "verifier">,
 ): Member | string {
   if (value === undefined) return "did not reach enough of the other operators";
   try {

@@ -4,7 +4,7 @@ import { loadConfig } from "../../app/host/config/index.ts";
 import { askJson } from "../../app/shared/http/index.ts";
 import type { BlobsReport } from "../../io/ports/index.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
-import { bytesText, note, say, sayJson, sayTable } from "../lib/output.ts";
+import { bytesText, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 
 type Report = Pick<BlobsReport, "in"> & Partial<BlobsReport>;
@@ -54,7 +54,7 @@ async function migrate(destination: string, options: CommonOptions): Promise<voi
       const { waiting = 0, trouble = "" } = report;
       total = Math.max(total, waiting);
       bar.update(total - waiting, total);
-      if (trouble !== "" && trouble !== lastTrouble) note(`smalti: ${trouble}; retrying`);
+      if (trouble !== "" && trouble !== lastTrouble) printStderr(`smalti: ${trouble}; retrying`);
       lastTrouble = trouble;
       await sleep(1000);
       report = await requestReport(options);
@@ -64,17 +64,17 @@ async function migrate(destination: string, options: CommonOptions): Promise<voi
   }
   printReport(report, options);
   if (destination === "disk" && options.output !== "json")
-    say(
+    printLine(
       "all content is on the disk again; remove [blobs] s3 from the config before the next start",
     );
 }
 
 function printReport(report: Report, { output }: CommonOptions): void {
-  if (output === "json") return sayJson(report);
+  if (output === "json") return printJson(report);
   const { where = "", files = 0, bytes = 0, hereBytes = 0, waiting = 0, trouble } = report;
   if (where === "")
-    return say("all content is on this disk; the config names no bucket ([blobs] s3)");
-  sayTable(
+    return printLine("all content is on this disk; the config names no bucket ([blobs] s3)");
+  printTable(
     ["", ""],
     [
       ["bucket", where],

@@ -1,16 +1,16 @@
 import type { Command } from "commander";
 import { splitEndpoint } from "../../app/host/config/index.ts";
-import type { CeremonyOptions, Other } from "../../app/host/setup/index.ts";
+import type { CeremonyOptions, CeremonyPeer } from "../../app/host/setup/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { isPublicKey, limits, type PublicKey } from "../../core/base/index.ts";
 import { secondsFlag } from "../lib/context.ts";
-import { note } from "../lib/output.ts";
+import { printStderr } from "../lib/output.ts";
 import { futureTime } from "../lib/time-flag.ts";
 import { endpointFlag } from "../trees/reading.ts";
 
 /** Options of a ceremony: a command that several operators run at the same time, to agree on a value. */
 export interface CeremonyFlags {
-  readonly with: readonly Other[];
+  readonly with: readonly CeremonyPeer[];
   readonly at: number;
   readonly listen: string;
   readonly round: number;
@@ -39,7 +39,10 @@ export function withCeremony(
   );
 }
 
-function participantFlag(text: string, previous: readonly Other[] = []): readonly Other[] {
+function participantFlag(
+  text: string,
+  previous: readonly CeremonyPeer[] = [],
+): readonly CeremonyPeer[] {
   const at = text.indexOf("@");
   const [key, http] = [text.slice(0, at), text.slice(at + 1).replace(/\/+$/, "")];
   if (isPublicKey(key) && /^https?:/.test(http) && URL.canParse(http))
@@ -48,7 +51,7 @@ function participantFlag(text: string, previous: readonly Other[] = []): readonl
 }
 
 /** Validates the options, and returns the ceremony's settings for the participant with the key `own`. Throws USAGE. */
-export function ceremonyOf(
+export function ceremonySettings(
   flags: CeremonyFlags,
   own: PublicKey,
 ): Pick<CeremonyOptions, "others" | "listen" | "startMs" | "roundMs" | "onProblem"> {
@@ -61,12 +64,14 @@ export function ceremonyOf(
       "USAGE",
       `--with must list each other participant once, and at most ${limits.committeeWritersMax - 1} of them`,
     );
-  note(`waiting for ${others.length} other participants until ${new Date(startMs).toISOString()}`);
+  printStderr(
+    `waiting for ${others.length} other participants until ${new Date(startMs).toISOString()}`,
+  );
   return {
     others,
     listen: splitEndpoint(listen),
     startMs,
     roundMs: round * 1000,
-    onProblem: ({ message }) => note(`smalti: ${message}`),
+    onProblem: ({ message }) => printStderr(`smalti: ${message}`),
   };
 }

@@ -23,7 +23,7 @@ import { CodedError, limits } from "../../core/base/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import { loadKeyFile } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
-import { bytesText, say, sayTable } from "../lib/output.ts";
+import { bytesText, printLine, printTable } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 
 /** Path of the running program, which also runs the hosts. */
@@ -48,11 +48,11 @@ class Demo {
 
   step(text: string): void {
     const seconds = ((performance.now() - this.#startedAt) / 1000).toFixed(1).padStart(5);
-    say(`\n${pc.dim(`${seconds} s`)}  ${pc.bold(text)}`);
+    printLine(`\n${pc.dim(`${seconds} s`)}  ${pc.bold(text)}`);
   }
 
   fact(text: string): void {
-    say(`         ${pc.green("✓")} ${text}`);
+    printLine(`         ${pc.green("✓")} ${text}`);
   }
 
   host(name: string): TestnetHost {
@@ -153,7 +153,7 @@ class Demo {
     const known = rows
       .flatMap((status) => status ?? [])
       .sort((a, b) => b.role.localeCompare(a.role) || a.moniker.localeCompare(b.moniker));
-    sayTable(
+    printTable(
       ["         host", "role", "height", "root of all trees"],
       known.map((status) => [
         `         ${status.moniker}`,
@@ -266,14 +266,14 @@ interface DemoOptions {
 /** Leaves the network running with one dead writer and one dishonest reader, and prints its URLs. */
 async function keepRunning(demo: Demo, net: Testnet): Promise<void> {
   await demo.kill("w3");
-  say("\nThe network keeps running (Ctrl-C ends it). w3 is dead, and r1 lies:");
-  sayTable(
+  printLine("\nThe network keeps running (Ctrl-C ends it). w3 is dead, and r1 lies:");
+  printTable(
     ["host", "role", "browse"],
     net.hosts.map((host) => [host.name, host.role, `${host.http}/${tree}/`]),
   );
-  say("");
-  say(`In a terminal:  node ${main} status --home ${net.directory}`);
-  say(`In a browser:   ${pc.bold(`${demo.host("r0").http}/.smalti/console.html`)}`);
+  printLine("");
+  printLine(`In a terminal:  node ${main} status --home ${net.directory}`);
+  printLine(`In a browser:   ${pc.bold(`${demo.host("r0").http}/.smalti/console.html`)}`);
 }
 
 async function run(source: string, { keep, consensus }: DemoOptions): Promise<void> {

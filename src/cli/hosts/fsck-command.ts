@@ -5,7 +5,7 @@ import { CodedError } from "../../core/base/index.ts";
 import { rebuildWarning } from "../../io/ports/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
-import { bytesText, say, sayJson } from "../lib/output.ts";
+import { bytesText, printJson, printLine } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 
 interface FsckFlags extends CommonOptions {
@@ -38,7 +38,7 @@ async function run(options: FsckFlags): Promise<void> {
     servers: options.repair === true ? await neighbours(directory, options) : [],
     onFile: (done, total) => bar.update(done, total),
   }).finally(() => bar.stop());
-  if (options.output === "json") sayJson(report);
+  if (options.output === "json") printJson(report);
   else printReport(report);
   const unrepaired = report.problems.filter(({ isRepaired }) => !isRepaired);
   if (unrepaired.length === 0) return;
@@ -58,10 +58,12 @@ async function neighbours(directory: string, options: FsckFlags): Promise<readon
 }
 
 function printReport({ leaves, heights, directories, files, bytes, problems }: FsckReport): void {
-  say(
+  printLine(
     `${leaves} leaves, ${heights} heights, ${directories} directory nodes, ${files} files (${bytesText(bytes)}) checked`,
   );
   for (const { kind, what, detail, isRepaired } of problems)
-    say(`${isRepaired ? pc.green("repaired") : pc.red("damaged")} ${kind} ${what}: ${detail}`);
-  if (problems.length === 0) say(pc.green("everything matches the log"));
+    printLine(
+      `${isRepaired ? pc.green("repaired") : pc.red("damaged")} ${kind} ${what}: ${detail}`,
+    );
+  if (problems.length === 0) printLine(pc.green("everything matches the log"));
 }

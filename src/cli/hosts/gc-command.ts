@@ -4,7 +4,7 @@ import type { CollectionReport } from "../../app/host/node/index.ts";
 import { askJson } from "../../app/shared/http/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
-import { bytesText, say, sayJson, sayTable } from "../lib/output.ts";
+import { bytesText, printJson, printLine, printTable } from "../lib/output.ts";
 
 /** Request timeout, milliseconds. Garbage collection of millions of files is slow. */
 const timeoutMs = 3_600_000;
@@ -31,10 +31,10 @@ async function collect(options: CommonOptions & { readonly dryRun?: boolean }): 
     body: JSON.stringify({ dry: isDry }),
     timeoutMs,
   });
-  if (options.output === "json") return sayJson({ ...report, isDry });
+  if (options.output === "json") return printJson({ ...report, isDry });
   const { heights, blobs, removed, removedBytes, freedBytes, missing, fetched } = report;
   const more = heights.more.length === 0 ? "" : `, and ${heights.more.join(", ")}`;
-  sayTable(
+  printTable(
     ["", ""],
     [
       ["heights kept", `${heights.from}…${heights.newest}${more} (heights = "${retain.heights}")`],
@@ -45,5 +45,7 @@ async function collect(options: CommonOptions & { readonly dryRun?: boolean }): 
     ],
   );
   if (missing > fetched && !isDry)
-    say(pc.yellow("no other host could supply the remaining missing content; try again later"));
+    printLine(
+      pc.yellow("no other host could supply the remaining missing content; try again later"),
+    );
 }

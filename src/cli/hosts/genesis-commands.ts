@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { agreeCommand } from "./agree-command.ts";
-import { entryIn, type GenesisFlags, withGenesis, writeGenesis } from "./write-genesis.ts";
+import { type GenesisFlags, readWriterEntry, withGenesis, writeGenesis } from "./write-genesis.ts";
 
 /** `smalti genesis`: creates the file from which a network starts, by one operator or in a ceremony. */
 export function genesisCommand(program: Command): void {
@@ -22,6 +22,6 @@ export function genesisCommand(program: Command): void {
 async function makeGenesis(
   options: GenesisFlags & { readonly writer: readonly string[] },
 ): Promise<void> {
-  const writers = await Promise.all(options.writer.map(entryIn));
+  const writers = await Promise.all(options.writer.map(readWriterEntry));
   await writeGenesis(writers, Date.now(), options);
 }

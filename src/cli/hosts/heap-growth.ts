@@ -14,7 +14,7 @@ const growthPercent = { large: 40, writer: 200, reader: 0 };
 const newestTestedV8 = 14;
 
 /** Makes V8 collect a large heap early, and a writer's small heap late (`docs/decisions/55-heap-growth.md`). */
-export function steerHeapGrowth({ role }: Pick<Config, "role">): void {
+export function tuneHeapGrowth({ role }: Pick<Config, "role">): void {
   if (Number.parseInt(process.versions.v8, 10) > newestTestedV8) return;
   const { getHeapSpaceStatistics, setFlagsFromString } = process.getBuiltinModule("node:v8");
   let percent = 0;

@@ -1,29 +1,36 @@
 import { join } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import {
+  genesisRoundTripFault,
   homeOf,
   lieKinds,
   loadConfig,
   loadGenesis,
   refuseUnreadableGenesis,
-  unreadablePart,
   version,
 } from "../../app/host/config/index.ts";
-import type { Outside } from "../../app/host/node/index.ts";
+import type { HostPorts } from "../../app/host/node/index.ts";
 import { createTestnet, type Lie } from "../../app/host/setup/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 import { loadKeyFile } from "../../io/files/index.ts";
-import { optimiseLaterIn } from "../cold-code.ts";
+import { deferOptimisationInReader } from "../cold-code.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
-import { exitCodeOf, exitCodes, note, say, sayJson, sayTable } from "../lib/output.ts";
+import {
+  exitCodeOf,
+  exitCodes,
+  printJson,
+  printLine,
+  printStderr,
+  printTable,
+} from "../lib/output.ts";
 import { withRules } from "../lib/protocol-flag.ts";
 import { natural } from "../trees/reading.ts";
 import { surviveHangup } from "./hangup.ts";
-import { steerHeapGrowth } from "./heap-growth.ts";
+import { tuneHeapGrowth } from "./heap-growth.ts";
 import { warnIfWeak } from "./weak-committee.ts";
-import { refuseUnreachable, ruleOf } from "./write-genesis.ts";
+import { parseCommitRule, refuseUnreachable } from "./write-genesis.ts";
 
 function writersFlag(text: string): number {
   const count = natural(text);
@@ -44,8 +51,8 @@ export function showNodeIdCommand(program: Command): void {
       join(homeOf(homeDirectory(options)).keysDirectory, "node.json"),
       "node",
     );
-    if (options.output === "json") sayJson({ nodeKey: publicKey });
-    else say(publicKey);
+    if (options.output === "json") printJson({ nodeKey: publicKey });
+    else printLine(publicKey);
   });
 }
 
@@ -83,17 +90,17 @@ export function testnetCommand(program: Command): void {
         ),
         ...(options.firstPort === undefined ? {} : { firstPort: options.firstPort }),
         ...(options.consensus === undefined ? {} : { consensus: options.consensus }),
-        ...(options.rule === undefined ? {} : { rule: ruleOf(options.rule) }),
+        ...(options.rule === undefined ? {} : { rule: parseCommitRule(options.rule) }),
         ...(options.faults === undefined ? {} : { faults: options.faults }),
       });
       warnIfWeak((await loadGenesis(net.genesisFile)).faults);
-      if (options.json) return sayJson(net);
-      sayTable(
+      if (options.json) return printJson(net);
+      printTable(
         ["host", "role", "http", "home"],
         net.hosts.map((host) => [host.name, host.role, host.http, host.home]),
       );
-      say(`\nstart each with      smalti start --home ${join(net.directory, "NAME")}`);
-      say(`then publish with    smalti publish DIR TREE --home ${net.directory}`);
+      printLine(`\nstart each with      smalti start --home ${join(net.directory, "NAME")}`);
+      printLine(`then publish with    smalti publish DIR TREE --home ${net.directory}`);
     });
 }
 
@@ -131,9 +138,11 @@ export function startCommand(program: Command): void {
   ).action(async (options: CommonOptions) => {
     surviveHangup();
     // Imported lazily: without the host's code, the other commands start in half the time.
-    const { outside, SplitReachedError, startNodeWithin } = await import(
-      "../../app/host/node/index.ts"
-    );
+    const {
+      defaultPorts: outside,
+      SplitReachedError,
+      startNodeWithPorts: startNodeWithin,
+    } = await import("../../app/host/node/index.ts");
     const stop = new Promise<undefined>((done) => {
       process.once("SIGTERM", () => done(undefined));
       process.once("SIGINT", () => done(undefined));
@@ -141,13 +150,13 @@ export function startCommand(program: Command): void {
     let failure: Error | undefined;
     const home = homeDirectory(options);
     const config = await loadConfig(home);
-    optimiseLaterIn(config);
-    steerHeapGrowth(config);
+    deferOptimisationInReader(config);
+    tuneHeapGrowth(config);
     do {
       const node = await startNodeWithin(home, (await faultyPorts(home)) ?? outside);
       failure = await Promise.race([stop, node.failed]);
       if (failure === undefined) return node.stop();
-      note(`smalti: ${failure.message}`);
+      printStderr(`smalti: ${failure.message}`);
       if (failure instanceof SplitReachedError) await node.stop();
     } while (failure instanceof SplitReachedError);
     process.exit(exitCodeOf(failure) === exitCodes.error ? exitCodes.error : exitCodeOf(failure));
@@ -158,7 +167,7 @@ export function startCommand(program: Command): void {
  * Returns the gateway and links of a host that misbehaves on purpose (`[unsafe] lie`), else `undefined`. Throws
  * CONFIG_*.
  */
-async function faultyPorts(home: string): Promise<Outside | undefined> {
+async function faultyPorts(home: string): Promise<HostPorts | undefined> {
   const { lie } = (await loadConfig(home)).unsafe;
   if (lie === "no") return undefined;
   const { lyingOutside } = await import("../../../testing/faults/index.ts");
@@ -183,9 +192,12 @@ export function configCommands(program: Command): void {
       refuseUnreachable(name, http, address);
     const { publicKey } = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
     if (settings.role === "writer" || settings.blobs.s3 !== undefined) {
-      const { blobsOf, checkFirstRole, checkRoleKeys, isFounding } = await import(
-        "../../app/host/node/index.ts"
-      );
+      const {
+        blobStoreOptions: blobsOf,
+        checkFirstRole,
+        checkRoleKeys,
+        isFounding,
+      } = await import("../../app/host/node/index.ts");
       refuseUnreadableGenesis(network, {
         source: home.genesisFile,
         isFounding: await isFounding(home, { network, nodeKey: publicKey }),
@@ -202,22 +214,22 @@ export function configCommands(program: Command): void {
       group: network.group,
       writers: network.writers.length,
     };
-    if (options.output === "json") sayJson(result);
+    if (options.output === "json") printJson(result);
     else
-      say(
+      printLine(
         `${home.configFile} is valid (${settings.role} of ${network.genesis.name}, ${network.writers.length} writers, version ${version})`,
       );
   });
   withOutput(
     withHome(config.command("show").description("show the configuration with all defaults")),
-  ).action(async (options: CommonOptions) => sayJson(await loadConfig(homeDirectory(options))));
+  ).action(async (options: CommonOptions) => printJson(await loadConfig(homeDirectory(options))));
 }
 
 /** Warns about an invalid genesis that an earlier release accepted. The genesis of a running network cannot change. */
 function warnIfUnreadable(network: Network): void {
-  const fault = unreadablePart(network);
+  const fault = genesisRoundTripFault(network);
   if (fault === undefined) return;
-  note(
+  printStderr(
     `${fault}; correct the genesis if the network is new; if it is running, replace the entry before any restart or end of an epoch: smalti publisher grant, smalti member describe`,
   );
 }

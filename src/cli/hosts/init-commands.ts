@@ -3,19 +3,19 @@ import { join } from "node:path";
 import type { Command } from "commander";
 import {
   type ConfigInput,
-  checkedEndpoint,
   homeOf,
-  isAnyAddress,
+  isWildcardAddress,
   loadGenesis,
+  parseEndpointFlag,
   refuseUnreadableGenesis,
   splitEndpoint,
 } from "../../app/host/config/index.ts";
 import { createHome, genesisWriter } from "../../app/host/setup/index.ts";
 import { ConfigError, formatJoinRequest, parseGenesis } from "../../app/shared/genesis/index.ts";
-import { askBytes } from "../../app/shared/http/index.ts";
+import { getBytes } from "../../app/shared/http/index.ts";
 import { limits } from "../../core/base/index.ts";
 import { signJoinRequest } from "../../core/committee/index.ts";
-import { loadKeyFile, readSaved, replaceFile } from "../../io/files/index.ts";
+import { loadKeyFile, readUserText, replaceFile } from "../../io/files/index.ts";
 import {
   type CommonOptions,
   homeDirectory,
@@ -23,8 +23,8 @@ import {
   withHome,
   withOutput,
 } from "../lib/context.ts";
-import { note, say, sayJson } from "../lib/output.ts";
-import { type Labelled, labelFlag } from "../members/change.ts";
+import { printJson, printLine, printStderr } from "../lib/output.ts";
+import { type HostLabels, labelFlag } from "../members/change.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
 /** `smalti init`: creates a host's home directory. */
@@ -75,7 +75,7 @@ interface InitFlags extends CommonOptions {
   readonly netExternal?: string;
   readonly admin?: string;
   readonly join?: string;
-  readonly label?: Labelled;
+  readonly label?: HostLabels;
 }
 
 /** Returns the addresses that the host advertises. Throws USAGE if other hosts could not reach them. */
@@ -85,21 +85,21 @@ function advertisedAddresses(options: InitFlags): {
 } {
   const { listen, net, external, netExternal } = options;
   const [address, http] = [(netExternal ?? net).trim(), (external ?? `http://${listen}`).trim()];
-  checkedEndpoint(listen, "--listen");
-  checkedEndpoint(net, "--net");
-  if (options.admin !== undefined) checkedEndpoint(options.admin, "--admin");
-  checkedEndpoint(address, "--net-external");
+  parseEndpointFlag(listen, "--listen");
+  parseEndpointFlag(net, "--net");
+  if (options.admin !== undefined) parseEndpointFlag(options.admin, "--admin");
+  parseEndpointFlag(address, "--net-external");
   if (!URL.canParse(http) || !/^https?:$/.test(new URL(http).protocol))
     throw new ConfigError(
       "USAGE",
       `--external takes a URL like http://host.example:8080, not ${http}`,
     );
-  if (isAnyAddress(new URL(http).hostname))
+  if (isWildcardAddress(new URL(http).hostname))
     throw new ConfigError(
       "USAGE",
       `others cannot reach a host at ${http}; pass a public URL: --external http://host.example:8080`,
     );
-  if (isAnyAddress(splitEndpoint(address).host))
+  if (isWildcardAddress(splitEndpoint(address).host))
     throw new ConfigError(
       "USAGE",
       `others cannot reach a host at ${address}; pass a public address: --net-external host.example:26656`,
@@ -114,7 +114,7 @@ async function initJoining(options: InitFlags, url: string): Promise<void> {
   const from = url.replace(/\/+$/, "");
   const home = homeOf(homeDirectory(options));
   const genesisText =
-    options.genesis === undefined ? await fetchGenesis(from) : await readSaved(options.genesis);
+    options.genesis === undefined ? await fetchGenesis(from) : await readUserText(options.genesis);
   const source = options.genesis ?? from;
   const network = parseGenesis(genesisText, source);
   refuseUnreadableGenesis(network, { source, isFounding: false });
@@ -140,16 +140,16 @@ async function initJoining(options: InitFlags, url: string): Promise<void> {
   const request = formatJoinRequest(group, signJoinRequest(group, member, keys));
   await replaceFile(home.joinFile, request, 0o644);
   // Standard output is the request alone, so that it can be saved with `>`.
-  say(request.trimEnd());
+  printLine(request.trimEnd());
   if (options.output === "json") return;
-  note(
+  printStderr(
     `created ${home.directory}\nsend the request above to the administrators (smalti member add or replace)`,
   );
   if (options.genesis === undefined)
-    note(
+    printStderr(
       `the genesis came from ${from} and is not verified: confirm the network's identity ${group} with someone you trust`,
     );
-  note(
+  printStderr(
     `next: smalti start --home ${home.directory}; the host follows the network until the administrators admit it as a writer`,
   );
 }
@@ -158,7 +158,7 @@ const adminSection = ({ admin }: InitFlags): Pick<ConfigInput, "admin"> =>
   admin === undefined ? {} : { admin: { listen: admin } };
 
 async function fetchGenesis(url: string): Promise<string> {
-  const bytes = await askBytes(`${url}/.smalti/genesis.json`, limits.syncBytesMax);
+  const bytes = await getBytes(`${url}/.smalti/genesis.json`, limits.syncBytesMax);
   return Buffer.from(bytes).toString();
 }
 
@@ -189,12 +189,12 @@ async function init(options: InitFlags): Promise<void> {
   const identity = await createHome(home.directory, config);
   if (options.genesis !== undefined) await copyFile(options.genesis, home.genesisFile);
   const entry = role === "writer" ? genesisWriter(moniker, identity, advertised) : identity;
-  if (options.output === "json") return sayJson({ home: home.directory, ...entry });
-  say(`created ${home.directory}`);
+  if (options.output === "json") return printJson({ home: home.directory, ...entry });
+  printLine(`created ${home.directory}`);
   if (role === "writer")
-    say(`entry of this writer for smalti genesis make:\n${JSON.stringify(entry)}`);
+    printLine(`entry of this writer for smalti genesis make:\n${JSON.stringify(entry)}`);
   const start = `smalti start --home ${home.directory}`;
-  say(
+  printLine(
     options.genesis === undefined
       ? `next: copy the network's genesis to ${home.genesisFile}, then run: ${start}`
       : `next: ${start}`,

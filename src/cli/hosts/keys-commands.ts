@@ -5,8 +5,13 @@ import type { Command } from "commander";
 import * as v from "valibot";
 import { homeOf } from "../../app/host/config/index.ts";
 import { ConfigError, issueText } from "../../app/shared/genesis/index.ts";
-import { CodedError, fromBase64, savedText, toBase64 } from "../../core/base/index.ts";
-import { joinSecret, type SecretShare, sharesMax, splitSecret } from "../../core/secret/index.ts";
+import { CodedError, decodeTextFile, fromBase64, toBase64 } from "../../core/base/index.ts";
+import {
+  restoreSecret,
+  type SecretShare,
+  sharesMax,
+  splitSecret,
+} from "../../core/secret/index.ts";
 import {
   createKeyFile,
   createSecretFile,
@@ -15,7 +20,7 @@ import {
   readSecretBytes,
 } from "../../io/files/index.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
-import { note, say, sayJson, sayTable } from "../lib/output.ts";
+import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
 
 /** `smalti keys`: creates and lists keys, and splits one into shares. */
@@ -46,16 +51,16 @@ export function keysCommands(program: Command): void {
         options.out ?? join(homeOf(homeDirectory(options)).keysDirectory, `${role}.json`),
       );
       const key = await createKeyFile(path, role);
-      if (options.output === "json") sayJson({ role, publicKey: key.publicKey, file: path });
-      else say(`${key.publicKey}  ${path}`);
+      if (options.output === "json") printJson({ role, publicKey: key.publicKey, file: path });
+      else printLine(`${key.publicKey}  ${path}`);
     });
   withOutput(
     withHome(keys.command("ls").description("list the public keys in the home directory")),
   ).action(async (options: CommonOptions) => {
     const rows = await listKeys(options);
-    if (options.output === "json") sayJson(rows);
+    if (options.output === "json") printJson(rows);
     else
-      sayTable(
+      printTable(
         ["role", "public key", "file"],
         rows.map(({ role, publicKey, file }) => [role, publicKey, file]),
       );
@@ -103,7 +108,7 @@ const shareSchema = v.strictObject({
 });
 
 async function readShare(path: string): Promise<SecretShare> {
-  const text = savedText(await readForeignSecret(path), path);
+  const text = decodeTextFile(await readForeignSecret(path), path);
   const parsed = v.safeParse(
     v.pipe(v.string(), v.parseJson(undefined, "it is not JSON"), shareSchema),
     text,
@@ -137,9 +142,9 @@ function splitCommand(keys: Command): void {
       const directory = resolve(options.out ?? dirname(file));
       const shares = splitSecret(secret, { needs, of }, randomBytes);
       const files = await writeShares(join(directory, basename(file)), shares);
-      if (options.output === "json") return sayJson({ needs, files });
-      for (const path of files) say(path);
-      note(
+      if (options.output === "json") return printJson({ needs, files });
+      for (const path of files) printLine(path);
+      printStderr(
         `any ${needs} of them restore the key: give each share to a different person, then delete them from this machine`,
       );
     });
@@ -182,14 +187,14 @@ function joinCommand(keys: Command): void {
     .action(async (paths: readonly string[], options: CommonOptions & { out: string }) => {
       const shares = new Map<SecretShare, string>();
       for (const path of paths) shares.set(await readShare(path), path);
-      const joined = joinSecret([...shares.keys()]);
+      const joined = restoreSecret([...shares.keys()]);
       if (!joined.ok) throw new CodedError(joined.error.code, joined.error.detail);
       const wrong = joined.value.wrong.flatMap((share) => shares.get(share) ?? []);
       for (const path of wrong)
-        note(`smalti: ${path} is invalid or belongs to another key, and was not used`);
+        printStderr(`smalti: ${path} is invalid or belongs to another key, and was not used`);
       const file = resolve(options.out);
       await createSecretFile(file, joined.value.secret);
-      if (options.output === "json") sayJson({ file, wrong });
-      else say(file);
+      if (options.output === "json") printJson({ file, wrong });
+      else printLine(file);
     });
 }

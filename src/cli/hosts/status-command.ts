@@ -12,15 +12,15 @@ import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
   homeDirectory,
+  loadTrust,
   secondsFlag,
-  serversOf,
-  trustOf,
+  selectServers,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { exitCodes, note, say, sayJson, sayTable } from "../lib/output.ts";
-import { protocolIn, protocolLines, targetVersion } from "../lib/protocol-text.ts";
-import { drawOverlay, seeHosts } from "../members/overlay-view.ts";
+import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
+import { protocolLines, readProtocolStatus, targetVersion } from "../lib/protocol-text.ts";
+import { crawlHosts, drawOverlay } from "../members/overlay-view.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
 /** `smalti status`: the state of several hosts side by side. */
@@ -65,7 +65,7 @@ async function showHosts(
   for (;;) {
     const rows = await Promise.all(servers.map(statusRow));
     if (output === "json")
-      sayJson(rows.map(({ server, status, error }) => ({ ...(status ?? { error }), server })));
+      printJson(rows.map(({ server, status, error }) => ({ ...(status ?? { error }), server })));
     else {
       showStatus(rows, watch);
       showProtocol(rows);
@@ -105,7 +105,7 @@ async function waitUntilReady(servers: readonly string[], timeoutMs: number): Pr
     if (performance.now() > startMs + timeoutMs) return false;
     const reason = whyNotReady(rows, targetHeight);
     if (performance.now() > nextProgressMs && reason !== lastReason) {
-      note(`waiting for ${reason}`);
+      printStderr(`waiting for ${reason}`);
       [lastReason, nextProgressMs] = [reason, performance.now() + progressEveryMs];
     }
     newest = height;
@@ -133,9 +133,9 @@ async function showOverlay(
   servers: readonly string[],
   { output }: Pick<CommonOptions, "output">,
 ): Promise<void> {
-  const hosts = await seeHosts(servers);
-  if (output === "json") sayJson(hosts);
-  else for (const line of drawOverlay(hosts)) say(line);
+  const hosts = await crawlHosts(servers);
+  if (output === "json") printJson(hosts);
+  else for (const line of drawOverlay(hosts)) printLine(line);
 }
 
 /**
@@ -143,8 +143,8 @@ async function showOverlay(
  * in its subdirectories.
  */
 async function serversToShow(options: CommonOptions): Promise<readonly string[]> {
-  const trust = await trustOf(options);
-  const servers = serversOf(options, trust);
+  const trust = await loadTrust(options);
+  const servers = selectServers(options, trust);
   if (options.from !== undefined) return servers;
   const own = await ownServer(homeDirectory(options), trust);
   return [...new Set([...own, ...servers, ...(await hostsBelow(options))])];
@@ -213,7 +213,7 @@ function isStatus(json: unknown): json is HostStatus {
 function showStatus(rows: readonly StatusRow[], isWatch: boolean): void {
   if (isWatch && process.stdout.isTTY) process.stdout.write("\u001b[2J\u001b[H");
   const isMixed = new Set(rows.flatMap(({ status }) => status?.version ?? [])).size > 1;
-  sayTable(
+  printTable(
     ["host", "role", "height", "state", "commit", "round", "links", "opinions", "note"],
     rows.map(({ server, status, error }) => {
       if (status === undefined)
@@ -243,15 +243,15 @@ function showProtocol(rows: readonly StatusRow[]): void {
   const versioned = known.filter(({ protocol }) => protocol !== undefined);
   const [newest = known[0]] = versioned.toSorted((a, b) => b.commit - a.commit);
   if (newest === undefined) return;
-  const protocol = protocolIn(newest);
+  const protocol = readProtocolStatus(newest);
   const target = targetVersion(protocol);
   const notReady = rows.flatMap(({ server, status }) => {
     if (status === undefined) return target > protocol.version ? [`${server} (no response)`] : [];
-    return protocolIn(status).supported < target
+    return readProtocolStatus(status).supported < target
       ? [`${status.moniker} (release ${status.version})`]
       : [];
   });
-  for (const line of protocolLines(protocol, notReady)) say(line);
+  for (const line of protocolLines(protocol, notReady)) printLine(line);
 }
 
 /** Warns if the committee of the newest reported epoch tolerates no Byzantine writer. */

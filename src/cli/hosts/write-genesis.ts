@@ -1,17 +1,17 @@
 import { writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type Command, Option } from "commander";
-import { isAnyAddress, loadGenesis, splitEndpoint } from "../../app/host/config/index.ts";
-import { checkedGenesis, initialRules } from "../../app/host/setup/index.ts";
+import { isWildcardAddress, loadGenesis, splitEndpoint } from "../../app/host/config/index.ts";
+import { formatValidGenesis, initialRules } from "../../app/host/setup/index.ts";
 import { ConfigError, consensusOf, parseWriterEntry } from "../../app/shared/genesis/index.ts";
-import { jsonPart } from "../../core/base/index.ts";
+import { extractJsonObject } from "../../core/base/index.ts";
 import type { Member } from "../../core/committee/index.ts";
 import type { RuleName } from "../../core/dag/index.ts";
-import { readSaved } from "../../io/files/index.ts";
+import { readUserText } from "../../io/files/index.ts";
 import { lengthFlag } from "../lib/context.ts";
-import { note, say } from "../lib/output.ts";
+import { printLine, printStderr } from "../lib/output.ts";
 import { withRules } from "../lib/protocol-flag.ts";
-import { publicKeyIn } from "../lib/public-key.ts";
+import { parsePastedKey } from "../lib/public-key.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
 /** Adds the options that configure a new network. */
@@ -56,8 +56,8 @@ export interface GenesisFlags {
 }
 
 /** Reads a writer's entry from a file. Throws GENESIS_MALFORMED. */
-export async function entryIn(file: string): Promise<Member> {
-  return parseWriterEntry(jsonPart(await readSaved(file)), file);
+export async function readWriterEntry(file: string): Promise<Member> {
+  return parseWriterEntry(extractJsonObject(await readUserText(file)), file);
 }
 
 /** Checks and writes a genesis. The same arguments give the same bytes. Throws GENESIS_*, USAGE, NOT_EMPTY. */
@@ -66,17 +66,17 @@ export async function writeGenesis(
   timeMs: number,
   options: GenesisFlags,
 ): Promise<void> {
-  const administrators = (options.administrator ?? []).map(publicKeyIn);
+  const administrators = (options.administrator ?? []).map(parsePastedKey);
   for (const { name, http, address } of writers) refuseUnreachable(name, http, address);
   for (const [i, { name, nodeKey }] of writers.entries())
     if (writers.findIndex((other) => other.nodeKey === nodeKey) !== i)
       throw new ConfigError("USAGE", `the writer ${name} is listed twice in --writer`);
-  const text = checkedGenesis({
+  const text = formatValidGenesis({
     name: options.name,
     timeMs,
     ...consensusOf(writers.length, {
       consensus: options.consensus,
-      ...(options.rule === undefined ? {} : { rule: ruleOf(options.rule) }),
+      ...(options.rule === undefined ? {} : { rule: parseCommitRule(options.rule) }),
     }),
     writers,
     administrators,
@@ -93,17 +93,18 @@ export async function writeGenesis(
     );
   });
   if (administrators.length === 0)
-    note(
+    printStderr(
       "this network has no administrators: nobody can ever grant rights to publishers or change the committee (--administrator)",
     );
-  say(`wrote the genesis of ${writers.length} writers to ${resolve(options.out)}`);
+  printLine(`wrote the genesis of ${writers.length} writers to ${resolve(options.out)}`);
   warnIfWeak((await loadGenesis(options.out)).faults);
 }
 
 /** Throws GENESIS_ADDRESS if other hosts could not reach a writer's addresses. */
 export function refuseUnreachable(name: string, http: string, address: string): void {
-  const isHttp = !/\s/.test(http) && URL.canParse(http) && !isAnyAddress(new URL(http).hostname);
-  if (isHttp && !isAnyAddress(splitEndpoint(address).host)) return;
+  const isHttp =
+    !/\s/.test(http) && URL.canParse(http) && !isWildcardAddress(new URL(http).hostname);
+  if (isHttp && !isWildcardAddress(splitEndpoint(address).host)) return;
   throw new ConfigError(
     "GENESIS_ADDRESS",
     `others cannot reach the writer ${name} at ${JSON.stringify(http)} and ${address}; put public addresses into its entry (smalti init --external, --net-external)`,
@@ -111,7 +112,7 @@ export function refuseUnreachable(name: string, http: string, address: string): 
 }
 
 /** Parses the name of a commit rule. Throws USAGE. */
-export function ruleOf(text: string): RuleName {
+export function parseCommitRule(text: string): RuleName {
   if (text === "three" || text === "two" || text === "dual") return text;
   throw new ConfigError("USAGE", `--rule takes three, two or dual, not ${text}`);
 }

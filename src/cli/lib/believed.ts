@@ -1,9 +1,9 @@
-import { askMany, InOrder } from "../../app/shared/http/index.ts";
+import { fanOut, OrderedSelector } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
 
 /** Sends a request to all writers, and returns the first response that `f + 1` of them agree on. Throws NO_QUORUM. */
-export async function believed<T>(
+export async function confirmedResponse<T>(
   { writers, faults }: Network,
   request: (server: string, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
@@ -13,9 +13,9 @@ export async function believed<T>(
     "NO_QUORUM",
     `fewer than ${enough} writers gave the same response, so it cannot be trusted; try again, or see: smalti status`,
   );
-  const { answers: responses } = await askMany({
-    choice: new InOrder(writers, { atOnce: writers.length }),
-    ask: async ({ http }, { signal }) => {
+  const { responses } = await fanOut({
+    selector: new OrderedSelector(writers, { atOnce: writers.length }),
+    request: async ({ http }, { signal }) => {
       const response = await request(http, signal);
       const key = JSON.stringify(response);
       const count = (counts.get(key) ?? 0) + 1;

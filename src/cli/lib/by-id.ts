@@ -9,7 +9,7 @@ const digitsMin = 4;
  *
  * @param options - `what` names the items (`pending update`), and `next` is the advice in an error.
  */
-export function byId<T>(
+export function findByIdPrefix<T>(
   items: readonly T[],
   text: string,
   options: {

@@ -1,5 +1,5 @@
-import { askAny } from "../../app/client/trees/index.ts";
-import { askBytes, ServerError } from "../../app/shared/http/index.ts";
+import { requestAny } from "../../app/client/trees/index.ts";
+import { getBytes, ServerError } from "../../app/shared/http/index.ts";
 import {
   type ChangeList,
   changesDigest,
@@ -8,14 +8,14 @@ import {
 } from "../../core/mirror/index.ts";
 
 /** Fetches an update's change list from any server that has it, and verifies its digest. Throws NO_SERVER. */
-export async function changesOf(
+export async function fetchChangeList(
   { tree, changes }: Pick<UpdateRecord, "tree" | "changes">,
   servers: readonly string[],
 ): Promise<{ readonly bytes: Uint8Array; readonly list: ChangeList }> {
-  const { answer: response } = await askAny(servers, async (server, signal) => {
+  const { response } = await requestAny(servers, async (server, signal) => {
     const url = `${server}/.smalti/blob/sha256/${changes.digest}`;
     const invalid = (detail: string): Error => new ServerError(url, 200, "WRONG_BYTES", detail);
-    const bytes = await askBytes(url, changes.bytes, { signal });
+    const bytes = await getBytes(url, changes.bytes, { signal });
     if (changesDigest(bytes) !== changes.digest)
       throw invalid("the change list is not the one that the publisher signed");
     const list = decodeChanges(bytes);

@@ -17,7 +17,7 @@ import {
 } from "../../app/client/trees/index.ts";
 import { loadGenesis } from "../../app/host/config/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { keepLoginOf } from "../../app/shared/http/index.ts";
+import { extractCredentials } from "../../app/shared/http/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import { isTreeName } from "../../core/mirror/index.ts";
 import {
@@ -26,7 +26,7 @@ import {
   type LoadedKey,
   loadKeyFile,
 } from "../../io/files/index.ts";
-import { type Format, note } from "./output.ts";
+import { type Format, printStderr } from "./output.ts";
 
 /** Options shared by several commands. */
 export interface CommonOptions {
@@ -91,7 +91,7 @@ function addServer(argument: string, previous: readonly string[] | undefined): r
       "USAGE",
       `--from takes addresses such as http://mirror.example:8080, not ${JSON.stringify(text.replace(/^.*@/s, "…@"))}. It takes every argument up to the next option, so put other arguments before it`,
     );
-  return [...(previous ?? []), keepLoginOf(address)];
+  return [...(previous ?? []), extractCredentials(address)];
 }
 
 /** Validates a tree name; call it before reading files or contacting servers. Throws USAGE. */
@@ -124,7 +124,7 @@ export function lengthFlag(text: string): number {
  * Saves the proofs that an error carries to the working directory, or to the temporary directory if that fails. Returns
  * the files.
  */
-export async function keepEvidence(error: unknown): Promise<readonly string[]> {
+export async function saveEvidence(error: unknown): Promise<readonly string[]> {
   if (!(error instanceof ForkError)) return [];
   const files: string[] = [];
   for (const [i, wire] of error.evidence.entries()) {
@@ -133,7 +133,7 @@ export async function keepEvidence(error: unknown): Promise<readonly string[]> {
       writeFile(file, wire, { flag: "wx" }).then(() => files.push(resolve(file)));
     await save(name)
       .catch(() => save(join(tmpdir(), name)))
-      .catch((cause: unknown) => note(`smalti: cannot save the proof: ${String(cause)}`));
+      .catch((cause: unknown) => printStderr(`smalti: cannot save the proof: ${String(cause)}`));
   }
   return files;
 }
@@ -165,11 +165,11 @@ export function refuseSecretAsGenesis(path: string | undefined): void {
 }
 
 /** Loads the genesis and the epochs since then that this client knows. Everything is verified against them. */
-export async function trustOf(options: CommonOptions): Promise<EpochTrust> {
+export async function loadTrust(options: CommonOptions): Promise<EpochTrust> {
   const network = await loadGenesis(genesisPath(options));
   const hops = new HopFile(stateDirectory(options), network.group);
   const store = { read: () => hops.read(), write: lenientHops(hops) };
-  return EpochTrust.remembered({ network, verifier: new Ed25519Verifier() }, store);
+  return EpochTrust.restore({ network, verifier: new Ed25519Verifier() }, store);
 }
 
 /** Ignores system errors: without the file, the next run fetches the hops (epoch-change proofs) again. */
@@ -180,7 +180,7 @@ function lenientHops(file: HopFile): HopFile["write"] {
     });
 }
 
-export function serversOf(options: CommonOptions, trust: Trust): readonly string[] {
+export function selectServers(options: CommonOptions, trust: Trust): readonly string[] {
   const servers = options.from ?? trust.network.writers.map((writer) => writer.http);
   return servers.map((server) => server.replace(/\/+$/, ""));
 }
@@ -190,7 +190,7 @@ function lenientMarks(file: MarkFile): MarkStore {
   const warnAndIgnore = (what: string) => (error: NodeJS.ErrnoException) => {
     // A damaged file is an error: forgetting what was seen would allow a rollback.
     if (error.syscall === undefined) throw error;
-    note(
+    printStderr(
       `smalti: ${what} ${file.path} (${String(error.code)}): a mirror could roll back to an older state unnoticed; choose another directory with --state`,
     );
     return undefined;
@@ -202,17 +202,18 @@ function lenientMarks(file: MarkFile): MarkStore {
 }
 
 /** Creates a client that reports rejected servers on standard error. */
-export async function clientOf(
+export async function openClient(
   options: CommonOptions,
 ): Promise<{ readonly trust: EpochTrust; readonly client: MirrorClient }> {
-  const trust = await trustOf(options);
-  const onLie = ({ server, detail }: Lie): void => note(`smalti: rejected ${server}: ${detail}`);
+  const trust = await loadTrust(options);
+  const onLie = ({ server, detail }: Lie): void =>
+    printStderr(`smalti: rejected ${server}: ${detail}`);
   const marks = lenientMarks(new MarkFile(stateDirectory(options), trust.network.group));
   const { maxAge: maxAgeS = Number.POSITIVE_INFINITY } = options;
-  const servers = serversOf(options, trust);
+  const servers = selectServers(options, trust);
   const file = new ClockFile(stateDirectory(options), trust.network.group);
   const onWrong = (aheadMs: number): void =>
-    note(
+    printStderr(
       `smalti: the clock of this machine is ${Math.abs(Math.round(aheadMs / 1000))} s ${aheadMs > 0 ? "behind" : "ahead of"} the writers' clocks; using their time instead; see: smalti clock`,
     );
   const clock = new WritersClock(trust, { file, onWrong });
@@ -220,7 +221,7 @@ export async function clientOf(
   return { trust, client };
 }
 
-export async function keyOf(options: CommonOptions, role: KeyRole): Promise<LoadedKey> {
+export async function loadRoleKey(options: CommonOptions, role: KeyRole): Promise<LoadedKey> {
   const home = homeDirectory(options);
   const candidates = [
     join(home, "config", "keys", `${role}.json`),

@@ -5,7 +5,7 @@ import { askJson } from "../../app/shared/http/index.ts";
 const mirrorsSchema = v.object({ mirrors: v.array(v.object({ url: v.string() })) });
 
 /** Returns the mirrors that at least `f + 1` writers list. A single server could invent a majority of fake mirrors. */
-export async function listedMirrors({ network }: Trust): Promise<readonly string[]> {
+export async function fetchListedMirrors({ network }: Trust): Promise<readonly string[]> {
   const responses = await Promise.allSettled(
     network.writers.map(({ http }) =>
       askJson<unknown>(`${http}/.smalti/mirrors.json`, { timeoutMs: 3000 }),

@@ -10,12 +10,12 @@ export { printable } from "./printable.ts";
 export type Format = "table" | "json";
 
 /** Prints a line of a command's result on standard output. */
-export function say(text: string): void {
+export function printLine(text: string): void {
   write(process.stdout, text);
 }
 
 /** Prints a line of progress, a warning or an error on standard error, with private keys redacted. */
-export function note(text: string): void {
+export function printStderr(text: string): void {
   write(process.stderr, redactSecrets(text));
 }
 
@@ -26,19 +26,19 @@ function write(stream: NodeJS.WriteStream, text: string): void {
 }
 
 /** Prints a machine-readable event as one line of JSON. */
-export function sayEvent(event: object): void {
+export function printEvent(event: object): void {
   process.stdout.write(`${printableJson(event)}\n`);
 }
 
 /** Prints a machine-readable result as one JSON document. */
-export function sayJson(value: unknown): void {
+export function printJson(value: unknown): void {
   process.stdout.write(`${printableJson(value, 2)}\n`);
 }
 
 /** Maximum number of rows to lay out at once: layout time is quadratic in the number of rows. */
 const rowsAtOnce = 200;
 
-export function sayTable(head: readonly string[], rows: readonly (readonly string[])[]): void {
+export function printTable(head: readonly string[], rows: readonly (readonly string[])[]): void {
   const cells = rows.map((row) => row.map((cell) => printable(cell).replaceAll("\n", " ")));
   // Consecutive tables look like one if their columns have equal widths.
   const widths = head.map((title, i) =>
@@ -84,7 +84,7 @@ function printRows(
     },
   });
   for (const row of rows) table.push(row);
-  say(table.toString());
+  printLine(table.toString());
 }
 
 export function bytesText(bytes: number): string {

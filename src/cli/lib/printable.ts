@@ -1,12 +1,12 @@
 // Bypasses the module's index.ts: see main.ts.
-import { unseen } from "../../core/base/unseen.ts";
+import { invisibleCharacter } from "../../core/base/unseen.ts";
 import { pc } from "./colours.ts";
 
 const escapeSign = String.fromCharCode(27);
 /** Escape sequences that may pass: the styles used here. None can hide text, as black, white or concealed could. */
 const colour = `${escapeSign}\\[(?:[0-2]|22|3[1-6]|39|90)m`;
-const special = new RegExp(`${colour}|${unseen}`, "gu");
-const unseenOnly = new RegExp(`(?!\\n)(?:${unseen})`, "gu");
+const special = new RegExp(`${colour}|${invisibleCharacter}`, "gu");
+const unseenOnly = new RegExp(`(?!\\n)(?:${invisibleCharacter})`, "gu");
 
 /** User and password in a URL. */
 const login = /(\bhttps?:\/\/)[^\s/]*@/g;

@@ -4,7 +4,7 @@ import { protocolVersions } from "../../core/base/index.ts";
 import { protocolSchema } from "../members/epoch-answer.ts";
 
 /** Reads the protocol versions in a host's status. Releases before 0.3.0 report none. */
-export function protocolIn({ protocol }: { readonly protocol?: unknown }): ProtocolStatus {
+export function readProtocolStatus({ protocol }: { readonly protocol?: unknown }): ProtocolStatus {
   const { oldest } = protocolVersions;
   return v.is(protocolSchema, protocol) ? protocol : { version: oldest, supported: oldest };
 }

@@ -7,7 +7,7 @@ import { CodedError } from "../../core/base/index.ts";
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 /** Runs `work` with a temporary directory, and removes the directory afterwards, even if a signal ends the command. */
-export async function withTemporary<T>(
+export async function withTemporaryDirectory<T>(
   purpose: string,
   work: (directory: string) => Promise<T>,
 ): Promise<T> {

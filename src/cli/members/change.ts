@@ -2,10 +2,10 @@ import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import {
-  askAny,
   type EpochTrust,
-  mostOf,
-  refusalIn,
+  findRefusal,
+  requestAny,
+  requestQuorum,
   verifyAcrossEpochs,
   verifyReceipt,
 } from "../../app/client/trees/index.ts";
@@ -23,22 +23,22 @@ import {
 } from "../../core/committee/index.ts";
 import { type SignedChange, signChange, signProposed } from "../../core/mirror/index.ts";
 import { type LoadedKey, loadKeyFile } from "../../io/files/index.ts";
-import { byId } from "../lib/by-id.ts";
+import { findByIdPrefix } from "../lib/by-id.ts";
 import {
   type CommonOptions,
-  keyOf,
-  serversOf,
-  trustOf,
+  loadRoleKey,
+  loadTrust,
+  selectServers,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { note, say, sayJson } from "../lib/output.ts";
+import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { plannedUpgradeText } from "../lib/protocol-text.ts";
-import { publicKeyIn } from "../lib/public-key.ts";
+import { parsePastedKey } from "../lib/public-key.ts";
 import { newestReport, readEpochReport } from "./epoch-answer.ts";
 
 /** Options of commands that administrators sign. */
-export interface DeciderOptions extends CommonOptions {
+export interface SignerOptions extends CommonOptions {
   readonly signWith?: readonly string[];
 }
 
@@ -60,15 +60,24 @@ const resubmitMs = 3000;
  * Queries most servers, and returns an epoch report that is at least as new as that of an honest host. A single host
  * may have missed a recent decision. The report is not verified.
  */
-export async function epochReport(options: CommonOptions, trust: EpochTrust): Promise<EpochReport> {
-  const servers = serversOf(options, trust);
-  const reports = await mostOf(servers, reportOf);
+export async function fetchEpochReport(
+  options: CommonOptions,
+  trust: EpochTrust,
+): Promise<EpochReport> {
+  const servers = selectServers(options, trust);
+  const reports = await requestQuorum(servers, requestEpochReport);
   // If no server responded, `requestAny` throws an error with the reasons.
-  return newestReport(reports, trust.network.faults.f) ?? (await askAny(servers, reportOf)).answer;
+  return (
+    newestReport(reports, trust.network.faults.f) ??
+    (await requestAny(servers, requestEpochReport)).response
+  );
 }
 
 /** Requests the epoch report of one server. */
-export async function reportOf(server: string, signal: AbortSignal): Promise<EpochReport> {
+export async function requestEpochReport(
+  server: string,
+  signal: AbortSignal,
+): Promise<EpochReport> {
   const options = { timeoutMs: 5000, signal };
   const report = readEpochReport(await askJson(`${server}/.smalti/epoch.json`, options));
   if (report !== undefined) return report;
@@ -79,38 +88,38 @@ export async function reportOf(server: string, signal: AbortSignal): Promise<Epo
  * Loads the genesis, and advances it to the newest epoch that a server proves: the writers of the genesis may all be
  * gone.
  */
-export async function newestTrust(options: CommonOptions): Promise<EpochTrust> {
-  const trust = await trustOf(options);
+export async function loadNewestTrust(options: CommonOptions): Promise<EpochTrust> {
+  const trust = await loadTrust(options);
   // Any single server may be lagging or dishonest.
-  await mostOf(serversOf(options, trust), (server, signal) =>
+  await requestQuorum(selectServers(options, trust), (server, signal) =>
     trust.advance(server, { timeoutMs: 3000, signal }),
   );
   return trust;
 }
 
 /** Signs a change, submits it to consensus, and prints the outcome. */
-export async function decideChange(
+export async function proposeChange(
   change: CommitteeChange,
-  options: DeciderOptions,
+  options: SignerOptions,
 ): Promise<void> {
-  await isDecided(change, options);
+  await proposeAndCheck(change, options);
 }
 
 /** Like {@link proposeChange}, but returns whether the change has all the signatures that it needs. */
-export async function isDecided(
+export async function proposeAndCheck(
   change: CommitteeChange,
-  options: DeciderOptions,
+  options: SignerOptions,
 ): Promise<boolean> {
-  return decideWith(change, await signersOf(options), options);
+  return proposeWithKeys(change, await loadAdministratorKeys(options), options);
 }
 
 /** {@link proposeAndCheck} with keys that are already loaded. */
-export async function decideWith(
+export async function proposeWithKeys(
   change: CommitteeChange,
   keys: readonly LoadedKey[],
   options: CommonOptions,
 ): Promise<boolean> {
-  const trust = await newestTrust(options);
+  const trust = await loadNewestTrust(options);
   const signers = keys.map(({ signer }) => signer);
   return submitChange(signChange(newRecord(change, trust), signers), { trust, options });
 }
@@ -123,11 +132,11 @@ export function newRecord(change: CommitteeChange, { network }: EpochTrust): Cha
 }
 
 /** Adds signatures to a change that another administrator proposed. */
-export async function signProposedChange(text: string, options: DeciderOptions): Promise<void> {
-  const trust = await newestTrust(options);
-  const keys = await signersOf(options);
-  const { proposals } = await epochReport(options, trust);
-  const chosen = byId(proposals, text, {
+export async function signProposedChange(text: string, options: SignerOptions): Promise<void> {
+  const trust = await loadNewestTrust(options);
+  const keys = await loadAdministratorKeys(options);
+  const { proposals } = await fetchEpochReport(options, trust);
+  const chosen = findByIdPrefix(proposals, text, {
     idOf: ({ id }) => id,
     what: "proposed change",
     next: "list them with: smalti member plan",
@@ -148,14 +157,14 @@ export async function signProposedChange(text: string, options: DeciderOptions):
       "the change that the server sent does not match its id; try another server with --from",
     );
   // Show what the key really signs: the server's description may differ.
-  note(`signing: ${changeText(signed.value.record.change)}`);
+  printStderr(`signing: ${changeText(signed.value.record.change)}`);
   await submitChange(signed.value, { trust, options });
 }
 
 /** Loads the keys of `--sign-with`. */
-export async function signersOf(options: DeciderOptions): Promise<readonly LoadedKey[]> {
+export async function loadAdministratorKeys(options: SignerOptions): Promise<readonly LoadedKey[]> {
   const { signWith } = options;
-  if (signWith === undefined) return [await keyOf(options, "administrator")];
+  if (signWith === undefined) return [await loadRoleKey(options, "administrator")];
   return Promise.all(signWith.map((file) => loadKeyFile(file, "administrator")));
 }
 
@@ -170,7 +179,7 @@ const progressDelayMs = 5000;
 /** Submits a signed change, and prints the outcome. Returns whether it needs no more signatures. */
 export async function submitChange(signed: SignedChange, submission: Submission): Promise<boolean> {
   const progressTimer = setTimeout(
-    () => note("waiting for a quorum of writers to commit the change; see: smalti status"),
+    () => printStderr("waiting for a quorum of writers to commit the change; see: smalti status"),
     progressDelayMs,
   );
   try {
@@ -187,7 +196,7 @@ async function submitAndAwait(
   const { id, wire } = signed;
   const { epoch } = trust.network;
   const headers = { "content-type": "application/octet-stream" };
-  const servers = serversOf(options, trust);
+  const servers = selectServers(options, trust);
   const submitTo = (server: string) =>
     askJson(`${server}/.smalti/v1/changes`, {
       method: "POST",
@@ -195,8 +204,8 @@ async function submitAndAwait(
       body: Buffer.from(wire),
       timeoutMs: 5000,
     });
-  const first = await askAny(servers, submitTo).catch((error: unknown) => {
-    throw refusalIn(error, trust.network.faults.f + 1) ?? error;
+  const first = await requestAny(servers, submitTo).catch((error: unknown) => {
+    throw findRefusal(error, trust.network.faults.f + 1) ?? error;
   });
   const others = servers.filter((server) => server !== first.server);
   const submitAgain = roundRobinResubmitter([...others, first.server], submitTo);
@@ -210,10 +219,10 @@ async function submitAndAwait(
       await submitAgain();
       continue;
     }
-    if (options.output !== "json") say(`${id.slice(0, 16)}  ${outcome.text}`);
+    if (options.output !== "json") printLine(`${id.slice(0, 16)}  ${outcome.text}`);
     if (outcome.state === "decided")
       await followUp(signed.record.change, { trust, options }, epoch);
-    if (options.output === "json") sayJson({ id, ...outcome });
+    if (options.output === "json") printJson({ id, ...outcome });
     return outcome.state === "decided";
   }
   throw new CodedError(
@@ -247,7 +256,7 @@ async function followUp(
 ): Promise<void> {
   const { administrators } = trust.network.configuration;
   if (change.kind === "upgrade" && administrators.length > 0)
-    note(plannedUpgradeText(change.version));
+    printStderr(plannedUpgradeText(change.version));
   else if (change.kind === "upgrade" || change.kind === "end-epoch")
     await awaitNextEpoch(epoch, options);
 }
@@ -255,10 +264,10 @@ async function followUp(
 /** Waits until the next epoch has begun: commands that follow expect its writers. */
 async function awaitNextEpoch(epoch: number, options: CommonOptions): Promise<void> {
   for (const startedMs = Date.now(); Date.now() < startedMs + timeoutMs; await sleep(pollMs)) {
-    const { network } = await newestTrust(options);
-    if (network.epoch > epoch) return note(`epoch ${network.epoch} has begun`);
+    const { network } = await loadNewestTrust(options);
+    if (network.epoch > epoch) return printStderr(`epoch ${network.epoch} has begun`);
   }
-  note(`epoch ${epoch} is still ending; see: smalti epoch show`);
+  printStderr(`epoch ${epoch} is still ending; see: smalti epoch show`);
 }
 
 /** The likely reasons for a refusal. The transparency log records only its code. */
@@ -282,7 +291,7 @@ async function fetchOutcome(
   { id, record, signatures }: SignedChange,
   { trust, options }: Submission,
 ): Promise<Outcome | undefined> {
-  const { answer: response } = await askAny(serversOf(options, trust), async (server) => {
+  const { response } = await requestAny(selectServers(options, trust), async (server) => {
     const { state, receipt } = await askJson<{ state?: unknown; receipt?: unknown }>(
       `${server}/.smalti/v1/updates/${id}`,
       { timeoutMs: 5000 },
@@ -301,7 +310,7 @@ async function fetchOutcome(
       `the writers refused the change (${decision.conflicts.join("; ")}): ${refusalHint(record.change)}`,
     );
   if (state === "finished") return undefined;
-  const { proposals } = await epochReport(options, trust);
+  const { proposals } = await fetchEpochReport(options, trust);
   const waiting = proposals.find((proposal) => proposal.id === id);
   // The report counts signatures as missing until they are committed.
   const hasOwnSignatures = signatures.every(([key]) => waiting?.signers.includes(key) === true);
@@ -315,7 +324,7 @@ async function fetchOutcome(
 }
 
 /** Finds a writer by its name, or by at least the first 8 digits of its node key. Throws NOT_FOUND. */
-export function memberNamed(members: readonly Member[], text: string): Member {
+export function findMember(members: readonly Member[], text: string): Member {
   const matches = members.filter(
     ({ name, nodeKey }) => name === text || (text.length >= 8 && nodeKey.startsWith(text)),
   );
@@ -331,13 +340,13 @@ export function memberNamed(members: readonly Member[], text: string): Member {
 export const publicKeyFlag = (
   text: string,
   previous: readonly PublicKey[] = [],
-): readonly PublicKey[] => [...previous, publicKeyIn(text)];
+): readonly PublicKey[] => [...previous, parsePastedKey(text)];
 
 /** Labels of a host, in the order of the flags. */
-export type Labelled = readonly (readonly [LabelName, string])[];
+export type HostLabels = readonly (readonly [LabelName, string])[];
 
 /** Parses labels such as `operator=example` for commander, one per argument. */
-export function labelFlag(text: string, previous: Labelled = []): Labelled {
+export function labelFlag(text: string, previous: HostLabels = []): HostLabels {
   const [, name, value = ""] = /^(\w+)=(.{0,64})$/.exec(text) ?? [];
   const label = labelNames.find((known) => known === name);
   if (label === undefined)

@@ -6,35 +6,35 @@ import { algorithms, ConfigError, consensusOf } from "../../app/shared/genesis/i
 import { limits } from "../../core/base/index.ts";
 import {
   type EpochConfiguration,
-  isFractionBudget,
+  isFaultIntolerant,
   labelNames,
   lineageOf,
 } from "../../core/committee/index.ts";
 import { type FaultBudget, quorumOf } from "../../core/consensus/index.ts";
-import { commitRule, dag, dagParametersOf, mayStall } from "../../core/dag/index.ts";
+import { commitRule, dag, mayStall, parseDagParameters } from "../../core/dag/index.ts";
 import { secretFindings } from "../diagnostics/secret-findings.ts";
-import { byId } from "../lib/by-id.ts";
+import { findByIdPrefix } from "../lib/by-id.ts";
 import {
   type CommonOptions,
   lengthFlag,
-  serversOf,
+  selectServers,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { note, say, sayJson, sayTable } from "../lib/output.ts";
+import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import {
-  type DeciderOptions,
-  decideChange,
-  epochReport,
-  type Labelled,
+  fetchEpochReport,
+  findMember,
+  type HostLabels,
   labelFlag,
-  memberNamed,
-  newestTrust,
+  loadNewestTrust,
+  proposeChange,
   publicKeyFlag,
+  type SignerOptions,
   signProposedChange,
   withSigners,
 } from "./change.ts";
-import { requestIn } from "./join-request.ts";
+import { readJoinRequestFile } from "./join-request.ts";
 import { refoundCommand } from "./refound-commands.ts";
 import { protocolOverview, upgradeCommand } from "./upgrade-command.ts";
 
@@ -64,20 +64,23 @@ function changeCommands(member: Command): void {
     member
       .command("add <request>")
       .description("admit a host as a writer; the request is the output of smalti init --join"),
-  ).action(async (file: string, options: DeciderOptions) =>
-    decideChange({ kind: "add", join: await requestIn(file) }, options),
+  ).action(async (file: string, options: SignerOptions) =>
+    proposeChange({ kind: "add", join: await readJoinRequestFile(file) }, options),
   );
   withSigners(member.command("remove <writer>").description("remove a writer")).action(
-    async (text: string, options: DeciderOptions) => {
-      const { nodeKey } = memberNamed(await currentMembers(options), text);
-      return decideChange({ kind: "remove", nodeKey }, options);
+    async (text: string, options: SignerOptions) => {
+      const { nodeKey } = findMember(await currentMembers(options), text);
+      return proposeChange({ kind: "remove", nodeKey }, options);
     },
   );
   withSigners(
     member.command("replace <writer> <request>").description("replace a writer by another host"),
-  ).action(async (text: string, file: string, options: DeciderOptions) => {
-    const { nodeKey } = memberNamed(await currentMembers(options), text);
-    return decideChange({ kind: "replace", nodeKey, join: await requestIn(file) }, options);
+  ).action(async (text: string, file: string, options: SignerOptions) => {
+    const { nodeKey } = findMember(await currentMembers(options), text);
+    return proposeChange(
+      { kind: "replace", nodeKey, join: await readJoinRequestFile(file) },
+      options,
+    );
   });
   withSigners(
     member
@@ -96,7 +99,7 @@ function changeCommands(member: Command): void {
     member
       .command("rotate-keys")
       .description("end the epoch, so that every writer rotates its keys"),
-  ).action((options: DeciderOptions) => decideChange({ kind: "end-epoch" }, options));
+  ).action((options: SignerOptions) => proposeChange({ kind: "end-epoch" }, options));
   withSigners(
     member
       .command("sign <change>")
@@ -108,44 +111,44 @@ function changeCommands(member: Command): void {
 }
 
 async function currentMembers(options: CommonOptions): Promise<EpochConfiguration["members"]> {
-  return (await newestTrust(options)).network.configuration.members;
+  return (await loadNewestTrust(options)).network.configuration.members;
 }
 
-interface DescribeOptions extends DeciderOptions {
+interface DescribeOptions extends SignerOptions {
   readonly address?: string;
   readonly http?: string;
-  readonly label?: Labelled;
+  readonly label?: HostLabels;
 }
 
 async function describe(text: string, options: DescribeOptions): Promise<void> {
-  const member = memberNamed(await currentMembers(options), text);
+  const member = findMember(await currentMembers(options), text);
   const { address = member.address, http = member.http, label = [] } = options;
   const labels = { ...member.labels, ...Object.fromEntries(label) };
   const { nodeKey } = member;
-  return decideChange({ kind: "describe", nodeKey, address, http, labels }, options);
+  return proposeChange({ kind: "describe", nodeKey, address, http, labels }, options);
 }
 
-async function withdraw(text: string, options: DeciderOptions): Promise<void> {
-  const { planned, proposals } = await epochReport(options, await newestTrust(options));
-  const { id } = byId([...planned, ...proposals], text, {
+async function withdraw(text: string, options: SignerOptions): Promise<void> {
+  const { planned, proposals } = await fetchEpochReport(options, await loadNewestTrust(options));
+  const { id } = findByIdPrefix([...planned, ...proposals], text, {
     idOf: (change) => change.id,
     what: "change",
     next: "list them with: smalti member plan",
     code: "USAGE",
   });
-  return decideChange({ kind: "withdraw", id }, options);
+  return proposeChange({ kind: "withdraw", id }, options);
 }
 
 // ── queries ──
 
 async function list(options: CommonOptions): Promise<void> {
-  const { configuration } = (await newestTrust(options)).network;
-  if (options.output === "json") return sayJson(configuration);
+  const { configuration } = (await loadNewestTrust(options)).network;
+  if (options.output === "json") return printJson(configuration);
   const { epoch, faults, members, administrators, threshold } = configuration;
-  say(
+  printLine(
     `epoch ${epoch}: ${faults.n} writers, f = ${faults.f}, quorum ${quorumOf(faults)}; ${threshold} of ${administrators.length} administrators must sign a change`,
   );
-  sayTable(
+  printTable(
     ["writer", "node key", "links", "http", ...labelNames],
     members.map(({ name, nodeKey, address, http, labels = {} }) => [
       name,
@@ -158,16 +161,16 @@ async function list(options: CommonOptions): Promise<void> {
 }
 
 async function showPlan(options: CommonOptions): Promise<void> {
-  const report = await epochReport(options, await newestTrust(options));
-  if (options.output === "json") return sayJson(report);
-  say(`as reported by ${report.host} (not verified)`);
+  const report = await fetchEpochReport(options, await loadNewestTrust(options));
+  if (options.output === "json") return printJson(report);
+  printLine(`as reported by ${report.host} (not verified)`);
   printChanges(report);
   printNextEpoch(report);
 }
 
 function printChanges({ planned, proposals, joining }: EpochReport): void {
-  if (planned.length + proposals.length === 0) return say("nothing is planned");
-  sayTable(
+  if (planned.length + proposals.length === 0) return printLine("nothing is planned");
+  printTable(
     ["change", "what", "state"],
     [
       ...planned.map(({ id, change, waits, impossible }) => [
@@ -187,31 +190,31 @@ function printChanges({ planned, proposals, joining }: EpochReport): void {
     ],
   );
   for (const { name, isReady } of joining)
-    say(
+    printLine(
       `${name} is ${isReady ? "ready" : "not ready yet: it must catch up before it can become a writer"}`,
     );
 }
 
 function printNextEpoch(report: EpochReport): void {
   if ("fault" in report.next)
-    return say(`the epoch cannot end with these changes: ${report.next.fault}`);
+    return printLine(`the epoch cannot end with these changes: ${report.next.fault}`);
   const { configuration } = report.next;
   const { n, f } = configuration.faults;
   const quorum = quorumOf(configuration.faults);
-  say(
+  printLine(
     `if the epoch ended now: epoch ${configuration.epoch}, n = ${n}, f = ${f}, quorum ${quorum}; ${quorum} of ${configuration.members.map(({ name }) => name).join(", ")} must be up`,
   );
   for (const key of report.convictedKept) {
     const name = configuration.members.find(({ nodeKey }) => nodeKey === key)?.name ?? key;
-    note(
+    printStderr(
       `${name} is convicted but stays, since a smaller committee would tolerate fewer Byzantine writers: replace it, or add a writer`,
     );
   }
-  for (const warning of report.warnings) note(`shared failure domain: ${warning}`);
+  for (const warning of report.warnings) printStderr(`shared failure domain: ${warning}`);
 }
 
 async function history(options: CommonOptions): Promise<void> {
-  const { network } = await newestTrust(options);
+  const { network } = await loadNewestTrust(options);
   const rows = lineageOf(network).map((epochNetwork) => ({
     epoch: epochNetwork.epoch,
     group: epochNetwork.group,
@@ -220,8 +223,8 @@ async function history(options: CommonOptions): Promise<void> {
     faults: epochNetwork.faults,
     members: epochNetwork.writers.map(({ name }) => name),
   }));
-  if (options.output === "json") return sayJson(rows);
-  sayTable(
+  if (options.output === "json") return printJson(rows);
+  printTable(
     ["epoch", "since", "leaf", "n", "f", "writers"],
     rows.map(({ epoch, since, size, faults, members }) => [
       String(epoch),
@@ -256,7 +259,7 @@ export function epochCommands(program: Command): void {
     ),
   ).action(verifyEpochs);
   withSigners(epoch.command("end").description("end the epoch, and apply planned changes")).action(
-    (options: DeciderOptions) => decideChange({ kind: "end-epoch" }, options),
+    (options: SignerOptions) => proposeChange({ kind: "end-epoch" }, options),
   );
   withSigners(
     epoch
@@ -285,8 +288,8 @@ export function epochCommands(program: Command): void {
       .description(
         "end epochs automatically after this time, such as 7d; with never, only administrators end them",
       ),
-  ).action((text: string, options: DeciderOptions) =>
-    decideChange({ kind: "length", lengthMs: lengthFlag(text) }, options),
+  ).action((text: string, options: SignerOptions) =>
+    proposeChange({ kind: "length", lengthMs: lengthFlag(text) }, options),
   );
   withSigners(
     epoch
@@ -300,7 +303,7 @@ export function epochCommands(program: Command): void {
     .action(changeAdministrators);
 }
 
-interface RuleOptions extends DeciderOptions {
+interface RuleOptions extends SignerOptions {
   readonly writers: number;
   readonly faults: number;
   readonly crashes: number;
@@ -311,7 +314,7 @@ interface RuleOptions extends DeciderOptions {
 
 async function changeRule(options: RuleOptions): Promise<void> {
   const { writers: n, faults: f, crashes: c, slack: k } = options;
-  const { configuration } = (await newestTrust(options)).network;
+  const { configuration } = (await loadNewestTrust(options)).network;
   const current = configuration.consensus.algorithm;
   const { consensus: algorithm = current } = options;
   const isSame = algorithm === current;
@@ -322,7 +325,7 @@ async function changeRule(options: RuleOptions): Promise<void> {
       : v.parse(v.pipe(v.string(), v.parseJson()), options.parameters);
   if (options.parameters !== undefined) refuseIgnored({ n, f, c, k }, { algorithm, parameters });
   if (algorithm === dag.name) refuseStalling({ n, f, c, k }, parameters);
-  return decideChange(
+  return proposeChange(
     { kind: "rule", faults: { n, f, c, k }, consensus: { algorithm, parameters } },
     options,
   );
@@ -337,7 +340,7 @@ function refuseIgnored(
   // The writers refuse other sizes with their own error.
   const isSize =
     Number.isInteger(budget.n) && budget.n >= 1 && budget.n <= limits.committeeWritersMax;
-  if (algorithm === undefined || !isSize || !isFractionBudget(budget)) return;
+  if (algorithm === undefined || !isSize || !isFaultIntolerant(budget)) return;
   const configured = algorithm.configure(parameters, budget);
   if (configured.ok) return;
   const defaults = algorithm.configureFraction(budget);
@@ -350,7 +353,7 @@ function refuseIgnored(
 
 /** Throws USAGE for a rule that is safe, but can stall while writers are down. */
 function refuseStalling(budget: FaultBudget, parameters: unknown): void {
-  const parsed = dagParametersOf(parameters);
+  const parsed = parseDagParameters(parameters);
   const rule = parsed.ok ? commitRule(parsed.value.rule, budget) : parsed;
   if (rule.ok && mayStall(rule.value))
     throw new ConfigError(
@@ -360,40 +363,40 @@ function refuseStalling(budget: FaultBudget, parameters: unknown): void {
 }
 
 async function changeAdministrators(
-  options: DeciderOptions & {
+  options: SignerOptions & {
     readonly administrator: readonly string[];
     readonly threshold: number;
   },
 ): Promise<void> {
   const administrators = options.administrator.flatMap((key) => publicKeyFlag(key));
   const { threshold } = options;
-  return decideChange({ kind: "administrators", administrators, threshold }, options);
+  return proposeChange({ kind: "administrators", administrators, threshold }, options);
 }
 
 async function showEpoch(options: CommonOptions): Promise<void> {
-  const trust = await newestTrust(options);
-  const report = await epochReport(options, trust);
+  const trust = await loadNewestTrust(options);
+  const report = await fetchEpochReport(options, trust);
   const { lines, notReady } = await protocolOverview(report, trust, options);
-  if (options.output === "json") return sayJson({ ...report, notReady });
+  if (options.output === "json") return printJson({ ...report, notReady });
   const { configuration, sinceMs, sinceSize, announced, isEnding } = report;
   const { epoch, faults, members } = configuration;
   const quorum = quorumOf(faults);
-  say(
+  printLine(
     `epoch ${epoch}, since ${new Date(sinceMs).toISOString()} (leaf ${sinceSize} of the log), as reported by ${report.host}`,
   );
-  say(
+  printLine(
     `${faults.n} writers, f = ${faults.f}, quorum ${quorum}: ${members.map(({ name }) => name).join(", ")}`,
   );
   if (isEnding)
-    say(
+    printLine(
       `it is ending: ${announced.length} of ${members.length} writers have announced their next keys`,
     );
-  say(windowText(report, quorum));
-  for (const line of lines) say(line);
+  printLine(windowText(report, quorum));
+  for (const line of lines) printLine(line);
   // This tells operators whether they may stop a writer that they replaced.
-  const sources = { network: trust.network, servers: serversOf(options, trust) };
+  const sources = { network: trust.network, servers: selectServers(options, trust) };
   for (const { kind, why, next } of epoch === 0 ? [] : await secretFindings(sources))
-    if (kind === "unconfirmed" || kind === "not-received") say(`${why}: ${next}`);
+    if (kind === "unconfirmed" || kind === "not-received") printLine(`${why}: ${next}`);
 }
 
 /** Describes the current window of vulnerability (docs/concepts/epochs.md). */
@@ -413,10 +416,10 @@ function windowText(
 }
 
 async function verifyEpochs(options: CommonOptions): Promise<void> {
-  const { network } = await newestTrust(options);
+  const { network } = await loadNewestTrust(options);
   const lineage = lineageOf(network);
   if (options.output === "json")
-    return sayJson({
+    return printJson({
       ok: true,
       epoch: network.epoch,
       group: network.group,
@@ -426,14 +429,14 @@ async function verifyEpochs(options: CommonOptions): Promise<void> {
     const refounded = successor.parent?.at.refounded;
     if (refounded !== undefined) {
       const at = new Date(refounded.timeMs).toISOString();
-      say(
+      printLine(
         `epoch ${successor.epoch}: refounded at ${at} from leaf ${successor.parent?.at.size}, by ${refounded.signers.length} administrator${refounded.signers.length === 1 ? "" : "s"}: the previous committee was lost`,
       );
       continue;
     }
-    say(
+    printLine(
       `epoch ${successor.epoch}: recorded in the transparency log at leaf ${successor.parent?.at.size}, which ${successor.parent?.network.quorum} of the ${successor.parent?.network.writers.length} previous writers cosigned`,
     );
   }
-  say(`epoch ${network.epoch} follows from the genesis`);
+  printLine(`epoch ${network.epoch} follows from the genesis`);
 }

@@ -6,14 +6,14 @@ const hostsMax = 500;
 const concurrency = 16;
 
 /** A host, and what it reports about the hosts around it. */
-export interface SeenHost {
+export interface CrawledHost {
   readonly url: string;
   readonly report: NeighbourReport | undefined;
 }
 
 /** Crawls the servers and, transitively, the hosts that they name. The reports are not verified. */
-export async function seeHosts(servers: readonly string[]): Promise<readonly SeenHost[]> {
-  const seen = new Map<string, SeenHost>();
+export async function crawlHosts(servers: readonly string[]): Promise<readonly CrawledHost[]> {
+  const seen = new Map<string, CrawledHost>();
   let queue = servers.map((url) => url.replace(/\/+$/, ""));
   while (queue.length > 0 && seen.size < hostsMax) {
     const batch = queue.splice(0, Math.min(concurrency, hostsMax - seen.size));
@@ -49,8 +49,8 @@ async function fetchReport(url: string): Promise<NeighbourReport | undefined> {
 }
 
 /** Draws the replication tree: each host is indented below its primary source. */
-export function drawOverlay(hosts: readonly SeenHost[]): readonly string[] {
-  const children = new Map<string | undefined, SeenHost[]>();
+export function drawOverlay(hosts: readonly CrawledHost[]): readonly string[] {
+  const children = new Map<string | undefined, CrawledHost[]>();
   const known = new Set(hosts.map(({ url }) => url));
   for (const host of hosts) {
     const [source] = host.report?.follows ?? [];
@@ -58,7 +58,7 @@ export function drawOverlay(hosts: readonly SeenHost[]): readonly string[] {
     children.set(parent, [...(children.get(parent) ?? []), host]);
   }
   const drawn = new Set<string>();
-  const draw = (host: SeenHost, indent: string): readonly string[] => {
+  const draw = (host: CrawledHost, indent: string): readonly string[] => {
     drawn.add(host.url);
     const next = (children.get(host.url) ?? []).filter(({ url }) => !drawn.has(url));
     return [`${indent}${describe(host)}`, ...next.flatMap((child) => draw(child, `${indent}  `))];
@@ -69,7 +69,7 @@ export function drawOverlay(hosts: readonly SeenHost[]): readonly string[] {
   return [...lines, ...others];
 }
 
-function describe({ url, report }: SeenHost): string {
+function describe({ url, report }: CrawledHost): string {
   if (report === undefined) return `${url}  (no report)`;
   const { followers, places, neighbours, follows } = report;
   const otherSources = follows.length > 1 ? `, also follows ${follows.slice(1).join(" ")}` : "";

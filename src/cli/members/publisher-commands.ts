@@ -1,34 +1,34 @@
 import type { Command } from "commander";
 import * as v from "valibot";
-import { askAny, changePublisher, type Trust } from "../../app/client/trees/index.ts";
+import { changePublisher, requestAny, type Trust } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { askJson, ServerError } from "../../app/shared/http/index.ts";
 import { fromBase64, limits, type PublicKey } from "../../core/base/index.ts";
 import {
+  embargoTerms,
   isTreePattern,
   readUpdate,
   type SignedUpdate,
   signApproval,
-  termsOf,
   type UpdateRecord,
   unsealedTreeName,
 } from "../../core/mirror/index.ts";
 import { groupsOf } from "../../core/split/index.ts";
-import { byId } from "../lib/by-id.ts";
-import { changesOf } from "../lib/change-list.ts";
+import { findByIdPrefix } from "../lib/by-id.ts";
+import { fetchChangeList } from "../lib/change-list.ts";
 import {
   type CommonOptions,
-  keyOf,
+  loadRoleKey,
+  loadTrust,
   secondsFlag,
-  serversOf,
-  trustOf,
+  selectServers,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { note, say, sayJson, sayTable } from "../lib/output.ts";
-import { publicKeyIn } from "../lib/public-key.ts";
+import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
+import { parsePastedKey } from "../lib/public-key.ts";
 import { natural } from "../trees/reading.ts";
-import { decideWith, newestTrust, publicKeyFlag } from "./change.ts";
+import { loadNewestTrust, proposeWithKeys, publicKeyFlag } from "./change.ts";
 
 interface RightsOptions extends CommonOptions {
   readonly name: string;
@@ -103,10 +103,10 @@ interface PolicyResponse {
 }
 
 async function list(options: CommonOptions): Promise<void> {
-  const trust = await trustOf(options);
+  const trust = await loadTrust(options);
   const policy = await fetchPolicy(options, trust);
-  if (options.output === "json") return sayJson(policy);
-  sayTable(
+  if (options.output === "json") return printJson(policy);
+  printTable(
     ["name", "trees", "per hour", "until", "signatures", "key"],
     policy.publishers.map(
       ({ name, trees, perHour = limits.updatesPerHour, untilMs, approval, key }) => [
@@ -123,7 +123,7 @@ async function list(options: CommonOptions): Promise<void> {
 
 /** Requests the policy from any server. It is not verified. */
 async function fetchPolicy(options: CommonOptions, trust: Trust): Promise<PolicyResponse> {
-  const { answer: response } = await askAny(serversOf(options, trust), (server, signal) =>
+  const { response } = await requestAny(selectServers(options, trust), (server, signal) =>
     askJson<PolicyResponse>(`${server}/.smalti/v1/policy`, { signal }),
   );
   return response;
@@ -139,12 +139,12 @@ async function warnOfLostRights(
   const before = policy?.publishers.find((publisher) => publisher.key === key);
   const lost = before?.trees.filter((tree) => !trees.includes(tree)) ?? [];
   if (trees.length === 0 && policy !== undefined && before === undefined)
-    note(
+    printStderr(
       `${key} had no rights, according to one server; list the publishers with: smalti publisher ls`,
     );
   if (trees.length > 0 && before !== undefined) warnOfDroppedConditions(before, options);
   if (trees.length > 0 && lost.length > 0)
-    note(
+    printStderr(
       `this replaces the earlier rights of the key: it may no longer write ${lost.join(", ")}; to keep them, list all trees: smalti publisher grant ${key} ${[...new Set([...(before?.trees ?? []), ...trees])].join(" ")}`,
     );
 }
@@ -165,7 +165,7 @@ function warnOfDroppedConditions(
       : []),
   ];
   if (dropped.length > 0)
-    note(
+    printStderr(
       `this drops conditions of the earlier rights: ${dropped.join(", ")}; to keep them, pass these options again`,
     );
 }
@@ -175,16 +175,16 @@ async function changeRights(
   trees: readonly string[],
   options: RightsOptions,
 ): Promise<void> {
-  const key = publicKeyIn(text);
+  const key = parsePastedKey(text);
   const invalid = trees.find((pattern) => !isTreePattern(pattern));
   if (invalid !== undefined)
     throw new ConfigError(
       "USAGE",
       `${JSON.stringify(invalid)} is not a valid tree pattern: separate names with spaces; docs/reference/cli.md lists all forms`,
     );
-  const trust = await newestTrust(options);
+  const trust = await loadNewestTrust(options);
   await warnOfLostRights([key, trees], options, trust);
-  const administrator = await keyOf(options, "administrator");
+  const administrator = await loadRoleKey(options, "administrator");
   const { name, perHour, with: others = [], needs = 1, until } = options;
   const hasConditions = others.length > 0 || until !== undefined || needs > 1;
   // A policy record holds neither conditions nor several administrators' signatures. A proposed change does.
@@ -192,20 +192,21 @@ async function changeRights(
     const untilMs = until === undefined ? undefined : Date.now() + until * 1000;
     const publishers = [key, ...others];
     const change = { kind: "grant", publishers, needs, name, trees, perHour, untilMs } as const;
-    return void (await decideWith(change, [administrator], options));
+    return void (await proposeWithKeys(change, [administrator], options));
   }
   const { signer } = administrator;
   const { verified } = await changePublisher({
     trust,
-    writers: serversOf(options, trust),
+    writers: selectServers(options, trust),
     signer,
     publisher: key,
     name,
     trees,
     perHour,
   });
-  if (options.output === "json") return sayJson({ height: verified.height, publisher: key, trees });
-  say(
+  if (options.output === "json")
+    return printJson({ height: verified.height, publisher: key, trees });
+  printLine(
     trees.length === 0
       ? `${key} has no rights any more (height ${verified.height})`
       : `${key} may write ${trees.join(", ")} (height ${verified.height})`,
@@ -236,7 +237,7 @@ async function fetchPending(
   options: CommonOptions,
   trust: Trust,
 ): Promise<readonly UnapprovedUpdate[]> {
-  const { answer: response } = await askAny(serversOf(options, trust), async (server, signal) => {
+  const { response } = await requestAny(selectServers(options, trust), async (server, signal) => {
     const json = await askJson<unknown>(`${server}/.smalti/v1/pending`, { signal });
     const parsed = v.safeParse(pendingSchema, json);
     if (parsed.success) return parsed.output.pending;
@@ -250,16 +251,16 @@ async function fetchPending(
 }
 
 async function showPending(options: CommonOptions): Promise<void> {
-  const pending = await fetchPending(options, await newestTrust(options));
+  const pending = await fetchPending(options, await loadNewestTrust(options));
   if (options.output === "json")
-    return sayJson(
+    return printJson(
       pending.map(({ update: { id, record }, approvedBy, missing }) => {
         const { publisher, tree, changes } = record;
         return { id, publisher, tree, changes, approvedBy, missingApprovals: missing };
       }),
     );
-  if (pending.length === 0) return say("no update is waiting for a signature");
-  sayTable(
+  if (pending.length === 0) return printLine("no update is waiting for a signature");
+  printTable(
     ["update", "tree", "by", "missing"],
     pending.map(({ update: { id, record }, missing }) => [
       id.slice(0, 16),
@@ -272,11 +273,11 @@ async function showPending(options: CommonOptions): Promise<void> {
 
 /** Prints what an update's change list does not show: that it creates an embargo, or changes its time. */
 function printEmbargoTerms(record: UpdateRecord): void {
-  const terms = termsOf(record);
+  const terms = embargoTerms(record);
   if (terms === undefined) return;
   const tree = unsealedTreeName(record.tree);
   const time = new Date(terms.untilMs).toISOString();
-  note(
+  printStderr(
     terms.sealed === undefined
       ? `this changes when the embargoed release for ${tree} is published: ${terms.untilMs === 0 ? "at once" : time}`
       : `this embargoes a release for ${tree} until ${time}. Its content is encrypted, and your signature approves that content too`,
@@ -284,29 +285,29 @@ function printEmbargoTerms(record: UpdateRecord): void {
 }
 
 async function approve(text: string, options: CommonOptions): Promise<void> {
-  const trust = await newestTrust(options);
-  const { signer } = await keyOf(options, "publisher");
-  const chosen = byId(await fetchPending(options, trust), text, {
+  const trust = await loadNewestTrust(options);
+  const { signer } = await loadRoleKey(options, "publisher");
+  const chosen = findByIdPrefix(await fetchPending(options, trust), text, {
     idOf: ({ update }) => update.id,
     what: "pending update",
     next: "list them with: smalti publisher pending",
   });
-  const servers = serversOf(options, trust);
+  const servers = selectServers(options, trust);
   const { update, missing } = chosen;
   const { id, record } = update;
   // The signature covers the id, the id covers the record, and the record contains the digest of this list.
-  const { list } = await changesOf(record, servers);
+  const { list } = await fetchChangeList(record, servers);
   printEmbargoTerms(record);
-  note(`update ${id.slice(0, 16)} by ${record.publisher.slice(0, 16)} changes:`);
+  printStderr(`update ${id.slice(0, 16)} by ${record.publisher.slice(0, 16)} changes:`);
   for (const { path, leaf } of list.changes)
-    note(`${leaf === undefined ? "D" : "M"} ${record.tree}/${path}`);
+    printStderr(`${leaf === undefined ? "D" : "M"} ${record.tree}/${path}`);
   const body = Buffer.from(signApproval(id, signer));
   const headers = { "content-type": "application/octet-stream" };
-  await askAny(servers, (server) =>
+  await requestAny(servers, (server) =>
     askJson(`${server}/.smalti/v1/approvals`, { method: "POST", headers, body }),
   );
-  if (options.output === "json") return sayJson({ id, missing: missing - 1 });
-  say(
+  if (options.output === "json") return printJson({ id, missing: missing - 1 });
+  printLine(
     missing > 1
       ? `signed; signatures still missing: ${missing - 1}`
       : `signed; ${record.tree} changes once the signature is committed`,

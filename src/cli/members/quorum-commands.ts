@@ -3,17 +3,17 @@ import { pollMirrors } from "../../app/client/registers/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
   gridSystem,
-  isPossible,
   mGridSystem,
   type QuorumKind,
   type QuorumSystem,
+  quorumSystemExists,
   thresholdSystem,
 } from "../../core/quorum/index.ts";
-import { type CommonOptions, serversOf, withOutput, withTrust } from "../lib/context.ts";
-import { listedMirrors } from "../lib/listed-mirrors.ts";
-import { say, sayJson, sayTable } from "../lib/output.ts";
+import { type CommonOptions, selectServers, withOutput, withTrust } from "../lib/context.ts";
+import { fetchListedMirrors } from "../lib/listed-mirrors.ts";
+import { printJson, printLine, printTable } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
-import { newestTrust } from "./change.ts";
+import { loadNewestTrust } from "./change.ts";
 
 const systems = { threshold: thresholdSystem, grid: gridSystem, "m-grid": mGridSystem } as const;
 const kinds = ["dissemination", "masking", "opaque"] as const;
@@ -82,7 +82,8 @@ function strongest(
   { n, f, kind }: Pick<ShowOptions, "n" | "f" | "kind">,
 ): QuorumSystem | undefined {
   for (let faults = f ?? Math.floor(n / 3); faults >= (f ?? 0); faults--)
-    if (isPossible(name, { kind, n, f: faults })) return systems[name]({ kind, n, f: faults });
+    if (quorumSystemExists(name, { kind, n, f: faults }))
+      return systems[name]({ kind, n, f: faults });
   return undefined;
 }
 
@@ -106,8 +107,8 @@ function show(options: ShowOptions): void {
     return { system: name, f, size, load, availability: system.availability(options.down) };
   });
   if (options.output === "json")
-    return sayJson({ n: options.n, kind: options.kind, systems: rows });
-  sayTable(
+    return printJson({ n: options.n, kind: options.kind, systems: rows });
+  printTable(
     [
       "system",
       "faults",
@@ -126,15 +127,17 @@ function show(options: ShowOptions): void {
 }
 
 async function poll(options: CommonOptions): Promise<void> {
-  const trust = await newestTrust(options);
-  const urls = [...new Set([...serversOf(options, trust), ...(await listedMirrors(trust))])];
+  const trust = await loadNewestTrust(options);
+  const urls = [
+    ...new Set([...selectServers(options, trust), ...(await fetchListedMirrors(trust))]),
+  ];
   const { system, mirrors, answers: responses, height } = await pollMirrors(urls);
   const rows = [...responses].map(([member, served]) => ({
     mirror: mirrors[member] ?? "",
     height: served,
   }));
   if (options.output === "json")
-    return sayJson({
+    return printJson({
       height,
       system: system.name,
       f: system.f,
@@ -142,11 +145,11 @@ async function poll(options: CommonOptions): Promise<void> {
       of: system.n,
       mirrors: rows,
     });
-  sayTable(
+  printTable(
     ["mirror", "reported height"],
     rows.map((row) => [row.mirror, String(row.height)]),
   );
-  say(
+  printLine(
     `more than ${system.f} of ${system.n} mirrors report height ${height}, so at least one honest mirror serves it`,
   );
 }

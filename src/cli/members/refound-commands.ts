@@ -5,14 +5,14 @@ import type { Command } from "commander";
 import { type EpochTrust, MarkFile } from "../../app/client/trees/index.ts";
 import { loadConfig } from "../../app/host/config/index.ts";
 import { algorithms, ConfigError } from "../../app/shared/genesis/index.ts";
-import { askBytes, askFields, askJson, ServerError } from "../../app/shared/http/index.ts";
+import { askJson, getBytes, getJsonObject, ServerError } from "../../app/shared/http/index.ts";
 import { CodedError, limits } from "../../core/base/index.ts";
 import { bytes, exactBytes, fields, list, natural, read, text } from "../../core/codec/index.ts";
 import {
   configurationDigest,
   type JoinRequest,
   type Network,
-  resized,
+  resizeCommittee,
 } from "../../core/committee/index.ts";
 import {
   addRefoundingSignatures,
@@ -26,18 +26,24 @@ import { type CeremonyFlags, withCeremony } from "../hosts/ceremony-flags.ts";
 import {
   type CommonOptions,
   homeDirectory,
-  serversOf,
+  selectServers,
   stateDirectory,
   withHome,
   withTrust,
 } from "../lib/context.ts";
-import { note, say, sayJson } from "../lib/output.ts";
-import { type DeciderOptions, memberNamed, newestTrust, signersOf, withSigners } from "./change.ts";
-import { requestIn } from "./join-request.ts";
+import { printJson, printLine, printStderr } from "../lib/output.ts";
+import {
+  findMember,
+  loadAdministratorKeys,
+  loadNewestTrust,
+  type SignerOptions,
+  withSigners,
+} from "./change.ts";
+import { readJoinRequestFile } from "./join-request.ts";
 import { secretsLostWith } from "./refound-losses.ts";
-import { refoundTogether, type ShownBase } from "./refound-together.ts";
+import { type ReportedBase, refoundInCeremony } from "./refound-together.ts";
 
-interface RefoundOptions extends DeciderOptions, Partial<CeremonyFlags> {
+interface RefoundOptions extends SignerOptions, Partial<CeremonyFlags> {
   readonly keep?: readonly string[];
   readonly out?: string;
   readonly sign?: string;
@@ -84,21 +90,25 @@ export function refoundCommand(epoch: Command): void {
 
 /** Forgets the newest state seen by this client, since the network was refounded from an older one. */
 async function accept(options: CommonOptions): Promise<void> {
-  const { network } = await newestTrust(options);
+  const { network } = await loadNewestTrust(options);
   const { path } = new MarkFile(stateDirectory(options), network.group);
   await rm(path, { force: true });
-  say(`this client now accepts epoch ${network.epoch}, as the administrators refounded it`);
+  printLine(`this client now accepts epoch ${network.epoch}, as the administrators refounded it`);
 }
 
 async function resume(options: CommonOptions): Promise<void> {
   const { admin } = await loadConfig(homeDirectory(options));
   await askJson(`http://${admin.listen}/epoch/resume`, { method: "POST" });
-  say("this host takes part in consensus again once a quorum of its committee resumes");
+  printLine("this host takes part in consensus again once a quorum of its committee resumes");
 }
 
 async function refound(files: readonly string[], options: RefoundOptions): Promise<void> {
-  const trust = await newestTrust(options);
-  const wire = await signDocument(files, { trust, keys: await signersOf(options), options });
+  const trust = await loadNewestTrust(options);
+  const wire = await signDocument(files, {
+    trust,
+    keys: await loadAdministratorKeys(options),
+    options,
+  });
   const parsed = readRefounding(trust, wire);
   if (!parsed.ok) throw new CodedError(parsed.error.code, parsed.error.detail);
   const { threshold } = trust.network.configuration;
@@ -109,19 +119,19 @@ async function refound(files: readonly string[], options: RefoundOptions): Promi
   await writeFile(file, wire);
   const { members } = parsed.value.refounding.configuration;
   const sources = { network: trust.network, servers: allServers(options, trust) };
-  for (const loss of await secretsLostWith(members, sources)) note(loss);
+  for (const loss of await secretsLostWith(members, sources)) printStderr(loss);
   const deliveries = missing > 0 ? [] : await announce(wire, trust, options);
   const { network: refounded } = parsed.value;
   const isOrdering =
     refounded !== undefined && options.althoughAlive !== true && (await awaitNewWriters(refounded));
-  if (options.output === "json") return sayJson({ file, missing, told: deliveries });
+  if (options.output === "json") return printJson({ file, missing, told: deliveries });
   warnOfLostUpdates(parsed.value.refounding, trust.network);
   if (missing > 0)
-    return say(
+    return printLine(
       `${file} needs ${missing} more signature${missing === 1 ? "" : "s"}: smalti epoch refound --sign FILE --sign-with KEY`,
     );
-  for (const { server, says: result } of deliveries) say(`${server}: ${result}`);
-  say(
+  for (const { server, says: result } of deliveries) printLine(`${server}: ${result}`);
+  printLine(
     isOrdering
       ? "the new writers are running consensus; next: smalti member rotate-keys"
       : "next: start the new writers; once they are signing, run: smalti member rotate-keys",
@@ -153,7 +163,7 @@ async function pollWriters({
 }: Network): Promise<{ readonly responding: number; readonly signing: readonly string[] }> {
   const responses = await Promise.all(
     writers.map(({ http }) =>
-      askFields(`${http}/.smalti/status.json`, { timeoutMs: 3000 }).catch(() => undefined),
+      getJsonObject(`${http}/.smalti/status.json`, { timeoutMs: 3000 }).catch(() => undefined),
     ),
   );
   const signs = (i: number): boolean =>
@@ -168,7 +178,7 @@ async function pollWriters({
 function warnOfLostUpdates({ note: checkpoint }: Refounding, network: Network): void {
   const { size, leaseS } = readCheckpoint(checkpoint, network);
   const at = new Date(leaseS * 1000).toISOString();
-  note(
+  printStderr(
     `the network continues from leaf ${size}, which the lost committee last confirmed at ${at}. Updates that it acknowledged later are lost unless one of the queried servers has them; their publishers have receipts, and can publish them again`,
   );
 }
@@ -186,7 +196,7 @@ function readCheckpoint(
 
 // ── the document ──
 
-type BaseState = ShownBase["base"];
+type BaseState = ReportedBase["base"];
 
 interface SigningContext {
   readonly trust: EpochTrust;
@@ -231,7 +241,7 @@ async function signInCeremony(
     throw new ConfigError("USAGE", "--with takes one key after --sign-with, and no --sign");
   const make = await prepareDraft(files, trust, options);
   const { configuration } = make(noBase, at);
-  return refoundTogether(
+  return refoundInCeremony(
     { trust, key, flags: { with: others, at, listen, round } },
     await fetchNewestBase(trust, options),
     {
@@ -246,14 +256,14 @@ const empty = new Uint8Array(0);
 const noBase: BaseState = { note: "", leafIndex: 0, leaf: empty, hashes: [] };
 
 /** Returns the newest certified checkpoint that any server has. Throws NO_HONEST_SERVER. */
-async function fetchNewestBase(trust: EpochTrust, options: RefoundOptions): Promise<ShownBase> {
+async function fetchNewestBase(trust: EpochTrust, options: RefoundOptions): Promise<ReportedBase> {
   const { network, verifier } = trust;
   const results = await Promise.allSettled(
     allServers(options, trust).map((server) =>
-      askBytes(`${server}/.smalti/v1/refounding`, 2 * limits.noteBytesMax, { timeoutMs: 5000 }),
+      getBytes(`${server}/.smalti/v1/refounding`, 2 * limits.noteBytesMax, { timeoutMs: 5000 }),
     ),
   );
-  let best: ({ readonly size: number } & ShownBase) | undefined;
+  let best: ({ readonly size: number } & ReportedBase) | undefined;
   // Shortest first: a server may pad its response with needless lines, and the ceremony limits the size of a value.
   const responses = results
     .flatMap((result) => (result.status === "fulfilled" ? [result.value] : []))
@@ -263,7 +273,7 @@ async function fetchNewestBase(trust: EpochTrust, options: RefoundOptions): Prom
     const certified = base && verifyLastCheckpoint({ network, verifier }, base.note);
     if (base === undefined || certified?.ok !== true) continue;
     const { size } = certified.value.checkpoint;
-    if (size > (best?.size ?? -1)) best = { size, base, answer: response };
+    if (size > (best?.size ?? -1)) best = { size, base, response };
   }
   if (best !== undefined) return best;
   throw new CodedError(
@@ -301,15 +311,15 @@ async function prepareDraft(
   const { network } = trust;
   if (options.althoughAlive !== true) await refuseAlive(network);
   const joining: JoinRequest[] = [];
-  for (const file of files) joining.push(await requestIn(file));
-  const kept = (options.keep ?? []).map((name) => memberNamed(network.configuration.members, name));
+  for (const file of files) joining.push(await readJoinRequestFile(file));
+  const kept = (options.keep ?? []).map((name) => findMember(network.configuration.members, name));
   const members = [...kept, ...joining.map(({ member }) => member)];
   if (members.length === 0)
     throw new ConfigError(
       "USAGE",
       "the new committee is empty: pass the requests of new writers (smalti init --join), or --keep remaining ones",
     );
-  const size = resized(network.configuration, members.length, algorithms);
+  const size = resizeCommittee(network.configuration, members.length, algorithms);
   if (!size.ok) throw new CodedError(size.error.code, size.error.detail);
   const { administrators, threshold, lengthMs } = network.configuration;
   return (base, timeMs) => ({
@@ -342,7 +352,7 @@ async function refuseAlive(network: Network): Promise<void> {
 /** The servers named by the user, and the lost committee: remaining members may have newer states. */
 function allServers(options: RefoundOptions, trust: EpochTrust): readonly string[] {
   const writers = trust.network.writers.map(({ http }) => http);
-  return [...new Set([...serversOf(options, trust), ...writers])];
+  return [...new Set([...selectServers(options, trust), ...writers])];
 }
 
 /** Sends the signed document to all these servers. Throws REFUSED if none accepts it. */

@@ -1,37 +1,45 @@
 import { keepsTooFewHolders } from "../../app/host/committee/index.ts";
 import { type EpochConfiguration, epochOf } from "../../core/committee/index.ts";
-import { signersOf } from "../../core/mirror/index.ts";
-import { embargoCure, embargoText, isClosed, keyCure } from "../diagnostics/secret-findings.ts";
+import { thresholdKeyHolders } from "../../core/mirror/index.ts";
+import {
+  embargoRemedy,
+  embargoText,
+  isStillEncrypted,
+  keyRemedy,
+} from "../diagnostics/secret-findings.ts";
 import {
   confirmedRow,
-  embargoReports,
-  keyReports,
-  type Sources,
+  fetchEmbargoReports,
+  fetchKeyReports,
+  type ReportSources,
 } from "../diagnostics/secret-reports.ts";
 
 /** Lists the threshold keys and embargoes that a refounding with these members would lose, each with its remedy. */
 export async function secretsLostWith(
   members: EpochConfiguration["members"],
-  sources: Sources,
+  sources: ReportSources,
 ): Promise<readonly string[]> {
   const { network } = sources;
   // One surviving host is enough for a refounding, so it must be enough for a warning.
   const anyServer = { ...sources, enough: 1 };
-  const [keys, embargoes] = await Promise.all([keyReports(anyServer), embargoReports(anyServer)]);
+  const [keys, embargoes] = await Promise.all([
+    fetchKeyReports(anyServer),
+    fetchEmbargoReports(anyServer),
+  ]);
   const lostKeys = keys.flatMap(({ rows }) => {
     const { name, publicKey, epoch } = rows.reduce((a, b) => (b.epoch > a.epoch ? b : a));
     const configuration = epochOf(network, epoch)?.configuration;
     if (publicKey === undefined || configuration === undefined) return [];
-    const holders = signersOf(configuration);
+    const holders = thresholdKeyHolders(configuration);
     if (!keepsTooFewHolders(network, { epoch, holders }, members)) return [];
-    return `key ${name} is lost with this refounding: it needs ${holders.needs} of its shareholders in the new committee. Updates that it must sign wait until you ${keyCure(name, publicKey)}`;
+    return `key ${name} is lost with this refounding: it needs ${holders.threshold} of its shareholders in the new committee. Updates that it must sign wait until you ${keyRemedy(name, publicKey)}`;
   });
   const lostEmbargoes = embargoes.flatMap((reports) => {
-    const row = confirmedRow(reports, isClosed);
-    if (row === undefined || !isClosed(row)) return [];
-    const { epoch = network.epoch, needs, id } = row;
-    if (!keepsTooFewHolders(network, { epoch, holders: { needs } }, members)) return [];
-    return `${embargoText(row)} cannot be decrypted after this refounding: it needs ${needs} of its shareholders in the new committee. Afterwards: ${embargoCure(id)}`;
+    const row = confirmedRow(reports, isStillEncrypted);
+    if (row === undefined || !isStillEncrypted(row)) return [];
+    const { epoch = network.epoch, needs: threshold, id } = row;
+    if (!keepsTooFewHolders(network, { epoch, holders: { threshold } }, members)) return [];
+    return `${embargoText(row)} cannot be decrypted after this refounding: it needs ${threshold} of its shareholders in the new committee. Afterwards: ${embargoRemedy(id)}`;
   });
   return [...lostKeys, ...lostEmbargoes];
 }

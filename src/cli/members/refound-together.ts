@@ -1,4 +1,4 @@
-import { holdCeremony } from "../../app/host/setup/index.ts";
+import { runCeremony } from "../../app/host/setup/index.ts";
 import { algorithms } from "../../app/shared/genesis/index.ts";
 import { valueBytesMax } from "../../core/agreement/index.ts";
 import { CodedError, compareText, type PublicKey, toHex } from "../../core/base/index.ts";
@@ -12,12 +12,12 @@ import {
   withRefoundingSignatures,
 } from "../../core/proof/index.ts";
 import type { LoadedKey } from "../../io/files/index.ts";
-import { type CeremonyFlags, ceremonyOf } from "../hosts/ceremony-flags.ts";
-import { note } from "../lib/output.ts";
+import { type CeremonyFlags, ceremonySettings } from "../hosts/ceremony-flags.ts";
+import { printStderr } from "../lib/output.ts";
 
 /** The lost committee's last state according to one server, with the raw response. */
-export interface ShownBase {
-  readonly answer: Uint8Array;
+export interface ReportedBase {
+  readonly response: Uint8Array;
   readonly base: Pick<Refounding, "note" | "leafIndex" | "leaf" | "hashes">;
 }
 
@@ -25,23 +25,23 @@ export interface ShownBase {
  * The refounding ceremony: the administrators agree on the newest state that any of them can prove, and each signs the
  * same document. Returns it with all signatures. Throws NO_AGREEMENT, and the errors of a ceremony.
  */
-export async function refoundTogether(
+export async function refoundInCeremony(
   { trust, key, flags }: { readonly trust: Trust; readonly key: LoadedKey; flags: CeremonyFlags },
-  own: ShownBase,
+  own: ReportedBase,
   draft: {
     /** The parameters that all participants must have in common. */
     readonly plan: Readonly<Record<string, unknown>>;
-    readonly read: (response: Uint8Array) => ShownBase["base"] | undefined;
-    readonly make: (base: ShownBase["base"], timeMs: number) => Refounding;
+    readonly read: (response: Uint8Array) => ReportedBase["base"] | undefined;
+    readonly make: (base: ReportedBase["base"], timeMs: number) => Refounding;
   },
 ): Promise<Uint8Array> {
-  if (own.answer.length > valueBytesMax)
+  if (own.response.length > valueBytesMax)
     throw new CodedError(
       "TOO_LONG",
       "a server's proof of the newest state is too large for the ceremony; leave that server out of --from, or omit --with and sign a file in turn",
     );
   const { network, verifier } = trust;
-  const settings = { ...ceremonyOf(flags, key.publicKey), signer: key.signer, verifier };
+  const settings = { ...ceremonySettings(flags, key.publicKey), signer: key.signer, verifier };
   const { group, epoch } = network;
   const plan = {
     refound: group,
@@ -49,7 +49,7 @@ export async function refoundTogether(
     algorithms: algorithms.map(({ name }) => name),
     ...draft.plan,
   };
-  const { decisions } = await holdCeremony({ ...settings, plan, value: () => own.answer });
+  const { decisions } = await runCeremony({ ...settings, plan, value: () => own.response });
   const candidates = [...decisions.values()].flatMap(({ value }) => {
     const base = value && draft.read(value);
     const certified = base && verifyLastCheckpoint(trust, base.note);
@@ -61,10 +61,10 @@ export async function refoundTogether(
     throw new CodedError("NO_AGREEMENT", "no administrator presented a certified state");
   const wire = signRefounding(draft.make(newest.base, settings.startMs), [key.signer]);
   const document = sha256(signRefounding(draft.make(newest.base, settings.startMs), []));
-  note(`agreed on the state from which the network continues: leaf ${newest.size}`);
+  printStderr(`agreed on the state from which the network continues: leaf ${newest.size}`);
   // Every participant has finished the first phase after this many rounds.
   const rounds = Math.floor((settings.others.length + 1) / 3) + 5;
-  const signed = await holdCeremony({
+  const signed = await runCeremony({
     ...settings,
     part: "sign",
     plan: { sign: document },

@@ -17,16 +17,16 @@ import { askJson, ServerError } from "../../app/shared/http/index.ts";
 import { CodedError, type Digest, fromBase64 } from "../../core/base/index.ts";
 import { firstEpochOf } from "../../core/committee/index.ts";
 import { type ChangeList, type Leaf, readUpdate } from "../../core/mirror/index.ts";
-import { fractionOf, type SplitGroup } from "../../core/split/index.ts";
-import { changesOf } from "../lib/change-list.ts";
-import { type CommonOptions, serversOf } from "../lib/context.ts";
-import { say, sayJson, sayTable } from "../lib/output.ts";
-import { newestTrust } from "./change.ts";
-import { askSplits, provenSplit } from "./split-answer.ts";
+import { networkAfterSplit, type SplitGroup } from "../../core/split/index.ts";
+import { fetchChangeList } from "../lib/change-list.ts";
+import { type CommonOptions, selectServers } from "../lib/context.ts";
+import { printJson, printLine, printTable } from "../lib/output.ts";
+import { loadNewestTrust } from "./change.ts";
+import { fetchSplits, provenSplit } from "./split-answer.ts";
 
 /** `smalti split rejoin`: submits to this group what the other one published since the split. */
 export async function rejoin(options: CommonOptions & { readonly other: string }): Promise<void> {
-  const to = await newestTrust(options);
+  const to = await loadNewestTrust(options);
   const { verifier } = to;
   const { parent } = firstEpochOf(to.network);
   if (parent === undefined)
@@ -35,7 +35,7 @@ export async function rejoin(options: CommonOptions & { readonly other: string }
       "this network did not come from a split, so there is no other group",
     );
   const other = options.other.replace(/\/+$/, "");
-  const { network: group, groups } = await askSplits(other);
+  const { network: group, groups } = await fetchSplits(other);
   const sibling = groups
     .map((row) => provenSplit(row, { network: parent.network, verifier }))
     .find((split) => split.ok && split.value.group.group === group);
@@ -43,15 +43,15 @@ export async function rejoin(options: CommonOptions & { readonly other: string }
   if (sibling?.ok !== true || sibling.value.parent !== parent.network || !isOther)
     throw new CodedError("NO_SIBLING", `${other} is not a host of the other group of this split`);
   const { group: split } = sibling.value;
-  const theirs = fractionOf(parent.network, split);
+  const theirs = networkAfterSplit(parent.network, split);
   if (!theirs.ok) throw new CodedError(theirs.error.code, theirs.error.detail);
-  const writers = serversOf(options, to);
-  await admit(writers, split);
+  const writers = selectServers(options, to);
+  await admitGroup(writers, split);
   const from = new EpochTrust({ network: theirs.value, verifier });
   const rows = await resubmitAll({ to, writers, from, other }, split.plan.parent.height);
-  if (options.output === "json") return sayJson(rows);
-  if (rows.length === 0) return say("the other group has published nothing since the split");
-  sayTable(
+  if (options.output === "json") return printJson(rows);
+  if (rows.length === 0) return printLine("the other group has published nothing since the split");
+  printTable(
     ["their height", "tree", "update", "outcome here"],
     rows.map(({ height, tree, id, outcome }) => [String(height), tree, id.slice(0, 16), outcome]),
   );
@@ -65,7 +65,7 @@ const pollMs = 100;
  * Makes this group accept updates that publishers signed for the other group. One writer that succeeds is enough.
  * Throws the first writer's error if all fail.
  */
-export async function admit(
+export async function admitGroup(
   writers: readonly string[],
   sibling: Pick<SplitGroup, "group" | "wire">,
 ): Promise<void> {
@@ -183,7 +183,7 @@ async function resubmitOne(
   const update = readUpdate(wire, undefined, from.verifier);
   if (!update.ok) return undefined;
   const { record } = update.value;
-  const { bytes: changes, list } = await changesOf(record, [other]);
+  const { bytes: changes, list } = await fetchChangeList(record, [other]);
   const directory = await mkdtemp(join(tmpdir(), "smalti-rejoin-"));
   try {
     const files = await fetchFiles(client, list, directory);

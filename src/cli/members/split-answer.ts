@@ -27,13 +27,13 @@ const schema = v.object({
 });
 
 /** A server's report on splits: its group, the plans that it knows, and the founding documents of groups. */
-export type SplitsAnswer = v.InferOutput<typeof schema>;
+export type SplitsResponse = v.InferOutput<typeof schema>;
 
 /** Requests a server's report on splits. The response is not verified. Throws ServerError. */
-export async function askSplits(
+export async function fetchSplits(
   server: string,
   options: { readonly timeoutMs?: number } = {},
-): Promise<SplitsAnswer> {
+): Promise<SplitsResponse> {
   const parsed = v.safeParse(
     schema,
     await askJson<unknown>(`${server}/.smalti/splits.json`, options),
@@ -50,7 +50,7 @@ export interface Split {
 
 /** Verifies the founding document of a group that split from this network or from one of its ancestors. */
 export function provenSplit(
-  { wire }: SplitsAnswer["groups"][0],
+  { wire }: SplitsResponse["groups"][0],
   { network, verifier }: Trust,
 ): Result<Split> {
   const bytes = fromBase64(wire) ?? new Uint8Array(0);

@@ -5,23 +5,23 @@ import { loadConfig } from "../../app/host/config/index.ts";
 import { ConfigError, withSplit } from "../../app/shared/genesis/index.ts";
 import { askJson } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";
-import { describeGroup, fractionOf } from "../../core/split/index.ts";
-import { readSaved, replaceFile } from "../../io/files/index.ts";
-import { byId } from "../lib/by-id.ts";
+import { describeGroup, networkAfterSplit } from "../../core/split/index.ts";
+import { readUserText, replaceFile } from "../../io/files/index.ts";
+import { findByIdPrefix } from "../lib/by-id.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
   genesisPath,
   homeDirectory,
-  serversOf,
+  selectServers,
   withHome,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { note, say, sayJson, sayTable } from "../lib/output.ts";
-import { newestTrust } from "./change.ts";
+import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
+import { loadNewestTrust } from "./change.ts";
 import { rejoin } from "./rejoin.ts";
-import { askSplits, provenSplit, type Split, type SplitsAnswer } from "./split-answer.ts";
+import { fetchSplits, provenSplit, type Split, type SplitsResponse } from "./split-answer.ts";
 
 /** Commands for the worst case: no side has a quorum any more, and each operator chooses a group to continue with. */
 export function splitCommands(program: Command): void {
@@ -93,10 +93,10 @@ async function postToAdminPort<T>(options: CommonOptions, path: string, body: ob
 async function propose(options: CommonOptions & { readonly with?: string }): Promise<void> {
   const body = options.with === undefined ? {} : { with: options.with };
   const { id } = await postToAdminPort<{ id: string }>(options, "/split/propose", body);
-  if (options.output === "json") return sayJson({ plan: id });
-  say(`proposed plan ${id.slice(0, 16)}, and this host agrees to it`);
-  say("it takes effect only once all writers of a side agree; their operators run:");
-  say(`  smalti split join ${id.slice(0, 16)}`);
+  if (options.output === "json") return printJson({ plan: id });
+  printLine(`proposed plan ${id.slice(0, 16)}, and this host agrees to it`);
+  printLine("it takes effect only once all writers of a side agree; their operators run:");
+  printLine(`  smalti split join ${id.slice(0, 16)}`);
 }
 
 async function joinPlan(
@@ -110,16 +110,16 @@ async function joinPlan(
       ? { plan: await resolvePlanId(plan ?? "", options) }
       : { wire: await readPlanFile(options.file) };
   const { id } = await postToAdminPort<{ id: string }>(options, "/split/join", body);
-  if (options.output === "json") return sayJson({ plan: id });
-  say(
+  if (options.output === "json") return printJson({ plan: id });
+  printLine(
     `this host agrees to plan ${id.slice(0, 16)}, and signs it once all writers of its side agree`,
   );
-  say("follow the progress with: smalti split show");
+  printLine("follow the progress with: smalti split show");
 }
 
 /** Reads a plan from the output of `split show -o json`, or from a file with the plan alone. */
 async function readPlanFile(file: string): Promise<string> {
-  const text = await readSaved(file);
+  const text = await readUserText(file);
   try {
     const json = JSON.parse(text) as { plans?: { wire?: string }[]; wire?: string };
     const wire = json.wire ?? json.plans?.[0]?.wire;
@@ -132,8 +132,8 @@ async function readPlanFile(file: string): Promise<string> {
 
 async function resolvePlanId(text: string, options: CommonOptions): Promise<string> {
   const config = await loadConfig(homeDirectory(options));
-  const { plans } = await askSplits(`http://${config.http.listen}`);
-  const { id } = byId(plans, text, {
+  const { plans } = await fetchSplits(`http://${config.http.listen}`);
+  const { id } = findByIdPrefix(plans, text, {
     idOf: (plan) => plan.id,
     what: "plan on this host",
     next: "pass one from another host with --file",
@@ -146,17 +146,17 @@ async function resolvePlanId(text: string, options: CommonOptions): Promise<stri
 /** Merges the reports of all servers, without duplicate plans or groups. Only groups are verified. */
 async function collectSplits(options: CommonOptions): Promise<{
   readonly trust: EpochTrust;
-  readonly plans: SplitsAnswer["plans"];
+  readonly plans: SplitsResponse["plans"];
   readonly splits: readonly Split[];
 }> {
-  const trust = await newestTrust(options);
+  const trust = await loadNewestTrust(options);
   const responses = await Promise.allSettled(
-    serversOf(options, trust).map((server) => askSplits(server, { timeoutMs: 3000 })),
+    selectServers(options, trust).map((server) => fetchSplits(server, { timeoutMs: 3000 })),
   );
   const reports = responses.flatMap((response) =>
     response.status === "fulfilled" ? response.value : [],
   );
-  const plans = new Map<string, SplitsAnswer["plans"][0]>();
+  const plans = new Map<string, SplitsResponse["plans"][0]>();
   for (const plan of reports.flatMap((report) => report.plans)) {
     const known = plans.get(plan.id);
     if ((known?.signed.length ?? 0) <= plan.signed.length) plans.set(plan.id, plan);
@@ -172,10 +172,10 @@ async function collectSplits(options: CommonOptions): Promise<{
 async function show(options: CommonOptions): Promise<void> {
   const { trust, plans, splits } = await collectSplits(options);
   const groups = splits.map(({ group, parent }) => describeGroup(group, parent));
-  if (options.output === "json") return sayJson({ network: trust.network.group, plans, groups });
-  if (plans.length === 0 && groups.length === 0) return say("no split is proposed");
+  if (options.output === "json") return printJson({ network: trust.network.group, plans, groups });
+  if (plans.length === 0 && groups.length === 0) return printLine("no split is proposed");
   if (plans.length > 0)
-    sayTable(
+    printTable(
       ["plan", "begins at height", "one side", "the other side", "agreed", "signed"],
       plans.map((plan) => [
         plan.id.slice(0, 16),
@@ -187,8 +187,8 @@ async function show(options: CommonOptions): Promise<void> {
       ]),
     );
   if (groups.length === 0) return;
-  say("\ngroups, proven by the signatures of all their members:");
-  sayTable(
+  printLine("\ngroups, proven by the signatures of all their members:");
+  printTable(
     ["group", "members", "begins at height", "here"],
     groups.map(({ group, members, height }) => [
       group.slice(0, 16),
@@ -197,39 +197,39 @@ async function show(options: CommonOptions): Promise<void> {
       group === trust.network.group ? pc.green("followed") : "",
     ]),
   );
-  say("no host switches on its own; choose a group with: smalti split follow GROUP");
+  printLine("no host switches on its own; choose a group with: smalti split follow GROUP");
 }
 
 // ── choosing a group ──
 
 async function follow(text: string, options: CommonOptions): Promise<void> {
   const { trust, splits } = await collectSplits(options);
-  const chosen = byId(splits, text, {
+  const chosen = findByIdPrefix(splits, text, {
     idOf: ({ group }) => group.group,
     what: "proven group",
     next: "list them with: smalti split show",
   });
   const { group, plan, wire } = chosen.group;
-  if (group === trust.network.group) return say(`already following ${group.slice(0, 16)}`);
+  if (group === trust.network.group) return printLine(`already following ${group.slice(0, 16)}`);
   const file = genesisPath(options);
   if (chosen.parent !== trust.network)
     throw coded(
       "WRONG_GROUP",
       `${file} follows ${trust.network.group.slice(0, 16)}, from which ${group.slice(0, 16)} did not split; start from the genesis before the split`,
     );
-  const fraction = fractionOf(chosen.parent, chosen.group);
+  const fraction = networkAfterSplit(chosen.parent, chosen.group);
   if (!fraction.ok) throw coded(fraction.error.code, fraction.error.detail);
-  const before = await readSaved(file);
+  const before = await readUserText(file);
   await writeFile(`${file}.before-${group.slice(0, 16)}`, before, { flag: "wx" }).catch(
     () => undefined,
   );
   await replaceFile(file, withSplit(before, wire, trust.hops), 0o644);
   const names = fraction.value.writers.map(({ name }) => name);
-  if (options.output === "json") return sayJson({ group, genesis: file, members: names });
-  say(
+  if (options.output === "json") return printJson({ group, genesis: file, members: names });
+  printLine(
     `${file} now follows ${group.slice(0, 16)}: ${names.join(", ")}, from height ${plan.parent.height} on`,
   );
-  note(
+  printStderr(
     pc.dim("the previous genesis is saved next to it; a running host must be restarted to follow"),
   );
 }

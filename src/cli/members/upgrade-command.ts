@@ -3,29 +3,35 @@ import type { EpochTrust } from "../../app/client/trees/index.ts";
 import type { EpochReport } from "../../app/host/gateway/index.ts";
 import { CodedError, protocolVersions } from "../../core/base/index.ts";
 import {
+  changeApprovers,
   changeText,
-  decidersOf,
   missingSignatures,
   type ProtocolSupport,
 } from "../../core/committee/index.ts";
 import { type SignedChange, signChange, withSignatures } from "../../core/mirror/index.ts";
 import { type LoadedKey, loadKeyFile } from "../../io/files/index.ts";
-import { type CommonOptions, keyOf, serversOf, withOutput, withTrust } from "../lib/context.ts";
-import { listedMirrors } from "../lib/listed-mirrors.ts";
-import { note, say, sayJson } from "../lib/output.ts";
+import {
+  type CommonOptions,
+  loadRoleKey,
+  selectServers,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { fetchListedMirrors } from "../lib/listed-mirrors.ts";
+import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { protocolFlag } from "../lib/protocol-flag.ts";
 import {
   plannedUpgradeText,
-  protocolIn,
   protocolLines,
+  readProtocolStatus,
   targetVersion,
 } from "../lib/protocol-text.ts";
 import {
-  type DeciderOptions,
-  epochReport,
-  newestTrust,
+  fetchEpochReport,
+  loadAdministratorKeys,
+  loadNewestTrust,
   newRecord,
-  signersOf,
+  type SignerOptions,
   submitChange,
 } from "./change.ts";
 import { readProposal, writeProposal } from "./upgrade-proposal.ts";
@@ -38,7 +44,7 @@ import {
   writerReadiness,
 } from "./upgrade-readiness.ts";
 
-interface UpgradeFlags extends DeciderOptions {
+interface UpgradeFlags extends SignerOptions {
   readonly to?: number;
   readonly force?: boolean;
   readonly proposal?: string;
@@ -73,11 +79,11 @@ export function upgradeCommand(epoch: Command): void {
 }
 
 async function upgrade(options: UpgradeFlags): Promise<void> {
-  const trust = await newestTrust(options);
+  const trust = await loadNewestTrust(options);
   const proposal =
     options.proposal === undefined ? undefined : await readProposal(options.proposal, trust);
   const version = proposal?.upgrade.version ?? options.to ?? protocolVersions.newest;
-  const report = await epochReport(options, trust);
+  const report = await fetchEpochReport(options, trust);
   if (reportIfUpgraded(report, version, options)) return;
   const keys = await loadUpgradeKeys(options, trust);
   // Every signer checks the writers again: the proposal may be old, or its author dishonest.
@@ -87,7 +93,7 @@ async function upgrade(options: UpgradeFlags): Promise<void> {
     proposal?.signed ??
     signChange(newRecord({ kind: "upgrade", version, release, support }, trust), []);
   if (proposal !== undefined)
-    note(
+    printStderr(
       `signing: ${changeText(proposal.upgrade)}; valid until ${new Date(unsigned.record.untilMs).toISOString()}`,
     );
   await signAndSubmit(unsigned, keys, { options, trust });
@@ -100,12 +106,12 @@ interface Invocation {
 
 /** Loads the keys that decide an upgrade: those of administrators, or node keys of writers in a network without any. */
 async function loadUpgradeKeys(
-  options: DeciderOptions,
+  options: SignerOptions,
   { network }: EpochTrust,
 ): Promise<readonly LoadedKey[]> {
-  if (network.configuration.administrators.length > 0) return signersOf(options);
+  if (network.configuration.administrators.length > 0) return loadAdministratorKeys(options);
   const { signWith } = options;
-  if (signWith === undefined) return [await keyOf(options, "node")];
+  if (signWith === undefined) return [await loadRoleKey(options, "node")];
   return Promise.all(signWith.map((file) => loadKeyFile(file, "node")));
 }
 
@@ -117,7 +123,7 @@ async function signAndSubmit(
 ): Promise<void> {
   const { configuration } = trust.network;
   const { id, record } = change;
-  const { administrators } = decidersOf(configuration, record.change);
+  const { administrators } = changeApprovers(configuration, record.change);
   if (!keys.some(({ publicKey }) => administrators.includes(publicKey)))
     throw new CodedError(
       "NOT_ADMINISTRATOR",
@@ -131,8 +137,8 @@ async function signAndSubmit(
   const file = options.proposal ?? `upgrade-${id.slice(0, 16)}.json`;
   await writeProposal(file, signed);
   const text = `waits for ${missing} more signature${missing === 1 ? "" : "s"}: give ${file} to the next signer, who runs: smalti epoch upgrade --proposal FILE`;
-  if (options.output === "json") sayJson({ id, state: "waits", missing, file, text });
-  else say(`${id.slice(0, 16)}  ${text}`);
+  if (options.output === "json") printJson({ id, state: "waits", missing, file, text });
+  else printLine(`${id.slice(0, 16)}  ${text}`);
 }
 
 /** Collects the writers' announcements, and warns about hosts that are not ready. Throws UPGRADE_NOT_READY. */
@@ -141,7 +147,7 @@ async function announcementsFor(
   { options, trust, report }: Invocation & { readonly report: EpochReport },
 ): Promise<readonly ProtocolSupport[]> {
   const { force = false } = options;
-  const listed = [...joiningServers(report), ...(await listedMirrors(trust))];
+  const listed = [...joiningServers(report), ...(await fetchListedMirrors(trust))];
   const hosts = await queryHosts([...writerServers(options, trust), ...listed], version);
   const announced = writerReadiness(hosts, version, trust);
   const conflicts = await conflictsAmong(hosts, announced, trust);
@@ -162,7 +168,7 @@ function reportIfUpgraded(
   version: number,
   { output, to }: UpgradeFlags,
 ): boolean {
-  const { version: current, planned = current } = protocolIn(report);
+  const { version: current, planned = current } = readProtocolStatus(report);
   if (to !== undefined && to < current)
     throw new CodedError(
       "USAGE",
@@ -173,14 +179,14 @@ function reportIfUpgraded(
   const text = isRunning
     ? `the network already runs protocol version ${current}`
     : plannedUpgradeText(planned);
-  if (output === "json") sayJson({ state: isRunning ? "running" : "planned", missing: 0, text });
-  else say(text);
+  if (output === "json") printJson({ state: isRunning ? "running" : "planned", missing: 0, text });
+  else printLine(text);
   return true;
 }
 
 /** The writers' own addresses, and those of `--from`, which may be the only way to reach one. */
 function writerServers(options: CommonOptions, trust: EpochTrust): readonly string[] {
-  return [...serversOf({}, trust), ...serversOf(options, trust)];
+  return [...selectServers({}, trust), ...selectServers(options, trust)];
 }
 
 /** The servers of hosts that become writers with the next epoch. */
@@ -221,16 +227,16 @@ function warnOfHosts(
   for (const { server, name, problem, predatesVersions } of hosts) {
     const host = `warning: ${name} (${server})`;
     if (predatesVersions)
-      note(
+      printStderr(
         `${host} runs ${problem}, which predates protocol versions: as soon as the upgrade is decided, its log diverges, and it stays at its current height or exits with SAFETY_VIOLATION; it continues once smalti ${protocolVersions.newestSince} or later is installed`,
       );
     else if (name !== undefined && problem !== undefined)
-      note(
+      printStderr(
         `${host} runs ${problem}: from the next epoch on it only serves what it has, until smalti ${protocolVersions.newestSince} or later is installed`,
       );
-    else if (problem !== undefined) note(`warning: ${problem}; its release is unknown`);
+    else if (problem !== undefined) printStderr(`warning: ${problem}; its release is unknown`);
     if (conflicts.has(server))
-      note(
+      printStderr(
         `${host} would stop at the end of the epoch: ${conflicts.get(server)}; ${addressRemedy(trust)}`,
       );
   }
@@ -285,7 +291,7 @@ export async function protocolOverview(
   trust: EpochTrust,
   options: CommonOptions,
 ): Promise<{ readonly lines: readonly string[]; readonly notReady: readonly string[] }> {
-  const protocol = protocolIn(report);
+  const protocol = readProtocolStatus(report);
   const version = targetVersion(protocol);
   // Waiting for writers that are down is worthwhile only if an upgrade is available.
   if (version === protocol.version) return { lines: protocolLines(protocol, []), notReady: [] };

@@ -2,7 +2,7 @@ import { CodedError, fromBase64, limits, toBase64 } from "../../core/base/index.
 import { changeText, supportersOf, type Upgrade } from "../../core/committee/index.ts";
 import { readChange, type SignedChange } from "../../core/mirror/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
-import { readSaved, replaceFile } from "../../io/files/index.ts";
+import { readUserText, replaceFile } from "../../io/files/index.ts";
 
 /**
  * The file in which administrators collect the signatures for an upgrade. Other changes wait in the replicated state, but
@@ -31,7 +31,7 @@ export async function readProposal(
   { network, verifier }: Trust,
 ): Promise<UpgradeProposal> {
   const { group, configuration, quorum } = network;
-  const text = await readSaved(file).catch(
+  const text = await readUserText(file).catch(
     fileError(`cannot read ${file}`, "--proposal takes the file that smalti epoch upgrade wrote"),
   );
   const parsed = readChange(extractWire(text), group);

@@ -10,7 +10,7 @@ import {
   type ProtocolSupport,
   supportersOf,
 } from "../../core/committee/index.ts";
-import { reportOf } from "./change.ts";
+import { requestEpochReport } from "./change.ts";
 
 /** One server's report of whether it supports a protocol version. */
 export interface HostReadiness {
@@ -137,9 +137,10 @@ export async function addressConflicts(
   const configurations = new Map<string, EpochConfiguration>();
   await Promise.all(
     servers.map(async (server) => {
-      const report = await reportOf(server, AbortSignal.timeout(requestOptions.deadlineMs)).catch(
-        () => undefined,
-      );
+      const report = await requestEpochReport(
+        server,
+        AbortSignal.timeout(requestOptions.deadlineMs),
+      ).catch(() => undefined);
       if (report === undefined) return;
       configurations.set(
         server,

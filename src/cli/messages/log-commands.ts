@@ -4,8 +4,14 @@ import { type Lie, refuseSecret } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { assert, type CodedError } from "../../core/base/index.ts";
 import { loadKeyFile, newKey } from "../../io/files/index.ts";
-import { type CommonOptions, serversOf, trustOf, withOutput, withTrust } from "../lib/context.ts";
-import { note, say, sayEvent, sayJson } from "../lib/output.ts";
+import {
+  type CommonOptions,
+  loadTrust,
+  selectServers,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { printEvent, printJson, printLine, printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
 
 /** Lines appended in one batch. */
@@ -18,8 +24,8 @@ function printIndices(
   range: { readonly index: number; readonly count: number },
   options: CommonOptions,
 ): void {
-  if (options.output === "json") return sayJson(range);
-  say(`${range.index}${range.count > 1 ? `…${range.index + range.count - 1}` : ""}`);
+  if (options.output === "json") return printJson(range);
+  printLine(`${range.index}${range.count > 1 ? `…${range.index + range.count - 1}` : ""}`);
 }
 
 function indexFlag(text: string): number {
@@ -89,10 +95,10 @@ export function logCommands(program: Command): void {
 }
 
 async function appendMessages(messages: readonly string[], options: AppendOptions): Promise<void> {
-  const trust = await trustOf(options);
+  const trust = await loadTrust(options);
   const { key, sequence, allowPrivateKeys } = options;
   const { signer } = key === undefined ? newKey() : await loadKeyFile(key, "publisher");
-  const writers = serversOf(options, trust);
+  const writers = selectServers(options, trust);
   const { group } = trust.network;
   const numbered = sequence === undefined ? {} : { sequence };
   const appender = new Appender({ writers, group, signer, ...numbered });
@@ -114,7 +120,7 @@ async function appendMessages(messages: readonly string[], options: AppendOption
     const more = isSent
       ? ", and some later ones may have been: check with smalti log tail before you append them again"
       : "";
-    if (isSent || appended > 0) note(`smalti: ${appended} messages were appended${more}`);
+    if (isSent || appended > 0) printStderr(`smalti: ${appended} messages were appended${more}`);
     throw error;
   }
 }
@@ -122,19 +128,20 @@ async function appendMessages(messages: readonly string[], options: AppendOption
 async function tailMessages(
   options: CommonOptions & { readonly index: number | "now"; readonly count?: number },
 ): Promise<void> {
-  const trust = await trustOf(options);
+  const trust = await loadTrust(options);
   let remaining = options.count ?? Number.POSITIVE_INFINITY;
   if (remaining === 0) return;
-  const onLie = ({ server, detail }: Lie): void => note(`smalti: rejected ${server}: ${detail}`);
-  const servers = serversOf(options, trust);
+  const onLie = ({ server, detail }: Lie): void =>
+    printStderr(`smalti: rejected ${server}: ${detail}`);
+  const servers = selectServers(options, trust);
   const reader = new BroadcastReader({ trust, servers, from: options.index, onLie });
   for await (const { index, bytes, client } of reader.messages()) {
     const message = Buffer.from(bytes).toString();
     // Bytes that are not valid UTF-8 would not survive conversion to text.
     const isText = Buffer.from(message).equals(bytes);
     const base64 = isText ? {} : { base64: Buffer.from(bytes).toString("base64") };
-    if (options.output === "json") sayEvent({ index, message, ...base64, client });
-    else say(`${index}\t${message}`);
+    if (options.output === "json") printEvent({ index, message, ...base64, client });
+    else printLine(`${index}\t${message}`);
     if (--remaining <= 0) break;
   }
 }

@@ -2,15 +2,15 @@ import { writeFile } from "node:fs/promises";
 import { buffer } from "node:stream/consumers";
 import type { Command } from "commander";
 import {
-  askRelay,
   checkRegisterReceipt,
-  HttpWay,
+  HttpRegisterTransport,
   type ReadRegister,
   RegisterClient,
-  togetherBy,
+  readAtomically,
+  readThroughRelay,
   writeRegisterReceipt,
 } from "../../app/client/registers/index.ts";
-import { askAny, type EpochTrust, refuseSecret } from "../../app/client/trees/index.ts";
+import { type EpochTrust, refuseSecret, requestAny } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
   CodedError,
@@ -21,21 +21,21 @@ import {
   utf8,
 } from "../../core/base/index.ts";
 import type { RegisterRecord } from "../../core/register/index.ts";
-import { readLines } from "../../io/files/index.ts";
+import { readSignedText } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
-  clientOf,
-  keyOf,
+  loadRoleKey,
+  loadTrust,
+  openClient,
   secondsFlag,
-  serversOf,
-  trustOf,
+  selectServers,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { say, sayEvent, sayJson, sayTable } from "../lib/output.ts";
+import { printEvent, printJson, printLine, printTable } from "../lib/output.ts";
 import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
-import { newestTrust } from "../members/change.ts";
+import { loadNewestTrust } from "../members/change.ts";
 
 interface SetOptions extends CommonOptions, PrivateKeysFlag {
   readonly receipt?: string;
@@ -119,11 +119,14 @@ function checkName(name: string): void {
 async function openRegisters(
   options: CommonOptions,
 ): Promise<{ readonly trust: EpochTrust; readonly registers: RegisterClient }> {
-  const trust = await newestTrust(options);
+  const trust = await loadNewestTrust(options);
   if (Number.isFinite(options.maxAge ?? Number.POSITIVE_INFINITY))
-    await (await clientOf(options)).client.newestHead();
+    await (await openClient(options)).client.newestHead();
   const { verifier } = trust;
-  return { trust, registers: new RegisterClient({ way: new HttpWay(trust), verifier, graceMs }) };
+  return {
+    trust,
+    registers: new RegisterClient({ way: new HttpRegisterTransport(trust), verifier, graceMs }),
+  };
 }
 
 async function write(
@@ -132,7 +135,7 @@ async function write(
   options: SetOptions,
 ): Promise<void> {
   checkName(name);
-  const { signer } = await keyOf(options, "publisher");
+  const { signer } = await loadRoleKey(options, "publisher");
   if (value !== undefined)
     refuseSecret(value, "the value", { allowPrivateKeys: options.allowPrivateKeys, signer });
   const { trust, registers } = await openRegisters(options);
@@ -142,9 +145,9 @@ async function write(
   const { record, stored } = written;
   const servers = stored.votes.map(([author]) => trust.network.writers[author]?.name ?? "");
   if (options.output === "json")
-    return sayJson({ ...toJsonRow(name, record), epoch: stored.epoch, stored: servers });
+    return printJson({ ...toJsonRow(name, record), epoch: stored.epoch, stored: servers });
   const summary = value === undefined ? `${name} is removed` : `${name} is set`;
-  say(`${pc.green(summary)}; ${servers.length} writers have stored it`);
+  printLine(`${pc.green(summary)}; ${servers.length} writers have stored it`);
 }
 
 /** Reads several registers atomically: from quorums of the writers, or with `--from` through any one host. */
@@ -154,8 +157,8 @@ async function readAll(
 ): Promise<readonly (RegisterRecord | undefined)[]> {
   const { trust, registers } = await openRegisters(options);
   const readViaRelay = async (name: string): Promise<Pick<ReadRegister, "record">> => {
-    const { answer: response } = await askAny(serversOf(options, trust), async (server, signal) => {
-      const result = await askRelay(trust, server, { name, signal });
+    const { response } = await requestAny(selectServers(options, trust), async (server, signal) => {
+      const result = await readThroughRelay(trust, server, { name, signal });
       if (!result.ok) throw new CodedError(result.error.code, `${server}: ${result.error.detail}`);
       return result.value;
     });
@@ -164,7 +167,7 @@ async function readAll(
   const results =
     options.from === undefined
       ? await registers.readTogether(names)
-      : await togetherBy(readViaRelay, names);
+      : await readAtomically(readViaRelay, names);
   return results.map(({ record }) => record);
 }
 
@@ -183,7 +186,7 @@ async function get(
   const entries = names.map((name, i) => ({ name, record: records[i] }));
   if (options.output === "json") {
     const rows = entries.map(({ name, record }) => toJsonRow(name, record));
-    return sayJson(isOne ? rows[0] : rows);
+    return printJson(isOne ? rows[0] : rows);
   }
   const [missing] = entries.filter(({ record }) => record?.value === undefined);
   if (missing !== undefined)
@@ -193,9 +196,9 @@ async function get(
     );
   const [first] = records;
   if (options.raw === true) process.stdout.write(first?.value ?? "");
-  else if (isOne && first !== undefined) say(valueText(first));
+  else if (isOne && first !== undefined) printLine(valueText(first));
   else
-    sayTable(
+    printTable(
       ["name", "value"],
       records.flatMap((record) => (record === undefined ? [] : [[record.name, valueText(record)]])),
     );
@@ -206,8 +209,8 @@ async function list(prefix: string | undefined, options: CommonOptions): Promise
   const records: RegisterRecord[] = [];
   for await (const record of registers.list(prefix)) records.push(record);
   if (options.output === "json")
-    return sayJson(records.map((record) => toJsonRow(record.name, record)));
-  sayTable(
+    return printJson(records.map((record) => toJsonRow(record.name, record)));
+  printTable(
     ["name", "value", "written", "by"],
     records.map((record) => [
       record.name,
@@ -222,8 +225,8 @@ async function history(name: string, options: CommonOptions): Promise<void> {
   checkName(name);
   const { registers } = await openRegisters(options);
   const past = await registers.past(name);
-  if (options.output === "json") return sayJson(past.map((record) => toJsonRow(name, record)));
-  sayTable(
+  if (options.output === "json") return printJson(past.map((record) => toJsonRow(name, record)));
+  printTable(
     ["", "value", "by"],
     past.map((record) => [String(record.at.n), valueText(record), record.at.client.slice(0, 16)]),
   );
@@ -233,19 +236,19 @@ async function watch(name: string, options: CommonOptions): Promise<void> {
   checkName(name);
   const { registers } = await openRegisters(options);
   for await (const record of registers.watch(name)) {
-    if (options.output === "json") sayEvent(toJsonRow(name, record));
-    else say(record === undefined ? pc.dim("(no value yet)") : valueText(record));
+    if (options.output === "json") printEvent(toJsonRow(name, record));
+    else printLine(record === undefined ? pc.dim("(no value yet)") : valueText(record));
   }
 }
 
 async function verify(file: string, options: CommonOptions): Promise<void> {
-  const proven = checkRegisterReceipt(await trustOf(options), await readLines(file));
+  const proven = checkRegisterReceipt(await loadTrust(options), await readSignedText(file));
   if (!proven.ok) throw new CodedError(proven.error.code, `${file}: ${proven.error.detail}`);
   const { record, epoch, servers } = proven.value;
   if (options.output === "json")
-    return sayJson({ ...toJsonRow(record.name, record), epoch, servers });
-  say(`${pc.green("verified")}: ${record.name} was ${valueText(record)}`);
-  say(`stored by ${servers.join(", ")} in epoch ${epoch}, written by ${record.at.client}`);
+    return printJson({ ...toJsonRow(record.name, record), epoch, servers });
+  printLine(`${pc.green("verified")}: ${record.name} was ${valueText(record)}`);
+  printLine(`stored by ${servers.join(", ")} in epoch ${epoch}, written by ${record.at.client}`);
 }
 
 function valueText({ value }: RegisterRecord): string {

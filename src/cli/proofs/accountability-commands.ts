@@ -1,39 +1,46 @@
 import { readFile, writeFile } from "node:fs/promises";
 import type { Command } from "commander";
 import {
-  answeringFirst,
-  askSigned,
   checkReceipt,
+  requestSigned,
+  sortByResponsiveness,
   type Trust,
 } from "../../app/client/trees/index.ts";
 import { loadConfig } from "../../app/host/config/index.ts";
 import type { ConvictionRow, EvidenceRow, OpinionsReport } from "../../app/host/gateway/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
-  askBytes,
   askJson,
-  askMany,
-  InOrder,
-  keepLoginOf,
+  extractCredentials,
+  fanOut,
+  getBytes,
+  OrderedSelector,
   ServerError,
 } from "../../app/shared/http/index.ts";
 import { evidenceId, judge, type Verdict } from "../../core/accountability/index.ts";
 import { CodedError, type Digest, isDigest, limits, type Result } from "../../core/base/index.ts";
 import { signPardon } from "../../core/mirror/index.ts";
-import { byId } from "../lib/by-id.ts";
+import { findByIdPrefix } from "../lib/by-id.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
   homeDirectory,
-  keyOf,
-  serversOf,
-  trustOf,
+  loadRoleKey,
+  loadTrust,
+  selectServers,
   withHome,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { bytesText, exitCodes, note, say, sayJson, sayTable } from "../lib/output.ts";
-import { decideWith, newestTrust } from "../members/change.ts";
+import {
+  bytesText,
+  exitCodes,
+  printJson,
+  printLine,
+  printStderr,
+  printTable,
+} from "../lib/output.ts";
+import { loadNewestTrust, proposeWithKeys } from "../members/change.ts";
 
 /** `smalti opinion`: the hosts' opinions of one another, which are the output of their failure detectors. */
 export function opinionCommands(program: Command): void {
@@ -122,10 +129,10 @@ async function firstResponse<T>(
   options: CommonOptions,
   request: (server: string) => Promise<T>,
 ): Promise<T> {
-  const servers = await answeringFirst(serversOf(options, await trustOf(options)));
-  const { answers: responses, errors } = await askMany({
-    choice: new InOrder(servers),
-    ask: request,
+  const servers = await sortByResponsiveness(selectServers(options, await loadTrust(options)));
+  const { responses, errors } = await fanOut({
+    selector: new OrderedSelector(servers),
+    request,
   });
   for (const response of responses.values()) return response;
   const isRefusal = (error: unknown): boolean =>
@@ -161,7 +168,7 @@ function coloured(opinion: string): string {
 
 async function listOpinions(options: CommonOptions): Promise<void> {
   const report = await fetchOpinions(options);
-  if (options.output === "json") return sayJson(report);
+  if (options.output === "json") return printJson(report);
   const { writers, matrix, convicted, own, host } = report;
   const isCorrupt = (name: string): boolean =>
     convicted.some((row) => row.host === name && row.pardon === "");
@@ -169,17 +176,17 @@ async function listOpinions(options: CommonOptions): Promise<void> {
     if (observer === about) return pc.dim("·");
     return coloured(isCorrupt(about) ? "corrupt" : (matrix[observer]?.[about] ?? "ok"));
   };
-  sayTable(
+  printTable(
     ["by \\ about", ...writers],
     writers.map((observer) => [observer, ...writers.map((about) => cell(observer, about))]),
   );
   const notOk = own.filter(({ opinion }) => opinion !== "ok");
-  if (notOk.length > 0) say(`\ncurrent opinions of ${host}:`);
-  for (const { about, explained } of notOk) say(`  ${about}  ${explained}`);
-  if (convicted.length > 0) say("\nconvicted:");
-  for (const row of convicted) say(`  ${convictionText(row)}`);
+  if (notOk.length > 0) printLine(`\ncurrent opinions of ${host}:`);
+  for (const { about, explained } of notOk) printLine(`  ${about}  ${explained}`);
+  if (convicted.length > 0) printLine("\nconvicted:");
+  for (const row of convicted) printLine(`  ${convictionText(row)}`);
   if (report.leaving.length > 0)
-    say(`\nexcluded from the next epoch: ${report.leaving.join(", ")}`);
+    printLine(`\nexcluded from the next epoch: ${report.leaving.join(", ")}`);
 }
 
 function convictionText({ host, role, kind, count, evidence, pardon }: ConvictionRow): string {
@@ -198,26 +205,26 @@ async function explain(host: string, options: CommonOptions): Promise<void> {
   const proofs = evidence.filter((row) => row.host === host || row.key === host);
   const leaves = report.leaving.includes(host);
   if (options.output === "json")
-    return sayJson({ host, conviction, opinions, evidence: proofs, leaves });
-  if (conviction === undefined) say(`${host}: nothing is proven against it`);
+    return printJson({ host, conviction, opinions, evidence: proofs, leaves });
+  if (conviction === undefined) printLine(`${host}: nothing is proven against it`);
   else
-    say(
+    printLine(
       `${conviction.pardon === "" ? pc.red("corrupt") : "pardoned"}: ${convictionText(conviction)}`,
     );
-  for (const { by: observer, explained } of opinions) say(`  ${observer}: ${explained}`);
-  for (const { id, detail } of proofs) say(`  ${id.slice(0, 16)}  ${detail}`);
-  if (opinions.length === 0) say("  all opinions of it are ok");
+  for (const { by: observer, explained } of opinions) printLine(`  ${observer}: ${explained}`);
+  for (const { id, detail } of proofs) printLine(`  ${id.slice(0, 16)}  ${detail}`);
+  if (opinions.length === 0) printLine("  all opinions of it are ok");
   if (conviction?.pardon === "") printConsequences(host, conviction, leaves);
 }
 
 function printConsequences(host: string, { evidence }: ConvictionRow, leaves: boolean): void {
-  say(
+  printLine(
     `the other writers do not wait for it, and reject its conflicting blocks${leaves ? "; the next epoch excludes it" : ""}`,
   );
-  say("check the proof yourself:");
-  say(`  smalti evidence export ${evidence.slice(0, 16)}`);
-  say(`  smalti evidence verify ${evidence.slice(0, 16)}.evidence`);
-  say(`an administrator can pardon it: smalti opinion appeal ${host} --why REASON`);
+  printLine("check the proof yourself:");
+  printLine(`  smalti evidence export ${evidence.slice(0, 16)}`);
+  printLine(`  smalti evidence verify ${evidence.slice(0, 16)}.evidence`);
+  printLine(`an administrator can pardon it: smalti opinion appeal ${host} --why REASON`);
 }
 
 async function setOpinion(host: string, opinion: string, options: CommonOptions): Promise<void> {
@@ -228,7 +235,7 @@ async function setOpinion(host: string, opinion: string, options: CommonOptions)
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ about: host, opinion }),
   });
-  say(
+  printLine(
     opinion === "auto"
       ? `${host}: the failure detector decides`
       : `${host}: ${opinion} from now on, until this host restarts or the epoch ends`,
@@ -239,22 +246,24 @@ async function appeal(
   host: string,
   options: CommonOptions & { readonly why: string },
 ): Promise<void> {
-  const trust = await newestTrust(options);
-  const key = await keyOf(options, "administrator");
+  const trust = await loadNewestTrust(options);
+  const key = await loadRoleKey(options, "administrator");
   if (Buffer.byteLength(options.why) > limits.reasonBytesMax)
     throw new ConfigError("USAGE", `--why takes at most ${limits.reasonBytesMax} bytes`);
   const { culprit, id: evidence, detail } = await provenAgainst(host, options, trust);
-  note(`pardoning: ${detail}`);
+  printStderr(`pardoning: ${detail}`);
   const terms = { culprit, evidence, reason: options.why };
   const { group, configuration } = trust.network;
   if (configuration.threshold > 1)
-    return void (await decideWith({ kind: "pardon", ...terms }, [key], options));
+    return void (await proposeWithKeys({ kind: "pardon", ...terms }, [key], options));
   const pardon = signPardon({ group, administrator: key.publicKey, ...terms }, key.signer);
   const { id } = await firstResponse(options, (server) =>
     post<{ id: string }>(`${server}/.smalti/v1/pardons`, pardon.wire),
   );
-  if (options.output === "json") return sayJson({ id, host, evidence });
-  say(`${host} is pardoned once this is committed; any further misbehaviour convicts it again`);
+  if (options.output === "json") return printJson({ id, host, evidence });
+  printLine(
+    `${host} is pardoned once this is committed; any further misbehaviour convicts it again`,
+  );
 }
 
 /**
@@ -295,9 +304,9 @@ function fetchEvidenceList(
 
 async function listEvidence(options: CommonOptions): Promise<void> {
   const { evidence } = await fetchEvidenceList(options);
-  if (options.output === "json") return sayJson(evidence);
-  if (evidence.length === 0) return say("there are no proofs of misbehaviour");
-  sayTable(
+  if (options.output === "json") return printJson(evidence);
+  if (evidence.length === 0) return printLine("there are no proofs of misbehaviour");
+  printTable(
     ["id", "host", "misbehaviour", "size", "state"],
     evidence.map(({ id, host, detail, bytes, state }) => [
       id.slice(0, 16),
@@ -314,18 +323,18 @@ async function resolveEvidenceId(text: string, options: CommonOptions): Promise<
   if (isDigest(text)) return text;
   const { evidence } = await fetchEvidenceList(options);
   const lookup = { what: "evidence", next: "list it with: smalti evidence ls" };
-  return byId(evidence, text, { ...lookup, idOf: ({ id }) => id }).id as Digest;
+  return findByIdPrefix(evidence, text, { ...lookup, idOf: ({ id }) => id }).id as Digest;
 }
 
 async function fetchProof(text: string, options: CommonOptions): Promise<Uint8Array> {
   const id = await resolveEvidenceId(text, options);
   return firstResponse(options, (server) =>
-    askBytes(`${server}/.smalti/evidence/${id}`, limits.frameBytesMax),
+    getBytes(`${server}/.smalti/evidence/${id}`, limits.frameBytesMax),
   );
 }
 
 async function verifyEvidence(wire: Uint8Array, options: CommonOptions): Promise<Result<Verdict>> {
-  const { network, verifier } = await trustOf(options);
+  const { network, verifier } = await loadTrust(options);
   return judge(wire, { network, verifier });
 }
 
@@ -353,7 +362,7 @@ async function printVerdict(wire: Uint8Array, options: CommonOptions): Promise<v
     throw coded("VERIFICATION_FAILED", `the evidence is invalid: ${verdict.error.detail}`);
   const { id, group, kind, culprit, detail, offence } = verdict.value;
   if (options.output === "json")
-    return sayJson({
+    return printJson({
       ok: true,
       id,
       kind,
@@ -363,9 +372,9 @@ async function printVerdict(wire: Uint8Array, options: CommonOptions): Promise<v
       network: group,
       bytes: wire.length,
     });
-  say(`${pc.red("proven")}: ${detail}`);
-  say(`${kind}, against key ${culprit}, in ${bytesText(wire.length)}`);
-  say(pc.dim(`evidence ${id}`));
+  printLine(`${pc.red("proven")}: ${detail}`);
+  printLine(`${kind}, against key ${culprit}, in ${bytesText(wire.length)}`);
+  printLine(pc.dim(`evidence ${id}`));
 }
 
 async function exportProof(
@@ -378,33 +387,35 @@ async function exportProof(
     throw coded("VERIFICATION_FAILED", `the evidence is invalid: ${verdict.error.detail}`);
   const file = options.out ?? `${verdict.value.id.slice(0, 16)}.evidence`;
   await writeFile(file, wire, { flag: "wx" });
-  say(`${file}: ${verdict.value.detail}`);
+  printLine(`${file}: ${verdict.value.detail}`);
 }
 
 async function collect(
   argument: string,
   options: CommonOptions & { readonly out?: string; readonly submit?: boolean },
 ): Promise<void> {
-  const url = keepLoginOf(argument);
-  const trust = await trustOf(options);
-  const response = await askSigned(trust, url);
+  const url = extractCredentials(argument);
+  const trust = await loadTrust(options);
+  const response = await requestSigned(trust, url);
   if (response.receipt === undefined)
     throw coded(
       "NO_RECEIPT",
       `${url}: ${response.problem}; nothing can be proven, try another host`,
     );
-  const checked = await checkReceipt(trust, serversOf(options, trust), response.receipt);
+  const checked = await checkReceipt(trust, selectServers(options, trust), response.receipt);
   if (checked.kind === "unknown") throw coded("NO_SERVER", checked.detail);
   if (checked.kind === "right") {
     const { height, key } = response.receipt.claim;
-    if (options.output === "json") return sayJson({ ok: true, height, key });
-    return say(`${pc.green("correct")}: ${url} is what the writers certified for height ${height}`);
+    if (options.output === "json") return printJson({ ok: true, height, key });
+    return printLine(
+      `${pc.green("correct")}: ${url} is what the writers certified for height ${height}`,
+    );
   }
   const id = evidenceId(checked.evidence);
   const file = options.out ?? `${id.slice(0, 16)}.evidence`;
   await writeFile(file, checked.evidence, { flag: "wx" });
-  if (options.output === "json") sayJson({ ok: false, id, file, detail: checked.detail });
-  else say(`${pc.red("proven")}: ${checked.detail}\nthe proof is in ${file}`);
+  if (options.output === "json") printJson({ ok: false, id, file, detail: checked.detail });
+  else printLine(`${pc.red("proven")}: ${checked.detail}\nthe proof is in ${file}`);
   if (options.submit === true) await submit(file, { ...options, output: "table" });
   process.exitCode = exitCodes.misbehaviour;
 }
@@ -417,7 +428,7 @@ async function submit(file: string, options: CommonOptions): Promise<void> {
   const { id, detail } = await firstResponse(options, (server) =>
     post<{ id: string; detail: string }>(`${server}/.smalti/v1/evidence`, wire),
   );
-  if (options.output === "json") return sayJson({ id, detail });
-  say(`accepted: ${detail}`);
-  note(pc.dim(`evidence ${id}; once it is committed, smalti evidence ls shows it`));
+  if (options.output === "json") return printJson({ id, detail });
+  printLine(`accepted: ${detail}`);
+  printStderr(pc.dim(`evidence ${id}; once it is committed, smalti evidence ls shows it`));
 }

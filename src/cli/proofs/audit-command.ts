@@ -1,12 +1,18 @@
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
 import { type AuditReport, auditMirror } from "../../app/client/trees/index.ts";
-import { keepLoginOf } from "../../app/shared/http/index.ts";
+import { extractCredentials } from "../../app/shared/http/index.ts";
 import { CodedError, toHex, utf8 } from "../../core/base/index.ts";
 import { signingBytes, taggedDigest } from "../../core/crypto/index.ts";
 import { pc } from "../lib/colours.ts";
-import { type CommonOptions, clientOf, keyOf, withOutput, withTrust } from "../lib/context.ts";
-import { say, sayJson, sayTable } from "../lib/output.ts";
+import {
+  type CommonOptions,
+  loadRoleKey,
+  openClient,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { printJson, printLine, printTable } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 import { natural } from "../trees/reading.ts";
 
@@ -37,8 +43,8 @@ export function auditCommand(program: Command): void {
 }
 
 async function audit(argument: string, options: AuditFlags): Promise<void> {
-  const url = keepLoginOf(argument);
-  const { trust, client } = await clientOf(options);
+  const url = extractCredentials(argument);
+  const { trust, client } = await openClient(options);
   const bar = progressBar("verifying", "files");
   const report = await auditMirror({
     trust,
@@ -58,7 +64,7 @@ async function audit(argument: string, options: AuditFlags): Promise<void> {
     })),
   };
   if (options.output === "json")
-    sayJson(options.sign === true ? await signReport(json, options) : json);
+    printJson(options.sign === true ? await signReport(json, options) : json);
   else printReport(report);
   const bad = report.samples.filter(({ outcome }) => outcome !== "right");
   if (proof !== undefined)
@@ -74,7 +80,7 @@ async function audit(argument: string, options: AuditFlags): Promise<void> {
 
 /** Returns the report as text, with a signature over its tagged digest. */
 async function signReport(report: object, options: AuditFlags): Promise<object> {
-  const { signer } = await keyOf(options, "publisher");
+  const { signer } = await loadRoleKey(options, "publisher");
   const text = JSON.stringify(report);
   const signature = signer.sign(signingBytes("audit", taggedDigest("audit", utf8(text))));
   return { report: text, key: signer.publicKey, signature: toHex(signature) };
@@ -83,7 +89,7 @@ async function signReport(report: object, options: AuditFlags): Promise<object> 
 function printReport({ mirror, height, newest, files, samples, problem }: AuditReport): void {
   const count = (outcome: string): number =>
     samples.filter((sample) => sample.outcome === outcome).length;
-  sayTable(
+  printTable(
     ["mirror", "height", "newest", "sampled", "right", "wrong", "missing", "no answer"],
     [
       [
@@ -95,10 +101,10 @@ function printReport({ mirror, height, newest, files, samples, problem }: AuditR
       ],
     ],
   );
-  if (problem !== undefined) say(`${pc.yellow("height")}: ${problem}`);
+  if (problem !== undefined) printLine(`${pc.yellow("height")}: ${problem}`);
   for (const { path, outcome, detail, evidence } of samples)
     if (outcome !== "right")
-      say(
+      printLine(
         `${pc.red(outcome)} ${path}: ${detail}${evidence === undefined ? "" : " (signed by the mirror, which proves it)"}`,
       );
 }

@@ -2,18 +2,18 @@ import { spawn } from "node:child_process";
 import type { Command } from "commander";
 import { configureServer, consolePage, listenOn } from "../../app/host/gateway/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { loginFor } from "../../app/shared/http/index.ts";
-import { readSaved } from "../../io/files/index.ts";
+import { authHeaderFor } from "../../app/shared/http/index.ts";
+import { readUserText } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
   genesisPath,
-  serversOf,
-  trustOf,
+  loadTrust,
+  selectServers,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { say, sayEvent } from "../lib/output.ts";
+import { printEvent, printLine } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
 
 interface ConsoleFlags extends CommonOptions {
@@ -35,10 +35,10 @@ export function consoleCommand(program: Command): void {
     .option("--port <port>", "port of the page on this machine (default: a free one)", natural)
     .option("--no-open", "only print the address")
     .action(async (options: ConsoleFlags) => {
-      const trust = await trustOf(options);
-      const servers = serversOf(options, trust);
+      const trust = await loadTrust(options);
+      const servers = selectServers(options, trust);
       for (const url of servers) checkUrl(url);
-      const genesis = await readSaved(genesisPath(options));
+      const genesis = await readUserText(genesisPath(options));
       const server = configureServer();
       consolePage(server);
       server.get("/.smalti/genesis.json", (_, reply) =>
@@ -47,8 +47,8 @@ export function consoleCommand(program: Command): void {
       const port = await listenOn(server, { host: "127.0.0.1", port: options.port ?? 0 });
       const from = encodeURIComponent(servers.join(","));
       const url = `http://127.0.0.1:${port}/.smalti/console.html#from=${from}`;
-      if (options.output === "json") sayEvent({ event: "ready", url });
-      else say(`${pc.green("ready")}: ${url}`);
+      if (options.output === "json") printEvent({ event: "ready", url });
+      else printLine(`${pc.green("ready")}: ${url}`);
       if (options.open) openInBrowser(url);
       await new Promise<void>((done) => {
         for (const signal of ["SIGTERM", "SIGINT"] as const) process.once(signal, () => done());
@@ -60,7 +60,7 @@ export function consoleCommand(program: Command): void {
 /** Throws USAGE if a browser cannot use the URL. */
 function checkUrl(url: string): void {
   if (!URL.canParse(url)) throw new ConfigError("USAGE", `--from takes URLs, not ${url}`);
-  if (new URL(url).username !== "" || "authorization" in loginFor(url))
+  if (new URL(url).username !== "" || "authorization" in authHeaderFor(url))
     throw new ConfigError(
       "USAGE",
       "browsers do not accept URLs with a password; remove it from --from",

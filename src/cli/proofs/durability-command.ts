@@ -1,18 +1,18 @@
 import type { Command } from "commander";
-import { askDurability, type DurabilityReport } from "../../app/client/trees/index.ts";
+import { type DurabilityReport, fetchDurabilityReport } from "../../app/client/trees/index.ts";
 import { CodedError } from "../../core/base/index.ts";
-import { type AuditedMirror, type Copies, copiesOf } from "../../core/durability/index.ts";
+import { type AuditedMirror, type Copies, countCopies } from "../../core/durability/index.ts";
 import type { NamedEntry } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
   checkTree,
-  clientOf,
-  serversOf,
+  openClient,
+  selectServers,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { say, sayJson, sayTable } from "../lib/output.ts";
+import { printJson, printLine, printTable } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
 
 interface DurabilityOptions extends CommonOptions {
@@ -42,18 +42,18 @@ export function durabilityCommand(program: Command): void {
 
 async function show(tree: string | undefined, options: DurabilityOptions): Promise<void> {
   if (tree !== undefined) checkTree(tree);
-  const { trust, client } = await clientOf(options);
+  const { trust, client } = await openClient(options);
   const { trees } = await client.newestHead();
   const entries =
     tree === undefined ? await client.list(trees) : await listTree(client, trees, tree);
-  const report = await askDurability(trust, serversOf(options, trust));
+  const report = await fetchDurabilityReport(trust, selectServers(options, trust));
   if (report.reports <= trust.network.faults.f)
     throw new CodedError(
       "NO_QUORUM",
       `only ${report.reports} of ${report.writers} writers reported their audits; at least ${trust.network.faults.f + 1} are needed. List more writers with --from`,
     );
   const rows = entries.map(({ name }): Row => {
-    const copies = copiesOf(
+    const copies = countCopies(
       report.mirrors,
       tree === undefined ? { tree: name } : { tree, path: name },
     );
@@ -79,7 +79,7 @@ async function show(tree: string | undefined, options: DurabilityOptions): Promi
 }
 
 async function listTree(
-  client: Awaited<ReturnType<typeof clientOf>>["client"],
+  client: Awaited<ReturnType<typeof openClient>>["client"],
   trees: Parameters<typeof client.list>[0],
   tree: string,
 ): Promise<readonly NamedEntry[]> {
@@ -92,7 +92,7 @@ function printJsonReport(
   { network, reports, writers, mirrors }: DurabilityReport,
   rows: readonly Row[],
 ): void {
-  sayJson({
+  printJson({
     network,
     reports,
     writers,
@@ -109,7 +109,7 @@ function printReport(
   rows: readonly Row[],
   { mirrors: listsMirrors }: DurabilityOptions,
 ): void {
-  sayTable(
+  printTable(
     ["path", "copies", "with all history", "operators", "survives the loss of any"],
     rows.map(({ path, newest, past, operators, survives }) => [
       path,
@@ -120,21 +120,22 @@ function printReport(
     ]),
   );
   const held = mirrors.filter(({ isHeld }) => isHeld).length;
-  say(
+  printLine(
     `${reports} of ${writers} writers reported their audits: ${held} mirrors hold what they claim`,
   );
   const least = Math.min(...rows.map(({ survives }) => survives));
-  if (rows.length > 0 && least > 0) say(`everything survives the loss of any ${least} mirrors`);
+  if (rows.length > 0 && least > 0)
+    printLine(`everything survives the loss of any ${least} mirrors`);
   if (listsMirrors === true) printMirrors(mirrors);
   else
     for (const { record, vouchers, auditors } of mirrors.filter(({ isHeld }) => !isHeld))
-      say(
+      printLine(
         `${pc.yellow(record.url)} does not count: only ${vouchers} of ${auditors} writers vouch for it`,
       );
 }
 
 function printMirrors(mirrors: readonly AuditedMirror[]): void {
-  sayTable(
+  printTable(
     ["mirror", "holds", "from height", "vouched for by", "last passed"],
     mirrors.map(({ record, vouchers, auditors, rightS }) => [
       record.url,

@@ -12,11 +12,22 @@ import {
   readConsistency,
   readPathProof,
 } from "../../core/proof/index.ts";
-import { readLines } from "../../io/files/index.ts";
+import { readSignedText } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
-import { type CommonOptions, clientOf, trustOf, withOutput, withTrust } from "../lib/context.ts";
-import { bytesText, say, sayJson, sayTable } from "../lib/output.ts";
-import { headFor, natural, type ReadOptions, withReadOptions } from "../trees/reading.ts";
+import {
+  type CommonOptions,
+  loadTrust,
+  openClient,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { bytesText, printJson, printLine, printTable } from "../lib/output.ts";
+import {
+  fetchRequestedHead,
+  natural,
+  type ReadOptions,
+  withReadOptions,
+} from "../trees/reading.ts";
 
 /** `smalti proof make|show|check`: proofs that can be checked without a network. */
 export function proofCommands(program: Command): void {
@@ -48,7 +59,7 @@ function makeCommand(proof: Command): void {
       natural,
     )
     .action(async (target: string | undefined, options: MakeOptions) => {
-      const { client } = await clientOf(options);
+      const { client } = await openClient(options);
       if ((target === undefined) === (options.since === undefined))
         throw new ConfigError("USAGE", "proof make takes TREE/PATH, or --since LEAVES");
       const text =
@@ -56,17 +67,17 @@ function makeCommand(proof: Command): void {
           ? await client.consistency(options.since ?? 0)
           : await client.proof(
               target.replace(/^\/+|\/+$/g, ""),
-              (await headFor(client, options)).height,
+              (await fetchRequestedHead(client, options)).height,
             );
       if (options.out === undefined) return void process.stdout.write(text);
       await writeFile(options.out, text);
-      if (options.output === "json") sayJson({ file: options.out, bytes: text.length });
-      else say(`${options.out}: ${bytesText(text.length)}`);
+      if (options.output === "json") printJson({ file: options.out, bytes: text.length });
+      else printLine(`${options.out}: ${bytesText(text.length)}`);
     });
 }
 
 async function readProof(file: string): Promise<string> {
-  const text = proofText(utf8(await readLines(file)));
+  const text = proofText(utf8(await readSignedText(file)));
   if (!text.ok) throw invalidProof(file, text.error);
   return text.value;
 }
@@ -86,8 +97,8 @@ function showCommand(proof: Command): void {
   ).action(async (file: string, options: CommonOptions) => {
     const text = await readProof(file);
     const rows = isConsistency(text) ? consistencyRows(file, text) : pathRows(file, text);
-    if (options.output === "json") return sayJson(Object.fromEntries(rows));
-    sayTable(
+    if (options.output === "json") return printJson(Object.fromEntries(rows));
+    printTable(
       ["claim", ""],
       rows.map(([name, value]) => [name, String(value)]),
     );
@@ -138,14 +149,14 @@ function checkCommand(proof: Command): void {
         ),
     ),
   ).action(async (file: string, content: string | undefined, options: CommonOptions) => {
-    const trust = await trustOf(options);
+    const trust = await loadTrust(options);
     const text = await readProof(file);
     if (isConsistency(text)) {
       const checked = checkConsistency(trust, text);
       if (!checked.ok) throw invalidProof(file, checked.error);
       const [from, to] = [checked.value.older.checkpoint.size, checked.value.newer.checkpoint.size];
-      if (options.output === "json") return sayJson({ ok: true, from, to });
-      return say(
+      if (options.output === "json") return printJson({ ok: true, from, to });
+      return printLine(
         `${pc.green("valid")}: the log of ${to} leaves begins with the log of ${from} leaves`,
       );
     }
@@ -178,7 +189,7 @@ function printProvenPath(
   options: CommonOptions,
 ): void {
   if (options.output === "json")
-    return sayJson({
+    return printJson({
       ok: true,
       path,
       height,
@@ -189,14 +200,16 @@ function printProvenPath(
       logSize,
     });
   const at = `at height ${height} (${new Date(tsMs).toISOString()})`;
-  if (entry === undefined) say(`${pc.green("valid")}: there is nothing at ${path} ${at}`);
+  if (entry === undefined) printLine(`${pc.green("valid")}: there is nothing at ${path} ${at}`);
   else if (entry.kind === "file")
-    say(
+    printLine(
       `${pc.green("valid")}: ${path} ${at} is ${bytesText(entry.size)} with SHA-256 ${entry.digest}${content === undefined ? "" : `, and so is ${content}`}`,
     );
   else if (entry.kind === "link")
-    say(`${pc.green("valid")}: ${path} ${at} is a link to ${entry.target}`);
-  else say(`${pc.green("valid")}: ${path} ${at} is a directory of ${entry.count} entries`);
-  say(`cosigned by ${signers.join(", ")}`);
-  say(`a quorum confirmed it as the newest state at ${new Date(leaseS * 1000).toISOString()}`);
+    printLine(`${pc.green("valid")}: ${path} ${at} is a link to ${entry.target}`);
+  else printLine(`${pc.green("valid")}: ${path} ${at} is a directory of ${entry.count} entries`);
+  printLine(`cosigned by ${signers.join(", ")}`);
+  printLine(
+    `a quorum confirmed it as the newest state at ${new Date(leaseS * 1000).toISOString()}`,
+  );
 }

@@ -5,7 +5,7 @@ import { certifiedPolicy, type EpochTrust, shareRecipients } from "../../app/cli
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, limits, type PublicKey, toHex } from "../../core/base/index.ts";
 import {
-  dealOwnedKey,
+  dealImportedKey,
   isPlainTreeName,
   logRule,
   noRule,
@@ -13,23 +13,35 @@ import {
   signatureForms,
 } from "../../core/mirror/index.ts";
 import { readForeignSecret } from "../../io/files/index.ts";
-import { type CommonOptions, clientOf, serversOf, withOutput, withTrust } from "../lib/context.ts";
-import { note, say, sayJson } from "../lib/output.ts";
+import {
+  type CommonOptions,
+  openClient,
+  selectServers,
+  withOutput,
+  withTrust,
+} from "../lib/context.ts";
+import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { addTimeoutOption } from "../lib/timeout-flag.ts";
 import {
-  type DeciderOptions,
-  decideChange,
-  isDecided,
-  newestTrust,
+  loadNewestTrust,
+  proposeAndCheck,
+  proposeChange,
+  type SignerOptions,
   withSigners,
 } from "../members/change.ts";
 import { natural } from "../trees/reading.ts";
 import { listKeys } from "./key-list.ts";
-import { filesOf, isSame, patternText, ruleOf, type Terms } from "./key-rules.ts";
+import {
+  buildSigningRule,
+  hasSameTarget,
+  patternText,
+  ruleFilePattern,
+  type SigningTerms,
+} from "./key-rules.ts";
 import { showKey } from "./key-show.ts";
 import { type KeyRequest, refuseRepeat, waitingText } from "./new-key.ts";
-import { readOwnedKey } from "./owned-key.ts";
-import { type Found, keyNamed, keysOf, rowsOf } from "./threshold-keys.ts";
+import { parsePrivateKey } from "./owned-key.ts";
+import { fetchKeyByName, fetchKeyRows, fetchPolicyKeys, type PolicyKey } from "./threshold-keys.ts";
 
 /** `smalti key`: threshold keys, of which each writer holds a share. */
 export function keyCommands(program: Command): void {
@@ -104,7 +116,7 @@ const absentOption = (): Option =>
     "proceed without writers that are down; until they have shares, one faulty writer can make the key unusable",
   );
 
-interface NewKeyOptions extends DeciderOptions {
+interface NewKeyOptions extends SignerOptions {
   readonly allowAbsent?: true;
 }
 
@@ -125,8 +137,8 @@ async function checkNewName(request: KeyRequest, options: CommonOptions): Promis
       "USAGE",
       `${JSON.stringify(name)} is not a valid key name: use at most 64 ASCII letters, digits and . _ + -`,
     );
-  const trust = await newestTrust(options);
-  const known = (await rowsOf(options, trust)).find((row) => row.name === name);
+  const trust = await loadNewestTrust(options);
+  const known = (await fetchKeyRows(options, trust)).find((row) => row.name === name);
   if (known !== undefined) refuseRepeat(request, known.publicKey !== undefined);
 }
 
@@ -135,7 +147,7 @@ async function create(name: string, options: NewKeyOptions): Promise<void> {
   await checkNewName(request, options);
   // If other administrators must sign first, that may take long, so do not wait.
   if (
-    await isDecided(
+    await proposeAndCheck(
       { kind: "joint-key", name, ...absentField(options) },
       { ...options, output: "table" },
     )
@@ -145,7 +157,7 @@ async function create(name: string, options: NewKeyOptions): Promise<void> {
 
 /** Imports an existing private key, by dealing shares of it to the writers. */
 async function importKey(name: string, file: string, options: NewKeyOptions): Promise<void> {
-  const privateKey = readOwnedKey(await readForeignSecret(file));
+  const privateKey = parsePrivateKey(await readForeignSecret(file));
   if (privateKey.name !== undefined && privateKey.name !== name)
     throw new ConfigError(
       "USAGE",
@@ -153,45 +165,47 @@ async function importKey(name: string, file: string, options: NewKeyOptions): Pr
     );
   const request = { name, command: "import", allowsAbsent: options.allowAbsent === true } as const;
   await checkNewName(request, options);
-  const trust = await newestTrust(options);
-  const policy = await certifiedPolicy(trust, serversOf(options, trust));
+  const trust = await loadNewestTrust(options);
+  const policy = await certifiedPolicy(trust, selectServers(options, trust));
   const other = policy?.publishers.find(
     (publisher) => publisher.key === toHex(privateKey.publicKey),
   );
   if (other !== undefined)
     throw new ConfigError("USAGE", `this key is already a publisher, named ${other.name}`);
-  const recipients = await shareRecipients(trust, serversOf(options, trust), "dkg");
+  const recipients = await shareRecipients(trust, selectServers(options, trust), "dkg");
   const to = trust.network.configuration;
   const imported = {
     createdS: privateKey.createdS ?? Math.floor(Date.now() / 1000),
-    dealt: dealOwnedKey(name, privateKey.seed, { to, recipients, random: randomBytes }),
+    dealt: dealImportedKey(name, privateKey.seed, { to, recipients, random: randomBytes }),
     ...(privateKey.number === undefined ? {} : { number: privateKey.number }),
   };
   const tableOptions = { ...options, output: "table" } as const;
   if (
-    !(await isDecided(
+    !(await proposeAndCheck(
       { kind: "joint-key", name, brought: imported, ...absentField(options) },
       tableOptions,
     ))
   )
-    return note(`keep ${file} until smalti key ls shows the key as ready`);
+    return printStderr(`keep ${file} until smalti key ls shows the key as ready`);
   const publicKey = await awaitKey(request, options);
   if (publicKey !== toHex(privateKey.publicKey))
     throw new CodedError(
       "KEY_MALFORMED",
       `${file} contains a public key that does not match its private key`,
     );
-  note(`now destroy ${file} and all copies: anyone who has a copy can sign without the writers`);
+  printStderr(
+    `now destroy ${file} and all copies: anyone who has a copy can sign without the writers`,
+  );
 }
 
 /** Waits until the writers have generated or received a key, and prints its public key. */
-async function awaitKey(request: KeyRequest, options: DeciderOptions): Promise<PublicKey> {
+async function awaitKey(request: KeyRequest, options: SignerOptions): Promise<PublicKey> {
   const { name } = request;
-  const trust = await newestTrust(options);
+  const trust = await loadNewestTrust(options);
   const startedMs = performance.now();
   let missing: readonly string[] = [];
   for (let ms = 0; ms < timeoutMs; ms = performance.now() - startedMs) {
-    const ready = (await keysOf(options, trust)).find((key) => key.name === name);
+    const ready = (await fetchPolicyKeys(options, trust)).find((key) => key.name === name);
     if (ready === undefined) {
       if (ms > progressDelayMs && missing.length === 0)
         missing = await printMissingWriters(request, options, trust);
@@ -199,10 +213,10 @@ async function awaitKey(request: KeyRequest, options: DeciderOptions): Promise<P
       continue;
     }
     const { publicKey } = ready;
-    if (options.output === "json") sayJson({ name, publicKey });
+    if (options.output === "json") printJson({ name, publicKey });
     else {
-      say(`${name}: ${publicKey}`);
-      note(`choose what it signs: smalti key sign ${name} TREE/PATH --sign-with FILE`);
+      printLine(`${name}: ${publicKey}`);
+      printStderr(`choose what it signs: smalti key sign ${name} TREE/PATH --sign-with FILE`);
     }
     return publicKey;
   }
@@ -219,12 +233,12 @@ async function printMissingWriters(
   trust: EpochTrust,
 ): Promise<readonly string[]> {
   const { waitsFor = [] } =
-    (await rowsOf(options, trust)).find((row) => row.name === request.name) ?? {};
-  if (waitsFor.length > 0) note(waitingText(request, waitsFor));
+    (await fetchKeyRows(options, trust)).find((row) => row.name === request.name) ?? {};
+  if (waitsFor.length > 0) printStderr(waitingText(request, waitsFor));
   return waitsFor;
 }
 
-interface SignOptions extends DeciderOptions, Terms {
+interface SignOptions extends SignerOptions, SigningTerms {
   readonly log?: true;
 }
 
@@ -234,7 +248,7 @@ async function sign(
   options: SignOptions,
 ): Promise<void> {
   const rules = [
-    ...patterns.map((pattern) => ruleOf(name, pattern, options)),
+    ...patterns.map((pattern) => buildSigningRule(name, pattern, options)),
     ...(options.log === true ? [logRule] : []),
   ];
   if (rules.length === 0)
@@ -242,18 +256,20 @@ async function sign(
       "USAGE",
       "pass a pattern of the files to sign, such as 'debian/dists/*/Release'",
     );
-  const trust = await newestTrust(options);
-  const key = await keyNamed(name, options, trust);
-  for (const other of await keysOf(options, trust)) {
+  const trust = await loadNewestTrust(options);
+  const key = await fetchKeyByName(name, options, trust);
+  for (const other of await fetchPolicyKeys(options, trust)) {
     const taken =
-      other.name === name ? [] : other.patterns.filter((pattern) => isSame(pattern, rules));
+      other.name === name ? [] : other.patterns.filter((pattern) => hasSameTarget(pattern, rules));
     if (taken.length > 0)
       throw new ConfigError(
         "USAGE",
         `${other.name} already signs ${taken.map(patternText).join(", ")}, and a file gets one signature per format; remove that rule with: smalti key unsign ${other.name} PATTERN`,
       );
   }
-  const kept = key.patterns.filter((pattern) => !isSame(pattern, rules) && pattern !== noRule);
+  const kept = key.patterns.filter(
+    (pattern) => !hasSameTarget(pattern, rules) && pattern !== noRule,
+  );
   if (kept.length + rules.length > limits.grantsMax)
     throw new ConfigError(
       "USAGE",
@@ -265,7 +281,7 @@ async function sign(
 
 /** Prints the trees of these rules that do not exist, since the name may be a typo. */
 async function noteNewTrees(rules: readonly string[], options: CommonOptions): Promise<void> {
-  const { client } = await clientOf(options);
+  const { client } = await openClient(options);
   const trees = await client
     .newestHead()
     .then((head) => client.list(head.trees))
@@ -274,23 +290,23 @@ async function noteNewTrees(rules: readonly string[], options: CommonOptions): P
   const ruleTrees = new Set(rules.flatMap((rule) => readRule(rule)?.tree ?? []));
   for (const tree of ruleTrees)
     if (trees?.every(({ name }) => name !== tree) === true && !tree.includes("*"))
-      note(`there is no tree ${tree} yet; its files will be signed when they are published`);
+      printStderr(`there is no tree ${tree} yet; its files will be signed when they are published`);
 }
 
 async function unsign(
   name: string,
   patterns: readonly string[],
-  options: DeciderOptions & { readonly log?: true },
+  options: SignerOptions & { readonly log?: true },
 ): Promise<void> {
-  const trust = await newestTrust(options);
-  const key = await keyNamed(name, options, trust);
+  const trust = await loadNewestTrust(options);
+  const key = await fetchKeyByName(name, options, trust);
   const remaining = key.patterns.filter((pattern) => {
-    const files = filesOf(pattern);
+    const files = ruleFilePattern(pattern);
     return files === undefined
       ? !(pattern === logRule && options.log === true)
       : !patterns.includes(files);
   });
-  const known = key.patterns.flatMap((pattern) => filesOf(pattern) ?? []);
+  const known = key.patterns.flatMap((pattern) => ruleFilePattern(pattern) ?? []);
   const unknown = patterns.filter((pattern) => !known.includes(pattern));
   if (unknown.length > 0 || remaining.length === key.patterns.length)
     throw new CodedError(
@@ -301,9 +317,9 @@ async function unsign(
 }
 
 function proposeRules(
-  { name, publicKey }: Found,
+  { name, publicKey }: PolicyKey,
   trees: readonly string[],
-  options: DeciderOptions,
+  options: SignerOptions,
 ): Promise<void> {
-  return decideChange({ kind: "grant", publishers: [publicKey], needs: 1, name, trees }, options);
+  return proposeChange({ kind: "grant", publishers: [publicKey], needs: 1, name, trees }, options);
 }

@@ -2,16 +2,16 @@ import { firstEpochOf } from "../../core/committee/index.ts";
 import { noRule } from "../../core/mirror/index.ts";
 import {
   embargoFindings,
-  type Finding,
-  keyCure,
   keyFindings,
+  keyRemedy,
+  type SecretFinding,
 } from "../diagnostics/secret-findings.ts";
-import { keyReports, type Sources } from "../diagnostics/secret-reports.ts";
-import { type CommonOptions, serversOf } from "../lib/context.ts";
-import { say, sayJson, sayTable } from "../lib/output.ts";
-import { newestTrust } from "../members/change.ts";
+import { fetchKeyReports, type ReportSources } from "../diagnostics/secret-reports.ts";
+import { type CommonOptions, selectServers } from "../lib/context.ts";
+import { printJson, printLine, printTable } from "../lib/output.ts";
+import { loadNewestTrust } from "../members/change.ts";
 import { patternJson, patternText } from "./key-rules.ts";
-import { keysOf, rowsOf } from "./threshold-keys.ts";
+import { fetchKeyRows, fetchPolicyKeys } from "./threshold-keys.ts";
 
 /** The problem states of a generated key and their labels, worst first. */
 const states = [
@@ -20,20 +20,20 @@ const states = [
   ["not-received", "resharing to the current writers"],
 ] as const;
 
-function stateText(findings: readonly Pick<Finding, "kind">[]): string {
+function stateText(findings: readonly Pick<SecretFinding, "kind">[]): string {
   const worst = states.find(([state]) => findings.some(({ kind }) => kind === state));
   return worst?.[1] ?? "ready";
 }
 
 /** `smalti key ls`. Also names the embargoes that a complaint about a key may have exposed. */
 export async function listKeys(options: CommonOptions): Promise<void> {
-  const trust = await newestTrust(options);
-  const sources = { network: trust.network, servers: serversOf(options, trust) };
-  const keys = await keysOf(options, trust);
-  const rows = await rowsOf(options, trust);
+  const trust = await loadNewestTrust(options);
+  const sources = { network: trust.network, servers: selectServers(options, trust) };
+  const keys = await fetchPolicyKeys(options, trust);
+  const rows = await fetchKeyRows(options, trust);
   const findings = [...(await keyFindings(sources)), ...(await lostInSplit(keys, sources))];
   const embargoes = (await embargoFindings(sources)).filter(({ kind }) => kind === "exposed");
-  const problemsFor = (name: string): readonly Omit<Finding, "subject">[] =>
+  const problemsFor = (name: string): readonly Omit<SecretFinding, "subject">[] =>
     findings.flatMap(({ subject, ...finding }) => (subject === name ? [finding] : []));
   const generated = keys.map(({ name, publicKey, patterns }) => {
     const epoch = rows.find((row) => row.publicKey === publicKey)?.epoch;
@@ -42,7 +42,7 @@ export async function listKeys(options: CommonOptions): Promise<void> {
   });
   const pending = rows.filter(({ publicKey }) => publicKey === undefined);
   if (options.output === "json")
-    return sayJson([
+    return printJson([
       ...generated.map((key) => ({ ...key, signs: key.signs.map(patternJson) })),
       ...pending.map((key) => ({ ...key, problems: problemsFor(key.name) })),
     ]);
@@ -58,24 +58,26 @@ export async function listKeys(options: CommonOptions): Promise<void> {
       return [name, "", `generating${waits}`, ""];
     }),
   ];
-  if (table.length > 0) sayTable(["name", "signs", "state", "public key"], table);
-  else say("there are no threshold keys; create one with: smalti key create NAME");
-  for (const { why, next } of [...findings, ...embargoes]) say(`\n${why}\n  ${next}`);
+  if (table.length > 0) printTable(["name", "signs", "state", "public key"], table);
+  else printLine("there are no threshold keys; create one with: smalti key create NAME");
+  for (const { why, next } of [...findings, ...embargoes]) printLine(`\n${why}\n  ${next}`);
 }
 
 /** Finds keys that the policy still lists, although the writers discarded their shares when the network split. */
 async function lostInSplit(
-  keys: Awaited<ReturnType<typeof keysOf>>,
-  sources: Sources,
-): Promise<readonly Finding[]> {
+  keys: Awaited<ReturnType<typeof fetchPolicyKeys>>,
+  sources: ReportSources,
+): Promise<readonly SecretFinding[]> {
   if (keys.length === 0 || firstEpochOf(sources.network).parent === undefined) return [];
-  const held = (await keyReports({ ...sources, enough: 1 })).map(({ rows }) => rows[0].publicKey);
+  const held = (await fetchKeyReports({ ...sources, enough: 1 })).map(
+    ({ rows }) => rows[0].publicKey,
+  );
   return keys
     .filter(({ publicKey }) => !held.includes(publicKey))
     .map(({ name, publicKey }) => ({
       subject: name,
       kind: "lost",
       why: `key ${name} was lost when the network split, and updates are published without its signatures`,
-      next: keyCure(name, publicKey),
+      next: keyRemedy(name, publicKey),
     }));
 }

@@ -10,7 +10,7 @@ import {
 } from "../../core/mirror/index.ts";
 
 /** The options of `smalti key sign` that become part of a signing rule. */
-export interface Terms {
+export interface SigningTerms {
   readonly as?: SignatureForm;
   readonly days?: number;
   readonly timeout?: number;
@@ -22,7 +22,7 @@ export function patternText(pattern: string): string {
   const rule = readRule(pattern);
   if (rule === undefined) return "";
   const days = rule.days === undefined ? "" : `, for ${rule.days} days`;
-  const timeout = rule.patienceS === undefined ? "" : `, timeout ${rule.patienceS} s`;
+  const timeout = rule.timeoutS === undefined ? "" : `, timeout ${rule.timeoutS} s`;
   return `${rule.tree}/${rule.path.join("/")} (${rule.form}${days}${timeout})`;
 }
 
@@ -30,8 +30,8 @@ export function patternText(pattern: string): string {
 export function patternJson(pattern: string): object {
   const rule = readRule(pattern);
   if (rule === undefined) return { log: true };
-  const { form, tree, path, days, patienceS } = rule;
-  return { as: form, files: `${tree}/${path.join("/")}`, days, patienceS };
+  const { form, tree, path, days, timeoutS } = rule;
+  return { as: form, files: `${tree}/${path.join("/")}`, days, patienceS: timeoutS };
 }
 
 /** The signature format that programs expect for a file of this name. */
@@ -81,7 +81,11 @@ function checkTerms(
 }
 
 /** Builds a stored signing rule from a pattern on the command line. Throws USAGE. */
-export function ruleOf(name: string, pattern: string, { as, days, timeout }: Terms): string {
+export function buildSigningRule(
+  name: string,
+  pattern: string,
+  { as, days, timeout }: SigningTerms,
+): string {
   const [tree = "", ...path] = pattern.split("/");
   const form = as ?? defaultFormat(pattern);
   checkTerms(form, { name, path, days, timeout });
@@ -90,7 +94,7 @@ export function ruleOf(name: string, pattern: string, { as, days, timeout }: Ter
       "USAGE",
       `${JSON.stringify(pattern)} is not a valid pattern: the only wildcards are * and **; separate several patterns with spaces`,
     );
-  const rule = writeRule({ form, tree, path, days, patienceS: timeout });
+  const rule = writeRule({ form, tree, path, days, timeoutS: timeout });
   if (Buffer.byteLength(rule) > limits.grantBytesMax)
     throw new ConfigError(
       "USAGE",
@@ -104,13 +108,13 @@ export function ruleOf(name: string, pattern: string, { as, days, timeout }: Ter
 }
 
 /** Whether one of `rules` covers the same files in the same format as `pattern`. */
-export function isSame(pattern: string, rules: readonly string[]): boolean {
+export function hasSameTarget(pattern: string, rules: readonly string[]): boolean {
   const withoutTerms = (text: string): string => text.replace(/^(sign:\w*)[^:]*/, "$1");
   return pattern !== noRule && rules.some((rule) => withoutTerms(rule) === withoutTerms(pattern));
 }
 
 /** The file pattern of a stored signing rule, as written on the command line. */
-export function filesOf(pattern: string): string | undefined {
+export function ruleFilePattern(pattern: string): string | undefined {
   const rule = readRule(pattern);
   return rule && `${rule.tree}/${rule.path.join("/")}`;
 }

@@ -1,17 +1,17 @@
-import { askAny, type EpochTrust, mostOf } from "../../app/client/trees/index.ts";
+import { type EpochTrust, requestAny, requestQuorum } from "../../app/client/trees/index.ts";
 import {
   certificateMessage,
   fingerprintOf,
-  keyTexts,
   openpgpKey,
+  publicKeyFormatters,
 } from "../../app/host/signing/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
 import { CodedError, fromBase64, fromHex, type PublicKey, toHex } from "../../core/base/index.ts";
 import { logRule, type SignatureForm } from "../../core/mirror/index.ts";
-import { type CommonOptions, serversOf } from "../lib/context.ts";
-import { note } from "../lib/output.ts";
-import { newestTrust } from "../members/change.ts";
-import { keyNamed, rowsOf } from "./threshold-keys.ts";
+import { type CommonOptions, selectServers } from "../lib/context.ts";
+import { printStderr } from "../lib/output.ts";
+import { loadNewestTrust } from "../members/change.ts";
+import { fetchKeyByName, fetchKeyRows } from "./threshold-keys.ts";
 
 /** How to install the public key, for each format. */
 const installHints: Readonly<Record<SignatureForm | "log", (name: string) => string>> = {
@@ -32,8 +32,8 @@ export async function showKey(
   name: string,
   options: CommonOptions & { readonly as: SignatureForm | "log" },
 ): Promise<void> {
-  const trust = await newestTrust(options);
-  const { publicKey: key, patterns } = await keyNamed(name, options, trust);
+  const trust = await loadNewestTrust(options);
+  const { publicKey: key, patterns } = await fetchKeyByName(name, options, trust);
   if (options.as === "log" && !patterns.includes(logRule))
     throw new CodedError(
       "NOT_FOUND",
@@ -46,7 +46,7 @@ export async function showKey(
     );
   const publicKey = fromHex(key);
   process.stdout.write(await formatPublicKey({ name, publicKey, key }, options, trust));
-  note(installHints[options.as](name));
+  printStderr(installHints[options.as](name));
 }
 
 async function formatPublicKey(
@@ -54,16 +54,21 @@ async function formatPublicKey(
   options: CommonOptions & { readonly as: SignatureForm | "log" },
   trust: EpochTrust,
 ): Promise<string> {
-  if (options.as === "log") return keyTexts.note({ name: trust.network.origin, publicKey });
+  if (options.as === "log")
+    return publicKeyFormatters.note({ name: trust.network.origin, publicKey });
   if (options.as === "openpgp") {
     const { createdS, certificate } = await fetchSelfSignature(key, options, trust);
     const identity = { name, publicKey, createdS };
-    note(`fingerprint: ${toHex(fingerprintOf(identity)).toUpperCase()}`);
+    printStderr(`fingerprint: ${toHex(fingerprintOf(identity)).toUpperCase()}`);
     return openpgpKey(identity, certificate);
   }
   const keyId = fromBase64(await fetchKeyId(key, options, trust));
   const isKnown = keyId?.length === 8;
-  return keyTexts[options.as]({ name, publicKey, ...(isKnown ? { number: keyId } : {}) });
+  return publicKeyFormatters[options.as]({
+    name,
+    publicKey,
+    ...(isKnown ? { number: keyId } : {}),
+  });
 }
 
 /**
@@ -75,8 +80,8 @@ async function fetchKeyId(
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<string> {
-  const responses = await mostOf(serversOf(options, trust), async (server) => {
-    const rows = await rowsOf({ ...options, from: [server] }, trust);
+  const responses = await requestQuorum(selectServers(options, trust), async (server) => {
+    const rows = await fetchKeyRows({ ...options, from: [server] }, trust);
     return rows.find((row) => row.publicKey === key)?.number ?? "";
   });
   const enough = Math.min(trust.network.faults.f + 1, responses.length);
@@ -96,8 +101,8 @@ async function fetchSelfSignature(
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<{ readonly createdS: number; readonly certificate: Uint8Array }> {
-  const { answer: response } = await askAny(serversOf(options, trust), async (server) => {
-    const rows = await rowsOf({ ...options, from: [server] }, trust);
+  const { response } = await requestAny(selectServers(options, trust), async (server) => {
+    const rows = await fetchKeyRows({ ...options, from: [server] }, trust);
     const {
       name = "",
       createdS = 0,

@@ -7,7 +7,7 @@ import {
 } from "../../core/base/index.ts";
 
 /** An existing Ed25519 private key, in the form in which the writers can import it. */
-export interface OwnedKey {
+export interface ImportedPrivateKey {
   /** 32 bytes. */
   readonly seed: Uint8Array;
   readonly publicKey: Uint8Array;
@@ -22,7 +22,7 @@ export interface OwnedKey {
 const ascii = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
 
 /** Reads the secret key of nix, OpenSSH, minisign, signify or gpg. Throws KEY_MALFORMED. */
-export function readOwnedKey(file: Uint8Array): OwnedKey {
+export function parsePrivateKey(file: Uint8Array): ImportedPrivateKey {
   const text = ascii(file).trim();
   const key =
     fromNix(text) ??
@@ -37,7 +37,7 @@ export function readOwnedKey(file: Uint8Array): OwnedKey {
   );
 }
 
-function fromNix(text: string): OwnedKey | undefined {
+function fromNix(text: string): ImportedPrivateKey | undefined {
   const [, name = "", value = ""] = /^([^\s:]+):(\S+)$/.exec(text) ?? [];
   const keyPair = fromBase64(value);
   return keyPair?.length === 64
@@ -72,7 +72,7 @@ class FieldReader {
   }
 }
 
-function fromSsh(text: string): OwnedKey | undefined {
+function fromSsh(text: string): ImportedPrivateKey | undefined {
   const [, body = ""] = /^-----BEGIN OPENSSH PRIVATE KEY-----([^-]*)/.exec(text) ?? [];
   const bytes = fromBase64(body.replace(/\s/g, "")) ?? new Uint8Array(0);
   if (!ascii(bytes).startsWith("openssh-key-v1\0")) return undefined;
@@ -96,7 +96,7 @@ const layouts = [
   { length: 158, kdf: "\0\0B2", number: 54 },
 ] as const;
 
-function fromSignify(text: string): OwnedKey | undefined {
+function fromSignify(text: string): ImportedPrivateKey | undefined {
   const [comment = "", line = ""] = text.split(/\r?\n/);
   const bytes = fromBase64(line.trim());
   if (!comment.startsWith("untrusted comment:") || bytes === undefined) return undefined;
@@ -175,9 +175,9 @@ function readKeyUsage(signature: Uint8Array): KeyUsage | undefined {
 }
 
 /** Returns the newest key of an export that may sign today and has no passphrase. It is often a subkey. */
-function fromOpenpgp(bytes: Uint8Array): OwnedKey | undefined {
+function fromOpenpgp(bytes: Uint8Array): ImportedPrivateKey | undefined {
   const keys: {
-    readonly key: OwnedKey | undefined;
+    readonly key: ImportedPrivateKey | undefined;
     readonly usages: KeyUsage[];
     isRevoked: boolean;
   }[] = [];
@@ -199,7 +199,7 @@ function fromOpenpgp(bytes: Uint8Array): OwnedKey | undefined {
   return usable.sort((a, b) => (b.createdS ?? 0) - (a.createdS ?? 0))[0];
 }
 
-function readSecretKey(body: FieldReader): OwnedKey | undefined {
+function readSecretKey(body: FieldReader): ImportedPrivateKey | undefined {
   const [version, created, algorithm] = [body.take(1), body.take(4), body.take(1)];
   if (version[0] !== 4 || algorithm[0] !== openpgp.eddsa) return undefined;
   const curve = body.take(body.take(1)[0] ?? 0);

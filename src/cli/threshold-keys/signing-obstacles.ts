@@ -6,11 +6,11 @@ import {
 } from "../../app/client/trees/index.ts";
 import { whyUnsignable } from "../../app/host/signing/index.ts";
 import { isCovered, type KeyRule, signingRules } from "../../core/mirror/index.ts";
-import { type Finding, keyFindings } from "../diagnostics/secret-findings.ts";
-import { note } from "../lib/output.ts";
+import { keyFindings, type SecretFinding } from "../diagnostics/secret-findings.ts";
+import { printStderr } from "../lib/output.ts";
 
 /** A key that cannot sign at present, and the tree whose files it must sign. */
-export interface UnusableKey extends Finding {
+export interface UnusableKey extends SecretFinding {
   readonly tree: string;
 }
 
@@ -51,18 +51,18 @@ interface Release {
  */
 export async function warnIfUnsignable({ trust, writers, plan, local }: Release): Promise<void> {
   const all = await certifiedRules(trust, writers).catch((error: unknown) => {
-    note(`smalti: cannot check whether the writers can sign this release: ${String(error)}`);
+    printStderr(`smalti: cannot check whether the writers can sign this release: ${String(error)}`);
     return [];
   });
   const rules = all.filter(
     ({ rule }) => rule.tree === plan.tree && plan.changes.some(({ path }) => isCovered(rule, path)),
   );
   if (rules.length === 0) return;
-  const outcome = rules.every(({ rule }) => rule.patienceS !== undefined)
+  const outcome = rules.every(({ rule }) => rule.timeoutS !== undefined)
     ? "will be published late and unsigned"
     : "will not be published on time";
   for (const { why, next } of await unusableKeys(rules, trust, writers))
-    note(`smalti: warning: this release ${outcome}: ${why}\n  ${next}`);
+    printStderr(`smalti: warning: this release ${outcome}: ${why}\n  ${next}`);
   const files = new Map(
     [...local.values()].flatMap(({ leaf, file }) =>
       leaf.kind === "file" ? [[leaf.digest, file] as const] : [],
@@ -70,7 +70,7 @@ export async function warnIfUnsignable({ trust, writers, plan, local }: Release)
   );
   const why = await whyUnsignable(plan.changes, rules, files);
   if (why !== undefined)
-    note(
+    printStderr(
       `smalti: warning: this release ${outcome}: ${why}\n  withdraw it (smalti embargo withdraw ID) and publish corrected files, or have an administrator remove the rule before then: smalti key unsign ${rules[0]?.name} PATTERN`,
     );
 }

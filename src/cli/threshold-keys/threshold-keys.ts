@@ -1,35 +1,38 @@
 import * as v from "valibot";
-import { askAny, certifiedPolicy, type EpochTrust } from "../../app/client/trees/index.ts";
+import { certifiedPolicy, type EpochTrust, requestAny } from "../../app/client/trees/index.ts";
 import { askJson, ServerError } from "../../app/shared/http/index.ts";
 import { CodedError, isPublicKey, type PublicKey } from "../../core/base/index.ts";
 import { noRule } from "../../core/mirror/index.ts";
-import { type CommonOptions, serversOf } from "../lib/context.ts";
+import { type CommonOptions, selectServers } from "../lib/context.ts";
 
 /** A threshold key as the certified policy lists it. */
-export interface Found {
+export interface PolicyKey {
   readonly name: string;
   readonly publicKey: PublicKey;
   readonly patterns: readonly string[];
 }
 
 /** Fetches the threshold keys in the certified policy. */
-export async function keysOf(options: CommonOptions, trust: EpochTrust): Promise<readonly Found[]> {
-  const policy = await certifiedPolicy(trust, serversOf(options, trust));
+export async function fetchPolicyKeys(
+  options: CommonOptions,
+  trust: EpochTrust,
+): Promise<readonly PolicyKey[]> {
+  const policy = await certifiedPolicy(trust, selectServers(options, trust));
   return (policy?.publishers ?? [])
     .filter(({ trees }) => trees.some((pattern) => pattern.startsWith(noRule)))
     .map(({ key, name, trees }) => ({ name, publicKey: key, patterns: trees }));
 }
 
 /** Fetches the threshold key with this name. Throws NOT_FOUND. */
-export async function keyNamed(
+export async function fetchKeyByName(
   name: string,
   options: CommonOptions,
   trust: EpochTrust,
-): Promise<Found> {
-  const keys = await keysOf(options, trust);
+): Promise<PolicyKey> {
+  const keys = await fetchPolicyKeys(options, trust);
   const match = keys.find((key) => key.name === name);
   if (match !== undefined) return match;
-  if ((await rowsOf(options, trust)).some((row) => row.name === name))
+  if ((await fetchKeyRows(options, trust)).some((row) => row.name === name))
     throw new CodedError(
       "NOT_FOUND",
       `the writers are still generating key ${name}; see: smalti key ls`,
@@ -62,8 +65,11 @@ const rowsSchema = v.object({
 type Row = v.InferOutput<typeof rowsSchema>["keys"][number];
 
 /** Fetches one server's list of threshold keys. It is not verified. */
-export async function rowsOf(options: CommonOptions, trust: EpochTrust): Promise<readonly Row[]> {
-  const { answer: response } = await askAny(serversOf(options, trust), async (server, signal) => {
+export async function fetchKeyRows(
+  options: CommonOptions,
+  trust: EpochTrust,
+): Promise<readonly Row[]> {
+  const { response } = await requestAny(selectServers(options, trust), async (server, signal) => {
     const json = await askJson<unknown>(`${server}/.smalti/v1/joint-keys`, { signal });
     const parsed = v.safeParse(rowsSchema, json);
     if (parsed.success) return parsed.output.keys;

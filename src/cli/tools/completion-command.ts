@@ -1,6 +1,6 @@
 import complete from "@bomb.sh/tab/commander";
 import { Argument, type Command } from "commander";
-import { say } from "../lib/output.ts";
+import { printLine } from "../lib/output.ts";
 
 /** A row of the command table. The table passes its rows in, since importing it here would be a cycle. */
 interface TopLevelCommand {
@@ -79,7 +79,7 @@ export function completionCommand(
         "used by the script: print the completions of the last of these words",
       )
       .action(async (shell: keyof typeof scripts, words: readonly string[]) => {
-        if (words.length === 0) return say(scripts[shell]);
+        if (words.length === 0) return printLine(scripts[shell]);
         await define(program, commands, { words, isDescribed: shell !== "bash" });
         const completion = complete(program);
         // The library adds a command of its own, which this one replaces.

@@ -3,7 +3,7 @@ import { type Finding, testClient } from "../../../testing/clients/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, withOutput } from "../lib/context.ts";
-import { note, say, sayJson, sayTable } from "../lib/output.ts";
+import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 
 const expectations = { get: "print the file", absent: "report it as absent", refuse: "refuse" };
 
@@ -23,20 +23,21 @@ export function conformanceCommand(program: Command): void {
       const findings = await testClient(command, {
         only: (name) => name.includes(only),
         onDone: ({ name, fault }) => {
-          if (fault !== undefined && !isJson) note(`${pc.red("wrong")}: ${name}: it ${fault}`);
+          if (fault !== undefined && !isJson)
+            printStderr(`${pc.red("wrong")}: ${name}: it ${fault}`);
         },
       });
       if (findings.length === 0)
         throw new CodedError("USAGE", `no case has a name that contains ${JSON.stringify(only)}`);
-      if (isJson) sayJson({ ok: findings.every(({ fault }) => fault === undefined), findings });
-      else sayTable(["about", "case", "it must", ""], findings.map(toRow));
+      if (isJson) printJson({ ok: findings.every(({ fault }) => fault === undefined), findings });
+      else printTable(["about", "case", "it must", ""], findings.map(toRow));
       const wrong = findings.filter(({ fault }) => fault !== undefined).length;
       if (wrong > 0)
         throw new CodedError(
           "VERIFICATION_FAILED",
           `wrong in ${wrong} of ${findings.length} cases`,
         );
-      if (!isJson) say(`${pc.green("right")} in all ${findings.length} cases`);
+      if (!isJson) printLine(`${pc.green("right")} in all ${findings.length} cases`);
     });
 }
 

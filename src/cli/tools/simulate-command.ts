@@ -23,7 +23,7 @@ import {
 } from "../../../sim/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { pc } from "../lib/colours.ts";
-import { exitCodes, note, say, sayJson, sayTable } from "../lib/output.ts";
+import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
 
 interface Options {
@@ -173,9 +173,9 @@ async function simulateFlp({ consensus, timeline, output }: Options): Promise<vo
   const runs = await Promise.all(names.map((name) => playFlp(name)));
   const [first] = runs;
   if (timeline !== undefined && first !== undefined) await writeFile(timeline, first.svg);
-  if (output === "json") return sayJson(runs.map(({ svg: _, ...result }) => result));
-  say("every message arrives, but the one that the writers wait for always comes too late:");
-  sayTable(
+  if (output === "json") return printJson(runs.map(({ svg: _, ...result }) => result));
+  printLine("every message arrives, but the one that the writers wait for always comes too late:");
+  printTable(
     ["", "no decision for", "failed leaders", "then decided within"],
     runs.map((run) => [
       run.consensus,
@@ -190,40 +190,42 @@ async function simulateEpochs({ seed, consensus, output }: Options): Promise<voi
   const outcome = await runEpochs(seed, consensus);
   const { violation, simulatedMs, epochs, acknowledged, drawn, trace } = outcome;
   const result = { epochs, messages: acknowledged, trace, reached: [...drawn] };
-  if (output === "json") sayJson({ seed, simulatedMs, ...result, failure: violation ?? null });
+  if (output === "json") printJson({ seed, simulatedMs, ...result, failure: violation ?? null });
   else {
-    say(pc.bold(`seed ${seed}: epoch simulation`));
-    for (const kind of drawn) say(`  ${kind}`);
-    sayTable(
+    printLine(pc.bold(`seed ${seed}: epoch simulation`));
+    for (const kind of drawn) printLine(`  ${kind}`);
+    printTable(
       ["simulated", "epochs", "messages", "trace"],
       [[`${(simulatedMs / 1000).toFixed(0)} s`, String(epochs), String(acknowledged), trace]],
     );
     if (violation === undefined)
-      say(pc.green("every epoch had one successor, and no accepted message was lost"));
-    else say(pc.red(`FAILED ${violation}`));
+      printLine(pc.green("every epoch had one successor, and no accepted message was lost"));
+    else printLine(pc.red(`FAILED ${violation}`));
   }
   if (violation === undefined) return;
-  note(`repeat it with: ${commandOf({ seed }, { epochs: true, ...(consensus && { consensus }) })}`);
+  printStderr(
+    `repeat it with: ${commandOf({ seed }, { epochs: true, ...(consensus && { consensus }) })}`,
+  );
   process.exitCode = exitCodes.verification;
 }
 
 async function simulateRegisters({ seed, output }: Options): Promise<void> {
   const { violation, simulatedMs, epochs, operations, drawn, trace } = await runRegisters(seed);
   const result = { epochs, operations, trace, reached: [...drawn] };
-  if (output === "json") sayJson({ seed, simulatedMs, ...result, failure: violation ?? null });
+  if (output === "json") printJson({ seed, simulatedMs, ...result, failure: violation ?? null });
   else {
-    say(pc.bold(`seed ${seed}: register simulation`));
-    for (const kind of drawn) say(`  ${kind}`);
-    sayTable(
+    printLine(pc.bold(`seed ${seed}: register simulation`));
+    for (const kind of drawn) printLine(`  ${kind}`);
+    printTable(
       ["simulated", "epochs", "reads and writes", "trace"],
       [[`${(simulatedMs / 1000).toFixed(0)} s`, String(epochs), String(operations), trace]],
     );
     if (violation === undefined)
-      say(pc.green("the history of all client operations is linearizable"));
-    else say(pc.red(`FAILED ${violation}`));
+      printLine(pc.green("the history of all client operations is linearizable"));
+    else printLine(pc.red(`FAILED ${violation}`));
   }
   if (violation === undefined) return;
-  note(`repeat it with: ${commandOf({ seed }, { registers: true })}`);
+  printStderr(`repeat it with: ${commandOf({ seed }, { registers: true })}`);
   process.exitCode = exitCodes.verification;
 }
 
@@ -242,12 +244,12 @@ async function simulate(options: Options): Promise<void> {
   if (options.timeline !== undefined) {
     const title = `seed ${seed}: ${describePlan(plan)}`;
     await writeFile(options.timeline, timeline.svg(title));
-    note(`drew ${options.from} to ${options.to} ms into ${options.timeline}`);
+    printStderr(`drew ${options.from} to ${options.to} ms into ${options.timeline}`);
   }
-  if (options.output === "json") sayJson(toJson(outcome));
+  if (options.output === "json") printJson(toJson(outcome));
   else printOutcome(outcome, timeline);
   if (outcome.failure === undefined) return;
-  note(`repeat it with: ${commandOf(plan, fixed)}`);
+  printStderr(`repeat it with: ${commandOf(plan, fixed)}`);
   process.exitCode = exitCodes.verification;
 }
 
@@ -265,12 +267,12 @@ function toJson(outcome: Outcome): object {
 
 function printOutcome(outcome: Outcome, timeline: Timeline): void {
   const { plan, culprits: offenders } = outcome;
-  say(pc.bold(`seed ${plan.seed}: ${describePlan(plan)}`));
+  printLine(pc.bold(`seed ${plan.seed}: ${describePlan(plan)}`));
   const events = timeline.notes.filter(({ kind }) => kind !== "commit");
   for (const { atMs, host, text } of events.slice(0, 40))
-    say(`  ${(atMs / 1000).toFixed(2).padStart(6)} s  ${(host ?? "").padEnd(4)} ${text}`);
-  if (events.length > 40) say(pc.dim(`  … and ${events.length - 40} more`));
-  sayTable(
+    printLine(`  ${(atMs / 1000).toFixed(2).padStart(6)} s  ${(host ?? "").padEnd(4)} ${text}`);
+  if (events.length > 40) printLine(pc.dim(`  … and ${events.length - 40} more`));
+  printTable(
     ["simulated", "events", "commits", "messages", "heights", "convicted", "trace"],
     [
       [
@@ -285,10 +287,10 @@ function printOutcome(outcome: Outcome, timeline: Timeline): void {
     ],
   );
   if (outcome.failure === undefined)
-    say(
+    printLine(
       pc.green(
         "all invariants held, and the hosts converged and made progress once the network had healed",
       ),
     );
-  else say(pc.red(`FAILED ${outcome.failure}`));
+  else printLine(pc.red(`FAILED ${outcome.failure}`));
 }

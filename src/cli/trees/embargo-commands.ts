@@ -1,24 +1,24 @@
 import type { Command } from "commander";
 import {
   changeEmbargo,
+  fetchReceipt,
   type ListedEmbargo,
   listEmbargoes,
-  receiptOf,
 } from "../../app/client/trees/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { unsealedTreeName } from "../../core/mirror/index.ts";
 import { embargoProblems } from "../diagnostics/stuck-releases.ts";
-import { byId } from "../lib/by-id.ts";
+import { findByIdPrefix } from "../lib/by-id.ts";
 import {
   type CommonOptions,
-  clientOf,
-  keyOf,
-  serversOf,
+  loadRoleKey,
+  openClient,
+  selectServers,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { note, say, sayJson, sayTable } from "../lib/output.ts";
-import { newestTrust } from "../members/change.ts";
+import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
+import { loadNewestTrust } from "../members/change.ts";
 
 /** `smalti embargo`: releases that are mirrored in encrypted form, and published at a set time. */
 export function embargoCommands(program: Command): void {
@@ -56,20 +56,20 @@ function phaseText({ phase, shown: revealed, needs, untilMs, mayAppear }: Listed
 }
 
 async function list(options: CommonOptions): Promise<void> {
-  const trust = await newestTrust(options);
-  const servers = serversOf(options, trust);
+  const trust = await loadNewestTrust(options);
+  const servers = selectServers(options, trust);
   const rows = await listEmbargoes(trust, servers);
   const problems = await embargoProblems(rows, trust, servers);
   const problemsFor = ({ id }: ListedEmbargo) => problems.filter((problem) => problem.id === id);
   if (options.output === "json")
-    return sayJson(
+    return printJson(
       rows.map((row) => ({
         ...row,
         problems: problemsFor(row).map(({ why, next }) => ({ why, next })),
       })),
     );
-  if (rows.length === 0) return say("there are no embargoed releases");
-  sayTable(
+  if (rows.length === 0) return printLine("there are no embargoed releases");
+  printTable(
     ["ID", "TREE", "PUBLISHER", "STATE"],
     rows.map((row) => [
       row.id.slice(0, 16),
@@ -78,7 +78,7 @@ async function list(options: CommonOptions): Promise<void> {
       problemsFor(row).some(({ isStuck }) => isStuck) ? "stuck" : phaseText(row),
     ]),
   );
-  for (const { why, next } of problems) say(`\n${why}\n  ${next}`);
+  for (const { why, next } of problems) printLine(`\n${why}\n  ${next}`);
 }
 
 async function liftOrWithdraw(
@@ -86,10 +86,10 @@ async function liftOrWithdraw(
   options: CommonOptions,
   action: "lift" | "withdraw",
 ): Promise<void> {
-  const { trust, client } = await clientOf(options);
+  const { trust, client } = await openClient(options);
   const head = await client.newestHead();
-  const writers = serversOf(options, trust);
-  const { id, phase, mayAppear } = byId(await listEmbargoes(trust, writers), text, {
+  const writers = selectServers(options, trust);
+  const { id, phase, mayAppear } = findByIdPrefix(await listEmbargoes(trust, writers), text, {
     idOf: (row) => row.id,
     what: "embargo",
     next: "see: smalti embargo ls",
@@ -99,9 +99,9 @@ async function liftOrWithdraw(
       "NOT_PERMITTED",
       "the publisher of this release may no longer write its tree, so it stays encrypted; withdraw it, or have an administrator grant the right again",
     );
-  const { signer } = await keyOf(options, "publisher");
+  const { signer } = await loadRoleKey(options, "publisher");
   // The servers' list is not verified, so take the tree to sign for from the receipt.
-  const { tree: sealedTree } = await receiptOf(trust, writers, id);
+  const { tree: sealedTree } = await fetchReceipt(trust, writers, id);
   const { verified } = await changeEmbargo({
     trust,
     writers,
@@ -113,11 +113,13 @@ async function liftOrWithdraw(
     untilMs: action === "lift" ? 0 : undefined,
   });
   const tree = unsealedTreeName(sealedTree);
-  say(
+  printLine(
     action === "lift"
       ? `embargo lifted: the writers are decrypting the release; see: smalti log ${tree}`
       : `withdrawn at height ${verified.height}: the release will not be published in ${tree}`,
   );
   if (action === "withdraw" && phase !== "sealed")
-    note("warning: the writers had started to decrypt the release, so others may have read it");
+    printStderr(
+      "warning: the writers had started to decrypt the release, so others may have read it",
+    );
 }

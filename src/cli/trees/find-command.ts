@@ -3,12 +3,17 @@ import { stat } from "node:fs/promises";
 import { basename } from "node:path";
 import type { Command } from "commander";
 import { type MirrorClient, scanFile, type VerifiedHead } from "../../app/client/trees/index.ts";
-import { askFields, type Fields, isNatural, rowsOf } from "../../app/shared/http/index.ts";
+import {
+  getJsonObject,
+  isNatural,
+  type JsonObject,
+  objectsIn,
+} from "../../app/shared/http/index.ts";
 import { CodedError, type Digest, isDigest } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
-import { clientOf } from "../lib/context.ts";
-import { exitCodes, say, sayJson } from "../lib/output.ts";
-import { headFor, type ReadOptions, splitTarget, withReadOptions } from "./reading.ts";
+import { openClient } from "../lib/context.ts";
+import { exitCodes, printJson, printLine } from "../lib/output.ts";
+import { fetchRequestedHead, type ReadOptions, splitTarget, withReadOptions } from "./reading.ts";
 
 /** A path that contains a file now, or did up to a height. */
 interface FileLocation {
@@ -27,8 +32,8 @@ export function findCommand(program: Command): void {
       ),
   ).action(async (file: string, options: ReadOptions) => {
     const digest = await resolveDigest(file);
-    const { client } = await clientOf(options);
-    const head = await headFor(client, options);
+    const { client } = await openClient(options);
+    const head = await fetchRequestedHead(client, options);
     const { found, named } = await locateFile(client, { head, digest, name: publishedName(file) });
     if (found === undefined) throw await unknownFileError(client, { head, file, digest, named });
     const signers = head.signers.map((name) => name.split("/").at(-1) ?? name);
@@ -36,14 +41,15 @@ export function findCommand(program: Command): void {
     // A script must not install an outdated file because the command succeeded.
     if (!isNewest) process.exitCode = exitCodes.stale;
     if (options.output === "json")
-      return sayJson({ ok: isNewest, sha256: digest, ...found, signers });
+      return printJson({ ok: isNewest, sha256: digest, ...found, signers });
     const isPast = options.height !== undefined;
-    if (isNewest) say(`${pc.green(isPast ? "found" : "newest")}: ${path}, at height ${height}`);
+    if (isNewest)
+      printLine(`${pc.green(isPast ? "found" : "newest")}: ${path}, at height ${height}`);
     else
-      say(
+      printLine(
         `${pc.yellow("old")}: ${path}, up to height ${height}; it has since been replaced or deleted`,
       );
-    say(`signed by ${signers.join(", ")}`);
+    printLine(`signed by ${signers.join(", ")}`);
   });
 }
 
@@ -88,7 +94,7 @@ async function locateFile(
   const requestOptions = { timeoutMs: indexingMs, deadlineMs: indexingMs, signal: stop.signal };
   const pending = new Map(
     client.servers.map((server) => {
-      const request = askFields(`${server}/.smalti/v1/places?${query}`, requestOptions);
+      const request = getJsonObject(`${server}/.smalti/v1/places?${query}`, requestOptions);
       return [server, request.then((response) => ({ server, response })).catch(() => ({ server }))];
     }),
   );
@@ -97,7 +103,9 @@ async function locateFile(
   let responseCount = 0;
   try {
     while (pending.size > 0) {
-      const result: { server: string; response?: Fields } = await Promise.race(pending.values());
+      const result: { server: string; response?: JsonObject } = await Promise.race(
+        pending.values(),
+      );
       pending.delete(result.server);
       if (result.response === undefined) continue;
       responseCount++;
@@ -125,8 +133,8 @@ async function locateFile(
 /** Maximum number of locations to use from one server's response. */
 const hintsMax = 10;
 
-function parseHints(response: Fields, field: string): readonly Hint[] {
-  return rowsOf(response[field], hintsMax).flatMap(({ path, until }) =>
+function parseHints(response: JsonObject, field: string): readonly Hint[] {
+  return objectsIn(response[field], hintsMax).flatMap(({ path, until }) =>
     typeof path === "string" ? [{ path, until: isNatural(until) ? until : undefined }] : [],
   );
 }

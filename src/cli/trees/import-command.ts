@@ -5,8 +5,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
-  kindOf,
   openSource,
+  parseSourceKind,
   type SourceOptions,
   type SourceSpec,
   savedLogin,
@@ -18,12 +18,12 @@ import type { UpdateSource } from "../../core/mirror/index.ts";
 import {
   checkTree,
   homeDirectory,
+  loadTrust,
   secondsFlag,
-  trustOf,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { bytesText, note } from "../lib/output.ts";
+import { bytesText, printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { progressBar } from "../lib/progress.ts";
 import { addTimeoutOption } from "../lib/timeout-flag.ts";
@@ -99,7 +99,7 @@ function observersFlag(text: string): number {
 }
 
 function parseSource(kindText: string, address: string): SourceSpec {
-  const kind = kindOf(kindText);
+  const kind = parseSourceKind(kindText);
   return { kind, ...(kind === "dir" ? { url: resolve(address) } : withoutLogin(kind, address)) };
 }
 
@@ -117,9 +117,9 @@ async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Pr
   for (;;) {
     // The source or the network may recover: report the error and try again after the interval.
     await importOnce(spec, tree, flags).catch((error: unknown) =>
-      note(`smalti: ${error instanceof Error ? error.message : String(error)}`),
+      printStderr(`smalti: ${error instanceof Error ? error.message : String(error)}`),
     );
-    for (const ms of delaysOf(every * 1000)) await sleep(ms);
+    for (const ms of splitDelay(every * 1000)) await sleep(ms);
   }
 }
 
@@ -127,7 +127,7 @@ async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Pr
 const timerMsMax = 2 ** 31 - 1;
 
 /** Splits a duration into delays that timers support, milliseconds. */
-export function* delaysOf(ms: number): Generator<number> {
+export function* splitDelay(ms: number): Generator<number> {
   for (let remaining = ms; remaining > 0; remaining -= timerMsMax)
     yield Math.min(remaining, timerMsMax);
 }
@@ -140,7 +140,7 @@ async function importOnce(spec: SourceSpec, tree: string, flags: ImportFlags): P
   const omissions = new Omissions();
   const staging = stagingDirectory(spec, tree, flags);
   const directory = await source
-    .bring(staging, {
+    .fetch(staging, {
       onFile: () => {
         files++;
       },
@@ -148,13 +148,13 @@ async function importOnce(spec: SourceSpec, tree: string, flags: ImportFlags): P
         bytes += count;
         bar.update(bytes, undefined);
       },
-      onNote: (text) => note(`note: ${text}`),
+      onNote: (text) => printStderr(`note: ${text}`),
       onOmitted: omissions.add,
     })
     .finally(() => bar.stop());
   // A local directory is read in place.
   if (flags.output !== "json" && spec.kind !== "dir")
-    note(`${files} files fetched from ${spec.url}, ${bytesText(bytes)}`);
+    printStderr(`${files} files fetched from ${spec.url}, ${bytesText(bytes)}`);
   const { keep: _, ...options } = flags;
   const from = await witnessedSource(spec, flags);
   let isPublished = false;
@@ -168,7 +168,7 @@ async function importOnce(spec: SourceSpec, tree: string, flags: ImportFlags): P
     });
     isPublished = flags.dryRun !== true;
   } finally {
-    if (!isPublished) await source.unpublished?.(staging);
+    if (!isPublished) await source.onNotPublished?.(staging);
   }
 }
 
@@ -192,7 +192,7 @@ async function witnessedSource(
   const { observers } = flags;
   if (observers === undefined) return undefined;
   const { kind, url } = spec;
-  const { network } = await trustOf(flags);
+  const { network } = await loadTrust(flags);
   const requested = observers === true ? network.quorum : observers;
   if (requested > network.writers.length)
     throw new ConfigError(

@@ -4,13 +4,13 @@ import { openLight } from "../../app/host/light/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
-  serversOf,
+  loadTrust,
+  selectServers,
   stateDirectory,
-  trustOf,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { note, say, sayEvent } from "../lib/output.ts";
+import { printEvent, printLine, printStderr } from "../lib/output.ts";
 import { endpointFlag, maxAgeOption } from "./reading.ts";
 
 interface LightFlags extends CommonOptions {
@@ -37,23 +37,23 @@ export function lightCommand(program: Command): void {
     )
     .addOption(maxAgeOption("1h"))
     .action(async (options: LightFlags) => {
-      const trust = await trustOf(options);
+      const trust = await loadTrust(options);
       const light = await openLight({
         trust,
-        servers: serversOf(options, trust),
+        servers: selectServers(options, trust),
         listen: splitEndpoint(options.listen),
         stateDirectory: stateDirectory(options),
         maxAgeS: options.maxAge,
         onLie: ({ server, code, detail }) => {
-          if (options.output === "json") sayEvent({ event: "lie", server, code, detail });
-          else note(`${pc.red("rejected")} ${server}: ${detail}`);
+          if (options.output === "json") printEvent({ event: "lie", server, code, detail });
+          else printStderr(`${pc.red("rejected")} ${server}: ${detail}`);
         },
       });
       const { host } = splitEndpoint(options.listen);
       const url = `http://${host.includes(":") ? `[${host}]` : host}:${light.port}`;
-      if (options.output === "json") sayEvent({ event: "ready", url });
+      if (options.output === "json") printEvent({ event: "ready", url });
       else
-        say(
+        printLine(
           `${pc.green("ready")}: ${url} serves verified trees; its status: ${url}/.smalti/light.json`,
         );
       await new Promise<void>((done) => {

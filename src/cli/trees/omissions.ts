@@ -1,5 +1,5 @@
 import { LocalTreeError } from "../../app/client/trees/index.ts";
-import { note } from "../lib/output.ts";
+import { printStderr } from "../lib/output.ts";
 
 /** A path that a tree cannot store, and why. */
 interface Omission {
@@ -37,15 +37,15 @@ export class Omissions {
   }
 
   /** Reports the omissions on standard error. Throws {@link LocalTreeError} if `isStrict` and a path was omitted. */
-  tell(directory: string, isStrict: boolean): void {
+  report(directory: string, isStrict: boolean): void {
     for (const { path, why } of this.#omitted.slice(0, printedMax))
-      note(`skipped: ${JSON.stringify(path)}: ${why}`);
+      printStderr(`skipped: ${JSON.stringify(path)}: ${why}`);
     const more = this.#omittedCount - printedMax;
-    if (more > 0) note(`skipped: ${more} more`);
+    if (more > 0) printStderr(`skipped: ${more} more`);
     const [first] = this.#empty;
     const others = this.#emptyCount - 1;
     if (first !== undefined)
-      note(
+      printStderr(
         `skipped, since a tree cannot store empty directories: ${JSON.stringify(first)}${others > 0 ? ` and ${others} more` : ""}`,
       );
     if (isStrict && this.#omittedCount > 0)

@@ -3,16 +3,16 @@ import { open, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type Command, Option } from "commander";
 import {
-  isLikeLocal,
+  fetchNewestReceipt,
+  fetchPolicy,
   type LocalLeaf,
   listEmbargoes,
   type MirrorClient,
+  matchesLocalAfterPublish,
   NoHonestServerError,
-  newestReceipt,
   type Plan,
   type Published,
   planPublish,
-  policyOf,
   publishChanges,
   publishEmbargoed,
   refuseMassDeletion,
@@ -34,29 +34,29 @@ import {
 import {
   type CommonOptions,
   checkTree,
-  clientOf,
   homeDirectory,
-  keyOf,
-  serversOf,
+  loadRoleKey,
+  openClient,
+  selectServers,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { note } from "../lib/output.ts";
+import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
 import { progressBar } from "../lib/progress.ts";
-import { withTemporary } from "../lib/temporary.ts";
+import { withTemporaryDirectory } from "../lib/temporary.ts";
 import { futureTime } from "../lib/time-flag.ts";
 import { Omissions } from "./omissions.ts";
 import {
-  nothingToDo,
-  showPlan,
-  tellPublished,
-  tellSealed,
+  printEmbargoed,
+  printPlan,
+  printPublished,
+  printUnchanged,
   UploadView,
   witnessNotes,
 } from "./publish-report.ts";
 import { withoutSignatures } from "./signatures.ts";
-import { tellWhyItWaits } from "./waiting-notes.ts";
+import { reportPendingReasons } from "./waiting-notes.ts";
 
 export interface PublishFlags extends CommonOptions, PrivateKeysFlag {
   readonly dryRun?: boolean;
@@ -140,7 +140,7 @@ export async function publish(
   options: PublishFlags & ImportOptions,
 ): Promise<void> {
   checkTree(tree);
-  const { trust, client } = await clientOf(options);
+  const { trust, client } = await openClient(options);
   const pendingHead = fetchBaseHead(client);
   const { local, cache, omissions } = await readLocal(directory, options);
   const head = await pendingHead;
@@ -158,19 +158,19 @@ export async function publish(
   if (plan.changes.length === 0) {
     await cache?.saveRoot(local);
     await writeEarlierReceipt({ tree, head, trust, client }, options);
-    return nothingToDo(options, { plan, omissions }, head);
+    return printUnchanged(options, { plan, omissions }, head);
   }
   refuseMassDeletion(plan.deleted.length, {
-    of: plan.before,
+    total: plan.before,
     where: JSON.stringify(tree),
     share: options.maxDelete ?? 0.5,
   });
-  const { signer } = await keyOf(options, "publisher");
+  const { signer } = await loadRoleKey(options, "publisher");
   if (options.embargo !== undefined) await checkEmbargoAllowed(tree, trust, options);
   await checkReceiptFile(options);
   const upload = new UploadView();
   const [startedAt, untilMs] = [performance.now(), options.embargo];
-  const writers = serversOf(options, trust);
+  const writers = selectServers(options, trust);
   const { allowPrivateKeys = false } = options;
   const publishOptions = {
     trust,
@@ -184,20 +184,21 @@ export async function publish(
   if (untilMs !== undefined) {
     // Imported lazily: it loads the threshold-signing code, which other updates do not need.
     await (await import("../threshold-keys/signing-obstacles.ts")).warnIfUnsignable(publishOptions);
-    const sealed = await withTemporary("an encrypted copy of the changed files", (directory) =>
-      publishEmbargoed({ ...publishOptions, untilMs, directory }),
+    const sealed = await withTemporaryDirectory(
+      "an encrypted copy of the changed files",
+      (directory) => publishEmbargoed({ ...publishOptions, untilMs, directory }),
     ).finally(() => upload.stop());
     await saveReceipt(sealed, options);
-    return tellSealed({ plan, omissions }, sealed, { ...options, untilMs });
+    return printEmbargoed({ plan, omissions }, sealed, { ...options, untilMs });
   }
-  const stopReporting = tellWhyItWaits(trust, { tree, publisher: signer.publicKey });
+  const stopReporting = reportPendingReasons(trust, { tree, publisher: signer.publicKey });
   const publishing = publishChanges({ ...publishOptions, ...witnessOptions(options) });
   const published = await warnIfInterrupted(tree, publishing).finally(() => {
     stopReporting();
     upload.stop();
   });
   await saveReceipt(published, options);
-  tellPublished({ plan, omissions }, published, {
+  printPublished({ plan, omissions }, published, {
     writers: trust.network.writers.length,
     seconds: (performance.now() - startedAt) / 1000,
     isJson: options.output === "json",
@@ -212,7 +213,7 @@ async function dryRun(
   options: PublishFlags,
 ): Promise<void> {
   await refuseSecretFiles(plan.changes, local, options);
-  showPlan({ plan, omissions }, options);
+  printPlan({ plan, omissions }, options);
 }
 
 /** Prints a warning if a signal ends the command while an update is in flight, since the update cannot be recalled. */
@@ -223,7 +224,7 @@ function warnIfInterrupted<T>(tree: string, publishing: Promise<T>): Promise<T> 
   };
   const warn = (signal: NodeJS.Signals): void => {
     stop();
-    note(
+    printStderr(
       `\nsmalti: interrupted, but the update may still be published: see smalti log ${tree}, or run this again`,
     );
     process.kill(process.pid, signal);
@@ -246,11 +247,12 @@ async function cacheRoot(
   { verified: { state }, writer }: Published,
 ): Promise<void> {
   const { tree, plan, local, cache, trust, client } = context;
-  if (cache === undefined || state === undefined || !isLikeLocal(plan, state.height)) return;
+  if (cache === undefined || state === undefined || !matchesLocalAfterPublish(plan, state.height))
+    return;
   const servers = [...new Set([writer, ...client.standings.map(({ url }) => url)])];
   const [root, policy] = await Promise.all([
     client.rootOf(state, tree).catch(() => undefined),
-    policyOf(state, trust, servers).catch(() => undefined),
+    fetchPolicy(state, trust, servers).catch(() => undefined),
   ]);
   if (root === undefined || policy === undefined) return;
   if (signingRules(policy).every(({ rule }) => rule.tree !== tree))
@@ -268,7 +270,7 @@ async function checkEmbargoAllowed(
 ): Promise<void> {
   if (!isTreeName(sealedTreeName(tree, "00000000")))
     throw new ConfigError("USAGE", "with --embargo, a tree name can have at most 55 characters");
-  const embargoes = await listEmbargoes(trust, serversOf(options, trust));
+  const embargoes = await listEmbargoes(trust, selectServers(options, trust));
   const first = embargoes.find(
     (embargo) => unsealedTreeName(embargo.tree) === tree && embargo.phase !== "void",
   );
@@ -301,7 +303,11 @@ async function writeEarlierReceipt(
   const { tree, head, trust, client } = context;
   const { receipt: file } = options;
   if (file === undefined || (await client.rootOf(head, tree)) === undefined) return;
-  const { receipt, verified } = await newestReceipt(trust, serversOf(options, trust), tree);
+  const { receipt, verified } = await fetchNewestReceipt(
+    trust,
+    selectServers(options, trust),
+    tree,
+  );
   if ((await client.rootOf(verified.state, tree)) !== (await client.rootOf(head, tree)))
     throw new CodedError(
       "WRONG_PROOF",
@@ -330,7 +336,7 @@ async function readLocal(
     ...(cache === undefined ? {} : { cache }),
   }).finally(() => bar.stop());
   await cache?.save();
-  omissions.tell(directory, options.strict === true);
+  omissions.report(directory, options.strict === true);
   return { local, cache, omissions };
 }
 

@@ -1,14 +1,14 @@
 import type {
-  Embargoed,
   Plan,
   Published,
+  PublishedEmbargo,
   PublishProgress,
   VerifiedHead,
-  Witnessed,
+  WitnessStatus,
 } from "../../app/client/trees/index.ts";
 import { pc } from "../lib/colours.ts";
 import type { CommonOptions } from "../lib/context.ts";
-import { bytesText, note, say, sayJson } from "../lib/output.ts";
+import { bytesText, printJson, printLine, printStderr } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 import type { Omissions } from "./omissions.ts";
 
@@ -23,7 +23,9 @@ export class UploadView {
     onLate: (writer: string): void => {
       this.isToSeveral = true;
       this.stop();
-      note(`${writer} has the update, but the receipt is late; sending it to another writer too`);
+      printStderr(
+        `${writer} has the update, but the receipt is late; sending it to another writer too`,
+      );
       this.#bar = progressBar("upload", "bytes");
     },
   };
@@ -37,8 +39,8 @@ export class UploadView {
  * Prints what each writer saw at the source, once per state: a dishonest writer could change the detail at every poll.
  */
 export function witnessNotes(
-  print: (line: string) => void = note,
-): (rows: readonly Witnessed[]) => void {
+  print: (line: string) => void = printStderr,
+): (rows: readonly WitnessStatus[]) => void {
   const printed = new Set<string>();
   return (rows) => {
     for (const { writer, state, detail } of rows) {
@@ -57,7 +59,7 @@ interface PlanReport {
   readonly omissions: Omissions;
 }
 
-export function tellPublished(
+export function printPublished(
   { plan, omissions }: PlanReport,
   { receipt, verified, writer, uploadedBytes }: Published,
   details: {
@@ -75,7 +77,7 @@ export function tellPublished(
   };
   const { height, id, signers, source } = verified;
   if (details.isJson)
-    return sayJson({
+    return printJson({
       tree,
       height,
       id,
@@ -87,16 +89,16 @@ export function tellPublished(
       signers,
       receipt,
     });
-  say(
+  printLine(
     `${pc.green("published")} ${tree} at height ${pc.bold(String(height))}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${details.isToSeveral ? "several writers" : writer} in ${details.seconds.toFixed(2)} s`,
   );
-  if (source !== "") say(`a quorum of writers saw the same bytes at the source: ${source}`);
-  say(`receipt verified: ${signers.length} of ${details.writers} writers cosigned it`);
+  if (source !== "") printLine(`a quorum of writers saw the same bytes at the source: ${source}`);
+  printLine(`receipt verified: ${signers.length} of ${details.writers} writers cosigned it`);
 }
 
-export function tellSealed(
+export function printEmbargoed(
   { plan, omissions }: PlanReport,
-  { receipt, verified, writer, uploadedBytes, release, sealedTree }: Embargoed,
+  { receipt, verified, writer, uploadedBytes, release, sealedTree }: PublishedEmbargo,
   { output, untilMs }: CommonOptions & { readonly untilMs: number },
 ): void {
   const until = new Date(untilMs).toISOString();
@@ -104,15 +106,15 @@ export function tellSealed(
   const { id, height, signers } = verified;
   if (output === "json") {
     const sealed = { tree, until, id, release, sealedTree, height };
-    return sayJson({ ...sealed, ...omissions.json, uploadedBytes, writer, signers, receipt });
+    return printJson({ ...sealed, ...omissions.json, uploadedBytes, writer, signers, receipt });
   }
-  say(
+  printLine(
     `${pc.green("embargoed")} ${tree} until ${pc.bold(until)}: ${countsText(plan)}, ${bytesText(uploadedBytes)} sent to ${writer}`,
   );
-  say(
+  printLine(
     `mirrors fetch the encrypted release now, and publish it automatically; to publish it early: smalti embargo lift ${id.slice(0, 16)}; to cancel it: smalti embargo withdraw ${id.slice(0, 16)}`,
   );
-  say(`to see the outcome afterwards: smalti why ${release.slice(0, 16)}`);
+  printLine(`to see the outcome afterwards: smalti why ${release.slice(0, 16)}`);
 }
 
 function countsText({ added, changed, deleted, kept }: Plan): string {
@@ -121,13 +123,13 @@ function countsText({ added, changed, deleted, kept }: Plan): string {
   return `${added.length} added, ${changed.length} changed, ${deleted.length} deleted${keptText}`;
 }
 
-export function nothingToDo(
+export function printUnchanged(
   options: CommonOptions,
   { plan, omissions }: PlanReport,
   head: VerifiedHead | undefined,
 ): void {
   if (options.output === "json")
-    return sayJson({
+    return printJson({
       tree: plan.tree,
       height: head?.height ?? 0,
       added: 0,
@@ -137,7 +139,7 @@ export function nothingToDo(
       uploadedBytes: 0,
     });
   const height = head?.height ?? 0;
-  say(
+  printLine(
     // Nothing to add, and every path of the tree is missing here.
     plan.kept === plan.before
       ? `nothing to publish: there are no files${height > 0 ? `; to delete those in ${plan.tree}: --delete` : ""}`
@@ -145,10 +147,10 @@ export function nothingToDo(
   );
 }
 
-export function showPlan({ plan, omissions }: PlanReport, options: CommonOptions): void {
+export function printPlan({ plan, omissions }: PlanReport, options: CommonOptions): void {
   const { added, changed, deleted } = plan;
   if (options.output === "json")
-    return sayJson({
+    return printJson({
       tree: plan.tree,
       baseHeight: plan.baseHeight,
       added,
@@ -157,8 +159,10 @@ export function showPlan({ plan, omissions }: PlanReport, options: CommonOptions
       kept: plan.kept,
       ...omissions.json,
     });
-  for (const path of added) say(pc.green(`A ${path}`));
-  for (const path of changed) say(pc.yellow(`M ${path}`));
-  for (const path of deleted) say(pc.red(`D ${path}`));
-  say(`would publish to ${plan.tree} on top of height ${plan.baseHeight}: ${countsText(plan)}`);
+  for (const path of added) printLine(pc.green(`A ${path}`));
+  for (const path of changed) printLine(pc.yellow(`M ${path}`));
+  for (const path of deleted) printLine(pc.red(`D ${path}`));
+  printLine(
+    `would publish to ${plan.tree} on top of height ${plan.baseHeight}: ${countsText(plan)}`,
+  );
 }

@@ -44,12 +44,15 @@ export function splitTarget(text: string): { readonly tree: string; readonly pat
     : { tree: target.slice(0, slash), path: target.slice(slash + 1) };
 }
 
-export async function headFor(client: MirrorClient, options: ReadOptions): Promise<VerifiedHead> {
+export async function fetchRequestedHead(
+  client: MirrorClient,
+  options: ReadOptions,
+): Promise<VerifiedHead> {
   return options.height === undefined ? client.newestHead() : client.head(options.height);
 }
 
 /** Returns how a path differs between two trees: added, modified or deleted; nothing if it is the same. */
-export function changeOf(
+export function diffPath(
   path: string,
   before: Leaf | undefined,
   after: Leaf | undefined,

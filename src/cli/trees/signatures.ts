@@ -10,12 +10,12 @@ import {
   isCovered,
   isSignature,
   type KeyRule,
-  madeBeside,
+  signatureFilePaths,
   signingRules,
   unsignedNarinfo,
 } from "../../core/mirror/index.ts";
-import { type CommonOptions, serversOf } from "../lib/context.ts";
-import { note } from "../lib/output.ts";
+import { type CommonOptions, selectServers } from "../lib/context.ts";
+import { printStderr } from "../lib/output.ts";
 
 /** Whether a file describes a store path of Nix, with its signatures. */
 const isNarinfo = (path: string): boolean => path.endsWith(".narinfo");
@@ -36,7 +36,10 @@ export async function withoutSignatures(
   context: SignatureContext,
 ): Promise<readonly Difference[]> {
   if (!differences.some(({ path }) => isSignature(path) || isNarinfo(path))) return differences;
-  const policy = await certifiedPolicy(context.trust, serversOf(context.options, context.trust));
+  const policy = await certifiedPolicy(
+    context.trust,
+    selectServers(context.options, context.trust),
+  );
   const rules = signingRules(policy ?? { publishers: [] }).filter(
     ({ rule }) => rule.tree === context.tree,
   );
@@ -45,7 +48,7 @@ export async function withoutSignatures(
   const own = differences.filter(({ path, after }) => after !== undefined && generated.has(path));
   const more = own.length > 1 ? ` and ${own.length - 1} more` : "";
   if (own.length > 0)
-    note(`skipped, since the writers generate these signatures: ${own[0]?.path}${more}`);
+    printStderr(`skipped, since the writers generate these signatures: ${own[0]?.path}${more}`);
   const same = await differingOnlyBySignature(differences, rules, context);
   return differences.filter(({ path }) => !generated.has(path) && !same.has(path));
 }
@@ -54,7 +57,9 @@ export async function withoutSignatures(
 function signaturePaths(rules: readonly KeyRule[], paths: Iterable<string>): ReadonlySet<string> {
   return new Set(
     [...paths].flatMap((path) =>
-      rules.flatMap(({ rule }) => (isCovered(rule, path) ? madeBeside(rule.form, path) : [])),
+      rules.flatMap(({ rule }) =>
+        isCovered(rule, path) ? signatureFilePaths(rule.form, path) : [],
+      ),
     ),
   );
 }
@@ -71,7 +76,7 @@ async function differingOnlyBySignature(
       : [],
   );
   const same = new Set<string>();
-  const client = new ContentClient({ servers: serversOf(options, trust) });
+  const client = new ContentClient({ servers: selectServers(options, trust) });
   const digests = new Set(changed.map(({ digest }) => digest));
   for await (const { digest, bytes } of client.smallBlobs(digests)) {
     const remoteText = new TextDecoder().decode(bytes);

@@ -7,9 +7,9 @@ import { snapshotsTree } from "../../app/host/gateway/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
-import { clientOf, keyOf, serversOf } from "../lib/context.ts";
-import { say, sayJson, sayTable } from "../lib/output.ts";
-import { headFor, type ReadOptions, withReadOptions } from "./reading.ts";
+import { loadRoleKey, openClient, selectServers } from "../lib/context.ts";
+import { printJson, printLine, printTable } from "../lib/output.ts";
+import { fetchRequestedHead, type ReadOptions, withReadOptions } from "./reading.ts";
 
 const namePattern = /^[A-Za-z][\w.-]{0,62}$/;
 
@@ -38,7 +38,7 @@ async function create(name: string, options: ReadOptions): Promise<void> {
       "USAGE",
       `${JSON.stringify(name)} is not a valid snapshot name: use letters, digits, dots, dashes and underscores, starting with a letter, at most 63 characters`,
     );
-  const { trust, client } = await clientOf(options);
+  const { trust, client } = await openClient(options);
   const newest = await client.newestHead();
   const { height } = options.height === undefined ? newest : await client.head(options.height);
   const existing = (await client.leaves(newest, snapshotsTree)).get(name);
@@ -58,24 +58,24 @@ async function create(name: string, options: ReadOptions): Promise<void> {
       differences,
       delete: false,
     });
-    const { signer } = await keyOf(options, "publisher");
+    const { signer } = await loadRoleKey(options, "publisher");
     const { verified } = await publishChanges({
       trust,
-      writers: serversOf(options, trust),
+      writers: selectServers(options, trust),
       signer,
       plan,
       local,
     });
-    if (options.output === "json") return sayJson({ name, height, by: verified.height });
-    say(`${pc.green("named")}: /@${name}/ is height ${height}`);
+    if (options.output === "json") return printJson({ name, height, by: verified.height });
+    printLine(`${pc.green("named")}: /@${name}/ is height ${height}`);
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
 }
 
 async function list(options: ReadOptions): Promise<void> {
-  const { client } = await clientOf(options);
-  const head = await headFor(client, options);
+  const { client } = await openClient(options);
+  const head = await fetchRequestedHead(client, options);
   const rows: { name: string; height: number }[] = [];
   for (const [name, leaf] of await client.leaves(head, snapshotsTree)) {
     if (leaf.kind !== "file") continue;
@@ -83,8 +83,8 @@ async function list(options: ReadOptions): Promise<void> {
     const text = Buffer.from(await client.small(leaf.digest, url)).toString();
     rows.push({ name, height: Number(text) });
   }
-  if (options.output === "json") return sayJson({ height: head.height, snapshots: rows });
-  sayTable(
+  if (options.output === "json") return printJson({ height: head.height, snapshots: rows });
+  printTable(
     ["name", "height"],
     rows.map(({ name, height }) => [name, String(height)]),
   );

@@ -6,12 +6,12 @@ import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
 import {
   AbsentError,
-  askAny,
   directoriesAbove,
   exportTree,
   isUnfinished,
   type MirrorClient,
   refuseMassDeletion,
+  requestAny,
   walkLocal,
 } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
@@ -21,19 +21,19 @@ import type { Leaf } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
-  clientOf,
-  serversOf,
-  trustOf,
+  loadTrust,
+  openClient,
+  selectServers,
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { bytesText, note, say, sayJson, sayTable } from "../lib/output.ts";
+import { bytesText, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 import { logCommands } from "../messages/log-commands.ts";
 import { maxDeleteOption } from "./publish-commands.ts";
 import {
-  changeOf,
-  headFor,
+  diffPath,
+  fetchRequestedHead,
   heightFlag,
   type ReadOptions,
   splitTarget,
@@ -54,8 +54,8 @@ export function lsCommand(program: Command): void {
       .command("ls [target]")
       .description("list TREE or TREE/PATH; without a target, list all trees"),
   ).action(async (target: string | undefined, options: ReadOptions) => {
-    const { client } = await clientOf(options);
-    const head = await headFor(client, options);
+    const { client } = await openClient(options);
+    const head = await fetchRequestedHead(client, options);
     const { tree, path } = splitTarget(target ?? "");
     const entry = tree === "" ? undefined : await client.entry(head, tree, path);
     const isFile = entry !== undefined && entry.kind !== "directory";
@@ -63,11 +63,11 @@ export function lsCommand(program: Command): void {
       ? [{ name: target ?? "", entry }]
       : await client.list(entry?.kind === "directory" ? entry.root : head.trees);
     if (options.output === "json")
-      return sayJson({
+      return printJson({
         height: head.height,
         entries: entries.map(({ name, entry: child }) => ({ name, ...child })),
       });
-    sayTable(
+    printTable(
       ["type", "size", "sha256", "name"],
       entries.map(({ name, entry: child }) => {
         if (child.kind === "directory") return ["dir", "", "", `${name}/`];
@@ -88,8 +88,8 @@ export function catCommand(program: Command): void {
   withReadOptions(
     program.command("cat <target>").description("verify the file at TREE/PATH, and print it"),
   ).action(async (target: string, options: ReadOptions) => {
-    const { client } = await clientOf(options);
-    const head = await headFor(client, options);
+    const { client } = await openClient(options);
+    const head = await fetchRequestedHead(client, options);
     const { tree, path } = splitTarget(target);
     const entry = await client.entry(head, tree, path);
     if (entry.kind !== "file") throw new AbsentError(`${target} is a ${entry.kind}, not a file`);
@@ -135,8 +135,8 @@ async function get(
   directory: string | undefined,
   options: GetOptions,
 ): Promise<void> {
-  const { client } = await clientOf(options);
-  const head = await headFor(client, options);
+  const { client } = await openClient(options);
+  const head = await fetchRequestedHead(client, options);
   const { tree, path } = splitTarget(target.replace(/\/+$/, ""));
   const entry = await client.entry(head, tree, path);
   const isDirectory = entry.kind === "directory";
@@ -160,18 +160,18 @@ async function get(
   }).finally(() => bar.stop());
   const extraneousJson = options.delete === true ? { deleted: extraneous } : { kept: extraneous };
   if (options.output === "json")
-    return sayJson({
+    return printJson({
       height: head.height,
       directory: into,
       ...result,
       ...extraneousJson,
       refused: client.lies,
     });
-  say(
+  printLine(
     `${pc.green("verified")} ${result.files} files of ${target} at height ${head.height} in ${isDirectory ? into : join(into, destination.name)} (${result.unchanged} were up to date, ${bytesText(result.bytes)} fetched)`,
   );
   if (extraneous.length === 0) return;
-  say(
+  printLine(
     options.delete === true
       ? `deleted ${extraneous.length} files that are not in the tree`
       : `kept ${extraneous.length} files that are not in the tree (--delete removes them)`,
@@ -210,7 +210,7 @@ async function findExtraneous(
   if (!existsSync(directory)) return [];
   const { paths, unreadable } = await walkLocal(directory);
   for (const path of unreadable)
-    note(`ignored, since its name is not UTF-8: ${JSON.stringify(path)}`);
+    printStderr(`ignored, since its name is not UTF-8: ${JSON.stringify(path)}`);
   return paths.filter((path) => !leaves.has(path) && !isUnfinished(path)).sort();
 }
 
@@ -222,7 +222,7 @@ async function deleteExtraneous(
 ): Promise<void> {
   if (extraneous.length === 0) return;
   const { paths } = await walkLocal(directory);
-  const limit = { of: paths.length, where: directory, share: options.maxDelete };
+  const limit = { total: paths.length, where: directory, share: options.maxDelete };
   refuseMassDeletion(extraneous.length, limit);
   for (const path of extraneous) await rm(join(directory, path));
   // Removes the directories that are empty now, innermost first.
@@ -253,17 +253,18 @@ export function logCommand(program: Command): void {
     .option("-n, --number <n>", "how many heights to list", heightFlag, 20)
     .action(async (argument: string | undefined, options: CommonOptions & { number: number }) => {
       const tree = argument?.replace(/^\/+|\/+$/g, "") || undefined;
-      const trust = await trustOf(options);
+      const trust = await loadTrust(options);
       const query = `limit=${options.number}${tree === undefined ? "" : `&tree=${encodeURIComponent(tree)}`}`;
-      const { server, answer: heights } = await askAny(serversOf(options, trust), (url, signal) =>
-        fetchHeights(`${url}/.smalti/v1/heights?${query}`, options.number, signal),
+      const { server, response: heights } = await requestAny(
+        selectServers(options, trust),
+        (url, signal) => fetchHeights(`${url}/.smalti/v1/heights?${query}`, options.number, signal),
       );
-      if (options.output === "json") return sayJson({ server, heights });
+      if (options.output === "json") return printJson({ server, heights });
       if (heights.length === 0 && tree !== undefined)
         throw new AbsentError(
           `nothing has been published in tree ${tree}; for messages, see: smalti log append, smalti log tail`,
         );
-      sayTable(
+      printTable(
         ["height", "when", "tree", "update"],
         heights.map((row) => [
           String(row.height),
@@ -314,7 +315,7 @@ async function diff(
   b: string | undefined,
   options: CommonOptions,
 ): Promise<void> {
-  const { client } = await clientOf(options);
+  const { client } = await openClient(options);
   const after = b === undefined ? await client.newestHead() : await client.head(heightFlag(b));
   const before = await client.head(heightFlag(a));
   const roots = [await client.rootOf(before, tree), await client.rootOf(after, tree)];
@@ -323,8 +324,8 @@ async function diff(
   const [old, now] = [await client.leaves(before, tree), await client.leaves(after, tree)];
   const changes = [...new Set([...old.keys(), ...now.keys()])]
     .sort()
-    .flatMap((path) => changeOf(path, old.get(path), now.get(path)));
+    .flatMap((path) => diffPath(path, old.get(path), now.get(path)));
   if (options.output === "json")
-    return sayJson({ tree, from: before.height, to: after.height, changes });
-  for (const { kind, path } of changes) say(`${kind} ${path}`);
+    return printJson({ tree, from: before.height, to: after.height, changes });
+  for (const { kind, path } of changes) printLine(`${kind} ${path}`);
 }

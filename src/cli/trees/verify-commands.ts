@@ -10,11 +10,17 @@ import {
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Leaf } from "../../core/mirror/index.ts";
-import { readSaved } from "../../io/files/index.ts";
+import { readUserText } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
-import { type CommonOptions, checkTree, clientOf, trustOf } from "../lib/context.ts";
-import { note, say, sayJson } from "../lib/output.ts";
-import { changeOf, headFor, type ReadOptions, splitTarget, withReadOptions } from "./reading.ts";
+import { type CommonOptions, checkTree, loadTrust, openClient } from "../lib/context.ts";
+import { printJson, printLine, printStderr } from "../lib/output.ts";
+import {
+  diffPath,
+  fetchRequestedHead,
+  type ReadOptions,
+  splitTarget,
+  withReadOptions,
+} from "./reading.ts";
 
 /** `smalti verify`: compares local files with a tree, or checks a receipt with the genesis alone. */
 export function verifyCommand(program: Command): void {
@@ -44,8 +50,8 @@ export function verifyCommand(program: Command): void {
 }
 
 async function checkReceipt(file: string, options: CommonOptions): Promise<void> {
-  const trust = await trustOf(options);
-  const text = await readSaved(file);
+  const trust = await loadTrust(options);
+  const text = await readUserText(file);
   let json: unknown;
   try {
     json = JSON.parse(text);
@@ -60,12 +66,12 @@ async function checkReceipt(file: string, options: CommonOptions): Promise<void>
     );
   const { id, outcome, height, tree, publisher, source, signers } = verified.value;
   if (options.output === "json")
-    return sayJson({ ok: true, id, outcome, height, tree, publisher, source, signers });
-  say(
+    return printJson({ ok: true, id, outcome, height, tree, publisher, source, signers });
+  printLine(
     `${pc.green("valid")}: ${outcome}${height > 0 ? ` at height ${height}` : ""}${tree === "" ? "" : ` in ${tree}`}, by ${publisher.slice(0, 16)}…`,
   );
-  if (source !== "") say(`a quorum of writers saw the same bytes at the source: ${source}`);
-  say(`cosigned by ${signers.join(", ")}`);
+  if (source !== "") printLine(`a quorum of writers saw the same bytes at the source: ${source}`);
+  printLine(`cosigned by ${signers.join(", ")}`);
 }
 
 /** Returns the leaves at `TREE[/PATH]` and the local ones, by path below it. A single file has its path in the tree. */
@@ -100,14 +106,14 @@ async function verifyDirectory(
   tree: string,
   options: ReadOptions,
 ): Promise<void> {
-  const { client } = await clientOf(options);
-  const head = await headFor(client, options);
+  const { client } = await openClient(options);
+  const head = await fetchRequestedHead(client, options);
   const { remote, local } = await bothSides(client, head, { directory, target: tree });
   const differences = [...new Set([...remote.keys(), ...local.keys()])]
     .sort()
-    .flatMap((path) => changeOf(path, remote.get(path), local.get(path)?.leaf));
+    .flatMap((path) => diffPath(path, remote.get(path), local.get(path)?.leaf));
   if (options.output === "json")
-    sayJson({
+    printJson({
       ok: differences.length === 0,
       tree,
       height: head.height,
@@ -116,14 +122,15 @@ async function verifyDirectory(
     });
   if (differences.length > 0) {
     const labels = { A: "not in the tree", M: "differs", D: "missing locally" } as const;
-    for (const { kind, path } of differences.slice(0, 50)) note(`${pc.red(labels[kind])}  ${path}`);
+    for (const { kind, path } of differences.slice(0, 50))
+      printStderr(`${pc.red(labels[kind])}  ${path}`);
     throw new CodedError(
       "TREE_DIFFERS",
       `${directory} differs from ${tree} at height ${head.height} in ${differences.length} paths`,
     );
   }
   if (options.output !== "json")
-    say(
+    printLine(
       `${pc.green("verified")}: ${directory} equals ${tree} at height ${head.height}, ${remote.size} files`,
     );
 }

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { EpochTrust } from "../../app/client/trees/index.ts";
 import type { PublicKey } from "../../core/base/index.ts";
-import { note } from "../lib/output.ts";
+import { printStderr } from "../lib/output.ts";
 
 /** Delay before a command explains why its update is pending, and the poll interval, milliseconds. */
 const pollMs = 8000;
@@ -12,7 +12,7 @@ interface AwaitedUpdate {
 }
 
 /** Prints why an update is still pending, each reason once, until the returned function is called. */
-export function tellWhyItWaits(trust: EpochTrust, awaited: AwaitedUpdate): () => void {
+export function reportPendingReasons(trust: EpochTrust, awaited: AwaitedUpdate): () => void {
   const stop = new AbortController();
   const printed = new Set<string>();
   const watch = async (): Promise<void> => {
@@ -21,7 +21,7 @@ export function tellWhyItWaits(trust: EpochTrust, awaited: AwaitedUpdate): () =>
       const reasons = await fetchReasons(trust, awaited).catch((error: Error) => [error.message]);
       if (stop.signal.aborted) return;
       for (const why of reasons) {
-        if (!printed.has(why)) note(`waiting: ${why}`);
+        if (!printed.has(why)) printStderr(`waiting: ${why}`);
         printed.add(why);
       }
     }
@@ -35,7 +35,9 @@ async function fetchReasons(
   { tree, publisher }: AwaitedUpdate,
 ): Promise<readonly string[]> {
   // Loaded late, because most updates never wait this long.
-  const { aboutUpdate, settledReports } = await import("../diagnostics/waiting.ts");
+  const { explainUpdate: aboutUpdate, fetchStableReports: settledReports } = await import(
+    "../diagnostics/waiting.ts"
+  );
   const waiting = await settledReports(trust);
   if (!waiting.isSettled) return [];
   const own = waiting.updates.filter(

@@ -26,12 +26,12 @@ import type { Network } from "../committee/index.ts";
 import type { Misbehaviour, MisbehaviourKind } from "../consensus/index.ts";
 import { type SignedBody, signedBodyShape, taggedDigest, twinValues } from "../crypto/index.ts";
 import {
-  encodeJointWord,
-  encodeWord,
-  readJointWord,
-  readShareWord,
-  type SignedJointWord,
-  type SignedWord,
+  encodeShareMessage,
+  encodeThresholdMessage,
+  readShareMessage,
+  readThresholdMessage,
+  type SignedShareMessage,
+  type SignedThresholdMessage,
 } from "../mirror/index.ts";
 import { type StateProof, stateProofShape, stateProofValue } from "../proof/index.ts";
 import { type PossessionClaim, possessionShape, possessionValue } from "./possession.ts";
@@ -78,11 +78,11 @@ export type Evidence =
       readonly second: SignedBody;
     }
   /** A writer signed a false proof about its share of an embargo's key. */
-  | { readonly kind: "false-share"; readonly word: SignedWord }
+  | { readonly kind: "false-share"; readonly message: SignedShareMessage }
   /** A writer signed a false message about its share of a threshold key, or complained about an honest dealer. */
   | {
       readonly kind: "false-part";
-      readonly word: SignedJointWord;
+      readonly message: SignedThresholdMessage;
       /** The dealing that a complaint is about, or the signing attempt of a signature share; otherwise empty. */
       readonly about: Uint8Array;
     };
@@ -149,9 +149,9 @@ function bodyValue(evidence: Exclude<Evidence, { kind: "consensus" }>): Value {
     case "false-possession":
       return [possessionValue(evidence.claim), evidence.content];
     case "false-share":
-      return encodeWord(evidence.word);
+      return encodeShareMessage(evidence.message);
     case "false-part":
-      return [encodeJointWord(evidence.word), evidence.about];
+      return [encodeThresholdMessage(evidence.message), evidence.about];
   }
 }
 
@@ -236,18 +236,18 @@ const shapes: Readonly<Record<HostEvidenceKind, (group: Digest) => Shape<Evidenc
     };
   },
   "false-share": () => (value, what) => {
-    const message = readShareWord(bytes(limits.messageBytesMax)(value, what));
+    const message = readShareMessage(bytes(limits.messageBytesMax)(value, what));
     require(message.ok, `${what} is an embargo share message`);
-    return { kind: "false-share", word: message.value };
+    return { kind: "false-share", message: message.value };
   },
   "false-part": () => (value, what) => {
     const [encoded, about] = fields(2)(value, what);
-    const message = readJointWord(bytes(limits.messageBytesMax)(encoded, what));
+    const message = readThresholdMessage(bytes(limits.messageBytesMax)(encoded, what));
     require(message.ok, `${what} is a threshold key message`);
     const evidenceBytes = bytes(limits.evidenceBytesMax);
     return {
       kind: "false-part",
-      word: message.value,
+      message: message.value,
       about: evidenceBytes(about, `${what}.about`),
     };
   },

@@ -6,7 +6,7 @@
  * RFC 9421), their responses to possession challenges (`possession.ts`) and their side of a split (`split-point.ts`).
  */
 
-export type { Court } from "./court.ts";
+export type { EvidenceContext } from "./court.ts";
 export {
   decodeEvidence,
   type Evidence,
@@ -16,13 +16,13 @@ export {
   kindName,
   misbehavioursOf,
 } from "./evidence.ts";
-export { isPossessionSigned, possessionAnswer, signPossession } from "./possession.ts";
+export { isPossessionSigned, possessionHash, signPossession } from "./possession.ts";
 export {
-  filePathOf,
   isNonce,
   isSigned,
+  receiptFilePath,
   receiptTag,
-  refoundingIn,
+  refoundingFromTag,
   type ServedClaim,
   type ServedReceipt,
   signatureParams,

@@ -38,7 +38,7 @@ assert(
 );
 
 /** Computes the hash that proves possession of the content. */
-export function possessionAnswer(nonce: Digest, content: Uint8Array): Digest {
+export function possessionHash(nonce: Digest, content: Uint8Array): Digest {
   assert(nonce.length === 64, "a nonce of fixed length cannot be mistaken for content");
   return taggedDigest("possession", concatBytes([fromHex(nonce), content]));
 }

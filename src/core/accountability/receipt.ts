@@ -79,7 +79,7 @@ export function signatureParams(claim: ServedClaim): string {
 }
 
 /** Returns the refounding that the `tag` of a receipt names. */
-export function refoundingIn(tag: string): Pick<ServedClaim, "refounded"> {
+export function refoundingFromTag(tag: string): Pick<ServedClaim, "refounded"> {
   const [, epoch] = tagPattern.exec(tag) ?? [];
   return epoch === undefined ? {} : { refounded: Number(epoch) };
 }
@@ -120,7 +120,7 @@ export function isSigned({ claim, signature }: ServedReceipt, verifier: Verifier
  * The names on the path to the requested file, tree first; links are not followed. `undefined` for requests that get no
  * receipt: directories, past heights, the host's own pages.
  */
-export function filePathOf(path: string): readonly string[] | undefined {
+export function receiptFilePath(path: string): readonly string[] | undefined {
   if (!path.startsWith("/") || path.endsWith("/")) return undefined;
   if (path.startsWith("/.") || path.startsWith("/@")) return undefined;
   let decoded: string;

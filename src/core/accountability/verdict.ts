@@ -18,24 +18,24 @@ import {
   configurationDigest,
   type EpochConfiguration,
   epochOf,
-  knowsEmbargoes,
-  knowsJointKeys,
   lineageOf,
   type Network,
   refoundingsOf,
+  supportsEmbargoes,
+  supportsThresholdKeys,
 } from "../committee/index.ts";
 import { areSignedTwins, sha256, signingBytes, verifyCosignature } from "../crypto/index.ts";
 import {
-  isDkgMessage,
-  isJointWordSigned,
-  isWordSigned,
-  isWordTrue,
-  liarAbout,
-  type SignedJointWord,
+  findFaultyMessage,
+  isShareMessageSigned,
+  isShareProofValid,
+  isThresholdMessageSigned,
+  isV2Message,
+  type SignedThresholdMessage,
   signingKeysOf,
 } from "../mirror/index.ts";
 import { provenEntry } from "../proof/index.ts";
-import type { Court } from "./court.ts";
+import type { EvidenceContext } from "./court.ts";
 import {
   type CosignedRoot,
   decodeEvidence,
@@ -43,8 +43,8 @@ import {
   kindOf,
   misbehavioursOf,
 } from "./evidence.ts";
-import { isPossessionSigned, possessionAnswer } from "./possession.ts";
-import { filePathOf, isNonce, isSigned, type ServedReceipt } from "./receipt.ts";
+import { isPossessionSigned, possessionHash } from "./possession.ts";
+import { isNonce, isSigned, receiptFilePath, type ServedReceipt } from "./receipt.ts";
 import { splitIdentity } from "./split-point.ts";
 
 /** What verified evidence proves. Every host comes to the same verdict, at any time. */
@@ -69,7 +69,7 @@ export interface Verdict {
 }
 
 /** The context in the epoch of the offence. */
-interface OffenceContext extends Court {
+interface OffenceContext extends EvidenceContext {
   /** The same group in the newest known epoch. */
   readonly newest: Network;
   readonly ordered: RuleContext;
@@ -84,7 +84,7 @@ type Finding = Pick<Verdict, "culprit" | "offence" | "detail">;
  * {@link decodeEvidence} and {@link provenEntry}, WRONG_GROUP, OTHER_EPOCH, and NOT_PROVEN if it convicts nobody. It never
  * throws: evidence that triggers a bug convicts nobody, with the fault JUDGE_FAILED.
  */
-export function judge(wire: Uint8Array, context: Court): Result<Verdict> {
+export function judge(wire: Uint8Array, context: EvidenceContext): Result<Verdict> {
   try {
     return judgeOrdered(wire, context);
   } catch (error) {
@@ -96,7 +96,7 @@ export function judge(wire: Uint8Array, context: Court): Result<Verdict> {
 }
 
 /** {@link judge} without its exception handler. Execution has its own, which records a skip in the transparency log. */
-export function judgeOrdered(wire: Uint8Array, context: Court): Result<Verdict> {
+export function judgeOrdered(wire: Uint8Array, context: EvidenceContext): Result<Verdict> {
   const decoded = decodeEvidence(wire, misbehavioursOf(context.network));
   if (!decoded.ok) return decoded;
   const { id, group, epoch, evidence } = decoded.value;
@@ -159,7 +159,7 @@ type EvidenceOfKind<K extends Evidence["kind"]> = Extract<Evidence, { kind: K }>
 
 function verifyConsensusMisbehaviour(
   { proof }: EvidenceOfKind<"consensus">,
-  context: Court,
+  context: EvidenceContext,
 ): Result<Finding> {
   const { network, verifier } = context;
   // Proofs of every algorithm can be decoded, but a protocol can verify only its own.
@@ -177,7 +177,7 @@ function verifyConsensusMisbehaviour(
 
 function verifyContradictingCheckpoints(
   evidence: EvidenceOfKind<"contradicting-checkpoint">,
-  { network, verifier }: Court,
+  { network, verifier }: EvidenceContext,
 ): Result<Finding> {
   const { author, size, first, second } = evidence;
   const writer = network.writers[author];
@@ -211,7 +211,7 @@ function verifyWrongResponse(
 ): Result<Finding> {
   const { claim } = receipt;
   assert(claim.group === context.network.group, "a receipt is read for the group of its evidence");
-  const path = filePathOf(claim.path);
+  const path = receiptFilePath(claim.path);
   if (path === undefined || !isNonce(claim.nonce))
     return notProven("hosts sign no receipts for such requests");
   const comparable = isComparable(receipt, proof.leafIndex, context);
@@ -273,14 +273,14 @@ function claimedContent(
 
 function verifyFalsePossession(
   { claim, content }: EvidenceOfKind<"false-possession">,
-  { network, verifier }: Court,
+  { network, verifier }: EvidenceContext,
 ): Result<Finding> {
   assert(claim.group === network.group, "a claim is read for the group of its evidence");
   if (!isPossessionSigned(claim, verifier))
     return notProven("the response is not signed by its host");
   if (sha256(content) !== claim.content)
     return notProven("the content is not the one that the claim names");
-  if (possessionAnswer(claim.nonce, content) === claim.answer)
+  if (possessionHash(claim.nonce, content) === claim.answer)
     return notProven("the response is correct");
   const name = hostName(network, claim.key);
   return ok({
@@ -293,14 +293,14 @@ function verifyFalsePossession(
 const laterProtocol = "the message is of a later protocol version";
 
 function verifyFalseEmbargoShare(
-  { word: message }: EvidenceOfKind<"false-share">,
+  { message }: EvidenceOfKind<"false-share">,
   context: OffenceContext,
 ): Result<Finding> {
   const { newest, verifier, ordered } = context;
-  const { epoch, number: holderIndex, says: body } = message;
+  const { epoch, index: holderIndex, body } = message;
   // The message may be from an earlier epoch than its evidence.
   const network = epochOf(newest, epoch);
-  if (!knowsEmbargoes(newest, ordered))
+  if (!supportsEmbargoes(newest, ordered))
     return notProven("the network did not support embargoes at that time");
   if (message.keys !== undefined && !hasRule("shareKeys", ordered)) return notProven(laterProtocol);
   const writer = network?.writers[holderIndex - 1];
@@ -311,54 +311,54 @@ function verifyFalseEmbargoShare(
   if (body.kind === "dealt" && recipients.configurationDigest !== body.configuration)
     return notProven("the share was meant for other writers");
   const key = writer.blockKey;
-  if (!isWordSigned(message, { by: key, verifier, group: network.group }))
+  if (!isShareMessageSigned(message, { holderKey: key, verifier, group: network.group }))
     return notProven("the writer did not sign this message");
-  if (isWordTrue(message, { by: key, to: recipients.configuration }))
+  if (isShareProofValid(message, { holderKey: key, to: recipients.configuration }))
     return notProven("the signed message is valid");
   return ok({
     culprit: writer.nodeKey,
-    offence: `${writer.nodeKey} ${message.about} ${body.kind}`,
+    offence: `${writer.nodeKey} ${message.context} ${body.kind}`,
     detail: `${writer.name} signed a false proof about its share of an embargo's key`,
   });
 }
 
 function verifyFalseKeyShare(
-  { word: message, about }: EvidenceOfKind<"false-part">,
+  { message, about }: EvidenceOfKind<"false-part">,
   context: OffenceContext,
 ): Result<Finding> {
   const { newest, verifier, ordered } = context;
-  if (!knowsJointKeys(newest, ordered))
+  if (!supportsThresholdKeys(newest, ordered))
     return notProven("the network did not support threshold keys at that time");
-  if (isDkgMessage(message) && !hasRule("shareKeys", ordered)) return notProven(laterProtocol);
+  if (isV2Message(message) && !hasRule("shareKeys", ordered)) return notProven(laterProtocol);
   const sender = ({
     epoch,
-    place: holderIndex,
-  }: SignedJointWord): Network["writers"][number] | undefined =>
+    index: holderIndex,
+  }: SignedThresholdMessage): Network["writers"][number] | undefined =>
     epochOf(newest, epoch)?.writers[holderIndex - 1];
-  const isSigned = (signed: SignedJointWord): boolean => {
-    const writer = epochOf(newest, signed.epoch)?.configuration.members[signed.place - 1];
+  const isSigned = (signed: SignedThresholdMessage): boolean => {
+    const writer = epochOf(newest, signed.epoch)?.configuration.members[signed.index - 1];
     const keys = writer === undefined ? [] : signingKeysOf(signed, writer);
     return keys.some((key) =>
-      isJointWordSigned(signed, { by: key, verifier, group: newest.group }),
+      isThresholdMessageSigned(signed, { signingKey: key, verifier, group: newest.group }),
     );
   };
   const configurationOf = (digest: Digest): EpochConfiguration | undefined =>
     lineageOf(newest).find(({ configuration }) => configurationDigest(configuration) === digest)
       ?.configuration;
   if (!isSigned(message)) return notProven("the writer did not sign this message");
-  const faulty = liarAbout(message, about, { isSigned, configurationOf });
+  const faulty = findFaultyMessage(message, about, { isSigned, configurationOf });
   const writer = faulty && sender(faulty);
   if (faulty === undefined || writer === undefined) return notProven("the signed message is valid");
   return ok({
     culprit: writer.nodeKey,
-    offence: `${writer.nodeKey} ${faulty.key} ${faulty.round} ${faulty.says.kind}`,
+    offence: `${writer.nodeKey} ${faulty.key} ${faulty.round} ${faulty.body.kind}`,
     detail: `${writer.name} signed a false message about its share of the threshold key ${faulty.key}`,
   });
 }
 
 function verifyDoubleSplit(
   evidence: EvidenceOfKind<"double-split">,
-  { network, verifier }: Court,
+  { network, verifier }: EvidenceContext,
 ): Result<Finding> {
   const { author, size } = evidence;
   const writer = network.writers[author];

@@ -7,4 +7,4 @@
  */
 
 export { bundleBytesMax, type Ceremony, type SignedValue, valueBytesMax } from "./messages.ts";
-export { type Decision, Participant } from "./participant.ts";
+export { type CeremonyDecision, CeremonyParticipant } from "./participant.ts";

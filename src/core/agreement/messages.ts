@@ -47,18 +47,18 @@ export interface SignedValue {
 /** A participant's vote for the only value that it has from a sender; `null` if it has none, or several. */
 export interface Vote {
   readonly sender: number;
-  readonly said: Digest | null;
+  readonly valueDigest: Digest | null;
   readonly signature: Uint8Array;
 }
 
 /** A participant's number, and its signature. */
-export type Signed = readonly [signer: number, signature: Uint8Array];
+export type IndexedSignature = readonly [signer: number, signature: Uint8Array];
 
 /** A value, a quorum of votes for it, and the signatures of the participants that relayed it. */
-export interface Proven {
+export interface ProvenValue {
   readonly value: SignedValue;
-  readonly votes: readonly Signed[];
-  readonly relays: readonly Signed[];
+  readonly votes: readonly IndexedSignature[];
+  readonly relays: readonly IndexedSignature[];
 }
 
 /** Everything that a participant sends in one round. */
@@ -67,20 +67,17 @@ export interface Bundle {
   readonly round: number;
   readonly values: readonly SignedValue[];
   readonly votes: readonly Vote[];
-  readonly proofs: readonly Proven[];
+  readonly proofs: readonly ProvenValue[];
 }
 
 /** What a signature covers. `subject` is a sender's number or, for a bundle, the round. */
 interface Statement {
   readonly kind: "value" | "vote" | "relay" | "bundle";
-  readonly of: number;
-  readonly said: Digest | null;
+  readonly subject: number;
+  readonly valueDigest: Digest | null;
 }
 
-function statementBytes(
-  { id }: Ceremony,
-  { kind, of: subject, said: valueDigest }: Statement,
-): Uint8Array {
+function statementBytes({ id }: Ceremony, { kind, subject, valueDigest }: Statement): Uint8Array {
   const body = encode([
     fromHex(id),
     kind,
@@ -91,12 +88,16 @@ function statementBytes(
 }
 
 /** Signs a statement for one ceremony. */
-export function signIn(ceremony: Ceremony, signer: Signer, statement: Statement): Uint8Array {
+export function signStatement(
+  ceremony: Ceremony,
+  signer: Signer,
+  statement: Statement,
+): Uint8Array {
   return signer.sign(statementBytes(ceremony, statement));
 }
 
 /** Checks the signatures of one ceremony. */
-export class Judge {
+export class CeremonyVerifier {
   readonly #ceremony: Ceremony;
   readonly #verifier: Verifier;
 
@@ -105,7 +106,7 @@ export class Judge {
     this.#verifier = verifier;
   }
 
-  isSigned([signer, signature]: Signed, statement: Statement): boolean {
+  isSigned([signer, signature]: IndexedSignature, statement: Statement): boolean {
     const key = this.#ceremony.keys[signer];
     return (
       key !== undefined &&
@@ -113,12 +114,19 @@ export class Judge {
     );
   }
 
-  isSaid({ sender: subject, bytes: value, signature }: SignedValue): boolean {
-    return this.isSigned([subject, signature], { kind: "value", of: subject, said: sha256(value) });
+  isSignedBySender({ sender: subject, bytes: value, signature }: SignedValue): boolean {
+    return this.isSigned([subject, signature], {
+      kind: "value",
+      subject,
+      valueDigest: sha256(value),
+    });
   }
 
   /** Returns the valid signatures, at most one per participant. */
-  valid(signed: readonly Signed[], statement: Statement): readonly Signed[] {
+  validSignatures(
+    signed: readonly IndexedSignature[],
+    statement: Statement,
+  ): readonly IndexedSignature[] {
     return [...new Map(signed)].filter((entry) => this.isSigned(entry, statement));
   }
 }
@@ -139,17 +147,17 @@ const voteShape: Shape<Vote> = (item, what) => {
   const [sender, valueDigest, signed] = fields(3)(item, what);
   return {
     sender: participant(sender, `${what}.sender`),
-    said: optional(digest)(valueDigest, `${what}.valueDigest`),
+    valueDigest: optional(digest)(valueDigest, `${what}.valueDigest`),
     signature: signature(signed, `${what}.signature`),
   };
 };
 
-const signedShape: Shape<Signed> = (item, what) => {
+const signedShape: Shape<IndexedSignature> = (item, what) => {
   const [signer, signed] = fields(2)(item, what);
   return [participant(signer, `${what}.signer`), signature(signed, `${what}.signature`)];
 };
 
-const provenShape: Shape<Proven> = (item, what) => {
+const provenShape: Shape<ProvenValue> = (item, what) => {
   const [value, votes, relays] = fields(3)(item, what);
   const signedList = list(signedShape, limits.committeeWritersMax);
   return {
@@ -183,14 +191,14 @@ const valueItem = ({ sender, bytes: value, signature: signed }: SignedValue) => 
 ];
 
 /** Encodes and signs a participant's message for one round. */
-export function sealBundle(ceremony: Ceremony, signer: Signer, bundle: Bundle): Uint8Array {
+export function encodeBundle(ceremony: Ceremony, signer: Signer, bundle: Bundle): Uint8Array {
   const { from, round, values, votes, proofs } = bundle;
   assert(ceremony.keys[from] === signer.publicKey, "a participant signs only its own bundle");
   const body = encode([
     from,
     round,
     values.map(valueItem),
-    votes.map(({ sender, said: valueDigest, signature: signed }) => [
+    votes.map(({ sender, valueDigest, signature: signed }) => [
       sender,
       valueDigest === null ? null : fromHex(valueDigest),
       signed,
@@ -203,19 +211,23 @@ export function sealBundle(ceremony: Ceremony, signer: Signer, bundle: Bundle): 
   ]);
   return encode([
     body,
-    signIn(ceremony, signer, { kind: "bundle", of: round, said: sha256(body) }),
+    signStatement(ceremony, signer, { kind: "bundle", subject: round, valueDigest: sha256(body) }),
   ]);
 }
 
 /** Decodes and verifies a participant's message for one round. Faults: MALFORMED_*, NOT_CANONICAL, BAD_SIGNATURE. */
-export function openBundle(wire: Uint8Array, judge: Judge): Result<Bundle> {
+export function readBundle(wire: Uint8Array, judge: CeremonyVerifier): Result<Bundle> {
   const outer = read(wire, bundleShape, "bundle");
   if (!outer.ok) return outer;
   const [body, signed] = outer.value;
   const bundle = read(body, bodyShape, "bundle");
   if (!bundle.ok) return bundle;
   const { from, round } = bundle.value;
-  return judge.isSigned([from, signed], { kind: "bundle", of: round, said: sha256(body) })
+  return judge.isSigned([from, signed], {
+    kind: "bundle",
+    subject: round,
+    valueDigest: sha256(body),
+  })
     ? bundle
     : fail("BAD_SIGNATURE", "the message is not signed by the participant that it names");
 }

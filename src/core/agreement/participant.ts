@@ -3,30 +3,30 @@ import { type Signer, sha256, type Verifier } from "../crypto/index.ts";
 import {
   type Bundle,
   type Ceremony,
-  Judge,
-  openBundle,
-  type Proven,
-  type Signed,
+  CeremonyVerifier,
+  encodeBundle,
+  type IndexedSignature,
+  type ProvenValue,
+  readBundle,
   type SignedValue,
-  sealBundle,
-  signIn,
+  signStatement,
   type Vote,
 } from "./messages.ts";
 
 /** The outcome for one sender. It is the same for all honest participants. */
-export interface Decision {
+export interface CeremonyDecision {
   /** Its value; `undefined` if they agree that it has none. */
   readonly value: Uint8Array | undefined;
   /** The values that it signed, as far as this participant saw them. Two of them prove that it equivocated. */
-  readonly said: readonly SignedValue[];
+  readonly signedValues: readonly SignedValue[];
 }
 
 /** What a participant knows about the value of one sender. */
 interface Instance {
   readonly values: Map<Digest, SignedValue>;
-  readonly votes: Map<Digest | null, Signed[]>;
+  readonly votes: Map<Digest | null, IndexedSignature[]>;
   /** `null`: it has no value. `undefined`: not decided yet. */
-  decided: Proven | null | undefined;
+  decided: ProvenValue | null | undefined;
 }
 
 /**
@@ -38,10 +38,10 @@ interface Instance {
  *
  * Everything that an honest participant sends in a round must arrive before the others end that round.
  */
-export class Participant {
+export class CeremonyParticipant {
   readonly #ceremony: Ceremony;
   readonly #signer: Signer;
-  readonly #verifier: Judge;
+  readonly #verifier: CeremonyVerifier;
   readonly #self: number;
   readonly #instances: readonly Instance[];
   /** What this participant sends in the current round. */
@@ -61,7 +61,7 @@ export class Participant {
     assert(this.#self >= 0, "only a participant takes part");
     this.#ceremony = ceremony;
     this.#signer = signer;
-    this.#verifier = new Judge(ceremony, verifier);
+    this.#verifier = new CeremonyVerifier(ceremony, verifier);
     this.#instances = keys.map(() => ({ values: new Map(), votes: new Map(), decided: undefined }));
     const signature = this.#sign("value", this.#self, sha256(value));
     const own = { sender: this.#self, bytes: value, signature };
@@ -87,15 +87,18 @@ export class Participant {
     const { values, votes, proofs } = this.#outgoing;
     if (values.length + votes.length + proofs.length === 0) return undefined;
     const bundle = { from: this.#self, round: this.#round, ...this.#outgoing };
-    return sealBundle(this.#ceremony, this.#signer, bundle);
+    return encodeBundle(this.#ceremony, this.#signer, bundle);
   }
 
   /** One decision for each participant, once all are made. The message of the round after that must still be sent. */
-  get decisions(): readonly Decision[] | undefined {
-    const decisions: Decision[] = [];
+  get decisions(): readonly CeremonyDecision[] | undefined {
+    const decisions: CeremonyDecision[] = [];
     for (const { decided, values } of this.#instances) {
       if (decided === undefined) return undefined;
-      decisions.push({ value: decided?.value.bytes, said: [...values.values()].slice(0, 2) });
+      decisions.push({
+        value: decided?.value.bytes,
+        signedValues: [...values.values()].slice(0, 2),
+      });
     }
     return decisions;
   }
@@ -103,8 +106,8 @@ export class Participant {
   /**
    * Receives another participant's message for this round or the next. Faults: LATE, and those of {@link readBundle}.
    */
-  hear(wire: Uint8Array): Result<undefined> {
-    const bundle = openBundle(wire, this.#verifier);
+  receive(wire: Uint8Array): Result<undefined> {
+    const bundle = readBundle(wire, this.#verifier);
     if (!bundle.ok) return bundle;
     const { from, round } = bundle.value;
     if (round !== this.#round && round !== this.#round + 1)
@@ -120,7 +123,7 @@ export class Participant {
   }
 
   /** Ends the round, and processes all messages that arrived in it. */
-  end(): void {
+  endRound(): void {
     const bundles = [...(this.#inbox.get(this.#round)?.values() ?? [])];
     this.#inbox.delete(this.#round);
     if (this.#round === 1) this.#endValues(bundles);
@@ -135,7 +138,7 @@ export class Participant {
     const votes = this.#instances.map(({ values }, sender): Vote => {
       const [only = null, other] = values.keys();
       const valueDigest = other === undefined ? only : null;
-      return { sender, said: valueDigest, signature: this.#sign("vote", sender, valueDigest) };
+      return { sender, valueDigest, signature: this.#sign("vote", sender, valueDigest) };
     });
     for (const vote of votes) this.#countVote(this.#self, vote);
     // Relaying one value per sender is enough: if a receiver has a different one, it then has both.
@@ -178,7 +181,7 @@ export class Participant {
   }
 
   /** Accepts proofs up to the first invalid one. Its sender is Byzantine, so the rest is not worth verifying. */
-  #acceptProofs(proofs: readonly Proven[]): readonly Instance[] {
+  #acceptProofs(proofs: readonly ProvenValue[]): readonly Instance[] {
     const newlyDecided: Instance[] = [];
     for (const received of proofs) {
       const instance = this.#instances[received.value.sender];
@@ -207,39 +210,40 @@ export class Participant {
    * Returns the valid part of a proof, if that suffices. Invalid signatures are dropped: otherwise the proof could
    * reach the limit on signatures, and the others would refuse it once this participant adds its own.
    */
-  #verifyProof(received: Proven): Proven | undefined {
+  #verifyProof(received: ProvenValue): ProvenValue | undefined {
     const { keys, faults } = this.#ceremony;
     const { value } = received;
     const [subject, valueDigest] = [value.sender, sha256(value.bytes)];
-    const relays = this.#verifier.valid(received.relays, {
+    const relays = this.#verifier.validSignatures(received.relays, {
       kind: "relay",
-      of: subject,
-      said: valueDigest,
+      subject,
+      valueDigest,
     });
-    if (relays.length < this.#round - 2 || !this.#verifier.isSaid(value)) return undefined;
-    const votes = this.#verifier.valid(received.votes, {
+    if (relays.length < this.#round - 2 || !this.#verifier.isSignedBySender(value))
+      return undefined;
+    const votes = this.#verifier.validSignatures(received.votes, {
       kind: "vote",
-      of: subject,
-      said: valueDigest,
+      subject,
+      valueDigest,
     });
     return votes.length < keys.length - faults ? undefined : { value, votes, relays };
   }
 
   #addValue(value: SignedValue): void {
-    if (this.#verifier.isSaid(value))
+    if (this.#verifier.isSignedBySender(value))
       this.#instances[value.sender]?.values.set(sha256(value.bytes), value);
   }
 
-  #countVote(voter: number, { sender, said: valueDigest, signature }: Vote): void {
+  #countVote(voter: number, { sender, valueDigest, signature }: Vote): void {
     const votes = this.#instances[sender]?.votes;
     if (
-      !this.#verifier.isSigned([voter, signature], { kind: "vote", of: sender, said: valueDigest })
+      !this.#verifier.isSigned([voter, signature], { kind: "vote", subject: sender, valueDigest })
     )
       return;
     votes?.set(valueDigest, [...(votes.get(valueDigest) ?? []), [voter, signature]]);
   }
 
   #sign(kind: "value" | "vote" | "relay", subject: number, valueDigest: Digest | null): Uint8Array {
-    return signIn(this.#ceremony, this.#signer, { kind, of: subject, said: valueDigest });
+    return signStatement(this.#ceremony, this.#signer, { kind, subject, valueDigest });
   }
 }

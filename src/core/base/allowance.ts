@@ -4,17 +4,17 @@ import { assert } from "./assert.ts";
  * A token bucket per key: `burst` tokens at once, and one more every `everyMs` milliseconds. A key that empties its
  * bucket does not affect the others.
  */
-export class Allowance<Key> {
+export class KeyedRateLimiter<Key> {
   readonly #everyMs: number;
   readonly #burst: number;
   /** Key → when its bucket is full again, milliseconds. Bound: the keys, which are writers or the host itself. */
   readonly #fullAtMs = new Map<Key, number>();
 
-  constructor(rate: { readonly everyMs: number; readonly atOnce: number }) {
+  constructor(rate: { readonly everyMs: number; readonly burst: number }) {
     assert(rate.everyMs > 0, "the refill interval is positive");
-    assert(rate.atOnce >= 1, "a bucket holds at least one token");
+    assert(rate.burst >= 1, "a bucket holds at least one token");
     this.#everyMs = rate.everyMs;
-    this.#burst = rate.atOnce;
+    this.#burst = rate.burst;
   }
 
   /** When the next token is available for a key, milliseconds. */

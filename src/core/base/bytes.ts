@@ -140,7 +140,7 @@ export function readBigEndian(bytes: Uint8Array, start = 0, end: number = bytes.
 }
 
 /** Removes any of `characters` from the end of a text. Unlike a regular expression, it always takes linear time. */
-export function withoutEnd(text: string, characters: string): string {
+export function trimEndChars(text: string, characters: string): string {
   let end = text.length;
   while (end > 0 && characters.includes(text[end - 1] ?? "")) end--;
   return text.slice(0, end);

@@ -68,7 +68,7 @@ export const limits = {
   /** Proofs against one host that the order accepts. Further ones prove nothing new and are ignored. */
   evidencePerHostMax: 16,
   /** Proofs against readers that this host found and that are not ordered yet. Further ones are refused. */
-  strangerProofsMax: 64,
+  pendingReaderProofsMax: 64,
   /** Ordered proofs against readers, per reporting writer. The newest replaces the oldest. */
   readerProofsPerWriterMax: 1024,
   /** A split plan with the opinions that justify it, in bytes. A longer one is refused. */
@@ -132,7 +132,7 @@ export const limits = {
   /** Longest order time until an embargo ends. An update that names a later time is malformed. */
   embargoMs: 31_622_400_000,
   /** Threshold keys of a network. A change that creates another one is refused. */
-  jointKeysMax: 16,
+  thresholdKeysMax: 16,
   /** Threshold-signing requests in the replicated state. One more is ignored, and retried later. */
   signingsMax: 4096,
   /** Unfinished signing requests of one writer. One more is ignored, and retried later. */
@@ -180,7 +180,7 @@ export const limits = {
   /** Bytes that each writer stores for one client of registers. Above it, its writes are refused as `OVER_QUOTA`. */
   registerBytesPerClientMax: 1_073_741_824,
   /** One response of a writer to a register request, in bytes. A longer one is refused. */
-  registerAnswerBytesMax: 4_194_304,
+  registerResponseBytesMax: 4_194_304,
   /** Target size of a response that lists registers, in bytes. The client requests the rest. */
   registerPageBytes: 1_048_576,
   /** Registers in one such response. The client requests the rest. */
@@ -230,7 +230,7 @@ export const limits = {
   /** Tree patterns in a mirror's settings. A configuration with more is refused. */
   mirroredTreesMax: 16,
   /** Under-replicated trees that a mirror adopts by itself. It adopts no more. */
-  treesTakenOnMax: 16,
+  adoptedTreesMax: 16,
   /** Mirror records in one gossip exchange. An exchange with more is refused. */
   mirrorRecordsAtOnce: 8,
   /** Seconds for which a mirror record is valid. Its host signs a new one before it expires. */

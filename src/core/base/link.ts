@@ -1,7 +1,7 @@
 import type { Author } from "./brand.ts";
 
 /** Identifies one link to a peer. A message for an earlier link must not be sent on a later one. */
-export interface LinkName {
+export interface LinkId {
   readonly peer: Author;
   readonly session: number;
 }

@@ -100,8 +100,8 @@ class Layer<V> {
     const keySpace = start.slice(0, 1);
     const isOneKeySpace = keySpace !== "" && keySpace === end.slice(0, 1);
     const { entries } = this;
-    return isOneKeySpace && entries instanceof KindedMap
-      ? entries.keysOf(keySpace)
+    return isOneKeySpace && entries instanceof KeySpaceMap
+      ? entries.keysIn(keySpace)
       : entries.keys();
   }
 }
@@ -110,7 +110,7 @@ class Layer<V> {
  * A map that indexes its keys by key space (their first character) while it is filled. Building that index for the
  * first range query on a large batch would block the host for a tenth of a second. It must start empty.
  */
-export class KindedMap<V> extends Map<string, V> {
+export class KeySpaceMap<V> extends Map<string, V> {
   /** Bound: the keys that one batch writes; dropped with its layer. */
   readonly #byKeySpace = new Map<string, string[]>();
 
@@ -136,7 +136,7 @@ export class KindedMap<V> extends Map<string, V> {
   }
 
   /** The keys that begin with this character. */
-  keysOf(keySpace: string): readonly string[] {
+  keysIn(keySpace: string): readonly string[] {
     return this.#byKeySpace.get(keySpace) ?? [];
   }
 }

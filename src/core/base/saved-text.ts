@@ -13,7 +13,7 @@ const byteOrderMarks = [
  *
  * @param source - The name for the error message, such as the path of the file.
  */
-export function savedText(bytes: Uint8Array, source: string): string {
+export function decodeTextFile(bytes: Uint8Array, source: string): string {
   const bom = byteOrderMarks.find(({ mark }) => mark.every((byte, i) => bytes[i] === byte));
   try {
     const text = new TextDecoder(bom?.encoding ?? "utf-8", {
@@ -34,7 +34,7 @@ const searchedMax = 65_536;
  * Returns the first JSON object in a text that may surround it with other lines, or quote it like an email. Returns the
  * text itself if there is none.
  */
-export function jsonPart(text: string): string {
+export function extractJsonObject(text: string): string {
   if (text.length > searchedMax) return text;
   const unquoted = text.replace(/^(> ?)+/gm, "");
   return [...unquoted.matchAll(/^\{.*\}\r?$|^\{[\s\S]*?^\}/gm)].map(String).find(isJson) ?? text;

@@ -1,10 +1,10 @@
-import { Allowance, type Author, assert, defined } from "../base/index.ts";
-import { Stall } from "../consensus/index.ts";
+import { type Author, assert, defined, KeyedRateLimiter } from "../base/index.ts";
+import { StallTimer } from "../consensus/index.ts";
 
 /** Time without a batch until this host requests a peer's inventory, and between two such requests, milliseconds. */
 const stalledMs = 1000;
 /** Rate limit on the inventories that this host sends to each peer. */
-const responseRate = { everyMs: 500, atOnce: 2 };
+const responseRate = { everyMs: 500, burst: 2 };
 assert(responseRate.everyMs <= stalledMs, "requests stay within the peers' rate limit");
 
 /**
@@ -14,8 +14,8 @@ assert(responseRate.everyMs <= stalledMs, "requests stay within the peers' rate 
  * reaches all.
  */
 export class AntiEntropy {
-  readonly #stall = new Stall();
-  readonly #responseLimiter = new Allowance<Author>(responseRate);
+  readonly #stall = new StallTimer();
+  readonly #responseLimiter = new KeyedRateLimiter<Author>(responseRate);
   #lastRequestMs = Number.NEGATIVE_INFINITY;
   #lastPeer: Author | undefined;
   /** Peers with an outstanding request. Bound: the writers; a response or a lost link removes one. */
@@ -30,7 +30,7 @@ export class AntiEntropy {
     },
     atMs: number,
   ): Author | undefined {
-    this.#stall.see(state, atMs);
+    this.#stall.observe(state, atMs);
     if (this.#dueMs(atMs) > atMs) return undefined;
     // Also set if no peer is reachable; otherwise this host would wake up in a busy loop.
     this.#lastRequestMs = atMs;
@@ -55,7 +55,7 @@ export class AntiEntropy {
   }
 
   /** Records a response. Returns whether a request to `peer` was outstanding. */
-  answered(peer: Author): boolean {
+  onResponse(peer: Author): boolean {
     return this.#outstanding.delete(peer);
   }
 
@@ -64,7 +64,7 @@ export class AntiEntropy {
   }
 
   /** Whether the rate limit allows sending `peer` another inventory now. If so, it counts as sent. */
-  mayTell(peer: Author, atMs: number): boolean {
+  mayRespond(peer: Author, atMs: number): boolean {
     return this.#responseLimiter.take(peer, atMs);
   }
 }

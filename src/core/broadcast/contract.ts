@@ -2,13 +2,13 @@ import type { Prng } from "../base/index.ts";
 import type { Progress } from "./progress.ts";
 
 /** A request for the commits and checkpoints that this host lacks. */
-export interface Ask {
+export interface SourceRequest {
   readonly source: string;
   /**
    * `eager`: the source holds the request until it has new commits, and sends them. `lazy`: it holds the request, and
    * only announces them. `now`: it responds at once.
    */
-  readonly how: "eager" | "lazy" | "now";
+  readonly mode: "eager" | "lazy" | "now";
 }
 
 /**
@@ -20,7 +20,13 @@ export interface Ask {
  * - `false`: its response does not verify.
  * - `ahead`: it announces new commits.
  */
-export type Told = "news" | "nothing" | "silent" | "full" | "false" | { readonly ahead: Progress };
+export type SourceResult =
+  | "news"
+  | "nothing"
+  | "silent"
+  | "full"
+  | "false"
+  | { readonly ahead: Progress };
 
 /** The sources that a host may follow, and callbacks about them. */
 export interface BroadcastOptions {
@@ -31,10 +37,10 @@ export interface BroadcastOptions {
   /** False for a source that must not be contacted any more. */
   readonly isTrusted?: (source: string) => boolean;
   /** Called when the followed sources withheld commits. The host should look for other neighbours. */
-  readonly onMisled?: () => void;
+  readonly onWithheld?: () => void;
   readonly random: Prng;
   /** Sources to follow at a time: one more than may be Byzantine or hang. */
-  readonly atOnce: number;
+  readonly followedMax: number;
 }
 
 /**
@@ -46,13 +52,13 @@ export interface Broadcast {
   /** The followed sources. The first one sends new commits; the others only announce them. */
   readonly followed: readonly string[];
   /** Reports the progress of this host. */
-  advanced(progress: Progress): void;
+  onProgress(progress: Progress): void;
   /** Reports an unauthenticated claim that a source has `progress`. */
-  heard(source: string, progress: Progress, nowMs: number): void;
+  onClaim(source: string, progress: Progress, nowMs: number): void;
   /** Returns the requests to send now. The host reports the result of each with {@link onResult}. */
-  due(nowMs: number): readonly Ask[];
+  due(nowMs: number): readonly SourceRequest[];
   /** When to call {@link due} again if nothing happens before, milliseconds. */
   wakeMs(nowMs: number): number;
   /** Reports the result of a request. */
-  told(request: Ask, result: Told, nowMs: number): void;
+  onResult(request: SourceRequest, result: SourceResult, nowMs: number): void;
 }

@@ -1,7 +1,7 @@
 import { type Author, assert, limits, type Prng } from "../base/index.ts";
 
 /** A missing item, by name. Items with a lower `rank` are requested first. */
-export interface Wanted {
+export interface MissingItem {
   readonly key: string;
   readonly rank: number;
   /** The peer that referenced it, and so must have it. */
@@ -56,7 +56,7 @@ export class Fetcher {
 
   /** Returns the requests that are due. `missing` lists all missing items; any others are forgotten. */
   requests(
-    missing: readonly Wanted[],
+    missing: readonly MissingItem[],
     reachable: ReadonlySet<Author>,
     nowMs: number,
   ): readonly FetchRequest[] {
@@ -92,12 +92,12 @@ export class Fetcher {
     return next;
   }
 
-  #forgetArrived(missing: readonly Wanted[]): void {
+  #forgetArrived(missing: readonly MissingItem[]): void {
     const keys = new Set(missing.map((item) => item.key));
     for (const key of this.#attempts.keys()) if (!keys.has(key)) this.#attempts.delete(key);
   }
 
-  #choose(item: Wanted, attempt: Attempt, reachable: ReadonlySet<Author>): Author | undefined {
+  #choose(item: MissingItem, attempt: Attempt, reachable: ReadonlySet<Author>): Author | undefined {
     if (item.hint !== undefined && reachable.has(item.hint) && !attempt.tried.has(item.hint))
       return item.hint;
     let others = [...reachable].filter((peer) => !attempt.tried.has(peer));

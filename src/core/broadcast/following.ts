@@ -1,5 +1,5 @@
 import { assert, Backoff, defined, MonotonicClock, type Prng } from "../base/index.ts";
-import type { Ask, Broadcast, BroadcastOptions, Told } from "./contract.ts";
+import type { Broadcast, BroadcastOptions, SourceRequest, SourceResult } from "./contract.ts";
 import { isAhead, noProgress, type Progress } from "./progress.ts";
 
 /** Time that announced commits may take to arrive from another source before they are requested, milliseconds. */
@@ -15,7 +15,7 @@ const anchorPollBackoff = { firstMs: 5000, maxMs: 60_000 };
 /** Limit on pending announcements, each from a different source. */
 const announcedMax = 16;
 
-interface OpenRequest extends Ask {
+interface OpenRequest extends SourceRequest {
   readonly sinceMs: number;
   /** Whether it was sent because the newest lease was stale. */
   readonly wasStale: boolean;
@@ -32,7 +32,7 @@ interface Announcement {
  * self-healing tree, and nothing is sent twice (Plumtree: Leitão, Pereira and Rodrigues 2007). Long-polling replaces
  * the pushed messages of the paper.
  */
-export class Following implements Broadcast {
+export class PlumtreeBroadcast implements Broadcast {
   readonly #anchors: readonly string[];
   readonly #neighbours: () => readonly string[];
   readonly #isTrusted: (source: string) => boolean;
@@ -65,9 +65,9 @@ export class Following implements Broadcast {
     this.#anchors = options.anchors;
     this.#neighbours = options.neighbours ?? (() => []);
     this.#isTrusted = options.isTrusted ?? (() => true);
-    this.#onWithheld = options.onMisled ?? (() => undefined);
+    this.#onWithheld = options.onWithheld ?? (() => undefined);
     this.#random = options.random;
-    this.#followedMax = options.atOnce;
+    this.#followedMax = options.followedMax;
   }
 
   get followed(): readonly string[] {
@@ -91,7 +91,7 @@ export class Following implements Broadcast {
     return nowMs > Math.max(this.#progress.leaseS * 1000, this.#sinceMs) + staleMs;
   }
 
-  advanced(progress: Progress): void {
+  onProgress(progress: Progress): void {
     this.#progress = progress;
     for (const [source, announcement] of this.#announcements)
       if (!isAhead(announcement.progress, progress)) this.#announcements.delete(source);
@@ -102,7 +102,7 @@ export class Following implements Broadcast {
    * Records an unauthenticated claim about the progress of a source. For a followed source only its own responses
    * count, since a pending announcement suspends the requests to it.
    */
-  heard(source: string, progress: Progress, nowMs: number): void {
+  onClaim(source: string, progress: Progress, nowMs: number): void {
     if (!this.#followed.includes(source) && !this.#inFlight.has(source))
       this.#announce(source, progress, this.#time.read(nowMs));
   }
@@ -113,7 +113,7 @@ export class Following implements Broadcast {
     this.#announcements.set(source, { progress, dueMs: monotonicMs + graftMs });
   }
 
-  due(nowMs: number): readonly Ask[] {
+  due(nowMs: number): readonly SourceRequest[] {
     const monotonicMs = this.#time.read(nowMs);
     const requests = [
       ...this.#grafts(monotonicMs),
@@ -124,9 +124,9 @@ export class Following implements Broadcast {
       // The source that delivered last gets the next request at once, even while others hold a request open.
       const isNeeded = source === this.#followed[0] && this.#longPolls < 2 * this.#followedMax;
       if (source === undefined || !(isNeeded || this.#longPolls < this.#followedMax)) break;
-      const hasEager = [...this.#inFlight.values()].some(({ how: mode }) => mode === "eager");
+      const hasEager = [...this.#inFlight.values()].some(({ mode }) => mode === "eager");
       const isEager = source === this.#followed[0] || !hasEager;
-      requests.push(this.#startRequest({ source, how: isEager ? "eager" : "lazy" }, monotonicMs));
+      requests.push(this.#startRequest({ source, mode: isEager ? "eager" : "lazy" }, monotonicMs));
     }
     this.#assertInvariants();
     return requests;
@@ -142,7 +142,7 @@ export class Following implements Broadcast {
     );
   }
 
-  told({ source, how: mode }: Ask, result: Told, nowMs: number): void {
+  onResult({ source, mode }: SourceRequest, result: SourceResult, nowMs: number): void {
     const { sinceMs, wasStale } = defined(this.#inFlight.get(source), "the request of a result");
     this.#inFlight.delete(source);
     const monotonicMs = this.#time.read(nowMs);
@@ -182,28 +182,28 @@ export class Following implements Broadcast {
 
   /** Number of open long-poll requests. */
   get #longPolls(): number {
-    return [...this.#inFlight.values()].filter(({ how: mode }) => mode !== "now").length;
+    return [...this.#inFlight.values()].filter(({ mode }) => mode !== "now").length;
   }
 
-  #startRequest(request: Ask, monotonicMs: number, wasStale = false): Ask {
+  #startRequest(request: SourceRequest, monotonicMs: number, wasStale = false): SourceRequest {
     assert(!this.#inFlight.has(request.source), "a source has one request at a time");
     this.#inFlight.set(request.source, { ...request, sinceMs: monotonicMs, wasStale });
     return request;
   }
 
   /** Requests announced commits that did not arrive in time (a graft, in Plumtree). */
-  #grafts(monotonicMs: number): readonly Ask[] {
+  #grafts(monotonicMs: number): readonly SourceRequest[] {
     const overdue = [...this.#announcements].filter(
       ([source, { dueMs }]) => dueMs <= monotonicMs && !this.#inFlight.has(source),
     );
     return overdue.map(([source]) => {
       this.#announcements.delete(source);
-      return this.#startRequest({ source, how: "now" }, monotonicMs);
+      return this.#startRequest({ source, mode: "now" }, monotonicMs);
     });
   }
 
   /** Polls an anchor directly while the lease is stale, since all followed sources may be Byzantine. */
-  #pollAnchor(monotonicMs: number, isStale: boolean): readonly Ask[] {
+  #pollAnchor(monotonicMs: number, isStale: boolean): readonly SourceRequest[] {
     const poll = this.#anchorPoll;
     if (!isStale) poll.backoff.reset();
     if (!isStale || poll.dueMs > monotonicMs) return [];
@@ -214,7 +214,7 @@ export class Following implements Broadcast {
     const source = candidates[this.#random.below(candidates.length)];
     return source === undefined
       ? []
-      : [this.#startRequest({ source, how: "now" }, monotonicMs, true)];
+      : [this.#startRequest({ source, mode: "now" }, monotonicMs, true)];
   }
 
   /** Chooses the next source to contact: a followed one, else an anchor, else a neighbour. */

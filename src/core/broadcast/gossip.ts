@@ -29,7 +29,7 @@ const newcomer = { exchangeMs: 1000, exchanges: 12, neighbours: 6 };
 const failuresMax = 3;
 
 /** An exchange to make: the partner, and the message for it. */
-export interface Encounter {
+export interface GossipRequest {
   readonly url: string;
   readonly key: PublicKey;
   readonly message: Uint8Array;
@@ -48,20 +48,20 @@ export interface GossipHost {
   /** Whether this host is a writer itself. */
   isAnchor(): boolean;
   /** This host's own mirror record; `undefined` if others cannot reach it. */
-  own(): SignedRecord | undefined;
+  ownRecord(): SignedRecord | undefined;
   progress(): Progress;
   /** Reports the progress of a reachable host. The claim may be unauthenticated. */
-  heard(url: string, progress: Progress): void;
+  onClaim(url: string, progress: Progress): void;
   /** Whether this host may contact a URL that others chose (the SSRF guard). */
-  mayAsk(url: string): boolean;
+  mayContact(url: string): boolean;
   /** A second consumer of mirror records: writers audit all mirrors. */
   readonly roll?: RecordConsumer | undefined;
 }
 
 /** Consumes mirror records. */
 interface RecordConsumer {
-  isNews(record: MirrorRecord, nowS: number): boolean;
-  hear(record: SignedRecord, nowS: number): void;
+  wouldAccept(record: MirrorRecord, nowS: number): boolean;
+  add(record: SignedRecord, nowS: number): void;
 }
 
 /**
@@ -95,7 +95,7 @@ export class Gossip {
   }
 
   /** Whether the host with this key has responded at its URL. */
-  hasMet(key: PublicKey): boolean {
+  isConfirmed(key: PublicKey): boolean {
     return this.#confirmed.has(key);
   }
 
@@ -116,7 +116,7 @@ export class Gossip {
 
   /** Returns this host's own record, and detects changes that others should learn of soon. */
   #ownRecord(): SignedRecord | undefined {
-    const own = this.#host.own();
+    const own = this.#host.ownRecord();
     if (own === undefined) return undefined;
     assert(own.key === this.#host.key, "a host describes itself");
     const advertised = JSON.stringify([own.url, own.trees]);
@@ -137,7 +137,7 @@ export class Gossip {
   }
 
   /** Returns the exchange to make now, if any. The host reports the response with {@link onResponse}. */
-  due(nowMs: number): Encounter | undefined {
+  due(nowMs: number): GossipRequest | undefined {
     const monotonicMs = this.#time.read(nowMs);
     if (monotonicMs < this.#dueMs) return undefined;
     const { random } = this.#host;
@@ -162,7 +162,7 @@ export class Gossip {
   }
 
   /** Chooses an anchor, or a random neighbour if there is one. */
-  #partner(isForAnchor: boolean): Pick<Encounter, "url" | "key"> | undefined {
+  #partner(isForAnchor: boolean): Pick<GossipRequest, "url" | "key"> | undefined {
     const anchors = this.#host.anchors();
     const neighbour = isForAnchor ? undefined : this.view.pick();
     // Anchors are chosen round-robin, so that all of them soon know a newcomer.
@@ -182,7 +182,7 @@ export class Gossip {
   }
 
   /** Returns the response to another host's exchange. Faults: MALFORMED_*, BAD_SIGNATURE. */
-  asked(message: Uint8Array, nowMs: number): Result<Uint8Array> {
+  onRequest(message: Uint8Array, nowMs: number): Result<Uint8Array> {
     const exchange = readExchange(message);
     if (!exchange.ok) return exchange;
     const { from, progress, records } = exchange.value;
@@ -193,12 +193,12 @@ export class Gossip {
     // The sender is not authenticated. Its claim counts only for the address that the named host signed.
     const anchor = this.#host.anchors().find(({ key }) => key === from);
     const sender = anchor ?? (from === null ? undefined : this.view.get(from));
-    if (sender !== undefined) this.#host.heard(sender.url, progress);
+    if (sender !== undefined) this.#host.onClaim(sender.url, progress);
     return { ok: true, value: response };
   }
 
   /** Processes the response to an exchange; `undefined` if there was none. */
-  answered({ url, key }: Encounter, response: Uint8Array | undefined, nowMs: number): void {
+  onResponse({ url, key }: GossipRequest, response: Uint8Array | undefined, nowMs: number): void {
     const exchange = response === undefined ? undefined : readExchange(response);
     const nowS = Math.floor(nowMs / 1000);
     if (exchange === undefined) return this.#onFailure(key, nowS);
@@ -209,7 +209,7 @@ export class Gossip {
     }
     this.#failures.delete(key);
     this.#confirmed.add(key);
-    this.#host.heard(url, exchange.value.progress);
+    this.#host.onClaim(url, exchange.value.progress);
   }
 
   #onFailure(key: PublicKey, nowS: number): void {
@@ -232,15 +232,16 @@ export class Gossip {
     const anchors = this.#host.anchors();
     // Writers are not neighbours: all hosts know them, so they would be in every view and have to serve every host.
     const isNeighbour = (record: MirrorRecord): boolean =>
-      !anchors.some(({ url }) => url === record.url) && this.view.isNews(record, nowS);
+      !anchors.some(({ url }) => url === record.url) && this.view.isFresh(record, nowS);
     const isFresh = (record: MirrorRecord): boolean =>
-      this.#host.mayAsk(record.url) && (isNeighbour(record) || roll?.isNews(record, nowS) === true);
+      this.#host.mayContact(record.url) &&
+      (isNeighbour(record) || roll?.wouldAccept(record, nowS) === true);
     for (const wire of records ?? []) {
-      const verified = readRecord(wire, { group, verifier, isNews: isFresh });
+      const verified = readRecord(wire, { group, verifier, isFresh });
       if (!verified.ok && verified.error.code !== "OLD_RECORD") return verified;
       if (!verified.ok) continue;
       if (isNeighbour(verified.value)) this.view.offer(verified.value, nowS);
-      roll?.hear(verified.value, nowS);
+      roll?.add(verified.value, nowS);
     }
     return { ok: true, value: undefined };
   }

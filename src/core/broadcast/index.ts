@@ -9,23 +9,23 @@
  */
 
 export { AntiEntropy } from "./anti-entropy.ts";
-export type { Ask, Broadcast, BroadcastOptions, Told } from "./contract.ts";
-export { Following } from "./following.ts";
-export { type Encounter, Gossip, type GossipHost } from "./gossip.ts";
+export type { Broadcast, BroadcastOptions, SourceRequest, SourceResult } from "./contract.ts";
+export { PlumtreeBroadcast } from "./following.ts";
+export { Gossip, type GossipHost, type GossipRequest } from "./gossip.ts";
 export {
   isCurrent,
   type MirrorRecord,
-  nextMadeS,
+  nextRecordTimeS,
   readRecord,
   type SignedRecord,
   signRecord,
 } from "./mirror-record.ts";
-export { MissingRecords } from "./missing-records.ts";
-export { placeOf } from "./peer-view.ts";
-export { Places } from "./places.ts";
+export { BlockSynchroniser } from "./missing-records.ts";
+export { networkLocation } from "./peer-view.ts";
+export { FollowerSlots } from "./places.ts";
 export { encodeProgress, isAhead, noProgress, type Progress, readProgress } from "./progress.ts";
-export { type Holder, rarestFirst } from "./rarest-first.ts";
-export { Ration } from "./ration.ts";
+export { type PieceSource, rarestFirst } from "./rarest-first.ts";
+export { SuperSeeder } from "./ration.ts";
 export {
   decodeRelayMessage,
   encodeRelayMessage,
@@ -34,9 +34,9 @@ export {
   type RelayMessage,
 } from "./relay-messages.ts";
 export {
-  type Sending,
-  Spreading,
-  type SpreadingWay,
-  spreadingWays,
+  FrameRelay,
+  type OutgoingFrame,
+  type RelayMode,
+  relayModes,
 } from "./spreading.ts";
 export { StateTransfer } from "./state-transfer.ts";

@@ -22,7 +22,7 @@ interface WriterFrames {
 }
 
 /** Caches the latest relayed frames, for writers that did not receive them. */
-export class KeptFrames {
+export class FrameCache {
   readonly #self: Author;
   /**
    * Writer → its frames. Bound: 2 MiB of frames per writer, 17 MiB for this host, and `knownMax` (4096) digests each;
@@ -46,7 +46,7 @@ export class KeptFrames {
   }
 
   /** Caches a frame, and evicts older ones of the same writer if its budget is exceeded. */
-  keep(digest: Digest, relayed: RelayedFrame): void {
+  add(digest: Digest, relayed: RelayedFrame): void {
     const { from, frame } = relayed;
     assert(frame.length <= relayedBytesMax, "a relayed frame fits the budget of its writer");
     const cache: WriterFrames = this.#byWriter.get(from) ?? {
@@ -57,7 +57,7 @@ export class KeptFrames {
     this.#byWriter.set(from, cache);
     if (cache.known.has(digest)) return;
     cache.known.add(digest);
-    cache.frames.set(digest, { ...relayed, frame: alone(frame), served: new Map() });
+    cache.frames.set(digest, { ...relayed, frame: toOwnBuffer(frame), served: new Map() });
     cache.bytes += chargedBytes(frame);
     for (const [oldest, cached] of cache.frames) {
       if (cache.bytes <= (from === this.#self ? bytesMax.own : bytesMax.other)) return;
@@ -81,7 +81,7 @@ export class KeptFrames {
 }
 
 /** Returns the frame in a buffer of its own, because a retained view would pin the whole underlying buffer. */
-export function alone(frame: Uint8Array): Uint8Array {
+export function toOwnBuffer(frame: Uint8Array): Uint8Array {
   return frame.length === frame.buffer.byteLength ? frame : new Uint8Array(frame);
 }
 

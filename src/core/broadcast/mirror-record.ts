@@ -34,9 +34,9 @@ export interface MirrorRecord {
   /** The lowest height whose content it keeps. */
   readonly from: number;
   /** Spare capacity for under-replicated trees, in bytes. */
-  readonly room: number;
+  readonly spareBytes: number;
   /** Number of follower slots: hosts that may follow it at a time. */
-  readonly places: number;
+  readonly followerSlots: number;
   readonly labels: Labels;
   /** When it was signed, POSIX seconds. */
   readonly madeS: number;
@@ -49,7 +49,7 @@ export interface SignedRecord extends MirrorRecord {
 
 const patternsShape = list(
   text(limits.grantBytesMax),
-  limits.mirroredTreesMax + limits.treesTakenOnMax,
+  limits.mirroredTreesMax + limits.adoptedTreesMax,
 );
 
 const recordShape: Shape<MirrorRecord & { readonly signature: Uint8Array }> = (value, what) => {
@@ -61,8 +61,8 @@ const recordShape: Shape<MirrorRecord & { readonly signature: Uint8Array }> = (v
     trees: patternsShape(trees, `${what}.trees`),
     height: natural()(height, `${what}.height`),
     from: natural()(from, `${what}.from`),
-    room: natural()(spareBytes, `${what}.room`),
-    places: natural()(followerSlots, `${what}.places`),
+    spareBytes: natural()(spareBytes, `${what}.room`),
+    followerSlots: natural()(followerSlots, `${what}.places`),
     labels: labelsShape(labels, `${what}.labels`),
     madeS: natural()(madeS, `${what}.madeS`),
     signature: exactBytes(64)(signature, `${what}.signature`),
@@ -70,17 +70,7 @@ const recordShape: Shape<MirrorRecord & { readonly signature: Uint8Array }> = (v
 };
 
 function recordValues(record: MirrorRecord): readonly Value[] {
-  const {
-    key,
-    url,
-    trees,
-    height,
-    from,
-    room: spareBytes,
-    places: followerSlots,
-    labels,
-    madeS,
-  } = record;
+  const { key, url, trees, height, from, spareBytes, followerSlots, labels, madeS } = record;
   const mirrored = [[...trees], height, from, spareBytes];
   return [fromHex(key), url, ...mirrored, followerSlots, labelsValue(labels), madeS];
 }
@@ -101,7 +91,7 @@ export function signRecord(
   const signature = signer.sign(signedBytes(group, record));
   assert(signature.length === 64, "peers can read the signature");
   assert(
-    record.trees.length <= limits.mirroredTreesMax + limits.treesTakenOnMax,
+    record.trees.length <= limits.mirroredTreesMax + limits.adoptedTreesMax,
     "peers accept all tree patterns of a record",
   );
   return { ...record, wire: encode([...recordValues(record), signature]) };
@@ -112,13 +102,13 @@ export interface RecordReader {
   readonly group: Digest;
   readonly verifier: Verifier;
   /** False for a record that would be ignored anyway. Its signature is not verified. */
-  readonly isNews?: (record: MirrorRecord) => boolean;
+  readonly isFresh?: (record: MirrorRecord) => boolean;
 }
 
 /** Decodes and verifies {@link signRecord}. Faults: MALFORMED_*, NOT_CANONICAL, OLD_RECORD, BAD_SIGNATURE. */
 export function readRecord(
   wire: Uint8Array,
-  { group, verifier, isNews: isFresh = () => true }: RecordReader,
+  { group, verifier, isFresh = () => true }: RecordReader,
 ): Result<SignedRecord> {
   const decoded = read(wire, recordShape, "record");
   if (!decoded.ok) return decoded;
@@ -136,7 +126,10 @@ assert(limits.mirrorClockSlackS < limits.mirrorRecordS, "a slow clock signs vali
  * Returns the timestamp for a host's next record. It is later than that of the last record, even within the same
  * second, unless the last one was signed with a wrong clock.
  */
-export function nextMadeS(last: Pick<MirrorRecord, "madeS"> | undefined, nowS: number): number {
+export function nextRecordTimeS(
+  last: Pick<MirrorRecord, "madeS"> | undefined,
+  nowS: number,
+): number {
   const next = (last?.madeS ?? 0) + 1;
   return next > nowS + limits.mirrorClockSlackS / 2 ? nowS : Math.max(next, nowS);
 }

@@ -11,7 +11,7 @@ const outstandingMax = 64;
  * The block synchroniser: requests the records that a consensus algorithm lacks, first from the peer that referenced
  * them, then from others. `Name` is the algorithm's identifier for a record.
  */
-export class MissingRecords<Name> {
+export class BlockSynchroniser<Name> {
   readonly #fetcher: Fetcher;
   readonly #keyOf: (name: Name) => string;
   readonly #graceMs: (name: Name) => number;
@@ -52,12 +52,12 @@ export class MissingRecords<Name> {
   }
 
   /** Makes {@link requests} due, since records may be missing that no peer referenced. */
-  lookAgain(): void {
+  scheduleCheck(): void {
     this.#isDirty = true;
   }
 
   /** Records that `peer` referenced missing records. */
-  named(names: readonly Name[], peer: Author): void {
+  onReferenced(names: readonly Name[], peer: Author): void {
     this.#isDirty = true;
     for (const name of names) this.#referrers.set(this.#keyOf(name), peer);
   }
@@ -98,7 +98,7 @@ export class MissingRecords<Name> {
   }
 
   /** Records that a request was broadcast to all peers. */
-  askedAll(): void {
+  onBroadcastRequest(): void {
     this.#broadcastRequests++;
   }
 
@@ -109,7 +109,7 @@ export class MissingRecords<Name> {
   }
 
   /** Records a response. Returns whether a request to `peer` was outstanding. */
-  takeOwed(peer: Author): boolean {
+  settleRequest(peer: Author): boolean {
     const outstanding = this.#outstanding.get(peer) ?? 0;
     assert(outstanding <= outstandingMax, "the outstanding requests to a peer are bounded");
     if (outstanding > 0) this.#outstanding.set(peer, outstanding - 1);

@@ -15,7 +15,7 @@ assert(droppedMax >= slotsMax + sparesMax, "if all known hosts are dropped, all 
  * has many addresses in one location, but rarely in many. For test networks, every loopback URL is a location of its
  * own.
  */
-export function placeOf(url: string): string {
+export function networkLocation(url: string): string {
   // One host has many spellings: 203.0.113.7 is also 3405803783 and 0xcb007107.
   const host = URL.canParse(url) ? new URL(url).hostname : "";
   if (/^(127\.|localhost$|\[::1\]$)/.test(host)) return url;
@@ -86,7 +86,7 @@ export class PeerView {
   }
 
   /** Whether {@link offer} would accept a record: it is of another host, newer than the known one, and valid. */
-  isNews(record: MirrorRecord, nowS: number): boolean {
+  isFresh(record: MirrorRecord, nowS: number): boolean {
     const { key, madeS } = record;
     const knownS = Math.max(this.get(key)?.madeS ?? 0, this.#droppedAtS.get(key) ?? 0);
     return this.#isOther(key) && madeS > knownS && isCurrent(record, nowS);
@@ -95,7 +95,7 @@ export class PeerView {
   /** Adds a verified record. Returns false unless {@link isFresh} holds for it. */
   offer(record: SignedRecord, nowS: number): boolean {
     const { key } = record;
-    if (!this.isNews(record, nowS)) return false;
+    if (!this.isFresh(record, nowS)) return false;
     this.#spares.delete(key);
     if (!this.#assignSlots(record)) this.#keepSpare(record);
     this.#assertInvariants();
@@ -107,7 +107,7 @@ export class PeerView {
    */
   #assignSlots(record: SignedRecord): boolean {
     assert(this.#isOther(record.key), "no host is its own neighbour");
-    const byLocation = slotRanks(this.#secret, placeOf(record.url));
+    const byLocation = slotRanks(this.#secret, networkLocation(record.url));
     const candidate = { record, byLocation, byKey: slotRanks(this.#secret, record.key) };
     let isAssigned = false;
     for (const [i, incumbent] of this.#slots.entries()) {

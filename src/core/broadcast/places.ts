@@ -13,7 +13,7 @@ interface Slot {
  * from an origin with few followers replaces one from the most crowded origin. So many identities at one address cannot
  * lock others out.
  */
-export class Places {
+export class FollowerSlots {
   readonly #capacity: number;
   /** Bound: `[mirror] places`; a follower that stops loses its slot after 30 s. */
   readonly #slots = new Map<string, Slot>();

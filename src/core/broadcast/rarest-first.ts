@@ -1,7 +1,7 @@
 import { assert, type Prng } from "../base/index.ts";
 
 /** A source, and the pieces that it offers. */
-export interface Holder {
+export interface PieceSource {
   readonly source: string;
   has(piece: number): boolean;
 }
@@ -13,8 +13,8 @@ export interface Holder {
  */
 export function rarestFirst(
   missing: readonly { readonly piece: number; readonly size: number }[],
-  holders: readonly Holder[],
-  { random, room: bytesPerSource }: { readonly random: Prng; readonly room: number },
+  holders: readonly PieceSource[],
+  { random, bytesPerSource }: { readonly random: Prng; readonly bytesPerSource: number },
 ): ReadonlyMap<string, readonly number[]> {
   const available = random.shuffled(missing).flatMap(({ piece, size }) => {
     const from = holders.filter((holder) => holder.has(piece)).map(({ source }) => source);

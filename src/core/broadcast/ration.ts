@@ -10,7 +10,7 @@ const originsMax = 64;
  * requesters, and different pieces to each. They get the rest from one another, so the host's upload does not grow with
  * their number.
  */
-export class Ration {
+export class SuperSeeder {
   readonly #copies: number;
   readonly #moreMs: number;
   readonly #sizes: readonly number[];
@@ -53,7 +53,7 @@ export class Ration {
    * stored locally, and the requester wants it).
    */
   offer(
-    { asker: requester, origin }: { readonly asker: string; readonly origin: string },
+    { requester, origin }: { readonly requester: string; readonly origin: string },
     isAvailable: (piece: number) => boolean,
     nowMs: number,
   ): ReadonlySet<number> {

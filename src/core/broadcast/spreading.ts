@@ -8,7 +8,7 @@ import {
 } from "../base/index.ts";
 import { faultsTolerated } from "../consensus/index.ts";
 import { sha256 } from "../crypto/index.ts";
-import { alone, KeptFrames } from "./kept-frames.ts";
+import { FrameCache, toOwnBuffer } from "./kept-frames.ts";
 import {
   decodeRelayMessage,
   encodeRelayMessage,
@@ -21,20 +21,20 @@ import {
  * How a writer's consensus messages reach all others: directly, or with large ones relayed by the writers that also
  * chose `epidemic`.
  */
-export const spreadingWays = ["direct", "epidemic"] as const;
+export const relayModes = ["direct", "epidemic"] as const;
 /** One of {@link relayModes}. */
-export type SpreadingWay = (typeof spreadingWays)[number];
+export type RelayMode = (typeof relayModes)[number];
 
 /** One frame, and the peers to send it to now. */
-export interface Sending {
+export interface OutgoingFrame {
   readonly to: readonly Author[];
   readonly frame: Uint8Array;
 }
 
 /** The result of a relay message: frames to deliver to this host, each with its origin, and frames to send. */
-export interface Heard {
+export interface RelayOutput {
   readonly frames: readonly Pick<RelayedFrame, "from" | "frame">[];
-  readonly sendings: readonly Sending[];
+  readonly outgoing: readonly OutgoingFrame[];
 }
 
 /** A frame that its writer has announced, and that a relay has yet to deliver. */
@@ -72,14 +72,14 @@ const latenessResetMs = 600_000;
  *
  * A frame may arrive after later ones, and in the worst case never. Consensus algorithms request what they lack anyway.
  */
-export class Spreading {
+export class FrameRelay {
   /** Whether this host relays frames, and has its own frames relayed. */
   readonly isEpidemic: boolean;
   readonly #self: Author;
   readonly #faults: number;
   readonly #random: Prng;
   readonly #thresholds: { readonly bytes: number; readonly relays: number };
-  readonly #cache: KeptFrames;
+  readonly #cache: FrameCache;
   /** Peers that relay frames. Bound: the linked writers. */
   readonly #relays = new Set<Author>();
   /**
@@ -103,16 +103,16 @@ export class Spreading {
   constructor(options: {
     readonly self: Author;
     readonly writers: number;
-    readonly way: SpreadingWay;
+    readonly mode: RelayMode;
     readonly random: Prng;
     readonly from?: { readonly bytes: number; readonly relays: number } | undefined;
   }) {
     this.#self = options.self;
-    this.isEpidemic = options.way === "epidemic";
+    this.isEpidemic = options.mode === "epidemic";
     this.#faults = faultsTolerated(options.writers);
     this.#random = options.random;
     this.#thresholds = options.from ?? { bytes: relayedBytesMin, relays: relaysMin };
-    this.#cache = new KeptFrames(options.self);
+    this.#cache = new FrameCache(options.self);
   }
 
   /** Size and limit of the frames that others can make this host keep, in bytes. */
@@ -124,13 +124,13 @@ export class Spreading {
   }
 
   /** Registers a peer that has completed the handshake. */
-  greeted(peer: Author): readonly Sending[] {
+  onHandshake(peer: Author): readonly OutgoingFrame[] {
     if (!this.isEpidemic) return [];
     return [{ to: [peer], frame: encodeRelayMessage({ type: "relays" }) }];
   }
 
   /** Forgets a peer whose link is down. Frames in transit are sent again on the next link. */
-  down(peer: Author): void {
+  onPeerDown(peer: Author): void {
     this.#relays.delete(peer);
     this.#expected.delete(peer);
     this.#early.delete(peer);
@@ -139,7 +139,7 @@ export class Spreading {
   // ── own frames ──
 
   /** Returns what to send so that all `peers` get a frame. */
-  say(frame: Uint8Array, peers: readonly Author[], atMs: number): readonly Sending[] {
+  broadcast(frame: Uint8Array, peers: readonly Author[], atMs: number): readonly OutgoingFrame[] {
     const isRelayable = frame.length >= this.#thresholds.bytes && frame.length <= relayedBytesMax;
     const relays =
       this.isEpidemic && isRelayable ? peers.filter((peer) => this.#relays.has(peer)) : [];
@@ -148,7 +148,7 @@ export class Spreading {
     // Peers would discard a repeated frame as a duplicate if it were relayed.
     if (this.#cache.has(this.#self, digest)) return [{ to: peers, frame }];
     const relayed = { from: this.#self, frame, to: this.#ranked(relays, atMs) };
-    this.#cache.keep(digest, relayed);
+    this.#cache.add(digest, relayed);
     const notice = encodeRelayMessage({ type: "notice", digest });
     const outgoing = [
       { to: relayed.to.slice(fanOut), frame: notice },
@@ -172,7 +172,7 @@ export class Spreading {
     return [...order.filter((peer) => !isLate(peer)), ...order.filter(isLate)];
   }
 
-  #relay({ from, frame, to }: RelayedFrame): readonly Sending[] {
+  #relay({ from, frame, to }: RelayedFrame): readonly OutgoingFrame[] {
     return subtrees(to).flatMap((subtree) => {
       const head = subtree.find((peer) => this.#relays.has(peer));
       if (head === undefined) return [];
@@ -184,12 +184,12 @@ export class Spreading {
   // ── frames of others ──
 
   /** Processes a message of the relay protocol. Faults: MALFORMED_*, NOT_CANONICAL. */
-  hear(peer: Author, wire: Uint8Array, atMs: number): Result<Heard> {
+  receive(peer: Author, wire: Uint8Array, atMs: number): Result<RelayOutput> {
     const decoded = decodeRelayMessage(wire);
     return decoded.ok ? { ok: true, value: this.#onMessage(peer, decoded.value, atMs) } : decoded;
   }
 
-  #onMessage(peer: Author, message: RelayMessage, atMs: number): Heard {
+  #onMessage(peer: Author, message: RelayMessage, atMs: number): RelayOutput {
     switch (message.type) {
       case "relays":
         this.#relays.add(peer);
@@ -199,11 +199,11 @@ export class Spreading {
       case "relayed":
         return this.#onRelayed(peer, message);
       case "wanted":
-        return { frames: [], sendings: this.#serve(peer, message.digest) };
+        return { frames: [], outgoing: this.#serve(peer, message.digest) };
     }
   }
 
-  #onNotice(from: Author, digest: Digest, atMs: number): Heard {
+  #onNotice(from: Author, digest: Digest, atMs: number): RelayOutput {
     if (this.#cache.has(from, digest)) return noOutput;
     for (const [peer, buffered] of this.#early) {
       const early = buffered.find((item) => item.from === from && item.digest === digest);
@@ -221,7 +221,7 @@ export class Spreading {
     return noOutput;
   }
 
-  #onRelayed(peer: Author, relayed: RelayedFrame): Heard {
+  #onRelayed(peer: Author, relayed: RelayedFrame): RelayOutput {
     const { from, frame } = relayed;
     if (from === this.#self) return noOutput;
     const digest = sha256(frame);
@@ -232,29 +232,29 @@ export class Spreading {
     const sameOrigin = buffered.filter((item) => item.from === from);
     const [oldest] = sameOrigin.length >= earlyMax.perWriter ? sameOrigin : [];
     const retained = buffered.filter((item) => item !== oldest);
-    const entry = { ...relayed, frame: alone(frame), digest };
+    const entry = { ...relayed, frame: toOwnBuffer(frame), digest };
     this.#early.set(peer, [...retained, entry].slice(-earlyMax.all));
     return noOutput;
   }
 
   /** Delivers a frame that its origin has vouched for, and relays it. */
-  #deliver(relayed: RelayedFrame, digest: Digest): Heard {
+  #deliver(relayed: RelayedFrame, digest: Digest): RelayOutput {
     const { from, frame } = relayed;
     this.#expected.get(from)?.delete(digest);
-    this.#cache.keep(digest, relayed);
-    return { frames: [{ from, frame }], sendings: this.#relay(relayed) };
+    this.#cache.add(digest, relayed);
+    return { frames: [{ from, frame }], outgoing: this.#relay(relayed) };
   }
 
   // ── frames that did not arrive ──
 
   /** How long a frame of `from`, or of any writer, may still be in transit, milliseconds; 0 if none is announced. */
-  onItsWayMs(from?: Author): number {
+  inTransitMs(from?: Author): number {
     const expected = from === undefined ? [...this.#expected.values()] : [this.#expected.get(from)];
     return expected.some((frames) => frames !== undefined && frames.size > 0) ? transitMs : 0;
   }
 
   /** Responds to a peer that lacks a frame. If it is this host's frame, a relay failed to deliver it in time. */
-  #serve(peer: Author, digest: Digest): readonly Sending[] {
+  #serve(peer: Author, digest: Digest): readonly OutgoingFrame[] {
     return this.#cache.serve(digest, peer).map(({ from, frame, to, served }) => {
       if (from === this.#self)
         for (const relay of relaysTo(peer, to))
@@ -265,8 +265,8 @@ export class Spreading {
   }
 
   /** Returns the requests that are due. */
-  look(atMs: number): readonly Sending[] {
-    const outgoing: Sending[] = [];
+  poll(atMs: number): readonly OutgoingFrame[] {
+    const outgoing: OutgoingFrame[] = [];
     for (const [from, expected] of this.#expected)
       for (const [digest, pending] of expected) {
         if (atMs < pending.requestAtMs) continue;
@@ -294,7 +294,7 @@ export class Spreading {
   }
 }
 
-const noOutput: Heard = { frames: [], sendings: [] };
+const noOutput: RelayOutput = { frames: [], outgoing: [] };
 
 /** Splits writers into {@link fanOut} subtrees. The first writer of each relays to the others in it. */
 function subtrees(to: readonly Author[]): readonly (readonly Author[])[] {

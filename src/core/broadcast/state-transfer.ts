@@ -5,12 +5,16 @@ interface CatchUpPolicy {
   /** Time after which even a small lag leads to a request, milliseconds. */
   readonly timeoutMs: number;
   /** Time that a peer has to respond before another one is tried, milliseconds. */
-  readonly answerMs: number;
+  readonly responseTimeoutMs: number;
   /** Whether an honest peer may claim batches that it cannot send yet. Then no request counts as useless. */
   readonly isForgiving: boolean;
 }
 
-const defaultPolicy: CatchUpPolicy = { timeoutMs: 500, answerMs: 3000, isForgiving: false };
+const defaultPolicy: CatchUpPolicy = {
+  timeoutMs: 500,
+  responseTimeoutMs: 3000,
+  isForgiving: false,
+};
 /** Lag, in batches, up to which live messages are expected to close the gap. */
 const smallLagBatches = 30;
 assert(smallLagBatches < limits.commitLagMax, "a host requests batches before it drops messages");
@@ -86,7 +90,7 @@ export class StateTransfer {
   }
 
   /** Records a response. Returns whether a request to `peer` was outstanding. */
-  takeOwed(peer: Author): boolean {
+  settleRequest(peer: Author): boolean {
     const outstanding = this.#outstanding.get(peer) ?? 0;
     if (outstanding <= 1) this.#outstanding.delete(peer);
     else this.#outstanding.set(peer, outstanding - 1);
@@ -94,12 +98,13 @@ export class StateTransfer {
   }
 
   /** Evaluates a response from `peer`, now that this host is at `lastIndex`. One without progress is a strike. */
-  answered(peer: Author, lastIndex: number, nowMs?: number): void {
+  onResponse(peer: Author, lastIndex: number, nowMs?: number): void {
     const request = this.#inFlight;
     if (request?.peer !== peer) return;
     assert(lastIndex >= request.after, "the order never becomes shorter");
     const isSlow =
-      nowMs !== undefined && nowMs > request.untilMs - this.#policy.answerMs + slowResponseMs;
+      nowMs !== undefined &&
+      nowMs > request.untilMs - this.#policy.responseTimeoutMs + slowResponseMs;
     const isTrickle = isSlow && request.isFar && lastIndex <= request.after + smallLagBatches;
     if (lastIndex <= request.after || isTrickle) return this.#strike();
     this.#inFlight = undefined;
@@ -141,7 +146,12 @@ export class StateTransfer {
     const candidates = endorsedIndex > lastIndex ? [...reachable] : claimants;
     const peer = this.#choose(candidates.filter((candidate) => reachable.has(candidate)));
     if (!isUrgent || peer === undefined) return undefined;
-    this.#inFlight = { peer, after: lastIndex, untilMs: nowMs + this.#policy.answerMs, isFar };
+    this.#inFlight = {
+      peer,
+      after: lastIndex,
+      untilMs: nowMs + this.#policy.responseTimeoutMs,
+      isFar,
+    };
     this.#outstanding.set(peer, (this.#outstanding.get(peer) ?? 0) + 1);
     return peer;
   }

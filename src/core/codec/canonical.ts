@@ -40,7 +40,7 @@ export function decode(bytes: Uint8Array, itemsMax: number = limits.decodeItemsM
 }
 
 /** {@link decode} for values that hold fragments of text, such as path components. These may begin with U+FEFF. */
-export function decodeWithMarks(bytes: Uint8Array): Result<Value> {
+export function decodeKeepingBom(bytes: Uint8Array): Result<Value> {
   return decodeTokens(new BomKeepingTokenizer(bytes, limits.decodeItemsMax), limits.decodeItemsMax);
 }
 
@@ -65,7 +65,7 @@ function decodeTokens(tokenizer: CanonicalTokenizer, itemsMax: number): Result<V
  * Decodes one long value incrementally: the heads of its arrays, and whole values in them. It refuses everything that
  * {@link decode} refuses.
  */
-export class Pieces {
+export class IncrementalDecoder {
   readonly #bytes: Uint8Array;
   readonly #itemsMax: number;
   readonly #tokenizer: CanonicalTokenizer;

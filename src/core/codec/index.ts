@@ -5,7 +5,14 @@
  * Read `shape.ts` first: a `Shape<T>` validates a decoded value and converts it to a `T`, with a bound on every size.
  */
 
-export { arrayHead, decode, decodeWithMarks, encode, Pieces, type Value } from "./canonical.ts";
+export {
+  arrayHead,
+  decode,
+  decodeKeepingBom,
+  encode,
+  IncrementalDecoder,
+  type Value,
+} from "./canonical.ts";
 export {
   bytes,
   digest,

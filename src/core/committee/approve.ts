@@ -9,19 +9,19 @@ import {
   type Result,
 } from "../base/index.ts";
 import { quorumOf } from "../consensus/index.ts";
-import { type CommitteeChange, isAtOnce } from "./changes.ts";
+import { type CommitteeChange, isImmediate } from "./changes.ts";
 import { administratorsFault, type EpochConfiguration, lengthFault } from "./configuration.ts";
 import { addressFault } from "./member.ts";
 import {
+  type ChangeContext,
   joinerOf,
   type Membership,
   nextEpoch,
   type PlannedChange,
-  type Present,
 } from "./membership.ts";
 
 /** A change with the keys that signed it. */
-export interface SignedBy extends PlannedChange {
+export interface ChangeWithSigners extends PlannedChange {
   readonly nonce: string;
   readonly untilMs: number;
   /** Distinct keys that may sign the change and whose signatures were verified. */
@@ -29,7 +29,7 @@ export interface SignedBy extends PlannedChange {
 }
 
 /** The outcome of adding signatures to a change. */
-export type Approved =
+export type ApprovalOutcome =
   | { readonly kind: "waits"; readonly membership: Membership; readonly missing: number }
   | { readonly kind: "decided"; readonly membership: Membership }
   /** Enough administrators signed it, but it cannot be applied. */
@@ -39,10 +39,14 @@ export type Approved =
  * Adds verified signatures to a change. Faults: NOT_ADMINISTRATOR, EXPIRED_CHANGE, KNOWN_SIGNATURE. While signatures
  * are missing, also TOO_FEW_SIGNATURES, TOO_MANY_PROPOSALS and those of {@link planFault}.
  */
-export function approve(before: Membership, signed: SignedBy, context: Present): Result<Approved> {
+export function approve(
+  before: Membership,
+  signed: ChangeWithSigners,
+  context: ChangeContext,
+): Result<ApprovalOutcome> {
   const { id, change, untilMs } = signed;
   const { configuration, tsMs } = context;
-  const { administrators, threshold } = decidersOf(configuration, change);
+  const { administrators, threshold } = changeApprovers(configuration, change);
   const waiting = unexpired(before.proposals, tsMs);
   const known = waiting.get(id);
   const signers = new Set([...(known?.signers ?? []), ...signed.signers]);
@@ -102,7 +106,7 @@ function unexpired(proposals: Membership["proposals"], tsMs: number): Membership
  * The keys that approve a change, and how many of them must sign. A network without administrators must be able to get
  * fixes too: a quorum of its writers approves an upgrade, with their node keys.
  */
-export function decidersOf(
+export function changeApprovers(
   configuration: EpochConfiguration,
   { kind }: CommitteeChange,
 ): Pick<EpochConfiguration, "administrators" | "threshold"> {
@@ -117,7 +121,7 @@ export function missingSignatures(
   change: CommitteeChange,
   signers: ReadonlySet<PublicKey>,
 ): number {
-  const { administrators, threshold } = decidersOf(configuration, change);
+  const { administrators, threshold } = changeApprovers(configuration, change);
   assert(administrators.length === 0 || threshold <= administrators.length, "enough can sign");
   const count = (keys: readonly PublicKey[]): number =>
     keys.filter((key) => signers.has(key)).length;
@@ -130,10 +134,10 @@ export function missingSignatures(
 function planFault(
   before: Membership,
   change: CommitteeChange,
-  context: Present,
+  context: ChangeContext,
 ): { readonly error: Fault } | undefined {
   if (change.kind === "withdraw") return withdrawFault(before, change.id);
-  if (isAtOnce(change)) return undefined;
+  if (isImmediate(change)) return undefined;
   const detail = changeFault(change, context);
   if (detail !== undefined) return { error: { code: "BAD_CHANGE", detail } };
   const id = "" as Digest;
@@ -158,7 +162,7 @@ const selectableAlgorithms: readonly string[] = ["dag", "pbft", "collector"];
 
 function changeFault(
   change: CommitteeChange,
-  { configuration, protocol }: Present,
+  { configuration, protocol }: ChangeContext,
 ): string | undefined {
   if (change.kind === "upgrade" && change.version <= protocol)
     return `the network runs protocol version ${protocol} already`;

@@ -102,7 +102,7 @@ export type CommitteeChange =
   | { readonly kind: "end-epoch" };
 
 /** Whether a change takes effect immediately, and not with the next epoch. */
-export function isAtOnce(
+export function isImmediate(
   change: CommitteeChange,
 ): change is Extract<CommitteeChange, { kind: "grant" | "pardon" | "joint-key" }> {
   return change.kind === "grant" || change.kind === "pardon" || change.kind === "joint-key";

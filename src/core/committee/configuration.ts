@@ -90,7 +90,7 @@ export const storedConsensusShape: Shape<NamedConsensus> = boundedConsensusShape
  * defaults if their algorithm refuses the approved parameters. If those have grown too long, the configuration names
  * the defaults.
  */
-export function readable(
+export function decodableConfiguration(
   configuration: EpochConfiguration,
   { parameters }: Configured,
 ): EpochConfiguration {
@@ -148,7 +148,7 @@ assert(limits.epochsMax < 2 ** 32, "plans and opinions can name every epoch");
 assert(limits.committeeWritersMax <= 65_536, "every writer has an index of 16 bits");
 
 /** Whether a committee tolerates no fault, and is too small to tolerate a Byzantine writer. */
-export function isFractionBudget({ n, f, c, k }: FaultBudget): boolean {
+export function isFaultIntolerant({ n, f, c, k }: FaultBudget): boolean {
   return f + c + k === 0 && faultsTolerated(n) === 0;
 }
 
@@ -176,7 +176,7 @@ export function checkedConfiguration(
   if (algorithm !== undefined) {
     const configured = algorithm.configure(consensus.parameters, faults);
     // A group that remains after a split may be too small to tolerate any fault. It continues nevertheless.
-    const isIntolerant = epoch > 0 && isFractionBudget(faults);
+    const isIntolerant = epoch > 0 && isFaultIntolerant(faults);
     return configured.ok || !isIntolerant ? configured : algorithm.configureFraction(faults);
   }
   const known = algorithms.map(({ name }) => name).join(", ");
@@ -215,7 +215,7 @@ export function administratorsFault(
 }
 
 /** Fault budget and algorithm parameters of the committee if it had `n` writers. Faults: GENESIS_*, the algorithm's. */
-export function resized(
+export function resizeCommittee(
   { consensus, faults }: Pick<EpochConfiguration, "consensus" | "faults">,
   n: number,
   algorithms: readonly Algorithm[],

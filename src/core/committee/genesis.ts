@@ -135,17 +135,20 @@ export function firstEpochOf(network: Network): Network {
 }
 
 /** Whether all hosts of a network support embargoes by now: older releases would compute another state. */
-export function knowsEmbargoes({ genesis }: Pick<Network, "genesis">, at: RuleContext): boolean {
+export function supportsEmbargoes({ genesis }: Pick<Network, "genesis">, at: RuleContext): boolean {
   return genesis.embargoes === true || hasDatedRule("embargoesMs", at);
 }
 
 /** Whether all hosts of a network support threshold keys by now. */
-export function knowsJointKeys({ genesis }: Pick<Network, "genesis">, at: RuleContext): boolean {
+export function supportsThresholdKeys(
+  { genesis }: Pick<Network, "genesis">,
+  at: RuleContext,
+): boolean {
   return genesis.jointKeys === true || hasDatedRule("jointKeysMs", at);
 }
 
 /** An epoch that administrators began because the previous committee was lost. */
-export interface Refounding {
+export interface RefoundingPoint {
   readonly epoch: number;
   /** Size of the log, and the last batch, from which the network continued. Whatever had followed them is void. */
   readonly size: number;
@@ -153,7 +156,7 @@ export interface Refounding {
 }
 
 /** All refoundings of a group, oldest first. */
-export function refoundingsOf(network: Network): readonly Refounding[] {
+export function refoundingsOf(network: Network): readonly RefoundingPoint[] {
   return lineageOf(network).flatMap(({ group, epoch, parent }) => {
     if (group !== network.group || parent?.at.refounded === undefined) return [];
     const { size, commit } = parent.at;

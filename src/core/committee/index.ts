@@ -7,36 +7,36 @@
  * versions, and `independence.ts` finds members that may fail together.
  */
 
-export { approve, decidersOf, missingSignatures } from "./approve.ts";
+export { approve, changeApprovers, missingSignatures } from "./approve.ts";
 export {
   type ChangeRecord,
   type CommitteeChange,
   changeRecordShape,
   changeRecordValue,
   changeText,
-  isAtOnce,
+  isImmediate,
 } from "./changes.ts";
 export {
   configurationDigest,
   decodeConfiguration,
   type EpochConfiguration,
   encodeConfiguration,
-  isFractionBudget,
-  resized,
+  isFaultIntolerant,
+  resizeCommittee,
 } from "./configuration.ts";
 export {
   buildNetwork,
   epochOf,
   firstEpochOf,
   type Genesis,
-  knowsEmbargoes,
-  knowsJointKeys,
   lineageOf,
   type Network,
   type NetworkParent,
   networkOf,
   refoundingsOf,
   successorOf,
+  supportsEmbargoes,
+  supportsThresholdKeys,
 } from "./genesis.ts";
 export { independenceFaults } from "./independence.ts";
 export {
@@ -54,14 +54,14 @@ export {
   signJoinRequest,
 } from "./member.ts";
 export {
-  areFresh,
+  areKeysUnused,
+  type ChangeContext,
   emptyMembership,
   type FreshKeys,
   isEnding,
   joinerOf,
   type Membership,
   nextEpoch,
-  type Present,
   type Proposal,
   plan,
   type SnapshotRef,

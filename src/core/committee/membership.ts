@@ -13,12 +13,12 @@ import {
 } from "../base/index.ts";
 import type { Algorithm } from "../consensus/index.ts";
 import { isSoundKey } from "../crypto/index.ts";
-import { type CommitteeChange, isAtOnce } from "./changes.ts";
+import { type CommitteeChange, isImmediate } from "./changes.ts";
 import {
   checkedConfiguration,
+  decodableConfiguration,
   type EpochConfiguration,
-  readable,
-  resized,
+  resizeCommittee,
 } from "./configuration.ts";
 import type { Member } from "./member.ts";
 import type { ProtocolRelease } from "./upgrade.ts";
@@ -87,7 +87,7 @@ export const emptyMembership: Membership = {
 };
 
 /** What changes are checked against: the current epoch, and the algorithms that this release supports. */
-export interface Present extends RuleContext {
+export interface ChangeContext extends RuleContext {
   readonly configuration: EpochConfiguration;
   readonly algorithms: readonly Algorithm[];
   /** Node keys of convicted writers. */
@@ -96,7 +96,7 @@ export interface Present extends RuleContext {
 
 /** Adds a decided change to the planned ones, or withdraws one. Grants and pardons are never planned. */
 export function plan(before: Membership, { id, change }: PlannedChange): Membership {
-  assert(!isAtOnce(change), "these take effect at once");
+  assert(!isImmediate(change), "these take effect at once");
   assert(
     change.kind === "withdraw" || before.planned.length < limits.plannedChangesMax,
     "the limit of planned changes is not reached",
@@ -144,11 +144,11 @@ export interface NextEpoch {
   /** Why some of them are impossible now. */
   readonly impossible: ReadonlyMap<Digest, Fault>;
   /** Convicted writers that stay, because the committee would tolerate fewer faults without them. */
-  readonly kept: readonly PublicKey[];
+  readonly retainedOffenders: readonly PublicKey[];
 }
 
 type Announcements = Pick<Membership, "planned" | "keys" | "ready">;
-type NextEpochContext = Present & { readonly isEverybodyReady?: boolean };
+type NextEpochContext = ChangeContext & { readonly isEverybodyReady?: boolean };
 
 /**
  * Computes the epoch that follows if this one ends now. Applies the planned changes in the order in which they were
@@ -214,7 +214,7 @@ function withoutImpossible(
  * Why a withdrawal would keep the epoch from ending: other planned changes rely on the withdrawn one. Once the rule
  * `impossibleChangesWaitMs` applies, those changes wait instead.
  */
-export function withdrawalFault(after: Announcements, context: Present): Fault | undefined {
+export function withdrawalFault(after: Announcements, context: ChangeContext): Fault | undefined {
   if (hasDatedRule("impossibleChangesWaitMs", context)) return undefined;
   const next = nextEpoch(after, { ...context, isEverybodyReady: true });
   return next.ok ? undefined : next.error;
@@ -235,12 +235,14 @@ function buildNextEpoch(
   draft.members = draft.members.map((member) => ({ ...member, ...keys.get(member.nodeKey) }));
   const retained = removeConvicted(draft, convicted, algorithms);
   const { members, administrators, threshold, lengthMs } = draft;
-  const size = draft.isRuled ? ok(draft) : resized(current, members.length, algorithms);
+  const size = draft.hasExplicitBudget
+    ? ok(draft)
+    : resizeCommittee(current, members.length, algorithms);
   if (!size.ok) return size;
   const { consensus } = size.value;
   const threeTolerateCrash = hasDatedRule("threeBearCrashMs", context);
   const faults =
-    threeTolerateCrash && !draft.isRuled
+    threeTolerateCrash && !draft.hasExplicitBudget
       ? withCrashTolerance(size.value, algorithms)
       : size.value.faults;
   const epoch = current.epoch + 1;
@@ -260,12 +262,12 @@ function buildNextEpoch(
       "add a fourth writer instead: four tolerate one Byzantine or crashed writer",
     );
   if (!checked.ok) return checked;
-  const next = readable(configuration, checked.value);
+  const next = decodableConfiguration(configuration, checked.value);
   return ok({
     configuration: next,
     upgrade: draft.upgrade,
     waiting,
-    kept: retained,
+    retainedOffenders: retained,
     impossible: new Map(),
   });
 }
@@ -293,7 +295,7 @@ function applyPlanned(
     isNobodyLeaving,
   }: Parameters<typeof buildNextEpoch>[1],
 ): Result<{ readonly draft: Draft; readonly waiting: readonly PlannedChange[] }> {
-  const draft: Draft = { ...configuration, isRuled: false, upgrade: undefined };
+  const draft: Draft = { ...configuration, hasExplicitBudget: false, upgrade: undefined };
   const waiting: PlannedChange[] = [];
   for (const entry of planned) {
     const isReady =
@@ -304,8 +306,8 @@ function applyPlanned(
     else if (fault !== undefined && isEverybodyReady) return fail("BAD_CHANGE", fault);
   }
   // A fault budget that includes hosts that are not ready waits for them.
-  if (draft.isRuled && waiting.length > 0 && draft.faults.n !== draft.members.length) {
-    draft.isRuled = false;
+  if (draft.hasExplicitBudget && waiting.length > 0 && draft.faults.n !== draft.members.length) {
+    draft.hasExplicitBudget = false;
     waiting.push(...planned.filter(({ change }) => change.kind === "rule"));
   }
   assert(!isEverybodyReady || waiting.length === 0, "nothing waits if everybody is ready");
@@ -341,7 +343,7 @@ interface Draft {
   threshold: number;
   lengthMs: number;
   /** Whether a change chose the fault budget. Otherwise it follows from the number of writers. */
-  isRuled: boolean;
+  hasExplicitBudget: boolean;
   upgrade: ProtocolRelease | undefined;
 }
 
@@ -362,7 +364,7 @@ function apply(draft: Draft, change: CommitteeChange): string | undefined {
     case "rule":
       draft.faults = change.faults;
       draft.consensus = change.consensus;
-      draft.isRuled = true;
+      draft.hasExplicitBudget = true;
       return undefined;
     case "administrators":
       draft.administrators = change.administrators;
@@ -411,9 +413,9 @@ function removeConvicted(
   const retained: PublicKey[] = [];
   for (const { nodeKey } of draft.members) {
     if (!convicted.has(nodeKey)) continue;
-    const smaller = draft.isRuled
+    const smaller = draft.hasExplicitBudget
       ? undefined
-      : resized(draft, draft.members.length - 1, algorithms);
+      : resizeCommittee(draft, draft.members.length - 1, algorithms);
     const { f = -1, c = 0 } = smaller?.ok === true ? smaller.value.faults : {};
     if (f >= draft.faults.f && (f > 0 || c >= draft.faults.c))
       draft.members = draft.members.filter((member) => member.nodeKey !== nodeKey);
@@ -423,7 +425,7 @@ function removeConvicted(
 }
 
 /** Whether a writer may announce these keys: no member, joining host or other announcement uses them. */
-export function areFresh(
+export function areKeysUnused(
   { members }: Pick<EpochConfiguration, "members">,
   { keys, planned }: Pick<Membership, "keys" | "planned">,
   { blockKey, cosignKey }: FreshKeys,

@@ -8,7 +8,7 @@ const graceMs = 1000;
  * the host signed since. So it waits for the handshakes of all other writers. Once it has enough to form a quorum, it
  * waits only briefly for the rest, which may be down.
  */
-export class FirstGreetings {
+export class StartupHandshakes {
   readonly #others: number;
   readonly #needed: number;
   /** Peers that have completed the handshake. Bound: the other writers. */
@@ -23,7 +23,7 @@ export class FirstGreetings {
     this.#needed = quorum - 1;
   }
 
-  hear(peer: Author): void {
+  onHandshake(peer: Author): void {
     if (!this.#isOver) this.#peers.add(peer);
     assert(this.#peers.size <= this.#others, "only other writers send handshakes");
   }

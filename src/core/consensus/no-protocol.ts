@@ -5,12 +5,12 @@ import type { Configured, Protocol } from "./protocol.ts";
  * A stub protocol for programs that only verify what writers certified. They can check a genesis that names the
  * algorithm, but can neither run it nor verify proofs of misbehaviour, which keeps them small.
  */
-export function noProtocolOf(configured: Configured): Protocol {
+export function verifyOnlyProtocol(configured: Configured): Protocol {
   return new StubProtocol(configured, unsupported);
 }
 
 /** Like {@link verifyOnlyProtocol}, but it also verifies proofs of misbehaviour. */
-export function judgingOnly(configured: Configured, judge: Protocol["judge"]): Protocol {
+export function judgeOnlyProtocol(configured: Configured, judge: Protocol["judge"]): Protocol {
   return new StubProtocol(configured, judge);
 }
 

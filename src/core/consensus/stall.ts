@@ -1,12 +1,12 @@
 import { assert } from "../base/index.ts";
 
 /** Measures how long no batch has been accepted although payload is waiting to be ordered. */
-export class Stall {
+export class StallTimer {
   #index = -1;
   #sinceMs: number | undefined;
 
   /** Records the state after each input. `atMs` is by the monotonic clock. */
-  see(state: { readonly lastCommit: number; readonly isWanted: boolean }, atMs: number): void {
+  observe(state: { readonly lastCommit: number; readonly isWanted: boolean }, atMs: number): void {
     assert(state.lastCommit >= this.#index, "accepted batches stay accepted");
     if (state.lastCommit !== this.#index || !state.isWanted) this.#sinceMs = undefined;
     this.#index = state.lastCommit;
@@ -19,7 +19,7 @@ export class Stall {
   }
 
   /** Duration of the stall, milliseconds; 0 while batches are accepted or no payload is waiting. */
-  forMs(atMs: number): number {
+  durationMs(atMs: number): number {
     return this.#sinceMs === undefined ? 0 : Math.max(0, atMs - this.#sinceMs);
   }
 }

@@ -52,7 +52,7 @@ export {
   inclusionProof,
   leafHash,
   nodeHash,
-  rootAbove,
+  rootFromInclusionProof,
   rootOf,
   verifyConsistency,
   verifyInclusion,

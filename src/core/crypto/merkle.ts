@@ -120,13 +120,13 @@ export function verifyInclusion(
   log: { readonly size: number; readonly root: Uint8Array },
   proof: readonly Uint8Array[],
 ): boolean {
-  const root = rootAbove(leaf, log.size, proof);
+  const root = rootFromInclusionProof(leaf, log.size, proof);
   return root !== undefined && equalBytes(root, log.root);
 }
 
 /** Returns the root that an inclusion proof implies for a log of `size` leaves; `undefined` if its length is wrong. */
 // biome-ignore lint/complexity/noExcessiveCognitiveComplexity: the steps of RFC 9162, one by one
-export function rootAbove(
+export function rootFromInclusionProof(
   leaf: { readonly hash: Uint8Array; readonly index: number },
   size: number,
   proof: readonly Uint8Array[],

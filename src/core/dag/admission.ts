@@ -7,13 +7,13 @@ import type { Graph } from "./graph.ts";
 import type { Ordering } from "./ordering.ts";
 import type { RoundClock } from "./pacing.ts";
 import type { Tips } from "./tips.ts";
-import type { WaitingRoom } from "./waiting-room.ts";
+import type { SuspendedBlocks } from "./waiting-room.ts";
 
 interface AdmissionDeps {
   /** Number of writers in the committee. */
   readonly n: number;
   readonly graph: Graph<Entry>;
-  readonly waiting: WaitingRoom;
+  readonly suspended: SuspendedBlocks;
   readonly tips: Tips;
   readonly clock: RoundClock;
   readonly votes: CommitVotes;
@@ -21,9 +21,9 @@ interface AdmissionDeps {
 }
 
 /** The verdict on a block. Without a `code` it is accepted. `twin` is the conflicting block that caused a refusal. */
-export interface Admitted {
+export interface AdmissionVerdict {
   readonly code?: DropCode;
-  readonly rival?: VerifiedBlock;
+  readonly twin?: VerifiedBlock;
 }
 
 /**
@@ -37,8 +37,8 @@ export class Admission {
     this.#deps = deps;
   }
 
-  judge(block: VerifiedBlock, delivery: "pushed" | "fetched"): Admitted {
-    const { graph, waiting: suspended, clock, ordering } = this.#deps;
+  judge(block: VerifiedBlock, delivery: "pushed" | "fetched"): AdmissionVerdict {
+    const { graph, suspended, clock, ordering } = this.#deps;
     const key = refKey(block.ref);
     assert(ordering.violation === undefined, "a halted host accepts no blocks");
     if (block.ref.round <= ordering.horizon) return { code: "BELOW_HORIZON" };
@@ -47,7 +47,7 @@ export class Admission {
     // The order needs a twin that another author's block references. A reference by its own author does not count.
     if (!this.#isNeededByOthers(block.ref)) {
       const twin = this.#blockInSlot(block.ref);
-      if (twin !== undefined) return { code: "TWIN_PUSHED", rival: twin };
+      if (twin !== undefined) return { code: "TWIN_PUSHED", twin };
       if (this.#descendsFromRefused(block)) return { code: "ON_REFUSED" };
     }
     if (delivery === "fetched" || suspended.isWanted(block.ref)) return {};
@@ -67,7 +67,7 @@ export class Admission {
    * while the slot has fewer than n blocks: a Byzantine writer can send each writer a different twin.
    */
   #isNeededByOthers(ref: Ref): boolean {
-    const { waiting: suspended, graph, n } = this.#deps;
+    const { suspended, graph, n } = this.#deps;
     const dependency = suspended.wantedByOthers(ref);
     if (dependency !== "name") return dependency === "block";
     return graph.atSlot(ref.round, ref.author).length < n;
@@ -75,7 +75,7 @@ export class Admission {
 
   /** Returns a block of the slot. Twins are refused when pushed, and kept when others reference them (pitfall 3). */
   #blockInSlot({ round, author }: Ref): VerifiedBlock | undefined {
-    const { graph, waiting: suspended } = this.#deps;
+    const { graph, suspended } = this.#deps;
     return graph.atSlot(round, author)[0]?.block ?? suspended.blockAtSlot(round, author);
   }
 
@@ -84,7 +84,7 @@ export class Admission {
    * another author does not count: the order needs it, so it is fetched.
    */
   #descendsFromRefused({ ref, header }: VerifiedBlock): boolean {
-    const { waiting: suspended } = this.#deps;
+    const { suspended } = this.#deps;
     const isMissing = (parent: Ref): boolean => this.isMissing(parent);
     const isOwn = (parent: Ref): boolean => parent.author === ref.author;
     return header.parents.some(
@@ -100,17 +100,17 @@ export class Admission {
 
   /** Returns the blocks to fetch: those that peers reference or advertise, and the tips that this host dropped. */
   missing(): Ref[] {
-    const { waiting: suspended, tips } = this.#deps;
+    const { suspended, tips } = this.#deps;
     return [...suspended.missing(), ...tips.all.filter((ref) => this.#isTipWanted(ref))];
   }
 
   /** Whether this host fetches `ref`. */
   isWanted(ref: Ref): boolean {
-    return this.#deps.waiting.isWanted(ref) || this.#isTipWanted(ref);
+    return this.#deps.suspended.isWanted(ref) || this.#isTipWanted(ref);
   }
 
   #isTipWanted(ref: Ref): boolean {
-    const { tips, ordering, graph, waiting: suspended } = this.#deps;
+    const { tips, ordering, graph, suspended } = this.#deps;
     if (!tips.has(ref) || this.#lag > limits.commitLagMax) return false;
     const key = refKey(ref);
     return ref.round > ordering.horizon && graph.get(key) === undefined && !suspended.has(key);

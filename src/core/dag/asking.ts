@@ -1,5 +1,5 @@
 import { type Author, assert, limits, type Prng } from "../base/index.ts";
-import { AntiEntropy, MissingRecords, StateTransfer } from "../broadcast/index.ts";
+import { AntiEntropy, BlockSynchroniser, StateTransfer } from "../broadcast/index.ts";
 import type { OnItsWay } from "../consensus/index.ts";
 import { type Ref, refKey } from "./block.ts";
 import type { DagMachine } from "./machine.ts";
@@ -16,13 +16,13 @@ assert(
 );
 
 /** Decides what a writer requests from which peer: missing blocks, commits for catch-up, and inventories. */
-export class Asking {
-  readonly gaps: MissingRecords<Ref>;
+export class PeerRequests {
+  readonly synchroniser: BlockSynchroniser<Ref>;
   readonly stateTransfer: StateTransfer;
   readonly antiEntropy: AntiEntropy = new AntiEntropy();
 
   constructor(random: Prng, inTransitMs: OnItsWay = () => 0) {
-    this.gaps = new MissingRecords(random, refKey, {
+    this.synchroniser = new BlockSynchroniser(random, refKey, {
       graceMs: ({ author }) => inTransitMs(author),
     });
     this.stateTransfer = new StateTransfer(random);
@@ -30,17 +30,17 @@ export class Asking {
 
   /** Forgets the open requests to a peer, because its link is gone. */
   forget(peer: Author): void {
-    this.gaps.forget(peer);
+    this.synchroniser.forget(peer);
     this.stateTransfer.forget(peer);
     this.antiEntropy.forget(peer);
   }
 
   /** Returns the requests that are due, and when to poll again. Called after every input. */
-  look(
+  poll(
     dag: DagMachine,
     reachable: ReadonlySet<Author>,
     monotonicMs: number,
-  ): { readonly questions: readonly PeerRequest[]; readonly wakesAtMs: readonly number[] } {
+  ): { readonly requests: readonly PeerRequest[]; readonly wakesAtMs: readonly number[] } {
     const requests = [
       ...this.#blockRequests(dag, reachable, monotonicMs),
       ...this.#commitRequests(dag, reachable, monotonicMs),
@@ -51,10 +51,10 @@ export class Asking {
       "requests go only to reachable peers",
     );
     // Repeated at every step: the loop keeps only the earliest wake-up, which may be another component's.
-    const wakeTimes = [this.gaps, this.stateTransfer, this.antiEntropy].map((component) =>
+    const wakeTimes = [this.synchroniser, this.stateTransfer, this.antiEntropy].map((component) =>
       component.wakeAtMs(monotonicMs),
     );
-    return { questions: requests, wakesAtMs: wakeTimes.filter((atMs) => atMs !== undefined) };
+    return { requests, wakesAtMs: wakeTimes.filter((atMs) => atMs !== undefined) };
   }
 
   #blockRequests(
@@ -62,8 +62,8 @@ export class Asking {
     reachable: ReadonlySet<Author>,
     monotonicMs: number,
   ): PeerRequest[] {
-    if (!this.gaps.isDue(monotonicMs)) return [];
-    return this.gaps
+    if (!this.synchroniser.isDue(monotonicMs)) return [];
+    return this.synchroniser
       .requests(dag.admission.missing(), reachable, monotonicMs)
       .map(({ peer, names }) => ({ peer, message: { type: "fetch", refs: names } }));
   }
@@ -86,7 +86,7 @@ export class Asking {
     monotonicMs: number,
   ): PeerRequest[] {
     const { lastCommit, wantsRound, sizes } = dag;
-    const isWanted = wantsRound || sizes.waiting > 0;
+    const isWanted = wantsRound || sizes.suspended > 0;
     const state = { lastCommit: lastCommit.index, isWanted, reachable };
     const peer = this.antiEntropy.next(state, monotonicMs);
     if (peer === undefined) return [];

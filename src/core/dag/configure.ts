@@ -6,8 +6,8 @@ import {
   type Configured,
   type FaultBudget,
   type MisbehaviourKind,
-  noProtocolOf,
   type Protocol,
+  verifyOnlyProtocol,
 } from "../consensus/index.ts";
 import type { DagConfig } from "./block.ts";
 import {
@@ -16,8 +16,8 @@ import {
   commitRule,
   defaultLeaders,
   defaultRule,
-  fractionRule,
   type RuleName,
+  splitGroupRule,
 } from "./rows.ts";
 
 const dagName = "dag";
@@ -33,7 +33,7 @@ export interface DagParameters {
 type MakeProtocol = (configured: Configured, config: DagConfig) => Protocol;
 
 /** Builds the DAG algorithm from the kinds of misbehaviour that it can judge and the constructor of its protocol. */
-export function dagWith(
+export function createDagAlgorithm(
   misbehaviours: readonly MisbehaviourKind[],
   makeProtocol: MakeProtocol,
 ): Algorithm {
@@ -45,7 +45,7 @@ export function dagWith(
     name: dagName,
     misbehaviours,
     configure(parameters, budget) {
-      const parsed = dagParametersOf(parameters);
+      const parsed = parseDagParameters(parameters);
       if (!parsed.ok) return parsed;
       const rule = commitRule(parsed.value.rule, budget);
       if (!rule.ok) return rule;
@@ -58,7 +58,7 @@ export function dagWith(
       return ok(new ConfiguredDag(algorithm, { rule: rule.value, leadersPerRound }, makeProtocol));
     },
     configureFraction({ n }) {
-      const rule = fractionRule(n);
+      const rule = splitGroupRule(n);
       if (!rule.ok) return rule;
       const setting = { rule: rule.value, leadersPerRound: defaultLeaders(n) };
       return ok(new ConfiguredDag(algorithm, setting, makeProtocol));
@@ -71,13 +71,13 @@ export function dagWith(
  * The DAG for clients that only verify what its writers certified. It can check a genesis that names the DAG, but
  * cannot run the algorithm or judge misbehaviour, which keeps it small.
  */
-export const dagForVerifiers: Algorithm = dagWith([], noProtocolOf);
+export const dagForVerifiers: Algorithm = createDagAlgorithm([], verifyOnlyProtocol);
 
 /**
  * Returns the entries of a genesis for `n` writers that run the DAG. By default f is the largest with n ≥ 3f+1; the
  * number of leaders follows from `n`.
  */
-export function dagOf(
+export function dagGenesisSettings(
   n: number,
   options: { readonly rule?: RuleName; readonly f?: number; readonly k?: number } = {},
 ): {
@@ -92,7 +92,7 @@ export function dagOf(
 }
 
 /** Checks the parameters in a genesis. Faults: GENESIS_CONSENSUS. */
-export function dagParametersOf(value: unknown): Result<DagParameters> {
+export function parseDagParameters(value: unknown): Result<DagParameters> {
   const { rule, leadersPerRound, ...others } = Object(value) as Record<string, unknown>;
   const isRule = rule === "three" || rule === "two" || rule === "dual";
   if (!isRule) return fail("GENESIS_CONSENSUS", "the rule of a dag must be three, two or dual");

@@ -28,7 +28,7 @@ export class CrashRecovery {
   }
 
   /** Whether recovery is in progress, so that this host must not sign. */
-  get isOpen(): boolean {
+  get isRecovering(): boolean {
     return this.#isRecovering;
   }
 
@@ -37,7 +37,7 @@ export class CrashRecovery {
     return { answers: this.#claims.size, needed: this.#needed };
   }
 
-  reopen(): void {
+  restart(): void {
     this.#isRecovering = true;
   }
 

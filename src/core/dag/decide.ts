@@ -5,7 +5,7 @@ import {
   type GraphReader,
   leadersOf,
   type Slot,
-  type SlotPlace,
+  type SlotPosition,
   type Vertex,
 } from "./graph.ts";
 import type { CommitRule } from "./rows.ts";
@@ -32,7 +32,10 @@ export interface RuleView<V extends Vertex = Vertex> {
  * Returns the decisions on the slots after `cursor`, in slot order, up to the first undecided one (`dag.md` §8).
  * A pure function of the graph: a larger graph only extends the result.
  */
-export function decideFrom<V extends Vertex>(view: RuleView<V>, cursor: SlotPlace): Decision<V>[] {
+export function decideFrom<V extends Vertex>(
+  view: RuleView<V>,
+  cursor: SlotPosition,
+): Decision<V>[] {
   assert(cursor.rank < view.leadersPerRound, "the cursor is a leader slot, or before the first");
   const decisions: Decision<V>[] = [];
   for (let round = highestDecidable(view); round >= cursor.round; round--) {

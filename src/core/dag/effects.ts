@@ -13,7 +13,7 @@ export type DagInput =
       readonly type: "block";
       readonly block: VerifiedBlock;
       readonly from: Author;
-      readonly how: "pushed" | "fetched";
+      readonly delivery: "pushed" | "fetched";
     }
   /** A verified range of commits from state transfer, with its certificate. */
   | ({ readonly type: "certified" } & CertifiedRange)
@@ -90,7 +90,7 @@ export type DagEffect =
 /** Sizes of the bounded collections, for metrics and for tests of the limits. */
 export interface DagSizes {
   readonly graph: number;
-  readonly waiting: number;
+  readonly suspended: number;
   /** Fill level of the suspended blocks' fullest quota, 0 to 1. */
   readonly fullness: number;
   readonly pendingBytes: number;

@@ -14,7 +14,7 @@ export interface Entry extends Vertex {
   isOpen: boolean;
 }
 
-export function entryOf(block: VerifiedBlock, submissions: readonly Submission[] = []): Entry {
+export function createEntry(block: VerifiedBlock, submissions: readonly Submission[] = []): Entry {
   const { ref, header } = block;
   assert(header.parents[0]?.author === ref.author, "a block names its author's previous one first");
   assert(

@@ -140,13 +140,17 @@ export interface Slot {
   readonly author: Author;
 }
 
-export interface SlotPlace {
+export interface SlotPosition {
   readonly round: number;
   readonly rank: number;
 }
 
 /** Whether no slot is between the two. */
-export function isNextSlot(slot: SlotPlace, next: SlotPlace, leadersPerRound: number): boolean {
+export function isNextSlot(
+  slot: SlotPosition,
+  next: SlotPosition,
+  leadersPerRound: number,
+): boolean {
   if (next.round === slot.round) return next.rank === slot.rank + 1;
   return next.round === slot.round + 1 && next.rank === 0 && slot.rank === leadersPerRound - 1;
 }

@@ -7,7 +7,7 @@ import type { DagMessage } from "./messages.ts";
  * Returns the handshake, the first message on every link: this host's progress, and the newest blocks that it has of
  * the peer and of itself (`dag.md` §12).
  */
-export function helloOf(
+export function createHello(
   dag: DagMachine,
   { group, epoch }: DagConfig,
   { self, peer }: { readonly self: Author; readonly peer: Author },

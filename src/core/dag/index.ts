@@ -38,9 +38,9 @@ export {
   type DagParameters,
   type DagSetting,
   dagForVerifiers,
-  dagOf,
-  dagParametersOf,
+  dagGenesisSettings,
   dagSettingOf,
+  parseDagParameters,
 } from "./configure.ts";
 export { type Decision, decideFrom } from "./decide.ts";
 export type { DagEffect, DagInput } from "./effects.ts";

@@ -1,5 +1,5 @@
 import { type Author, assert, limits } from "../base/index.ts";
-import type { MissingRecords, StateTransfer } from "../broadcast/index.ts";
+import type { BlockSynchroniser, StateTransfer } from "../broadcast/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import {
   claimedRef,
@@ -15,13 +15,13 @@ import {
 import { type CommitRange, verifyCommitRange } from "./commit-range.ts";
 import type { DagInput } from "./effects.ts";
 import type { DagMachine } from "./machine.ts";
-import { type DagMisbehaviour, equivocationOf, invalidBlockOf } from "./misbehaviour.ts";
+import { type DagMisbehaviour, proveEquivocation, proveInvalidBlock } from "./misbehaviour.ts";
 
 /** The stream of its own blocks that a writer pushes over its link. */
 export interface Stream {
   readonly author: Author;
   /** The writer has completed the handshake, so it receives this host's blocks. */
-  isGreeted: boolean;
+  hasHandshake: boolean;
   lastPushedRound: number;
 }
 
@@ -42,23 +42,23 @@ export class Intake {
   readonly #context: { readonly config: DagConfig; readonly verifier: Verifier };
   readonly #dag: DagMachine;
   readonly #stateTransfer: StateTransfer;
-  readonly #synchroniser: MissingRecords<Ref>;
+  readonly #synchroniser: BlockSynchroniser<Ref>;
 
   constructor(deps: {
     readonly config: DagConfig;
     readonly verifier: Verifier;
     readonly dag: DagMachine;
     readonly stateTransfer: StateTransfer;
-    readonly gaps: MissingRecords<Ref>;
+    readonly synchroniser: BlockSynchroniser<Ref>;
   }) {
     this.#context = deps;
     this.#dag = deps.dag;
     this.#stateTransfer = deps.stateTransfer;
-    this.#synchroniser = deps.gaps;
+    this.#synchroniser = deps.synchroniser;
   }
 
   /** Returns the block that a header names; `undefined` unless `author` signed it. */
-  refOf(signed: SignedHeader | undefined, author: Author): Ref | undefined {
+  verifiedRef(signed: SignedHeader | undefined, author: Author): Ref | undefined {
     if (signed === undefined) return undefined;
     const verified = verifySignedHeader(signed, this.#context.config, this.#context.verifier);
     return verified.ok && verified.value.ref.author === author ? verified.value.ref : undefined;
@@ -68,7 +68,7 @@ export class Intake {
    * Processes a pushed block. A stream carries only its sender's own blocks, each once and in order of rounds. Relayed
    * blocks may arrive after later ones.
    */
-  *pushed(stream: Stream, wire: Uint8Array, isRelayed = false): Generator<IntakeResult> {
+  *onPushed(stream: Stream, wire: Uint8Array, isRelayed = false): Generator<IntakeResult> {
     const verified = verifyBlock(wire, this.#context.config, this.#context.verifier);
     if (!verified.ok) return yield* rejectInvalid(wire, verified.error);
     const block = verified.value;
@@ -78,35 +78,38 @@ export class Intake {
       stream.lastPushedRound = Math.max(stream.lastPushedRound, block.ref.round);
       if (isRepeated) yield fault("REPEATED_ROUND");
     }
-    yield { kind: "input", input: { type: "block", block, from: stream.author, how: "pushed" } };
+    yield {
+      kind: "input",
+      input: { type: "block", block, from: stream.author, delivery: "pushed" },
+    };
     // An honest writer builds on its own last block. One that skips it may have sent a twin to others.
-    const refs = this.#dag.blocks.passedOver(block).slice(0, limits.fetchRefsMax);
+    const refs = this.#dag.blocks.skippedBy(block).slice(0, limits.fetchRefsMax);
     if (refs.length === 0) return;
     assert(
       refs.every(({ round }) => round < block.ref.round),
       "only earlier blocks are skipped",
     );
-    this.#synchroniser.askedAll();
+    this.#synchroniser.onBroadcastRequest();
     yield { kind: "seen", refs };
   }
 
   /**
    * Handles a peer's report of blocks that their author does not build on. Replies with a twin of one, if any is known.
    */
-  *seen(refs: readonly Ref[]): Generator<IntakeResult> {
-    const wires = refs.flatMap((ref) => this.#dag.blocks.rivalOf(ref)?.wire ?? []).slice(0, 1);
+  *onSeen(refs: readonly Ref[]): Generator<IntakeResult> {
+    const wires = refs.flatMap((ref) => this.#dag.blocks.twinOf(ref)?.wire ?? []).slice(0, 1);
     if (wires.length > 0) yield { kind: "reply", wires };
   }
 
   /** Processes the response to a fetch. An unwanted block costs only a hash; an invalid one ends the processing. */
-  *fetched(peer: Author, wires: readonly Uint8Array[]): Generator<IntakeResult> {
-    if (!this.#synchroniser.takeOwed(peer)) return yield fault("NOT_ASKED");
+  *onFetched(peer: Author, wires: readonly Uint8Array[]): Generator<IntakeResult> {
+    if (!this.#synchroniser.settleRequest(peer)) return yield fault("NOT_ASKED");
     for (const wire of wires) {
       const claimed = claimedRef(wire);
       const isUseful =
         claimed === undefined ||
         this.#dag.admission.isWanted(claimed) ||
-        this.#dag.blocks.rivalOf(claimed) !== undefined;
+        this.#dag.blocks.twinOf(claimed) !== undefined;
       if (!isUseful) {
         yield { kind: "dropped", code: "NOT_WANTED" };
         continue;
@@ -121,43 +124,43 @@ export class Intake {
       else
         yield {
           kind: "input",
-          input: { type: "block", block: verified.value, from: peer, how: "fetched" },
+          input: { type: "block", block: verified.value, from: peer, delivery: "fetched" },
         };
     }
   }
 
   /** Drops an unwanted block, unless it proves that its author equivocated. */
   #onUnwanted(block: VerifiedBlock): IntakeResult {
-    const twin = this.#dag.blocks.rivalOf(block.ref);
+    const twin = this.#dag.blocks.twinOf(block.ref);
     if (twin === undefined) return { kind: "dropped", code: "NOT_WANTED" };
     const { author, round } = block.ref;
     const { epoch } = this.#context.config;
     const twins = { author, epoch, round, first: twin.signed, second: block.signed };
-    return { kind: "misbehaviour", proof: equivocationOf(twins) };
+    return { kind: "misbehaviour", proof: proveEquivocation(twins) };
   }
 
   /** Processes the response to a state-transfer request. */
-  *range(peer: Author, range: CommitRange, monotonicMs: number): Generator<IntakeResult> {
-    if (!this.#stateTransfer.takeOwed(peer)) return yield fault("NOT_ASKED");
+  *onRange(peer: Author, range: CommitRange, monotonicMs: number): Generator<IntakeResult> {
+    if (!this.#stateTransfer.settleRequest(peer)) return yield fault("NOT_ASKED");
     const last = this.#dag.lastCommit;
     const commits = range.commits.filter(({ commit }) => commit.index > last.index);
     // The response is empty, or this host has made its commits in the meantime.
-    if (commits.length === 0) return this.#stateTransfer.answered(peer, last.index);
+    if (commits.length === 0) return this.#stateTransfer.onResponse(peer, last.index);
     const verified = verifyCommitRange({ ...range, commits }, last, this.#context);
     if (!verified.ok) {
-      this.#stateTransfer.answered(peer, last.index);
+      this.#stateTransfer.onResponse(peer, last.index);
       return yield fault(verified.error.code, verified.error.detail);
     }
     // Tips that were dropped while this host lagged are requested from now on.
-    this.#synchroniser.lookAgain();
+    this.#synchroniser.scheduleCheck();
     yield { kind: "input", input: { type: "certified", ...verified.value } };
     assert(this.#dag.lastCommit.index >= last.index, "state transfer never shortens the order");
-    this.#stateTransfer.answered(peer, this.#dag.lastCommit.index, monotonicMs);
+    this.#stateTransfer.onResponse(peer, this.#dag.lastCommit.index, monotonicMs);
   }
 }
 
 function* rejectInvalid(wire: Uint8Array, error: InvalidBlock): Generator<IntakeResult> {
-  const proof = invalidBlockOf(wire, error);
+  const proof = proveInvalidBlock(wire, error);
   if (proof !== undefined) yield { kind: "misbehaviour", proof };
   yield fault(error.code, error.detail);
 }

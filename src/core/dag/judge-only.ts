@@ -1,10 +1,10 @@
-import { type Algorithm, judgingOnly, type Misbehaviour } from "../consensus/index.ts";
-import { dagWith } from "./configure.ts";
+import { type Algorithm, judgeOnlyProtocol, type Misbehaviour } from "../consensus/index.ts";
+import { createDagAlgorithm } from "./configure.ts";
 import { type DagMisbehaviour, dagMisbehaviours, judgeDag } from "./misbehaviour.ts";
 
 /** The DAG for programs that verify certificates and proofs of misbehaviour, but do not take part in consensus. */
-export const dagForJudges: Algorithm = dagWith(dagMisbehaviours, (configured, config) =>
-  judgingOnly(configured, (proof: Misbehaviour, verifier) =>
+export const dagForJudges: Algorithm = createDagAlgorithm(dagMisbehaviours, (configured, config) =>
+  judgeOnlyProtocol(configured, (proof: Misbehaviour, verifier) =>
     judgeDag(proof as DagMisbehaviour, { config, verifier }),
   ),
 );

@@ -3,24 +3,24 @@ import { type Ref, refKey, type VerifiedBlock } from "./block.ts";
 import type { Entry } from "./entry.ts";
 import type { Graph } from "./graph.ts";
 import type { Ordering } from "./ordering.ts";
-import type { WaitingRoom } from "./waiting-room.ts";
+import type { SuspendedBlocks } from "./waiting-room.ts";
 
 /** Queries on the blocks in memory, for peers and for this host. */
 export class KnownBlocks {
   readonly #self: Author | undefined;
   readonly #graph: Graph<Entry>;
-  readonly #suspended: WaitingRoom;
+  readonly #suspended: SuspendedBlocks;
   readonly #ordering: Ordering;
 
   constructor(deps: {
     readonly self: Author | undefined;
     readonly graph: Graph<Entry>;
-    readonly waiting: WaitingRoom;
+    readonly suspended: SuspendedBlocks;
     readonly ordering: Ordering;
   }) {
     this.#self = deps.self;
     this.#graph = deps.graph;
-    this.#suspended = deps.waiting;
+    this.#suspended = deps.suspended;
     this.#ordering = deps.ordering;
   }
 
@@ -63,7 +63,7 @@ export class KnownBlocks {
   }
 
   /** Returns a twin: another block of the same slot. */
-  rivalOf({ round, author, digest }: Ref): VerifiedBlock | undefined {
+  twinOf({ round, author, digest }: Ref): VerifiedBlock | undefined {
     return this.#graph.atSlot(round, author).find(({ ref }) => ref.digest !== digest)?.block;
   }
 
@@ -71,7 +71,7 @@ export class KnownBlocks {
    * Returns the earlier blocks of the author on which its new block should build and does not. A block that was not
    * admitted proves nothing. Only rounds in the graph are searched, whatever rounds the block names.
    */
-  passedOver({ ref, header }: VerifiedBlock): Ref[] {
+  skippedBy({ ref, header }: VerifiedBlock): Ref[] {
     const key = refKey(ref);
     if (this.#graph.get(key) === undefined && !this.#suspended.has(key)) return [];
     assert(header.parents[0]?.author === ref.author, "the first parent is the author's own");

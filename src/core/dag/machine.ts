@@ -5,15 +5,15 @@ import { type DagConfig, type Ref, refKey, type VerifiedBlock } from "./block.ts
 import type { CertifiedCommit, CertifiedRange } from "./commit-range.ts";
 import { type CommitCertificate, CommitVotes } from "./commit-votes.ts";
 import type { DagEffect, DagInput, DagSizes } from "./effects.ts";
-import { type Entry, entryOf } from "./entry.ts";
+import { createEntry, type Entry } from "./entry.ts";
 import { Graph } from "./graph.ts";
 import { KnownBlocks } from "./known-blocks.ts";
 import type { DagOptions, DagRecovery } from "./options.ts";
 import { Ordering, type OrderingOutcome } from "./ordering.ts";
-import { LeaderPatience, RoundClock } from "./pacing.ts";
+import { LeaderWaitPolicy, RoundClock } from "./pacing.ts";
 import { Proposer } from "./proposer.ts";
 import { Tips } from "./tips.ts";
-import { WaitingRoom } from "./waiting-room.ts";
+import { SuspendedBlocks } from "./waiting-room.ts";
 
 /** Interval at which a writer that needs a round requests one, milliseconds. */
 const stuckMs = 250;
@@ -31,10 +31,10 @@ export class DagMachine {
   readonly #config: DagConfig;
   readonly #self: Author | undefined;
   readonly #graph = new Graph<Entry>();
-  readonly #suspended: WaitingRoom;
+  readonly #suspended: SuspendedBlocks;
   readonly #time = new MonotonicClock();
   readonly #clock: RoundClock;
-  readonly #leaderWait: LeaderPatience;
+  readonly #leaderWait: LeaderWaitPolicy;
   readonly #votes: CommitVotes;
   readonly #queue = new PayloadQueue();
   readonly #ordering: Ordering;
@@ -56,15 +56,15 @@ export class DagMachine {
     assert(config.keys.length === config.rule.n, "the rule fits the committee");
     this.#config = config;
     this.#self = signer?.author;
-    this.#suspended = new WaitingRoom(config.rule.n, (ref) => this.#tips.remember(ref));
+    this.#suspended = new SuspendedBlocks(config.rule.n, (ref) => this.#tips.remember(ref));
     this.#clock = new RoundClock(config.rule.parentQuorum);
-    this.#leaderWait = new LeaderPatience(config.rule.n, config.rule.f + config.rule.c);
+    this.#leaderWait = new LeaderWaitPolicy(config.rule.n, config.rule.f + config.rule.c);
     this.#votes = new CommitVotes(config.rule.n, config.rule.f + 1);
     this.#ordering = new Ordering(config, this.#graph, this.#votes);
     this.admission = new Admission({
       n: config.rule.n,
       graph: this.#graph,
-      waiting: this.#suspended,
+      suspended: this.#suspended,
       tips: this.#tips,
       clock: this.#clock,
       votes: this.#votes,
@@ -73,7 +73,7 @@ export class DagMachine {
     this.blocks = new KnownBlocks({
       self: this.#self,
       graph: this.#graph,
-      waiting: this.#suspended,
+      suspended: this.#suspended,
       ordering: this.#ordering,
     });
     const deps = {
@@ -81,7 +81,7 @@ export class DagMachine {
       pacing,
       graph: this.#graph,
       clock: this.#clock,
-      absence: this.#leaderWait,
+      leaderWait: this.#leaderWait,
       queue: this.#queue,
     };
     this.#proposer = signer && new Proposer({ ...deps, signer }, recovery);
@@ -135,7 +135,7 @@ export class DagMachine {
   get sizes(): DagSizes {
     return {
       graph: this.#graph.size,
-      waiting: this.#suspended.size,
+      suspended: this.#suspended.size,
       fullness: this.#suspended.fullness,
       pendingBytes: this.#queue.bytes,
       votes: this.#votes.size,
@@ -189,7 +189,7 @@ export class DagMachine {
       case "standing":
         // The unordered payload of a pardoned writer justifies a round again.
         this.#ordering.reopen(this.#proposer?.setConvicted(input.corrupt) ?? new Set());
-        return this.#leaderWait.shun(input.shunned);
+        return this.#leaderWait.suspect(input.shunned);
       case "resume":
         return this.#proposer?.resume(input.minRound);
       case "suspend":
@@ -209,13 +209,13 @@ export class DagMachine {
 
   /** Reads the votes in a block, then accepts or drops it (§4). */
   #onBlock(
-    { block, from, how: delivery }: Extract<DagInput, { type: "block" }>,
+    { block, from, delivery }: Extract<DagInput, { type: "block" }>,
     monotonicMs: number,
   ): void {
     // Votes are read before any drop, else lag would go unnoticed (pitfall 18).
     this.#votes.observe(block);
     this.#detectAmnesia(block.ref);
-    const { code, rival: twin } = this.admission.judge(block, delivery);
+    const { code, twin } = this.admission.judge(block, delivery);
     assert(
       (code === "TWIN_PUSHED") === (twin !== undefined),
       "a refused twin has a conflicting block",
@@ -225,7 +225,7 @@ export class DagMachine {
     this.#effects.push({ type: "dropped", code, from });
     const refusedParent = code === "ON_REFUSED" ? block.header.parents[0] : undefined;
     if (code === "TWIN_PUSHED" || refusedParent !== undefined)
-      this.#suspended.refuse({ ref: block.ref, upon: refusedParent });
+      this.#suspended.refuse({ ref: block.ref, refusedParent });
     if (code !== "COMMIT_LAG" && code !== "FAR_FUTURE") return;
     this.#tips.remember(block.ref);
   }
@@ -265,7 +265,7 @@ export class DagMachine {
       if (this.#graph.get(key) !== undefined || block.ref.round <= this.horizon) continue;
       const missing = block.header.parents.filter((parent) => this.admission.isMissing(parent));
       if (missing.length > 0) {
-        const newlyMissing = this.#suspended.park(block, missing);
+        const newlyMissing = this.#suspended.suspend(block, missing);
         if (newlyMissing.length > 0)
           this.#effects.push({ type: "missing", refs: newlyMissing, from });
         continue;
@@ -280,16 +280,16 @@ export class DagMachine {
     const { ref } = block;
     const [twin] = this.#graph.atSlot(ref.round, ref.author);
     if (twin !== undefined) this.#reportTwins(twin.block, block);
-    const entry = entryOf(block, submissions);
+    const entry = createEntry(block, submissions);
     assert(!this.#suspended.has(entry.key), "a block in the graph is not suspended");
     this.#graph.add(entry);
     // One of this host's blocks that it lost with its disk, and got back from others.
     if (ref.author === this.#self) this.#proposer?.learnOwn(ref);
     // Payload of a Byzantine writer justifies no round. That of a first twin does: the other twin is not known yet.
-    const isByzantine = twin !== undefined || this.#proposer?.isCorrupt(ref.author) === true;
+    const isByzantine = twin !== undefined || this.#proposer?.isConvicted(ref.author) === true;
     this.#ordering.trackPayload(entry, !isByzantine);
     this.#hasGrown = true;
-    this.#leaderWait.came(ref.author, this.#clock.lateness(ref.round, monotonicMs));
+    this.#leaderWait.onBlock(ref.author, this.#clock.lateness(ref.round, monotonicMs));
     this.#clock.observe(ref.round, ref.author, monotonicMs);
     return entry;
   }
@@ -359,9 +359,9 @@ export class DagMachine {
     // A single writer is its own quorum: it continues until nothing is left to order.
     while (this.#ordering.violation === undefined) {
       const isWanted = this.wantsRound;
-      const { owesVote, decidedRound } = this.#ordering;
+      const { hasPendingVote, decidedRound } = this.#ordering;
       const proposal = proposer.next(
-        { isWanted, owesVote, decidedRound, votes: () => this.#ordering.takeVotes() },
+        { isWanted, hasPendingVote, decidedRound, votes: () => this.#ordering.takeVotes() },
         now,
       );
       if (proposal === undefined) return;

@@ -45,7 +45,7 @@ export interface SignedInvalidBlock {
 export type DagMisbehaviour = Equivocation | SignedInvalidBlock;
 
 /** Builds the proof against the author of two different headers for one slot. */
-export function equivocationOf(twins: {
+export function proveEquivocation(twins: {
   readonly author: Author;
   readonly epoch: number;
   readonly round: number;
@@ -69,7 +69,7 @@ export function equivocationOf(twins: {
 }
 
 /** Builds the proof against the author of an invalid block; `undefined` if the fault proves nothing about it. */
-export function invalidBlockOf(
+export function proveInvalidBlock(
   wire: Uint8Array,
   fault: InvalidBlock,
 ): SignedInvalidBlock | undefined {

@@ -6,7 +6,7 @@ import type { CommitVotes } from "./commit-votes.ts";
 import { decideFrom } from "./decide.ts";
 import type { DagEffect } from "./effects.ts";
 import type { Entry } from "./entry.ts";
-import { type Graph, isNextSlot, leadersOf, type SlotPlace } from "./graph.ts";
+import { type Graph, isNextSlot, leadersOf, type SlotPosition } from "./graph.ts";
 import { horizonAfter, linearize, medianTime } from "./linearize.ts";
 
 /** Digests of own commits that are kept, to compare them with those that others vote for. */
@@ -34,7 +34,7 @@ export class Ordering {
   /** Commit index → digest. Bound: the newest `digestsKept` (2000) commits. */
   readonly #digests = new Map<number, Digest>();
   /** The newest decided slot. */
-  #cursor: SlotPlace = { round: 1, rank: -1 };
+  #cursor: SlotPosition = { round: 1, rank: -1 };
   #last: {
     readonly index: number;
     readonly digest: Digest;
@@ -97,7 +97,7 @@ export class Ordering {
   }
 
   /** Whether this host has yet to vote for ordered payload. That justifies a round, after a short delay. */
-  get owesVote(): boolean {
+  get hasPendingVote(): boolean {
     return this.#hasPendingPayloadVote;
   }
 
@@ -243,7 +243,7 @@ export class Ordering {
     this.#effects.push({ type: "violation", detail });
   }
 
-  #slotOf({ leader }: Commit): SlotPlace {
+  #slotOf({ leader }: Commit): SlotPosition {
     const slots = leadersOf(leader.round, this.#config.rule.n, this.#config.leadersPerRound);
     return defined(
       slots.find((slot) => slot.author === leader.author),

@@ -100,7 +100,7 @@ const latenessSlackMs = 40;
  * liveness: once the network is stable, all correct hosts await some common leader. If `ignoredMax` writers are
  * convicted, all others are awaited.
  */
-export class LeaderPatience {
+export class LeaderWaitPolicy {
   readonly #ignoredMax: number;
   /** Index, by ascending lateness, of the slowest writer that can never count as too late. */
   readonly #baselineIndex: number;
@@ -142,13 +142,13 @@ export class LeaderPatience {
   }
 
   /** Sets the writers that this host believes to have failed, the likeliest first. */
-  shun(authors: readonly Author[]): void {
+  suspect(authors: readonly Author[]): void {
     this.#ignored = undefined;
     this.#suspected = authors;
   }
 
   /** Records that a block of `author` arrived `lateMs` after its round had a quorum. */
-  came(author: Author, lateMs: number): void {
+  onBlock(author: Author, lateMs: number): void {
     assert(lateMs >= 0, "no block is late by a negative time");
     const before = this.#lateMs.get(author);
     if (before === undefined) return;

@@ -1,7 +1,7 @@
 import {
-  Allowance,
   type Author,
   assert,
+  KeyedRateLimiter,
   MonotonicClock,
   Prng,
   StepBuilder,
@@ -15,21 +15,21 @@ import {
   type ConsensusRecord,
   type ConsensusStep,
   type ConsensusVitals,
-  FirstGreetings,
   type LogRecord,
   type ParticipantParts,
   type RecordName,
+  StartupHandshakes,
 } from "../consensus/index.ts";
-import { Asking } from "./asking.ts";
+import { PeerRequests } from "./asking.ts";
 import type { DagConfig, Ref } from "./block.ts";
 import { DagCertificate } from "./certificate.ts";
 import { CrashRecovery } from "./crash-recovery.ts";
 import type { DagEffect, DagInput } from "./effects.ts";
-import { helloOf } from "./hello.ts";
+import { createHello } from "./hello.ts";
 import { Intake, type IntakeResult, type Stream } from "./intake.ts";
 import { DagMachine } from "./machine.ts";
 import { type DagMessage, decodeDagMessage, encodeDagMessage, isDagMessage } from "./messages.ts";
-import { equivocationOf } from "./misbehaviour.ts";
+import { proveEquivocation } from "./misbehaviour.ts";
 import { headersValue } from "./outline.ts";
 import { blockOf, blockRecord, commitOf, commitRecord, nameOf } from "./records.ts";
 import { vitalsOf } from "./vitals.ts";
@@ -38,7 +38,7 @@ type Frame = Extract<ConsensusInput, { type: "message" }>;
 type Hello = Extract<DagMessage, { type: "hello" }>;
 
 /** Rate limit per peer for small requests: each costs this host a response, or a round. */
-const smallRequestRate = { everyMs: 50, atOnce: 32 };
+const smallRequestRate = { everyMs: 50, burst: 32 };
 /** Bound: these three message types. */
 const smallRequestTypes: ReadonlySet<string> = new Set(["nudge", "seen", "inventory-wanted"]);
 
@@ -51,13 +51,13 @@ export class DagParticipant implements Consensus {
   readonly #self: Author;
   readonly #dag: DagMachine;
   readonly #time = new MonotonicClock();
-  readonly #requests: Asking;
+  readonly #requests: PeerRequests;
   readonly #crashRecovery: CrashRecovery;
   readonly #intake: Intake;
   /** Bound: one per writer; a lost or refused link removes it. */
   readonly #streams = new Map<Author, Stream>();
-  readonly #requestLimiter = new Allowance<Author>(smallRequestRate);
-  readonly #handshakes: FirstGreetings;
+  readonly #requestLimiter = new KeyedRateLimiter<Author>(smallRequestRate);
+  readonly #handshakes: StartupHandshakes;
   /** Whether this host is only waiting for handshakes. It accepts submissions meanwhile. */
   #isAwaitingHandshakes = false;
   #certifiedIndex = 0;
@@ -84,16 +84,16 @@ export class DagParticipant implements Consensus {
         maySign: deps.maySign && !hasLeft,
       },
     });
-    this.#requests = new Asking(new Prng(seed), deps.onItsWayMs);
+    this.#requests = new PeerRequests(new Prng(seed), deps.onItsWayMs);
     this.#crashRecovery = new CrashRecovery(config.rule.parentQuorum, !deps.maySign);
-    this.#handshakes = new FirstGreetings(config.keys.length, config.rule.parentQuorum);
-    const { stateTransfer, gaps: synchroniser } = this.#requests;
+    this.#handshakes = new StartupHandshakes(config.keys.length, config.rule.parentQuorum);
+    const { stateTransfer, synchroniser } = this.#requests;
     this.#intake = new Intake({
       config,
       verifier,
       dag: this.#dag,
       stateTransfer,
-      gaps: synchroniser,
+      synchroniser,
     });
   }
 
@@ -105,14 +105,14 @@ export class DagParticipant implements Consensus {
   }
 
   get isCurrent(): boolean {
-    return !this.#crashRecovery.isOpen && !this.#dag.isPaused;
+    return !this.#crashRecovery.isRecovering && !this.#dag.isPaused;
   }
 
   get vitals(): ConsensusVitals {
     return vitalsOf({
       n: this.#config.keys.length,
       dag: this.#dag,
-      asking: this.#requests,
+      requests: this.#requests,
       crashRecovery: this.#crashRecovery,
       isPaused: this.#dag.isPaused && !this.#isAwaitingHandshakes,
     });
@@ -161,7 +161,10 @@ export class DagParticipant implements Consensus {
   #assertInvariants(): void {
     const { isSigning } = this.#dag;
     assert(!isSigning || !this.#hasLeft, "a writer that left signs nothing");
-    assert(!isSigning || !this.#crashRecovery.isOpen, "nothing is signed during crash recovery");
+    assert(
+      !isSigning || !this.#crashRecovery.isRecovering,
+      "nothing is signed during crash recovery",
+    );
     assert(!this.#hasSigned || !this.#dag.isPaused, "a writer pauses only before it signs");
     const certified = this.#dag.certified?.index ?? 0;
     assert(this.#certifiedIndex === certified, "the newest certificate is reported");
@@ -206,7 +209,7 @@ export class DagParticipant implements Consensus {
   /** Peers that have completed the handshake. */
   get #reachable(): ReadonlySet<Author> {
     const authors = new Set<Author>();
-    for (const { isGreeted: hasHandshake, author } of this.#streams.values())
+    for (const { hasHandshake, author } of this.#streams.values())
       if (hasHandshake) authors.add(author);
     return authors;
   }
@@ -229,9 +232,9 @@ export class DagParticipant implements Consensus {
   }
 
   #sendHello(peer: Author): void {
-    const hello = helloOf(this.#dag, this.#config, { self: this.#self, peer });
+    const hello = createHello(this.#dag, this.#config, { self: this.#self, peer });
     const { fromRound } = hello;
-    this.#streams.set(peer, { author: peer, isGreeted: false, lastPushedRound: fromRound });
+    this.#streams.set(peer, { author: peer, hasHandshake: false, lastPushedRound: fromRound });
     this.#send(peer, hello);
   }
 
@@ -241,12 +244,12 @@ export class DagParticipant implements Consensus {
     const message = decodeDagMessage(frame);
     if (!message.ok) return this.#fault(peer, message.error.code, message.error.detail);
     const { type } = message.value;
-    if (!stream.isGreeted && type !== "hello") return this.#fault(peer, "NO_HELLO");
+    if (!stream.hasHandshake && type !== "hello") return this.#fault(peer, "NO_HELLO");
     this.#step.effects.push({ type: "heard", peer });
     if (smallRequestTypes.has(type) && !this.#requestLimiter.take(peer, this.#time.read(nowMs)))
       return this.#dropped(peer, "TOO_OFTEN");
     if (isRelayed && message.value.type === "block")
-      return this.#applyAll(peer, this.#intake.pushed(stream, message.value.wire, true), nowMs);
+      return this.#applyAll(peer, this.#intake.onPushed(stream, message.value.wire, true), nowMs);
     this.#onMessage(stream, message.value, nowMs);
   }
 
@@ -256,7 +259,7 @@ export class DagParticipant implements Consensus {
       case "hello":
         return this.#onHello(stream, message, nowMs);
       case "block":
-        return this.#applyAll(peer, this.#intake.pushed(stream, message.wire), nowMs);
+        return this.#applyAll(peer, this.#intake.onPushed(stream, message.wire), nowMs);
       case "fetch":
         return void this.#step.effects.push({
           type: "serve-records",
@@ -264,20 +267,20 @@ export class DagParticipant implements Consensus {
           names: message.refs.map(nameOf),
         });
       case "blocks":
-        return this.#applyAll(peer, this.#intake.fetched(peer, message.wires), nowMs);
+        return this.#applyAll(peer, this.#intake.onFetched(peer, message.wires), nowMs);
       case "nudge":
         return this.#stepDag({ type: "nudge" }, nowMs);
       case "seen":
-        return this.#applyAll(peer, this.#intake.seen(message.refs), nowMs);
+        return this.#applyAll(peer, this.#intake.onSeen(message.refs), nowMs);
       case "inventory-wanted":
         return this.#sendInventory(peer, message.fromRound, nowMs);
       case "inventory":
-        if (!this.#requests.antiEntropy.answered(peer)) return this.#fault(peer, "NOT_ASKED");
+        if (!this.#requests.antiEntropy.onResponse(peer)) return this.#fault(peer, "NOT_ASKED");
         return this.#stepDag({ type: "inventory", refs: message.refs, from: peer }, nowMs);
       case "sync":
         return void this.#step.effects.push({ type: "serve-range", peer, after: message.after });
       case "range": {
-        const results = this.#intake.range(peer, message.range, this.#time.read(nowMs));
+        const results = this.#intake.onRange(peer, message.range, this.#time.read(nowMs));
         return this.#applyAll(peer, results, nowMs);
       }
       default:
@@ -286,7 +289,7 @@ export class DagParticipant implements Consensus {
   }
 
   #sendInventory(peer: Author, fromRound: number, nowMs: number): void {
-    if (this.#requests.antiEntropy.mayTell(peer, this.#time.read(nowMs)))
+    if (this.#requests.antiEntropy.mayRespond(peer, this.#time.read(nowMs)))
       this.#send(peer, { type: "inventory", refs: this.#dag.blocks.inventory(fromRound) });
   }
 
@@ -297,12 +300,12 @@ export class DagParticipant implements Consensus {
       const code = hello.group === group ? "OTHER_EPOCH" : "WRONG_GROUP";
       return void this.#step.effects.push({ type: "disconnect", peer, code });
     }
-    if (stream.isGreeted) return this.#fault(peer, "SECOND_HELLO");
-    stream.isGreeted = true;
-    this.#requests.gaps.lookAgain();
+    if (stream.hasHandshake) return this.#fault(peer, "SECOND_HELLO");
+    stream.hasHandshake = true;
+    this.#requests.synchroniser.scheduleCheck();
     this.#requests.stateTransfer.hint(peer, hello.lastCommit);
     this.#checkOwnBlocks(peer, hello, nowMs);
-    this.#handshakes.hear(peer);
+    this.#handshakes.onHandshake(peer);
     this.#updatePause(nowMs);
     for (const { wire } of this.#dag.blocks.ownAbove(hello.fromRound))
       this.#send(peer, { type: "block", wire });
@@ -326,12 +329,16 @@ export class DagParticipant implements Consensus {
 
   /** Learns from a hello which blocks this host has signed. Starts crash recovery if it forgot some (`dag.md` §12). */
   #checkOwnBlocks(peer: Author, hello: Hello, nowMs: number): void {
-    const mine = this.#intake.refOf(hello.newestOfYou, this.#self);
-    const theirs = this.#intake.refOf(hello.newestOfMe, peer);
+    const mine = this.#intake.verifiedRef(hello.newestOfYou, this.#self);
+    const theirs = this.#intake.verifiedRef(hello.newestOfMe, peer);
     this.#crashRecovery.claim(peer, { mine, theirs });
-    if (mine === undefined || mine.round <= this.#dag.signedRound || this.#crashRecovery.isOpen)
+    if (
+      mine === undefined ||
+      mine.round <= this.#dag.signedRound ||
+      this.#crashRecovery.isRecovering
+    )
       return;
-    this.#crashRecovery.reopen();
+    this.#crashRecovery.restart();
     this.#stepDag({ type: "suspend" }, nowMs);
   }
 
@@ -348,8 +355,8 @@ export class DagParticipant implements Consensus {
   }
 
   #sendRequests(monotonicMs: number): void {
-    const due = this.#requests.look(this.#dag, this.#reachable, monotonicMs);
-    for (const { peer, message } of due.questions) this.#send(peer, message);
+    const due = this.#requests.poll(this.#dag, this.#reachable, monotonicMs);
+    for (const { peer, message } of due.requests) this.#send(peer, message);
     for (const atMs of due.wakesAtMs)
       if (Number.isFinite(atMs))
         this.#step.effects.push({ type: "wake", atMs: this.#time.toCaller(atMs) });
@@ -387,9 +394,9 @@ export class DagParticipant implements Consensus {
       case "broadcast":
         return this.#broadcast({ type: "block", wire: effect.block.wire });
       case "missing":
-        return this.#requests.gaps.named(effect.refs, effect.from);
+        return this.#requests.synchroniser.onReferenced(effect.refs, effect.from);
       case "equivocation": {
-        const proof = equivocationOf({ ...effect, epoch: this.#config.epoch });
+        const proof = proveEquivocation({ ...effect, epoch: this.#config.epoch });
         return void this.#step.effects.push({ type: "misbehaviour", proof });
       }
       case "dropped":
@@ -397,7 +404,7 @@ export class DagParticipant implements Consensus {
       case "needs-round":
         return this.#broadcast({ type: "nudge" });
       case "amnesia":
-        return this.#crashRecovery.reopen();
+        return this.#crashRecovery.restart();
       default:
         return unreachable(effect);
     }

@@ -17,7 +17,7 @@ import {
 } from "./block.ts";
 import type { Entry } from "./entry.ts";
 import { type Graph, leadersOf } from "./graph.ts";
-import { JoinBudget, type LeaderPatience, type RoundClock } from "./pacing.ts";
+import { JoinBudget, type LeaderWaitPolicy, type RoundClock } from "./pacing.ts";
 
 /** Signs the blocks of this writer. Only {@link Proposer} calls it. */
 export interface DagSigner {
@@ -43,13 +43,13 @@ const pauseMs = 60_000;
 /** How long a pending commit vote waits for a block with payload to carry it, milliseconds. */
 const voteDelayMs = 20;
 
-export interface ProposerParts {
+export interface ProposerDeps {
   readonly config: DagConfig;
   readonly pacing: Pacing;
   readonly signer: DagSigner;
   readonly graph: Graph<Entry>;
   readonly clock: RoundClock;
-  readonly absence: LeaderPatience;
+  readonly leaderWait: LeaderWaitPolicy;
   readonly queue: PayloadQueue;
 }
 
@@ -66,7 +66,7 @@ export type Proposal =
 
 /** Decides when this writer proposes a block and on which parents, and never signs a round twice (`dag.md` §6, §12). */
 export class Proposer {
-  readonly #deps: ProposerParts;
+  readonly #deps: ProposerDeps;
   /**
    * Writers proven to be Byzantine. This host references their blocks only if it lacks a parent quorum without them.
    * Bound: the writers.
@@ -88,7 +88,7 @@ export class Proposer {
   readonly #joins = new JoinBudget();
 
   constructor(
-    deps: ProposerParts,
+    deps: ProposerDeps,
     recovered: { readonly signedRound: number; readonly maySign: boolean },
   ) {
     assert(deps.signer.author < deps.config.rule.n, "a proposer is a writer of the committee");
@@ -129,11 +129,11 @@ export class Proposer {
   setConvicted(convicted: ReadonlySet<Author>): ReadonlySet<Author> {
     const pardoned = [...this.#convicted].filter((author) => !convicted.has(author));
     this.#convicted = convicted;
-    this.#deps.absence.convict(convicted);
+    this.#deps.leaderWait.convict(convicted);
     return new Set(pardoned);
   }
 
-  isCorrupt(author: Author): boolean {
+  isConvicted(author: Author): boolean {
     return this.#convicted.has(author);
   }
 
@@ -185,7 +185,7 @@ export class Proposer {
   next(
     state: {
       readonly isWanted: boolean;
-      readonly owesVote: boolean;
+      readonly hasPendingVote: boolean;
       /** Round of the newest decided slot. */
       readonly decidedRound: number;
       readonly votes: () => readonly CommitVote[];
@@ -206,7 +206,7 @@ export class Proposer {
 
   /** What a block of the current round waits for, if anything; `idle` if no block is needed. */
   #waitReason(
-    state: { readonly isWanted: boolean; readonly owesVote: boolean },
+    state: { readonly isWanted: boolean; readonly hasPendingVote: boolean },
     monotonicMs: number,
   ): "idle" | { readonly kind: "wait"; readonly untilMs: number } | undefined {
     const { clock } = this.#deps;
@@ -262,7 +262,7 @@ export class Proposer {
   /** Reports a leader that skipped a round, unless its last block is so old that it may be offline or catching up. */
   #missed(author: Author, round: number): void {
     const newest = this.#deps.graph.newestOf(author, Number.POSITIVE_INFINITY)?.ref.round ?? 0;
-    if (round - newest <= skippedRoundsMax) this.#deps.absence.missed(author, round);
+    if (round - newest <= skippedRoundsMax) this.#deps.leaderWait.missed(author, round);
   }
 
   /** Whether a parent quorum is linked, so that others will build on the next block. */
@@ -275,10 +275,10 @@ export class Proposer {
    * payload may carry it at no cost.
    */
   #voteDueMs(
-    state: { readonly isWanted: boolean; readonly owesVote: boolean },
+    state: { readonly isWanted: boolean; readonly hasPendingVote: boolean },
     monotonicMs: number,
   ): number {
-    if (!state.owesVote) this.#votePendingSinceMs = undefined;
+    if (!state.hasPendingVote) this.#votePendingSinceMs = undefined;
     else this.#votePendingSinceMs ??= monotonicMs;
     return this.#votePendingSinceMs === undefined
       ? Number.POSITIVE_INFINITY
@@ -288,7 +288,7 @@ export class Proposer {
   /** Awaited leaders that have no block in `round` yet. */
   #missingLeaders(round: number): Author[] {
     if (round < 1) return [];
-    const { config, graph, absence: leaderWait, signer } = this.#deps;
+    const { config, graph, leaderWait, signer } = this.#deps;
     const leaders = leadersOf(round, config.rule.n, config.leadersPerRound);
     const authors = leaders.map(({ author }) => author);
     return authors.filter((author) => {

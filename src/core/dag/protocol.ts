@@ -25,7 +25,7 @@ import {
   type RangeCommit,
   verifyCommitRange,
 } from "./commit-range.ts";
-import { dagWith } from "./configure.ts";
+import { createDagAlgorithm } from "./configure.ts";
 import { encodeDagMessage } from "./messages.ts";
 import { type DagMisbehaviour, dagMisbehaviours, judgeDag } from "./misbehaviour.ts";
 import { outlineValue } from "./outline.ts";
@@ -41,7 +41,7 @@ import {
 } from "./records.ts";
 
 /** The default algorithm: an uncertified DAG of blocks, whose references count as votes. */
-export const dag: Algorithm = dagWith(
+export const dag: Algorithm = createDagAlgorithm(
   dagMisbehaviours,
   (configured, config) => new DagProtocol(configured, config) as unknown as Protocol,
 );

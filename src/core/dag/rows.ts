@@ -197,7 +197,7 @@ export function defaultRule(n: number): { readonly name: RuleName; readonly budg
  * Returns the rule of a group that split off. Unlike {@link commitRule}, it allows two or three writers, which tolerate
  * no fault: they stop when one fails, and stay safe while all are honest.
  */
-export function fractionRule(n: number): Result<CommitRule> {
+export function splitGroupRule(n: number): Result<CommitRule> {
   const rule = checkRule(variants.three({ n, f: faultsTolerated(n), c: 0, k: 0 }));
   assert(rule.ok, "THREE is sound for any number of writers");
   return rule;

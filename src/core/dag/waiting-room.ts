@@ -1,12 +1,12 @@
 import { type Author, assert, limits } from "../base/index.ts";
 import { type Ref, refKey, type VerifiedBlock } from "./block.ts";
 import { Inventories } from "./inventories.ts";
-import { type Waiting, WaitingShares } from "./waiting-shares.ts";
+import { type SuspendedBlock, SuspensionQuotas } from "./waiting-shares.ts";
 
 /** A refused block: a twin, or a descendant of a refused block by the same author (`refusedParent`). */
-export interface Refused {
+export interface RefusedBlock {
   readonly ref: Ref;
-  readonly upon: Ref | undefined;
+  readonly refusedParent: Ref | undefined;
 }
 
 /** Missing parents requested at a time on behalf of one author. */
@@ -19,23 +19,23 @@ const missingMax = 4 * limits.fetchRefsMax;
  * its author cannot push it out. A full quota evicts its highest rounds first: they depend on the lower ones, so the
  * history of an honest writer always makes progress from below.
  */
-export class WaitingRoom {
+export class SuspendedBlocks {
   /**
    * Bound: `suspendedBlocksMax` + 8*n* blocks, and `suspendedBytesMax` + *n* full payloads, per charged writer; the
    * highest rounds are evicted.
    */
-  readonly #blocks = new Map<string, Waiting>();
+  readonly #blocks = new Map<string, SuspendedBlock>();
   /** Missing parent → blocks that reference it. Bound: at most *n* missing parents per suspended block. */
   readonly #dependants = new Map<string, { readonly ref: Ref; readonly keys: Set<string> }>();
   readonly #inventories = new Inventories();
-  readonly #quotas: WaitingShares;
+  readonly #quotas: SuspensionQuotas;
   /** The suspended blocks by round and author. Bound: as `#blocks`. */
-  readonly #slots = new Map<string, Set<Waiting>>();
+  readonly #slots = new Map<string, Set<SuspendedBlock>>();
   /**
    * Author → its refused blocks and their descendants, oldest first. Bound: `suspendedBlocksMax` per author; the oldest
    * is evicted, and the horizon removes them.
    */
-  readonly #refused = new Map<Author, Map<string, Refused>>();
+  readonly #refused = new Map<Author, Map<string, RefusedBlock>>();
   readonly #onEvicted: (ref: Ref) => void;
 
   /**
@@ -45,7 +45,7 @@ export class WaitingRoom {
   constructor(n: number, onEvicted: (ref: Ref) => void) {
     assert(n > 0, "a committee has writers");
     this.#onEvicted = onEvicted;
-    this.#quotas = new WaitingShares({
+    this.#quotas = new SuspensionQuotas({
       blocks: limits.suspendedBlocksMax + 8 * n,
       bytes: limits.suspendedBytesMax + n * limits.payloadBytesMax,
     });
@@ -112,8 +112,8 @@ export class WaitingRoom {
   }
 
   /** All suspended descendants of a block. */
-  #suspendedDescendants(first: string): Waiting[] {
-    const seen = new Map<string, Waiting>();
+  #suspendedDescendants(first: string): SuspendedBlock[] {
+    const seen = new Map<string, SuspendedBlock>();
     const stack = [first];
     for (let key = stack.pop(); key !== undefined; key = stack.pop()) {
       for (const childKey of this.#dependants.get(key)?.keys ?? []) {
@@ -131,7 +131,7 @@ export class WaitingRoom {
    * Drops all suspended descendants of a refused block, since they can never be completed. Dropping only its children
    * would let the grandchildren request them again, forever.
    */
-  refuse(block: Refused): void {
+  refuse(block: RefusedBlock): void {
     const refused = [block];
     for (let next = refused.pop(); next !== undefined; next = refused.pop()) {
       const { ref } = next;
@@ -140,16 +140,16 @@ export class WaitingRoom {
         const suspended = this.#blocks.get(key);
         if (suspended === undefined) continue;
         this.#evict(suspended);
-        refused.push({ ref: suspended.block.ref, upon: ref });
+        refused.push({ ref: suspended.block.ref, refusedParent: ref });
       }
       assert(!this.#dependants.has(refKey(ref)), "no block waits for a refused one");
     }
     this.#assertInvariants();
   }
 
-  #recordRefused(block: Refused): void {
+  #recordRefused(block: RefusedBlock): void {
     const { ref } = block;
-    const refused = this.#refused.get(ref.author) ?? new Map<string, Refused>();
+    const refused = this.#refused.get(ref.author) ?? new Map<string, RefusedBlock>();
     this.#refused.set(ref.author, refused.set(refKey(ref), block));
     if (refused.size <= limits.suspendedBlocksMax) return;
     assert(
@@ -167,9 +167,9 @@ export class WaitingRoom {
     const refused = this.#refused.get(ref.author);
     let block = refused?.get(refKey(ref));
     if (block === undefined) return false;
-    while (block?.upon !== undefined) {
-      if (!isMissing(block.upon)) return false;
-      block = refused?.get(refKey(block.upon));
+    while (block?.refusedParent !== undefined) {
+      if (!isMissing(block.refusedParent)) return false;
+      block = refused?.get(refKey(block.refusedParent));
     }
     return true;
   }
@@ -178,19 +178,19 @@ export class WaitingRoom {
    * Suspends a block until its `missing` parents arrive, unless no quota can hold it. Returns the parents that no block
    * was waiting for yet: the caller requests them.
    */
-  park(block: VerifiedBlock, missing: readonly Ref[]): Ref[] {
+  suspend(block: VerifiedBlock, missing: readonly Ref[]): Ref[] {
     const key = refKey(block.ref);
     assert(missing.length > 0, "a block with all its parents is not suspended");
     assert(!this.#blocks.has(key), "a block is suspended once");
     const suspended = {
       block,
       key,
-      lacks: new Set(missing.map(refKey)),
+      missingParents: new Set(missing.map(refKey)),
       causes: new Set<Author>(),
     };
     this.#blocks.set(key, suspended);
     const slot = `${block.ref.round}:${block.ref.author}`;
-    this.#slots.set(slot, (this.#slots.get(slot) ?? new Set<Waiting>()).add(suspended));
+    this.#slots.set(slot, (this.#slots.get(slot) ?? new Set<SuspendedBlock>()).add(suspended));
     const newlyMissing: Ref[] = [];
     for (const ref of missing) {
       const parentKey = refKey(ref);
@@ -219,12 +219,12 @@ export class WaitingRoom {
   }
 
   /** Charges a block and its suspended ancestors to `causes`. */
-  #charge(first: Waiting, causes: ReadonlySet<Author>): void {
+  #charge(first: SuspendedBlock, causes: ReadonlySet<Author>): void {
     assert(causes.size > 0, "some writer is charged for every suspended block");
     const stack = [first];
     for (let suspended = stack.pop(); suspended !== undefined; suspended = stack.pop()) {
       if (!this.#quotas.charge(suspended, causes)) continue;
-      for (const parentKey of suspended.lacks) {
+      for (const parentKey of suspended.missingParents) {
         const parent = this.#blocks.get(parentKey);
         if (parent !== undefined) stack.push(parent);
       }
@@ -251,8 +251,8 @@ export class WaitingRoom {
     this.#inventories.arrived(key);
     for (const childKey of this.#dependants.get(key)?.keys ?? []) {
       const suspended = this.#blocks.get(childKey);
-      suspended?.lacks.delete(key);
-      if (suspended === undefined || suspended.lacks.size > 0) continue;
+      suspended?.missingParents.delete(key);
+      if (suspended === undefined || suspended.missingParents.size > 0) continue;
       this.#forget(suspended);
       ready.push(suspended.block);
     }
@@ -320,16 +320,16 @@ export class WaitingRoom {
     this.#assertInvariants();
   }
 
-  #evict(suspended: Waiting): void {
+  #evict(suspended: SuspendedBlock): void {
     this.#forget(suspended);
-    for (const parentKey of suspended.lacks) {
+    for (const parentKey of suspended.missingParents) {
       const dependants = this.#dependants.get(parentKey);
       dependants?.keys.delete(suspended.key);
       if (dependants?.keys.size === 0) this.#dependants.delete(parentKey);
     }
   }
 
-  #forget(suspended: Waiting): void {
+  #forget(suspended: SuspendedBlock): void {
     const wasWaiting = this.#blocks.delete(suspended.key);
     assert(wasWaiting, "only a suspended block is forgotten");
     const { round, author } = suspended.block.ref;

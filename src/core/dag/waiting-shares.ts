@@ -2,25 +2,25 @@ import { type Author, assert } from "../base/index.ts";
 import type { VerifiedBlock } from "./block.ts";
 
 /** A block that is suspended until its parents arrive. */
-export interface Waiting {
+export interface SuspendedBlock {
   readonly block: VerifiedBlock;
   readonly key: string;
   /** Keys of the parents that are still missing. */
-  readonly lacks: Set<string>;
+  readonly missingParents: Set<string>;
   /** Writers that the block is charged to. It stays while the quota of one of them holds it. */
   readonly causes: Set<Author>;
 }
 
 /** The blocks charged to one writer. */
 interface Usage {
-  readonly blocks: Set<Waiting>;
+  readonly blocks: Set<SuspendedBlock>;
   bytes: number;
 }
 
 /**
  * Bounds the suspended blocks per writer that caused them, so that none uses up the capacity of others (pitfall 29).
  */
-export class WaitingShares {
+export class SuspensionQuotas {
   /** Bound: one per writer, with the suspended blocks charged to it; an empty one is removed. */
   readonly #usage = new Map<Author, Usage>();
   /** Bounds of each quota. */
@@ -45,10 +45,10 @@ export class WaitingShares {
   }
 
   /** Charges a block to `causes`. Returns whether one of them was not charged for it before. */
-  charge(suspended: Waiting, causes: ReadonlySet<Author>): boolean {
+  charge(suspended: SuspendedBlock, causes: ReadonlySet<Author>): boolean {
     const newCauses = [...causes].filter((cause) => !suspended.causes.has(cause));
     for (const cause of newCauses) {
-      const usage = this.#usage.get(cause) ?? { blocks: new Set<Waiting>(), bytes: 0 };
+      const usage = this.#usage.get(cause) ?? { blocks: new Set<SuspendedBlock>(), bytes: 0 };
       usage.blocks.add(suspended);
       usage.bytes += suspended.block.wire.length;
       suspended.causes.add(cause);
@@ -58,7 +58,7 @@ export class WaitingShares {
     return newCauses.length > 0;
   }
 
-  uncharge(suspended: Waiting, cause: Author): void {
+  uncharge(suspended: SuspendedBlock, cause: Author): void {
     const usage = this.#usage.get(cause);
     if (usage === undefined || !suspended.causes.delete(cause)) return;
     usage.blocks.delete(suspended);
@@ -68,13 +68,13 @@ export class WaitingShares {
   }
 
   /** The next block to evict from a quota over its bound: one of the highest round. */
-  nextToEvict(cause: Author): Waiting | undefined {
+  nextToEvict(cause: Author): SuspendedBlock | undefined {
     const usage = this.#usage.get(cause);
     const isFull =
       usage !== undefined &&
       (usage.blocks.size > this.#max.blocks || usage.bytes > this.#max.bytes);
     if (!isFull) return undefined;
-    let highest: Waiting | undefined;
+    let highest: SuspendedBlock | undefined;
     for (const suspended of usage.blocks)
       if (highest === undefined || suspended.block.ref.round >= highest.block.ref.round)
         highest = suspended;

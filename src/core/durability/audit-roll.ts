@@ -1,5 +1,10 @@
 import { assert, defined, limits, type PublicKey } from "../base/index.ts";
-import { isCurrent, type MirrorRecord, placeOf, type SignedRecord } from "../broadcast/index.ts";
+import {
+  isCurrent,
+  type MirrorRecord,
+  networkLocation,
+  type SignedRecord,
+} from "../broadcast/index.ts";
 import type { AuditRow } from "./report.ts";
 
 /**
@@ -26,7 +31,7 @@ interface MirrorEntry {
   rightS: number;
   misses: number;
   dueS: number;
-  isAsked: boolean;
+  wasAudited: boolean;
   hasResponded: boolean;
 }
 
@@ -34,7 +39,7 @@ interface MirrorEntry {
  * The mirrors that a writer audits, each once in `everyS` seconds. All writers audit all mirrors. Two audits of one
  * mirror, each by a quorum, therefore have more than f auditors in common.
  */
-export class AuditRoll {
+export class AuditSchedule {
   readonly #everyS: number;
   /** Bound: `auditedMirrorsMax`; `#victimFor` chooses the mirror to evict. */
   readonly #mirrors = new Map<PublicKey, MirrorEntry>();
@@ -49,7 +54,7 @@ export class AuditRoll {
   }
 
   /** Whether {@link add} would accept the record: it is current and new, and there is capacity for its mirror. */
-  isNews(record: MirrorRecord, nowS: number): boolean {
+  wouldAccept(record: MirrorRecord, nowS: number): boolean {
     const entry = this.#mirrors.get(record.key);
     if (!isCurrent(record, nowS)) return false;
     if (entry !== undefined) return record.madeS > entry.record.madeS;
@@ -57,9 +62,9 @@ export class AuditRoll {
   }
 
   /** Adds a verified record, if {@link wouldAccept} permits it. */
-  hear(record: SignedRecord, nowS: number): void {
-    if (!this.isNews(record, nowS)) return;
-    const addressGroup = placeOf(record.url);
+  add(record: SignedRecord, nowS: number): void {
+    if (!this.wouldAccept(record, nowS)) return;
+    const addressGroup = networkLocation(record.url);
     const entry = this.#mirrors.get(record.key);
     if (entry !== undefined) {
       Object.assign(entry, { record, addressGroup });
@@ -75,7 +80,7 @@ export class AuditRoll {
       rightS: 0,
       misses: 0,
       dueS,
-      isAsked: false,
+      wasAudited: false,
       hasResponded: false,
     });
     assert(this.#mirrors.size <= limits.auditedMirrorsMax, "the schedule is bounded");
@@ -93,16 +98,17 @@ export class AuditRoll {
     for (const { addressGroup } of this.#mirrors.values())
       counts.set(addressGroup, (counts.get(addressGroup) ?? 0) + 1);
     let victim: { readonly key: PublicKey; readonly count: number } | undefined;
-    for (const [key, { rightS, isAsked, addressGroup }] of this.#mirrors) {
-      if (rightS === 0 && isAsked) return key;
+    for (const [key, { rightS, wasAudited, addressGroup }] of this.#mirrors) {
+      if (rightS === 0 && wasAudited) return key;
       const count = counts.get(addressGroup) ?? 0;
-      if (count > (victim?.count ?? (counts.get(placeOf(url)) ?? 0) + 1)) victim = { key, count };
+      if (count > (victim?.count ?? (counts.get(networkLocation(url)) ?? 0) + 1))
+        victim = { key, count };
     }
     return victim?.key;
   }
 
   /** Returns the mirror to audit now, the one that is overdue longest, and schedules its next audit. */
-  due(nowS: number): SignedRecord | undefined {
+  takeDue(nowS: number): SignedRecord | undefined {
     let next: MirrorEntry | undefined;
     for (const entry of this.#mirrors.values())
       if (entry.dueS <= nowS && entry.dueS < (next?.dueS ?? Infinity)) next = entry;
@@ -110,11 +116,11 @@ export class AuditRoll {
     return next?.record;
   }
 
-  saw(key: PublicKey, outcome: AuditOutcome, nowS: number): void {
+  recordOutcome(key: PublicKey, outcome: AuditOutcome, nowS: number): void {
     const entry = this.#mirrors.get(key);
     if (entry === undefined) return;
     assert(entry.misses < forgetAfterMisses, "a mirror that always fails is forgotten");
-    entry.isAsked = true;
+    entry.wasAudited = true;
     entry.hasResponded ||= outcome !== "unreachable";
     if (outcome === "nothing to ask") return;
     if (outcome === "right") Object.assign(entry, { rightS: nowS, misses: 0 });

@@ -1,8 +1,8 @@
 import { assert, type Digest, type PublicKey } from "../base/index.ts";
-import { placeOf, readRecord, type SignedRecord } from "../broadcast/index.ts";
+import { networkLocation, readRecord, type SignedRecord } from "../broadcast/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
-import { Holding } from "../mirror/index.ts";
+import { MirroredSet } from "../mirror/index.ts";
 import type { AuditReport, AuditRow } from "./report.ts";
 
 /** A mirror, and what the writers' audits showed. */
@@ -90,15 +90,15 @@ export interface Copies {
 }
 
 /** Counts the copies of a path in a tree and of everything below it. An empty `path` stands for the whole tree. */
-export function copiesOf(
+export function countCopies(
   mirrors: readonly AuditedMirror[],
   { tree, path = "" }: { readonly tree: string; readonly path?: string },
 ): Copies {
   const holders = mirrors
-    .filter(({ isHeld, record }) => isHeld && new Holding(record.trees).has(tree, path))
+    .filter(({ isHeld, record }) => isHeld && new MirroredSet(record.trees).has(tree, path))
     .map(({ record }) => record);
   const countAddressGroups = (records: readonly SignedRecord[]): number =>
-    new Set(records.map(({ url }) => placeOf(url))).size;
+    new Set(records.map(({ url }) => networkLocation(url))).size;
   const past = holders.filter(({ from }) => from <= 1);
   const copies = { newest: countAddressGroups(holders), past: countAddressGroups(past) };
   assert(copies.past <= copies.newest, "a mirror with all heights has the newest one");

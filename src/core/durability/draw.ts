@@ -1,5 +1,11 @@
 import { assert, type Digest, defined, type Prng } from "../base/index.ts";
-import { type DirectoryStore, type Entry, Holding, type Leaf, lookup } from "../mirror/index.ts";
+import {
+  type DirectoryStore,
+  type Entry,
+  type Leaf,
+  lookup,
+  MirroredSet,
+} from "../mirror/index.ts";
 
 /** A file that an audit requests, and its location. */
 export interface DrawnFile {
@@ -24,7 +30,7 @@ interface TreeLocation {
 export function drawFile(
   directories: DirectoryStore,
   trees: Digest | undefined,
-  { holding, random }: { readonly holding: Holding; readonly random: Prng },
+  { holding, random }: { readonly holding: MirroredSet; readonly random: Prng },
 ): DrawnFile | undefined {
   if (trees === undefined) return undefined;
   for (let tries = 0; tries < triesMax; tries++) {
@@ -58,9 +64,11 @@ function startLocation(
   { pattern, random }: { readonly pattern: string; readonly random: Prng },
 ): TreeLocation | undefined {
   const [tree = "", ...path] = pattern.split("/");
-  const matcher = new Holding([pattern]);
+  const matcher = new MirroredSet([pattern]);
   const names = tree.endsWith("*")
-    ? directories.list(trees).flatMap(({ name }) => (matcher.at(name, "") === "none" ? [] : [name]))
+    ? directories
+        .list(trees)
+        .flatMap(({ name }) => (matcher.coverage(name, "") === "none" ? [] : [name]))
     : [tree];
   const chosen = names[random.below(names.length)];
   if (chosen === undefined) return undefined;

@@ -1,7 +1,7 @@
 import { assert, compareText, type PublicKey, utf8 } from "../base/index.ts";
 import { sha256 } from "../crypto/index.ts";
-import { Holding } from "../mirror/index.ts";
-import { type AuditedMirror, copiesOf } from "./copies.ts";
+import { MirroredSet } from "../mirror/index.ts";
+import { type AuditedMirror, countCopies } from "./copies.ts";
 
 /** A tree and its size. */
 interface TreeSize {
@@ -14,27 +14,27 @@ interface TreeSize {
  * mirrors that have space for a tree (rendezvous hashing, Thaler and Ravishankar 1998). So each mirror can decide
  * without coordination, and they do not all adopt the same tree.
  */
-export function treesToTakeOn(
+export function treesToAdopt(
   trees: readonly TreeSize[],
   {
     mirrors,
     self,
     copies,
-    room: freeBytes,
+    freeBytes,
   }: {
     readonly mirrors: readonly AuditedMirror[];
-    readonly self: { readonly key: PublicKey; readonly holding: Holding };
+    readonly self: { readonly key: PublicKey; readonly holding: MirroredSet };
     /** How many mirrors should hold each tree. */
     readonly copies: number;
     /** Bytes that this mirror has left for such trees. */
-    readonly room: number;
+    readonly freeBytes: number;
   },
 ): readonly string[] {
   assert(freeBytes >= 0, "free space is not negative");
   const others = mirrors.filter(({ record }) => record.key !== self.key);
   const underReplicated = trees
     .filter(({ tree }) => !self.holding.has(tree, ""))
-    .map((size) => ({ ...size, missingCopies: copies - copiesOf(others, size).newest }))
+    .map((size) => ({ ...size, missingCopies: copies - countCopies(others, size).newest }))
     .filter(({ missingCopies }) => missingCopies > 0)
     .sort((a, b) => b.missingCopies - a.missingCopies || compareText(a.tree, b.tree));
   let bytesLeft = freeBytes;
@@ -45,8 +45,8 @@ export function treesToTakeOn(
     const rankedHigher = others.filter(
       ({ isHeld, record }) =>
         isHeld &&
-        record.room >= bytes &&
-        !new Holding(record.trees).has(tree, "") &&
+        record.spareBytes >= bytes &&
+        !new MirroredSet(record.trees).has(tree, "") &&
         rank(record.key) < rank(self.key),
     );
     if (rankedHigher.length >= missingCopies) continue;

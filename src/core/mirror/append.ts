@@ -24,7 +24,7 @@ import {
 import type { Signer, Verifier } from "../crypto/index.ts";
 import { stateKeys } from "./keys.ts";
 import type { MirrorState } from "./state.ts";
-import { bodyOf, idOf, readSigned, type Signed, signBody } from "./update/signed.ts";
+import { readSigned, readUnverified, recordId, type Signed, signBody } from "./update/signed.ts";
 
 /**
  * Application messages of one client, under a sequence number that it uses once. A writer may order a record more than
@@ -86,7 +86,7 @@ export function readAppend(
     shape: appendShape,
     groups: new Set([group]),
     verifier,
-    by: ({ client }) => client,
+    signerKey: ({ client }) => client,
   });
   if (!signed.ok) return signed;
   const { lengths, data } = signed.value.record;
@@ -97,12 +97,12 @@ export function readAppend(
 
 /** Returns the id of an executed record: the digest that its client signed. */
 export function appendIdOf(wire: Uint8Array): Digest | undefined {
-  return idOf(wire, "append");
+  return recordId(wire, "append");
 }
 
 /** Decodes an executed record. Its signature was verified during execution. */
 export function appendOf(wire: Uint8Array): AppendRecord | undefined {
-  const record = bodyOf(wire, "append", appendShape);
+  const record = readUnverified(wire, "append", appendShape);
   return record.ok ? record.value : undefined;
 }
 
@@ -129,7 +129,7 @@ interface Client {
    * How many records of all clients were accepted before its last one. The client with the lowest count is evicted
    * first.
    */
-  readonly turn: number;
+  readonly lastRecordNumber: number;
   /**
    * POSIX milliseconds. The client may have been evicted before, so clock-based numbers from before this time may have
    * been used, and are refused. 0 before the flag day.
@@ -151,7 +151,7 @@ const windowEntryShape: Shape<readonly [number, number, number]> = (value, what)
 const clientShape: Shape<Client> = (value, what) => {
   const [lastRecordNumber, window, sinceMs = 0] = fields(2, 1)(value, what);
   return {
-    turn: natural()(lastRecordNumber, `${what}.turn`),
+    lastRecordNumber: natural()(lastRecordNumber, `${what}.turn`),
     sinceMs: natural()(sinceMs, `${what}.sinceMs`),
     window: list(windowEntryShape, windowMax)(window, `${what}.window`),
   };
@@ -163,39 +163,39 @@ function decodeClient(stored: Uint8Array | undefined): Client | undefined {
 }
 
 /** A client's remembered sequence numbers, without message indexes. They suffice to detect repeated records. */
-export interface ClientNumbers extends Pick<Client, "turn" | "sinceMs"> {
+export interface ClientNumbers extends Pick<Client, "lastRecordNumber" | "sinceMs"> {
   /** In ascending order. */
   readonly numbers: readonly number[];
 }
 
 /** Decodes the sequence numbers from a client's stored state; `undefined` if there is no readable state. */
-export function numbersIn(stored: Uint8Array | undefined): ClientNumbers | undefined {
+export function decodeClientNumbers(stored: Uint8Array | undefined): ClientNumbers | undefined {
   const client = decodeClient(stored);
   if (client === undefined) return undefined;
-  const { turn: lastRecordNumber, sinceMs, window } = client;
-  return { turn: lastRecordNumber, sinceMs, numbers: window.map(([number]) => number) };
+  const { lastRecordNumber, sinceMs, window } = client;
+  return { lastRecordNumber, sinceMs, numbers: window.map(([number]) => number) };
 }
 
 /** Encodes a client's stored state with placeholder indexes, for callers that only detect repeated records. */
-export function storedNumbers({
-  turn: lastRecordNumber,
+export function encodeClientNumbers({
+  lastRecordNumber,
   sinceMs,
   numbers,
 }: ClientNumbers): Uint8Array {
   return encodeClient({
-    turn: lastRecordNumber,
+    lastRecordNumber,
     sinceMs,
     window: numbers.map((number) => [number, 0, 1]),
   });
 }
 
-function encodeClient({ turn: lastRecordNumber, sinceMs, window }: Client): Uint8Array {
+function encodeClient({ lastRecordNumber, sinceMs, window }: Client): Uint8Array {
   assert(window.length <= windowMax, "the decoder accepts this many sequence numbers");
   return encode([lastRecordNumber, window, ...(sinceMs === 0 ? [] : [sinceMs])]);
 }
 
 /** Looks up a record's message indexes in its client's stored state; `undefined` if its number is not remembered. */
-export function placeIn(
+export function findAppended(
   stored: Uint8Array | undefined,
   sequence: number,
 ): Pick<Appended, "first" | "count"> | undefined {
@@ -217,7 +217,7 @@ export function onAppend(
   { client, sequence, lengths }: AppendRecord,
   { get, state }: Context,
 ): Result<{
-  readonly place: Appended;
+  readonly appended: Appended;
   readonly forgottenMs: number;
   readonly writes: readonly (readonly [string, Uint8Array | undefined])[];
 }> {
@@ -225,12 +225,15 @@ export function onAppend(
   const key = stateKeys.appender(client);
   const known = decodeClient(get(key));
   const window = known?.window ?? [];
-  assert(known === undefined || known.turn < lastRecordNumber, "the record count only increases");
+  assert(
+    known === undefined || known.lastRecordNumber < lastRecordNumber,
+    "the record count only increases",
+  );
   const repeated = window.find(([number]) => number === sequence);
   if (repeated !== undefined) {
     const [, first, count] = repeated;
     const { forgottenMs } = state;
-    return ok({ place: { first, count, isNew: false }, forgottenMs, writes: [] });
+    return ok({ appended: { first, count, isNew: false }, forgottenMs, writes: [] });
   }
   if (isForgotten(sequence, known, state))
     return fail("OLD_SEQUENCE", `only the last ${windowMax} numbers of a client are remembered`);
@@ -242,18 +245,18 @@ export function onAppend(
   assert(isRemembered, "the number of a new record is remembered");
   const { sinceMs } = known ?? { sinceMs: state.forgottenMs };
   const value = encodeClient({
-    turn: lastRecordNumber,
+    lastRecordNumber,
     sinceMs,
     window: entries.slice(-windowMax),
   });
   const last = clientToEvict({ get, state });
   const evicted = last?.key === key ? undefined : last;
   return ok({
-    place: { first: next, count, isNew: true },
+    appended: { first: next, count, isNew: true },
     forgottenMs: Math.max(state.forgottenMs, evicted?.untilMs ?? 0),
     writes: [
       ...(evicted === undefined ? [] : [[evicted.key, undefined] as const]),
-      [stateKeys.appenderTurn(lastRecordNumber % limits.appendersMax), fromHex(client)],
+      [stateKeys.appenderSlot(lastRecordNumber % limits.appendersMax), fromHex(client)],
       [key, value],
     ],
   });
@@ -277,11 +280,11 @@ function clientToEvict({
   get,
   state,
 }: Context): { readonly key: string; readonly untilMs: number } | undefined {
-  const slot = get(stateKeys.appenderTurn(state.appends % limits.appendersMax));
+  const slot = get(stateKeys.appenderSlot(state.appends % limits.appendersMax));
   if (slot === undefined) return undefined;
   const key = stateKeys.appender(PublicKey(toHex(slot)));
   const client = decodeClient(get(key));
-  if (client?.turn !== state.appends - limits.appendersMax) return undefined;
+  if (client?.lastRecordNumber !== state.appends - limits.appendersMax) return undefined;
   if (!hasDatedRule("forgottenNumbersMs", state)) return { key, untilMs: 0 };
   const [highest] = client.window.at(-1) ?? [0];
   // A clock that is far ahead must not lock out new clients.

@@ -15,7 +15,7 @@ import type {
 } from "./execution.ts";
 import { Administration } from "./governance/administration.ts";
 import {
-  type AboutHost,
+  type HostEffect,
   onEvidence,
   onOpinion,
   onOrigin,
@@ -27,10 +27,10 @@ import { Ledger } from "./ledger.ts";
 import type { SkipSet } from "./skip-set.ts";
 import type { BatchTask } from "./skips.ts";
 import type { MirrorState, PendingUpdate } from "./state.ts";
-import { JointKeys } from "./threshold/dkg.ts";
+import { ThresholdKeys } from "./threshold/dkg.ts";
 import { onShareKeys } from "./threshold/share-keys.ts";
 import { SignatureGate } from "./threshold/signature-gate.ts";
-import { isJointKey } from "./threshold/signature-wait.ts";
+import { isThresholdKey } from "./threshold/signature-wait.ts";
 import type { ChangeList } from "./tree/changes.ts";
 import { DirectoryStore } from "./tree/directory.ts";
 import type { NodeReader } from "./tree/directory-node.ts";
@@ -74,7 +74,7 @@ export class Execution {
   readonly #pending: PendingUpdates;
   readonly #embargoes: Embargoes;
   readonly #releases: EmbargoRelease;
-  readonly #thresholdKeys: JointKeys;
+  readonly #thresholdKeys: ThresholdKeys;
   readonly #gate: SignatureGate;
   /** Bound: one entry per client record of the commit (`commitBytesMax`). */
   readonly #appends: (Appended | undefined)[] = [];
@@ -110,7 +110,7 @@ export class Execution {
       embargoes: this.#embargoes,
       publishIfReady: (pending) => this.#publishIfReady(pending),
     });
-    this.#thresholdKeys = new JointKeys(ledger, config);
+    this.#thresholdKeys = new ThresholdKeys(ledger, config);
     this.#gate = new SignatureGate({
       ledger,
       config,
@@ -136,11 +136,11 @@ export class Execution {
     this.#ledger.append({ kind: "commit", index, digest, tsMs });
     // The network may have been idle for a long time. Expire first, so that this commit cannot publish an update that
     // is too old.
-    yield* this.#task("expiry", () => this.#pending.expire(this.#embargoes.released));
-    yield* this.#task("embargo-ends", () => this.#embargoes.end());
+    yield* this.#task("expiry", () => this.#pending.expire(this.#embargoes.releasedUpdates));
+    yield* this.#task("embargo-ends", () => this.#embargoes.markDue());
     yield* this.#executeMessages();
     // An update may have moved the end of its embargo to an earlier time.
-    yield* this.#task("embargo-ends", () => this.#embargoes.end());
+    yield* this.#task("embargo-ends", () => this.#embargoes.markDue());
     yield* this.#task("threshold-keys", () => this.#thresholdKeys.advance());
     yield* this.#task("releases", () => this.#releases.publishReleased());
     yield* this.#task("unsigned-updates", () => this.#gate.publishUnsigned());
@@ -263,9 +263,9 @@ export class Execution {
     const { messages: next, appends: appendCount } = state;
     const get = (key: string): Uint8Array | undefined => this.#ledger.get(key);
     const result = decoded.ok ? onAppend(decoded.value.record, { get, state }) : decoded;
-    this.#appends.push(result.ok ? result.value.place : undefined);
+    this.#appends.push(result.ok ? result.value.appended : undefined);
     if (!result.ok) return this.#ledger.ignore(result.error.code, author);
-    const { place: appended, writes, forgottenMs } = result.value;
+    const { appended, writes, forgottenMs } = result.value;
     if (!appended.isNew) return this.#ledger.ignore("REPEATED_APPEND", author);
     assert(appended.first === next, "message indexes have no gaps");
     for (const [key, value] of writes) this.#ledger.writes.set(key, value);
@@ -280,13 +280,17 @@ export class Execution {
   }
 
   get #hostContext(): Parameters<typeof onEvidence>[2] {
-    const { court: judge } = this.#config;
-    return { state: this.#ledger.state, get: (key) => this.#ledger.get(key), court: judge };
+    const { evidenceVerifier: judge } = this.#config;
+    return {
+      state: this.#ledger.state,
+      get: (key) => this.#ledger.get(key),
+      evidenceVerifier: judge,
+    };
   }
 
-  #applyHostEffect({ author }: OrderedMessage, effect: AboutHost): void {
+  #applyHostEffect({ author }: OrderedMessage, effect: HostEffect): void {
     if (effect.kind === "ignored") return this.#ledger.ignore(effect.code, author);
-    this.#ledger.take(effect);
+    this.#ledger.applyHostEffect(effect);
   }
 
   *#onUpdate({ bytes, author }: OrderedMessage): Executing<void> {
@@ -300,12 +304,12 @@ export class Execution {
       return this.#ledger.ignore("NOT_PERMITTED", author);
     if (this.#pending.isKnown(update.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
     if (!this.#isPermitted(update)) return this.#pending.finish(update, "not-permitted");
-    yield* this.#pending.accept(update, author, this.#embargoes.released);
+    yield* this.#pending.accept(update, author, this.#embargoes.releasedUpdates);
   }
 
   /** Whether only execution itself may make an update pending: an embargo releases it, or a threshold key signs it. */
   #isIssuedByExecution(record: UpdateRecord): boolean {
-    return isReleased(record) || isJointKey(this.#ledger.state, record.publisher);
+    return isReleased(record) || isThresholdKey(this.#ledger.state, record.publisher);
   }
 
   #isPermitted({ record }: SignedUpdate): boolean {
@@ -321,14 +325,14 @@ export class Execution {
   *#onApproval({ bytes, author }: OrderedMessage): Executing<void> {
     const decoded = readApproval(bytes, this.#config.verifier);
     if (!decoded.ok) return this.#ledger.ignore(decoded.error.code, author);
-    const { update: id, by: approver } = decoded.value;
+    const { update: id, approver } = decoded.value;
     const before = this.#pending.get(id);
     if (before === undefined) return this.#ledger.ignore("NOT_PENDING", author);
     if (before.approvedBy.has(approver)) return this.#ledger.ignore("KNOWN_SIGNATURE", author);
     const { policy, tsMs } = this.#ledger.state;
-    if (!mayApprove(policy, { publisher: before.publisher, by: approver }, tsMs))
+    if (!mayApprove(policy, { publisher: before.publisher, approver }, tsMs))
       return this.#ledger.ignore("NOT_PERMITTED", author);
-    const pending = { ...before, approvedBy: withApproval(policy, before, { by: approver, tsMs }) };
+    const pending = { ...before, approvedBy: withApproval(policy, before, { approver, tsMs }) };
     assert(
       pending.approvedBy.size <= limits.approversMax + 1,
       "the decoder accepts this many signatures",

@@ -3,13 +3,13 @@ import type { EpochConfiguration, SnapshotRef } from "../committee/index.ts";
 import type { Algorithm } from "../consensus/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import type { Appended } from "./append.ts";
-import type { SignedWord } from "./embargo/share-message.ts";
+import type { SignedShareMessage } from "./embargo/share-message.ts";
 import type { HostEvent, HostJudge } from "./governance/convictions.ts";
 import type { OutcomeCode } from "./leaves.ts";
 import type { DueRecord, HeightRecord } from "./records.ts";
 import type { SkipLeaf, Skipped } from "./skips.ts";
 import type { MirrorState } from "./state.ts";
-import type { SignedJointWord } from "./threshold/messages.ts";
+import type { SignedThresholdMessage } from "./threshold/messages.ts";
 import type { EncodedChanges } from "./tree/encoded-changes.ts";
 import type { ChangesRef, SignedUpdate } from "./update/update.ts";
 
@@ -47,7 +47,7 @@ export interface MirrorConfig {
   /** Writers that must hold an update before it is published. */
   readonly heldQuorum: number;
   /** Verifies evidence and opinions about hosts. */
-  readonly court: HostJudge;
+  readonly evidenceVerifier: HostJudge;
   /** The current epoch. */
   readonly configuration: EpochConfiguration;
   /** Returns the configuration of an epoch of this group, up to the current one. */
@@ -61,7 +61,7 @@ export interface MirrorConfig {
   /** Whether the network supports embargoes. */
   readonly hasEmbargoes: (at: RuleContext) => boolean;
   /** Whether the network supports threshold keys. */
-  readonly hasJointKeys: (at: RuleContext) => boolean;
+  readonly hasThresholdKeys: (at: RuleContext) => boolean;
   /** The writer with this node key. */
   readonly authorOf: (key: PublicKey) => Author | undefined;
 }
@@ -101,7 +101,7 @@ export type MirrorEvent =
       readonly updates: readonly Digest[];
     }
   /** The holder of an embargo share signed an invalid proof. */
-  | { readonly type: "false-share"; readonly word: SignedWord }
+  | { readonly type: "false-share"; readonly message: SignedShareMessage }
   /** A threshold key was generated or imported. */
   | { readonly type: "joint-key"; readonly name: string; readonly publicKey: PublicKey }
   /**
@@ -110,8 +110,8 @@ export type MirrorEvent =
    */
   | {
       readonly type: "false-part";
-      readonly word: SignedJointWord;
-      readonly about: Uint8Array;
+      readonly message: SignedThresholdMessage;
+      readonly subject: Uint8Array;
     }
   /** This commit is the last of its epoch. `leaf` is the index of the leaf that records that. */
   | {

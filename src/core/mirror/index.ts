@@ -16,30 +16,35 @@ export {
   appendIdOf,
   appendOf,
   type ClientNumbers,
-  numbersIn,
+  decodeClientNumbers,
+  encodeClientNumbers,
+  findAppended,
   numbersPerMs,
-  placeIn,
   readAppend,
   signAppend,
-  storedNumbers,
 } from "./append.ts";
 export { decodeSeal, type Embargo, hasShare } from "./embargo/embargo-state.ts";
 export {
-  contentKeyOf,
+  decryptUpdateIds,
+  deriveContentKey,
   newEmbargo,
-  newTime,
-  openedUpdateIds,
   releasedMark,
+  rescheduleTerms,
 } from "./embargo/embargo-terms.ts";
-export { embargoRefusal, pendingShare, resharedIn, termsOf } from "./embargo/embargoes.ts";
 export {
-  encodeWord,
-  isWordSigned,
-  isWordTrue,
-  readShareWord,
-  type SignedWord,
-  signDealt,
-  signShown,
+  checkShareMessage,
+  embargoRefusal,
+  embargoTerms,
+  resharingsTo,
+} from "./embargo/embargoes.ts";
+export {
+  encodeShareMessage,
+  isShareMessageSigned,
+  isShareProofValid,
+  readShareMessage,
+  type SignedShareMessage,
+  signResharing,
+  signReveal,
 } from "./embargo/share-message.ts";
 export type {
   Executed,
@@ -61,7 +66,7 @@ export {
   encodeReady,
   encodeTimeUp,
   encodeTransferred,
-  keysOf,
+  nodeKeysOf,
   onReady,
   readChange,
   type SignedChange,
@@ -115,55 +120,55 @@ export {
   type SnapshotRecord,
   snapshotRef,
 } from "./state-snapshot.ts";
-export { decryptShare, holderAmong, type KeyShare } from "./threshold/key-dealer.ts";
-export { liarAbout } from "./threshold/key-evidence.ts";
+export { decryptShare, findHolder, type KeyShare } from "./threshold/key-dealer.ts";
+export { findFaultyMessage } from "./threshold/key-evidence.ts";
 export { senderFault } from "./threshold/key-sender.ts";
-export { type Sharings, sessionsOf, sharingId, sharingsOf } from "./threshold/key-sessions.ts";
+export { openSessions, readSharings, type Sharings, sharingId } from "./threshold/key-sessions.ts";
 export {
-  decodeCustody,
+  decodeSharing,
   decodeSignedCheckpoint,
   decodeSigning,
 } from "./threshold/key-state.ts";
 export {
-  dealOwnedKey,
-  encodeJointWord,
-  isDkgMessage,
-  isJointWordSigned,
-  type JointSaying,
-  readJointWord,
-  type SignedJointWord,
-  signersOf,
+  dealImportedKey,
+  encodeThresholdMessage,
+  isThresholdMessageSigned,
+  isV2Message,
+  readThresholdMessage,
+  type SignedThresholdMessage,
   signingKeysOf,
+  type ThresholdMessageBody,
+  thresholdKeyHolders,
 } from "./threshold/messages.ts";
 export { RegistryWait } from "./threshold/registry-wait.ts";
 export {
+  announcedRecipients,
   announceShareKeys,
   encodeShareKeys,
   isRegistryComplete,
   readShareKeys,
-  recipientsIn,
 } from "./threshold/share-keys.ts";
 export type { ShareKeys } from "./threshold/share-keys-codec.ts";
-export { JointHolder, signaturesFor, type Want } from "./threshold/shareholder.ts";
+export { Shareholder, type SigningRequest, signaturesFor } from "./threshold/shareholder.ts";
 export { isWaitingAt } from "./threshold/signature-wait.ts";
 export {
   isCovered,
   isSignature,
   type KeyRule,
   logRule,
-  madeBeside,
   noRule,
   readRule,
-  rulesFor,
-  rulesOn,
+  rulesForChanges,
+  rulesForPath,
   type SignatureForm,
   type SigningRule,
+  signatureFilePaths,
   signatureForms,
   signingRules,
   unsignedNarinfo,
   writeRule,
 } from "./threshold/signing-rules.ts";
-export { messagesAtOnce } from "./threshold/signings.ts";
+export { messagesPerRequestMax } from "./threshold/signings.ts";
 export {
   blobsOf,
   type Change,
@@ -192,7 +197,7 @@ export {
   type NamedEntry,
   sameLeaf,
 } from "./tree/entry.ts";
-export { Holding } from "./tree/holding.ts";
+export { MirroredSet } from "./tree/holding.ts";
 export {
   exportCollisions,
   isPlainTreeName,

@@ -72,7 +72,7 @@ export const stateKeys = {
   /** The certified skip leaves of a commit that this host knows of, from its own log or from other hosts. */
   knownSkips: (commit: number): string => `meta/known-skips/${padded(commit)}`,
   /** Proofs that this host found and that are not ordered yet. */
-  found: "meta/found-evidence",
+  foundEvidence: "meta/found-evidence",
   /** The {@link MirrorState} at the newest certified checkpoint. A split may start from it. */
   certifiedState: "meta/certified-state",
   /** Digest of the policy at the newest checkpoint of a height, if the height was made under another policy. */
@@ -80,9 +80,9 @@ export const stateKeys = {
   /** The newest height up to which this host stores all content. */
   complete: "meta/complete",
   /** The height with which this host began, as long as content of earlier heights is missing. */
-  begun: "meta/begun",
+  firstHeight: "meta/begun",
   /** The heights whose content this host retains. */
-  kept: "meta/kept",
+  retainedHeights: "meta/kept",
   /**
    * The trees that this host stores completely, and those that it adopted because they had too few copies
    * (`app/host/retention`).
@@ -104,7 +104,7 @@ export const stateKeys = {
   /** The last records of a client of the broadcast. */
   appender: (client: PublicKey): string => `${keySpaces.appender}/${client}`,
   /** The client that last used this slot. It decides which client is evicted. */
-  appenderTurn: (slot: number): string => `${keySpaces.appenderSlot}/${padded(slot)}`,
+  appenderSlot: (slot: number): string => `${keySpaces.appenderSlot}/${padded(slot)}`,
   /** For each client record of a commit, whether it was new or a repetition. */
   appended: (commit: number): string => `${keySpaces.appended}/${padded(commit)}`,
   /** The hop (epoch-change proof) from an epoch of a group to the next one. */
@@ -112,12 +112,12 @@ export const stateKeys = {
   /** The {@link SnapshotRecord} of the state with which an epoch began. */
   snapshot: (epoch: number): string => `${keySpaces.snapshot}/${padded(epoch)}`,
   /** A threshold key's current {@link Sharing}, its earlier sharings, and its running DKG or resharing session. */
-  jointNow: (name: string): string => `${keySpaces.thresholdKey}/now/${name}`,
-  jointBefore: (name: string, slot = 0): string =>
+  currentSharing: (name: string): string => `${keySpaces.thresholdKey}/now/${name}`,
+  fallbackSharing: (name: string, slot = 0): string =>
     `${keySpaces.thresholdKey}/before/${name}${slot === 0 ? "" : `/${slot}`}`,
-  jointNext: (name: string): string => `${keySpaces.thresholdKey}/next/${name}`,
+  dkgSession: (name: string): string => `${keySpaces.thresholdKey}/next/${name}`,
   /** The session in which the holders of the fallback sharing in a slot reshare. */
-  jointRepair: (name: string, slot: number): string =>
+  repairSession: (name: string, slot: number): string =>
     `${keySpaces.thresholdKey}/repair/${name}/${slot}`,
   /** The {@link Signing} with this id. */
   signing: (id: Digest): string => `${keySpaces.thresholdKey}/signing/${id}`,

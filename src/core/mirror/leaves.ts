@@ -57,7 +57,7 @@ export type LogLeaf =
       readonly id: Digest;
       readonly culprit: PublicKey;
       /** The code of the kind of misbehaviour. */
-      readonly of: number;
+      readonly misbehaviourCode: number;
     }
   /** An administrator pardoned a convicted host. `id` names the last proof against it. */
   | { readonly kind: "pardon"; readonly id: Digest; readonly culprit: PublicKey }
@@ -147,7 +147,7 @@ function leafBytes(leaf: LogLeaf): Uint8Array {
     case "policy":
       return encode([3, fromHex(leaf.id), outcomeCodes.indexOf(leaf.outcome), leaf.height]);
     case "evidence":
-      return encode([4, fromHex(leaf.id), fromHex(leaf.culprit), leaf.of]);
+      return encode([4, fromHex(leaf.id), fromHex(leaf.culprit), leaf.misbehaviourCode]);
     case "pardon":
       return encode([5, fromHex(leaf.id), fromHex(leaf.culprit)]);
     case "split":
@@ -230,7 +230,7 @@ const leafShapes: readonly Shape<LogLeaf>[] = [
       kind: "evidence",
       id: digest(id, `${what}.id`),
       culprit: publicKey(culprit, `${what}.culprit`),
-      of: natural(255)(misbehaviourCode, `${what}.of`),
+      misbehaviourCode: natural(255)(misbehaviourCode, `${what}.of`),
     };
   },
   (value, what) => {

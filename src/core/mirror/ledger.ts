@@ -1,8 +1,8 @@
-import { type Author, assert, type Digest, fromHex, Height, KindedMap } from "../base/index.ts";
+import { type Author, assert, type Digest, fromHex, Height, KeySpaceMap } from "../base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../committee/index.ts";
 import { append, rootOf } from "../crypto/index.ts";
 import type { MirrorEvent, MirrorView } from "./execution.ts";
-import type { AboutHost } from "./governance/convictions.ts";
+import type { HostEffect } from "./governance/convictions.ts";
 import { stateKeys } from "./keys.ts";
 import { encodeLeaf, type LogLeaf, stateDigest } from "./leaves.ts";
 import {
@@ -45,7 +45,7 @@ export class Ledger {
    * Bound: the writes of one batch, which `PublishingBudget` limits to change lists of 256 MiB and a million changes
    * per publisher, and twice that in total.
    */
-  readonly writes: Map<string, Uint8Array | undefined> = new KindedMap();
+  readonly writes: Map<string, Uint8Array | undefined> = new KeySpaceMap();
   /** Bound: a few events per message of one commit (`commitBytesMax`). */
   readonly events: MirrorEvent[] = [];
   readonly #view: MirrorView;
@@ -93,7 +93,7 @@ export class Ledger {
   }
 
   /** Applies the effect of an ordered message about a host. */
-  take(effect: Extract<AboutHost, { kind: "taken" }>): void {
+  applyHostEffect(effect: Extract<HostEffect, { kind: "taken" }>): void {
     assert(effect.state.log === this.state.log, "only the ledger appends to the log");
     assert(effect.state.height === this.state.height, "no message about a host raises the height");
     assert(effect.leaf !== undefined || effect.writes === undefined, "writes name their leaf");
@@ -117,7 +117,7 @@ export class Ledger {
   }
 
   /** Raises the height: appends a leaf for the state after this change, and records its cause. */
-  rise(cause: Pick<HeightRecord, "by" | "tree" | "changes" | "changesBytes">): void {
+  raiseHeight(cause: Pick<HeightRecord, "by" | "tree" | "changes" | "changesBytes">): void {
     const { tsMs, trees, policy } = this.state;
     const height = Height(this.state.height + 1);
     this.state = { ...this.state, height };

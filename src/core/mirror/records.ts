@@ -159,7 +159,7 @@ export interface ConvictionRecord {
   readonly evidence: Digest;
   readonly leaf: number;
   /** The code of the kind of misbehaviour. */
-  readonly of: number;
+  readonly misbehaviourCode: number;
   /** Order time, milliseconds. */
   readonly tsMs: number;
   /** The reason of the last pardon; empty while the conviction counts. */
@@ -167,7 +167,7 @@ export interface ConvictionRecord {
 }
 
 export function encodeConviction(record: ConvictionRecord): Uint8Array {
-  const { count, evidence, leaf, of: misbehaviourCode, tsMs, pardon } = record;
+  const { count, evidence, leaf, misbehaviourCode, tsMs, pardon } = record;
   assert((count === 0) === (pardon !== ""), "a pardon clears the count of offences");
   assert(count <= limits.evidencePerHostMax, "the proofs against a host are bounded");
   assert(pardon.length <= limits.reasonBytesMax, "the decoder accepts the reason of a pardon");
@@ -180,7 +180,7 @@ const convictionShape: Shape<ConvictionRecord> = (value, what) => {
     count: natural()(count, `${what}.count`),
     evidence: digest(evidence, `${what}.evidence`),
     leaf: natural()(leaf, `${what}.leaf`),
-    of: natural(255)(misbehaviourCode, `${what}.of`),
+    misbehaviourCode: natural(255)(misbehaviourCode, `${what}.of`),
     tsMs: natural()(tsMs, `${what}.tsMs`),
     pardon: text(limits.reasonBytesMax)(pardon, `${what}.pardon`),
   };

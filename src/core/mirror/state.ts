@@ -35,12 +35,12 @@ import { emptyFrontier, type Frontier } from "../crypto/index.ts";
 import { matrixOf, type OpinionMatrix, statementShape, statementValue } from "../opinion/index.ts";
 import { type Embargo, embargoShape, embargoValue } from "./embargo/embargo-state.ts";
 import {
-  type JointKey,
-  jointKeyShape,
-  jointKeyValue,
   type OpenSigning,
   openSigningShape,
   openSigningValue,
+  type ThresholdKey,
+  thresholdKeyShape,
+  thresholdKeyValue,
 } from "./threshold/key-state.ts";
 import { type ShareKeys, shareKeysShape, shareKeysValue } from "./threshold/share-keys-codec.ts";
 import { type Policy, policyStateShape, policyValue } from "./update/policy.ts";
@@ -128,13 +128,13 @@ export interface MirrorState {
   /** Order time of the last checkpoint that was due. */
   readonly checkpointMs: number;
   /** Quota usage: the updates accepted from each publisher in one hour of order time. `hour` counts from 1970. */
-  readonly taken: { readonly hour: number; readonly updates: ReadonlyMap<PublicKey, number> };
+  readonly quotaUsage: { readonly hour: number; readonly updates: ReadonlyMap<PublicKey, number> };
   /** The preparations for the next epoch. */
   readonly membership: Membership;
   /** Keyed by the id of the update that created each, in order of creation. */
   readonly embargoes: ReadonlyMap<Digest, Embargo>;
   /** Keyed by name. */
-  readonly jointKeys: ReadonlyMap<string, JointKey>;
+  readonly thresholdKeys: ReadonlyMap<string, ThresholdKey>;
   /** Signing requests for threshold keys, in order of creation. */
   readonly signings: ReadonlyMap<Digest, OpenSigning>;
   /** The keys to which shares are encrypted, by the block key of their writer. */
@@ -180,10 +180,10 @@ export function genesisState({ policy, commit, timeMs, protocol }: MirrorGenesis
     origins: new Set(),
     pending: new Map(),
     checkpointMs: 0,
-    taken: { hour: 0, updates: new Map() },
+    quotaUsage: { hour: 0, updates: new Map() },
     membership: emptyMembership,
     embargoes: new Map(),
-    jointKeys: new Map(),
+    thresholdKeys: new Map(),
     signings: new Map(),
     shareKeys: new Map(),
   };
@@ -228,7 +228,7 @@ const policyItemsMax =
 
 /** Checks the decoder's bounds before encoding: a state that it refuses would stop every host at its next start. */
 function assertReadable(state: MirrorState): void {
-  const { convicted, readerProofs, pending, taken: quotaUsage, origins, opinions } = state;
+  const { convicted, readerProofs, pending, quotaUsage, origins, opinions } = state;
   assert(convicted.size <= limits.committeeWritersMax, "only writers are in `convicted`");
   assert(readerProofs.size <= limits.committeeWritersMax, "only writers report readers");
   assert(
@@ -270,7 +270,10 @@ export function encodeState(state: MirrorState): Uint8Array {
     [...state.origins].map(fromHex),
     pending,
     state.checkpointMs,
-    [state.taken.hour, [...state.taken.updates].map(([key, count]) => [fromHex(key), count])],
+    [
+      state.quotaUsage.hour,
+      [...state.quotaUsage.updates].map(([key, count]) => [fromHex(key), count]),
+    ],
     ...optionalFields(state),
   ]);
 }
@@ -279,18 +282,11 @@ export function encodeState(state: MirrorState): Uint8Array {
  * The fields that later releases added. Trailing empty ones are omitted, so a state without them keeps its encoding.
  */
 function optionalFields(state: MirrorState): readonly Value[] {
-  const {
-    membership,
-    embargoes,
-    jointKeys: thresholdKeys,
-    signings,
-    protocol,
-    protocolRelease,
-  } = state;
+  const { membership, embargoes, thresholdKeys, signings, protocol, protocolRelease } = state;
   const values: Value[] = [
     membership === emptyMembership ? null : membershipValue(membership),
     [...embargoes].map(([id, embargo]) => embargoValue(id, embargo)),
-    [...thresholdKeys].map(jointKeyValue),
+    [...thresholdKeys].map(thresholdKeyValue),
     [...signings].map(openSigningValue),
     protocol === protocolVersions.oldest ? null : [protocol, protocolRelease],
     [...state.shareKeys.values()].map(shareKeysValue),
@@ -369,15 +365,15 @@ const stateShape: Shape<MirrorState> = (value, what) => {
       list(pendingShape, 65536)(pending, `${what}.pending`).map((update) => [update.id, update]),
     ),
     checkpointMs: natural()(checkpointMs, `${what}.checkpointMs`),
-    taken:
+    quotaUsage:
       quotaUsage === undefined
         ? { hour: 0, updates: new Map() }
         : quotaUsageShape(quotaUsage, `${what}.taken`),
     membership:
       membership === null ? emptyMembership : membershipShape(membership, `${what}.membership`),
     embargoes: new Map(list(embargoShape, limits.embargoesMax)(embargoes, `${what}.embargoes`)),
-    jointKeys: new Map(
-      list(jointKeyShape, limits.jointKeysMax)(thresholdKeys, `${what}.jointKeys`),
+    thresholdKeys: new Map(
+      list(thresholdKeyShape, limits.thresholdKeysMax)(thresholdKeys, `${what}.jointKeys`),
     ),
     signings: new Map(list(openSigningShape, limits.signingsMax)(signings, `${what}.signings`)),
     shareKeys: shareKeysByWriter(keys, `${what}.shareKeys`),
@@ -397,7 +393,7 @@ const shareKeysByWriter: Shape<MirrorState["shareKeys"]> = (value, what) => {
   return new Map(announced.map((keys) => [keys.blockKey, keys]));
 };
 
-const quotaUsageShape: Shape<MirrorState["taken"]> = (value, what) => {
+const quotaUsageShape: Shape<MirrorState["quotaUsage"]> = (value, what) => {
   const [hour, updates] = fields(2)(value, what);
   const countShape: Shape<readonly [PublicKey, number]> = (item, name) => {
     const [key, count] = fields(2)(item, name);

@@ -1,5 +1,5 @@
 import { limits, type Result } from "../base/index.ts";
-import { numbersIn } from "./append.ts";
+import { decodeClientNumbers } from "./append.ts";
 import { decodeSeal } from "./embargo/embargo-state.ts";
 import { keySpaces, stateKeys } from "./keys.ts";
 import { decodeLeaf } from "./leaves.ts";
@@ -12,8 +12,8 @@ import {
 } from "./records.ts";
 import { decodeSnapshotRecord } from "./state-snapshot.ts";
 import {
-  decodeCustody,
-  decodeHandover,
+  decodeSession,
+  decodeSharing,
   decodeSignedCheckpoint,
   decodeSigning,
 } from "./threshold/key-state.ts";
@@ -44,10 +44,10 @@ const notReplicated: ValueCheck = () => "execution does not write entries of thi
 
 /** Decoders for the entries about threshold keys, by the second part of their keys. They throw. */
 const thresholdKeyDecoders: Readonly<Record<string, (value: Uint8Array) => unknown>> = {
-  now: decodeCustody,
-  before: decodeCustody,
-  next: decodeHandover,
-  repair: decodeHandover,
+  now: decodeSharing,
+  before: decodeSharing,
+  next: decodeSession,
+  repair: decodeSession,
   signing: decodeSigning,
   checkpoint: decodeSignedCheckpoint,
 };
@@ -72,7 +72,8 @@ const checks: Readonly<Record<keyof typeof keySpaces, ValueCheck>> = {
   offence: ofLength(0),
   conviction: decodedBy(decodeConviction),
   readerProof: decodedBy(decodeReaderProof),
-  appender: (value) => (numbersIn(value) === undefined ? "it is not a client record" : undefined),
+  appender: (value) =>
+    decodeClientNumbers(value) === undefined ? "it is not a client record" : undefined,
   appenderSlot: ofLength(32),
   appended: opaque,
   messages: ofLength(6),
@@ -91,7 +92,7 @@ const checksByLetter: ReadonlyMap<string, ValueCheck> = new Map(
 const policyPrefix = stateKeys.latestPolicy(0).replace(/0+$/, "");
 
 /** Returns why an entry that execution wrote could not be read from the store or a snapshot. May also throw. */
-export function faultOfEntry(key: string, value: Uint8Array): string | undefined {
+export function storedValueFault(key: string, value: Uint8Array): string | undefined {
   if (key.length > keyLengthMax || value.length > valueBytesMax)
     return "it is too long for a snapshot";
   if (key.charAt(1) === "/")

@@ -1,7 +1,7 @@
 import { type Digest, isDigest, limits, type Steps } from "../base/index.ts";
 import type { Executed } from "./execution.ts";
 import { decodeState, encodeState, genesisState, type MirrorState } from "./state.ts";
-import { faultOfEntry } from "./stored-values.ts";
+import { storedValueFault } from "./stored-values.ts";
 
 /** Bytes of store values that count as one unit of `Steps`. */
 const bytesPerWork = 512;
@@ -74,7 +74,7 @@ export class WriteCheck {
 }
 
 function verifyEntry(key: string, value: Uint8Array): void {
-  assertDecodable(key, () => faultOfEntry(key, value));
+  assertDecodable(key, () => storedValueFault(key, value));
 }
 
 /** Throws if `findFault` returns a fault or throws. */
@@ -139,9 +139,9 @@ function changedPart(before: MirrorState, after: MirrorState): MirrorState {
       old instanceof Map && current instanceof Map && current.size <= (entriesMax[field] ?? 0);
     part[field] = isSparse ? changedEntries(old, current) : current;
   }
-  const { hour, updates } = after.taken;
-  if (after.taken !== before.taken && updates.size <= limits.publishersMax)
-    part.taken = { hour, updates: changedEntries(before.taken.updates, updates) };
+  const { hour, updates } = after.quotaUsage;
+  if (after.quotaUsage !== before.quotaUsage && updates.size <= limits.publishersMax)
+    part.quotaUsage = { hour, updates: changedEntries(before.quotaUsage.updates, updates) };
   return part as MirrorState;
 }
 

@@ -14,7 +14,7 @@ export type Observation =
   | { readonly type: "unanswered" };
 
 /** What a detector concludes from its observations. */
-export interface Finding {
+export interface DetectorFinding {
   readonly opinion: Opinion;
   readonly code: ReasonCode;
   /** Since when this holds, on the detector's clock. */
@@ -27,7 +27,7 @@ export interface Finding {
  */
 export interface FailureDetector {
   observe(observation: Observation, atMs: number): void;
-  judge(atMs: number): Finding;
+  judge(atMs: number): DetectorFinding;
   /** When the opinion may change without a further observation; `undefined` if it cannot. */
   nextMs(atMs: number): number | undefined;
 }
@@ -39,7 +39,7 @@ export class PeerActivity {
   clockRound = 0;
   isLinked = false;
   /** Whether the host itself has ever sent anything. Blocks that others deliver may be older than this process. */
-  hasAnswered = false;
+  hasResponded = false;
   heardMs: number;
   unanswered = 0;
   /** Since when there is no link. */
@@ -68,14 +68,14 @@ export class PeerActivity {
         if (this.isBehind) this.#overdueSinceMs ??= atMs;
         return;
       case "heard":
-        this.hasAnswered = true;
+        this.hasResponded = true;
         this.heardMs = atMs;
         this.unanswered = 0;
         return;
       case "link":
         if (this.isLinked && !observation.isUp) this.unlinkedMs = atMs;
         this.isLinked = observation.isUp;
-        this.hasAnswered ||= observation.isUp;
+        this.hasResponded ||= observation.isUp;
         if (observation.isUp) this.heardMs = atMs;
         return;
       case "unanswered":
@@ -109,23 +109,23 @@ export class PeerActivity {
   }
 
   /** Since when a block of the host is overdue; `undefined` if none is. In an idle network none is. */
-  get owesMs(): number | undefined {
+  get overdueSinceMs(): number | undefined {
     return this.isBehind ? this.#overdueSinceMs : undefined;
   }
 
   /** Since when the host is late: it has no link, or a block is overdue. */
-  get lateMs(): number | undefined {
+  get lateSinceMs(): number | undefined {
     const unlinked = this.isLinked ? undefined : this.unlinkedMs;
-    if (unlinked === undefined) return this.owesMs;
-    return this.owesMs === undefined ? unlinked : Math.min(unlinked, this.owesMs);
+    if (unlinked === undefined) return this.overdueSinceMs;
+    return this.overdueSinceMs === undefined ? unlinked : Math.min(unlinked, this.overdueSinceMs);
   }
 
   /** Since when there is no sign of life; `undefined` while the host may just be idle. */
-  get lifelessMs(): number | undefined {
+  get silentSinceMs(): number | undefined {
     if (!this.isLinked) return Math.max(this.unlinkedMs, this.heardMs);
     // Silence before a block was overdue does not count: an idle network is silent.
-    return this.unanswered > 0 && this.owesMs !== undefined
-      ? Math.max(this.heardMs, this.owesMs)
+    return this.unanswered > 0 && this.overdueSinceMs !== undefined
+      ? Math.max(this.heardMs, this.overdueSinceMs)
       : undefined;
   }
 
@@ -148,15 +148,15 @@ class DeadTimeout {
     this.#deadAfterMs = deadAfterMs;
   }
 
-  finding(activity: PeerActivity, atMs: number): Finding | undefined {
-    const { lifelessMs } = activity;
-    if (lifelessMs === undefined || atMs < lifelessMs + this.#deadAfterMs) return undefined;
-    return { opinion: "dead", code: activity.code, sinceMs: lifelessMs };
+  finding(activity: PeerActivity, atMs: number): DetectorFinding | undefined {
+    const { silentSinceMs } = activity;
+    if (silentSinceMs === undefined || atMs < silentSinceMs + this.#deadAfterMs) return undefined;
+    return { opinion: "dead", code: activity.code, sinceMs: silentSinceMs };
   }
 
-  nextMs({ lifelessMs }: PeerActivity, atMs: number): number | undefined {
-    if (lifelessMs === undefined) return undefined;
-    const at = lifelessMs + this.#deadAfterMs;
+  nextMs({ silentSinceMs }: PeerActivity, atMs: number): number | undefined {
+    if (silentSinceMs === undefined) return undefined;
+    const at = silentSinceMs + this.#deadAfterMs;
     return at > atMs ? at : undefined;
   }
 }
@@ -180,18 +180,18 @@ export class FixedTimeout implements FailureDetector {
     this.activity.observe(observation, atMs);
   }
 
-  judge(atMs: number): Finding {
-    const { lateMs, code } = this.activity;
+  judge(atMs: number): DetectorFinding {
+    const { lateSinceMs, code } = this.activity;
     const dead = this.#deadTimeout.finding(this.activity, atMs);
     if (dead !== undefined) return dead;
-    if (lateMs !== undefined && atMs >= lateMs + this.#suspectAfterMs)
-      return { opinion: "suspected", code, sinceMs: lateMs };
+    if (lateSinceMs !== undefined && atMs >= lateSinceMs + this.#suspectAfterMs)
+      return { opinion: "suspected", code, sinceMs: lateSinceMs };
     return { opinion: "ok", code: "punctual", sinceMs: 0 };
   }
 
   nextMs(atMs: number): number | undefined {
-    const { lateMs } = this.activity;
-    const suspectMs = lateMs === undefined ? undefined : lateMs + this.#suspectAfterMs;
+    const { lateSinceMs } = this.activity;
+    const suspectMs = lateSinceMs === undefined ? undefined : lateSinceMs + this.#suspectAfterMs;
     return earliest(
       suspectMs !== undefined && suspectMs > atMs ? suspectMs : undefined,
       this.#deadTimeout.nextMs(this.activity, atMs),
@@ -245,8 +245,8 @@ export class PhiAccrual implements FailureDetector {
 
   observe(observation: Observation, atMs: number): void {
     if (observation.type === "block" && observation.round > this.activity.blockRound) {
-      const { owesMs } = this.activity;
-      this.#sample(owesMs === undefined ? 0 : atMs - owesMs);
+      const { overdueSinceMs } = this.activity;
+      this.#sample(overdueSinceMs === undefined ? 0 : atMs - overdueSinceMs);
     }
     this.activity.observe(observation, atMs);
   }
@@ -274,18 +274,18 @@ export class PhiAccrual implements FailureDetector {
     return this.#meanMs + this.#deviations * this.#deviationMs;
   }
 
-  judge(atMs: number): Finding {
+  judge(atMs: number): DetectorFinding {
     const dead = this.#deadTimeout.finding(this.activity, atMs);
     if (dead !== undefined) return dead;
-    const { lateMs, isLinked } = this.activity;
-    if (lateMs !== undefined && atMs >= lateMs + this.waitLimitMs)
-      return { opinion: "suspected", code: isLinked ? "silent" : "no-link", sinceMs: lateMs };
+    const { lateSinceMs, isLinked } = this.activity;
+    if (lateSinceMs !== undefined && atMs >= lateSinceMs + this.waitLimitMs)
+      return { opinion: "suspected", code: isLinked ? "silent" : "no-link", sinceMs: lateSinceMs };
     return { opinion: "ok", code: "punctual", sinceMs: 0 };
   }
 
   nextMs(atMs: number): number | undefined {
-    const { lateMs } = this.activity;
-    const suspectMs = lateMs === undefined ? undefined : lateMs + this.waitLimitMs;
+    const { lateSinceMs } = this.activity;
+    const suspectMs = lateSinceMs === undefined ? undefined : lateSinceMs + this.waitLimitMs;
     return earliest(
       suspectMs !== undefined && suspectMs > atMs ? suspectMs : undefined,
       this.#deadTimeout.nextMs(this.activity, atMs),
@@ -315,12 +315,12 @@ export class RoundLag implements FailureDetector {
     this.activity.observe(observation, atMs);
   }
 
-  judge(): Finding {
-    const { lag, owesMs = 0, lifelessMs, code } = this.activity;
-    if (lag >= this.#deadAfterRounds && lifelessMs !== undefined)
-      return { opinion: "dead", code, sinceMs: lifelessMs };
+  judge(): DetectorFinding {
+    const { lag, overdueSinceMs = 0, silentSinceMs, code } = this.activity;
+    if (lag >= this.#deadAfterRounds && silentSinceMs !== undefined)
+      return { opinion: "dead", code, sinceMs: silentSinceMs };
     if (lag >= this.#suspectAfterRounds)
-      return { opinion: "suspected", code: "no-block", sinceMs: owesMs };
+      return { opinion: "suspected", code: "no-block", sinceMs: overdueSinceMs };
     return { opinion: "ok", code: "punctual", sinceMs: 0 };
   }
 
@@ -330,7 +330,7 @@ export class RoundLag implements FailureDetector {
 }
 
 /** Has no opinion of its own: the operator decides. */
-export class Manual implements FailureDetector {
+export class ManualDetector implements FailureDetector {
   readonly activity: PeerActivity;
 
   constructor(atMs: number) {
@@ -341,7 +341,7 @@ export class Manual implements FailureDetector {
     this.activity.observe(observation, atMs);
   }
 
-  judge(): Finding {
+  judge(): DetectorFinding {
     return { opinion: "ok", code: "punctual", sinceMs: 0 };
   }
 

@@ -1,9 +1,9 @@
 import { type Author, assert, defined } from "../base/index.ts";
 import {
+  type DetectorFinding,
   type FailureDetector,
-  type Finding,
   FixedTimeout,
-  Manual,
+  ManualDetector,
   type Observation,
   type PeerActivity,
   PhiAccrual,
@@ -38,7 +38,7 @@ export const defaultDetector: DetectorChoice = {
 };
 
 /** Creates the detector that a choice names. */
-export function detectorOf(
+export function createDetector(
   choice: DetectorChoice,
   atMs: number,
 ): FailureDetector & { readonly activity: PeerActivity } {
@@ -50,7 +50,7 @@ export function detectorOf(
     case "rounds":
       return new RoundLag(choice, atMs);
     case "manual":
-      return new Manual(atMs);
+      return new ManualDetector(atMs);
   }
 }
 
@@ -60,20 +60,20 @@ interface MonitoredPeer {
   /** The operator's opinion, which overrides the detector's. */
   operator: { readonly opinion: Opinion; readonly sinceMs: number } | undefined;
   /** Decides whether consensus waits for the host. */
-  finding: Finding;
+  finding: DetectorFinding;
   /** Whether the finding is shown: see {@link PeerMonitor.hasOpinionOn}. */
-  isMet: boolean;
+  isShown: boolean;
   /** When the host was last probed, if it has not responded since. */
   probedMs: number | undefined;
   nextProbeMs: number;
 }
 
-const noFinding: Finding = { opinion: "ok", code: "punctual", sinceMs: 0 };
+const noFinding: DetectorFinding = { opinion: "ok", code: "punctual", sinceMs: 0 };
 
 /**
  * This host's current opinion of every other writer. The opinions are local, and only decide for whom consensus waits.
  */
-export class Watch {
+export class PeerMonitor {
   /** Bound: one per other writer. */
   readonly #hosts: readonly MonitoredPeer[];
   readonly #probeEveryMs: number;
@@ -91,10 +91,10 @@ export class Watch {
     this.#judgesAllMs = options.atMs + options.choice.deadAfterMs;
     this.#hosts = options.others.map((author) => ({
       author,
-      detector: detectorOf(options.choice, options.atMs),
+      detector: createDetector(options.choice, options.atMs),
       operator: undefined,
       finding: noFinding,
-      isMet: false,
+      isShown: false,
       probedMs: undefined,
       nextProbeMs: 0,
     }));
@@ -111,11 +111,11 @@ export class Watch {
   }
 
   /** The round clock advanced. */
-  round(round: number, atMs: number): void {
+  onRound(round: number, atMs: number): void {
     for (const { detector } of this.#hosts) detector.observe({ type: "round", round }, atMs);
   }
 
-  links(up: ReadonlySet<Author>, atMs: number): void {
+  onLinks(up: ReadonlySet<Author>, atMs: number): void {
     for (const { author, detector } of this.#hosts) {
       const isUp = up.has(author);
       if (detector.activity.isLinked !== isUp) detector.observe({ type: "link", isUp }, atMs);
@@ -123,23 +123,23 @@ export class Watch {
   }
 
   /** Sets the operator's own opinion; `undefined` withdraws it. */
-  say(author: Author, opinion: Opinion | undefined, atMs: number): void {
+  override(author: Author, opinion: Opinion | undefined, atMs: number): void {
     const host = this.#find(author);
     if (host !== undefined)
       host.operator = opinion === undefined ? undefined : { opinion, sinceMs: atMs };
   }
 
   /** Re-evaluates every host. Returns those whose opinion or reason changed, and those to probe now. */
-  look(atMs: number): { readonly changed: readonly Author[]; readonly probe: readonly Author[] } {
+  poll(atMs: number): { readonly changed: readonly Author[]; readonly probe: readonly Author[] } {
     const changed: Author[] = [];
     const probe: Author[] = [];
     for (const host of this.#hosts) {
       if (this.#takeProbe(host, atMs)) probe.push(host.author);
       const before = host.finding;
       host.finding = this.#judge(host, atMs);
-      host.isMet ||=
+      host.isShown ||=
         host.operator !== undefined ||
-        host.detector.activity.hasAnswered ||
+        host.detector.activity.hasResponded ||
         atMs >= this.#judgesAllMs;
       const after = host.finding;
       if (after.opinion !== before.opinion || after.code !== before.code) changed.push(host.author);
@@ -147,7 +147,7 @@ export class Watch {
     return { changed, probe };
   }
 
-  #judge({ operator, detector }: MonitoredPeer, atMs: number): Finding {
+  #judge({ operator, detector }: MonitoredPeer, atMs: number): DetectorFinding {
     if (operator !== undefined) return { ...operator, code: "operator" };
     const finding = detector.judge(atMs);
     assert(finding.sinceMs <= atMs, "an opinion is not from the future");
@@ -164,8 +164,11 @@ export class Watch {
     assert(isSpaced, "the next probe is later than the last one");
     assert((host.probedMs ?? atMs) <= atMs, "a probe was sent in the past");
     const { activity } = host.detector;
-    const isLate = activity.isLinked && activity.owesMs !== undefined;
-    if (!isLate || atMs < Math.max(host.nextProbeMs, (activity.owesMs ?? 0) + this.#probeEveryMs))
+    const isLate = activity.isLinked && activity.overdueSinceMs !== undefined;
+    if (
+      !isLate ||
+      atMs < Math.max(host.nextProbeMs, (activity.overdueSinceMs ?? 0) + this.#probeEveryMs)
+    )
       return false;
     if (host.probedMs !== undefined) host.detector.observe({ type: "unanswered" }, atMs);
     host.probedMs = atMs;
@@ -175,9 +178,9 @@ export class Watch {
 
   /** When to probe a host; `undefined` if it is not late. */
   #probeAtMs({ detector: { activity }, nextProbeMs }: MonitoredPeer): number | undefined {
-    const { isLinked, owesMs } = activity;
-    if (!isLinked || owesMs === undefined) return undefined;
-    return Math.max(nextProbeMs, owesMs + this.#probeEveryMs);
+    const { isLinked, overdueSinceMs } = activity;
+    if (!isLinked || overdueSinceMs === undefined) return undefined;
+    return Math.max(nextProbeMs, overdueSinceMs + this.#probeEveryMs);
   }
 
   /** When to call {@link poll} again if nothing is observed before; `undefined` if there is no need. */
@@ -196,7 +199,7 @@ export class Watch {
    * shown until it would count as dead. Before that, the fault might be in this host's own links.
    */
   hasOpinionOn(author: Author): boolean {
-    return this.#find(author)?.isMet === true;
+    return this.#find(author)?.isShown === true;
   }
 
   opinionOn(author: Author): Opinion {

@@ -8,18 +8,18 @@ import {
   nextBatch,
   type Request,
   type RequestName,
-  requestMaker,
+  requestSigner,
 } from "./batch.ts";
 import type { Chain } from "./chain.ts";
 import type { PbftConfig } from "./config.ts";
-import { Departures, type ProvenChange } from "./departures.ts";
+import { type ProvenViewChange, ViewChanges } from "./departures.ts";
 import { isTimely, type TimeRange, timeAfter } from "./network-time.ts";
 import type { VerifiedChain } from "./range.ts";
 import { Requests } from "./requests.ts";
-import { restoredFrom } from "./restored.ts";
+import { restoreState } from "./restored.ts";
 import type { AgreementOutput } from "./saying.ts";
 import { primaryOf, View } from "./view.ts";
-import { baseOf, type Opening } from "./view-change.ts";
+import { type NewView, verifyNewView } from "./view-change.ts";
 import {
   isHigher,
   type Phase,
@@ -30,7 +30,7 @@ import {
   voteBytes,
 } from "./vote.ts";
 import { VoteLog } from "./vote-log.ts";
-import { isNear, type VoteContext, VotesHeard } from "./votes-heard.ts";
+import { isNear, type VoteContext, VoteCounter } from "./votes-heard.ts";
 
 /** The dependencies and recovered state with which the agreement starts. */
 interface AgreementDeps {
@@ -53,9 +53,9 @@ export class Agreement {
   readonly #deps: AgreementDeps;
   readonly #output: AgreementOutput;
   readonly chain: Chain;
-  readonly votes: VotesHeard;
+  readonly votes: VoteCounter;
   readonly requests: Requests;
-  readonly departures: Departures;
+  readonly viewChanges: ViewChanges;
   readonly #log: VoteLog;
   #view: View;
   /** The highest prepared batch that this host knows. */
@@ -74,20 +74,20 @@ export class Agreement {
     this.#deps = deps;
     this.#output = output;
     this.mayVote = deps.mayVote;
-    const restored = restoredFrom(records, config);
+    const restored = restoreState(records, config);
     this.#log = new VoteLog(output, { guard: deps.guard, names: restored.names });
-    this.departures = new Departures(config, deps.verifier);
+    this.viewChanges = new ViewChanges(config, deps.verifier);
     this.chain = restored.chain;
-    this.votes = new VotesHeard(deps, output);
-    const createRequest = requestMaker(config, self, deps.sign);
+    this.votes = new VoteCounter(deps, output);
+    const createRequest = requestSigner(config, self, deps.sign);
     this.requests = new Requests({
       self,
       ordered: restored.chain.accepted.ordered,
       make: createRequest,
     });
-    this.#tip = restored.standing.tip;
+    this.#tip = restored.state.tip;
     this.#view = View.restored(restored);
-    for (const vote of restored.standing.votes) this.votes.ballots.add(vote);
+    for (const vote of restored.state.votes) this.votes.ballots.add(vote);
   }
 
   get view(): number {
@@ -96,8 +96,8 @@ export class Agreement {
   get isActive(): boolean {
     return this.#view.isActive;
   }
-  get opening(): Opening | undefined {
-    return this.#view.opening;
+  get newView(): NewView | undefined {
+    return this.#view.newView;
   }
   get tip(): Tip {
     return this.#tip;
@@ -110,14 +110,14 @@ export class Agreement {
   }
 
   /** This host's view-change message, until the new view starts. */
-  get leaving(): ProvenChange | undefined {
-    return this.#view.isActive ? undefined : this.departures.of(this.#deps.self);
+  get pendingViewChange(): ProvenViewChange | undefined {
+    return this.#view.isActive ? undefined : this.viewChanges.get(this.#deps.self);
   }
 
   /**
    * Whether this host remembers a vote of its own, or need not, because its log shows that it has left that view since.
    */
-  knows(vote: Vote): boolean {
+  remembersVote(vote: Vote): boolean {
     if (vote.view !== this.view) return vote.view < this.view;
     return this.votes.knows(vote, this.chain.accepted.index);
   }
@@ -125,7 +125,7 @@ export class Agreement {
   /** This host's votes in the current view for batches in flight. */
   get ownVotes(): readonly Vote[] {
     const { accepted } = this.chain;
-    return [...this.votes.ballots.by(this.#deps.self)].filter(
+    return [...this.votes.ballots.votesBy(this.#deps.self)].filter(
       ({ index, view }) => index > accepted.index && view === this.#view.number,
     );
   }
@@ -139,9 +139,9 @@ export class Agreement {
 
   /** Processes a proposal (pre-prepare). Faults: BAD_SIGNATURE, NOT_PRIMARY. */
   onProposal(batch: Batch, vote: Vote): Result<undefined> {
-    const result = this.votes.hearProposal(batch, vote, this.#voteContext);
+    const result = this.votes.onProposal(batch, vote, this.#voteContext);
     // Votes that are ignored are not verified either.
-    const isSigned = this.votes.ballots.of(vote.author, vote)?.digest === batch.digest;
+    const isSigned = this.votes.ballots.get(vote.author, vote)?.digest === batch.digest;
     if (!result.ok || !isSigned || !isNear(batch.index, this.chain.accepted.index)) return result;
     if (vote.view === this.#view.number && this.#view.isActive)
       this.#view.keepProposal(batch, this.chain);
@@ -150,33 +150,33 @@ export class Agreement {
 
   /** Processes a vote. Faults: BAD_SIGNATURE. */
   onVote(vote: Vote): Result<undefined> {
-    return this.votes.hear(vote, this.#voteContext);
+    return this.votes.onVote(vote, this.#voteContext);
   }
 
   /** Processes a certificate. Faults: NO_QUORUM. */
   onCertificate(certificate: VoteCertificate): Result<undefined> {
-    return this.votes.hearAll(certificate, this.#voteContext);
+    return this.votes.onCertificate(certificate, this.#voteContext);
   }
 
   get #voteContext(): VoteContext {
-    return { view: this.#view, accepted: this.chain.accepted.index, least: this.#tip.view };
+    return { view: this.#view, accepted: this.chain.accepted.index, minView: this.#tip.view };
   }
   /** Processes a view-change message. Faults: those of {@link ViewChanges.add}. */
-  onLeaving(change: ProvenChange): Result<unknown> {
+  onViewChange(change: ProvenViewChange): Result<unknown> {
     if (change.view < this.#view.number) return ok(undefined);
-    const isNew = this.departures.add(change);
+    const isNew = this.viewChanges.add(change);
     if (isNew.ok && isNew.value && !change.isReturning) this.votes.compareChange(change);
     return isNew;
   }
 
   /** Enters a view with a peer's new-view message, unless that is outdated. Faults: NOT_JUSTIFIED, NO_QUORUM. */
-  onOpening(newView: Opening, from: Author): Result<undefined> {
+  onNewView(newView: NewView, from: Author): Result<undefined> {
     const { config, verifier, self } = this.#deps;
     const primary = primaryOf(newView.view, config.keys.length);
     // A primary starts its own view.
     if (primary === self && this.mayVote) return ok(undefined);
-    if (!this.#view.isOpenedBy(newView, from === primary)) return ok(undefined);
-    const base = baseOf(newView, config, verifier);
+    if (!this.#view.acceptsNewView(newView, from === primary)) return ok(undefined);
+    const base = verifyNewView(newView, config, verifier);
     if (!base.ok) return base;
     this.#enter(newView, base.value);
     return ok(undefined);
@@ -186,7 +186,7 @@ export class Agreement {
   onChain({ batches, certificate }: VerifiedChain, nowMs: number): void {
     assert(batches.length > 0, "a response without batches is ignored");
     for (const { proposal, requests } of batches) {
-      for (const request of requests) this.chain.keep(request);
+      for (const request of requests) this.chain.addRequest(request);
       this.#acceptOne(proposal, nowMs);
     }
     if (certificate === undefined) return;
@@ -215,7 +215,7 @@ export class Agreement {
   }
 
   #assertInvariants(): void {
-    const { leaving: viewChange, forgotten } = this;
+    const { pendingViewChange: viewChange, forgotten } = this;
     assert(!isHigher(this.#view.base, this.#tip), "a view builds on no higher batch than the tip");
     assert(
       viewChange === undefined || viewChange.view >= this.view,
@@ -233,7 +233,7 @@ export class Agreement {
   #lastBatch(): Batch | undefined {
     return this.#view.last(
       this.chain,
-      (slot) => this.votes.ballots.of(this.#deps.self, slot) !== undefined,
+      (slot) => this.votes.ballots.get(this.#deps.self, slot) !== undefined,
     );
   }
 
@@ -244,7 +244,7 @@ export class Agreement {
       return false;
     // A peer may show a vote that this host lost with the end of its log.
     const slot = { phase: "prepare", view: this.view, index: last.index + 1 } as const;
-    if (this.votes.ballots.of(this.#deps.self, slot) !== undefined) return false;
+    if (this.votes.ballots.get(this.#deps.self, slot) !== undefined) return false;
     const inFlight = last.index - this.chain.accepted.index;
     const requests = this.requests.following(last);
     const isWanted = last.index < Math.max(this.wantedUntil, this.#view.base.index);
@@ -255,7 +255,7 @@ export class Agreement {
     const sinceMs = clock.nowMs - this.#acceptedMs;
     const tsMs = timeAfter(last, this.chain.accepted, { ...clock, sinceMs });
     const batch = nextBatch(last, requests, tsMs);
-    for (const request of requests) this.chain.keep(request);
+    for (const request of requests) this.chain.addRequest(request);
     this.#view.keepProposal(batch, this.chain);
     this.#logBatch(batch);
     this.#output.propose(batch, this.#cast("prepare", batch));
@@ -282,7 +282,7 @@ export class Agreement {
     assert(batch.index > this.chain.accepted.index, "no writer votes for an accepted batch");
     assert(this.#log.has(batch), "a batch is logged before its vote");
     const point = { phase, view: this.#view.number, index: batch.index, digest: batch.digest };
-    const earlier = this.votes.ballots.of(self, point);
+    const earlier = this.votes.ballots.get(self, point);
     assert(earlier === undefined || earlier.digest === point.digest, "a writer votes once a slot");
     assert(phase === "prepare" || !isHigher(point, this.#tip), "a commit vote locks its batch");
     const vote = { ...point, author: self, signature: sign(voteBytes(config, point)) };
@@ -290,7 +290,7 @@ export class Agreement {
     this.#view.hasVoted = true;
     this.#logState();
     const certificate = this.votes.ballots.certificate(vote);
-    if (certificate !== undefined) this.votes.keep(certificate, this.#view);
+    if (certificate !== undefined) this.votes.storeCertificate(certificate, this.#view);
     return vote;
   }
 
@@ -299,9 +299,9 @@ export class Agreement {
   }
 
   #logState(): void {
-    const { number: view, isActive, opening: newView } = this.#view;
-    const state = { view, isActive, opening: newView, tip: this.#tip, votes: this.ownVotes };
-    this.#log.standing(state, this.chain.accepted.index);
+    const { number: view, isActive, newView } = this.#view;
+    const state = { view, isActive, newView, tip: this.#tip, votes: this.ownVotes };
+    this.#log.viewState(state, this.chain.accepted.index);
   }
 
   /** Casts the commit vote for a prepared batch, once it and its predecessors are complete. */
@@ -311,7 +311,7 @@ export class Agreement {
       const slot = { phase: "commit", view: this.#view.number, index } as const;
       if (
         !isNear(index, this.chain.accepted.index) ||
-        this.votes.ballots.of(this.#deps.self, slot) !== undefined
+        this.votes.ballots.get(this.#deps.self, slot) !== undefined
       )
         continue;
       if (this.chain.missingFor(certificate, this.#find).length > 0) continue;
@@ -326,7 +326,7 @@ export class Agreement {
   }
 
   /** Adopts a tip that a peer has proven. */
-  learn(tip: Tip): void {
+  adoptTip(tip: Tip): void {
     if (tip.certificate !== undefined) this.votes.compare(tip.certificate);
     if (isNear(tip.index, this.chain.accepted.index)) this.#raiseTip(tip);
   }
@@ -358,7 +358,7 @@ export class Agreement {
   #acceptOne(batch: Batch, nowMs: number): void {
     const requests = this.chain.requestsOf(batch);
     this.#log.accepted(batch, requests);
-    const { tickets, again: renumbered } = this.requests.order(batch, requests, nowMs);
+    const { tickets, renumbered } = this.requests.order(batch, requests, nowMs);
     this.chain.accept(batch);
     this.#acceptedMs = nowMs;
     this.#view.forget(batch.index);
@@ -367,13 +367,13 @@ export class Agreement {
   }
 
   /** Enables voting. */
-  vote(): void {
+  enableVoting(): void {
     assert(this.forgotten === undefined, "a host that forgot its votes casts none");
     this.mayVote = true;
-    if (this.#view.isActive || this.leaving !== undefined) return;
+    if (this.#view.isActive || this.pendingViewChange !== undefined) return;
     // Peers may have lost the view change from before the restart.
     const { certificate, ...change } = this.#signViewChange(this.#view.number, false);
-    this.#output.leave(change, certificate);
+    this.#output.viewChange(change, certificate);
   }
 
   /** Signs nothing more: this host has left the group. */
@@ -384,41 +384,41 @@ export class Agreement {
   }
 
   /** Whether this host can leave its view: it votes, or declares that it forgot its votes. */
-  get mayLeave(): boolean {
+  get mayChangeView(): boolean {
     return this.mayVote || this.forgotten !== undefined;
   }
 
   /** Starts a view change to a later view. From then on, this host votes in no earlier one. */
-  leave(targetView: number): void {
+  startViewChange(targetView: number): void {
     assert(targetView > this.#view.number, "a host leaves for later views only");
     const isReturning = this.forgotten !== undefined;
     const view = Math.max(targetView, (this.forgotten?.view ?? -1) + 1);
-    if (view <= this.#view.number || !this.mayLeave) return;
-    this.#view = new View({ view, isActive: false, opening: undefined, base: this.#view.base });
+    if (view <= this.#view.number || !this.mayChangeView) return;
+    this.#view = new View({ view, isActive: false, newView: undefined, base: this.#view.base });
     const { certificate, ...change } = this.#signViewChange(view, isReturning);
     this.#logState();
-    this.#output.leave(change, certificate);
+    this.#output.viewChange(change, certificate);
   }
 
-  #signViewChange(view: number, isReturning: boolean): ProvenChange {
-    return this.departures.sign({ view, tip: this.#tip, isReturning }, this.#deps);
+  #signViewChange(view: number, isReturning: boolean): ProvenViewChange {
+    return this.viewChanges.sign({ view, tip: this.#tip, isReturning }, this.#deps);
   }
 
   /** Starts the new view, if this host is its primary and has view-change messages from a quorum. */
   #startView(): boolean {
     if (this.#view.isActive || !this.#isPrimary) return false;
-    const justified = this.departures.opening(this.#view.number);
+    const justified = this.viewChanges.newView(this.#view.number);
     if (justified === undefined) return false;
     this.#enter(justified.opening, justified.base);
-    this.#output.open(justified.opening);
+    this.#output.newView(justified.opening);
     return true;
   }
 
-  #enter(newView: Opening, base: Tip): void {
+  #enter(newView: NewView, base: Tip): void {
     assert(newView.view >= this.#view.number, "a writer never goes back to an earlier view");
     const isCurrentView = newView.view === this.#view.number && this.#view.isActive;
     assert(!isCurrentView || !this.#view.hasVoted, "no writer votes on two bases in one view");
-    this.#view = new View({ view: newView.view, isActive: true, opening: newView, base });
+    this.#view = new View({ view: newView.view, isActive: true, newView, base });
     this.#raiseTip(base);
     // What earlier views prepared is accepted with the first batch of this one.
     const isAhead = base.index > this.chain.accepted.index;

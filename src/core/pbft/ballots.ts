@@ -29,23 +29,23 @@ export class Ballots {
     return size;
   }
 
-  get most(): number {
+  get capacity(): number {
     return this.#votes.size * votesPerWriter;
   }
 
-  of(author: Author, slot: Slot): Vote | undefined {
+  get(author: Author, slot: Slot): Vote | undefined {
     return this.#votes.get(author)?.get(slotKey(slot));
   }
 
   /** All stored votes of a writer, oldest first. */
-  by(author: Author): Iterable<Vote> {
+  votesBy(author: Author): Iterable<Vote> {
     return this.#votes.get(author)?.values() ?? [];
   }
 
   /** The most recently stored vote of a writer. */
   newest(author: Author): Vote | undefined {
     let newest: Vote | undefined;
-    for (const vote of this.by(author)) newest = vote;
+    for (const vote of this.votesBy(author)) newest = vote;
     assert((newest?.author ?? author) === author, "votes are stored under their author");
     return newest;
   }
@@ -53,7 +53,7 @@ export class Ballots {
   /** Index of a writer's latest commit vote; 0 if there is none. */
   committed(author: Author): number {
     let last = 0;
-    for (const { phase, index } of this.by(author)) if (phase === "commit") last = index;
+    for (const { phase, index } of this.votesBy(author)) if (phase === "commit") last = index;
     return last;
   }
 
@@ -73,9 +73,9 @@ export class Ballots {
   /** The certificate for the slot and batch of `vote`; `undefined` until a quorum has voted for it. */
   certificate({ author: voter, phase, view, index, digest }: Vote): VoteCertificate | undefined {
     const slot = { phase, view, index };
-    assert(this.of(voter, slot)?.digest === digest, "a vote is stored before it is counted");
+    assert(this.get(voter, slot)?.digest === digest, "a vote is stored before it is counted");
     const votes = [...this.#votes.keys()].flatMap((author) => {
-      const vote = this.of(author, slot);
+      const vote = this.get(author, slot);
       return vote?.digest === digest ? [{ author, signature: vote.signature }] : [];
     });
     if (votes.length < this.#quorum) return undefined;
@@ -86,8 +86,8 @@ export class Ballots {
    * Returns the author's vote of this phase for a batch above `tip`. A view change that names `tip` conceals that
    * batch.
    */
-  hidden(author: Author, phase: Phase, tip: { view: number; index: number }): Vote | undefined {
-    for (const vote of this.by(author))
+  voteAbove(author: Author, phase: Phase, tip: { view: number; index: number }): Vote | undefined {
+    for (const vote of this.votesBy(author))
       if (
         vote.phase === phase &&
         (vote.view > tip.view || (vote.view === tip.view && vote.index > tip.index))

@@ -91,7 +91,7 @@ export function readRequest(wire: Uint8Array): Result<Request> {
 }
 
 /** Returns a function that signs the requests of this writer. */
-export function requestMaker(
+export function requestSigner(
   config: PbftConfig,
   author: Author,
   sign: (message: Uint8Array) => Uint8Array,
@@ -201,10 +201,10 @@ export function readBatch(wire: Uint8Array): Result<Batch> {
 }
 
 /** The predecessor of the first batch. It orders nothing and is never encoded. */
-export function genesisBatch({ before, genesisDigest, startMs, keys }: PbftConfig): Batch {
+export function genesisBatch({ batchesBefore, genesisDigest, startMs, keys }: PbftConfig): Batch {
   assert(keys.length > 0, "a committee has writers");
   return {
-    index: before,
+    index: batchesBefore,
     digest: genesisDigest,
     prev: genesisDigest,
     tsMs: startMs,

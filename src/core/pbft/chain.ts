@@ -7,7 +7,7 @@ import { window } from "./config.ts";
 const batchesMax = 8 * window;
 
 /** Looks up a request by its name. */
-export type Find = (name: RequestName) => Request | undefined;
+export type FindRequest = (name: RequestName) => Request | undefined;
 
 /** The last accepted batch, the proposals beyond it that this host knows, and the requests that they name. */
 export class Chain {
@@ -32,7 +32,7 @@ export class Chain {
     return this.#batches.size;
   }
 
-  get most(): number {
+  get capacity(): number {
     return batchesMax;
   }
 
@@ -61,7 +61,7 @@ export class Chain {
     }
   }
 
-  keep(request: Request): void {
+  addRequest(request: Request): void {
     this.#requests.set(request.digest, request);
   }
 
@@ -92,25 +92,25 @@ export class Chain {
   }
 
   /** Names of everything missing for a batch and its predecessors. `find` looks up requests that authors broadcast. */
-  missingFor(point: BatchPoint, find: Find): readonly RecordName[] {
+  missingFor(point: BatchPoint, find: FindRequest): readonly RecordName[] {
     const path = this.pathTo(point);
     if (!("length" in path)) return [path];
-    return path.flatMap((batch) => this.lacking(batch, find));
+    return path.flatMap((batch) => this.missingRequests(batch, find));
   }
 
   /** Names of the requests of a batch that are missing. Stores those that `find` returns. */
-  lacking({ index, requests }: Batch, find: Find): readonly RecordName[] {
+  missingRequests({ index, requests }: Batch, find: FindRequest): readonly RecordName[] {
     return requests.flatMap((name) => {
       const request = this.#requests.get(name.digest) ?? find(name);
       if (request === undefined) return [{ place: index, digest: name.digest }];
-      this.keep(request);
+      this.addRequest(request);
       return [];
     });
   }
 
   /** Whether all requests of a batch are present, and each is the next one of its author. */
-  isNext(batch: Batch, find: Find): boolean {
-    if (this.lacking(batch, find).length > 0) return false;
+  isNext(batch: Batch, find: FindRequest): boolean {
+    if (this.missingRequests(batch, find).length > 0) return false;
     const bytes = this.requestsOf(batch).reduce((sum, { wire }) => sum + wire.length, 0);
     // No response could carry a longer batch to a lagging host.
     if (batch.requests.length > 1 && bytes > batchBytesMax) return false;

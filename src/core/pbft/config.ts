@@ -1,7 +1,7 @@
 import type { Digest, PublicKey } from "../base/index.ts";
 
 /** Where votes go: to every writer, or to the primary alone, which broadcasts the certificate that they make. */
-export type Votes = "to-everybody" | "to-the-primary";
+export type VoteRouting = "to-everybody" | "to-the-primary";
 
 /** The committee of one epoch, as the algorithm sees it. */
 export interface PbftConfig {
@@ -14,9 +14,9 @@ export interface PbftConfig {
   readonly quorum: number;
   readonly startMs: number;
   /** Index of the batch before the first one. */
-  readonly before: number;
+  readonly batchesBefore: number;
   readonly genesisDigest: Digest;
-  readonly votes: Votes;
+  readonly votes: VoteRouting;
 }
 
 /** Batches that may be in flight: a writer votes at most this far beyond the last accepted one. */

@@ -7,16 +7,16 @@ import {
   type FaultBudget,
   faultsTolerated,
   type MisbehaviourKind,
-  noProtocolOf,
   type Protocol,
   quorumOf,
+  verifyOnlyProtocol,
 } from "../consensus/index.ts";
 import { taggedDigest } from "../crypto/index.ts";
-import type { PbftConfig, Votes } from "./config.ts";
+import type { PbftConfig, VoteRouting } from "./config.ts";
 
 type MakeProtocol = (configured: Configured, config: PbftConfig) => Protocol;
 
-const names: Readonly<Record<Votes, string>> = {
+const names: Readonly<Record<VoteRouting, string>> = {
   "to-everybody": "pbft",
   "to-the-primary": "collector",
 };
@@ -25,9 +25,9 @@ const names: Readonly<Record<Votes, string>> = {
  * Returns an algorithm in which writers vote on a primary's proposals. `misbehaviourKinds` lists what they can be
  * convicted of, and `makeProtocol` runs it.
  */
-export function votingWith(
-  votes: Votes,
-  misbehaviourKinds: (votes: Votes) => readonly MisbehaviourKind[],
+export function createVotingAlgorithm(
+  votes: VoteRouting,
+  misbehaviourKinds: (votes: VoteRouting) => readonly MisbehaviourKind[],
   makeProtocol: MakeProtocol,
 ): Algorithm {
   const name = names[votes];
@@ -53,15 +53,15 @@ export function votingWith(
 
 /** Both algorithms for programs that only verify what writers certified: small, without the code to take part. */
 export const votingForVerifiers: readonly Algorithm[] = [
-  votingWith("to-everybody", () => [], noProtocolOf),
-  votingWith("to-the-primary", () => [], noProtocolOf),
+  createVotingAlgorithm("to-everybody", () => [], verifyOnlyProtocol),
+  createVotingAlgorithm("to-the-primary", () => [], verifyOnlyProtocol),
 ];
 
 /**
  * Returns the genesis settings of a committee of `n` that runs one of them. By default, `f` is the most that `n`
  * allows.
  */
-export function votingOf(
+export function votingGenesisSettings(
   name: "pbft" | "collector",
   n: number,
   f: number = faultsTolerated(n),
@@ -75,12 +75,12 @@ export function votingOf(
 class ConfiguredVoting implements Configured {
   readonly algorithm: Algorithm;
   readonly parameters: unknown = {};
-  readonly #settings: { readonly budget: FaultBudget; readonly votes: Votes };
+  readonly #settings: { readonly budget: FaultBudget; readonly votes: VoteRouting };
   readonly #makeProtocol: MakeProtocol;
 
   constructor(
     algorithm: Algorithm,
-    settings: { readonly budget: FaultBudget; readonly votes: Votes },
+    settings: { readonly budget: FaultBudget; readonly votes: VoteRouting },
     makeProtocol: MakeProtocol,
   ) {
     assert(
@@ -102,7 +102,7 @@ class ConfiguredVoting implements Configured {
   }
 
   protocolOf(configuration: Configuration): Protocol {
-    const { group, epoch, keys, startMs, batchesBefore: before } = configuration;
+    const { group, epoch, keys, startMs, batchesBefore } = configuration;
     const { budget, votes } = this.#settings;
     const quorum = quorumOf(budget);
     assert(keys.length === budget.n, "every writer has a key");
@@ -113,7 +113,7 @@ class ConfiguredVoting implements Configured {
       epoch,
       keys,
       startMs,
-      before,
+      batchesBefore,
       genesisDigest,
       votes,
       f: budget.f,

@@ -46,7 +46,7 @@ export class CrashRecovery {
     this.#isRecovering = isRecovering;
   }
 
-  get isOpen(): boolean {
+  get isRecovering(): boolean {
     return this.#isRecovering;
   }
 
@@ -54,7 +54,7 @@ export class CrashRecovery {
     return { answers: this.#claims.size, needed: this.#needed };
   }
 
-  reopen(): void {
+  restart(): void {
     assert(!this.#isRecovering, "a recovery begins once");
     this.#isRecovering = true;
   }
@@ -90,7 +90,7 @@ export class CrashRecovery {
   }
 
   /** Whether the host may vote again, now that the order is at `position`. If so, the recovery ends. */
-  isBack(position: OrderPosition): boolean {
+  tryFinish(position: OrderPosition): boolean {
     const { floor } = this;
     if (!this.#isRecovering) return true;
     if (floor === undefined) return false;

@@ -2,16 +2,16 @@ import { type Author, assert } from "../base/index.ts";
 import type { Agreement } from "./agreement.ts";
 import type { PbftConfig } from "./config.ts";
 import type { VerifyContext } from "./intake.ts";
-import type { Aside, PbftMessage } from "./messages.ts";
+import type { PbftMessage, SenderStatus } from "./messages.ts";
 import { isSigned, type Vote } from "./vote.ts";
 
 /**
  * Returns the handshake, the first message to a peer: this host's view and tip, and the peer's latest vote that it has.
  */
-export function helloTo(
+export function createHello(
   peer: Author,
   { view, tip, votes }: Agreement,
-  { group, epoch, ...status }: Pick<PbftConfig, "group" | "epoch"> & Aside,
+  { group, epoch, ...status }: Pick<PbftConfig, "group" | "epoch"> & SenderStatus,
 ): PbftMessage {
   const { certificate, ...name } = tip;
   assert(certificate !== undefined || tip.view === 0, "only the genesis needs no certificate");
@@ -38,8 +38,11 @@ export function ownVoteIn(
 }
 
 /** Yields everything in flight that a peer may have missed while it had no link or lagged behind. */
-export function* missedBy(agreement: Agreement, status: Aside): Generator<PbftMessage> {
-  const { leaving: viewChange, opening: newView, proposals, ownVotes, requests } = agreement;
+export function* messagesToResend(
+  agreement: Agreement,
+  status: SenderStatus,
+): Generator<PbftMessage> {
+  const { pendingViewChange: viewChange, newView, proposals, ownVotes, requests } = agreement;
   assert(viewChange === undefined || newView === undefined, "a host waits for a view or is in one");
   for (const { wire } of requests.own) yield { type: "request", wire };
   if (viewChange !== undefined) {

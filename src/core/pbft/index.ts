@@ -8,9 +8,9 @@
  * back. `vote.ts`, `view-change.ts`, `range.ts` (state transfer) and `misbehaviour.ts` define what others can verify.
  */
 
-export { genesisBatch, makeBatch, nextBatch, readBatch, requestMaker } from "./batch.ts";
+export { genesisBatch, makeBatch, nextBatch, readBatch, requestSigner } from "./batch.ts";
 export { readCertificate } from "./certificate.ts";
-export { votingForVerifiers, votingOf } from "./configure.ts";
+export { votingForVerifiers, votingGenesisSettings } from "./configure.ts";
 export { votingForJudges } from "./judge-only.ts";
 export {
   decodePbftMessage,
@@ -19,5 +19,5 @@ export {
   type PbftMessage,
 } from "./messages.ts";
 export { collector, pbft, pbftConfigOf } from "./protocol.ts";
-export { changeBytes } from "./view-change.ts";
+export { viewChangeBytes } from "./view-change.ts";
 export { genesisTip, isHigher, type Vote, verifyCertificate, voteBytes } from "./vote.ts";

@@ -22,7 +22,7 @@ type DataMessage = Extract<
 >;
 
 /** Verifies the data in a message and hands it to the agreement. Faults: whatever is wrong with the data. */
-export function takeData(
+export function receiveData(
   agreement: Agreement,
   message: DataMessage,
   context: VerifyContext & { readonly from: Author },
@@ -37,7 +37,7 @@ export function takeData(
     case "certificate":
       return agreement.onCertificate(message.certificate);
     case "opening":
-      return agreement.onOpening(message.opening, context.from);
+      return agreement.onNewView(message.opening, context.from);
     case "records":
       return receiveRecords(agreement, message.wires, context);
   }
@@ -52,7 +52,7 @@ function receiveRequest(
   const request = verifyRequest(wire, config, verifier);
   if (!request.ok) return request;
   assert(request.value.author < config.keys.length, "a verified request is from a writer");
-  agreement.requests.take(request.value, nowMs);
+  agreement.requests.add(request.value, nowMs);
   return request;
 }
 
@@ -74,7 +74,7 @@ function receiveRecords(
     else {
       const request = verifyRequest(part.value.wire, config, verifier);
       if (!request.ok) return request;
-      agreement.chain.keep(request.value);
+      agreement.chain.addRequest(request.value);
     }
   }
   return ok(undefined);
@@ -87,7 +87,7 @@ function isBatch(part: Request | Batch): part is Batch {
 /**
  * Verifies and accepts batches from state transfer. Returns false if none is new. Faults: those of {@link verifyChain}.
  */
-export function takeRange(
+export function receiveRange(
   agreement: Agreement,
   range: BatchChain,
   { nowMs, ...context }: VerifyContext,

@@ -1,11 +1,11 @@
-import { type Algorithm, judgingOnly, type Misbehaviour } from "../consensus/index.ts";
-import type { Votes } from "./config.ts";
-import { votingWith } from "./configure.ts";
-import { judgePbft, misbehavioursOf, type PbftMisbehaviour } from "./misbehaviour.ts";
+import { type Algorithm, judgeOnlyProtocol, type Misbehaviour } from "../consensus/index.ts";
+import type { VoteRouting } from "./config.ts";
+import { createVotingAlgorithm } from "./configure.ts";
+import { judgePbft, type PbftMisbehaviour, pbftMisbehaviours } from "./misbehaviour.ts";
 
-const judgeOnlyAlgorithm = (votes: Votes): Algorithm =>
-  votingWith(votes, misbehavioursOf, (configured, config) =>
-    judgingOnly(configured, (proof: Misbehaviour, verifier) =>
+const judgeOnlyAlgorithm = (votes: VoteRouting): Algorithm =>
+  createVotingAlgorithm(votes, pbftMisbehaviours, (configured, config) =>
+    judgeOnlyProtocol(configured, (proof: Misbehaviour, verifier) =>
       judgePbft(proof as PbftMisbehaviour, { config, verifier }),
     ),
   );

@@ -17,12 +17,12 @@ import type { RecordName } from "../consensus/index.ts";
 import { batchWire, requestWire } from "./batch.ts";
 import { type BatchChain, chainShape, chainValue } from "./range.ts";
 import {
-  changeShape,
-  changeValue,
-  type Opening,
-  openingShape,
-  openingValue,
+  type NewView,
+  newViewShape,
+  newViewValue,
   type ViewChange,
+  viewChangeShape,
+  viewChangeValue,
 } from "./view-change.ts";
 import {
   certificateShape,
@@ -35,7 +35,7 @@ import {
 } from "./vote.ts";
 
 /** The sender's last accepted batch and its clock, piggybacked on most messages. */
-export interface Aside {
+export interface SenderStatus {
   readonly accepted: number;
   readonly clockMs: number;
 }
@@ -52,19 +52,19 @@ export type PbftMessage =
       readonly certificate: VoteCertificate | undefined;
       /** The receiver's latest vote that the sender has. */
       readonly newestOfYou: Vote | undefined;
-    } & Aside)
+    } & SenderStatus)
   | { readonly type: "request"; readonly wire: Uint8Array }
   /** Pre-prepare: the primary's proposal, with its own vote for it. */
-  | ({ readonly type: "propose"; readonly batch: Uint8Array; readonly vote: Vote } & Aside)
-  | ({ readonly type: "vote"; readonly vote: Vote } & Aside)
+  | ({ readonly type: "propose"; readonly batch: Uint8Array; readonly vote: Vote } & SenderStatus)
+  | ({ readonly type: "vote"; readonly vote: Vote } & SenderStatus)
   | { readonly type: "certificate"; readonly certificate: VoteCertificate }
   | ({
       readonly type: "view-change";
       readonly change: ViewChange;
       readonly certificate: VoteCertificate | undefined;
-    } & Aside)
+    } & SenderStatus)
   /** New-view: the primary starts a view. */
-  | { readonly type: "opening"; readonly opening: Opening }
+  | { readonly type: "opening"; readonly opening: NewView }
   | { readonly type: "fetch"; readonly names: readonly RecordName[] }
   | { readonly type: "records"; readonly wires: readonly Uint8Array[] }
   | { readonly type: "sync"; readonly after: number }
@@ -118,13 +118,13 @@ function messageValues(message: PbftMessage): readonly Value[] {
       return [certificateValue(message.certificate)];
     case "view-change":
       return [
-        changeValue(message.change),
+        viewChangeValue(message.change),
         orNull(message.certificate, certificateValue),
         message.accepted,
         message.clockMs,
       ];
     case "opening":
-      return [openingValue(message.opening)];
+      return [newViewValue(message.opening)];
     case "fetch":
       return [message.names.map(({ place: position, digest: name }) => [position, fromHex(name)])];
     case "records":
@@ -152,7 +152,11 @@ const nameShape: Shape<RecordName> = (value, what) => {
 
 const clockShape = natural(2 ** 48 - 1);
 
-function readStatus(accepted: Value | undefined, clockMs: Value | undefined, what: string): Aside {
+function readStatus(
+  accepted: Value | undefined,
+  clockMs: Value | undefined,
+  what: string,
+): SenderStatus {
   return {
     accepted: natural()(accepted, `${what}.accepted`),
     clockMs: clockShape(clockMs, `${what}.clockMs`),
@@ -212,14 +216,14 @@ const shapes: Readonly<Record<number, Shape<PbftMessage>>> = {
     const [, change, certificate, accepted, clockMs] = messageFields(5)(value, what);
     return {
       type: "view-change",
-      change: changeShape(change, `${what}.change`),
+      change: viewChangeShape(change, `${what}.change`),
       certificate: optional(certificateShape)(certificate, `${what}.certificate`) ?? undefined,
       ...readStatus(accepted, clockMs, what),
     };
   },
   [codes.opening]: (value, what) => ({
     type: "opening",
-    opening: openingShape(messageFields(2)(value, what)[1], what),
+    opening: newViewShape(messageFields(2)(value, what)[1], what),
   }),
   [codes.fetch]: (value, what) => ({
     type: "fetch",

@@ -8,8 +8,13 @@ import {
   twinValues,
   type Verifier,
 } from "../crypto/index.ts";
-import type { PbftConfig, Votes } from "./config.ts";
-import { changeShape, changeValue, isChangeSigned, type ViewChange } from "./view-change.ts";
+import type { PbftConfig, VoteRouting } from "./config.ts";
+import {
+  isViewChangeSigned,
+  type ViewChange,
+  viewChangeShape,
+  viewChangeValue,
+} from "./view-change.ts";
 import {
   authorShape,
   isHigher,
@@ -42,7 +47,7 @@ export type PbftMisbehaviour = DoubleVote | HiddenBatch;
 
 /** Both algorithms have the same kinds of misbehaviour, each under codes of its own that never change. */
 const names: Readonly<
-  Record<Votes, { readonly prefix: string; readonly codes: readonly [number, number] }>
+  Record<VoteRouting, { readonly prefix: string; readonly codes: readonly [number, number] }>
 > = {
   "to-everybody": { prefix: "", codes: [16, 17] },
   "to-the-primary": { prefix: "collector-", codes: [18, 19] },
@@ -51,7 +56,7 @@ const names: Readonly<
 const allCodes = Object.values(names).flatMap(({ codes }) => codes);
 assert(new Set(allCodes).size === allCodes.length, "every kind of misbehaviour has its own code");
 
-export function doubleVoteOf(config: PbftConfig, first: Vote, second: Vote): DoubleVote {
+export function proveDoubleVote(config: PbftConfig, first: Vote, second: Vote): DoubleVote {
   const signedBody = ({ digest: body, signature }: Vote) => ({ body, signature });
   const { author, phase, view, index } = first;
   return {
@@ -64,7 +69,7 @@ export function doubleVoteOf(config: PbftConfig, first: Vote, second: Vote): Dou
   };
 }
 
-export function hiddenBatchOf(config: PbftConfig, vote: Vote, change: ViewChange): HiddenBatch {
+export function proveHiddenBatch(config: PbftConfig, vote: Vote, change: ViewChange): HiddenBatch {
   return { kind: `${names[config.votes].prefix}hidden-batch`, vote, change };
 }
 
@@ -78,7 +83,7 @@ const readSlot = (values: readonly (Value | undefined)[], what: string): Slot =>
   };
 };
 
-export function misbehavioursOf(votes: Votes): readonly MisbehaviourKind[] {
+export function pbftMisbehaviours(votes: VoteRouting): readonly MisbehaviourKind[] {
   const { prefix, codes } = names[votes];
   const doubleVote: MisbehaviourKind<DoubleVote> = {
     kind: `${prefix}double-vote`,
@@ -104,13 +109,13 @@ export function misbehavioursOf(votes: Votes): readonly MisbehaviourKind[] {
   const hiddenBatch: MisbehaviourKind<HiddenBatch> = {
     kind: `${prefix}hidden-batch`,
     code: codes[1],
-    value: ({ vote, change }) => [voteValue(vote), changeValue(change)],
+    value: ({ vote, change }) => [voteValue(vote), viewChangeValue(change)],
     shape: (value, what) => {
       const [vote, change] = fields(2)(value, what);
       return {
         kind: `${prefix}hidden-batch`,
         vote: voteShape(vote, `${what}.vote`),
-        change: changeShape(change, `${what}.change`),
+        change: viewChangeShape(change, `${what}.change`),
       };
     },
   };
@@ -159,7 +164,7 @@ function judgeHidden(
     vote.view < change.view &&
     isHigher(vote, change.tip);
   if (!isContradiction) return fail("NOT_PROVEN", "the view change does not contradict the vote");
-  if (!isSigned(vote, config, verifier) || !isChangeSigned(change, config, verifier))
+  if (!isSigned(vote, config, verifier) || !isViewChangeSigned(change, config, verifier))
     return fail("NOT_PROVEN", "the writer did not sign both");
   const { author, view } = change;
   assert(author < config.keys.length, "only writers are convicted");

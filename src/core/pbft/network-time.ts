@@ -23,7 +23,7 @@ export class NetworkTime {
     this.#f = f;
   }
 
-  hear(author: Author, peerMs: number, nowMs: number): void {
+  observe(author: Author, peerMs: number, nowMs: number): void {
     this.#offsets.set(author, peerMs - nowMs);
   }
 

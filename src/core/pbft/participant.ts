@@ -1,15 +1,15 @@
 import {
-  Allowance,
   type Author,
   assert,
   type Digest,
+  KeyedRateLimiter,
   MonotonicClock,
   Prng,
   type Result,
   StepBuilder,
   unreachable,
 } from "../base/index.ts";
-import { MissingRecords, StateTransfer } from "../broadcast/index.ts";
+import { BlockSynchroniser, StateTransfer } from "../broadcast/index.ts";
 import {
   type Consensus,
   type ConsensusEffect,
@@ -17,27 +17,27 @@ import {
   type ConsensusRecord,
   type ConsensusStep,
   type ConsensusVitals,
-  FirstGreetings,
   type ParticipantParts,
   type RecordName,
   recordKey,
+  StartupHandshakes,
 } from "../consensus/index.ts";
 import { Agreement } from "./agreement.ts";
 import type { PbftConfig } from "./config.ts";
 import { CrashRecovery, votedAheadMax } from "./crash-recovery.ts";
-import { helloTo, missedBy, ownVoteIn } from "./hello.ts";
-import { takeData, takeRange, type VerifyContext } from "./intake.ts";
+import { createHello, messagesToResend, ownVoteIn } from "./hello.ts";
+import { receiveData, receiveRange, type VerifyContext } from "./intake.ts";
 import {
-  type Aside,
   decodePbftMessage,
   encodePbftMessage,
   isPbftMessage,
   type PbftMessage,
+  type SenderStatus,
 } from "./messages.ts";
 import { NetworkTime } from "./network-time.ts";
 import { proposedRecord, requestRecord } from "./records.ts";
-import { type AgreementOutput, sayThrough } from "./saying.ts";
-import { provenTip } from "./view-change.ts";
+import { type AgreementOutput, createAgreementOutput } from "./saying.ts";
+import { verifyTip } from "./view-change.ts";
 import { ViewTimer } from "./view-timer.ts";
 import { vitalsOf } from "./vitals.ts";
 import type { Vote } from "./vote.ts";
@@ -49,7 +49,7 @@ type MessageOf<T extends PbftMessage["type"]> = Extract<PbftMessage, { type: T }
 const toFault = (result: Result<unknown>): MessageFault => (result.ok ? undefined : result.error);
 
 /** Rate limit of nudges, by sender: each costs its receiver a response. */
-const nudgeRate = { everyMs: 1000, atOnce: 8 };
+const nudgeRate = { everyMs: 1000, burst: 8 };
 
 /** Time that peers have to deliver data before it is requested, and time until another peer is tried, milliseconds. */
 const fetchTiming = { graceMs: 50, retryMs: 250 };
@@ -64,11 +64,11 @@ export class PbftParticipant implements Consensus {
   readonly #clock = new MonotonicClock();
   readonly #time: NetworkTime;
   readonly #recovery: CrashRecovery;
-  readonly #handshakes: FirstGreetings;
+  readonly #handshakes: StartupHandshakes;
   readonly #timer: ViewTimer;
-  readonly #synchroniser: MissingRecords<RecordName>;
+  readonly #synchroniser: BlockSynchroniser<RecordName>;
   readonly #stateTransfer: StateTransfer;
-  readonly #nudgeLimiter = new Allowance<Author>(nudgeRate);
+  readonly #nudgeLimiter = new KeyedRateLimiter<Author>(nudgeRate);
   /**
    * Linked peer → last batch that it reports as accepted; `undefined` before its hello. Bound: one per writer; a lost
    * or refused link removes it.
@@ -82,18 +82,18 @@ export class PbftParticipant implements Consensus {
     this.#deps = deps;
     this.#hasLeft = deps.hasLeft;
     this.#recovery = new CrashRecovery(config, !deps.maySign);
-    this.#handshakes = new FirstGreetings(config.keys.length, config.quorum);
+    this.#handshakes = new StartupHandshakes(config.keys.length, config.quorum);
     this.#timer = new ViewTimer(config, deps.pacing);
     this.#time = new NetworkTime(config.f);
     const random = new Prng(deps.seed);
     const { graceMs, retryMs } = fetchTiming;
-    this.#synchroniser = new MissingRecords(random, recordKey, {
+    this.#synchroniser = new BlockSynchroniser(random, recordKey, {
       graceMs: () => Math.max(graceMs, deps.onItsWayMs?.() ?? 0),
       // A view waits for missing records, and nothing else would deliver them, so there is no backoff.
       retryMs: { first: retryMs, longest: retryMs },
     });
     // A peer votes to commit before it has accepted the batch, so an honest one may have nothing to send yet.
-    const policy = { timeoutMs: graceMs, answerMs: retryMs, isForgiving: true };
+    const policy = { timeoutMs: graceMs, responseTimeoutMs: retryMs, isForgiving: true };
     this.#stateTransfer = new StateTransfer(random, policy);
     const { author: self, sign, verifier, records, guard } = deps;
     const agreementDeps = { config, self, sign, verifier, records, guard };
@@ -130,9 +130,9 @@ export class PbftParticipant implements Consensus {
     const reported = [...this.#peers.values()]
       .map((accepted) => accepted ?? 0)
       .sort((a, b) => b - a);
-    const returning = this.#recovery.isOpen ? this.#recovery.progress : undefined;
+    const returning = this.#recovery.isRecovering ? this.#recovery.progress : undefined;
     // A host that still waits for handshakes accepts submissions, and will vote in a moment.
-    const isSigning = !this.#recovery.isOpen && !this.#hasLeft;
+    const isSigning = !this.#recovery.isRecovering && !this.#hasLeft;
     return vitalsOf(this.#agreement, {
       quorumCommit: reported[this.#config.f],
       returning,
@@ -168,7 +168,7 @@ export class PbftParticipant implements Consensus {
 
   #assertInvariants(): void {
     const { mayVote, forgotten } = this.#agreement;
-    const { isOpen: isRecovering } = this.#recovery;
+    const { isRecovering } = this.#recovery;
     assert(
       !mayVote || !(isRecovering || this.#hasLeft),
       "a host that left or forgot votes casts none",
@@ -203,7 +203,7 @@ export class PbftParticipant implements Consensus {
         return this.#agreement.requests.submit(submission);
       }
       case "standing":
-        this.#timer.avoided = new Set([...input.shunned, ...input.corrupt]);
+        this.#timer.suspected = new Set([...input.shunned, ...input.corrupt]);
         return;
       case "leave":
         this.#hasLeft = true;
@@ -221,14 +221,14 @@ export class PbftParticipant implements Consensus {
   // ── output of the agreement ──
 
   #createOutput(): AgreementOutput {
-    return sayThrough({
+    return createAgreementOutput({
       isCollected: this.#config.votes === "to-the-primary",
       step: () => this.#step,
-      tell: (message) => this.#broadcast(message),
+      broadcast: (message) => this.#broadcast(message),
       toPrimary: (message) => this.#toPrimary(message),
       send: (to, message) => this.#send(to, message),
-      aside: () => this.#status,
-      progressed: () => this.#timer.progressed(),
+      status: () => this.#status,
+      onProgress: () => this.#timer.onProgress(),
     });
   }
 
@@ -240,7 +240,7 @@ export class PbftParticipant implements Consensus {
     const { verifier } = this.#deps;
     return { config: this.#config, verifier, nowMs: this.#clock.latestMs };
   }
-  get #status(): Aside {
+  get #status(): SenderStatus {
     const { index } = this.#agreement.chain.accepted;
     return {
       accepted: index,
@@ -261,12 +261,13 @@ export class PbftParticipant implements Consensus {
   #sendHello(peer: Author): void {
     assert(peer !== this.#deps.author, "a host has no link to itself");
     const { group, epoch } = this.#config;
-    this.#send(peer, helloTo(peer, this.#agreement, { group, epoch, ...this.#status }));
+    this.#send(peer, createHello(peer, this.#agreement, { group, epoch, ...this.#status }));
   }
 
   #resendTo(peer: Author): void {
     if (this.#hasLeft) return;
-    for (const message of missedBy(this.#agreement, this.#status)) this.#send(peer, message);
+    for (const message of messagesToResend(this.#agreement, this.#status))
+      this.#send(peer, message);
     this.#sendNewest(peer);
   }
 
@@ -287,7 +288,7 @@ export class PbftParticipant implements Consensus {
     this.#step.effects.push({ type: "heard", peer });
     if ("clockMs" in message.value) {
       this.#peers.set(peer, message.value.accepted);
-      this.#time.hear(peer, message.value.clockMs, nowMs);
+      this.#time.observe(peer, message.value.clockMs, nowMs);
     }
     const fault = this.#onMessage(peer, message.value, hasHandshake);
     if (fault !== undefined) this.#fault(peer, fault);
@@ -307,12 +308,12 @@ export class PbftParticipant implements Consensus {
       case "certificate":
       case "opening":
       case "records":
-        return toFault(takeData(agreement, message, { ...this.#verifyContext, from: peer }));
+        return toFault(receiveData(agreement, message, { ...this.#verifyContext, from: peer }));
       case "vote":
         return this.#onVote(peer, message);
       case "view-change": {
         const { change, certificate } = message;
-        const result = agreement.onLeaving({ ...change, certificate });
+        const result = agreement.onViewChange({ ...change, certificate });
         // The peer may have started the view change because it missed the last certificate.
         if (result.ok) this.#sendNewest(peer);
         return toFault(result);
@@ -334,7 +335,11 @@ export class PbftParticipant implements Consensus {
 
   #onVote(peer: Author, { vote }: MessageOf<"vote">): MessageFault {
     const fault = toFault(this.#agreement.onVote(vote));
-    if (fault === undefined && vote.author === peer && this.#agreement.votes.ballots.of(peer, vote))
+    if (
+      fault === undefined &&
+      vote.author === peer &&
+      this.#agreement.votes.ballots.get(peer, vote)
+    )
       this.#step.effects.push({ type: "took-part", author: peer, round: vote.index });
     return fault;
   }
@@ -348,12 +353,12 @@ export class PbftParticipant implements Consensus {
     }
     const ownVote = ownVoteIn(hello, this.#deps.author, this.#verifyContext);
     if (ownVote !== undefined) this.#detectAmnesia(ownVote);
-    const tip = provenTip(hello.tip, hello.certificate, this.#verifyContext);
+    const tip = verifyTip(hello.tip, hello.certificate, this.#verifyContext);
     if (tip.ok) {
       this.#recovery.claim(peer, { view: hello.view, proven: tip.value, mine: ownVote });
-      this.#agreement.learn(tip.value);
+      this.#agreement.adoptTip(tip.value);
     }
-    this.#handshakes.hear(peer);
+    this.#handshakes.onHandshake(peer);
     this.#step.effects.push({ type: "greeted", peer });
     this.#resendTo(peer);
     return undefined;
@@ -361,16 +366,16 @@ export class PbftParticipant implements Consensus {
 
   /** Stops voting if a peer has a vote of this host that it does not remember: then its disk is an older copy. */
   #detectAmnesia(vote: Vote): void {
-    if (this.#recovery.isOpen || this.#agreement.knows(vote)) return;
-    this.#recovery.reopen();
+    if (this.#recovery.isRecovering || this.#agreement.remembersVote(vote)) return;
+    this.#recovery.restart();
     this.#agreement.mayVote = false;
   }
 
   #onRange(peer: Author, { range }: MessageOf<"range">): MessageFault {
-    const received = takeRange(this.#agreement, range, this.#verifyContext);
+    const received = receiveRange(this.#agreement, range, this.#verifyContext);
     if (!received.ok) return received.error;
     if (!received.value) return undefined;
-    this.#stateTransfer.answered(peer, this.#agreement.chain.accepted.index);
+    this.#stateTransfer.onResponse(peer, this.#agreement.chain.accepted.index);
     // While it lagged, this host ignored messages about later batches: peers send them again.
     if ((this.#peers.get(peer) ?? 0) <= this.#agreement.chain.accepted.index)
       this.#broadcast({ type: "nudge", until: 0 });
@@ -399,9 +404,9 @@ export class PbftParticipant implements Consensus {
     this.#wake(this.#handshakes.wakeAtMs);
     const { view, isActive, chain } = agreement;
     const position = { view: isActive ? view : 0, index: chain.accepted.index };
-    const isRecovered = this.#recovery.isBack(position);
-    agreement.forgotten = this.#recovery.isOpen ? this.#recovery.floor : undefined;
-    if (hasHandshakes && isRecovered) agreement.vote();
+    const isRecovered = this.#recovery.tryFinish(position);
+    agreement.forgotten = this.#recovery.isRecovering ? this.#recovery.floor : undefined;
+    if (hasHandshakes && isRecovered) agreement.enableVoting();
   }
 
   #sendRequests(monotonicMs: number): void {
@@ -435,8 +440,8 @@ export class PbftParticipant implements Consensus {
    * Starts a view change if the primary does not order the pending requests. During recovery, also nudges the peers.
    */
   #checkProgress(monotonicMs: number): void {
-    if (this.#agreement.mayLeave) this.#checkViewTimer(monotonicMs);
-    const { floor, isOpen: isRecovering } = this.#recovery;
+    if (this.#agreement.mayChangeView) this.#checkViewTimer(monotonicMs);
+    const { floor, isRecovering } = this.#recovery;
     if (!isRecovering || floor === undefined) return;
     if (this.#nudgeLimiter.take(this.#deps.author, monotonicMs))
       this.#broadcast({ type: "nudge", until: floor.index });
@@ -447,10 +452,10 @@ export class PbftParticipant implements Consensus {
   /** Measures how long the primary takes. A host that may not change views would only double its timeouts. */
   #checkViewTimer(monotonicMs: number): void {
     const reachable = new Set(this.#peers.keys()).add(this.#deps.author);
-    const context = { reachable, paceMs: monotonicMs };
-    const { view, wakeAtMs, isHalfOver } = this.#timer.look(this.#agreement, context);
+    const context = { reachable, monotonicMs };
+    const { view, wakeAtMs, isHalfOver } = this.#timer.poll(this.#agreement, context);
     if (isHalfOver) this.#retransmit();
-    if (view !== undefined) this.#agreement.leave(view);
+    if (view !== undefined) this.#agreement.startViewChange(view);
     this.#wake(wakeAtMs);
   }
 

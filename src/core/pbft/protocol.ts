@@ -16,9 +16,9 @@ import type { Verifier } from "../crypto/index.ts";
 import { acceptedBatch } from "./batch.ts";
 import { PbftCertificate, readCertificate } from "./certificate.ts";
 import type { PbftConfig } from "./config.ts";
-import { votingWith } from "./configure.ts";
+import { createVotingAlgorithm } from "./configure.ts";
 import { encodePbftMessage } from "./messages.ts";
-import { judgePbft, misbehavioursOf, type PbftMisbehaviour } from "./misbehaviour.ts";
+import { judgePbft, type PbftMisbehaviour, pbftMisbehaviours } from "./misbehaviour.ts";
 import { PbftParticipant } from "./participant.ts";
 import { type BatchChain, chainShape, chainValue, verifyChain } from "./range.ts";
 import { type PbftRecord, readPbftRecord } from "./records.ts";
@@ -27,13 +27,21 @@ import { type PbftRecord, readPbftRecord } from "./records.ts";
  * Practical Byzantine fault tolerance (Castro and Liskov, OSDI '99): a primary proposes, and every writer broadcasts
  * its votes.
  */
-export const pbft: Algorithm = votingWith("to-everybody", misbehavioursOf, createProtocol);
+export const pbft: Algorithm = createVotingAlgorithm(
+  "to-everybody",
+  pbftMisbehaviours,
+  createProtocol,
+);
 
 /**
  * PBFT with the primary as collector of votes: the number of messages grows with n instead of n², and a decision takes
  * two message delays more.
  */
-export const collector: Algorithm = votingWith("to-the-primary", misbehavioursOf, createProtocol);
+export const collector: Algorithm = createVotingAlgorithm(
+  "to-the-primary",
+  pbftMisbehaviours,
+  createProtocol,
+);
 
 function createProtocol(configured: Configured, config: PbftConfig): Protocol {
   return new PbftProtocol(configured, config) as unknown as Protocol;

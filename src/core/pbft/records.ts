@@ -13,7 +13,7 @@ import type { LogRecord, RecordName } from "../consensus/index.ts";
 import { sha256 } from "../crypto/index.ts";
 import { type Batch, type Request, readBatch, readRequest, requestWire } from "./batch.ts";
 import { window } from "./config.ts";
-import { type Opening, openingShape, openingValue } from "./view-change.ts";
+import { type NewView, newViewShape, newViewValue } from "./view-change.ts";
 import {
   certificateShape,
   certificateValue,
@@ -27,12 +27,12 @@ import {
 const types = { request: 1, accepted: 2, proposed: 3, standing: 4 } as const;
 
 /** A host's view, tip and votes. They are durable before any peer learns of them. */
-export interface Standing {
+export interface ViewState {
   readonly view: number;
   /** False during a view change, until the new view starts. */
   readonly isActive: boolean;
   /** Proves the base of its view; `undefined` in the first view, and during a view change. */
-  readonly opening: Opening | undefined;
+  readonly newView: NewView | undefined;
   readonly tip: Tip;
   /** Its own votes in this view for batches in flight. */
   readonly votes: readonly Vote[];
@@ -42,7 +42,7 @@ export interface Standing {
 export type PbftRecord = LogRecord & { readonly name: RecordName } & (
     | { readonly kind: "request"; readonly request: Request }
     | { readonly kind: "accepted" | "proposed"; readonly proposal: Batch }
-    | { readonly kind: "standing"; readonly standing: Standing }
+    | { readonly kind: "standing"; readonly standing: ViewState }
   );
 
 /** The record of a request. `batchIndex` is that of the batch that names it: both leave the log together. */
@@ -106,14 +106,14 @@ export function proposedRecord(batch: Batch): PbftRecord {
   };
 }
 
-export function standingRecord(state: Standing, batchIndex: number): PbftRecord {
-  const { view, isActive, opening: newView, tip, votes } = state;
+export function viewStateRecord(state: ViewState, batchIndex: number): PbftRecord {
+  const { view, isActive, newView, tip, votes } = state;
   assert(votes.length <= ownVotesMax, "a host reads its own records after a restart");
   const bytes = encode([
     batchIndex,
     view,
     isActive ? 1 : 0,
-    newView === undefined ? null : openingValue(newView),
+    newView === undefined ? null : newViewValue(newView),
     [tip.view, tip.index, fromHex(tip.digest)],
     tip.certificate === undefined ? null : certificateValue(tip.certificate),
     votes.map(voteValue),
@@ -125,7 +125,7 @@ export function standingRecord(state: Standing, batchIndex: number): PbftRecord 
 /** Votes of both phases for every batch that is near: four windows. */
 const ownVotesMax = 2 * 4 * window;
 
-const viewStateShape: Shape<{ readonly standing: Standing; readonly place: number }> = (
+const viewStateShape: Shape<{ readonly standing: ViewState; readonly place: number }> = (
   value,
   what,
 ) => {
@@ -136,7 +136,7 @@ const viewStateShape: Shape<{ readonly standing: Standing; readonly place: numbe
     standing: {
       view: natural()(view, `${what}.view`),
       isActive: natural(1)(isActive, `${what}.isActive`) === 1,
-      opening: optional(openingShape)(newView, `${what}.opening`) ?? undefined,
+      newView: optional(newViewShape)(newView, `${what}.opening`) ?? undefined,
       tip: {
         view: natural()(tipView, `${what}.tip.view`),
         index: natural()(index, `${what}.tip.index`),
@@ -153,7 +153,7 @@ export function readPbftRecord(type: number, bytes: Uint8Array): Result<PbftReco
   if (type === types.request) return readRequestRecord(bytes);
   if (type === types.standing) {
     const decoded = read(bytes, viewStateShape, "standing");
-    return decoded.ok ? ok(standingRecord(decoded.value.standing, decoded.value.place)) : decoded;
+    return decoded.ok ? ok(viewStateRecord(decoded.value.standing, decoded.value.place)) : decoded;
   }
   const batch = readBatch(bytes);
   if (!batch.ok) return batch;

@@ -63,7 +63,7 @@ export class Requests {
     return size;
   }
 
-  get most(): number {
+  get capacity(): number {
     return this.#pending.size * aheadMax * versionsMax;
   }
 
@@ -98,7 +98,7 @@ export class Requests {
     const request = this.#createRequest(number, payload);
     assert(request.author === this.#self, "a host makes requests in its own name");
     this.#sent.push({ request, submissions });
-    this.take(request, nowMs);
+    this.add(request, nowMs);
     this.#assertInvariants();
     return request;
   }
@@ -106,7 +106,7 @@ export class Requests {
   /**
    * Keeps a request until it is ordered. Returns false if it is ordered already, or its author has too many pending.
    */
-  take(request: Request, nowMs: number): boolean {
+  add(request: Request, nowMs: number): boolean {
     const { author, number, digest } = request;
     const ordered = this.#ordered[author] ?? 0;
     const pending = this.#pending.get(author);
@@ -173,7 +173,7 @@ export class Requests {
     nowMs: number,
   ): {
     readonly tickets: ReadonlyMap<Digest, readonly number[]>;
-    readonly again: readonly Request[];
+    readonly renumbered: readonly Request[];
   } {
     const tickets = new Map<Digest, readonly number[]>();
     const own = requests.filter(({ author }) => author === this.#self);
@@ -190,7 +190,7 @@ export class Requests {
     );
     this.#ordered = ordered;
     this.#forget();
-    return { tickets, again: isNumberTaken && !this.#isClosed ? this.#renumber(nowMs) : [] };
+    return { tickets, renumbered: isNumberTaken && !this.#isClosed ? this.#renumber(nowMs) : [] };
   }
 
   #assertInvariants(): void {

@@ -3,14 +3,14 @@ import type { LogRecord, RecordName } from "../consensus/index.ts";
 import { type Batch, genesisBatch } from "./batch.ts";
 import { Chain } from "./chain.ts";
 import type { PbftConfig } from "./config.ts";
-import type { PbftRecord, Standing } from "./records.ts";
-import { highestOf } from "./view-change.ts";
+import type { PbftRecord, ViewState } from "./records.ts";
+import { highestTip } from "./view-change.ts";
 import { genesisTip, type Tip } from "./vote.ts";
 
 /** State of the agreement according to the host's write-ahead log. */
-export interface Restored {
+export interface RestoredState {
   readonly chain: Chain;
-  readonly standing: Standing;
+  readonly state: ViewState;
   /** The batch on which its view builds. */
   readonly base: Tip;
   /** Proposals beyond the last accepted batch, by digest. */
@@ -20,19 +20,19 @@ export interface Restored {
 }
 
 /** Restores the state from the log's records, oldest first. */
-export function restoredFrom(logged: readonly LogRecord[], config: PbftConfig): Restored {
+export function restoreState(logged: readonly LogRecord[], config: PbftConfig): RestoredState {
   // The caller read the records with this algorithm.
   const records = logged as readonly PbftRecord[];
   const accepted = records.reduce(
     (last, record) => (record.kind === "accepted" ? record.proposal : last),
     genesisBatch(config),
   );
-  const state = records.reduce<Standing>(
+  const state = records.reduce<ViewState>(
     (last, record) => (record.kind === "standing" ? record.standing : last),
     {
       view: 0,
       isActive: true,
-      opening: undefined,
+      newView: undefined,
       tip: genesisTip(config),
       votes: [],
     },
@@ -40,16 +40,17 @@ export function restoredFrom(logged: readonly LogRecord[], config: PbftConfig): 
   const chain = new Chain(accepted);
   const proposals = new Map<Digest, Batch>();
   for (const record of records) {
-    if (record.kind === "request" && record.name.place > accepted.index) chain.keep(record.request);
+    if (record.kind === "request" && record.name.place > accepted.index)
+      chain.addRequest(record.request);
     if (record.kind !== "proposed" || record.proposal.index <= accepted.index) continue;
     proposals.set(record.proposal.digest, record.proposal);
     chain.add(record.proposal);
   }
-  const { opening: newView } = state;
-  const highest = newView && highestOf(newView.changes);
+  const { newView } = state;
+  const highest = newView && highestTip(newView.changes);
   return {
     chain,
-    standing: state,
+    state,
     proposals,
     base: highest ? { ...highest, certificate: newView?.certificate } : genesisTip(config),
     names: records.flatMap(({ kind, name }) =>

@@ -2,9 +2,9 @@ import type { Author, StepBuilder } from "../base/index.ts";
 import type { AcceptedBatch, ConsensusEffect, ConsensusRecord } from "../consensus/index.ts";
 import type { Batch, Request } from "./batch.ts";
 import { PbftCertificate } from "./certificate.ts";
-import type { Aside, PbftMessage } from "./messages.ts";
+import type { PbftMessage, SenderStatus } from "./messages.ts";
 import type { PbftMisbehaviour } from "./misbehaviour.ts";
-import type { Opening, ViewChange } from "./view-change.ts";
+import type { NewView, ViewChange } from "./view-change.ts";
 import type { Vote, VoteCertificate } from "./vote.ts";
 import type { LogWriter } from "./vote-log.ts";
 
@@ -15,9 +15,9 @@ export interface AgreementOutput extends LogWriter {
   vote(vote: Vote): void;
   certificate(certificate: VoteCertificate): void;
   /** Forwards to `to` a vote of another writer that it has not seen. */
-  show(vote: Vote, to: Author): void;
-  leave(change: ViewChange, certificate: VoteCertificate | undefined): void;
-  open(newView: Opening): void;
+  forwardVote(vote: Vote, to: Author): void;
+  viewChange(change: ViewChange, certificate: VoteCertificate | undefined): void;
+  newView(newView: NewView): void;
   accept(batch: AcceptedBatch): void;
   certified(certificate: VoteCertificate): void;
   misbehaviour(proof: PbftMisbehaviour): void;
@@ -30,37 +30,37 @@ interface OutputPorts {
   readonly isCollected: boolean;
   /** The step in progress. */
   step(): StepBuilder<ConsensusRecord, ConsensusEffect>;
-  tell(message: PbftMessage): void;
+  broadcast(message: PbftMessage): void;
   toPrimary(message: PbftMessage): void;
   send(to: Author, message: PbftMessage): void;
-  aside(): Aside;
+  status(): SenderStatus;
   /** Called for every accepted batch. */
-  progressed(): void;
+  onProgress(): void;
 }
 
 /** Turns the outputs of the agreement into records, effects and messages. */
-export function sayThrough(ports: OutputPorts): AgreementOutput {
+export function createAgreementOutput(ports: OutputPorts): AgreementOutput {
   const perform = (effect: ConsensusEffect): void => void ports.step().effects.push(effect);
   return {
     log: (record) => void ports.step().records.push({ type: "log", record }),
     guard: (index) => void ports.step().records.push({ type: "guard", place: index }),
-    request: ({ wire }) => ports.tell({ type: "request", wire }),
+    request: ({ wire }) => ports.broadcast({ type: "request", wire }),
     propose: ({ wire: batch }, vote) =>
-      ports.tell({ type: "propose", batch, vote, ...ports.aside() }),
+      ports.broadcast({ type: "propose", batch, vote, ...ports.status() }),
     vote: (vote) => {
-      const message = { type: "vote", vote, ...ports.aside() } as const;
+      const message = { type: "vote", vote, ...ports.status() } as const;
       if (ports.isCollected) ports.toPrimary(message);
-      else ports.tell(message);
+      else ports.broadcast(message);
     },
     certificate: (certificate) => {
-      if (ports.isCollected) ports.tell({ type: "certificate", certificate });
+      if (ports.isCollected) ports.broadcast({ type: "certificate", certificate });
     },
-    show: (vote, to) => ports.send(to, { type: "vote", vote, ...ports.aside() }),
-    leave: (change, certificate) =>
-      ports.tell({ type: "view-change", change, certificate, ...ports.aside() }),
-    open: (newView) => ports.tell({ type: "opening", opening: newView }),
+    forwardVote: (vote, to) => ports.send(to, { type: "vote", vote, ...ports.status() }),
+    viewChange: (change, certificate) =>
+      ports.broadcast({ type: "view-change", change, certificate, ...ports.status() }),
+    newView: (newView) => ports.broadcast({ type: "opening", opening: newView }),
     accept: (batch) => {
-      ports.progressed();
+      ports.onProgress();
       perform({ type: "accept", batch });
     },
     certified: (certificate) =>

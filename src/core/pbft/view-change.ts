@@ -48,7 +48,7 @@ export interface ViewChange {
 }
 
 /** Bytes that a view change signs. */
-export function changeBytes(
+export function viewChangeBytes(
   { group, epoch }: Pick<PbftConfig, "group" | "epoch">,
   { view, tip, isReturning }: Pick<ViewChange, "view" | "tip" | "isReturning">,
 ): Uint8Array {
@@ -65,22 +65,24 @@ export function changeBytes(
 }
 
 /** Whether the view change's author signed it and is a writer of the committee. */
-export function isChangeSigned(
+export function isViewChangeSigned(
   change: ViewChange,
   config: PbftConfig,
   verifier: Verifier,
 ): boolean {
   const key = config.keys[change.author];
-  return key !== undefined && verifier.verify(key, changeBytes(config, change), change.signature);
+  return (
+    key !== undefined && verifier.verify(key, viewChangeBytes(config, change), change.signature)
+  );
 }
 
-export function changeValue(change: ViewChange): Value {
+export function viewChangeValue(change: ViewChange): Value {
   assert(change.signature.length === 64, "a signature has 64 bytes");
   const { view, tip, isReturning, author, signature } = change;
   return [view, tip.view, tip.index, fromHex(tip.digest), isReturning ? 1 : 0, author, signature];
 }
 
-export const changeShape: Shape<ViewChange> = (value, what) => {
+export const viewChangeShape: Shape<ViewChange> = (value, what) => {
   const [view, tipView, index, batch, isReturning, author, signature] = fields(7)(value, what);
   return {
     view: natural(2 ** 32 - 1)(view, `${what}.view`),
@@ -99,31 +101,31 @@ export const changeShape: Shape<ViewChange> = (value, what) => {
  * A new-view message. It proves on which batch a view builds: the view changes of a quorum, and the certificate of the
  * highest tip among them.
  */
-export interface Opening {
+export interface NewView {
   readonly view: number;
   readonly changes: readonly ViewChange[];
   readonly certificate: VoteCertificate | undefined;
 }
 
-export function openingValue({ view, changes, certificate }: Opening): Value {
+export function newViewValue({ view, changes, certificate }: NewView): Value {
   return [
     view,
-    changes.map(changeValue),
+    changes.map(viewChangeValue),
     certificate === undefined ? null : certificateValue(certificate),
   ];
 }
 
-export const openingShape: Shape<Opening> = (value, what) => {
+export const newViewShape: Shape<NewView> = (value, what) => {
   const [view, changes, certificate] = fields(3)(value, what);
   return {
     view: natural(2 ** 32 - 1)(view, `${what}.view`),
-    changes: list(changeShape, limits.committeeWritersMax)(changes, `${what}.changes`),
+    changes: list(viewChangeShape, limits.committeeWritersMax)(changes, `${what}.changes`),
     certificate: optional(certificateShape)(certificate, `${what}.certificate`) ?? undefined,
   };
 };
 
 /** Returns the highest tip that the view changes name; `undefined` if there are none. */
-export function highestOf(changes: readonly ViewChange[]): ViewChange["tip"] | undefined {
+export function highestTip(changes: readonly ViewChange[]): ViewChange["tip"] | undefined {
   return changes
     .map(({ tip }) => tip)
     .reduce<ViewChange["tip"] | undefined>(
@@ -137,8 +139,8 @@ export function highestOf(changes: readonly ViewChange[]): ViewChange["tip"] | u
  * and an honest writer of that quorum is among those that sent view changes. So the highest tip is the last accepted
  * batch or descends from it. Faults: NOT_JUSTIFIED, NO_QUORUM.
  */
-export function baseOf(
-  { view, changes, certificate }: Opening,
+export function verifyNewView(
+  { view, changes, certificate }: NewView,
   config: PbftConfig,
   verifier: Verifier,
 ): Result<Tip> {
@@ -146,8 +148,8 @@ export function baseOf(
   const isValid =
     authors.size === changes.length &&
     changes.length >= config.quorum &&
-    changes.every((change) => change.view === view && isChangeSigned(change, config, verifier));
-  const highest = highestOf(changes);
+    changes.every((change) => change.view === view && isViewChangeSigned(change, config, verifier));
+  const highest = highestTip(changes);
   if (!isValid || highest === undefined)
     return fail(
       "NOT_JUSTIFIED",
@@ -155,11 +157,11 @@ export function baseOf(
     );
   assert(2 * authors.size > config.keys.length + config.f, "two quorums share an honest writer");
   assert(!changes.some(({ tip }) => isHigher(tip, highest)), "a view builds on the highest tip");
-  return provenTip(highest, certificate, { config, verifier });
+  return verifyTip(highest, certificate, { config, verifier });
 }
 
 /** Verifies a tip by its certificate. Faults: NOT_JUSTIFIED, NO_QUORUM. */
-export function provenTip(
+export function verifyTip(
   tip: ViewChange["tip"],
   certificate: VoteCertificate | undefined,
   { config, verifier }: { readonly config: PbftConfig; readonly verifier: Verifier },

@@ -17,7 +17,7 @@ interface AgreementState {
   readonly chain: { readonly accepted: { readonly index: number } };
   readonly requests: { readonly oldest: { readonly sinceMs: number } | undefined };
   /** View changes for this view or later ones. */
-  readonly departures: { from(view: number): readonly { readonly view: number }[] };
+  readonly viewChanges: { from(view: number): readonly { readonly view: number }[] };
 }
 
 /** What the host has to do about its view. */
@@ -38,7 +38,7 @@ export class ViewTimer {
   readonly #config: PbftConfig;
   readonly #pacing: Pacing;
   /** Writers that get less time as primary. Bound: the writers. */
-  avoided: ReadonlySet<Author> = new Set();
+  suspected: ReadonlySet<Author> = new Set();
   #failedViews = 0;
   #view = 0;
   /** When the view started or, before that, when a quorum began to wait for it. */
@@ -63,16 +63,16 @@ export class ViewTimer {
   }
 
   /** Resets the timeout to its shortest value, because a batch was ordered. */
-  progressed(): void {
+  onProgress(): void {
     this.#failedViews = 0;
   }
 
-  look(
+  poll(
     agreement: AgreementState,
     {
       reachable,
-      paceMs: monotonicMs,
-    }: { readonly reachable: ReadonlySet<Author>; readonly paceMs: number },
+      monotonicMs,
+    }: { readonly reachable: ReadonlySet<Author>; readonly monotonicMs: number },
   ): TimerResult {
     const { view, isActive, primary } = agreement;
     if (view !== this.#view) {
@@ -88,7 +88,7 @@ export class ViewTimer {
       return { view: viewToJoin, wakeAtMs: undefined, isHalfOver: false };
     const startMs = this.#startMs(agreement, monotonicMs);
     if (startMs === undefined) return { view: undefined, wakeAtMs: undefined, isHalfOver: false };
-    const isSuspected = !reachable.has(primary) || this.avoided.has(primary);
+    const isSuspected = !reachable.has(primary) || this.suspected.has(primary);
     const durationMs = isSuspected && isActive ? this.#pacing.leaderTimeoutMs : this.timeoutMs;
     const endMs = startMs + durationMs;
     if (monotonicMs >= endMs) {
@@ -105,7 +105,7 @@ export class ViewTimer {
 
   /** The highest view for which f+1 others have sent view changes: one of them is honest. */
   #viewToJoin(agreement: AgreementState): number | undefined {
-    const views = agreement.departures
+    const views = agreement.viewChanges
       .from(agreement.view + 1)
       .map(({ view }) => view)
       .sort((a, b) => b - a);
@@ -116,7 +116,7 @@ export class ViewTimer {
   #startMs(agreement: AgreementState, monotonicMs: number): number | undefined {
     if (!agreement.isActive) {
       // Alone, this host would leave one view after the other and be of no use in any.
-      if (agreement.departures.from(agreement.view).length < this.#config.quorum) return undefined;
+      if (agreement.viewChanges.from(agreement.view).length < this.#config.quorum) return undefined;
       this.#sinceMs ??= monotonicMs;
       return this.#sinceMs;
     }

@@ -2,11 +2,11 @@ import { type Author, assert } from "../base/index.ts";
 import type { BatchPoint, RecordName } from "../consensus/index.ts";
 import type { Ballots } from "./ballots.ts";
 import type { Batch } from "./batch.ts";
-import type { Chain, Find } from "./chain.ts";
+import type { Chain, FindRequest } from "./chain.ts";
 import { window } from "./config.ts";
-import type { Standing } from "./records.ts";
-import type { Restored } from "./restored.ts";
-import { highestOf, type Opening } from "./view-change.ts";
+import type { ViewState } from "./records.ts";
+import type { RestoredState } from "./restored.ts";
+import { highestTip, type NewView } from "./view-change.ts";
 import type { Slot, Tip, Vote, VoteCertificate } from "./vote.ts";
 
 /** The primary of a view: the role rotates among the `n` writers. */
@@ -21,7 +21,7 @@ export class View {
   /** False during a view change, until the new view starts. */
   readonly isActive: boolean;
   /** Proves the base of the view; `undefined` in the first view, and during a view change. */
-  readonly opening: Opening | undefined;
+  readonly newView: NewView | undefined;
   /** The batch on which the view builds. */
   readonly base: Tip;
   /**
@@ -37,13 +37,13 @@ export class View {
   /** Index → certificate of prepare votes. Bound: the same indexes as in `proposed`. */
   readonly prepared: Map<number, VoteCertificate> = new Map();
 
-  constructor(state: Pick<Standing, "view" | "isActive" | "opening"> & { readonly base: Tip }) {
+  constructor(state: Pick<ViewState, "view" | "isActive" | "newView"> & { readonly base: Tip }) {
     assert(
-      (state.opening !== undefined) === (state.isActive && state.view > 0),
+      (state.newView !== undefined) === (state.isActive && state.view > 0),
       "every active view except the first has a new-view message",
     );
     assert(
-      (state.opening?.view ?? state.view) === state.view,
+      (state.newView?.view ?? state.view) === state.view,
       "a view has its own new-view message",
     );
     assert(
@@ -52,15 +52,15 @@ export class View {
     );
     this.number = state.view;
     this.isActive = state.isActive;
-    this.opening = state.opening;
+    this.newView = state.newView;
     this.base = state.base;
   }
 
   /** Restores the view from the log, with the proposals that this host voted for in it. */
-  static restored({ standing, base, proposals }: Restored): View {
-    const view = new View({ ...standing, base });
+  static restored({ state, base, proposals }: RestoredState): View {
+    const view = new View({ ...state, base });
     view.hasVoted = true;
-    for (const vote of standing.votes) {
+    for (const vote of state.votes) {
       const batch = proposals.get(vote.digest);
       if (vote.view !== view.number || vote.phase !== "prepare" || batch === undefined) continue;
       assert(batch.index === vote.index, "a vote names the index of its batch");
@@ -74,9 +74,9 @@ export class View {
    * Byzantine writer may send that to some hosts. Proposals build on the base of the primary, so its message replaces
    * others until this host votes.
    */
-  isOpenedBy({ view, changes }: Opening, isFromPrimary: boolean): boolean {
+  acceptsNewView({ view, changes }: NewView, isFromPrimary: boolean): boolean {
     if (view !== this.number || !this.isActive) return view >= this.number;
-    return isFromPrimary && !this.hasVoted && highestOf(changes)?.digest !== this.base.digest;
+    return isFromPrimary && !this.hasVoted && highestTip(changes)?.digest !== this.base.digest;
   }
 
   /** Stores the first proposal for an index, here and in the chain. */
@@ -94,7 +94,7 @@ export class View {
   ): readonly { readonly batch: Batch; readonly vote: Vote }[] {
     return [...this.proposed.values()].flatMap((batch) => {
       const slot = { phase: "prepare", view: this.number, index: batch.index } as const;
-      const vote = ballots.of(primaryOf(this.number, n), slot);
+      const vote = ballots.get(primaryOf(this.number, n), slot);
       return vote?.digest === batch.digest ? [{ batch, vote }] : [];
     });
   }
@@ -119,14 +119,20 @@ export class View {
   }
 
   /** Names of everything missing for the last `committed` batch, the base, and what was prepared or proposed. */
-  missing(chain: Chain, find: Find, committed: BatchPoint | undefined): readonly RecordName[] {
+  missing(
+    chain: Chain,
+    find: FindRequest,
+    committed: BatchPoint | undefined,
+  ): readonly RecordName[] {
     const points: (BatchPoint | undefined)[] = [committed, this.base, ...this.prepared.values()];
     const certified = points.flatMap((point) =>
       point !== undefined && point.index > chain.accepted.index
         ? chain.missingFor(point, find)
         : [],
     );
-    const proposed = [...this.proposed.values()].flatMap((batch) => chain.lacking(batch, find));
+    const proposed = [...this.proposed.values()].flatMap((batch) =>
+      chain.missingRequests(batch, find),
+    );
     return [...certified, ...proposed];
   }
 

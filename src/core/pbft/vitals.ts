@@ -11,9 +11,9 @@ export function vitalsOf(
     readonly isSigning: boolean;
   },
 ): ConsensusVitals {
-  assert(votes.ballots.size <= votes.ballots.most, "the number of votes is bounded");
-  assert(chain.size <= chain.most, "the number of proposals is bounded");
-  assert(requests.size <= requests.most, "the number of requests is bounded");
+  assert(votes.ballots.size <= votes.ballots.capacity, "the number of votes is bounded");
+  assert(chain.size <= chain.capacity, "the number of proposals is bounded");
+  assert(requests.size <= requests.capacity, "the number of requests is bounded");
   const { index } = chain.accepted;
   return {
     round: index,
@@ -25,9 +25,9 @@ export function vitalsOf(
     pendingBytes: requests.bytes,
     own: { view },
     bounds: {
-      votes: { size: votes.ballots.size, most: votes.ballots.most },
-      proposals: { size: chain.size, most: chain.most },
-      requests: { size: requests.size, most: requests.most },
+      votes: { size: votes.ballots.size, most: votes.ballots.capacity },
+      proposals: { size: chain.size, most: chain.capacity },
+      requests: { size: requests.size, most: requests.capacity },
     },
   };
 }

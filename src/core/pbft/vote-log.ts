@@ -5,8 +5,8 @@ import {
   acceptedRecord,
   proposedRecord,
   requestRecord,
-  type Standing,
-  standingRecord,
+  type ViewState,
+  viewStateRecord,
 } from "./records.ts";
 
 /** Appends records to the write-ahead log. They are durable before any later message is sent. */
@@ -69,11 +69,11 @@ export class VoteLog {
   }
 
   /** Logs the host's state. `accepted` is the index of the last accepted batch. */
-  standing(state: Standing, accepted: number): void {
+  viewState(state: ViewState, accepted: number): void {
     assert(
       state.votes.every(({ index }) => index > accepted),
       "only votes in flight are logged",
     );
-    this.#writer.log(standingRecord(state, accepted));
+    this.#writer.log(viewStateRecord(state, accepted));
   }
 }

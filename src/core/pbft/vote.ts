@@ -163,7 +163,7 @@ export function isHigher(a: Pick<Tip, "view" | "index">, b: Pick<Tip, "view" | "
 }
 
 /** The tip while nothing is prepared. */
-export function genesisTip({ before, genesisDigest }: PbftConfig): Tip {
-  assert(before >= 0, "the first batch has a predecessor");
-  return { view: 0, index: before, digest: genesisDigest, certificate: undefined };
+export function genesisTip({ batchesBefore, genesisDigest }: PbftConfig): Tip {
+  assert(batchesBefore >= 0, "the first batch has a predecessor");
+  return { view: 0, index: batchesBefore, digest: genesisDigest, certificate: undefined };
 }

@@ -15,7 +15,7 @@ export interface Trust {
  * old committee cannot extend the log. Checkpoints from before a split stay valid up to the split point.
  * Faults: MALFORMED_NOTE, WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM.
  */
-export function certifiedBy(
+export function verifyCertified(
   { network, verifier }: Trust,
   note: string,
 ): Result<CertifiedCheckpoint> {

@@ -9,7 +9,7 @@ import {
   toBase64,
 } from "../base/index.ts";
 import { type CertifiedCheckpoint, verifyConsistency } from "../crypto/index.ts";
-import { certifiedBy, type Trust } from "./certified.ts";
+import { type Trust, verifyCertified } from "./certified.ts";
 import { extendTrust } from "./epoch-hop.ts";
 
 /** Proves that one certified log is a prefix of another (RFC 6962 §2.1.2). */
@@ -71,9 +71,9 @@ export function checkConsistency(initialTrust: Trust, text: string): Result<Cons
   const proof = readConsistency(text);
   if (!proof.ok) return proof;
   const trust = extendTrust(initialTrust, proof.value.hops ?? []);
-  const older = certifiedBy(trust, proof.value.older);
+  const older = verifyCertified(trust, proof.value.older);
   if (!older.ok) return older;
-  const newer = certifiedBy(trust, proof.value.newer);
+  const newer = verifyCertified(trust, proof.value.newer);
   if (!newer.ok) return newer;
   const [before, after] = [older.value.checkpoint, newer.value.checkpoint];
   if (!verifyConsistency(before, after, proof.value.hashes))

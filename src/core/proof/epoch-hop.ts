@@ -86,7 +86,7 @@ function readHop(wire: Uint8Array): Result<EpochHop> {
  * Verifies a hop and returns the network in the epoch that it leads to. Faults: MALFORMED_*, WRONG_GROUP, OTHER_EPOCH,
  * those of {@link verifyNote}, WRONG_PROOF, GENESIS_*, the algorithm's, and those of {@link refoundedNetwork}.
  */
-export function hopTo(trust: Trust, wire: Uint8Array): Result<Network> {
+export function verifyHop(trust: Trust, wire: Uint8Array): Result<Network> {
   return isRefounding(wire) ? refoundedNetwork(trust, wire) : verifyOrdinaryHop(trust, wire);
 }
 
@@ -134,7 +134,7 @@ export function extendTrust(trust: Trust, hops: Iterable<Uint8Array>): Trust {
 export function walkHops(trust: Trust, hops: Iterable<Uint8Array>): Network {
   let { network } = trust;
   for (const wire of hops) {
-    const next = hopTo({ ...trust, network }, wire);
+    const next = verifyHop({ ...trust, network }, wire);
     assert(!next.ok || next.value.epoch === network.epoch + 1, "a hop skips no epoch");
     if (next.ok) network = next.value;
     else if (next.error.code !== "OTHER_EPOCH") break;

@@ -10,7 +10,7 @@ import {
   type StateBody,
   stateDigest,
 } from "../mirror/index.ts";
-import { certifiedBy, type Trust } from "./certified.ts";
+import { type Trust, verifyCertified } from "./certified.ts";
 import { extendTrust } from "./epoch-hop.ts";
 
 // Verification for clients, without network access. What a server sends is untrusted until it has passed here.
@@ -74,7 +74,7 @@ function verifyLeaf(
     return fail("MALFORMED_PROOF", "a proof hash is not 32 bytes of base64");
   const note = json["checkpoint"];
   if (typeof note !== "string") return fail("MALFORMED_PROOF", "the proof has no checkpoint");
-  const certified = certifiedBy(trust, note);
+  const certified = verifyCertified(trust, note);
   if (!certified.ok) return certified;
   const { size, root } = certified.value.checkpoint;
   if (!verifyInclusion({ hash: leafHash(leafBytes), index: leafIndex }, { size, root }, path)) {

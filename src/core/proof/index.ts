@@ -7,14 +7,14 @@
  * consistency of the transparency log, a snapshot, and messages that execution skipped.
  */
 
-export { certifiedBy, type Trust } from "./certified.ts";
+export { type Trust, verifyCertified } from "./certified.ts";
 export {
   type Consistent,
   checkConsistency,
   readConsistency,
   writeConsistency,
 } from "./consistency.ts";
-export { encodeHop, extendTrust, hopTo, walkHops } from "./epoch-hop.ts";
+export { encodeHop, extendTrust, verifyHop, walkHops } from "./epoch-hop.ts";
 export { type VerifiedHead, type VerifiedReceipt, verifyHead, verifyReceipt } from "./head.ts";
 export {
   checkPathProof,
@@ -37,8 +37,8 @@ export {
 export { type ProvenSkip, skipsPerPage, verifySkips } from "./skip-proof.ts";
 export { encodeOffer, verifyOffer } from "./snapshot-offer.ts";
 export {
-  entryIn,
-  nodesOnTheWay,
+  lookupInNodes,
+  nodesAlongPath,
   provenEntry,
   type StateProof,
   stateProofShape,

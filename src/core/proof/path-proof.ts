@@ -11,9 +11,9 @@ import {
 } from "../base/index.ts";
 import { bytes, encode, fields, list, read, type Shape, text } from "../codec/index.ts";
 import { type Entry, parseTreePath } from "../mirror/index.ts";
-import { certifiedBy, type Trust } from "./certified.ts";
+import { type Trust, verifyCertified } from "./certified.ts";
 import { extendTrust } from "./epoch-hop.ts";
-import { entryIn, provenState, type StateProof } from "./state-proof.ts";
+import { lookupInNodes, provenState, type StateProof } from "./state-proof.ts";
 
 /**
  * Proves what exists at a path at one height: a file with its digest, a link, a directory, or nothing. Written as C2SP
@@ -109,7 +109,7 @@ export function readPathProof(proofFile: string): Result<PathProof> {
 export function checkPathProof(trust: Trust, proofFile: string): Result<ProvenPath> {
   const proof = readPathProof(proofFile);
   if (!proof.ok) return proof;
-  const certified = certifiedBy(extendTrust(trust, proof.value.hops ?? []), proof.value.note);
+  const certified = verifyCertified(extendTrust(trust, proof.value.hops ?? []), proof.value.note);
   if (!certified.ok) return certified;
   const { checkpoint, signers, leaseS } = certified.value;
   const state = provenState(proof.value, checkpoint);
@@ -118,7 +118,7 @@ export function checkPathProof(trust: Trust, proofFile: string): Result<ProvenPa
   const { path } = proof.value;
   const names = parseTreePath(path);
   if (!names.ok) return names;
-  const entry = entryIn(proof.value.nodes, body.trees, { path: names.value });
+  const entry = lookupInNodes(proof.value.nodes, body.trees, { path: names.value });
   if (!entry.ok) return entry;
   const { height } = body;
   const isNewest = proof.value.leafIndex === checkpoint.size - 1;

@@ -2,7 +2,7 @@ import { fail, fromBase64, ok, type Result } from "../base/index.ts";
 import { lineageOf, type Network } from "../committee/index.ts";
 import { type Checkpoint, leafHash, verifyInclusion } from "../crypto/index.ts";
 import { decodeLeaf, type SkipLeaf } from "../mirror/index.ts";
-import { certifiedBy, type Trust } from "./certified.ts";
+import { type Trust, verifyCertified } from "./certified.ts";
 
 /** Skips on a full page of `GET /.smalti/v1/skips`. A shorter page is the last one. */
 export const skipsPerPage = 64;
@@ -27,7 +27,7 @@ export function verifySkips(trust: Trust, page: Json, from: number): Result<read
     return fail("MALFORMED_PROOF", "the list of skips is missing or too long");
   if (skips.length === 0) return ok([]);
   if (typeof checkpoint !== "string") return fail("MALFORMED_PROOF", "the page has no checkpoint");
-  const certified = certifiedBy(trust, checkpoint);
+  const certified = verifyCertified(trust, checkpoint);
   if (!certified.ok) return certified;
   const proven: ProvenSkip[] = [];
   for (const entry of skips) {

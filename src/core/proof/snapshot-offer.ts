@@ -14,7 +14,7 @@ import {
 import { epochOf, type SnapshotRef } from "../committee/index.ts";
 import { leafHash, verifyInclusion } from "../crypto/index.ts";
 import { decodeLeaf } from "../mirror/index.ts";
-import { certifiedBy, type Trust } from "./certified.ts";
+import { type Trust, verifyCertified } from "./certified.ts";
 
 /** Proves that the log names the state with which an epoch began. A quorum has it, and new hosts can start from it. */
 interface SnapshotOffer {
@@ -59,7 +59,7 @@ export function verifyOffer(
   const { group, leafIndex, leaf, hashes, note } = offer.value;
   if (group !== trust.network.group)
     return fail("WRONG_GROUP", "the offer is from another network");
-  const certified = certifiedBy(trust, note);
+  const certified = verifyCertified(trust, note);
   if (!certified.ok) return certified;
   const logEntry = { hash: leafHash(leaf), index: leafIndex };
   const decodedLeaf = decodeLeaf(leaf);

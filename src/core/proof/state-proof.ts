@@ -24,7 +24,7 @@ import {
   type StateBody,
   stateDigest,
 } from "../mirror/index.ts";
-import { certifiedBy } from "./certified.ts";
+import { verifyCertified } from "./certified.ts";
 
 /** Proves what existed at a path at one height: directory nodes, state, log leaf, and a cosigned checkpoint. */
 export interface StateProof {
@@ -110,17 +110,17 @@ export function provenEntry(
   query: PathQuery & { readonly height: number },
   trust: { readonly network: Network; readonly verifier: Verifier },
 ): Result<Entry | undefined> {
-  const certified = certifiedBy(trust, proof.note);
+  const certified = verifyCertified(trust, proof.note);
   if (!certified.ok) return certified;
   const state = provenState(proof, certified.value.checkpoint);
   if (!state.ok) return state;
   if (state.value.body.height !== query.height)
     return fail("WRONG_PROOF", `the proof is not of the state at height ${query.height}`);
-  return entryIn(proof.nodes, state.value.body.trees, query);
+  return lookupInNodes(proof.nodes, state.value.body.trees, query);
 }
 
 /** Looks up a path below the root `trees` in the given directory nodes. Faults: INCOMPLETE_PROOF, MALFORMED_SHAPE. */
-export function entryIn(
+export function lookupInNodes(
   nodes: readonly Uint8Array[],
   trees: Digest | undefined,
   { path, isReadable = () => true }: PathQuery,
@@ -140,7 +140,7 @@ export function entryIn(
 }
 
 /** Collects the directory nodes from a root down to a path. Throws {@link MissingNodeError} if `read` lacks one. */
-export function nodesOnTheWay(
+export function nodesAlongPath(
   read: NodeReader,
   trees: Digest | undefined,
   path: readonly string[],

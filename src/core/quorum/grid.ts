@@ -54,7 +54,10 @@ function isSquare({ kind, n, f }: SystemOptions, { rows, columns }: GridShape): 
 }
 
 /** Whether a quorum system with these parameters exists. */
-export function isPossible(name: "threshold" | "grid" | "m-grid", options: SystemOptions): boolean {
+export function quorumSystemExists(
+  name: "threshold" | "grid" | "m-grid",
+  options: SystemOptions,
+): boolean {
   if (name === "threshold") return options.n >= membersNeeded(options.kind, options.f);
   return isSquare(options, name === "grid" ? gridShape(options) : mGridShape(options));
 }

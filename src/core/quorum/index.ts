@@ -5,7 +5,7 @@
  * `probe.ts` chooses the members to contact until a quorum has responded.
  */
 
-export { gridSystem, isPossible, mGridSystem } from "./grid.ts";
+export { gridSystem, mGridSystem, quorumSystemExists } from "./grid.ts";
 export { Probe } from "./probe.ts";
 export {
   type Members,

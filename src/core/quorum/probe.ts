@@ -22,7 +22,7 @@ export class Probe {
     this.#order = order;
   }
 
-  get answered(): Members {
+  get responders(): Members {
     return this.#responders;
   }
 
@@ -32,7 +32,7 @@ export class Probe {
   }
 
   /** Whether every quorum has an unresponsive member, so that only late responses can complete one. */
-  get isHopeless(): boolean {
+  get isBlocked(): boolean {
     return !this.isDone && this.#choose() === undefined;
   }
 
@@ -53,14 +53,14 @@ export class Probe {
     return pending;
   }
 
-  onAnswer(member: number): void {
+  onResponse(member: number): void {
     this.#unresponsive.delete(member);
     this.#responders.add(member);
     this.#assertInvariants();
   }
 
   /** Marks a member as unresponsive: it timed out, or its response is unusable. */
-  onSilence(member: number): void {
+  onFailure(member: number): void {
     if (!this.#responders.has(member)) this.#unresponsive.add(member);
     this.#assertInvariants();
   }

@@ -2,7 +2,7 @@ import { assert, type Digest, defined, fromHex, limits, type PublicKey } from ".
 import { encode } from "../codec/index.ts";
 import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypto/index.ts";
 import { encodeReply, type RegisterReply } from "./messages.ts";
-import { isSignedBy, signTogether } from "./together.ts";
+import { isSignedBy, signBatch } from "./together.ts";
 
 /** What a response is bound to: the network, the epoch and the nonce of its request. */
 interface RequestBinding {
@@ -17,23 +17,26 @@ function responseBytes({ group, epoch, nonce }: RequestBinding, body: Uint8Array
 }
 
 /** A reply before it is signed: a response with a body, or a statement about a proposal without one. */
-export interface Unsigned {
+export interface UnsignedReply {
   readonly message: Uint8Array;
   readonly body: Uint8Array | undefined;
 }
 
 /** Binds a response to one request, so that it cannot be replayed for another. */
-export function answerTo(binding: RequestBinding, body: Uint8Array): Unsigned {
-  assert(body.length <= limits.registerAnswerBytesMax, "clients accept a response of this length");
+export function responseTo(binding: RequestBinding, body: Uint8Array): UnsignedReply {
+  assert(
+    body.length <= limits.registerResponseBytesMax,
+    "clients accept a response of this length",
+  );
   return { message: responseBytes(binding, body), body };
 }
 
 /** Signs several replies of one server with one batch signature, and encodes them in the same order. */
 export function signReplies(
-  replies: readonly Unsigned[],
+  replies: readonly UnsignedReply[],
   { author, signer }: { readonly author: number; readonly signer: Signer },
 ): Uint8Array[] {
-  const signatures = signTogether(
+  const signatures = signBatch(
     replies.map(({ message }) => message),
     signer,
   );
@@ -43,7 +46,7 @@ export function signReplies(
 }
 
 /** Whether the holder of the key signed this response to this request. */
-export function isAnswerTo(
+export function isResponseTo(
   binding: RequestBinding,
   { body, signature }: Pick<RegisterReply, "body" | "signature">,
   signedBy: { readonly key: PublicKey; readonly verifier: Verifier },

@@ -3,13 +3,13 @@ import { bytes, encode, fields, list, natural, type Shape, type Value } from "..
 import { epochOf, type Network } from "../committee/index.ts";
 import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypto/index.ts";
 
-import { isSignedBy, plainBytes, signatureBytesMax } from "./together.ts";
+import { isSignedBy, plainSignatureBytes, signatureBytesMax } from "./together.ts";
 
 /**
  * What a server declares about a proposal, in a form that anybody can verify. `register-consent`, before the write: it
  * consents to no other value for that timestamp. `register-stored`: the record is durable on its disk.
  */
-export type Statement = "register-consent" | "register-stored";
+export type RegisterStatement = "register-consent" | "register-stored";
 
 /** One server's signature, with its index in the committee. */
 type Vote = readonly [author: number, signature: Uint8Array];
@@ -21,7 +21,7 @@ export interface Certificate {
 }
 
 /** Builds a certificate from a quorum of the votes, or from all of them if there are fewer. */
-export function certificateOf(
+export function buildCertificate(
   { epoch, quorum }: Pick<Network, "epoch" | "quorum">,
   votes: Iterable<Vote>,
 ): Certificate {
@@ -31,15 +31,15 @@ export function certificateOf(
 
 /** The bytes that a server signs to make a statement. */
 export function statementBytes(
-  statement: Statement,
+  statement: RegisterStatement,
   { epoch, id }: { epoch: number; id: Digest },
 ): Uint8Array {
   return signingBytes(statement, taggedDigest(statement, encode([epoch, fromHex(id)])));
 }
 
 /** Whether writer `author` of the network's epoch made the statement. */
-export function isStated(
-  statement: Statement,
+export function isStatementSigned(
+  statement: RegisterStatement,
   { network, verifier }: { readonly network: Network; readonly verifier: Verifier },
   {
     id,
@@ -61,7 +61,7 @@ interface LocalSigner {
 
 /** Whether a quorum of the certificate's epoch made the statement. */
 export function isCertified(
-  statement: Statement,
+  statement: RegisterStatement,
   {
     network,
     verifier,
@@ -77,7 +77,7 @@ export function isCertified(
   for (const [author, signature] of votes) {
     const key = committee.writers[author]?.cosignKey;
     const isOwn =
-      author === own?.author && committee === network && signature.length === plainBytes;
+      author === own?.author && committee === network && signature.length === plainSignatureBytes;
     const isValid = isOwn
       ? equalBytes(signature, own.signer.sign(message))
       : key !== undefined && isSignedBy(key, { message, signature }, verifier);

@@ -7,43 +7,43 @@
  * at once. `messages.ts` has the wire format.
  */
 
-export { isAnswerTo, type Unsigned } from "./answer.ts";
+export { isResponseTo, type UnsignedReply } from "./answer.ts";
 export {
+  buildCertificate,
   type Certificate,
-  certificateOf,
   certificateShape,
   certificateValue,
   isCertified,
-  isStated,
+  isStatementSigned,
 } from "./certificate.ts";
 export {
   decodeReply,
   decodeRequest,
   encodeRequest,
-  type Held,
-  heldShape,
   type InventoryEntry,
-  keptRecordShape,
+  inventoryEntryShape,
   type Page,
   pageShape,
   type RegisterReply,
   type RegisterRequest,
-  stockShape,
+  type RegisterState,
+  registerStateShape,
+  storedRecordShape,
 } from "./messages.ts";
 export {
-  beginning,
   isLater,
   isSignedFor,
   type Proposal,
   signProposal,
   type Timestamp,
+  zeroTimestamp,
 } from "./proposal.ts";
 export {
   encodeReading,
-  heldIn,
-  newestOf,
+  findNewestRecord,
   type Reading,
-  readingOf,
+  verifyReading,
+  verifyReadReply,
 } from "./reading.ts";
 export {
   decodeRecord,
@@ -54,19 +54,19 @@ export {
 } from "./record.ts";
 export { RegisterServer } from "./server.ts";
 export {
-  idIn,
+  RegisterStore,
   type RegisterView,
   type RegisterWrites,
   registerKeys,
-  Shelf,
-  wireIn,
+  storedId,
+  storedWire,
 } from "./shelf.ts";
 export {
-  admit,
-  answerTransfer,
+  admitTransferred,
   commonEnd,
   fetchedShape,
-  hasAsLate,
-  sumOf,
+  hasSameOrLater,
+  respondToTransfer,
+  storedChecksum,
   type TransferTrust,
 } from "./transfer.ts";

@@ -25,7 +25,7 @@ import { type RegisterRecord, recordShape, recordValue } from "./record.ts";
 import { signatureBytesMax } from "./together.ts";
 
 assert(
-  2 * limits.registerPageBytes <= limits.registerAnswerBytesMax,
+  2 * limits.registerPageBytes <= limits.registerResponseBytesMax,
   "a response fits a full page and the item that filled it",
 );
 
@@ -55,8 +55,8 @@ export type RegisterRequest = RequestHeader &
     | { readonly kind: "browse"; readonly prefix: string; readonly after: string }
     | { readonly kind: "past"; readonly name: string }
     /** Lists what a writer of `sourceEpoch` stores, from the first key after `after`. New writers send this. */
-    | { readonly kind: "inventory"; readonly of: number; readonly after: string }
-    | { readonly kind: "fetch"; readonly of: number; readonly keys: readonly string[] }
+    | { readonly kind: "inventory"; readonly sourceEpoch: number; readonly after: string }
+    | { readonly kind: "fetch"; readonly sourceEpoch: number; readonly keys: readonly string[] }
   );
 
 const kinds = ["read", "prepare", "write", "browse", "past", "inventory", "fetch"] as const;
@@ -76,9 +76,9 @@ function contentValue(request: RegisterRequest): Value {
     case "browse":
       return [request.prefix, request.after];
     case "inventory":
-      return [request.of, request.after];
+      return [request.sourceEpoch, request.after];
     case "fetch":
-      return [request.of, request.keys];
+      return [request.sourceEpoch, request.keys];
   }
 }
 
@@ -126,14 +126,14 @@ const contentShapes: ContentShapes = {
   inventory: (content, what) => {
     const [sourceEpoch, after] = fields(2)(content, what);
     return {
-      of: natural(limits.epochsMax)(sourceEpoch, `${what}.sourceEpoch`),
+      sourceEpoch: natural(limits.epochsMax)(sourceEpoch, `${what}.sourceEpoch`),
       after: keyShape(after, what),
     };
   },
   fetch: (content, what) => {
     const [sourceEpoch, keys] = fields(2)(content, what);
     return {
-      of: natural(limits.epochsMax)(sourceEpoch, `${what}.sourceEpoch`),
+      sourceEpoch: natural(limits.epochsMax)(sourceEpoch, `${what}.sourceEpoch`),
       keys: list(keyShape, limits.registersFetchedMax)(keys, what),
     };
   },
@@ -176,19 +176,19 @@ const replyShape: Shape<RegisterReply> = (value, what) => {
   return {
     author: natural(limits.committeeWritersMax)(author, `${what}.author`),
     signature: bytes(signatureBytesMax)(signature, `${what}.signature`),
-    body: optional(bytes(limits.registerAnswerBytesMax))(body, `${what}.body`) ?? undefined,
+    body: optional(bytes(limits.registerResponseBytesMax))(body, `${what}.body`) ?? undefined,
   };
 };
 
 /** What a server holds of one register. In the response to a refused proposal, it shows what blocks the proposal. */
-export interface Held {
+export interface RegisterState {
   readonly record: RegisterRecord | undefined;
   /** The same client's earlier proposal, not yet written. */
   readonly open: Proposal | undefined;
 }
 
 /** Encodes {@link RegisterState}, with record and proposal as they are stored. */
-export function encodeHeldRegister(
+export function encodeRegisterState(
   record: Uint8Array | undefined,
   open: Uint8Array | undefined,
 ): Uint8Array {
@@ -198,20 +198,20 @@ export function encodeHeldRegister(
 /** Reads a value that a message embeds as canonical bytes. */
 function embedded<T>(shape: Shape<T>): Shape<T> {
   return (value, what) => {
-    const decoded = decode(bytes(limits.registerAnswerBytesMax)(value, what));
+    const decoded = decode(bytes(limits.registerResponseBytesMax)(value, what));
     require(decoded.ok, `${what} is canonical`);
     return shape(decoded.value, what);
   };
 }
 
 /** Reads a record in its stored form. */
-export const keptRecordShape: Shape<RegisterRecord> = embedded(recordShape);
+export const storedRecordShape: Shape<RegisterRecord> = embedded(recordShape);
 
 /** Reads {@link RegisterState}; verifies nothing. */
-export const heldShape: Shape<Held> = (value, what) => {
+export const registerStateShape: Shape<RegisterState> = (value, what) => {
   const [record, open] = fields(2)(value, what);
   return {
-    record: optional(keptRecordShape)(record, `${what}.record`) ?? undefined,
+    record: optional(storedRecordShape)(record, `${what}.record`) ?? undefined,
     open: optional(embedded(proposalShape))(open, `${what}.open`) ?? undefined,
   };
 };
@@ -242,21 +242,21 @@ export function pageShape<T>(item: Shape<T>): Shape<Page<T>> {
 export interface InventoryEntry {
   readonly key: string;
   readonly at: Timestamp;
-  readonly sum: Digest;
+  readonly checksum: Digest;
 }
 
 /** The form in which an inventory entry is sent. */
-export function stockValue({ key, at, sum }: InventoryEntry): Value {
-  return [key, at.n, fromHex(at.client), fromHex(sum)];
+export function inventoryEntryValue({ key, at, checksum }: InventoryEntry): Value {
+  return [key, at.n, fromHex(at.client), fromHex(checksum)];
 }
 
 /** Reads {@link inventoryEntryValue}. */
-export const stockShape: Shape<InventoryEntry> = (value, what) => {
+export const inventoryEntryShape: Shape<InventoryEntry> = (value, what) => {
   const [key, n, client, sum] = fields(4)(value, what);
   return {
     key: keyShape(key, `${what}.key`),
     at: timestampShape([n ?? null, client ?? null], `${what}.at`),
-    sum: digest(sum, `${what}.sum`),
+    checksum: digest(sum, `${what}.sum`),
   };
 };
 

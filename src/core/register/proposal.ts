@@ -30,7 +30,7 @@ export interface Timestamp {
 }
 
 /** Earlier than every write. */
-export const beginning: Timestamp = { n: 0, client: "0".repeat(64) as PublicKey };
+export const zeroTimestamp: Timestamp = { n: 0, client: "0".repeat(64) as PublicKey };
 
 /** Whether `a` is later than `b`. */
 export function isLater(a: Timestamp, b: Timestamp): boolean {
@@ -57,19 +57,19 @@ export interface Proposal extends ProposalContent {
 /** Signs a proposal. */
 export function signProposal(content: ProposalContent, signer: Signer): Proposal {
   const { group, name, at, value } = content;
-  assert(isLater(at, beginning), "a write is later than the zero timestamp");
+  assert(isLater(at, zeroTimestamp), "a write is later than the zero timestamp");
   const body = encode([fromHex(group), name, at.n, fromHex(at.client), value ?? null]);
   const id = taggedDigest("register", body);
   return { group, name, at, value, id, body, signature: signer.sign(signingBytes("register", id)) };
 }
 
 /** Largest `n`. Writes never reach it, since each one only increments an earlier `n`. */
-export const timeMax: number = 2 ** 48 - 1;
+export const timestampMax: number = 2 ** 48 - 1;
 
 /** Reads `n` and the client's key. */
 export const timestampShape: Shape<Timestamp> = (value, what) => {
   const [n, client] = fields(2)(value, what);
-  return { n: natural(timeMax)(n, `${what}.n`), client: publicKey(client, `${what}.client`) };
+  return { n: natural(timestampMax)(n, `${what}.n`), client: publicKey(client, `${what}.client`) };
 };
 
 const contentShape: Shape<ProposalContent> = (value, what) => {

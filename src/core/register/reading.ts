@@ -2,9 +2,14 @@ import { assert, type Digest, fail, limits, ok, type Result } from "../base/inde
 import { bytes, encode, fields, list, read, type Shape } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
-import { isAnswerTo } from "./answer.ts";
-import { type Certificate, certificateShape, certificateValue, isStated } from "./certificate.ts";
-import { decodeReply, heldShape } from "./messages.ts";
+import { isResponseTo } from "./answer.ts";
+import {
+  type Certificate,
+  certificateShape,
+  certificateValue,
+  isStatementSigned,
+} from "./certificate.ts";
+import { decodeReply, registerStateShape } from "./messages.ts";
 import { isLater } from "./proposal.ts";
 import { isSameCopy, isValidRecord, type RegisterRecord } from "./record.ts";
 
@@ -14,7 +19,7 @@ interface Trust {
 }
 
 /** The newest valid record among those that members hold, and the members that hold it. */
-export interface Newest {
+export interface NewestRecord {
   /** `undefined` if no member has one; then all members count as holders. */
   readonly record: RegisterRecord | undefined;
   readonly holders: ReadonlySet<number>;
@@ -24,10 +29,10 @@ export interface Newest {
  * Finds the newest valid record. A copy that more than f members return needs no check: one of them is honest and has
  * verified it.
  */
-export function newestOf(
+export function findNewestRecord(
   records: ReadonlyMap<number, RegisterRecord | undefined>,
   trust: Trust,
-): Newest {
+): NewestRecord {
   const copies = [...records.values()].flatMap((record) => record ?? []);
   copies.sort((a, b) => (isLater(a.at, b.at) ? -1 : 1));
   const isValid = (copy: RegisterRecord): boolean =>
@@ -54,7 +59,7 @@ export interface Reading {
 
 const readingShape: Shape<Reading> = (value, what) => {
   const [replies, stored] = fields(2)(value, what);
-  const reply = bytes(limits.registerAnswerBytesMax);
+  const reply = bytes(limits.registerResponseBytesMax);
   return {
     replies: list(reply, limits.committeeWritersMax)(replies, `${what}.replies`),
     stored: certificateShape(stored, `${what}.stored`),
@@ -70,7 +75,7 @@ export function encodeReading({ replies, stored }: Reading): Uint8Array {
  * Verifies a reading that an untrusted host collected for this request, and returns the register's record. Faults:
  * MALFORMED_*, OTHER_EPOCH, NO_QUORUM if too few members responded or too few have the newest record.
  */
-export function readingOf(
+export function verifyReading(
   trust: Trust,
   request: { readonly name: string; readonly nonce: Digest },
   wire: Uint8Array,
@@ -83,10 +88,10 @@ export function readingOf(
     return fail("OTHER_EPOCH", `the reading is from epoch ${stored.epoch}`);
   const records = new Map<number, RegisterRecord | undefined>();
   for (const reply of replies) {
-    const verified = heldIn(trust, request, reply);
+    const verified = verifyReadReply(trust, request, reply);
     if (verified !== undefined) records.set(verified.author, verified.record);
   }
-  const { record, holders } = newestOf(records, trust);
+  const { record, holders } = findNewestRecord(records, trust);
   const writtenBack = record === undefined ? [] : storedBy(trust, record.id, stored);
   const { size: holderCount } = new Set([...holders, ...writtenBack]);
   assert(records.size <= network.writers.length, "every writer responds once");
@@ -101,12 +106,12 @@ export function readingOf(
 
 function storedBy(trust: Trust, id: Digest, { votes }: Certificate): readonly number[] {
   return votes.flatMap(([author, signature]) =>
-    isStated("register-stored", trust, { id, author, signature }) ? [author] : [],
+    isStatementSigned("register-stored", trust, { id, author, signature }) ? [author] : [],
   );
 }
 
 /** Returns the record in one member's reply; `undefined` if the reply is not its signed response to this request. */
-export function heldIn(
+export function verifyReadReply(
   { network, verifier }: Trust,
   { name, nonce }: { readonly name: string; readonly nonce: Digest },
   wire: Uint8Array,
@@ -116,9 +121,9 @@ export function heldIn(
   const { author, body } = reply.value;
   const key = network.writers[author]?.cosignKey;
   const { group, epoch } = network;
-  if (key === undefined || !isAnswerTo({ group, epoch, nonce }, reply.value, { key, verifier }))
+  if (key === undefined || !isResponseTo({ group, epoch, nonce }, reply.value, { key, verifier }))
     return undefined;
-  const state = read(body, heldShape, "answer");
+  const state = read(body, registerStateShape, "answer");
   if (!state.ok) return undefined;
   const { record } = state.value;
   return { author, record: record?.name === name && record.group === group ? record : undefined };

@@ -11,32 +11,32 @@ import {
 import { encode } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
-import { answerTo, signReplies, type Unsigned } from "./answer.ts";
-import { isCertified, type Statement, statementBytes } from "./certificate.ts";
-import { encodeHeldRegister, encodePage, type Page, type RegisterRequest } from "./messages.ts";
+import { responseTo, signReplies, type UnsignedReply } from "./answer.ts";
+import { isCertified, type RegisterStatement, statementBytes } from "./certificate.ts";
+import { encodePage, encodeRegisterState, type Page, type RegisterRequest } from "./messages.ts";
 import {
-  beginning,
   isLater,
   isSignedFor,
   type Proposal,
   proposalValue,
   type Timestamp,
+  zeroTimestamp,
 } from "./proposal.ts";
 import { isValidRecord, type RegisterRecord } from "./record.ts";
 import {
-  type Head,
-  nameIn,
+  nameFromKey,
+  RegisterStore,
   type RegisterView,
   type RegisterWrites,
   registerKeys,
-  Shelf,
+  type StoredHeader,
 } from "./shelf.ts";
 
 /** Outcome of a request. */
-export interface Handled {
+export interface HandledRequest {
   /** Must be durable before `reply` is signed. */
   readonly writes: RegisterWrites;
-  readonly said: Unsigned;
+  readonly reply: UnsignedReply;
 }
 
 /** Bound: always empty. */
@@ -89,7 +89,7 @@ export class RegisterServer {
    * Handles one request. Faults: OTHER_EPOCH if the client's epoch is over, BEHIND if this server has not reached it,
    * NOT_PERMITTED, BAD_SIGNATURE, OVER_QUOTA, NOT_CERTIFIED, NOT_FOUND for requests of a state transfer.
    */
-  handle(request: RegisterRequest): Result<Handled> {
+  handle(request: RegisterRequest): Result<HandledRequest> {
     const { epoch } = this.#network;
     if (request.epoch < epoch) return fail("OTHER_EPOCH", `the network is in epoch ${epoch}`);
     if (request.epoch > epoch) return fail("BEHIND", `this writer is still in epoch ${epoch}`);
@@ -110,59 +110,65 @@ export class RegisterServer {
   }
 
   /** Signs replies. Everything that they state must be durable by now. */
-  sign(replies: readonly Unsigned[]): Uint8Array[] {
+  sign(replies: readonly UnsignedReply[]): Uint8Array[] {
     return signReplies(replies, { author: this.#author, signer: this.#signer });
   }
 
-  #respond({ epoch, nonce }: RegisterRequest, body: Uint8Array, writes = noWrites): Handled {
+  #respond({ epoch, nonce }: RegisterRequest, body: Uint8Array, writes = noWrites): HandledRequest {
     const { group } = this.#network;
     assert(epoch === this.#network.epoch, "a server responds in its own epoch");
-    return { writes, said: answerTo({ group, epoch, nonce }, body) };
+    return { writes, reply: responseTo({ group, epoch, nonce }, body) };
   }
 
-  #declare(statement: Statement, id: Digest, writes: RegisterWrites): Handled {
+  #declare(statement: RegisterStatement, id: Digest, writes: RegisterWrites): HandledRequest {
     const { epoch } = this.#network;
-    return { writes, said: { message: statementBytes(statement, { epoch, id }), body: undefined } };
+    return {
+      writes,
+      reply: { message: statementBytes(statement, { epoch, id }), body: undefined },
+    };
   }
 
   #encodeState(name: string): Uint8Array {
-    return encodeHeldRegister(new Shelf(this.#view).newest(name), undefined);
+    return encodeRegisterState(new RegisterStore(this.#view).newest(name), undefined);
   }
 
   // ── writing ──
 
-  #prepare(request: RequestOfKind<"prepare">): Result<Handled> {
+  #prepare(request: RequestOfKind<"prepare">): Result<HandledRequest> {
     const { proposal, base } = request;
     const { name, at } = proposal;
     if (!this.#mayWrite(at.client, name))
       return fail("NOT_PERMITTED", `this key may not write ${name}; see: smalti publisher grant`);
     if (!isSignedFor(this.#network.group, proposal, this.#verifier))
       return fail("BAD_SIGNATURE", "the proposal is not signed by its client");
-    const store = new Shelf(this.#view);
-    const isRemoval = proposal.value === undefined && store.headOf(name) !== undefined;
+    const store = new RegisterStore(this.#view);
+    const isRemoval = proposal.value === undefined && store.currentHeader(name) !== undefined;
     if (store.bytesOf(at.client) > limits.registerBytesPerClientMax && !isRemoval)
       return fail("OVER_QUOTA", "this key has used up its quota");
     this.#storeIfNewer(store, name, base);
-    const current = store.headOf(name)?.at ?? beginning;
-    const open = store.openOf(name, at.client);
+    const current = store.currentHeader(name)?.at ?? zeroTimestamp;
+    const open = store.proposalHeader(name, at.client);
     if (!this.#mayConsentTo(request, { now: current, open })) {
       const isOpen = open !== undefined && isLater(open.at, current);
       const blocking = isOpen ? store.proposalOf(name, at.client) : undefined;
-      const state = encodeHeldRegister(store.newest(name), blocking);
+      const state = encodeRegisterState(store.newest(name), blocking);
       return ok(this.#respond(request, state, store.writes));
     }
     const isKnown = open?.id === proposal.id;
     assert(at.n <= current.n + 1 + skippedMax, "no client moves the timestamp of a name far ahead");
     if (!isKnown) store.propose(proposal);
-    assert(store.openOf(name, at.client)?.id === proposal.id, "a server remembers its consent");
+    assert(
+      store.proposalHeader(name, at.client)?.id === proposal.id,
+      "a server remembers its consent",
+    );
     return ok(this.#declare("register-consent", proposal.id, store.writes));
   }
 
   /** Stores a newer record that the client delivers, if this server missed it. */
-  #storeIfNewer(store: Shelf, name: string, base: RegisterRecord | undefined): void {
+  #storeIfNewer(store: RegisterStore, name: string, base: RegisterRecord | undefined): void {
     if (base === undefined || base.name !== name) return;
-    if (!isLater(base.at, store.headOf(name)?.at ?? beginning)) return;
-    if (isValidRecord(this.#trust, base)) store.keep(base);
+    if (!isLater(base.at, store.currentHeader(name)?.at ?? zeroTimestamp)) return;
+    if (isValidRecord(this.#trust, base)) store.putRecord(base);
   }
 
   /**
@@ -172,7 +178,7 @@ export class RegisterServer {
    */
   #mayConsentTo(
     { proposal, isGuess, rivals }: RequestOfKind<"prepare">,
-    { now: current, open }: { readonly now: Timestamp; readonly open: Head | undefined },
+    { now: current, open }: { readonly now: Timestamp; readonly open: StoredHeader | undefined },
   ): boolean {
     const { at } = proposal;
     if (isGuess && !isLater(at, current)) return false;
@@ -196,10 +202,11 @@ export class RegisterServer {
   }
 
   /** Stores any valid record, from any sender: a reading client completes a write that another client began. */
-  #write({ record }: RequestOfKind<"write">): Result<Handled> {
+  #write({ record }: RequestOfKind<"write">): Result<HandledRequest> {
     const { name, at, id } = record;
-    const store = new Shelf(this.#view);
-    if (store.headOf(name)?.id === id) return ok(this.#declare("register-stored", id, noWrites));
+    const store = new RegisterStore(this.#view);
+    if (store.currentHeader(name)?.id === id)
+      return ok(this.#declare("register-stored", id, noWrites));
     // The server verified this proposal before its consent. The id does not cover the signature, so compare all bytes.
     const open = store.proposalOf(name, at.client);
     const isKnown = open !== undefined && equalBytes(open, encode(proposalValue(record)));
@@ -207,8 +214,8 @@ export class RegisterServer {
       ? isCertified("register-consent", this.#trust, { id, certificate: record.consents })
       : isValidRecord(this.#trust, record);
     if (!isValid) return fail("NOT_CERTIFIED", "no quorum consented to this record");
-    store.keep(record);
-    const storedAt = store.headOf(name)?.at ?? beginning;
+    store.putRecord(record);
+    const storedAt = store.currentHeader(name)?.at ?? zeroTimestamp;
     assert(
       !isLater(at, storedAt),
       "a server holds the record that it acknowledges, or a later one",
@@ -222,13 +229,13 @@ export class RegisterServer {
     const start = after < prefix ? registerKeys.from(prefix) : registerKeys.after(after);
     const end = prefix === "" ? registerKeys.end : `${registerKeys.from(prefix)}~`;
     const page = listNames(this.#view.range({ start, end }));
-    const store = new Shelf(this.#view);
+    const store = new RegisterStore(this.#view);
     const records = page.items.flatMap((name) => store.newest(name) ?? []);
     return encodePage({ items: records, until: page.until }, (record) => record);
   }
 
   #past(name: string): Uint8Array {
-    const store = new Shelf(this.#view);
+    const store = new RegisterStore(this.#view);
     const newest = store.newest(name);
     const items = [...(newest === undefined ? [] : [newest]), ...store.past(name)];
     return encodePage({ items, until: undefined }, (record) => record);
@@ -242,7 +249,7 @@ function listNames(entries: Iterable<readonly [string, Uint8Array]>): Page<strin
   const items: string[] = [];
   let bytes = 0;
   for (const [key, value] of entries) {
-    const name = nameIn(key);
+    const name = nameFromKey(key);
     if (name === undefined) continue;
     assert(name > (items.at(-1) ?? ""), "a page lists names in order");
     items.push(name);

@@ -11,7 +11,7 @@ import {
   toHex,
 } from "../base/index.ts";
 import { encode } from "../codec/index.ts";
-import { isLater, type Proposal, proposalValue, type Timestamp, timeMax } from "./proposal.ts";
+import { isLater, type Proposal, proposalValue, type Timestamp, timestampMax } from "./proposal.ts";
 import { encodeRecord, type RegisterRecord } from "./record.ts";
 
 /** Read access to a store, which may be far larger than memory. */
@@ -59,7 +59,7 @@ export const registerKeys = {
 const newestKey = /^r\/([^!]+)!c$/;
 
 /** The name whose current record is stored under `key`; `undefined` for other keys. */
-export function nameIn(key: string): string | undefined {
+export function nameFromKey(key: string): string | undefined {
   return newestKey.exec(key)?.[1];
 }
 
@@ -68,7 +68,7 @@ function padded(n: number): string {
 }
 
 /** Fixed-length header of every stored record and proposal. It identifies them, so the rest is rarely decoded. */
-export interface Head {
+export interface StoredHeader {
   readonly id: Digest;
   readonly at: Timestamp;
 }
@@ -76,10 +76,10 @@ export interface Head {
 const [idBytes, timeBytes, keyBytes] = [32, 6, 32];
 /** The last byte is reserved. */
 const headerBytes = idBytes + timeBytes + keyBytes + 1;
-assert(timeMax < 256 ** timeBytes, "every timestamp fits a header");
+assert(timestampMax < 256 ** timeBytes, "every timestamp fits a header");
 assert(2 * limits.registerBytesPerClientMax < 256 ** 6, "every account fits six bytes");
 
-function withHeader({ id, at }: Head, wire: Uint8Array): Uint8Array {
+function withHeader({ id, at }: StoredHeader, wire: Uint8Array): Uint8Array {
   assert(id.length === 2 * idBytes, "an id has 32 bytes");
   assert(at.client.length === 2 * keyBytes, "a key has 32 bytes");
   const time = [bigEndian(at.n, timeBytes), fromHex(at.client)];
@@ -87,25 +87,25 @@ function withHeader({ id, at }: Head, wire: Uint8Array): Uint8Array {
 }
 
 /** Id of a stored record or proposal. */
-export function idIn(stored: Uint8Array): Digest {
+export function storedId(stored: Uint8Array): Digest {
   return toHex(stored.subarray(0, idBytes)) as Digest;
 }
 
 /** Reads the header of a stored record or proposal. */
-export function headIn(stored: Uint8Array): Head {
+export function storedHeader(stored: Uint8Array): StoredHeader {
   assert(stored.length >= headerBytes, "every record and proposal has a header");
   const n = readBigEndian(stored, idBytes, idBytes + timeBytes);
   const client = toHex(stored.subarray(idBytes + timeBytes, headerBytes - 1)) as PublicKey;
-  return { id: idIn(stored), at: { n, client } };
+  return { id: storedId(stored), at: { n, client } };
 }
 
 /** The encoded record or proposal after the header. */
-export function wireIn(stored: Uint8Array): Uint8Array {
+export function storedWire(stored: Uint8Array): Uint8Array {
   return stored.subarray(headerBytes);
 }
 
 /** One request's access to the registers of a server. Reads from a view and buffers the writes. */
-export class Shelf {
+export class RegisterStore {
   readonly #view: RegisterView;
   /** Bound: eight entries, the most that a request writes. */
   readonly #writes = new Map<string, Uint8Array | undefined>();
@@ -134,39 +134,39 @@ export class Shelf {
   }
 
   /** Header of the current record; {@link newest} returns the record. */
-  headOf(name: string): Head | undefined {
+  currentHeader(name: string): StoredHeader | undefined {
     const stored = this.#get(registerKeys.newest(name));
-    return stored && headIn(stored);
+    return stored && storedHeader(stored);
   }
 
   /** The encoded current record. */
   newest(name: string): Uint8Array | undefined {
     const stored = this.#get(registerKeys.newest(name));
-    return stored && wireIn(stored);
+    return stored && storedWire(stored);
   }
 
   /** Encoded older records, as many as are kept, the latest first. */
   *past(name: string): Iterable<Uint8Array> {
     for (const [, stored] of this.#view.range({ ...registerKeys.past(name), reverse: true }))
-      yield wireIn(stored);
+      yield storedWire(stored);
   }
 
   /** Header of the client's last proposal for a name. */
-  openOf(name: string, client: PublicKey): Head | undefined {
+  proposalHeader(name: string, client: PublicKey): StoredHeader | undefined {
     const stored = this.#get(registerKeys.open(name, client));
-    return stored && headIn(stored);
+    return stored && storedHeader(stored);
   }
 
   /** The client's last proposal for a name, encoded. */
   proposalOf(name: string, client: PublicKey): Uint8Array | undefined {
     const stored = this.#get(registerKeys.open(name, client));
-    return stored && wireIn(stored);
+    return stored && storedWire(stored);
   }
 
   /** Stores a proposal, which replaces the client's previous one. */
   propose(proposal: Proposal): void {
     const { name, at, id } = proposal;
-    const previous = this.openOf(name, at.client);
+    const previous = this.proposalHeader(name, at.client);
     const isNext = previous === undefined || previous.id === id || isLater(at, previous.at);
     assert(isNext, "a proposal replaces only an earlier one");
     const wire = encode(proposalValue(proposal));
@@ -174,11 +174,11 @@ export class Shelf {
   }
 
   /** Stores a valid record, as the current one or among the older ones. */
-  keep(record: RegisterRecord): void {
+  putRecord(record: RegisterRecord): void {
     const { name, at, id } = record;
     const stored = withHeader({ id, at }, encodeRecord(record));
     const old = this.#get(registerKeys.newest(name));
-    const previous = old && headIn(old);
+    const previous = old && storedHeader(old);
     if (previous?.id === id) return;
     if (previous !== undefined && !isLater(at, previous.at))
       return this.#putPastRecord(name, stored);
@@ -187,13 +187,13 @@ export class Shelf {
   }
 
   #putPastRecord(name: string, stored: Uint8Array): void {
-    const { at } = headIn(stored);
+    const { at } = storedHeader(stored);
     const key = registerKeys.old(name, at);
     const pastKeys = this.#view.keys(registerKeys.past(name));
     if (pastKeys.includes(key)) return;
     const [firstKey] = pastKeys;
     if (firstKey !== undefined && pastKeys.length >= limits.registerPastMax) {
-      const { at: oldest } = headIn(defined(this.#get(firstKey), "a listed record"));
+      const { at: oldest } = storedHeader(defined(this.#get(firstKey), "a listed record"));
       if (!isLater(at, oldest)) return;
       this.#put(firstKey, oldest.client, undefined);
     }

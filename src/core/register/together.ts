@@ -14,7 +14,7 @@ import {
   emptyFrontier,
   inclusionProof,
   leafHash,
-  rootAbove,
+  rootFromInclusionProof,
   rootOf,
   type Signer,
   signingBytes,
@@ -28,13 +28,13 @@ import {
  */
 
 /** Length of an Ed25519 signature. A message that is signed alone has nothing else. */
-export const plainBytes = 64;
+export const plainSignatureBytes = 64;
 /** Most messages in one batch: an inclusion proof has at most eight hashes. */
 const batchMax = 256;
 assert(batchMax <= 2 ** 8, "eight hashes lead to the root");
 assert(limits.registersAtOnce <= batchMax, "all replies to one batch are signed together");
 /** Longest signature: with leaf index, tree size and inclusion proof. */
-export const signatureBytesMax: number = plainBytes + 4 + 8 * 32;
+export const signatureBytesMax: number = plainSignatureBytes + 4 + 8 * 32;
 
 const rootMessage = (root: Uint8Array, size: number): Uint8Array =>
   signingBytes(
@@ -43,7 +43,7 @@ const rootMessage = (root: Uint8Array, size: number): Uint8Array =>
   );
 
 /** Signs messages and returns the signatures in the same order. A single message gets a plain signature. */
-export function signTogether(messages: readonly Uint8Array[], signer: Signer): Uint8Array[] {
+export function signBatch(messages: readonly Uint8Array[], signer: Signer): Uint8Array[] {
   assert(messages.length <= batchMax, "an inclusion proof has at most eight hashes");
   assert(messages.length > 0, "there is a message to sign");
   const [only] = messages;
@@ -80,11 +80,11 @@ export function isSignedBy(
   { message, signature }: { readonly message: Uint8Array; readonly signature: Uint8Array },
   verifier: Verifier,
 ): boolean {
-  if (signature.length === plainBytes) return verifier.verify(key, message, signature);
+  if (signature.length === plainSignatureBytes) return verifier.verify(key, message, signature);
   const root = provenRoot(message, signature);
   if (root === undefined) return false;
-  const plain = signature.subarray(0, plainBytes);
-  const size = readBigEndian(signature.subarray(plainBytes + 2, plainBytes + 4));
+  const plain = signature.subarray(0, plainSignatureBytes);
+  const size = readBigEndian(signature.subarray(plainSignatureBytes + 2, plainSignatureBytes + 4));
   const cacheKey = `${key} ${size} ${toHex(root)} ${toHex(plain)}`;
   const cache = verifiedRoots.get(verifier) ?? new BoundedSet<string>(verifiedRootsMax, "all");
   verifiedRoots.set(verifier, cache);
@@ -96,7 +96,7 @@ export function isSignedBy(
 
 /** The root that the inclusion proof in a batch signature leads to; `undefined` if the proof is malformed. */
 function provenRoot(message: Uint8Array, signature: Uint8Array): Uint8Array | undefined {
-  const rest = signature.subarray(plainBytes);
+  const rest = signature.subarray(plainSignatureBytes);
   const isWellFormed =
     rest.length >= 4 && rest.length % 32 === 4 && signature.length <= signatureBytesMax;
   if (!isWellFormed) return undefined;
@@ -104,5 +104,5 @@ function provenRoot(message: Uint8Array, signature: Uint8Array): Uint8Array | un
   const hashes = Array.from({ length: (rest.length - 4) / 32 }, (_, i) =>
     rest.subarray(4 + 32 * i, 36 + 32 * i),
   );
-  return rootAbove({ hash: leafHash(message), index }, size, hashes);
+  return rootFromInclusionProof({ hash: leafHash(message), index }, size, hashes);
 }

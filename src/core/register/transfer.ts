@@ -9,23 +9,23 @@ import {
 import { bytes as bytesShape, encode, fields, list, read, type Shape } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
 import { type Signer, sha256, type Verifier } from "../crypto/index.ts";
-import { answerTo, signReplies } from "./answer.ts";
+import { responseTo, signReplies } from "./answer.ts";
 import {
   encodePage,
   type InventoryEntry,
+  inventoryEntryValue,
   type Page,
   type RegisterRequest,
-  stockValue,
 } from "./messages.ts";
-import { beginning, isLater, isSignedFor, proposalShape, type Timestamp } from "./proposal.ts";
+import { isLater, isSignedFor, proposalShape, type Timestamp, zeroTimestamp } from "./proposal.ts";
 import { decodeRecord, isValidRecord } from "./record.ts";
 import {
-  headIn,
+  RegisterStore,
   type RegisterView,
   type RegisterWrites,
   registerKeys,
-  Shelf,
-  wireIn,
+  storedHeader,
+  storedWire,
 } from "./shelf.ts";
 
 /**
@@ -37,18 +37,18 @@ import {
 /**
  * Responds to a writer of a later epoch with an inventory of the stored keys, or with the values under some of them.
  */
-export function answerTransfer(
+export function respondToTransfer(
   view: RegisterView,
   request: Extract<RegisterRequest, { kind: "inventory" | "fetch" }>,
   server: { readonly group: Digest; readonly author: number; readonly signer: Signer },
 ): Uint8Array {
   const { epoch, nonce } = request;
-  assert(request.of <= epoch, "registers move to later epochs");
+  assert(request.sourceEpoch <= epoch, "registers move to later epochs");
   const body =
     request.kind === "inventory"
       ? encodeInventory(view, request.after)
       : encodeValues(view, request.keys);
-  const [reply] = signReplies([answerTo({ group: server.group, epoch, nonce }, body)], server);
+  const [reply] = signReplies([responseTo({ group: server.group, epoch, nonce }, body)], server);
   return defined(reply, "one reply");
 }
 
@@ -60,16 +60,16 @@ function encodeInventory(view: RegisterView, after: string): Uint8Array {
   for (const [key, stored] of view.range({ start, end: registerKeys.end })) {
     if (key === after) continue;
     assert(key > (items.at(-1)?.key ?? after), "an inventory lists keys in order");
-    items.push({ key, at: headIn(stored).at, sum: sumOf(stored) });
+    items.push({ key, at: storedHeader(stored).at, checksum: storedChecksum(stored) });
     if (items.length < limits.registersListedMax) continue;
     until = key;
     break;
   }
-  return encodePage({ items, until }, stockValue);
+  return encodePage({ items, until }, inventoryEntryValue);
 }
 
 /** Digest of a stored value, certificates included, by which hosts compare copies. */
-export function sumOf(stored: Uint8Array): Digest {
+export function storedChecksum(stored: Uint8Array): Digest {
   return sha256(stored);
 }
 
@@ -91,7 +91,7 @@ function encodeValues(view: RegisterView, keys: readonly string[]): Uint8Array {
 const storedShape: Shape<readonly [string, Uint8Array]> = (value, what) => {
   const [key, stored] = fields(2)(value, what);
   if (typeof key !== "string") return ["", new Uint8Array(0)];
-  return [key, bytesShape(limits.registerAnswerBytesMax)(stored, what)];
+  return [key, bytesShape(limits.registerResponseBytesMax)(stored, what)];
 };
 
 /** Reads the values under some keys. */
@@ -107,18 +107,18 @@ export function commonEnd(pages: Iterable<Page<unknown>>): string | undefined {
 }
 
 /** Whether the store holds a value with this timestamp, or a later one, under the key. */
-export function hasAsLate(
+export function hasSameOrLater(
   view: RegisterView,
   { key, at }: Pick<InventoryEntry, "key" | "at">,
 ): boolean {
   // Members may name any key, including that of an account, which has no timestamp.
   const isRegister = key >= registerKeys.start && key < registerKeys.end;
   const stored = isRegister ? view.get(key) : undefined;
-  return stored !== undefined && !isLater(at, headIn(stored).at);
+  return stored !== undefined && !isLater(at, storedHeader(stored).at);
 }
 
 /** A value that a member of the old committee delivered. */
-export interface Given {
+export interface TransferredValue {
   readonly key: string;
   readonly stored: Uint8Array;
   /** More than f members have exactly these bytes, so an honest one has verified them. */
@@ -136,9 +136,9 @@ export interface TransferTrust {
  * Verifies a delivered value. Returns its timestamp and the writes that store it; `undefined` if it is not valid under
  * its key.
  */
-export function admit(
+export function admitTransferred(
   view: RegisterView,
-  value: Given,
+  value: TransferredValue,
   trust: TransferTrust,
 ): { readonly at: Timestamp; readonly writes: RegisterWrites } | undefined {
   if (value.key.startsWith(registerKeys.from(""))) return admitRecord(view, value, trust);
@@ -147,19 +147,19 @@ export function admit(
 
 function admitRecord(
   view: RegisterView,
-  { key, stored, isVouched }: Given,
+  { key, stored, isVouched }: TransferredValue,
   { network, verifier }: TransferTrust,
-): ReturnType<typeof admit> {
-  const decoded = decodeRecord(wireIn(stored));
+): ReturnType<typeof admitTransferred> {
+  const decoded = decodeRecord(storedWire(stored));
   if (!decoded.ok || decoded.value.group !== network.group) return undefined;
   const record = decoded.value;
   const { name, at } = record;
   const isUnderOwnKey = key === registerKeys.newest(name) || key === registerKeys.old(name, at);
   if (!isUnderOwnKey || !(isVouched || isValidRecord({ network, verifier }, record)))
     return undefined;
-  const store = new Shelf(view);
-  store.keep(record);
-  const storedAt = store.headOf(name)?.at ?? beginning;
+  const store = new RegisterStore(view);
+  store.putRecord(record);
+  const storedAt = store.currentHeader(name)?.at ?? zeroTimestamp;
   assert(!isLater(at, storedAt), "the register holds the admitted record or a later one");
   return { at, writes: store.writes };
 }
@@ -170,25 +170,28 @@ function admitRecord(
  */
 function admitProposal(
   view: RegisterView,
-  { key, stored, isVouched }: Given,
+  { key, stored, isVouched }: TransferredValue,
   { network, verifier, mayWrite }: TransferTrust,
-): ReturnType<typeof admit> {
-  const decoded = read(wireIn(stored), proposalShape, "proposal");
+): ReturnType<typeof admitTransferred> {
+  const decoded = read(storedWire(stored), proposalShape, "proposal");
   if (!decoded.ok || !isSignedFor(network.group, decoded.value, verifier)) return undefined;
   const proposal = decoded.value;
   const { name, at, id } = proposal;
   const { client } = at;
   if (key !== registerKeys.open(name, client)) return undefined;
-  const store = new Shelf(view);
+  const store = new RegisterStore(view);
   const isPermitted =
     isVouched ||
     (mayWrite(client, name) && store.bytesOf(client) <= limits.registerBytesPerClientMax);
-  const previous = store.openOf(name, client);
+  const previous = store.proposalHeader(name, client);
   const isNewer =
     previous === undefined || isLater(at, previous.at) || (isVouched && previous.id === id);
   if (isPermitted && isNewer) {
     store.propose(proposal);
-    assert(store.openOf(name, client)?.id === id, "the admitted proposal is the client's last one");
+    assert(
+      store.proposalHeader(name, client)?.id === id,
+      "the admitted proposal is the client's last one",
+    );
   }
   return { at, writes: store.writes };
 }

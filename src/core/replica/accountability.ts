@@ -1,6 +1,6 @@
 import { type Evidence, encodeEvidence, fitsOrder, type Verdict } from "../accountability/index.ts";
 import { type Author, assert, type Result } from "../base/index.ts";
-import { fitsPayload, Stall, type Submission } from "../consensus/index.ts";
+import { fitsPayload, StallTimer, type Submission } from "../consensus/index.ts";
 import type { MirrorEvent, MirrorState, Writes } from "../mirror/index.ts";
 import {
   defaultDetector,
@@ -11,7 +11,7 @@ import {
 import type { SplitParent, SplitPlan } from "../split/index.ts";
 import type { HostMessage } from "./messages.ts";
 import { Opinions, type OpinionView } from "./opinions.ts";
-import { Proofs } from "./proofs.ts";
+import { PendingEvidence } from "./proofs.ts";
 import { proposeSplit } from "./split-plan.ts";
 import { type CertifiedPoint, type SplitEffect, Splitting } from "./splitting.ts";
 import type { WriterOptions } from "./writer-options.ts";
@@ -50,7 +50,7 @@ export interface SplitRequest {
 export type HostReport = Extract<HostMessage, { type: "opinion" | "evidence" | "split" }>;
 
 /** The progress of consensus and the links, as this host sees them. */
-export interface Surroundings {
+export interface ProgressView {
   /** The current round. Every writer's block of the previous round is due. */
   readonly round: number;
   readonly lastCommit: number;
@@ -68,11 +68,11 @@ export class Accountability {
   readonly #options: WriterOptions;
   readonly #state: () => MirrorState;
   readonly opinions: Opinions;
-  readonly proofs: Proofs;
+  readonly proofs: PendingEvidence;
   readonly splitting: Splitting;
-  readonly #stall = new Stall();
+  readonly #stall = new StallTimer();
   #standing = "/";
-  #progress: Surroundings | undefined;
+  #progress: ProgressView | undefined;
   /** POSIX time minus monotonic time, milliseconds. */
   #offsetMs = 0;
   /** Bound: emptied by every call of `poll`. */
@@ -98,7 +98,7 @@ export class Accountability {
     // for it.
     const ordered = { protocol: state().protocol, tsMs: Number.POSITIVE_INFINITY };
     const context = { network, verifier, ordered };
-    this.proofs = new Proofs({ self: author, court: context, get: view.get });
+    this.proofs = new PendingEvidence({ self: author, context, get: view.get });
     this.splitting = new Splitting({
       network,
       author,
@@ -106,46 +106,46 @@ export class Accountability {
       verifier,
       joined: options.recovery.guard.joined,
     });
-    for (const wire of this.proofs.kept) this.hear(wire, { isTold: false, atMs });
+    for (const wire of this.proofs.saved) this.onEvidence(wire, { isFromPeer: false, atMs });
   }
 
   observe(author: Author, observation: Observation, atMs: number): void {
-    this.opinions.watch.observe(author, observation, atMs);
+    this.opinions.monitor.observe(author, observation, atMs);
   }
 
-  links(up: ReadonlySet<Author>, atMs: number): void {
-    this.opinions.watch.links(up, atMs);
+  onLinks(up: ReadonlySet<Author>, atMs: number): void {
+    this.opinions.monitor.onLinks(up, atMs);
   }
 
   /** Sets the operator's opinion, which overrides the detector's. `undefined` withdraws it. */
-  say(about: Author, opinion: Opinion | undefined, atMs: number): void {
-    this.opinions.watch.say(about, opinion, atMs);
+  overrideOpinion(about: Author, opinion: Opinion | undefined, atMs: number): void {
+    this.opinions.monitor.override(about, opinion, atMs);
   }
 
   /** Handles misbehaviour that this host observed itself. It is dropped if the evidence does not convict. */
-  saw(evidence: Evidence, atMs: number): void {
+  onMisbehaviour(evidence: Evidence, atMs: number): void {
     const wire = encodeEvidence(this.#options.network, evidence);
-    this.hear(wire, { isTold: false, atMs });
+    this.onEvidence(wire, { isFromPeer: false, atMs });
   }
 
   /** Handles a peer's message about another host. A fault blames the peer. */
-  hearFrom(peer: Author, { type, wire }: HostReport, atMs: number): Result<unknown> {
+  onPeerReport(peer: Author, { type, wire }: HostReport, atMs: number): Result<unknown> {
     assert(peer !== this.#options.author, "a host has no link to itself");
-    if (type === "opinion") return this.opinions.hear(wire);
-    if (type === "split") return this.splitting.hear(peer, wire, atMs);
-    return this.hear(wire, { isTold: true, atMs });
+    if (type === "opinion") return this.opinions.onStatement(wire);
+    if (type === "split") return this.splitting.onMessage(peer, wire, atMs);
+    return this.onEvidence(wire, { isFromPeer: true, atMs });
   }
 
   /** Handles a proof from a peer, the operator or this host itself. Faults: those of {@link PendingEvidence.add}. */
-  hear(
+  onEvidence(
     wire: Uint8Array,
-    origin: { readonly isTold: boolean; readonly atMs: number },
+    origin: { readonly isFromPeer: boolean; readonly atMs: number },
   ): Result<Verdict> {
-    const added = this.proofs.learn(wire, origin);
+    const added = this.proofs.add(wire, origin);
     if (!added.ok) return added;
-    const { verdict, isNews } = added.value;
-    if (isNews) this.#effects.push({ type: "evidence", verdict });
-    if (isNews && verdict.author !== undefined && fitsOrder(wire))
+    const { verdict, isNew } = added.value;
+    if (isNew) this.#effects.push({ type: "evidence", verdict });
+    if (isNew && verdict.author !== undefined && fitsOrder(wire))
       this.#effects.push({ type: "say", message: { type: "evidence", wire } });
     return { ok: true, value: verdict };
   }
@@ -157,11 +157,11 @@ export class Accountability {
   }
 
   /** Sends a peer that has completed its handshake what it may have missed. */
-  greet(peer: Author): void {
-    for (const { wire, author } of this.proofs.found)
+  onHandshake(peer: Author): void {
+    for (const { wire, author } of this.proofs.verdicts)
       if (author !== undefined && fitsOrder(wire)) this.#sendTo(peer, "evidence", wire);
     for (const { wire } of this.opinions.open) this.#sendTo(peer, "opinion", wire);
-    for (const message of this.splitting.greetings(peer))
+    for (const message of this.splitting.handshakeMessages(peer))
       this.#effects.push({ type: "tell", peer, message });
   }
 
@@ -170,19 +170,19 @@ export class Accountability {
   }
 
   /** Returns the effects that are due; called after every input. `atMs` is monotonic time, `nowMs` wall-clock time. */
-  look(progress: Surroundings, atMs: number, nowMs: number): readonly AccountabilityEffect[] {
+  poll(progress: ProgressView, atMs: number, nowMs: number): readonly AccountabilityEffect[] {
     assert(atMs >= nowMs, "the monotonic clock is never behind the wall clock");
     this.#offsetMs = nowMs - atMs;
     this.#progress = progress;
-    this.#stall.see(progress, atMs);
+    this.#stall.observe(progress, atMs);
     this.#pollMonitor(progress.round, atMs);
     this.#publish(atMs, nowMs);
-    for (const effect of this.splitting.look(progress.certified, progress.reachable)) {
-      if (effect.type === "saw") this.saw(effect.evidence, atMs);
+    for (const effect of this.splitting.poll(progress.certified, progress.reachable)) {
+      if (effect.type === "saw") this.onMisbehaviour(effect.evidence, atMs);
       else this.#effects.push(effect);
     }
     this.#updateStanding();
-    const writes = this.proofs.takeKept();
+    const writes = this.proofs.takeWrites();
     if (writes !== undefined) this.#effects.push({ type: "state", writes });
     const effects = this.#effects;
     this.#effects = [];
@@ -190,9 +190,9 @@ export class Accountability {
   }
 
   #pollMonitor(round: number, atMs: number): void {
-    const { watch } = this.opinions;
-    watch.round(round, atMs);
-    const { changed, probe } = watch.look(atMs);
+    const { monitor } = this.opinions;
+    monitor.onRound(round, atMs);
+    const { changed, probe } = monitor.poll(atMs);
     for (const peer of probe)
       this.#effects.push({ type: "tell", peer, message: { type: "probe" } });
     for (const about of changed) this.opinions.onChanged(about, atMs);
@@ -208,8 +208,8 @@ export class Accountability {
       assert(fitsPayload(segment), "a submission fits one payload");
       this.#effects.push({ type: "submit", segment, ticket: 0, isNewest: true });
     }
-    const stalled = this.#stall.forMs(atMs) > 0 ? opinions.takeStalled(atMs, nowMs) : [];
-    for (const { wire } of [...opinions.takeUntold(atMs), ...stalled])
+    const stalled = this.#stall.durationMs(atMs) > 0 ? opinions.takeStalled(atMs, nowMs) : [];
+    for (const { wire } of [...opinions.takeOverdue(atMs), ...stalled])
       this.#effects.push({ type: "say", message: { type: "opinion", wire } });
   }
 
@@ -241,10 +241,10 @@ export class Accountability {
       convicted,
       statements: [
         ...this.opinions.signedNow(nowMs, this.#offsetMs),
-        ...this.opinions.toldBy(reachable),
+        ...this.opinions.receivedFrom(reachable),
       ],
       reachable,
-      stalledMs: this.#stall.forMs(nowMs - this.#offsetMs),
+      stalledMs: this.#stall.durationMs(nowMs - this.#offsetMs),
       splitAfterMs,
       friend,
     });
@@ -253,9 +253,9 @@ export class Accountability {
 
   /** Tells consensus which writers are suspected or convicted, if that has changed. */
   #updateStanding(): void {
-    const proven = this.proofs.found.flatMap(({ author }) => author ?? []);
+    const proven = this.proofs.verdicts.flatMap(({ author }) => author ?? []);
     const corrupt = new Set([...this.#state().convicted, ...proven]);
-    const { shunned } = this.opinions.watch;
+    const { shunned } = this.opinions.monitor;
     const standing = `${shunned}/${[...corrupt].sort((a, b) => a - b)}`;
     if (standing === this.#standing) return;
     assert(!shunned.includes(this.#options.author), "a host does not shun itself");

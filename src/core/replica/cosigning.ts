@@ -123,7 +123,7 @@ export class Cosigning {
   }
 
   /** This host's last cosignature, sent to every peer that connects. */
-  get mine(): SizedCosignature | undefined {
+  get lastOwn(): SizedCosignature | undefined {
     return this.#lastOwn;
   }
 

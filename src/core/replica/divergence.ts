@@ -8,7 +8,7 @@ import type { Executor } from "./executor.ts";
  * Detects that a quorum of the other writers has a different log from this host's. Such logs differ in their sizes too,
  * so their cosignatures need not be for any checkpoint that this host has open.
  */
-export class DivergenceWatch {
+export class DivergenceDetector {
   readonly #network: Network;
   readonly #verifier: Verifier;
   readonly #executor: Executor;

@@ -1,5 +1,5 @@
 import type { Verdict } from "../accountability/index.ts";
-import type { Author, Digest, Fault, LinkName, Result, Step } from "../base/index.ts";
+import type { Author, Digest, Fault, LinkId, Result, Step } from "../base/index.ts";
 import type {
   AcceptedBatch,
   BatchRange,
@@ -94,17 +94,17 @@ export type HostEffect =
   | { readonly type: "execution-paused" }
   | { readonly type: "certified"; readonly due: DueRecord; readonly note: string }
   | { readonly type: "certificate"; readonly certificate: Certificate }
-  | { readonly type: "send"; readonly link: LinkName; readonly frame: Uint8Array }
+  | { readonly type: "send"; readonly link: LinkId; readonly frame: Uint8Array }
   /** Sends one frame to all writers that have completed the handshake. */
-  | { readonly type: "broadcast"; readonly links: readonly LinkName[]; readonly frame: Uint8Array }
+  | { readonly type: "broadcast"; readonly links: readonly LinkId[]; readonly frame: Uint8Array }
   /** Sends a peer those of the named records that the write-ahead log has. */
   | {
       readonly type: "serve-records";
-      readonly link: LinkName;
+      readonly link: LinkId;
       readonly names: readonly RecordName[];
     }
   /** Sends a peer the certified batches after `after` from the write-ahead log. */
-  | { readonly type: "serve-range"; readonly link: LinkName; readonly after: number }
+  | { readonly type: "serve-range"; readonly link: LinkId; readonly after: number }
   /** A proof of misbehaviour that is new to this host and not ordered yet, found locally or received. */
   | { readonly type: "evidence"; readonly verdict: Verdict }
   /** This host changed its opinion on another writer. */

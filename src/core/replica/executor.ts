@@ -204,7 +204,7 @@ export class Executor {
    * Accepts batches read back from the write-ahead log. Ignores those that are not next in order or do not fit the
    * queue.
    */
-  acceptAgain(batches: readonly AcceptedBatch[]): readonly ExecutorEffect[] {
+  acceptDeferred(batches: readonly AcceptedBatch[]): readonly ExecutorEffect[] {
     this.#assertInvariants();
     this.#isReadingBack = false;
     const effects: ExecutorEffect[] = [];

@@ -132,7 +132,7 @@ export class FollowerHost {
       case "news":
         return this.#onCommits(input);
       case "batches":
-        return this.#run(this.#executor.acceptAgain(input.batches));
+        return this.#run(this.#executor.acceptDeferred(input.batches));
       case "changes-here":
         return this.#run(this.#executor.run());
       case "tick":

@@ -23,7 +23,7 @@ export {
 } from "./effects.ts";
 export { Executor, type ExecutorEffect } from "./executor.ts";
 export { FollowerHost } from "./follower.ts";
-export { type HeardMessages, isHeard, Listener, spaceOf } from "./listener.ts";
+export { type DeliveredMessages, isListenerEntry, keySpaceInfo, Listener } from "./listener.ts";
 export { decodeHostMessage, encodeHostMessage, type HostMessage } from "./messages.ts";
 export { initialState, mirrorConfigOf } from "./network-config.ts";
 export type { OpinionView } from "./opinions.ts";

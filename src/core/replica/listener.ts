@@ -25,31 +25,31 @@ import { emptyFrontier, type Verifier } from "../crypto/index.ts";
 import {
   appendOf,
   type ClientNumbers,
+  decodeClientNumbers,
   decodeOutcome,
   decodeState,
   type Executed,
+  encodeClientNumbers,
   executing,
   keySpaces,
   type MirrorConfig,
   type MirrorState,
   messageKinds,
-  numbersIn,
   type OrderedBatch,
   type OrderedMessage,
   readChange,
   type SkipLeaf,
   type SnapshotEntry,
   stateKeys,
-  storedNumbers,
   type Writes,
 } from "../mirror/index.ts";
-import { fractionState } from "../split/index.ts";
-import { encodePosition, type Position, readPosition } from "./listener-position.ts";
+import { stateAfterSplit } from "../split/index.ts";
+import { encodePosition, type ListenerPosition, readPosition } from "./listener-position.ts";
 import { initialState, mirrorConfigOf } from "./network-config.ts";
 import { refoundedState, successorState } from "./succession.ts";
 
 /** Consecutive messages of the total order, and the key that signed them; `undefined` for messages without one. */
-export interface HeardMessages {
+export interface DeliveredMessages {
   readonly segment: Segment;
   readonly client: PublicKey | undefined;
 }
@@ -91,15 +91,15 @@ const emptyValue = new Uint8Array(0);
 const neededSpaces: ReadonlySet<string> = new Set([...existenceSpaces, ...valueSpaces]);
 
 /** The key space of a snapshot entry, and whether a {@link Listener} needs any entries of that space. */
-export function spaceOf(key: string): { readonly space: string; readonly isHeard: boolean } {
+export function keySpaceInfo(key: string): { readonly space: string; readonly isNeeded: boolean } {
   const space = key.charAt(1) === "/" ? key.charAt(0) : "";
   // The slices of the state itself have no key space.
-  return { space, isHeard: space === "" || neededSpaces.has(space) };
+  return { space, isNeeded: space === "" || neededSpaces.has(space) };
 }
 
 /** Whether a {@link Listener} needs this entry of a snapshot. */
-export function isHeard([key, value]: SnapshotEntry, group: Digest): boolean {
-  const { space, isHeard: isNeeded } = spaceOf(key);
+export function isListenerEntry([key, value]: SnapshotEntry, group: Digest): boolean {
+  const { space, isNeeded } = keySpaceInfo(key);
   return isNeeded && (space !== keySpaces.update || isDecision(value, group));
 }
 
@@ -156,7 +156,9 @@ export class Listener {
   }
 
   /** Returns the group, the epoch and the next message of an encoded position. Faults: MALFORMED_*, NOT_CANONICAL. */
-  static placeOf(position: Uint8Array): Result<Pick<Position, "group" | "epoch" | "next">> {
+  static decodePosition(
+    position: Uint8Array,
+  ): Result<Pick<ListenerPosition, "group" | "epoch" | "next">> {
     return readPosition(position);
   }
 
@@ -170,7 +172,7 @@ export class Listener {
     const listener = new Listener(network, verifier, state);
     for (const [key, value] of entries) listener.#put(key, value);
     for (const { client, ...numbers } of clients)
-      listener.#put(stateKeys.appender(client), storedNumbers(numbers));
+      listener.#put(stateKeys.appender(client), encodeClientNumbers(numbers));
     return ok(listener);
   }
 
@@ -203,7 +205,7 @@ export class Listener {
    * certified skips of this batch. If anything else throws, this throws EXECUTION_FAILED and does not accept the batch:
    * a listener compares no roots, so it would not notice if it skipped a message that the hosts executed.
    */
-  take(batch: AcceptedBatch, skips: readonly SkipLeaf[] = []): readonly HeardMessages[] {
+  accept(batch: AcceptedBatch, skips: readonly SkipLeaf[] = []): readonly DeliveredMessages[] {
     assert(batch.index === this.last.index + 1, "a listener leaves out no batch");
     assert(!this.isOver, "what follows the end of an epoch is void");
     assert(this.unsupported === undefined, "a listener executes only the versions that it knows");
@@ -219,7 +221,7 @@ export class Listener {
         );
     this.#state = listenerState(state);
     this.#writes = writes;
-    const delivered: HeardMessages[] = batch.payloads.flatMap(({ segments }) =>
+    const delivered: DeliveredMessages[] = batch.payloads.flatMap(({ segments }) =>
       segments
         .filter(({ kind }) => kind === messageKinds.application)
         .map((segment) => ({ segment, client: undefined })),
@@ -264,7 +266,7 @@ export class Listener {
   }
 
   #put(key: string, value: Uint8Array | undefined): void {
-    const { space } = spaceOf(key);
+    const { space } = keySpaceInfo(key);
     if (!neededSpaces.has(space)) return;
     if (space === keySpaces.appender) this.#moveSlot(key, value);
     if (value === undefined) this.#entries.delete(key);
@@ -277,10 +279,10 @@ export class Listener {
    */
   #moveSlot(key: string, value: Uint8Array | undefined): void {
     const client = PublicKey(key.slice(2));
-    const before = numbersIn(this.#entries.get(key));
-    const after = numbersIn(value);
-    const slotOf = ({ turn }: ClientNumbers): string =>
-      stateKeys.appenderTurn(turn % limits.appendersMax);
+    const before = decodeClientNumbers(this.#entries.get(key));
+    const after = decodeClientNumbers(value);
+    const slotOf = ({ lastRecordNumber }: ClientNumbers): string =>
+      stateKeys.appenderSlot(lastRecordNumber % limits.appendersMax);
     if (after !== undefined) this.#entries.set(slotOf(after), fromHex(client));
     if (before === undefined || after === undefined || slotOf(before) === slotOf(after)) return;
     this.#entries.delete(slotOf(before));
@@ -321,7 +323,7 @@ export class Listener {
     // The log of a listener lacks the leaves of trees. Only its size matters to what follows.
     const state = { ...this.#state, log: logOfSize(at.size) };
     if (!isEpoch) this.#forgetClients();
-    const begin = at.refounded === undefined ? fractionState : refoundedState;
+    const begin = at.refounded === undefined ? stateAfterSplit : refoundedState;
     const initial = isEpoch ? successorState(state, network) : begin(state, network).state;
     this.#network = network;
     this.#config = mirrorConfigOf(network, this.#verifier);
@@ -345,11 +347,11 @@ export class Listener {
   position(next: number): Uint8Array {
     assert(next >= this.#before.messages && next <= this.next, "the position is at the last batch");
     if (next === this.next) this.#merge();
-    const clients: Position["clients"][number][] = [];
+    const clients: ListenerPosition["clients"][number][] = [];
     const entries: SnapshotEntry[] = [];
     for (const [key, value] of this.#entries) {
       const space = key.charAt(0);
-      const numbers = space === keySpaces.appender ? numbersIn(value) : undefined;
+      const numbers = space === keySpaces.appender ? decodeClientNumbers(value) : undefined;
       if (numbers !== undefined) clients.push({ ...numbers, client: PublicKey(key.slice(2)) });
       else if (space !== keySpaces.appenderSlot) entries.push([key, value]);
     }
@@ -384,9 +386,9 @@ function listenerState(state: MirrorState): MirrorState {
     log: emptyFrontier,
     opinions: new Map(),
     pending: new Map(),
-    taken: { hour: 0, updates: new Map() },
+    quotaUsage: { hour: 0, updates: new Map() },
     embargoes: new Map(),
-    jointKeys: new Map(),
+    thresholdKeys: new Map(),
     signings: new Map(),
     shareKeys: new Map(),
   } satisfies Required<MirrorState>;

@@ -8,9 +8,9 @@ import { assert, type Digest, fail, ok, type Result } from "../base/index.ts";
 import {
   epochOf,
   firstEpochOf,
-  knowsEmbargoes,
-  knowsJointKeys,
   type Network,
+  supportsEmbargoes,
+  supportsThresholdKeys,
 } from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import { genesisState, type MirrorConfig, type MirrorState } from "../mirror/index.ts";
@@ -30,12 +30,14 @@ export function mirrorConfigOf(network: Network, verifier: Verifier): MirrorConf
     groups: groupsOf(network),
     verifier,
     heldQuorum: network.quorum,
-    court: {
+    evidenceVerifier: {
       idOf: evidenceId,
       statement: (wire) => readStatement(wire, network, verifier),
       judge: (wire, ordered) => {
         const verdict = judgeOrdered(wire, { ...context, ordered });
-        return verdict.ok ? ok({ ...verdict.value, of: kindCode(verdict.value.kind) }) : verdict;
+        return verdict.ok
+          ? ok({ ...verdict.value, misbehaviourCode: kindCode(verdict.value.kind) })
+          : verdict;
       },
       sibling: (wire) => verifySibling(wire, network, verifier),
     },
@@ -44,8 +46,8 @@ export function mirrorConfigOf(network: Network, verifier: Verifier): MirrorConf
     configurationDigest: network.configurationDigest,
     algorithms: network.algorithms,
     startMs: network.startMs,
-    hasEmbargoes: (at) => knowsEmbargoes(network, at),
-    hasJointKeys: (at) => knowsJointKeys(network, at),
+    hasEmbargoes: (at) => supportsEmbargoes(network, at),
+    hasThresholdKeys: (at) => supportsThresholdKeys(network, at),
     authorOf: (key) => network.writers.find(({ nodeKey }) => nodeKey === key)?.index,
   };
 }

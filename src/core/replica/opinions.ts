@@ -8,12 +8,12 @@ import {
   matrixKey,
   type Opinion,
   type OpinionMatrix,
+  PeerMonitor,
   type Reason,
   readStatement,
   type SignedStatement,
   type Statement,
   signStatement,
-  Watch,
 } from "../opinion/index.ts";
 
 /** This host's current opinion on another writer. The last statement that it signed may be older. */
@@ -68,7 +68,7 @@ export class Opinions {
   readonly #options: OpinionOptions;
   /** Bound: one per other writer. */
   readonly #others: readonly Author[];
-  readonly watch: Watch;
+  readonly monitor: PeerMonitor;
   /**
    * Newest statements that peers sent directly, by {@link matrixKey}. Nothing newer is known while ordering stalls.
    * Bound: one statement per pair of writers; a newer one replaces it.
@@ -90,7 +90,7 @@ export class Opinions {
     this.#others = network.writers.map(({ index }) => index).filter((index) => index !== author);
     const { length } = this.#others;
     assert(length === network.writers.length - 1, "a writer has an opinion on all others");
-    this.watch = new Watch({ others: this.#others, choice: detector, atMs });
+    this.monitor = new PeerMonitor({ others: this.#others, choice: detector, atMs });
     for (const statement of options.matrix.values())
       if (statement.by === author) this.#remember(statement);
   }
@@ -119,22 +119,22 @@ export class Opinions {
    * `offsetMs` converts the detector's clock to POSIX time.
    */
   views(offsetMs: number): readonly OpinionView[] {
-    const known = this.#others.filter((about) => this.watch.hasOpinionOn(about));
+    const known = this.#others.filter((about) => this.monitor.hasOpinionOn(about));
     return known.map((about) => this.view(about, offsetMs));
   }
 
   view(about: Author, offsetMs: number): OpinionView {
     return {
       about,
-      opinion: this.watch.opinionOn(about),
-      reason: this.watch.reasonFor(about, offsetMs),
+      opinion: this.monitor.opinionOn(about),
+      reason: this.monitor.reasonFor(about, offsetMs),
     };
   }
 
   /**
    * The newest statements that these writers sent directly. Omit unreachable writers: their opinions may have changed.
    */
-  toldBy(authors: ReadonlySet<Author>): readonly SignedStatement[] {
+  receivedFrom(authors: ReadonlySet<Author>): readonly SignedStatement[] {
     return [...this.#received.values()].filter(({ statement }) => authors.has(statement.by));
   }
 
@@ -149,7 +149,7 @@ export class Opinions {
   }
 
   /** Handles a statement that a peer sent directly. Faults: those of {@link readStatement}. */
-  hear(wire: Uint8Array): Result<void> {
+  onStatement(wire: Uint8Array): Result<void> {
     const read = readStatement(wire, this.#options.network, this.#options.verifier);
     if (!read.ok) return read;
     const { by, about, serial } = read.value.statement;
@@ -162,7 +162,7 @@ export class Opinions {
 
   /** Records since when the current opinion on a writer holds. */
   onChanged(about: Author, atMs: number): void {
-    const opinion = this.watch.opinionOn(about);
+    const opinion = this.monitor.opinionOn(about);
     if (this.#current.get(about)?.opinion !== opinion) this.#current.set(about, { opinion, atMs });
     this.#assertInvariants();
   }
@@ -208,10 +208,10 @@ export class Opinions {
   /** When a statement on a writer may be submitted; infinite while the last one still matches the current opinion. */
   #dueOn(about: Author): number {
     const submitted = this.#submitted.get(about);
-    if (this.watch.opinionOn(about) === (submitted?.opinion ?? "ok"))
+    if (this.monitor.opinionOn(about) === (submitted?.opinion ?? "ok"))
       return Number.POSITIVE_INFINITY;
     const earliestMs = (submitted?.atMs ?? Number.NEGATIVE_INFINITY) + statementEveryMs;
-    if (this.watch.reasonFor(about, 0).code === "operator") return earliestMs;
+    if (this.monitor.reasonFor(about, 0).code === "operator") return earliestMs;
     return Math.max(earliestMs, (this.#current.get(about)?.atMs ?? earliestMs) + settledMs);
   }
 
@@ -222,7 +222,7 @@ export class Opinions {
   takeStalled(atMs: number, nowMs: number): readonly SignedStatement[] {
     if (atMs < this.#stalledSentMs + stalledSendEveryMs) return [];
     this.#stalledSentMs = atMs;
-    const isOk = (about: Author): boolean => this.watch.opinionOn(about) === "ok";
+    const isOk = (about: Author): boolean => this.monitor.opinionOn(about) === "ok";
     const due = this.#others.filter((about) => !isOk(about) || this.#reportedNotOk.has(about));
     for (const about of due) {
       if (isOk(about)) this.#reportedNotOk.delete(about);
@@ -233,7 +233,7 @@ export class Opinions {
   }
 
   /** Returns the statements to send to peers directly, because they were not ordered in time. */
-  takeUntold(atMs: number): readonly SignedStatement[] {
+  takeOverdue(atMs: number): readonly SignedStatement[] {
     if (this.#open === undefined || this.#open.isSentDirectly) return [];
     if (atMs < this.#open.sinceMs + sendDirectlyAfterMs) return [];
     this.#open.isSentDirectly = true;
@@ -256,7 +256,7 @@ export class Opinions {
       this.#open === undefined || this.#open.isSentDirectly
         ? Number.POSITIVE_INFINITY
         : this.#open.sinceMs + sendDirectlyAfterMs;
-    const watchMs = this.watch.wakeAtMs(atMs) ?? Number.POSITIVE_INFINITY;
+    const watchMs = this.monitor.wakeAtMs(atMs) ?? Number.POSITIVE_INFINITY;
     return Math.min(watchMs, sendDirectlyMs, this.#dueMs(atMs));
   }
 }

@@ -6,13 +6,13 @@ import type { AcceptedBatch, Segment, Submission } from "../consensus/index.ts";
  * one. The consensus algorithm gets tickets from this class, because the submitters' own are not unique: all
  * submissions that no caller waits for share ticket 0.
  */
-export class Outstanding {
+export class OutstandingSubmissions {
   /** Bound: `pendingPayloadBytesMax`, plus the blocks in flight; ordering removes them. */
   readonly #open = new Map<number, { readonly ticket: number; readonly segment: Segment }>();
   #next = 1;
 
   /** Records a submission. Returns it with the ticket for the consensus algorithm. */
-  take({ ticket, segment }: Submission): Submission {
+  add({ ticket, segment }: Submission): Submission {
     const ownTicket = this.#next++;
     this.#open.set(ownTicket, { ticket, segment });
     assert(this.#open.size < this.#next, "every submission has a ticket of its own");

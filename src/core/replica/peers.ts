@@ -1,11 +1,11 @@
-import { Allowance, type Author, assert, type LinkName, limits } from "../base/index.ts";
+import { type Author, assert, KeyedRateLimiter, type LinkId, limits } from "../base/index.ts";
 
 /** A writer that is linked to this host. */
 export interface Peer {
   readonly author: Author;
-  readonly link: LinkName;
+  readonly link: LinkId;
   /** Whether it has completed the handshake. If so, it receives broadcasts. */
-  greeted: boolean;
+  isReady: boolean;
 }
 
 /** Time after which one fault is forgiven, milliseconds. */
@@ -16,10 +16,13 @@ export class Peers {
   /** Bound: one per writer; a lost link or too many faults remove it. */
   readonly #peers = new Map<Author, Peer>();
   /** Counted for the author, not for its link: a reconnect clears nothing. */
-  readonly #faults = new Allowance<Author>({ everyMs: forgivenMs, atOnce: limits.peerFaultsMax });
+  readonly #faults = new KeyedRateLimiter<Author>({
+    everyMs: forgivenMs,
+    burst: limits.peerFaultsMax,
+  });
 
   up(peer: Author, session: number): void {
-    this.#peers.set(peer, { author: peer, link: { peer, session }, greeted: false });
+    this.#peers.set(peer, { author: peer, link: { peer, session }, isReady: false });
     assert(this.#peers.size < limits.committeeWritersMax, "peers are the other writers");
   }
 
@@ -31,14 +34,14 @@ export class Peers {
     return this.#peers.get(peer);
   }
 
-  get greeted(): Set<Author> {
+  get ready(): Set<Author> {
     const authors = new Set<Author>();
-    for (const { greeted, author } of this.#peers.values()) if (greeted) authors.add(author);
+    for (const { isReady, author } of this.#peers.values()) if (isReady) authors.add(author);
     return authors;
   }
 
   /** Links to some of the peers. */
-  linksTo(peers: Iterable<Author>): readonly LinkName[] {
+  linksTo(peers: Iterable<Author>): readonly LinkId[] {
     return [...peers].flatMap((peer) => this.#peers.get(peer)?.link ?? []);
   }
 

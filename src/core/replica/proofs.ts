@@ -1,12 +1,18 @@
-import { type Court, evidenceId, fitsOrder, judge, type Verdict } from "../accountability/index.ts";
 import {
-  Allowance,
+  type EvidenceContext,
+  evidenceId,
+  fitsOrder,
+  judge,
+  type Verdict,
+} from "../accountability/index.ts";
+import {
   type Author,
   assert,
   BoundedMap,
   BoundedSet,
   type Digest,
   fail,
+  KeyedRateLimiter,
   limits,
   type PublicKey,
   type Result,
@@ -20,7 +26,7 @@ import {
   offenceKey,
   stateKeys,
 } from "../mirror/index.ts";
-import { decodeFound, encodeFound } from "./found-evidence.ts";
+import { decodeSavedEvidence, encodeSavedEvidence } from "./found-evidence.ts";
 
 /** Shortest time between two submissions, milliseconds. A new one replaces the last one if no block carries it yet. */
 const submitEveryMs = 500;
@@ -34,7 +40,7 @@ const reporterStepMs = 400;
  * Rate limit for submitting proofs against non-writers: a burst of a few, then one every `everyMs` milliseconds. So a
  * flood of proofs against made-up hosts takes hours, not minutes, to evict real ones.
  */
-const nonWriterRate = { everyMs: 10_000, atOnce: 4 };
+const nonWriterRate = { everyMs: 10_000, burst: 4 };
 /** Cached verdicts, so that a repeated proof costs no signature check. */
 const verdictsMax = 1024;
 /** Offences that are remembered for each writer. The oldest are evicted. */
@@ -56,9 +62,9 @@ interface PendingProof {
  * proofs against non-writers that it found itself or got from a client, and a Byzantine writer uses up only its own
  * quota.
  */
-export class Proofs {
+export class PendingEvidence {
   readonly #self: Author;
-  readonly #context: Court;
+  readonly #context: EvidenceContext;
   readonly #get: (key: string) => Uint8Array | undefined;
   /**
    * Offence → its unordered proof. Bound: `evidencePerHostMax` per writer, `strangerProofsMax` against non-writers.
@@ -67,7 +73,7 @@ export class Proofs {
   readonly #pending = new Map<string, PendingProof>();
   /** Writer → its offences that this host has seen. Bound: one set per writer. */
   readonly #offences = new Map<PublicKey, BoundedSet<string>>();
-  readonly #nonWriterLimit = new Allowance<"non-writer">(nonWriterRate);
+  readonly #nonWriterLimit = new KeyedRateLimiter<"non-writer">(nonWriterRate);
   /** Evidence id → verdict, for proofs of up to `cachedProofBytesMax`. */
   readonly #verdicts = new BoundedMap<Digest, Result<Verdict>>(verdictsMax, "oldest");
   #isDirty = false;
@@ -75,29 +81,29 @@ export class Proofs {
 
   constructor(options: {
     readonly self: Author;
-    readonly court: Court;
+    readonly context: EvidenceContext;
     readonly get: (key: string) => Uint8Array | undefined;
   }) {
-    assert(options.self < options.court.network.writers.length, "a reporter is in the committee");
+    assert(options.self < options.context.network.writers.length, "a reporter is in the committee");
     this.#self = options.self;
-    this.#context = options.court;
+    this.#context = options.context;
     this.#get = options.get;
   }
 
   #assertInvariants(): void {
     const n = this.#context.network.writers.length;
-    const max = n * limits.evidencePerHostMax + limits.strangerProofsMax;
+    const max = n * limits.evidencePerHostMax + limits.pendingReaderProofsMax;
     assert(this.#pending.size <= max, "pending proofs are bounded for each offender");
     assert(this.#offences.size <= n, "offences are remembered only for writers");
   }
 
   /** Proofs that an earlier run of this host saved because they were not ordered. */
-  get kept(): readonly Uint8Array[] {
-    return decodeFound(this.#get(stateKeys.found));
+  get saved(): readonly Uint8Array[] {
+    return decodeSavedEvidence(this.#get(stateKeys.foundEvidence));
   }
 
   /** Proofs that are not ordered yet. */
-  get found(): readonly Verdict[] {
+  get verdicts(): readonly Verdict[] {
     return [...this.#pending.values()].map(({ verdict }) => verdict);
   }
 
@@ -105,18 +111,18 @@ export class Proofs {
    * Verifies a proof, and keeps it if its offence is new. `isFromPeer`: another writer sent it. Faults: those of {@link
    * judge}, and TOO_MANY_STRANGERS if too many proofs against non-writers are pending.
    */
-  learn(
+  add(
     wire: Uint8Array,
-    origin: { readonly isTold: boolean; readonly atMs: number },
-  ): Result<{ readonly verdict: Verdict; readonly isNews: boolean }> {
+    origin: { readonly isFromPeer: boolean; readonly atMs: number },
+  ): Result<{ readonly verdict: Verdict; readonly isNew: boolean }> {
     const judged = this.#judge(wire);
     if (!judged.ok) return judged;
     const verdict = judged.value;
     assert(verdict.group === this.#context.network.group, "a verdict counts in this network");
     const isNonWriter = verdict.author === undefined;
-    if ((isNonWriter && origin.isTold) || !this.#isNew(verdict))
-      return { ok: true, value: { verdict, isNews: false } };
-    if (isNonWriter && this.#nonWriterCount >= limits.strangerProofsMax)
+    if ((isNonWriter && origin.isFromPeer) || !this.#isNew(verdict))
+      return { ok: true, value: { verdict, isNew: false } };
+    if (isNonWriter && this.#nonWriterCount >= limits.pendingReaderProofsMax)
       return fail(
         "TOO_MANY_STRANGERS",
         "too many proofs against non-writers are waiting to be ordered; retry later",
@@ -125,7 +131,7 @@ export class Proofs {
     this.#pending.set(verdict.offence, { verdict, fromMs, submittedMs: undefined });
     this.#isDirty = true;
     this.#assertInvariants();
-    return { ok: true, value: { verdict, isNews: true } };
+    return { ok: true, value: { verdict, isNew: true } };
   }
 
   #judge(wire: Uint8Array): Result<Verdict> {
@@ -243,10 +249,10 @@ export class Proofs {
   }
 
   /** Returns the write that saves the proofs across a restart, if they changed. */
-  takeKept(): ReadonlyMap<string, Uint8Array> | undefined {
+  takeWrites(): ReadonlyMap<string, Uint8Array> | undefined {
     if (!this.#isDirty) return undefined;
     this.#isDirty = false;
-    const wires = this.found.map(({ wire }) => wire).filter(fitsOrder);
-    return new Map([[stateKeys.found, encodeFound(wires)]]);
+    const wires = this.verdicts.map(({ wire }) => wire).filter(fitsOrder);
+    return new Map([[stateKeys.foundEvidence, encodeSavedEvidence(wires)]]);
   }
 }

@@ -4,7 +4,7 @@ import type { AcceptedBatch, Protocol } from "../consensus/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
 import type { MirrorState, MirrorView } from "../mirror/index.ts";
 import { type CosignEffect, Cosigning, type SizedCosignature } from "./cosigning.ts";
-import { DivergenceWatch } from "./divergence.ts";
+import { DivergenceDetector } from "./divergence.ts";
 import type { HostRecord, WriterEffect } from "./effects.ts";
 import { certifiedWrites, Executor, type ExecutorEffect } from "./executor.ts";
 import { mirrorConfigOf } from "./network-config.ts";
@@ -21,7 +21,7 @@ export type ReplicaEffect =
 export class Replica {
   readonly #executor: Executor;
   readonly #cosigning: Cosigning;
-  readonly #divergence: DivergenceWatch;
+  readonly #divergence: DivergenceDetector;
   readonly #recovery: HostRecovery;
   readonly #protocol: Protocol;
   #certified: CertifiedPoint | undefined;
@@ -40,7 +40,7 @@ export class Replica {
     this.#protocol = network.consensus;
     this.#certified = recovery.certified;
     this.#executor = new Executor(recovery.state, mirrorConfigOf(network, verifier), options.view);
-    this.#divergence = new DivergenceWatch(network, verifier, this.#executor);
+    this.#divergence = new DivergenceDetector(network, verifier, this.#executor);
     const self = { author, signer: cosignSigner };
     const guard = recovery.guard.checkpoint;
     this.#cosigning = new Cosigning({ network, verifier, self, guard, leaseEveryMs });
@@ -62,7 +62,7 @@ export class Replica {
 
   /** This host's last cosignature, sent to every peer that connects. */
   get cosignature(): SizedCosignature | undefined {
-    return this.#cosigning.mine;
+    return this.#cosigning.lastOwn;
   }
 
   /** The newest checkpoint that this host knows to be certified. */
@@ -113,11 +113,11 @@ export class Replica {
   }
 
   /** Accepts deferred batches that were read back from the write-ahead log. */
-  acceptAgain(batches: readonly AcceptedBatch[], nowMs: number): ReplicaEffect[] {
-    return this.#fromExecutor(this.#executor.acceptAgain(batches), nowMs);
+  acceptDeferred(batches: readonly AcceptedBatch[], nowMs: number): ReplicaEffect[] {
+    return this.#fromExecutor(this.#executor.acceptDeferred(batches), nowMs);
   }
 
-  changesHere(nowMs: number): ReplicaEffect[] {
+  resumeExecution(nowMs: number): ReplicaEffect[] {
     return this.#fromExecutor(this.#executor.run(), nowMs);
   }
 

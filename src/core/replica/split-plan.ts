@@ -2,10 +2,10 @@ import { type Author, assert, fail, ok, type Result } from "../base/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import { divide, matrixKey, type SignedStatement, type Statement } from "../opinion/index.ts";
-import { encodePlan, hostilityOf, type SplitParent, type SplitPlan } from "../split/index.ts";
+import { conflictRelation, encodePlan, type SplitParent, type SplitPlan } from "../split/index.ts";
 
 /** The input of a plan: what this host knows, and what peers sent it. */
-export interface PlanParts {
+export interface PlanInput {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly self: Author;
@@ -26,7 +26,7 @@ export interface PlanParts {
  * Proposes a plan to split (`dag.md` §15). It does so only if ordering has stalled for `splitAfterMs` and neither side
  * would have a quorum. Faults: NOT_STALLED, WRONG_SIDES if this host cannot join its friend, and those of {@link divide}.
  */
-export function proposeSplit(input: PlanParts): Result<SplitPlan> {
+export function proposeSplit(input: PlanInput): Result<SplitPlan> {
   const { network, stalledMs, splitAfterMs, convicted } = input;
   if (stalledMs < splitAfterMs)
     return fail(
@@ -47,7 +47,7 @@ export function proposeSplit(input: PlanParts): Result<SplitPlan> {
   const members = network.writers
     .map(({ index }) => index)
     .filter((index) => !convicted.has(index));
-  const hostile = hostilityOf(dead.map(({ statement }) => statement));
+  const hostile = conflictRelation(dead.map(({ statement }) => statement));
   const division = divide({
     members,
     hostile,
@@ -85,7 +85,7 @@ function joinChosenSide(
     self,
     friend,
     hostile,
-  }: Pick<PlanParts, "network" | "self" | "friend"> & {
+  }: Pick<PlanInput, "network" | "self" | "friend"> & {
     readonly hostile: (a: Author, b: Author) => boolean;
   },
 ): Result<Sides> {
@@ -116,7 +116,7 @@ function joinChosenSide(
 
 /** Returns whether two writers can reach each other, by this host's links and by the opinions of others. */
 function reachability(
-  { self, reachable }: PlanParts,
+  { self, reachable }: PlanInput,
   statements: readonly Statement[],
 ): (a: Author, b: Author) => boolean {
   const late = new Set(

@@ -1,12 +1,12 @@
 import type { Evidence } from "../accountability/index.ts";
 import {
-  Allowance,
   type Author,
   assert,
   type Digest,
   defined,
   equalBytes,
   fail,
+  KeyedRateLimiter,
   limits,
   ok,
   type Result,
@@ -99,7 +99,7 @@ interface PlanState {
 /** Plans remembered from each peer, and from the operator, so that no source can evict the plans of others. */
 const plansMax = 4;
 /** Rate limit for verifying a peer's unknown plans, each of which takes many signature checks. */
-const verificationRate = { everyMs: 1000, atOnce: plansMax };
+const verificationRate = { everyMs: 1000, burst: plansMax };
 
 /**
  * Agrees on a split with the other writers (`dag.md` §15). Operators consent first, which is not binding. Once all
@@ -115,7 +115,7 @@ export class Splitting {
    * evicted.
    */
   readonly #plans = new Map<Digest, PlanState>();
-  readonly #verificationLimit = new Allowance<Author>(verificationRate);
+  readonly #verificationLimit = new KeyedRateLimiter<Author>(verificationRate);
   #joined: JoinRecord | undefined;
   /** Bound: emptied by every call of `poll`. */
   #effects: SplitEffect[] = [];
@@ -137,7 +137,7 @@ export class Splitting {
 
   /** Restores the signature that this host made before a restart. */
   #resume(wire: Uint8Array): void {
-    const plan = this.learn(wire);
+    const plan = this.addPlan(wire);
     const state = plan.ok ? this.#plans.get(plan.value.id) : undefined;
     const side = plan.ok ? sideOf(plan.value, this.#self) : undefined;
     if (state === undefined || side === undefined) return;
@@ -165,7 +165,7 @@ export class Splitting {
    * Verifies and remembers a plan from the operator or a peer. A known plan costs no more than a hash. Faults: those of
    * {@link readPlan}; TOO_MANY_PLANS if the peer exceeds its rate limit, or the source has too many open plans.
    */
-  learn(
+  addPlan(
     wire: Uint8Array,
     from?: { readonly peer: Author; readonly atMs: number },
   ): Result<SplitPlan> {
@@ -205,7 +205,7 @@ export class Splitting {
   }
 
   /** Returns why this host may not sign a plan; `undefined` if it may. */
-  whyNot(id: Digest, certified: CertifiedPoint | undefined): string | undefined {
+  signingObstacle(id: Digest, certified: CertifiedPoint | undefined): string | undefined {
     const state = this.#plans.get(id);
     if (state === undefined) return "this host knows no such plan";
     const { plan } = state;
@@ -235,7 +235,7 @@ export class Splitting {
    * The messages for a peer that connects: this host's position on plans of its own operator, on plans that this host
    * has consented to, and on plans that the peer had consented to, in case it has lost them.
    */
-  greetings(peer: Author): readonly HostMessage[] {
+  handshakeMessages(peer: Author): readonly HostMessage[] {
     const concerns = ({ from, joining }: PlanState): boolean =>
       from === undefined || joining.has(this.#self) || joining.has(peer);
     return [...this.#plans.values()].filter(concerns).map((state) => this.#positionMessage(state));
@@ -251,7 +251,7 @@ export class Splitting {
   }
 
   /** Handles a peer's position on a plan. Faults: those of {@link addPlan}, BAD_SIGNATURE. */
-  hear(peer: Author, wire: Uint8Array, atMs: number): Result<void> {
+  onMessage(peer: Author, wire: Uint8Array, atMs: number): Result<void> {
     const position = read(
       wire,
       (value, what) => {
@@ -267,7 +267,7 @@ export class Splitting {
     );
     if (!position.ok) return position;
     const before = new Set(this.#plans.keys());
-    const plan = this.learn(position.value.plan, { peer, atMs });
+    const plan = this.addPlan(position.value.plan, { peer, atMs });
     if (!plan.ok) return plan;
     const state = this.#plans.get(plan.value.id);
     // The peer may still count a consent that this host gave before a restart, so send it the current position.
@@ -307,7 +307,7 @@ export class Splitting {
   }
 
   /** Signs the plan that all have consented to, and founds groups that all have signed. Called after every input. */
-  look(
+  poll(
     certified: CertifiedPoint | undefined,
     reachable?: ReadonlySet<Author>,
   ): readonly SplitEffect[] {
@@ -349,7 +349,7 @@ export class Splitting {
     const side = sideOf(plan, this.#self);
     if (side === undefined || !plan.sides[side].every((member) => joining.has(member)))
       return false;
-    return this.whyNot(plan.id, certified) === undefined;
+    return this.signingObstacle(plan.id, certified) === undefined;
   }
 
   /** Joins this host's side of a plan, permanently. */

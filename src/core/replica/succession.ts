@@ -1,6 +1,6 @@
 import { type Author, assert, type Digest, hasDatedRule } from "../base/index.ts";
 import { emptyMembership, type Network, nextEpoch, type Proposal } from "../committee/index.ts";
-import { keysOf, type MirrorState, withLeaf } from "../mirror/index.ts";
+import { type MirrorState, nodeKeysOf, withLeaf } from "../mirror/index.ts";
 
 /**
  * Carries a state over to the next committee. Whatever refers to writers by index is dropped, since an index now names
@@ -9,7 +9,7 @@ import { keysOf, type MirrorState, withLeaf } from "../mirror/index.ts";
 function withNewIndices(state: MirrorState, network: Network): MirrorState {
   const { parent, configuration, consensus, writers } = network;
   assert(parent !== undefined, "an epoch that follows another one has a parent");
-  const convicted = keysOf(state.convicted, parent.network.configuration);
+  const convicted = nodeKeysOf(state.convicted, parent.network.configuration);
   const staying = writers.filter(({ nodeKey }) => convicted.has(nodeKey));
   assert(staying.length <= state.convicted.size, "no new epoch convicts anybody");
   const pending = [...state.pending].map(
@@ -43,7 +43,7 @@ export function successorState(state: MirrorState, network: Network): MirrorStat
   assert(parent?.at.size === state.log.size, "the epoch begins where the log ends");
   const { administrators } = configuration;
   const { configuration: before, algorithms } = parent.network;
-  const convicted = keysOf(state.convicted, before);
+  const convicted = nodeKeysOf(state.convicted, before);
   const { tsMs, protocol } = state;
   const context = { configuration: before, algorithms, convicted, tsMs, protocol };
   const ended = nextEpoch(membership, context);

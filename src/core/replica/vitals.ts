@@ -1,5 +1,5 @@
 import { limits } from "../base/index.ts";
-import type { Spreading } from "../broadcast/index.ts";
+import type { FrameRelay } from "../broadcast/index.ts";
 import type { ConsensusVitals } from "../consensus/index.ts";
 import type { Accountability } from "./accountability.ts";
 import type { WriterVitals } from "./effects.ts";
@@ -10,13 +10,13 @@ import type { Replica } from "./replica.ts";
 const plansPerSourceMax = 4;
 
 /** Returns the vitals of a writer, for status pages and metrics. */
-export function vitalsOf(
+export function collectVitals(
   consensus: ConsensusVitals,
   sources: {
     readonly n: number;
     readonly replica: Replica;
     readonly peers: Peers;
-    readonly spreading: Spreading;
+    readonly spreading: FrameRelay;
     readonly accountability: Accountability | undefined;
   },
 ): WriterVitals {
@@ -27,8 +27,8 @@ export function vitalsOf(
     bounds: {
       ...consensus.bounds,
       proofs: {
-        size: accountability?.proofs.found.length ?? 0,
-        most: n * limits.evidencePerHostMax + limits.strangerProofsMax,
+        size: accountability?.proofs.verdicts.length ?? 0,
+        most: n * limits.evidencePerHostMax + limits.pendingReaderProofsMax,
       },
       plans: {
         size: accountability?.splitting.plans.length ?? 0,
@@ -37,7 +37,7 @@ export function vitalsOf(
       relayedBytes: spreading.bounds,
       backlogBytes: { size: replica.backlogBytes, most: 2 * limits.commitBytesMax },
     },
-    peers: [...peers.greeted],
+    peers: [...peers.ready],
     opinions: accountability?.views ?? [],
   };
 }

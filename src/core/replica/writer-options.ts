@@ -1,5 +1,5 @@
 import { type Author, assert } from "../base/index.ts";
-import type { Spreading, SpreadingWay } from "../broadcast/index.ts";
+import type { FrameRelay, RelayMode } from "../broadcast/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Consensus, Pacing } from "../consensus/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
@@ -23,7 +23,7 @@ export interface WriterOptions {
   readonly recovery: HostRecovery;
   /** How consensus messages reach all writers; `direct` by default. */
   readonly spreading?: {
-    readonly way: SpreadingWay;
+    readonly mode: RelayMode;
     /** The message length in bytes, and the number of peers, from which other writers relay a message. */
     readonly from?: { readonly bytes: number; readonly relays: number };
   };
@@ -34,7 +34,7 @@ export interface WriterOptions {
 }
 
 /** Creates a writer's participant of the consensus algorithm, from what the host recovered. */
-export function consensusOf(options: WriterOptions, spreading: Spreading): Consensus {
+export function createConsensus(options: WriterOptions, spreading: FrameRelay): Consensus {
   const { network, recovery, author, pacing, verifier, seed } = options;
   const writer = network.writers[author];
   assert(writer !== undefined, "a writer is in the committee");
@@ -51,6 +51,6 @@ export function consensusOf(options: WriterOptions, spreading: Spreading): Conse
     maySign,
     hasLeft: guard.joined !== undefined,
     seed,
-    onItsWayMs: (from) => spreading.onItsWayMs(from),
+    onItsWayMs: (from) => spreading.inTransitMs(from),
   });
 }

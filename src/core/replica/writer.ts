@@ -1,14 +1,14 @@
 import type { Evidence } from "../accountability/index.ts";
 import {
-  Allowance,
   type Author,
   assert,
+  KeyedRateLimiter,
   MonotonicClock,
   Prng,
   StepBuilder,
   unreachable,
 } from "../base/index.ts";
-import { isRelayMessage, type Sending, Spreading } from "../broadcast/index.ts";
+import { FrameRelay, isRelayMessage, type OutgoingFrame } from "../broadcast/index.ts";
 import type { Value } from "../codec/index.ts";
 import {
   type Consensus,
@@ -28,14 +28,14 @@ import {
   type HostMessage,
   isLaterMessage,
 } from "./messages.ts";
-import { Outstanding } from "./outstanding.ts";
+import { OutstandingSubmissions } from "./outstanding.ts";
 import { type Peer, Peers } from "./peers.ts";
 import { Replica, type ReplicaEffect } from "./replica.ts";
-import { vitalsOf } from "./vitals.ts";
-import { consensusOf, type WriterOptions } from "./writer-options.ts";
+import { collectVitals } from "./vitals.ts";
+import { createConsensus, type WriterOptions } from "./writer-options.ts";
 
 /** Rate limit for responding to a peer's probes. */
-const probeRate = { everyMs: 100, atOnce: 16 };
+const probeRate = { everyMs: 100, burst: 16 };
 
 /**
  * A writer: consensus, execution, cosigning and the other messages between writers, as one synchronous state machine.
@@ -46,9 +46,9 @@ export class WriterHost {
   readonly #replica: Replica;
   readonly #time = new MonotonicClock();
   readonly #peers = new Peers();
-  readonly #spreading: Spreading;
-  readonly #outstanding = new Outstanding();
-  readonly #probeLimit = new Allowance<Author>(probeRate);
+  readonly #spreading: FrameRelay;
+  readonly #outstanding = new OutstandingSubmissions();
+  readonly #probeLimit = new KeyedRateLimiter<Author>(probeRate);
   /** Created by the first step, since it needs the time. */
   #accountability: Accountability | undefined;
   #isStarted = false;
@@ -58,10 +58,10 @@ export class WriterHost {
 
   constructor(options: WriterOptions) {
     this.#options = options;
-    const { author: self, network, seed, spreading = { way: "direct" } } = options;
+    const { author: self, network, seed, spreading = { mode: "direct" } } = options;
     const [writers, random] = [network.writers.length, new Prng(seed ^ 0x5bead)];
-    this.#spreading = new Spreading({ self, writers, random, ...spreading });
-    this.#consensus = consensusOf(options, this.#spreading);
+    this.#spreading = new FrameRelay({ self, writers, random, ...spreading });
+    this.#consensus = createConsensus(options, this.#spreading);
     this.#replica = new Replica(options);
   }
 
@@ -76,7 +76,7 @@ export class WriterHost {
 
   /** For status pages and metrics. */
   get vitals(): WriterVitals {
-    return vitalsOf(this.#consensus.vitals, {
+    return collectVitals(this.#consensus.vitals, {
       n: this.#options.network.writers.length,
       replica: this.#replica,
       peers: this.#peers,
@@ -130,13 +130,13 @@ export class WriterHost {
         return this.#stepConsensus({ type: "peer-up", peer: input.peer }, nowMs);
       case "peer-down":
         this.#peers.down(input.peer);
-        this.#spreading.down(input.peer);
+        this.#spreading.onPeerDown(input.peer);
         this.#stepConsensus({ type: "peer-down", peer: input.peer }, nowMs);
         return this.#reachableChanged(nowMs);
       case "message":
         return this.#onFrame(input.peer, input.frame, nowMs);
       case "submit":
-        return this.#stepConsensus({ type: "submit", ...this.#outstanding.take(input) }, nowMs);
+        return this.#stepConsensus({ type: "submit", ...this.#outstanding.add(input) }, nowMs);
       case "tick":
         return this.#stepConsensus(input, nowMs);
       case "held": {
@@ -144,18 +144,22 @@ export class WriterHost {
         return this.#stepConsensus({ type: "submit", ticket: 0, segment }, nowMs);
       }
       case "batches":
-        return this.#onReplicaEffects(this.#replica.acceptAgain(input.batches, nowMs));
+        return this.#onReplicaEffects(this.#replica.acceptDeferred(input.batches, nowMs));
       case "changes-here":
-        return this.#onReplicaEffects(this.#replica.changesHere(nowMs));
+        return this.#onReplicaEffects(this.#replica.resumeExecution(nowMs));
       case "operator-says":
-        return this.#accountability?.say(input.about, input.opinion, this.#time.read(nowMs));
+        return this.#accountability?.overrideOpinion(
+          input.about,
+          input.opinion,
+          this.#time.read(nowMs),
+        );
       case "evidence":
-        return void this.#accountability?.hear(input.wire, {
-          isTold: false,
+        return void this.#accountability?.onEvidence(input.wire, {
+          isFromPeer: false,
           atMs: this.#time.read(nowMs),
         });
       case "split-plan":
-        return void this.#accountability?.splitting.learn(input.wire);
+        return void this.#accountability?.splitting.addPlan(input.wire);
       case "split-join":
         return this.#accountability?.splitting.join(input.plan);
       case "sign-opinions":
@@ -197,10 +201,10 @@ export class WriterHost {
         return void this.#step.effects.push(this.#accepted(effect));
       case "mirror":
         if (effect.event.type === "false-share")
-          this.#onMisbehaviour({ kind: "false-share", word: effect.event.word });
+          this.#onMisbehaviour({ kind: "false-share", message: effect.event.message });
         if (effect.event.type === "false-part") {
-          const { word, about } = effect.event;
-          this.#onMisbehaviour({ kind: "false-part", word, about });
+          const { message, subject } = effect.event;
+          this.#onMisbehaviour({ kind: "false-part", message, about: subject });
         }
         this.#accountability?.onOrdered(effect.event);
         return void this.#step.effects.push(effect);
@@ -217,16 +221,16 @@ export class WriterHost {
   // ── peers ──
 
   #broadcast(message: HostMessage): void {
-    this.#sendAll([{ to: [...this.#peers.greeted], frame: encodeHostMessage(message) }]);
+    this.#sendAll([{ to: [...this.#peers.ready], frame: encodeHostMessage(message) }]);
   }
 
   /** Sends a consensus frame to all other writers, directly or through relays, as configured. */
   #broadcastConsensus(frame: Uint8Array): void {
-    const peers = [...this.#peers.greeted];
-    this.#sendAll(this.#spreading.say(frame, peers, this.#time.latestMs));
+    const peers = [...this.#peers.ready];
+    this.#sendAll(this.#spreading.broadcast(frame, peers, this.#time.latestMs));
   }
 
-  #sendAll(transmissions: readonly Sending[]): void {
+  #sendAll(transmissions: readonly OutgoingFrame[]): void {
     for (const { to, frame } of transmissions)
       this.#step.effects.push({ type: "broadcast", links: this.#peers.linksTo(to), frame });
   }
@@ -241,8 +245,8 @@ export class WriterHost {
   }
 
   #reachableChanged(nowMs: number): void {
-    const authors = this.#peers.greeted;
-    this.#accountability?.links(authors, this.#time.read(nowMs));
+    const authors = this.#peers.ready;
+    this.#accountability?.onLinks(authors, this.#time.read(nowMs));
     this.#stepConsensus({ type: "reachable", authors }, nowMs);
   }
 
@@ -252,11 +256,11 @@ export class WriterHost {
   #onHandshake(author: Author, nowMs: number): void {
     const peer = this.#peers.get(author);
     if (peer === undefined) return;
-    peer.greeted = true;
+    peer.isReady = true;
     const { cosignature } = this.#replica;
     if (cosignature !== undefined) this.#send(author, { type: "cosignature", ...cosignature });
-    this.#accountability?.greet(author);
-    this.#sendAll(this.#spreading.greeted(author));
+    this.#accountability?.onHandshake(author);
+    this.#sendAll(this.#spreading.onHandshake(author));
     this.#reachableChanged(nowMs);
   }
 
@@ -267,7 +271,7 @@ export class WriterHost {
     if (peer === undefined) return;
     const { latestMs } = this.#time;
     if (!this.#peers.countFault(peer, code === "TOO_MANY_ITEMS", latestMs)) return;
-    this.#spreading.down(author);
+    this.#spreading.onPeerDown(author);
     assert(this.#peers.get(author) === undefined, "a refused peer is removed");
     const reason = detail === "" ? code : `${code}: ${detail}`;
     this.#step.effects.push({ type: "disconnect", peer: author, code: reason });
@@ -286,16 +290,16 @@ export class WriterHost {
       return void this.#step.effects.push({ type: "dropped", code: "LATER_MESSAGE", peer: author });
     const message = decodeHostMessage(frame);
     if (!message.ok) return this.#fault(author, message.error.code, message.error.detail);
-    if (!peer.greeted) return this.#fault(author, "NO_HELLO");
+    if (!peer.isReady) return this.#fault(author, "NO_HELLO");
     this.#accountability?.observe(author, { type: "heard" }, atMs);
     this.#onMessage(peer, message.value, atMs);
   }
 
-  #onRelayMessage({ author, greeted }: Peer, message: Uint8Array, atMs: number): void {
-    if (!greeted) return this.#fault(author, "NO_HELLO");
-    const relayed = this.#spreading.hear(author, message, atMs);
+  #onRelayMessage({ author, isReady }: Peer, message: Uint8Array, atMs: number): void {
+    if (!isReady) return this.#fault(author, "NO_HELLO");
+    const relayed = this.#spreading.receive(author, message, atMs);
     if (!relayed.ok) return this.#fault(author, relayed.error.code, relayed.error.detail);
-    this.#sendAll(relayed.value.sendings);
+    this.#sendAll(relayed.value.outgoing);
     for (const { from, frame } of relayed.value.frames)
       if (this.#consensus.isMessage(frame))
         this.#stepConsensus({ type: "message", peer: from, frame, isRelayed: true }, this.#nowMs);
@@ -322,7 +326,7 @@ export class WriterHost {
 
   /** A peer is not blamed for exceeding a quota, because it may be forwarding what others made up. */
   #onReport(author: Author, message: HostReport, atMs: number): void {
-    const result = this.#accountability?.hearFrom(author, message, atMs);
+    const result = this.#accountability?.onPeerReport(author, message, atMs);
     if (result === undefined || result.ok) return;
     const { code, detail } = result.error;
     if (code !== "TOO_MANY_STRANGERS" && code !== "TOO_MANY_PLANS")
@@ -332,7 +336,7 @@ export class WriterHost {
 
   /** Handles misbehaviour of which this host holds the evidence. */
   #onMisbehaviour(evidence: Evidence): void {
-    this.#accountability?.saw(evidence, this.#time.latestMs);
+    this.#accountability?.onMisbehaviour(evidence, this.#time.latestMs);
   }
 
   // ── effects of consensus ──
@@ -403,7 +407,7 @@ export class WriterHost {
 
   /** Requests frames that other writers should have relayed. */
   #requestMissingFrames(atMs: number): void {
-    this.#sendAll(this.#spreading.look(atMs));
+    this.#sendAll(this.#spreading.poll(atMs));
     const { wakeAtMs } = this.#spreading;
     if (Number.isFinite(wakeAtMs))
       this.#step.effects.push({ type: "wake", atMs: this.#time.toCaller(wakeAtMs) });
@@ -414,10 +418,10 @@ export class WriterHost {
     const atMs = this.#time.read(nowMs);
     const progress = {
       ...this.#consensus.progress,
-      reachable: this.#peers.greeted,
+      reachable: this.#peers.ready,
       certified: this.#replica.certified,
     };
-    const effects = this.#accountability?.look(progress, atMs, nowMs) ?? [];
+    const effects = this.#accountability?.poll(progress, atMs, nowMs) ?? [];
     for (const effect of effects) this.#onAccountabilityEffect(effect, nowMs);
     const wakeAtMs = this.#accountability?.wakeAtMs(atMs);
     if (wakeAtMs !== undefined && Number.isFinite(wakeAtMs))

@@ -13,8 +13,14 @@ import {
   writeMultiple,
   writeSum,
 } from "../crypto/index.ts";
-import { type Equation, isProven, proofBytes, prove } from "./linear-proof.ts";
-import { type HolderKey, type Holders, type SealedShare, type Shown, weights } from "./pvss.ts";
+import { type Equation, proofBytes, prove, verifyProof } from "./linear-proof.ts";
+import {
+  type Decryption,
+  type EncryptedShare,
+  type HolderKey,
+  type Holders,
+  lagrangeCoefficients,
+} from "./pvss.ts";
 import { deriveShareKey } from "./share-key.ts";
 
 /**
@@ -23,10 +29,10 @@ import { deriveShareKey } from "./share-key.ts";
  * coefficients are public, but only its holder can verify a share against them. `pedpop.ts` adds what makes a complaint
  * about an invalid share safe.
  */
-export interface DealtNumber {
+export interface VssDealing {
   /** Commitments to the coefficients: each one times the generator, the constant term first. */
   readonly coefficients: readonly Uint8Array[];
-  readonly shares: readonly SealedShare[];
+  readonly shares: readonly EncryptedShare[];
   /**
    * Proves that the dealer knows the secret. Otherwise it could choose one that cancels the other dealers' (rogue-key
    * attack).
@@ -45,12 +51,12 @@ export interface ShareEncryption {
 }
 
 /** Length of a Schnorr or Chaum-Pedersen proof about one scalar, in bytes. */
-export const numberProofBytes: number = proofBytes(1);
+export const scalarProofBytes: number = proofBytes(1);
 
 type Random = (count: number) => Uint8Array;
 
 /** Returns a uniformly random scalar. */
-export const randomNumber = (random: Random): bigint => scalars.from(random(64));
+export const randomScalar = (random: Random): bigint => scalars.from(random(64));
 
 /** The one-time pad of a share. It is derived from the ECDH secret, which only the dealer and the holder know. */
 function sharePad(point: Uint8Array, context: Uint8Array): bigint {
@@ -63,13 +69,13 @@ const shareContext = (context: Uint8Array, index: number): Uint8Array =>
 /** The recipients of a dealing. Its shares and proofs are valid only in `context`. */
 export interface DealingOptions {
   readonly holders: Holders;
-  readonly about: Uint8Array;
+  readonly context: Uint8Array;
   readonly random: Random;
 }
 
 /** Shares a secret scalar as protocol version 1 does. */
-export function dealNumber(secret: bigint, options: DealingOptions): DealtNumber {
-  const ephemerals = options.holders.keys.map(() => randomNumber(options.random));
+export function dealVss(secret: bigint, options: DealingOptions): VssDealing {
+  const ephemerals = options.holders.keys.map(() => randomScalar(options.random));
   return encryptShares(secret, ephemerals, options);
 }
 
@@ -77,17 +83,17 @@ export function dealNumber(secret: bigint, options: DealingOptions): DealtNumber
 export function encryptShares(
   secret: bigint,
   ephemerals: readonly bigint[],
-  { holders, about: context, random }: DealingOptions,
-): DealtNumber {
-  const { keys, needs: threshold } = holders;
+  { holders, context, random }: DealingOptions,
+): VssDealing {
+  const { keys, threshold } = holders;
   assert(
     threshold >= 1 && threshold <= keys.length,
     "the threshold is between 1 and the number of holders",
   );
-  const higherCoefficients = Array.from({ length: threshold - 1 }, () => randomNumber(random));
+  const higherCoefficients = Array.from({ length: threshold - 1 }, () => randomScalar(random));
   const polynomial = [secret, ...higherCoefficients];
   const coefficients = polynomial.map(writeMultiple);
-  const shares = keys.map((key, i): SealedShare => {
+  const shares = keys.map((key, i): EncryptedShare => {
     const element = elementOfKey(key);
     assert(element !== undefined, "a holder's key is sound");
     const x = BigInt(i + 1);
@@ -98,11 +104,11 @@ export function encryptShares(
     const ephemeral = defined(ephemerals[i], "an ephemeral key for each holder");
     const point = writeElement(secretSum([[element, ephemeral]]));
     return {
-      mask: writeMultiple(ephemeral),
-      masked: scalars.write(scalars.add(share, sharePad(point, shareContext(context, i + 1)))),
+      ephemeralKey: writeMultiple(ephemeral),
+      ciphertext: scalars.write(scalars.add(share, sharePad(point, shareContext(context, i + 1)))),
     };
   });
-  const equations = knowledge(coefficients);
+  const equations = schnorrStatement(coefficients);
   assert(equations !== undefined, "points that we encoded can be decoded");
   const proof = prove(
     dealingTranscript(context, coefficients),
@@ -115,7 +121,9 @@ export function encryptShares(
 const firstSecret = (secrets: readonly bigint[]): bigint => secrets[0] ?? 0n;
 
 /** The statement of a Schnorr proof that the prover knows the discrete logarithm of the first of these points. */
-export function knowledge([constant]: readonly Uint8Array[]): readonly Equation[] | undefined {
+export function schnorrStatement([constant]: readonly Uint8Array[]):
+  | readonly Equation[]
+  | undefined {
   const sum = constant && readElement(constant);
   return sum && [{ sum, terms: [[groupGenerator, firstSecret]] }];
 }
@@ -124,25 +132,24 @@ const dealingTranscript = (context: Uint8Array, coefficients: readonly Uint8Arra
   concatBytes([context, ...coefficients]);
 
 /** Checks that a dealing is well formed and that its dealer knows the secret. Only its holder can verify a share. */
-export function isNumberDealt(
-  { coefficients, shares, proof }: DealtNumber,
-  { keys, needs: threshold }: Holders,
+export function isVssDealingValid(
+  { coefficients, shares, proof }: VssDealing,
+  { keys, threshold }: Holders,
   context: Uint8Array,
 ): boolean {
   // An extra coefficient would raise the threshold.
   if (coefficients.length !== threshold || shares.length !== keys.length) return false;
   const elements = coefficients.map(readElement);
   const [constant] = elements;
-  const equations = knowledge(coefficients);
+  const equations = schnorrStatement(coefficients);
   if (elements.includes(undefined) || constant?.is0() !== false || equations === undefined)
     return false;
-  if (shares.some(({ mask: ephemeralKey }) => readElement(ephemeralKey) === undefined))
-    return false;
-  return isProven(dealingTranscript(context, coefficients), { equations, secrets: 1 }, proof);
+  if (shares.some(({ ephemeralKey }) => readElement(ephemeralKey) === undefined)) return false;
+  return verifyProof(dealingTranscript(context, coefficients), { equations, secrets: 1 }, proof);
 }
 
 /** Returns the verification share of a participant: its secret share times the generator. */
-export function shareAt(coefficients: readonly Uint8Array[], index: number): Element {
+export function verificationShare(coefficients: readonly Uint8Array[], index: number): Element {
   assert(index > 0 && coefficients.length > 0, "the value at 0 is the secret");
   const [last, ...rest] = coefficients.toReversed().map((bytes) => {
     const element = readElement(bytes);
@@ -155,16 +162,12 @@ export function shareAt(coefficients: readonly Uint8Array[], index: number): Ele
 }
 
 /** Decrypts a share, given its holder's block key; `undefined` if it does not match the commitments. */
-export function openNumber(
-  { coefficients, shares, encryption }: DealtNumber,
-  {
-    place: index,
-    key,
-    about: context,
-  }: { readonly place: number; readonly key: HolderKey; about: Uint8Array },
+export function decryptVssShare(
+  { coefficients, shares, encryption }: VssDealing,
+  { index, key, context }: { readonly index: number; readonly key: HolderKey; context: Uint8Array },
 ): bigint | undefined {
   const share = shares[index - 1];
-  const ephemeralKey = share && readElement(share.mask);
+  const ephemeralKey = share && readElement(share.ephemeralKey);
   if (share === undefined || ephemeralKey === undefined) return undefined;
   const { seed } = encryption === undefined ? key : deriveShareKey(key, "dkg");
   const point = writeElement(secretSum([[ephemeralKey, scalarOfSeed(seed)]]));
@@ -175,26 +178,26 @@ export function openNumber(
 function unpadShare(
   encrypted: {
     readonly coefficients: readonly Uint8Array[];
-    readonly share: SealedShare;
+    readonly share: EncryptedShare;
     readonly point: Uint8Array;
   },
   context: Uint8Array,
   index: number,
 ): bigint | undefined {
   const share = scalars.subtract(
-    scalars.from(encrypted.share.masked),
+    scalars.from(encrypted.share.ciphertext),
     sharePad(encrypted.point, context),
   );
   if (share === 0n) return undefined;
   const isValid = secretSum([[groupGenerator, share]]).equals(
-    shareAt(encrypted.coefficients, index),
+    verificationShare(encrypted.coefficients, index),
   );
   return isValid ? share : undefined;
 }
 
 /** The Chaum-Pedersen statement that `point` is the ECDH secret of `key` and the share's ephemeral key. */
 function ecdhStatement(
-  { mask: ephemeralKey }: SealedShare,
+  { ephemeralKey }: EncryptedShare,
   key: PublicKey,
   point: Uint8Array,
 ): readonly Equation[] | undefined {
@@ -211,16 +214,16 @@ function ecdhStatement(
 }
 
 const ecdhTranscript = (
-  { mask: ephemeralKey, masked: ciphertext }: SealedShare,
+  { ephemeralKey, ciphertext }: EncryptedShare,
   key: PublicKey,
-  { about: context, point }: { about: Uint8Array; point: Uint8Array },
+  { context, point }: { context: Uint8Array; point: Uint8Array },
 ): Uint8Array => concatBytes([context, fromHex(key), ephemeralKey, ciphertext, point]);
 
 /** The holder of one share of a dealing, with the key that decrypts it. */
 export interface Recipient {
-  readonly place: number;
+  readonly index: number;
   readonly key: HolderKey;
-  readonly about: Uint8Array;
+  readonly context: Uint8Array;
 }
 
 /**
@@ -229,18 +232,18 @@ export interface Recipient {
  * `blame`, which checks that the dealer knows the ephemeral key.
  */
 export function revealSharedSecret(
-  { shares }: Pick<DealtNumber, "shares">,
-  { place: index, key, about: context }: Recipient,
+  { shares }: Pick<VssDealing, "shares">,
+  { index, key, context }: Recipient,
   random: Random,
-): Shown {
+): Decryption {
   const share = shares[index - 1];
-  const ephemeralKey = share && readElement(share.mask);
+  const ephemeralKey = share && readElement(share.ephemeralKey);
   assert(share !== undefined && ephemeralKey !== undefined, "the form of a dealing was checked");
   const secret = scalarOfSeed(key.seed);
   const value = writeElement(secretSum([[ephemeralKey, secret]]));
   const equations = ecdhStatement(share, key.publicKey, value);
   assert(equations !== undefined, "points that we encoded can be decoded");
-  const bytes = ecdhTranscript(share, key.publicKey, { about: context, point: value });
+  const bytes = ecdhTranscript(share, key.publicKey, { context, point: value });
   return { value, proof: prove(bytes, { equations, secrets: [secret] }, random) };
 }
 
@@ -248,18 +251,18 @@ export function revealSharedSecret(
  * Judges a holder's complaint: true if its share is invalid, false if the share is valid. Returns `undefined` if the
  * proof of the ECDH secret fails, which shows nothing about the dealer.
  */
-export function isWronged(
-  { coefficients, shares }: DealtNumber,
-  { value, proof }: Shown,
-  holder: { readonly place: number; readonly by: PublicKey; about: Uint8Array },
+export function isComplaintValid(
+  { coefficients, shares }: VssDealing,
+  { value, proof }: Decryption,
+  holder: { readonly index: number; readonly holderKey: PublicKey; context: Uint8Array },
 ): boolean | undefined {
-  const { place: index, by: holderKey, about: context } = holder;
+  const { index, holderKey, context } = holder;
   const share = shares[index - 1];
   const equations = share && ecdhStatement(share, holderKey, value);
   if (share === undefined || equations === undefined) return undefined;
   if (
-    !isProven(
-      ecdhTranscript(share, holderKey, { about: context, point: value }),
+    !verifyProof(
+      ecdhTranscript(share, holderKey, { context, point: value }),
       { equations, secrets: 1 },
       proof,
     )
@@ -278,8 +281,8 @@ export function isWronged(
  * secret that none of them knows. In a resharing each dealer dealt its own share, and Lagrange interpolation preserves
  * the old secret.
  */
-export function joinCoefficients(
-  dealings: ReadonlyMap<number, Pick<DealtNumber, "coefficients">>,
+export function combineCommitments(
+  dealings: ReadonlyMap<number, Pick<VssDealing, "coefficients">>,
   isResharing: boolean,
 ): readonly Uint8Array[] {
   const multipliers = dealerWeights([...dealings.keys()], isResharing);
@@ -297,7 +300,7 @@ export function joinCoefficients(
 }
 
 /** Combines the shares that a holder received, keyed by dealer index, into its share of the combined secret. */
-export function joinShares(shares: ReadonlyMap<number, bigint>, isResharing: boolean): bigint {
+export function combineShares(shares: ReadonlyMap<number, bigint>, isResharing: boolean): bigint {
   const multipliers = dealerWeights([...shares.keys()], isResharing);
   return [...shares.values()].reduce(
     (sum, share, dealer) => scalars.add(sum, scalars.multiply(share, multipliers[dealer] ?? 0n)),
@@ -306,4 +309,4 @@ export function joinShares(shares: ReadonlyMap<number, bigint>, isResharing: boo
 }
 
 const dealerWeights = (indexes: readonly number[], isResharing: boolean): readonly bigint[] =>
-  isResharing ? weights(indexes) : indexes.map(() => 1n);
+  isResharing ? lagrangeCoefficients(indexes) : indexes.map(() => 1n);

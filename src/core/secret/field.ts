@@ -26,7 +26,7 @@ export function evaluate(coefficients: readonly number[], x: number): number {
 }
 
 /** Returns the Lagrange coefficients for interpolating the value at `at` from the values at `xs`. */
-export function weightsAt(xs: readonly number[], at: number): readonly number[] {
+export function lagrangeCoefficientsAt(xs: readonly number[], at: number): readonly number[] {
   return xs.map((x) =>
     xs.reduce(
       (weight, other) => (other === x ? weight : divide(multiply(weight, at ^ other), x ^ other)),
@@ -36,6 +36,6 @@ export function weightsAt(xs: readonly number[], at: number): readonly number[] 
 }
 
 /** Returns the sum of the values, each multiplied by its weight. */
-export function weighted(weights: readonly number[], values: readonly number[]): number {
+export function weightedSum(weights: readonly number[], values: readonly number[]): number {
   return values.reduce((sum, value, i) => sum ^ multiply(weights[i] ?? 0, value), 0);
 }

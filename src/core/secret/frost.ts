@@ -9,7 +9,7 @@ import {
   writeMultiple,
   writeSum,
 } from "../crypto/index.ts";
-import { weights } from "./pvss.ts";
+import { lagrangeCoefficients } from "./pvss.ts";
 
 /**
  * Threshold signatures: FROST(Ed25519, SHA-512) of RFC 9591. The result is an ordinary Ed25519 signature (RFC 8032).
@@ -55,7 +55,7 @@ function readCommitment(bytes: Uint8Array): Commitment | undefined {
 export const isCommitment = (bytes: Uint8Array): boolean => readCommitment(bytes) !== undefined;
 
 /** Round two for one message, with a fixed set of signers and their nonce commitments. */
-export class Signature {
+export class FrostSigning {
   readonly #key: Uint8Array;
   readonly #signers: ReadonlyMap<number, Commitment>;
   readonly #bindingFactors: ReadonlyMap<number, bigint>;
@@ -85,7 +85,7 @@ export class Signature {
         scalars.from(tagged("rho", bindingInput, scalars.write(BigInt(index)))),
       ]),
     );
-    const lagrange = weights(indexes);
+    const lagrange = lagrangeCoefficients(indexes);
     this.#weights = new Map(indexes.map((index, i) => [index, lagrange[i] ?? 0n]));
     this.#groupCommitment = writeSum(
       [...this.#signers].flatMap(([index, { hiding, binding }]) => [
@@ -97,7 +97,7 @@ export class Signature {
   }
 
   /** Computes one signer's signature share. */
-  part(index: number, share: bigint, { hiding, binding }: Nonces): Uint8Array {
+  signShare(index: number, share: bigint, { hiding, binding }: Nonces): Uint8Array {
     const [factor, weight] = [this.#bindingFactors.get(index), this.#weights.get(index)];
     assert(factor !== undefined && weight !== undefined, "the index is that of a signer");
     const keyTerm = scalars.multiply(scalars.multiply(weight, share), this.#challenge);
@@ -106,7 +106,7 @@ export class Signature {
   }
 
   /** Verifies a signature share. `share` is the signer's verification share: its secret share times the generator. */
-  isPart(index: number, signatureShare: Uint8Array, share: Element): boolean {
+  verifyShare(index: number, signatureShare: Uint8Array, share: Element): boolean {
     const signer = this.#signers.get(index);
     const [factor, weight] = [this.#bindingFactors.get(index), this.#weights.get(index)];
     if (signer === undefined || factor === undefined || weight === undefined) return false;
@@ -120,7 +120,7 @@ export class Signature {
   }
 
   /** Aggregates the signature shares of all signers. The signature is valid if every share is. */
-  join(signatureShares: Iterable<Uint8Array>): Uint8Array {
+  aggregate(signatureShares: Iterable<Uint8Array>): Uint8Array {
     const sum = [...signatureShares].reduce(
       (total, signatureShare) => scalars.add(total, scalars.from(signatureShare)),
       0n,

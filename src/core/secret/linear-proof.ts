@@ -49,7 +49,7 @@ export function prove(
 }
 
 /** Verifies a proof from {@link prove}. `secrets` is the number of secrets. */
-export function isProven(
+export function verifyProof(
   transcript: Uint8Array,
   { equations, secrets }: { readonly equations: readonly Equation[]; readonly secrets: number },
   proof: Uint8Array,

@@ -2,16 +2,16 @@ import { assert, bigEndian, concatBytes, fromHex, type PublicKey, utf8 } from ".
 import { elementOfKey, readElement, sha512 } from "../crypto/index.ts";
 import {
   type DealingOptions,
-  type DealtNumber,
   encryptShares,
-  isNumberDealt,
-  knowledge,
+  isVssDealingValid,
   type Recipient,
-  randomNumber,
+  randomScalar,
   revealSharedSecret,
+  schnorrStatement,
+  type VssDealing,
 } from "./feldman-vss.ts";
-import { isProven, prove } from "./linear-proof.ts";
-import type { Shown } from "./pvss.ts";
+import { prove, verifyProof } from "./linear-proof.ts";
+import type { Decryption } from "./pvss.ts";
 import { deriveShareKey } from "./share-key.ts";
 
 /**
@@ -22,15 +22,12 @@ import { deriveShareKey } from "./share-key.ts";
 
 /** Binds the proofs of possession to a dealing: to its context, recipients, commitments and ciphertexts. */
 function dealingDigest(
-  { coefficients, shares }: DealtNumber,
+  { coefficients, shares }: VssDealing,
   recipients: readonly PublicKey[],
   context: Uint8Array,
 ): Uint8Array {
   const lengths = [context, coefficients, shares].map(({ length }) => bigEndian(length, 4));
-  const ciphertexts = shares.flatMap(({ mask: ephemeralKey, masked: ciphertext }) => [
-    ephemeralKey,
-    ciphertext,
-  ]);
+  const ciphertexts = shares.flatMap(({ ephemeralKey, ciphertext }) => [ephemeralKey, ciphertext]);
   const label = utf8("smalti/dkg-possession/v1\n");
   return sha512(
     label,
@@ -46,20 +43,20 @@ const possessionStatement = (digest: Uint8Array, index: number): Uint8Array =>
   concatBytes([digest, bigEndian(index, 2)]);
 
 /** Shares a secret among the DKG keys in `holders`. */
-export function dealPedPop(secret: bigint, options: DealingOptions): DealtNumber {
-  const ephemerals = options.holders.keys.map(() => randomNumber(options.random));
+export function dealPedPop(secret: bigint, options: DealingOptions): VssDealing {
+  const ephemerals = options.holders.keys.map(() => randomScalar(options.random));
   return provePossession(encryptShares(secret, ephemerals, options), ephemerals, options);
 }
 
 /** Adds to a dealing the proofs that its dealer knows the ephemeral secret keys. */
 export function provePossession(
-  dealing: DealtNumber,
+  dealing: VssDealing,
   ephemerals: readonly bigint[],
-  { holders, about: context, random }: DealingOptions,
-): DealtNumber {
+  { holders, context, random }: DealingOptions,
+): VssDealing {
   const digest = dealingDigest(dealing, holders.keys, context);
-  const proofs = dealing.shares.map(({ mask: ephemeralKey }, i) => {
-    const equations = knowledge([ephemeralKey]);
+  const proofs = dealing.shares.map(({ ephemeralKey }, i) => {
+    const equations = schnorrStatement([ephemeralKey]);
     assert(equations !== undefined, "our ephemeral key is a point");
     const secrets = ephemerals.slice(i, i + 1);
     return prove(possessionStatement(digest, i + 1), { equations, secrets }, random);
@@ -68,11 +65,11 @@ export function provePossession(
 }
 
 function hasValidPossessionProof(
-  { shares, encryption }: DealtNumber,
+  { shares, encryption }: VssDealing,
   digest: Uint8Array,
   index: number,
 ): boolean {
-  const ephemeralKey = shares[index - 1]?.mask;
+  const ephemeralKey = shares[index - 1]?.ephemeralKey;
   const proof = encryption?.proofs[index - 1];
   if (
     ephemeralKey === undefined ||
@@ -80,21 +77,21 @@ function hasValidPossessionProof(
     readElement(ephemeralKey)?.is0() !== false
   )
     return false;
-  const equations = knowledge([ephemeralKey]);
+  const equations = schnorrStatement([ephemeralKey]);
   const statement = possessionStatement(digest, index);
-  return equations !== undefined && isProven(statement, { equations, secrets: 1 }, proof);
+  return equations !== undefined && verifyProof(statement, { equations, secrets: 1 }, proof);
 }
 
 /** Checks everything that is public in a dealing to `count` holders, `threshold` of which can sign. */
 export function isPedPopDealing(
-  dealing: DealtNumber,
-  { count, needs: threshold }: { readonly count: number; readonly needs: number },
+  dealing: VssDealing,
+  { count, threshold }: { readonly count: number; readonly threshold: number },
   context: Uint8Array,
 ): boolean {
   const { recipients = [], proofs = [] } = dealing.encryption ?? {};
   if (recipients.length !== count || proofs.length !== count) return false;
   if (recipients.some((key) => elementOfKey(key) === undefined)) return false;
-  if (!isNumberDealt(dealing, { keys: recipients, needs: threshold }, context)) return false;
+  if (!isVssDealingValid(dealing, { keys: recipients, threshold }, context)) return false;
   const digest = dealingDigest(dealing, recipients, context);
   return recipients.every((_, i) => hasValidPossessionProof(dealing, digest, i + 1));
 }
@@ -104,14 +101,14 @@ export function isPedPopDealing(
  * than this one share: the dealing is of protocol version 1, is for another key, or lacks the proof of possession.
  */
 export function blame(
-  dealing: DealtNumber,
-  { place: index, key: blockKey, about: context }: Recipient,
+  dealing: VssDealing,
+  { index, key: blockKey, context }: Recipient,
   random: DealingOptions["random"],
-): Shown | undefined {
+): Decryption | undefined {
   const key = deriveShareKey(blockKey, "dkg");
   const recipients = dealing.encryption?.recipients;
   if (recipients?.[index - 1] !== key.publicKey) return undefined;
   if (!hasValidPossessionProof(dealing, dealingDigest(dealing, recipients, context), index))
     return undefined;
-  return revealSharedSecret(dealing, { place: index, key, about: context }, random);
+  return revealSharedSecret(dealing, { index, key, context }, random);
 }

@@ -11,7 +11,7 @@ import {
   sha512Half,
   writeElement,
 } from "../crypto/index.ts";
-import { type Equation, isProven, proofBytes, prove } from "./linear-proof.ts";
+import { type Equation, proofBytes, prove, verifyProof } from "./linear-proof.ts";
 
 /**
  * An encrypted share of publicly verifiable secret sharing (PVSS, after Schoenmakers 1999). Share j is the value at j
@@ -19,29 +19,29 @@ import { type Equation, isProven, proofBytes, prove } from "./linear-proof.ts";
  * share is encrypted to its holder with ElGamal. Proofs show that it is a valid share and, later, that the holder
  * decrypted or reshared it correctly.
  */
-export interface SealedShare {
+export interface EncryptedShare {
   /** A random scalar times the generator. */
-  readonly mask: Uint8Array;
+  readonly ephemeralKey: Uint8Array;
   /** The share, plus that scalar times the holder's public key. Feldman VSS puts a padded scalar here instead. */
-  readonly masked: Uint8Array;
+  readonly ciphertext: Uint8Array;
 }
 
 /** The holders' public keys, in the order of their indexes, and the number of shares that reconstruct the secret. */
 export interface Holders {
   readonly keys: readonly PublicKey[];
-  readonly needs: number;
+  readonly threshold: number;
 }
 
 /** Encrypted shares for all holders, and the proof that they lie on one polynomial. */
-export interface Dealt {
-  readonly shares: readonly SealedShare[];
+export interface PvssDealing {
+  readonly shares: readonly EncryptedShare[];
   readonly proof: Uint8Array;
 }
 
 /** A holder's encrypted share, with the context that identifies the secret. */
-export interface Held {
-  readonly about: Uint8Array;
-  readonly share: SealedShare;
+export interface HeldShare {
+  readonly context: Uint8Array;
+  readonly share: EncryptedShare;
 }
 
 type Random = (count: number) => Uint8Array;
@@ -59,7 +59,7 @@ const firstSecret = (secrets: readonly bigint[]): bigint => secrets[0] ?? 0n;
 /** Evaluates the polynomial without its constant term. Its other coefficients follow the first secret. */
 function evaluateHigherTerms(
   secrets: readonly bigint[],
-  { needs: threshold }: Holders,
+  { threshold }: Holders,
   index: number,
 ): bigint {
   let sum = 0n;
@@ -68,26 +68,26 @@ function evaluateHigherTerms(
   return sum;
 }
 
-const countSecrets = ({ keys, needs: threshold }: Holders): number => threshold + keys.length;
+const countSecrets = ({ keys, threshold }: Holders): number => threshold + keys.length;
 
 /** Length of the proof in a {@link PvssDealing}, in bytes. */
-export function dealtProofBytes(holders: Holders): number {
+export function pvssProofBytes(holders: Holders): number {
   return proofBytes(countSecrets(holders));
 }
 
 /** The equations that hold if the shares lie on one polynomial; `undefined` if some bytes are not a valid point. */
 function dealingEquations(
-  shares: readonly SealedShare[],
+  shares: readonly EncryptedShare[],
   holders: Holders,
   { base, known, constraints }: ConstantTerm,
 ): readonly Equation[] | undefined {
   const equations: Equation[] = [...constraints];
-  for (const [i, { mask: ephemeralKey, masked: ciphertext }] of shares.entries()) {
+  for (const [i, { ephemeralKey, ciphertext }] of shares.entries()) {
     const [ephemeral, encrypted] = [readElement(ephemeralKey), readElement(ciphertext)];
     const key = elementOfKey(holders.keys[i] ?? ("" as PublicKey));
     if (ephemeral === undefined || encrypted === undefined || key === undefined) return undefined;
     const ephemeralSecret = (secrets: readonly bigint[]): bigint =>
-      secrets[holders.needs + i] ?? 0n;
+      secrets[holders.threshold + i] ?? 0n;
     equations.push(
       { sum: ephemeral, terms: [[groupGenerator, ephemeralSecret]] },
       {
@@ -103,10 +103,10 @@ function dealingEquations(
   return equations;
 }
 
-const shareBytes = ({
-  mask: ephemeralKey,
-  masked: ciphertext,
-}: SealedShare): readonly Uint8Array[] => [ephemeralKey, ciphertext];
+const shareBytes = ({ ephemeralKey, ciphertext }: EncryptedShare): readonly Uint8Array[] => [
+  ephemeralKey,
+  ciphertext,
+];
 
 /**
  * The bytes to which a proof is bound. They include everything in the equations, so a prover cannot choose any of it
@@ -114,24 +114,24 @@ const shareBytes = ({
  */
 function dealingTranscript(
   context: Uint8Array,
-  shares: readonly SealedShare[],
-  { keys, needs: threshold }: Holders,
+  shares: readonly EncryptedShare[],
+  { keys, threshold }: Holders,
 ): Uint8Array {
   const recipients = [Uint8Array.of(threshold), ...keys.map(fromHex)];
   return concatBytes([context, ...recipients, ...shares.flatMap(shareBytes)]);
 }
 
 /** The context of a proof by the holder of a share. */
-function holderContext({ about: context, share }: Held, key: PublicKey): Uint8Array {
+function holderContext({ context, share }: HeldShare, key: PublicKey): Uint8Array {
   return concatBytes([context, fromHex(key), ...shareBytes(share)]);
 }
 
 function dealWith(
   secret: bigint,
   constant: ConstantTerm,
-  { holders, about: context, random }: { holders: Holders; about: Uint8Array; random: Random },
-): Dealt {
-  const { keys, needs: threshold } = holders;
+  { holders, context, random }: { holders: Holders; context: Uint8Array; random: Random },
+): PvssDealing {
+  const { keys, threshold } = holders;
   assert(
     threshold >= 1 && threshold <= keys.length,
     "the threshold is between 1 and the number of holders",
@@ -140,7 +140,7 @@ function dealWith(
     scalars.from(random(64)),
   );
   const secrets = [secret, ...randomSecrets];
-  const shares = keys.map((key, i): SealedShare => {
+  const shares = keys.map((key, i): EncryptedShare => {
     const element = elementOfKey(key);
     assert(element !== undefined, "a holder's key is sound");
     const ephemeralSecret = secrets[threshold + i] ?? 0n;
@@ -150,8 +150,10 @@ function dealWith(
       [element, ephemeralSecret],
     ]);
     return {
-      mask: writeElement(secretSum([[groupGenerator, ephemeralSecret]])),
-      masked: writeElement(constant.known.reduce((sum, element) => sum.add(element), ciphertext)),
+      ephemeralKey: writeElement(secretSum([[groupGenerator, ephemeralSecret]])),
+      ciphertext: writeElement(
+        constant.known.reduce((sum, element) => sum.add(element), ciphertext),
+      ),
     };
   });
   const equations = dealingEquations(shares, holders, constant);
@@ -169,7 +171,7 @@ export interface NewSecret {
   /** The symmetric key that is derived from the secret, 32 bytes. */
   readonly key: Uint8Array;
   /** Deals shares of the secret. They are valid only in `context`. */
-  readonly deal: (holders: Holders, context: Uint8Array) => Dealt;
+  readonly deal: (holders: Holders, context: Uint8Array) => PvssDealing;
 }
 
 /** Generates a secret. `random(count)` returns `count` random bytes. */
@@ -177,8 +179,7 @@ export function newSecret(random: Random): NewSecret {
   const secret = scalars.from(random(64));
   return {
     key: deriveKey(secretSum([[groupGenerator, secret]])),
-    deal: (holders, context) =>
-      dealWith(secret, newSecretTerm, { holders, about: context, random }),
+    deal: (holders, context) => dealWith(secret, newSecretTerm, { holders, context, random }),
   };
 }
 
@@ -187,19 +188,26 @@ function deriveKey(secret: Element): Uint8Array {
 }
 
 /** Verifies that all holders received a share of the same secret. */
-export function isDealt({ shares, proof }: Dealt, holders: Holders, context: Uint8Array): boolean {
+export function isPvssDealingValid(
+  { shares, proof }: PvssDealing,
+  holders: Holders,
+  context: Uint8Array,
+): boolean {
   if (shares.length !== holders.keys.length) return false;
   const equations = dealingEquations(shares, holders, newSecretTerm);
   const secrets = countSecrets(holders);
   return (
     equations !== undefined &&
-    isProven(dealingTranscript(context, shares, holders), { equations, secrets }, proof)
+    verifyProof(dealingTranscript(context, shares, holders), { equations, secrets }, proof)
   );
 }
 
 /** A decrypted share as a constant term: the ciphertext minus the holder's secret scalar times the ephemeral key. */
-function shareTerm(share: SealedShare, key: PublicKey): ConstantTerm | undefined {
-  const [ephemeralKey, ciphertext] = [readElement(share.mask), readElement(share.masked)];
+function shareTerm(share: EncryptedShare, key: PublicKey): ConstantTerm | undefined {
+  const [ephemeralKey, ciphertext] = [
+    readElement(share.ephemeralKey),
+    readElement(share.ciphertext),
+  ];
   const element = elementOfKey(key);
   if (ephemeralKey === undefined || ciphertext === undefined || element === undefined)
     return undefined;
@@ -217,51 +225,51 @@ export interface HolderKey {
  * Reshares one share to new holders. {@link combineResharings} turns a threshold of resharings into new shares of the
  * same secret.
  */
-export function dealShare(
-  held: Held,
+export function reshare(
+  held: HeldShare,
   { publicKey, seed }: HolderKey,
   { holders, random }: { readonly holders: Holders; readonly random: Random },
-): Dealt {
+): PvssDealing {
   const constant = shareTerm(held.share, publicKey);
   assert(constant !== undefined, "a holder's share was checked");
   const context = holderContext(held, publicKey);
-  return dealWith(scalarOfSeed(seed), constant, { holders, about: context, random });
+  return dealWith(scalarOfSeed(seed), constant, { holders, context, random });
 }
 
 /** Verifies that the holder of `holderKey` reshared its own share. */
-export function isShareDealt(
-  { shares, proof }: Dealt,
-  held: Held & { readonly by: PublicKey },
+export function isResharingValid(
+  { shares, proof }: PvssDealing,
+  held: HeldShare & { readonly holderKey: PublicKey },
   holders: Holders,
 ): boolean {
-  const constant = shareTerm(held.share, held.by);
-  const context = holderContext(held, held.by);
+  const constant = shareTerm(held.share, held.holderKey);
+  const context = holderContext(held, held.holderKey);
   if (constant === undefined || shares.length !== holders.keys.length) return false;
   const equations = dealingEquations(shares, holders, constant);
   const secrets = countSecrets(holders);
   return (
     equations !== undefined &&
-    isProven(dealingTranscript(context, shares, holders), { equations, secrets }, proof)
+    verifyProof(dealingTranscript(context, shares, holders), { equations, secrets }, proof)
   );
 }
 
 /** A point that a holder decrypted, with the proof of correct decryption. */
-export interface Shown {
+export interface Decryption {
   readonly value: Uint8Array;
   readonly proof: Uint8Array;
 }
 
 /** Length of the proof in a {@link Decryption}, in bytes. */
-export const shownProofBytes: number = proofBytes(1);
+export const decryptionProofBytes: number = proofBytes(1);
 
 function decryptionEquations({
   share,
   value,
-  by: holderKey,
+  holderKey,
 }: {
-  readonly share: SealedShare;
+  readonly share: EncryptedShare;
   value: Uint8Array;
-  by: PublicKey;
+  holderKey: PublicKey;
 }): readonly Equation[] | undefined {
   const constant = shareTerm(share, holderKey);
   const element = readElement(value);
@@ -271,19 +279,23 @@ function decryptionEquations({
   return [...constraints, { sum, terms: [[base, firstSecret]] }];
 }
 
-function decryptionTranscript(held: Held, key: PublicKey, value: Uint8Array): Uint8Array {
+function decryptionTranscript(held: HeldShare, key: PublicKey, value: Uint8Array): Uint8Array {
   return concatBytes([holderContext(held, key), value]);
 }
 
 /** Decrypts a share for publication, and proves that the decryption is correct. */
-export function showShare(held: Held, { publicKey, seed }: HolderKey, random: Random): Shown {
+export function revealShare(
+  held: HeldShare,
+  { publicKey, seed }: HolderKey,
+  random: Random,
+): Decryption {
   const { share } = held;
   const constant = shareTerm(share, publicKey);
   assert(constant !== undefined, "a holder's share was checked");
   const secret = scalarOfSeed(seed);
   const unblinding = secretSum([[constant.base, secret]]);
   const value = writeElement(constant.known.reduce((sum, element) => sum.add(element), unblinding));
-  const equations = decryptionEquations({ share, value, by: publicKey });
+  const equations = decryptionEquations({ share, value, holderKey: publicKey });
   assert(equations !== undefined, "a share that we encoded can be decoded");
   const proof = prove(
     decryptionTranscript(held, publicKey, value),
@@ -294,15 +306,22 @@ export function showShare(held: Held, { publicKey, seed }: HolderKey, random: Ra
 }
 
 /** Verifies that a value is the decrypted share of the holder of `holderKey`. */
-export function isShown({ value, proof }: Shown, held: Held & { readonly by: PublicKey }): boolean {
-  const { share, by: holderKey } = held;
-  const equations = decryptionEquations({ share, value, by: holderKey });
+export function isDecryptionValid(
+  { value, proof }: Decryption,
+  held: HeldShare & { readonly holderKey: PublicKey },
+): boolean {
+  const { share, holderKey } = held;
+  const equations = decryptionEquations({ share, value, holderKey });
   if (equations === undefined) return false;
-  return isProven(decryptionTranscript(held, holderKey, value), { equations, secrets: 1 }, proof);
+  return verifyProof(
+    decryptionTranscript(held, holderKey, value),
+    { equations, secrets: 1 },
+    proof,
+  );
 }
 
 /** Returns the Lagrange coefficients for interpolating the value at 0 from the values at `indexes`. */
-export function weights(indexes: readonly number[]): readonly bigint[] {
+export function lagrangeCoefficients(indexes: readonly number[]): readonly bigint[] {
   return indexes.map((index) =>
     indexes
       .filter((other) => other !== index)
@@ -315,7 +334,7 @@ export function weights(indexes: readonly number[]): readonly bigint[] {
 
 /** Interpolates the value at 0 from points that are keyed by holder index. */
 function interpolateAtZero(values: ReadonlyMap<number, Uint8Array>): Element {
-  const coefficients = weights([...values.keys()]);
+  const coefficients = lagrangeCoefficients([...values.keys()]);
   return publicSum(
     [...values.values()].map((bytes, i) => {
       const element = readElement(bytes);
@@ -326,16 +345,16 @@ function interpolateAtZero(values: ReadonlyMap<number, Uint8Array>): Element {
 }
 
 /** Reconstructs the symmetric key from a threshold of verified, decrypted shares, keyed by holder index (from 1). */
-export function keyFrom(shares: ReadonlyMap<number, Uint8Array>): Uint8Array {
+export function reconstructKey(shares: ReadonlyMap<number, Uint8Array>): Uint8Array {
   return deriveKey(interpolateAtZero(shares));
 }
 
 /** Returns the new holders' encrypted shares, from a threshold of resharings keyed by old holder index (from 1). */
-export function joinDealt(
-  resharings: ReadonlyMap<number, readonly SealedShare[]>,
-): readonly SealedShare[] {
+export function combineResharings(
+  resharings: ReadonlyMap<number, readonly EncryptedShare[]>,
+): readonly EncryptedShare[] {
   const [firstResharing = []] = resharings.values();
-  const combine = (i: number, field: keyof SealedShare): Uint8Array =>
+  const combine = (i: number, field: keyof EncryptedShare): Uint8Array =>
     writeElement(
       interpolateAtZero(
         new Map(
@@ -346,5 +365,8 @@ export function joinDealt(
         ),
       ),
     );
-  return firstResharing.map((_, i) => ({ mask: combine(i, "mask"), masked: combine(i, "masked") }));
+  return firstResharing.map((_, i) => ({
+    ephemeralKey: combine(i, "ephemeralKey"),
+    ciphertext: combine(i, "ciphertext"),
+  }));
 }

@@ -8,7 +8,7 @@ import {
   type Result,
 } from "../base/index.ts";
 import { sha256, sha256Bytes } from "../crypto/index.ts";
-import { evaluate, weighted, weightsAt } from "./field.ts";
+import { evaluate, lagrangeCoefficientsAt, weightedSum } from "./field.ts";
 
 /**
  * A share of Shamir's secret sharing (1979). Each byte of the secret is the value at 0 of a random polynomial of degree
@@ -69,13 +69,13 @@ export function keyStream(seed: Uint8Array, length: number): Uint8Array {
 }
 
 /** A restored secret, and the shares that are wrong. */
-export interface Joined {
+export interface RestoredSecret {
   readonly secret: Uint8Array;
   readonly wrong: readonly SecretShare[];
 }
 
 /** Restores a secret from any valid shares among the given ones. Faults: TOO_FEW_SHARES, SHARES_CONTRADICT. */
-export function joinSecret(shares: readonly SecretShare[]): Result<Joined> {
+export function restoreSecret(shares: readonly SecretShare[]): Result<RestoredSecret> {
   const distinct = [
     ...new Map(shares.map((share) => [`${share.number} ${sha256(share.bytes)}`, share])).values(),
   ];
@@ -108,10 +108,10 @@ export function joinSecret(shares: readonly SecretShare[]): Result<Joined> {
 /** Interpolates the payload from these shares; `undefined` if its digest does not match. */
 function restorePayload(shares: readonly SecretShare[]): Uint8Array | undefined {
   const numbers = shares.map(({ number }) => number);
-  const weights = weightsAt(numbers, 0);
+  const weights = lagrangeCoefficientsAt(numbers, 0);
   const length = Math.min(...shares.map(({ bytes }) => bytes.length));
   const payload = Uint8Array.from({ length }, (_, offset) =>
-    weighted(
+    weightedSum(
       weights,
       shares.map(({ bytes }) => bytes[offset] ?? 0),
     ),

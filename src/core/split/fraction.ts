@@ -8,7 +8,7 @@ import type { SplitGroup } from "./split-document.ts";
  * Returns the network that a group forms after a split. Its fault budget follows from its own size. Up to the common
  * checkpoint, its history stays that of the parent.
  */
-export function fractionOf(parent: Network, split: SplitGroup): Result<Network> {
+export function networkAfterSplit(parent: Network, split: SplitGroup): Result<Network> {
   const members = split.members.flatMap((author) => parent.configuration.members[author] ?? []);
   const n = members.length;
   assert(n === split.members.length, "every member is a writer of the parent");
@@ -69,7 +69,7 @@ export function groupsOf(network: Network): ReadonlySet<Digest> {
  * Returns the replicated state with which a group begins after a split: the state at the common checkpoint, and a log
  * leaf that names the members. Updates not yet published stay pending, and members report anew which ones they hold.
  */
-export function fractionState(
+export function stateAfterSplit(
   state: MirrorState,
   network: Network,
 ): { readonly state: MirrorState; readonly writes: ReadonlyMap<string, Uint8Array> } {
@@ -105,7 +105,7 @@ export function fractionState(
       // The shareholders of their keys are now in two groups.
       embargoes: new Map(),
       // Neither group has a quorum of the shareholders.
-      jointKeys: new Map(),
+      thresholdKeys: new Map(),
       signings: new Map(),
       // The announcements were signed for the old group.
       shareKeys: new Map(),

@@ -6,12 +6,18 @@
  * network and initial state. Writers agree on a plan in `core/replica`.
  */
 
-export { describeGroup, fractionOf, fractionState, type GroupRow, groupsOf } from "./fraction.ts";
 export {
+  describeGroup,
+  type GroupRow,
+  groupsOf,
+  networkAfterSplit,
+  stateAfterSplit,
+} from "./fraction.ts";
+export {
+  conflictRelation,
   encodeGroup,
   encodePlan,
   groupIdentity,
-  hostilityOf,
   isJoinSigned,
   planId,
   readGroup,

@@ -175,7 +175,7 @@ function sidesFault(plan: SplitPlan, trust: PlanTrust): string | undefined {
     listed.length === members.length && members.every((member) => listed.includes(member));
   if (!isPartition)
     return "the two groups do not contain every writer that is not convicted exactly once";
-  const hostile = hostilityOf(dead);
+  const hostile = conflictRelation(dead);
   const division = divide({ members, hostile, reaches: () => true, quorum: writers.length + 1 });
   if (division.kind === "refused") return division.detail;
   const clash = plan.sides.some((side) => side.some((a) => side.some((b) => hostile(a, b))));
@@ -213,7 +213,7 @@ function deadStatements(plan: SplitPlan, trust: PlanTrust): readonly Statement[]
 }
 
 /** Returns the conflict relation: at least one of the two writers considers the other dead. */
-export function hostilityOf(dead: readonly Statement[]): (a: Author, b: Author) => boolean {
+export function conflictRelation(dead: readonly Statement[]): (a: Author, b: Author) => boolean {
   const edges = new Set(dead.map(({ by, about }) => `${by}/${about}`));
   return (a, b) => edges.has(`${a}/${b}`) || edges.has(`${b}/${a}`);
 }

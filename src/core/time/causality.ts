@@ -1,5 +1,5 @@
 /** An event that an author created after it had seen its parents, such as a signed block. */
-export interface Deed {
+export interface CausalEvent {
   readonly key: string;
   readonly author: number;
   /** A Lamport clock: increases with each event of an author, and is above those of its parents. */
@@ -14,7 +14,7 @@ export type VectorClock = ReadonlyMap<number, number>;
  * Derives vector clocks from signed references, so no message needs to carry one. Parents must come before their
  * children; missing ones are ignored.
  */
-export function vectorClocks(events: Iterable<Deed>): ReadonlyMap<string, VectorClock> {
+export function vectorClocks(events: Iterable<CausalEvent>): ReadonlyMap<string, VectorClock> {
   const clocks = new Map<string, VectorClock>();
   for (const { key, author, round, parents } of events) {
     const clock = new Map<number, number>();
@@ -42,12 +42,12 @@ export function happenedBefore(a: VectorClock, b: VectorClock): boolean {
  * first is not in the causal past of the last.
  */
 export function chainBetween(
-  events: ReadonlyMap<string, Deed>,
+  events: ReadonlyMap<string, CausalEvent>,
   clocks: ReadonlyMap<string, VectorClock>,
   [first, last]: readonly [string, string],
-): readonly Deed[] {
+): readonly CausalEvent[] {
   const start = clocks.get(first);
-  const chain: Deed[] = [];
+  const chain: CausalEvent[] = [];
   for (let event = events.get(last); event !== undefined && start !== undefined; ) {
     chain.unshift(event);
     if (event.key === first) return chain;

@@ -6,13 +6,13 @@
  */
 
 export { agreedInterval, type TimeInterval } from "./agreed-interval.ts";
-export { chainBetween, type Deed, vectorClocks } from "./causality.ts";
+export { type CausalEvent, chainBetween, vectorClocks } from "./causality.ts";
 export {
-  answerTime,
   type Delegation,
   delegate,
   nextNonce,
   readTime,
   requestTime,
+  respondWithTime,
 } from "./roughtime.ts";
-export { stuckAmong, type Wait } from "./wait-graph.ts";
+export { findDeadlocked, type WaitNode } from "./wait-graph.ts";

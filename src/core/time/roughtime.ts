@@ -147,7 +147,7 @@ export function delegate(
 }
 
 /** Responds to a request. Fault: MALFORMED for anything but a request of this version to this host. */
-export function answerTime(
+export function respondWithTime(
   request: Uint8Array,
   { key, signer, certificate }: Delegation,
   nowMs: number,

@@ -47,7 +47,7 @@ const partsMax = 1000;
  * Writes all parts consecutively from `position` on. Returns the position after the last one. Throws ENOSPC after a
  * short write, because the system reports a full disk only to the next write.
  */
-export async function writeWhole(
+export async function writeFully(
   file: Pick<OpenFile, "writev">,
   parts: readonly Uint8Array[],
   position: number,

@@ -11,7 +11,7 @@ import {
 } from "../../core/codec/index.ts";
 import { sha256Bytes } from "../../core/crypto/index.ts";
 import { type FileSystem, type OpenFile, StorageError } from "../ports/index.ts";
-import { nodeFiles, writeWhole } from "./durable.ts";
+import { nodeFiles, writeFully } from "./durable.ts";
 
 /**
  * The content of the guard, the last-signed record that prevents double signing: the newest round and checkpoint that
@@ -90,7 +90,7 @@ export async function createGuard(path: string, files: FileSystem = nodeFiles): 
   const handle = await files.open(path, flags);
   try {
     const slots = [0, 1].map((sequence) => encodeSlot({ sequence, row: emptyRecord }));
-    await writeWhole(handle, slots, 0);
+    await writeFully(handle, slots, 0);
     await handle.datasync();
   } finally {
     await handle.close();
@@ -153,7 +153,7 @@ export class GuardFile {
     this.#sequence++;
     const slot = encodeSlot({ sequence: this.#sequence, row });
     try {
-      await writeWhole(this.#handle, [slot], (this.#sequence % 2) * slotBytes);
+      await writeFully(this.#handle, [slot], (this.#sequence % 2) * slotBytes);
       await this.#handle.datasync();
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);

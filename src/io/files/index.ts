@@ -5,7 +5,7 @@
  * (`identity-lock.ts`). `node-file.ts` syncs small writes on the main thread while the disk is fast.
  */
 
-export { nodeFiles, replaceFile, syncDirectory, writeWhole } from "./durable.ts";
+export { nodeFiles, replaceFile, syncDirectory, writeFully } from "./durable.ts";
 export {
   createGuard,
   type GuardFile,
@@ -25,5 +25,5 @@ export {
   readSecret,
   readSecretBytes,
 } from "./key-files.ts";
-export { readLines, readSaved } from "./saved-text.ts";
+export { readSignedText, readUserText } from "./saved-text.ts";
 export { describeSecretPath } from "./secret-path.ts";

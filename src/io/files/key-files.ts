@@ -2,7 +2,7 @@ import { generateKeyPairSync } from "node:crypto";
 import { constants } from "node:fs";
 import { type FileHandle, mkdir, open, readFile, unlink } from "node:fs/promises";
 import { dirname } from "node:path";
-import { fromHex, isPublicKey, type PublicKey, savedText } from "../../core/base/index.ts";
+import { decodeTextFile, fromHex, isPublicKey, type PublicKey } from "../../core/base/index.ts";
 import { ed25519Signer, type Signer } from "../../core/crypto/index.ts";
 import { StorageError } from "../ports/index.ts";
 import { syncDirectory } from "./durable.ts";
@@ -101,7 +101,7 @@ export async function loadKeyFile(path: string, role?: KeyRole): Promise<LoadedK
 
 /** Reads a secret text file. Errors as for {@link readSecretBytes}. */
 export async function readSecret(path: string): Promise<string> {
-  return savedText(await readSecretBytes(path), path);
+  return decodeTextFile(await readSecretBytes(path), path);
 }
 
 /** Reads a secret file. Throws KEY_MISSING, and KEY_UNSAFE if it is a link, has another owner, or others can read it. */

@@ -74,7 +74,7 @@ export interface RecordLog {
   /** Reads all records from a position on, in order. */
   scan(from: Position): AsyncGenerator<LogRecord>;
   /** Frees the files that end before a position. */
-  forget(before: Position): Promise<void>;
+  dropBefore(before: Position): Promise<void>;
   close(): Promise<void>;
 }
 

@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import type { Digest } from "../../core/base/index.ts";
 import type { StateStore } from "../ports/index.ts";
-import { decodePlace, encodePlace, type Place } from "./blob-places.ts";
+import { type BlobLocation, decodeBlobLocation, encodeBlobLocation } from "./blob-places.ts";
 
 /** Most cached locations, about 10 MB. */
 const cachedLocationsMax = 65_536;
@@ -21,30 +21,30 @@ export class BlobIndex {
    * Cache of recently used locations, since the state store is slower. Bound: `cachedLocationsMax` (65 536), about 10
    * MB; once full, it is cleared after it has rejected four times as many.
    */
-  readonly #cache = new Map<Digest, Place>();
+  readonly #cache = new Map<Digest, BlobLocation>();
   #rejections = 0;
 
   constructor(state: StateStore) {
     this.#state = state;
   }
 
-  get(digest: Digest): Place | undefined {
+  get(digest: Digest): BlobLocation | undefined {
     const cached = this.#cache.get(digest);
     if (cached !== undefined) return cached;
     const bytes = this.#state.get(indexKey(digest));
     // An empty value is the tombstone of a damaged blob.
     if (bytes === undefined || bytes.length === 0) return undefined;
-    const location = decodePlace(bytes);
+    const location = decodeBlobLocation(bytes);
     this.#remember(digest, location);
     return location;
   }
 
   /** Whether the blob has an entry, which may be a tombstone. */
-  isKnown(digest: Digest): boolean {
+  hasEntry(digest: Digest): boolean {
     return this.#state.get(indexKey(digest)) !== undefined;
   }
 
-  #remember(digest: Digest, location: Place): void {
+  #remember(digest: Digest, location: BlobLocation): void {
     if (this.#cache.size >= cachedLocationsMax && !this.#cache.has(digest)) {
       if (++this.#rejections < rejectionsMax) return;
       this.#rejections = 0;
@@ -55,19 +55,19 @@ export class BlobIndex {
 
   /** Records locations. `extraEntries` are written to the state store in the same batch. */
   set(
-    locations: Iterable<readonly [Digest, Place]>,
+    locations: Iterable<readonly [Digest, BlobLocation]>,
     ...extraEntries: readonly (readonly [string, Uint8Array])[]
   ): void {
     const entries: (readonly [string, Uint8Array])[] = [...extraEntries];
     for (const [digest, location] of locations) {
       this.#remember(digest, location);
-      entries.push([indexKey(digest), encodePlace(location)]);
+      entries.push([indexKey(digest), encodeBlobLocation(location)]);
     }
     if (entries.length > 0) this.#state.write(entries);
   }
 
   /** Replaces the entry of a damaged blob by a tombstone, so that its file is not indexed again. */
-  forget(digest: Digest): void {
+  markDamaged(digest: Digest): void {
     this.#cache.delete(digest);
     this.#state.write([[indexKey(digest), new Uint8Array(0)]]);
   }
@@ -81,11 +81,11 @@ export class BlobIndex {
    * All entries in key order. It reads them in pages, so that it neither blocks the event loop nor holds a snapshot
    * open.
    */
-  async *entries(after?: Digest): AsyncGenerator<readonly [Digest, Place]> {
+  async *entries(after?: Digest): AsyncGenerator<readonly [Digest, BlobLocation]> {
     for (let start = after === undefined ? "b/" : `${indexKey(after)}\0`; ; ) {
       const page = [...this.#state.range({ start, end: "b0", limit: pageEntries })];
       for (const [key, bytes] of page)
-        if (bytes.length > 0) yield [key.slice(2) as Digest, decodePlace(bytes)];
+        if (bytes.length > 0) yield [key.slice(2) as Digest, decodeBlobLocation(bytes)];
       const last = page.at(-1);
       if (last === undefined || page.length < pageEntries) return;
       start = `${last[0]}\0`;

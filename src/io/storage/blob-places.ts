@@ -14,7 +14,7 @@ export function packName(segment: number): string {
  * Whether an object in a bucket is a file of a blob store. A pack's number has at most five digits, since every earlier
  * pack takes a file on the disk.
  */
-export function isColdName(name: string): boolean {
+export function isBlobObjectName(name: string): boolean {
   return /^(packs\/000[0-9a-f]{5}\.log|large\/[0-9a-f]{64})$/.test(name);
 }
 
@@ -24,16 +24,16 @@ export function packNumber(name: string): number {
 }
 
 /** Location of a small blob: a record in the packs. */
-export interface PackedPlace {
+export interface PackedLocation {
   readonly kind: "packed";
   readonly position: Position;
   readonly size: number;
 }
 
 /** Where a blob is stored. */
-export type Place = PackedPlace | { readonly kind: "large"; readonly size: number };
+export type BlobLocation = PackedLocation | { readonly kind: "large"; readonly size: number };
 
-export function encodePlace(location: Place): Uint8Array {
+export function encodeBlobLocation(location: BlobLocation): Uint8Array {
   if (location.kind === "large")
     return concatBytes([Uint8Array.of(1), bigEndian(location.size, 6)]);
   const { segment, offset } = location.position;
@@ -45,7 +45,7 @@ export function encodePlace(location: Place): Uint8Array {
   ]);
 }
 
-export function decodePlace(bytes: Uint8Array): Place {
+export function decodeBlobLocation(bytes: Uint8Array): BlobLocation {
   const size = readBigEndian(bytes, 1, 7);
   if (bytes[0] === 1) return { kind: "large", size };
   const position = {
@@ -66,7 +66,7 @@ export interface PackedBlob {
 const runBytesMax = 1024 * 1024;
 
 /** Sorts blobs by position, and groups those that are close together into runs, which are read at once. */
-export function* runsOf(items: readonly PackedBlob[]): Generator<PackedBlob[]> {
+export function* groupIntoRuns(items: readonly PackedBlob[]): Generator<PackedBlob[]> {
   const sorted = items.toSorted(
     (a, b) => a.position.segment - b.position.segment || a.position.offset - b.position.offset,
   );

@@ -14,19 +14,19 @@ import {
 import { BlobIndex } from "./blob-index.ts";
 import type { BlobStoreOptions } from "./blob-options.ts";
 import {
+  type BlobLocation,
+  groupIntoRuns,
   type PackedBlob,
-  type PackedPlace,
-  type Place,
+  type PackedLocation,
   packedType,
   packName,
-  runsOf,
 } from "./blob-places.ts";
 import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
-import { FinishedBlobs, markOf, packedUntil } from "./finished-blobs.ts";
+import { ImmutableBlobFiles, packEndMark, packedUntil } from "./finished-blobs.ts";
 import { type IndexEntry, type LargeBlobs, openLargeBlobs } from "./large-blobs.ts";
-import { largeName, roomsInTurn } from "./large-files.ts";
+import { largeName, rotatingBuffers } from "./large-files.ts";
 import { PackCompaction } from "./pack-compaction.ts";
 import { packedRecords } from "./packed-records.ts";
 import { RecentBlobs } from "./recent-blobs.ts";
@@ -78,20 +78,20 @@ export async function openBlobStore(
   const packs = await openRecordLog({
     directory: join(directory, "packs"),
     durable,
-    recordsOf: packedRecords,
+    scanRecords: packedRecords,
     ...(segmentBytes === undefined ? {} : { segmentBytes }),
   });
   const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes });
   try {
     await store.reindex(durable);
-    await store.forgetPartials();
+    await store.removeStalePartials();
     const toExpand = hasRecipes ? [] : await large.files.all();
-    for (const [digest, isRecipe] of toExpand) if (isRecipe) await store.writeOut(digest);
+    for (const [digest, isRecipe] of toExpand) if (isRecipe) await store.expandRecipe(digest);
   } catch (error) {
     await store.close();
     throw error;
   }
-  cold?.start(new FinishedBlobs({ store, packs, index, large: large.files }));
+  cold?.start(new ImmutableBlobFiles({ store, packs, index, large: large.files }));
   return store;
 }
 
@@ -126,7 +126,7 @@ export class FileBlobStore implements BlobStore {
 
   /** Indexes blobs that were stored after the index was last durable. `from` is the end of the indexed packs. */
   async reindex(from: Position): Promise<void> {
-    const unindexed: [Digest, Place][] = [];
+    const unindexed: [Digest, BlobLocation][] = [];
     for await (const { position, type, bytes } of this.#packs.scan(from))
       if (type === packedType)
         unindexed.push([sha256(bytes), { kind: "packed", position, size: bytes.length }]);
@@ -138,19 +138,19 @@ export class FileBlobStore implements BlobStore {
     }
     // Writing the mark also records that the bucket was listed.
     if (unindexed.length > 0 || this.cold !== undefined)
-      this.#index.set(unindexed, markOf(this.#packs));
+      this.#index.set(unindexed, packEndMark(this.#packs));
   }
 
   /** Returns the size of a large blob that is missing from the index but belongs in it. Removes unusable files. */
   async #checkUnindexed(digest: Digest, isRecipe: boolean): Promise<number | undefined> {
-    const isKnown = this.#index.isKnown(digest);
+    const isKnown = this.#index.hasEntry(digest);
     // An earlier release cannot read recipes, and marks them as damaged.
     if (isKnown && (!isRecipe || this.has(digest))) return undefined;
     // Either the blob was removed and a previous process ended before it deleted all files, or it was stored again
     // since.
     const needsVerification =
       isKnown ||
-      new ColdIndex(this.#state).isLeaving(largeName(digest)) ||
+      new ColdIndex(this.#state).isPendingDeletion(largeName(digest)) ||
       (isRecipe && !(await this.#large.files.hasChecksums(digest)));
     const isIntact = !needsVerification || (await this.#large.files.verify(digest));
     const size = isIntact ? await this.#large.files.size(digest) : undefined;
@@ -169,7 +169,7 @@ export class FileBlobStore implements BlobStore {
   async putSmall(
     blobs: readonly { readonly digest: Digest; readonly bytes: Uint8Array }[],
   ): Promise<void> {
-    const locations = new Map<Digest, Place>();
+    const locations = new Map<Digest, BlobLocation>();
     for (const { digest, bytes } of blobs) {
       if (sha256(bytes) !== digest)
         throw new BlobError(
@@ -182,12 +182,12 @@ export class FileBlobStore implements BlobStore {
       locations.set(digest, { kind: "packed", position, size: bytes.length });
     }
     if (locations.size === 0) return;
-    const mark = markOf(this.#packs);
+    const mark = packEndMark(this.#packs);
     const { segment } = this.#packs.end;
     await this.#packs.sync();
     this.#index.set(locations, mark);
     // Nothing will be written to the previous segment any more, not even after a restart.
-    if (segment > this.#lastSegment) this.cold?.added();
+    if (segment > this.#lastSegment) this.cold?.notifyWork();
     this.#lastSegment = segment;
   }
 
@@ -217,11 +217,11 @@ export class FileBlobStore implements BlobStore {
   }
 
   /** Expands a blob that is stored as a recipe into a whole file. A damaged one is dropped from the index. */
-  async writeOut(digest: Digest): Promise<void> {
+  async expandRecipe(digest: Digest): Promise<void> {
     const size = this.size(digest);
     if (size === undefined) return;
     await this.#large
-      .writeOut({ digest, size }, () => !this.has(digest))
+      .expandRecipe({ digest, size }, () => !this.has(digest))
       .catch((error: unknown) => {
         if (!(this.#handleReadError(digest, error) instanceof BlobError)) throw error;
       });
@@ -278,7 +278,7 @@ export class FileBlobStore implements BlobStore {
       else if (location !== undefined && location.size <= limits.packedBlobBytesMax)
         yield* this.#readOne(digest);
     }
-    for (const run of runsOf(packed)) yield* this.#readRun(run);
+    for (const run of groupIntoRuns(packed)) yield* this.#readRun(run);
   }
 
   async *#readRun(
@@ -308,7 +308,7 @@ export class FileBlobStore implements BlobStore {
 
   lend(digest: Digest, range: Parameters<BlobStore["lend"]>[1]): AsyncGenerator<Uint8Array> {
     const { room: buffer, isAhead = true } = range;
-    if (buffer === undefined) return this.#stream(digest, range, roomsInTurn(isAhead ? 2 : 1));
+    if (buffer === undefined) return this.#stream(digest, range, rotatingBuffers(isAhead ? 2 : 1));
     const bufferedRange = { ...range, stretchBytes: buffer.length };
     return this.#stream(digest, bufferedRange, (bytes) => buffer.subarray(0, bytes));
   }
@@ -329,7 +329,7 @@ export class FileBlobStore implements BlobStore {
     }
   }
 
-  async #readPacked(digest: Digest, { position, size }: PackedPlace): Promise<Uint8Array> {
+  async #readPacked(digest: Digest, { position, size }: PackedLocation): Promise<Uint8Array> {
     const recent = this.#recent.get(digest);
     if (recent !== undefined) return recent;
     const read = async (): Promise<Uint8Array | undefined> => {
@@ -343,7 +343,7 @@ export class FileBlobStore implements BlobStore {
     };
     const bytes = (await read()) ?? ((await this.#restorePacked(position, size)) && (await read()));
     if (bytes instanceof Uint8Array) {
-      this.#recent.keep(digest, bytes);
+      this.#recent.set(digest, bytes);
       return bytes;
     }
     const current = this.#index.get(digest);
@@ -355,7 +355,7 @@ export class FileBlobStore implements BlobStore {
   /** Restores the record of a small blob from the bucket. Returns false or `undefined` if no bucket has it. */
   #restorePacked({ segment, offset }: Position, size: number): Promise<boolean | undefined> {
     const range = { start: offset, end: offset + headBytes + size };
-    return this.cold?.cache.bring(packName(segment), range) ?? Promise.resolve(undefined);
+    return this.cold?.cache.restore(packName(segment), range) ?? Promise.resolve(undefined);
   }
 
   /** Whether {@link compact} moved the blob while it was being read. */
@@ -371,8 +371,8 @@ export class FileBlobStore implements BlobStore {
   #handleReadError(digest: Digest, error: unknown): unknown {
     const code = error instanceof Error && "code" in error ? error.code : undefined;
     if (!(error instanceof BlobError) && !damageCodes.has(String(code))) return error;
-    this.#index.forget(digest);
-    this.cold?.distrust(largeName(digest));
+    this.#index.markDamaged(digest);
+    this.cold?.markSuspect(largeName(digest));
     if (error instanceof BlobError) return error;
     return new BlobError("BLOB_CORRUPT", digest, `blob ${digest}: ${String(error)}`);
   }
@@ -383,7 +383,7 @@ export class FileBlobStore implements BlobStore {
 
   async remove(digests: readonly Digest[]): Promise<void> {
     const large = digests.filter((digest) => this.#index.get(digest)?.kind === "large");
-    for (const digest of digests) this.#recent.forget(digest);
+    for (const digest of digests) this.#recent.delete(digest);
     this.#index.remove(digests);
     if (large.length === 0) return;
     // The entry is removed first. A crash in between leaves a file without an entry, which the next start indexes
@@ -392,12 +392,12 @@ export class FileBlobStore implements BlobStore {
     for (const digest of large) if (!this.has(digest)) await this.#large.remove(digest);
   }
 
-  forgetPartials(): Promise<number> {
-    return this.#large.forgetPartials(Date.now(), (digest) => this.has(digest));
+  removeStalePartials(): Promise<number> {
+    return this.#large.removeStalePartials(Date.now(), (digest) => this.has(digest));
   }
 
   async compact(): Promise<number> {
-    const freed = await this.forgetPartials();
+    const freed = await this.removeStalePartials();
     const deps = { store: this, state: this.#state, index: this.#index, packs: this.#packs };
     return freed + (await new PackCompaction(deps).run());
   }

@@ -7,7 +7,7 @@ import { BlobError } from "../ports/index.ts";
 
 const chunkBytes = limits.blobChunkBytes;
 /** Bytes that are written or read at once. */
-export const stretchBytes: number = 4 * chunkBytes;
+export const ioBytes: number = 4 * chunkBytes;
 /** Length of a checksum, in bytes. */
 export const checksumBytes = 4;
 
@@ -23,7 +23,7 @@ export interface BlobFile {
 }
 
 /** Computes the SHA-256 of a blob and the CRC-32 of each of its chunks incrementally. */
-export class Sums {
+export class BlobHasher {
   readonly #sha256 = createHash("sha256");
   /** Bound: one number per chunk of a blob that is being received. */
   readonly #chunks: number[] = [];
@@ -53,7 +53,7 @@ export class Sums {
   }
 
   /** Returns the content of the checksum file: the checksums of all chunks, followed by a checksum over them. */
-  outboard(): Buffer {
+  checksumFile(): Buffer {
     if (this.#filled > 0) this.#finishChunk();
     const bytes = Buffer.alloc(checksumBytes * (this.#chunks.length + 1));
     for (const [i, checksum] of this.#chunks.entries())
@@ -65,10 +65,10 @@ export class Sums {
 }
 
 /** Reads the first `length` bytes of a file into a new {@link BlobHasher}. */
-export async function sumsOfPrefix(handle: BlobFile, length: number): Promise<Sums> {
-  const hasher = new Sums();
-  const buffer = Buffer.allocUnsafe(Math.min(stretchBytes, length));
-  for (let offset = 0; offset < length; offset += stretchBytes) {
+export async function hashPrefix(handle: BlobFile, length: number): Promise<BlobHasher> {
+  const hasher = new BlobHasher();
+  const buffer = Buffer.allocUnsafe(Math.min(ioBytes, length));
+  for (let offset = 0; offset < length; offset += ioBytes) {
     const { bytesRead } = await handle.read(
       buffer,
       0,
@@ -81,7 +81,7 @@ export async function sumsOfPrefix(handle: BlobFile, length: number): Promise<Su
 }
 
 /** Whether `bytes` match the checksums of the chunks from number `first` on. */
-export function areRight(bytes: Buffer, checksums: Buffer, first: number): boolean {
+export function matchChecksums(bytes: Buffer, checksums: Buffer, first: number): boolean {
   for (let i = 0; i * chunkBytes < bytes.length; i++) {
     const checksum = crc32(bytes.subarray(i * chunkBytes, (i + 1) * chunkBytes));
     if (checksum !== checksums.readUInt32BE(checksumBytes * (first + i))) return false;
@@ -93,10 +93,10 @@ export function areRight(bytes: Buffer, checksums: Buffer, first: number): boole
  * Writes the checksum file of a large blob and syncs it, but not its directory. An earlier file may be in use
  * meanwhile.
  */
-export async function writeOutboard(path: string, hasher: Sums): Promise<void> {
+export async function writeChecksumFile(path: string, hasher: BlobHasher): Promise<void> {
   const handle = await open(`${path}.new`, "w", 0o600);
   try {
-    await handle.writeFile(hasher.outboard());
+    await handle.writeFile(hasher.checksumFile());
     await handle.sync();
   } finally {
     await handle.close();
@@ -105,7 +105,11 @@ export async function writeOutboard(path: string, hasher: Sums): Promise<void> {
 }
 
 /** Reads the checksum file of a large blob of `size` bytes. Throws BLOB_CORRUPT. */
-export async function readOutboard(digest: Digest, path: string, size: number): Promise<Buffer> {
+export async function readChecksumFile(
+  digest: Digest,
+  path: string,
+  size: number,
+): Promise<Buffer> {
   const handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW);
   try {
     const content = await handle.readFile();

@@ -3,7 +3,7 @@ import { rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { syncDirectory } from "../files/index.ts";
 import { type Bucket, BucketError, rebuildWarning } from "../ports/index.ts";
-import { isColdName } from "./blob-places.ts";
+import { isBlobObjectName } from "./blob-places.ts";
 
 /** Name of the object that identifies the owner of all other objects, and of the local file that records the claim. */
 const ownerName = "owner";
@@ -116,7 +116,7 @@ export class ClaimedBucket implements Bucket {
     const { isEmpty } = this.#uploaded;
     if (isEmpty && !existsSync(claimPath(this.#directory))) return false;
     for await (const { name, bytes } of this.#bucket.list())
-      if (isEmpty ? isColdName(name) : this.#uploaded.sizeOf(name) === bytes) return false;
+      if (isEmpty ? isBlobObjectName(name) : this.#uploaded.sizeOf(name) === bytes) return false;
     return true;
   }
 

@@ -2,7 +2,7 @@ import { constants } from "node:fs";
 import { open, stat, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import { BoundedMap } from "../../core/base/index.ts";
-import { writeWhole } from "../files/index.ts";
+import { writeFully } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
 import type { ColdIndex } from "./cold-index.ts";
 
@@ -56,7 +56,7 @@ export class ColdCache {
   }
 
   /** Counts the local bytes of a file that was just uploaded. */
-  count(bytes: number): void {
+  addLocalBytes(bytes: number): void {
     this.#localBytes += bytes;
   }
 
@@ -68,17 +68,17 @@ export class ColdCache {
    * Restores a whole file. Returns false if the bucket does not have it, it was removed, or the store is closing. Throws
    * BucketError.
    */
-  async bringAll(name: string, size: number): Promise<boolean> {
+  async restoreAll(name: string, size: number): Promise<boolean> {
     for (let offset = 0; offset < size; offset += restoreUnitBytes) {
       if (this.#deps.signal.aborted) return false;
       const end = Math.min(size, offset + restoreUnitBytes);
-      if (!(await this.bring(name, { start: offset, end }))) return false;
+      if (!(await this.restore(name, { start: offset, end }))) return false;
     }
     return true;
   }
 
   /** Creates a missing file as a hole, if the bucket has its content. Returns whether the bucket has it. */
-  async dig(name: string): Promise<boolean> {
+  async createHole(name: string): Promise<boolean> {
     const size = this.#deps.index.sizeOf(name);
     if (size !== undefined) await extendFile(this.#path(name), size);
     return size !== undefined;
@@ -88,7 +88,7 @@ export class ColdCache {
    * Restores bytes `start` to `end` of a file on the disk, and some adjacent ones. Returns false if the bucket does not
    * have the file. Throws BucketError if it is unreachable.
    */
-  async bring(
+  async restore(
     name: string,
     { start, end }: { readonly start: number; readonly end: number },
   ): Promise<boolean> {
@@ -126,10 +126,10 @@ export class ColdCache {
     // The file counts as used from now on, so that it is not evicted before the bytes are read.
     this.#touch(name);
     if (this.#evicting?.name === name) await this.#evicting.done;
-    if (!(await this.dig(name))) return false;
+    if (!(await this.createHole(name))) return false;
     const file = await open(this.#path(name), "r+");
     try {
-      await writeWhole(file, [bytes], from);
+      await writeFully(file, [bytes], from);
     } finally {
       await file.close();
     }
@@ -160,14 +160,14 @@ export class ColdCache {
    * Evicts files until the cache fits its limit. Calls are serialised, since concurrent ones would count the same bytes
    * twice.
    */
-  giveRoom(): Promise<void> {
+  evict(): Promise<void> {
     this.#eviction = this.#eviction.catch(() => undefined).then(() => this.#evictUnused());
     return this.#eviction;
   }
 
   /** Replaces files that were not used recently by holes, until the others fit the cache. */
   async #evictUnused(): Promise<void> {
-    for (const [name, size] of this.#deps.index.round(this.#clockHand)) {
+    for (const [name, size] of this.#deps.index.entriesWrapping(this.#clockHand)) {
       if (!this.isFull || this.#deps.signal.aborted) return;
       this.#clockHand = name;
       if (size !== undefined && !this.#isInUse(name)) await this.#evictFile(name, size);

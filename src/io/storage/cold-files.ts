@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff } from "../../core/base/index.ts";
 import { syncDirectory } from "../files/index.ts";
 import { type BlobsReport, BucketError, type StateStore } from "../ports/index.ts";
-import { isColdName, packName, packNumber } from "./blob-places.ts";
+import { isBlobObjectName, packName, packNumber } from "./blob-places.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdCache, extendFile } from "./cold-cache.ts";
 import { ColdIndex } from "./cold-index.ts";
@@ -17,12 +17,12 @@ const passDelay = { firstMs: 500, maxMs: 60_000 };
 const fullCacheDelayMs = 5000;
 
 /** The immutable files of a blob store. */
-export interface FinishedFiles {
+export interface ImmutableFiles {
   names(): AsyncIterable<string>;
   /** Reads a whole file. Returns false if it is damaged. */
-  isSound(name: string): Promise<boolean>;
+  isIntact(name: string): Promise<boolean>;
   /** Whether the local disk has a complete and intact copy of a file. */
-  isHere(name: string, size: number): Promise<boolean>;
+  isIntactLocally(name: string, size: number): Promise<boolean>;
   /** Whether every blob in a file can be read. The store drops the unreadable ones from its index. */
   hasAllBlobs(name: string, size: number): Promise<boolean>;
 }
@@ -86,13 +86,13 @@ export class ColdFiles {
   async recover(): Promise<void> {
     let packs = 0;
     for await (const { name, bytes } of this.#bucket.list()) {
-      if (!isColdName(name)) continue;
+      if (!isBlobObjectName(name)) continue;
       const isPack = name.startsWith("packs/");
       if (isPack) packs = Math.max(packs, 1 + packNumber(name));
       // A longer local file was appended to after it was uploaded.
       if ((await extendFile(this.#path(name), bytes)) > bytes) continue;
       this.#index.set(name, bytes);
-      if (isPack && !(await this.cache.bringAll(name, bytes)))
+      if (isPack && !(await this.cache.restoreAll(name, bytes)))
         throw new BucketError(this.#bucket.where, `${name} could not be restored completely`);
     }
     // Packs without a live blob were deleted from the bucket, but their numbers stay in use.
@@ -105,7 +105,7 @@ export class ColdFiles {
     this.#index.set(last, undefined);
   }
 
-  start(files: FinishedFiles): void {
+  start(files: ImmutableFiles): void {
     this.#running = this.#run(files);
   }
 
@@ -123,7 +123,7 @@ export class ColdFiles {
 
   set target(target: BlobsReport["in"]) {
     this.#index.target = target;
-    this.added();
+    this.notifyWork();
   }
 
   report(): BlobsReport {
@@ -149,29 +149,29 @@ export class ColdFiles {
   // ── notifications from the blob store ──
 
   /** Reports that a file became immutable, or that there is other work to do. */
-  added(): void {
+  notifyWork(): void {
     this.#hasWork = true;
     this.#wake();
   }
 
   /** Reports that a file was removed. It is deleted from the bucket as soon as that is reachable. */
-  forget(name: string): void {
+  scheduleDeletion(name: string): void {
     if (this.#index.sizeOf(name) === undefined) return;
     this.#index.set(name, "remove");
-    this.added();
+    this.notifyWork();
   }
 
   /**
    * Reports that a file could not be read. Its object may be the damaged copy, so the next upload replaces it. It may
    * also be the last intact copy, so it is not deleted.
    */
-  distrust(name: string): void {
+  markSuspect(name: string): void {
     if (this.#index.sizeOf(name) !== undefined) this.#index.set(name, undefined);
   }
 
   // ── moving files ──
 
-  async #run(files: FinishedFiles): Promise<void> {
+  async #run(files: ImmutableFiles): Promise<void> {
     await this.cache.measure();
     const backoff = new Backoff(passDelay);
     // The first delay is for successful passes, so a failure starts with the second.
@@ -211,7 +211,7 @@ export class ColdFiles {
     await pause.catch(() => undefined);
   }
 
-  async #offload(files: FinishedFiles): Promise<void> {
+  async #offload(files: ImmutableFiles): Promise<void> {
     // Deletions come first, because a bucket at its quota accepts no uploads.
     await this.#deleteRemoved();
     // Earlier releases did not claim the bucket. No file may be evicted while this could be the wrong bucket.
@@ -225,7 +225,7 @@ export class ColdFiles {
         throw error;
       }
     }
-    await this.cache.giveRoom();
+    await this.cache.evict();
   }
 
   /**
@@ -236,7 +236,7 @@ export class ColdFiles {
     const previousError = this.#deleteError;
     this.#deleteError = undefined;
     try {
-      for (const [name, size] of this.#index.round(this.#deleteCursor)) {
+      for (const [name, size] of this.#index.entriesWrapping(this.#deleteCursor)) {
         if (this.#stop.signal.aborted) return;
         if (size !== undefined) continue;
         this.#deleteCursor = name;
@@ -249,7 +249,7 @@ export class ColdFiles {
     }
   }
 
-  async #uploadAll(files: FinishedFiles): Promise<void> {
+  async #uploadAll(files: ImmutableFiles): Promise<void> {
     this.#remaining = 0;
     for await (const name of files.names())
       if (this.#index.sizeOf(name) === undefined) this.#remaining++;
@@ -263,10 +263,10 @@ export class ColdFiles {
         if (this.#stop.signal.aborted) return;
         if (this.#index.sizeOf(entry.value) !== undefined) continue;
         // Expanding a recipe (delta) may fail for lack of disk space until other files have been evicted.
-        const isIntact = await files.isSound(entry.value).catch(recordFailure);
+        const isIntact = await files.isIntact(entry.value).catch(recordFailure);
         if (isIntact === true) await this.#upload(entry.value);
         this.#remaining = Math.max(0, this.#remaining - 1);
-        await this.cache.giveRoom();
+        await this.cache.evict();
       }
     };
     const results = await Promise.allSettled(Array.from({ length: uploadConcurrency }, worker));
@@ -279,10 +279,10 @@ export class ColdFiles {
     if (stats === undefined) return;
     await this.#bucket.put(name, { path: this.#path(name), bytes: stats.size });
     this.#index.set(name, stats.size);
-    this.cache.count(stats.size);
+    this.cache.addLocalBytes(stats.size);
     // The file may have been removed during the upload.
     const stillExists = (await stat(this.#path(name)).catch(() => undefined))?.size === stats.size;
-    if (!stillExists) this.forget(name);
+    if (!stillExists) this.scheduleDeletion(name);
   }
 
   async #deleteObject(name: string): Promise<void> {
@@ -292,7 +292,7 @@ export class ColdFiles {
     if (this.#index.sizeOf(name) === undefined) this.#index.set(name, undefined);
   }
 
-  async #migrateToDisk(files: FinishedFiles): Promise<void> {
+  async #migrateToDisk(files: ImmutableFiles): Promise<void> {
     const names = [...this.#index.entries()].filter(([, size]) => size !== undefined);
     this.#remaining = names.length;
     for (const [name, size = 0] of names) {
@@ -313,19 +313,19 @@ export class ColdFiles {
   }
 
   /** A file is deleted from the bucket only once it is intact on the disk. An intact local file is not downloaded. */
-  async #restoreToDisk(files: FinishedFiles, name: string, size: number): Promise<void> {
-    if (!(await files.isHere(name, size))) {
-      await this.cache.bringAll(name, size);
+  async #restoreToDisk(files: ImmutableFiles, name: string, size: number): Promise<void> {
+    if (!(await files.isIntactLocally(name, size))) {
+      await this.cache.restoreAll(name, size);
       if (this.#stop.signal.aborted) return;
       const isComplete = await files.hasAllBlobs(name, size);
-      if (this.#index.isLeaving(name)) return;
+      if (this.#index.isPendingDeletion(name)) return;
       if (!isComplete) {
         this.#lost.add(name);
-        return this.distrust(name);
+        return this.markSuspect(name);
       }
     }
     await syncFile(this.#path(name));
-    this.forget(name);
+    this.scheduleDeletion(name);
   }
 }
 

@@ -44,7 +44,7 @@ export class ColdIndex {
   }
 
   /** Whether a file is to be removed from the bucket. */
-  isLeaving(name: string): boolean {
+  isPendingDeletion(name: string): boolean {
     return this.#state.get(`${space.start}${name}`)?.length === 0;
   }
 
@@ -68,7 +68,7 @@ export class ColdIndex {
   }
 
   /** Yields all entries, beginning after `after` and wrapping around. Some may appear twice. */
-  *round(after: string | undefined): Generator<ColdEntry> {
+  *entriesWrapping(after: string | undefined): Generator<ColdEntry> {
     yield* this.entries(after);
     if (after !== undefined) yield* this.entries();
   }

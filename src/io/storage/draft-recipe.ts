@@ -1,17 +1,17 @@
 import { link, open, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { Digest } from "../../core/base/index.ts";
-import { syncDirectory, writeWhole } from "../files/index.ts";
+import { syncDirectory, writeFully } from "../files/index.ts";
 import { BlobError, type Splice } from "../ports/index.ts";
-import { type BlobFile, type Sums, stretchBytes, sumsOfPrefix } from "./checksums.ts";
+import { type BlobFile, type BlobHasher, hashPrefix, ioBytes } from "./checksums.ts";
 import {
   type Extent,
   encodeExtents,
-  lengthOf,
   RecipeFile,
   recipeFiles,
-  sliceOf,
+  sliceExtents,
   splicedExtents,
+  totalExtentLength,
 } from "./recipe.ts";
 
 interface DraftOptions {
@@ -64,12 +64,12 @@ export class DraftRecipe {
    * Writes the recipe. Returns the hashes of the blob as it reads back, which detects any change to the base in the
    * meantime; `undefined` if `middle` ends early. Throws BLOB_CORRUPT if `middle` is too long.
    */
-  async write(middle: AsyncIterable<Uint8Array>): Promise<Sums | undefined> {
+  async write(middle: AsyncIterable<Uint8Array>): Promise<BlobHasher | undefined> {
     const { digest, size, splice, path } = this.#options;
     const handle = await open(recipeFiles(path).recipe, "wx", 0o600);
     let offset = 0;
     const append = async (piece: Uint8Array): Promise<void> => {
-      await writeWhole(handle, [piece], offset);
+      await writeFully(handle, [piece], offset);
       offset += piece.length;
     };
     try {
@@ -86,7 +86,7 @@ export class DraftRecipe {
           );
       }
       if (offset < end) return undefined;
-      const previousSize = lengthOf(this.#previousExtents);
+      const previousSize = totalExtentLength(this.#previousExtents);
       for await (const piece of this.#previousLiteralBytes(
         previousSize - splice.suffix,
         previousSize,
@@ -97,14 +97,14 @@ export class DraftRecipe {
       await handle.close();
     }
     const file = await RecipeFile.open(digest, path);
-    return sumsOfPrefix(file, size).finally(() => file.close());
+    return hashPrefix(file, size).finally(() => file.close());
   }
 
   /** Yields the bytes of the earlier blob between `start` and `end` that are not in its base. */
   async *#previousLiteralBytes(start: number, end: number): AsyncGenerator<Uint8Array> {
-    for (const { at, length, baseAt } of sliceOf(this.#previousExtents, start, end))
-      for (let done = 0; baseAt === undefined && done < length; done += stretchBytes) {
-        const buffer = Buffer.alloc(Math.min(stretchBytes, length - done));
+    for (const { at, length, baseAt } of sliceExtents(this.#previousExtents, start, end))
+      for (let done = 0; baseAt === undefined && done < length; done += ioBytes) {
+        const buffer = Buffer.alloc(Math.min(ioBytes, length - done));
         await this.#options.before.file.read(buffer, 0, buffer.length, at + done);
         yield buffer;
       }

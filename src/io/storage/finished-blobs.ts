@@ -2,8 +2,8 @@ import { bigEndian, type Digest, isDigest, readBigEndian } from "../../core/base
 import { BlobError, type BlobStore, type StateStore, StorageError } from "../ports/index.ts";
 import { BlobIndex } from "./blob-index.ts";
 import { packName, packNumber } from "./blob-places.ts";
-import type { FinishedFiles } from "./cold-files.ts";
-import { type LargeFiles, largeName, unlessLoss } from "./large-files.ts";
+import type { ImmutableFiles } from "./cold-files.ts";
+import { ignoreDataLoss, type LargeFiles, largeName } from "./large-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
 
@@ -11,14 +11,14 @@ import { headBytes } from "./record-reader.ts";
 export const packedUntil = "packed";
 
 /** Returns the {@link packedUntil} entry for the current end of the packs. */
-export function markOf({ end }: FileRecordLog): [string, Uint8Array] {
+export function packEndMark({ end }: FileRecordLog): [string, Uint8Array] {
   return [packedUntil, Buffer.concat([bigEndian(end.segment, 4), bigEndian(end.offset, 6)])];
 }
 
-type Store = BlobStore & { writeOut(digest: Digest): Promise<void> };
+type Store = BlobStore & { expandRecipe(digest: Digest): Promise<void> };
 
 /** The immutable files of a blob store: full packs, and large blobs. */
-export class FinishedBlobs implements FinishedFiles {
+export class ImmutableBlobFiles implements ImmutableFiles {
   readonly #store: Store;
   readonly #packs: FileRecordLog;
   readonly #large: LargeFiles;
@@ -51,14 +51,16 @@ export class FinishedBlobs implements FinishedFiles {
       if (kind === "large") yield largeName(digest);
   }
 
-  async isHere(name: string, size: number): Promise<boolean> {
+  async isIntactLocally(name: string, size: number): Promise<boolean> {
     const digest = digestInName(name);
     if (digest !== undefined) return this.#large.verify(digest);
     const [segment, reader] = [packNumber(name), this.#packs.reader()];
     for (let offset = 0; offset < size; ) {
       const record = await reader
         .read({ segment, offset })
-        .catch((error: unknown) => (error instanceof StorageError ? undefined : unlessLoss(error)));
+        .catch((error: unknown) =>
+          error instanceof StorageError ? undefined : ignoreDataLoss(error),
+        );
       if (record === undefined) return false;
       offset += headBytes + record.bytes.length;
     }
@@ -66,8 +68,8 @@ export class FinishedBlobs implements FinishedFiles {
   }
 
   async hasAllBlobs(name: string, size: number): Promise<boolean> {
-    if (digestInName(name) !== undefined) return this.isSound(name);
-    if (await this.isHere(name, size)) return true;
+    if (digestInName(name) !== undefined) return this.isIntact(name);
+    if (await this.isIntactLocally(name, size)) return true;
     let areAllReadable = true;
     for await (const [digest, location] of this.#index.entries())
       if (location.kind === "packed" && location.position.segment === packNumber(name))
@@ -79,10 +81,10 @@ export class FinishedBlobs implements FinishedFiles {
    * Verifies a large blob, and expands it if it is a recipe (delta). Packs need no check, since each record has a
    * checksum.
    */
-  async isSound(name: string): Promise<boolean> {
+  async isIntact(name: string): Promise<boolean> {
     const digest = digestInName(name);
     if (digest === undefined) return true;
-    await this.#store.writeOut(digest);
+    await this.#store.expandRecipe(digest);
     return this.#isReadable(digest);
   }
 

@@ -3,13 +3,13 @@ import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 
 import { basename, join } from "node:path";
 import { LRUCache } from "lru-cache";
 import { type Digest, isDigest } from "../../core/base/index.ts";
-import { writeWhole } from "../files/index.ts";
+import { writeFully } from "../files/index.ts";
 import { BlobError, type PartialBlob, type Splice, StorageError } from "../ports/index.ts";
-import { type Sums, sumsOfPrefix, writeOutboard } from "./checksums.ts";
+import { type BlobHasher, hashPrefix, writeChecksumFile } from "./checksums.ts";
 import type { ColdFiles } from "./cold-files.ts";
 import { DraftRecipe, removeRecipe } from "./draft-recipe.ts";
-import { LargeFiles, largeName, unlessLoss } from "./large-files.ts";
-import { apart, writeAll, writeErrorOf } from "./receiving.ts";
+import { ignoreDataLoss, LargeFiles, largeName } from "./large-files.ts";
+import { tagSourceErrors, toWriteError, writeReceived } from "./receiving.ts";
 import { Uploads } from "./uploads.ts";
 
 /** Disk space in bytes that expanding a recipe (delta) must leave free for the write-ahead log and the state. */
@@ -27,7 +27,7 @@ export interface IndexEntry {
 }
 
 interface ReceivedBlob {
-  readonly sums: Sums;
+  readonly sums: BlobHasher;
   readonly index: IndexEntry;
   /** Gives the content its final name. */
   readonly commit: () => Promise<void>;
@@ -90,7 +90,7 @@ export class LargeBlobs {
   }
 
   /** Removes partial files that were abandoned, or whose blob is stored. Returns the bytes freed. */
-  async forgetPartials(nowMs: number, isStored: (digest: Digest) => boolean): Promise<number> {
+  async removeStalePartials(nowMs: number, isStored: (digest: Digest) => boolean): Promise<number> {
     let bytes = 0;
     for (const name of await readdir(join(this.#directory, "partial"))) {
       const path = join(this.#directory, "partial", name);
@@ -125,7 +125,7 @@ export class LargeBlobs {
     try {
       return await receive(incoming);
     } catch (error) {
-      throw writeErrorOf(digest, error);
+      throw toWriteError(digest, error);
     } finally {
       this.#uploads.end(path);
     }
@@ -160,7 +160,7 @@ export class LargeBlobs {
     { draft, index }: { readonly draft: DraftRecipe; readonly index: IndexEntry },
     middle: AsyncIterable<Uint8Array>,
   ): Promise<boolean> {
-    const sums = await draft.write(apart(middle));
+    const sums = await draft.write(tagSourceErrors(middle));
     if (sums === undefined) return false;
     const commit = async (): Promise<void> => {
       // A damaged whole file of this blob would take precedence over the recipe.
@@ -174,11 +174,11 @@ export class LargeBlobs {
   }
 
   /** Expands a recipe into a whole file. Throws like `LargeFiles.stream`, and STORAGE_WRITE_FAILED. */
-  async writeOut(
+  async expandRecipe(
     blob: { readonly digest: Digest; readonly size: number },
     isRemoved: () => boolean,
   ): Promise<void> {
-    if ((await stat(this.files.path(blob.digest)).catch(unlessLoss)) !== undefined) return;
+    if ((await stat(this.files.path(blob.digest)).catch(ignoreDataLoss)) !== undefined) return;
     const recipe = await this.files.recipe(blob.digest);
     if (recipe === undefined) return;
     await recipe.close();
@@ -204,12 +204,12 @@ export class LargeBlobs {
       const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW;
       const handle = await open(this.#partialPath(blob), flags, 0o600);
       try {
-        await writeWhole(handle, pieces, blob.offset);
+        await writeFully(handle, pieces, blob.offset);
       } finally {
         await handle.close();
       }
     } catch (error) {
-      throw writeErrorOf(blob.digest, error);
+      throw toWriteError(blob.digest, error);
     }
   }
 
@@ -247,8 +247,8 @@ export class LargeBlobs {
         const message = `only ${storedBytes} bytes of blob ${digest} are stored, so the transfer cannot resume at byte ${offset}`;
         throw new BlobError("BLOB_MISSING", digest, message);
       }
-      const sums = await sumsOfPrefix(handle, offset);
-      const end = await writeAll(handle, { blob, sums }, content);
+      const sums = await hashPrefix(handle, offset);
+      const end = await writeReceived(handle, { blob, sums }, content);
       if (end < size) return false;
       await handle.truncate(size);
       const commit = (): Promise<void> => this.#commitFile(blob, handle);
@@ -274,7 +274,7 @@ export class LargeBlobs {
     const store = async (): Promise<void> => {
       // A file that is not in the index is damaged or incomplete, so it is replaced.
       if (index.isStored()) await discard();
-      else await writeOutboard(this.files.outboardPath(digest), sums).then(commit);
+      else await writeChecksumFile(this.files.checksumPath(digest), sums).then(commit);
       index.markStored();
     };
     const storing = store().finally(() => this.#completing.delete(digest));
@@ -288,16 +288,16 @@ export class LargeBlobs {
     await rename(this.#partialPath(blob), path);
     await this.files.syncNames();
     await removeRecipe(path);
-    this.#cold?.added();
+    this.#cold?.notifyWork();
   }
 
   /** Removes the files of a blob. Streams that have begun can still finish. */
   async remove(digest: Digest): Promise<void> {
     // The blob is being stored again.
     if (this.#completing.has(digest)) return;
-    this.#cold?.forget(largeName(digest));
+    this.#cold?.scheduleDeletion(largeName(digest));
     await removeRecipe(this.files.path(digest));
-    for (const path of [this.files.path(digest), this.files.outboardPath(digest)])
+    for (const path of [this.files.path(digest), this.files.checksumPath(digest)])
       await rm(path, { force: true });
   }
 }

@@ -5,17 +5,17 @@ import { type Digest, isDigest, limits } from "../../core/base/index.ts";
 import { syncDirectory } from "../files/index.ts";
 import { BlobError } from "../ports/index.ts";
 import {
-  areRight,
   type BlobFile,
+  BlobHasher,
   checksumBytes,
-  readOutboard,
-  Sums,
-  stretchBytes,
-  sumsOfPrefix,
-  writeOutboard,
+  hashPrefix,
+  ioBytes,
+  matchChecksums,
+  readChecksumFile,
+  writeChecksumFile,
 } from "./checksums.ts";
 import type { ColdCache } from "./cold-cache.ts";
-import { lengthOf, RecipeFile } from "./recipe.ts";
+import { RecipeFile, totalExtentLength } from "./recipe.ts";
 
 const chunkBytes = limits.blobChunkBytes;
 
@@ -38,7 +38,7 @@ export class LargeFiles {
     return join(this.#directory, largeName(digest));
   }
 
-  outboardPath(digest: Digest): string {
+  checksumPath(digest: Digest): string {
     return `${this.path(digest)}.chunks`;
   }
 
@@ -57,16 +57,16 @@ export class LargeFiles {
     const size = await this.size(digest);
     if (size === undefined) return false;
     const file = await this.open(digest);
-    const hasher = await sumsOfPrefix(file, size)
-      .catch(unlessLoss)
+    const hasher = await hashPrefix(file, size)
+      .catch(ignoreDataLoss)
       .finally(() => file.close());
     if (hasher?.digest() !== digest) return false;
-    await writeOutboard(this.outboardPath(digest), hasher);
+    await writeChecksumFile(this.checksumPath(digest), hasher);
     return true;
   }
 
   hasChecksums(digest: Digest): Promise<boolean> {
-    return stat(this.outboardPath(digest)).then(Boolean, unlessLoss).then(Boolean);
+    return stat(this.checksumPath(digest)).then(Boolean, ignoreDataLoss).then(Boolean);
   }
 
   syncNames(): Promise<void> {
@@ -75,17 +75,17 @@ export class LargeFiles {
 
   /** Returns a blob's size according to its files; `undefined` for a damaged recipe. */
   async size(digest: Digest): Promise<number | undefined> {
-    const recipe = await this.recipe(digest).catch(unlessLoss);
+    const recipe = await this.recipe(digest).catch(ignoreDataLoss);
     await recipe?.close();
-    if (recipe !== undefined) return lengthOf(recipe.extents);
-    return (await stat(this.path(digest)).catch(unlessLoss))?.size;
+    if (recipe !== undefined) return totalExtentLength(recipe.extents);
+    return (await stat(this.path(digest)).catch(ignoreDataLoss))?.size;
   }
 
   /** Opens the recipe of a blob, if it has one. Throws BLOB_CORRUPT. */
   recipe(digest: Digest): Promise<RecipeFile | undefined> {
     return RecipeFile.open(digest, this.path(digest)).catch((error: unknown) => {
       if (error instanceof BlobError) throw error;
-      return unlessLoss(error);
+      return ignoreDataLoss(error);
     });
   }
 
@@ -93,19 +93,19 @@ export class LargeFiles {
   async open(digest: Digest): Promise<BlobFile> {
     const openWholeFile = (): Promise<BlobFile> =>
       open(this.path(digest), constants.O_RDONLY | constants.O_NOFOLLOW);
-    const file = (await openWholeFile().catch(unlessLoss)) ?? (await this.recipe(digest));
+    const file = (await openWholeFile().catch(ignoreDataLoss)) ?? (await this.recipe(digest));
     if (file !== undefined) return file;
     // The bucket may have the file, or its recipe may have been expanded just now.
-    await this.#cold?.dig(largeName(digest));
+    await this.#cold?.createHole(largeName(digest));
     return openWholeFile();
   }
 
   /** Reads the checksum file of a blob. If the disk lost it, recomputes it from the copy in the bucket. */
   async #readChecksums(digest: Digest, size: number): Promise<Buffer> {
-    const path = this.outboardPath(digest);
-    const stored = await readOutboard(digest, path, size).catch((error: unknown) => {
+    const path = this.checksumPath(digest);
+    const stored = await readChecksumFile(digest, path, size).catch((error: unknown) => {
       if (this.#cold === undefined) throw error;
-      return unlessLoss(error);
+      return ignoreDataLoss(error);
     });
     if (stored !== undefined) return stored;
     const recomputing =
@@ -113,15 +113,15 @@ export class LargeFiles {
       this.#recomputeChecksums(digest).finally(() => this.#recomputing.delete(digest));
     this.#recomputing.set(digest, recomputing);
     await recomputing;
-    return readOutboard(digest, path, size);
+    return readChecksumFile(digest, path, size);
   }
 
   async #recomputeChecksums(digest: Digest): Promise<void> {
-    const hasher = new Sums();
+    const hasher = new BlobHasher();
     for await (const piece of this.#cold?.read(largeName(digest)) ?? []) hasher.update(piece);
     if (hasher.digest() !== digest)
       throw new BlobError("BLOB_CORRUPT", digest, `the bucket does not have blob ${digest}`);
-    await writeOutboard(this.outboardPath(digest), hasher);
+    await writeChecksumFile(this.checksumPath(digest), hasher);
   }
 
   /** Returns the checksums of the chunks. Throws like {@link stream}. */
@@ -149,7 +149,7 @@ export class LargeFiles {
     const path = this.path(digest);
     const stride =
       requestedBytes === 0
-        ? stretchBytes
+        ? ioBytes
         : Math.max(chunkBytes, requestedBytes - (requestedBytes % chunkBytes));
     const checksums = await this.#readChecksums(digest, size);
     let file = await this.open(digest);
@@ -165,7 +165,7 @@ export class LargeFiles {
         if (await readAndVerify()) return true;
       }
       const range = { start: from, end: to };
-      return (await this.#cold?.bring(largeName(digest), range)) === true && readAndVerify();
+      return (await this.#cold?.restore(largeName(digest), range)) === true && readAndVerify();
     };
     try {
       for (let offset = start - (start % chunkBytes); offset < end; offset += stride) {
@@ -177,7 +177,7 @@ export class LargeFiles {
         const buffer = allocate(length);
         const readAndVerify = async (): Promise<boolean> => {
           const { bytesRead } = await file.read(buffer, 0, length, offset);
-          return bytesRead === length && areRight(buffer, checksums, offset / chunkBytes);
+          return bytesRead === length && matchChecksums(buffer, checksums, offset / chunkBytes);
         };
         if (
           !(await readAndVerify()) &&
@@ -198,7 +198,7 @@ export function largeName(digest: Digest): string {
 }
 
 /** Returns an allocator that cycles through `count` buffers. With two, one can be filled while the other is in use. */
-export function roomsInTurn(count: 1 | 2): (bytes: number) => Buffer {
+export function rotatingBuffers(count: 1 | 2): (bytes: number) => Buffer {
   const buffers: Buffer[] = [];
   let index = 0;
   return (bytes) => {
@@ -213,7 +213,7 @@ export function roomsInTurn(count: 1 | 2): (bytes: number) => Buffer {
 }
 
 /** Returns `undefined` if the error proves that a file is missing or damaged. Rethrows any other error. */
-export function unlessLoss(error: unknown): undefined {
+export function ignoreDataLoss(error: unknown): undefined {
   const code = error instanceof Error && "code" in error ? error.code : undefined;
   if (code === "ENOENT" || code === "EIO" || code === "BLOB_CORRUPT") return undefined;
   throw error;

@@ -2,9 +2,9 @@ import { type Digest, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import type { BlobStore, StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
-import { type Place, packedType, packName } from "./blob-places.ts";
+import { type BlobLocation, packedType, packName } from "./blob-places.ts";
 import type { ColdFiles } from "./cold-files.ts";
-import { markOf, packedUntil } from "./finished-blobs.ts";
+import { packEndMark, packedUntil } from "./finished-blobs.ts";
 import type { FileRecordLog } from "./record-log.ts";
 
 /** A segment is sealed early only if it has reached 1/n of its full size. */
@@ -46,7 +46,7 @@ export class PackCompaction {
       const isBeforeMark = mark !== undefined && readBigEndian(mark.subarray(0, 4)) > segment;
       // A damaged blob cannot be moved. Its segment stays until a read notices the damage.
       if (!isBeforeMark || live.some((digest) => this.#segmentOf(digest) === segment)) continue;
-      this.#store.cold?.forget(packName(segment));
+      this.#store.cold?.scheduleDeletion(packName(segment));
       await this.#packs.empty(segment);
       freed += bytes - live.reduce((sum, digest) => sum + (this.#store.size(digest) ?? 0), 0);
     }
@@ -68,7 +68,7 @@ export class PackCompaction {
         live += location.size;
     if (live >= offset / 2) return;
     await this.#packs.seal();
-    const mark = markOf(this.#packs);
+    const mark = packEndMark(this.#packs);
     await this.#packs.sync();
     this.#index.set([], mark);
   }
@@ -94,7 +94,7 @@ export class PackCompaction {
   /** Copies small blobs to the end of the packs. */
   async #move(digests: readonly Digest[]): Promise<void> {
     for (let i = 0; i < digests.length; i += moveBatchSize) {
-      const locations: [Digest, Place][] = [];
+      const locations: [Digest, BlobLocation][] = [];
       for await (const { digest, bytes } of this.#store.readMany(
         digests.slice(i, i + moveBatchSize),
       )) {
@@ -103,7 +103,7 @@ export class PackCompaction {
         const position = this.#packs.append(packedType, bytes);
         locations.push([digest, { kind: "packed", position, size: bytes.length }]);
       }
-      const mark = markOf(this.#packs);
+      const mark = packEndMark(this.#packs);
       await this.#packs.sync();
       // A blob may have been removed during the sync.
       this.#index.set(

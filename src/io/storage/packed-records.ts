@@ -1,7 +1,7 @@
 import { limits } from "../../core/base/index.ts";
 import type { LogRecord } from "../ports/index.ts";
 import { packedType } from "./blob-places.ts";
-import { checksum, headBytes, readFully, type Segment } from "./record-reader.ts";
+import { checksum, headBytes, type LogSegment, readFully } from "./record-reader.ts";
 
 const recordBytesMax = headBytes + limits.packedBlobBytesMax;
 const windowBytes = 1 << 20;
@@ -12,7 +12,7 @@ const windowBytes = 1 << 20;
  * packed blobs do not depend on earlier ones.
  */
 export async function* packedRecords(
-  segment: Segment,
+  segment: LogSegment,
   start: number,
   end: number,
 ): AsyncGenerator<LogRecord> {

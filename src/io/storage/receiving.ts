@@ -1,31 +1,31 @@
 import type { FileHandle } from "node:fs/promises";
 import type { Digest } from "../../core/base/index.ts";
-import { writeWhole } from "../files/index.ts";
+import { writeFully } from "../files/index.ts";
 import { BlobError, type PartialBlob, StorageError } from "../ports/index.ts";
-import { type Sums, stretchBytes } from "./checksums.ts";
+import { type BlobHasher, ioBytes } from "./checksums.ts";
 
 /**
  * Writes the content in large blocks. Returns the offset of its end. If the source fails, it still writes what arrived.
  */
-export async function writeAll(
+export async function writeReceived(
   handle: FileHandle,
   target: {
     readonly blob: PartialBlob;
-    readonly sums: Sums;
+    readonly sums: BlobHasher;
   },
   content: AsyncIterable<Uint8Array>,
 ): Promise<number> {
   const { digest, size, offset } = target.blob;
-  const buffer = Buffer.allocUnsafe(Math.max(0, Math.min(stretchBytes, size - offset)));
+  const buffer = Buffer.allocUnsafe(Math.max(0, Math.min(ioBytes, size - offset)));
   let [position, buffered] = [offset, 0];
   const flush = async (): Promise<void> => {
     const block = buffer.subarray(0, buffered);
     buffered = 0;
     target.sums.update(block);
-    await writeWhole(handle, [block], position - block.length);
+    await writeFully(handle, [block], position - block.length);
   };
   try {
-    for await (const piece of apart(content)) {
+    for await (const piece of tagSourceErrors(content)) {
       if (position + piece.length > size) {
         const message = `the source sent more than the ${size} bytes of blob ${digest}`;
         throw new BlobError("BLOB_CORRUPT", digest, message);
@@ -52,7 +52,9 @@ export async function writeAll(
 class SourceError extends Error {}
 
 /** Passes the content on, and wraps its errors in {@link SourceError}. */
-export async function* apart(content: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+export async function* tagSourceErrors(
+  content: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
   try {
     yield* content;
   } catch (cause) {
@@ -61,7 +63,7 @@ export async function* apart(content: AsyncIterable<Uint8Array>): AsyncGenerator
 }
 
 /** Turns a disk error into STORAGE_WRITE_FAILED. Returns an error of the source unwrapped. */
-export function writeErrorOf(digest: Digest, error: unknown): unknown {
+export function toWriteError(digest: Digest, error: unknown): unknown {
   if (error instanceof SourceError) return error.cause;
   if (error instanceof BlobError || !isDiskError(error)) return error;
   const message = `cannot write blob ${digest}: ${String(error)}`;

@@ -21,11 +21,11 @@ export class RecentBlobs {
     return this.#blobs.get(digest);
   }
 
-  forget(digest: Digest): void {
+  delete(digest: Digest): void {
     this.#blobs.delete(digest);
   }
 
-  keep(digest: Digest, bytes: Uint8Array): void {
+  set(digest: Digest, bytes: Uint8Array): void {
     this.#blobs.set(digest, detachView(bytes));
   }
 }

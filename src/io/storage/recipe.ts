@@ -23,11 +23,11 @@ const middleBytesMax = 16 * 1024 * 1024;
 /** The bytes shared with the base must be at least this fraction of both the blob and the base. */
 const sharedFractionMin = 0.75;
 
-export const lengthOf = (extents: readonly Extent[]): number =>
+export const totalExtentLength = (extents: readonly Extent[]): number =>
   extents.reduce((sum, { length }) => sum + length, 0);
 
 /** Returns the extents of bytes `start` to `end` (exclusive), each with its offset `at` in the blob. */
-export function sliceOf(
+export function sliceExtents(
   extents: readonly Extent[],
   start: number,
   end: number,
@@ -58,13 +58,13 @@ export function splicedExtents(
   { prefix, suffix }: Pick<Splice, "prefix" | "suffix">,
   { size, baseBytes }: { readonly size: number; readonly baseBytes: number },
 ): readonly Extent[] | undefined {
-  const [previousSize, middle] = [lengthOf(previous), size - prefix - suffix];
+  const [previousSize, middle] = [totalExtentLength(previous), size - prefix - suffix];
   if (middle < 0 || middle > middleBytesMax || Math.max(prefix, suffix) > previousSize)
     return undefined;
   const spliced: Extent[] = [
-    ...sliceOf(previous, 0, prefix),
+    ...sliceExtents(previous, 0, prefix),
     { length: middle },
-    ...sliceOf(previous, previousSize - suffix, previousSize),
+    ...sliceExtents(previous, previousSize - suffix, previousSize),
   ];
   const extents: Extent[] = [];
   for (const { length, baseAt } of spliced) {
@@ -73,8 +73,8 @@ export function splicedExtents(
       extents.splice(-1, 1, { length: last.length + length });
     else if (length > 0) extents.push({ length, baseAt });
   }
-  assert(lengthOf(extents) === size, "a recipe has all bytes of its blob");
-  const shared = lengthOf(extents.filter(({ baseAt }) => baseAt !== undefined));
+  assert(totalExtentLength(extents) === size, "a recipe has all bytes of its blob");
+  const shared = totalExtentLength(extents.filter(({ baseAt }) => baseAt !== undefined));
   const isWorthwhile =
     shared >= sharedFractionMin * Math.max(size, baseBytes) && extents.length <= extentsMax;
   return isWorthwhile ? extents : undefined;
@@ -149,13 +149,16 @@ export class RecipeFile implements BlobFile {
     length: number,
     position: number,
   ): Promise<{ readonly bytesRead: number }> {
-    const literalsBefore = sliceOf(this.extents, 0, position).filter(
+    const literalsBefore = sliceExtents(this.extents, 0, position).filter(
       (extent) => extent.baseAt === undefined,
     );
     let literalOffset =
-      headerBytes + this.extents.length * extentBytes + crcBytes + lengthOf(literalsBefore);
+      headerBytes +
+      this.extents.length * extentBytes +
+      crcBytes +
+      totalExtentLength(literalsBefore);
     let bytesRead = 0;
-    for (const extent of sliceOf(this.extents, position, position + length)) {
+    for (const extent of sliceExtents(this.extents, position, position + length)) {
       const file = extent.baseAt === undefined ? this.#recipe : this.#base;
       const result = await file.read(
         buffer,

@@ -1,7 +1,7 @@
 import { constants } from "node:fs";
 import { join } from "node:path";
 import { assert, limits } from "../../core/base/index.ts";
-import { nodeFiles, writeWhole } from "../files/index.ts";
+import { nodeFiles, writeFully } from "../files/index.ts";
 import {
   type FileSystem,
   type LogRecord,
@@ -10,13 +10,13 @@ import {
   StorageError,
 } from "../ports/index.ts";
 import {
-  checked,
   checksum,
-  corrupt,
   headBytes,
+  type LogSegment,
+  logCorruptError,
   RecordReader,
   readFully,
-  type Segment,
+  verifyRecord,
 } from "./record-reader.ts";
 
 const recordBytesMax = 2 ** 31 - 1;
@@ -40,7 +40,7 @@ export interface RecordLogOptions {
   readonly segmentBytes?: number;
   readonly files?: FileSystem;
   /** Yields the records of a segment between two offsets. By default it throws at a damaged one. */
-  readonly recordsOf?: typeof scanSegment;
+  readonly scanRecords?: typeof scanSegment;
 }
 
 /** Opens a log, or creates it. Throws STORAGE_LOG_CORRUPT, which names file and offset. */
@@ -50,7 +50,7 @@ export async function openRecordLog(options: RecordLogOptions): Promise<FileReco
   const names = (await files.readdir(options.directory))
     .filter((name) => /^[0-9a-f]{8}\.log$/.test(name))
     .sort();
-  const segments: Segment[] = [];
+  const segments: LogSegment[] = [];
   const log = new FileRecordLog(options, segments);
   try {
     for (const name of names) {
@@ -77,7 +77,7 @@ export class FileRecordLog implements RecordLog {
   readonly #options: RecordLogOptions;
   readonly #files: FileSystem;
   /** Bound: one open file per `segmentBytesMax` on disk (4096 per terabyte). */
-  readonly #segments: Segment[];
+  readonly #segments: LogSegment[];
   /** End of the last segment, with the buffered records. */
   #offset = 0;
   /** Bound: what one loop iteration, or concurrent uploads (4 MiB each), append before the next sync. */
@@ -87,12 +87,12 @@ export class FileRecordLog implements RecordLog {
   /** Bytes in the buffer. */
   #buffered = 0;
   /** The next segment, created and not used yet. */
-  #next: Segment | undefined;
+  #next: LogSegment | undefined;
   #isSealRequested = false;
   #syncing: Promise<void> = Promise.resolve();
   #failure: StorageError | undefined;
 
-  constructor(options: RecordLogOptions, segments: Segment[]) {
+  constructor(options: RecordLogOptions, segments: LogSegment[]) {
     this.#options = options;
     this.#files = options.files ?? nodeFiles;
     this.#segments = segments;
@@ -113,7 +113,7 @@ export class FileRecordLog implements RecordLog {
     const { durable } = this.#options;
     const from = durable.segment === last.number ? durable.offset : 0;
     const size = (await last.handle.stat()).size;
-    if (size < from) throw corrupt(last.path, size, "the file is shorter than it once was");
+    if (size < from) throw logCorruptError(last.path, size, "the file is shorter than it once was");
     this.#offset = size;
     let end = from;
     try {
@@ -141,7 +141,7 @@ export class FileRecordLog implements RecordLog {
     const hasDurableSegment =
       durable.segment < this.#segments.length || (durable.segment === 0 && durable.offset === 0);
     if (hasDurableSegment) return;
-    throw corrupt(
+    throw logCorruptError(
       this.#options.directory,
       durable.offset,
       `segment ${segmentName(durable.segment)} is missing`,
@@ -181,7 +181,7 @@ export class FileRecordLog implements RecordLog {
     this.#buffered = 0;
     this.#bufferedFrom = offset + length;
     try {
-      const end = await writeWhole(last.handle, buffer, offset);
+      const end = await writeFully(last.handle, buffer, offset);
       assert(end === offset + length, "the log buffer does not change while it is written");
       await last.handle.datasync();
       if (this.#isFull) await this.#rotate();
@@ -246,14 +246,14 @@ export class FileRecordLog implements RecordLog {
   }
 
   async *scan(from: Position): AsyncGenerator<LogRecord> {
-    const { recordsOf = scanSegment } = this.#options;
+    const { scanRecords = scanSegment } = this.#options;
     for (const segment of this.#segments.slice(from.segment)) {
       const end =
         segment.number === this.#segments.length - 1
           ? this.#offset
           : (await segment.handle.stat()).size;
       const start = segment.number === from.segment ? from.offset : 0;
-      yield* recordsOf(segment, start, end);
+      yield* scanRecords(segment, start, end);
     }
   }
 
@@ -266,7 +266,7 @@ export class FileRecordLog implements RecordLog {
     return Promise.all(sizes);
   }
 
-  async forget(before: Position): Promise<void> {
+  async dropBefore(before: Position): Promise<void> {
     for (const { segment, bytes } of await this.sealed())
       if (segment < before.segment && bytes > 0) await this.empty(segment);
   }
@@ -275,7 +275,7 @@ export class FileRecordLog implements RecordLog {
   async empty(segment: number): Promise<void> {
     const target = this.#segments[segment];
     if (target === undefined || segment >= this.#segments.length - 1)
-      throw corrupt(this.#options.directory, 0, `segment ${segment} is not sealed`);
+      throw logCorruptError(this.#options.directory, 0, `segment ${segment} is not sealed`);
     await target.handle.truncate(0);
   }
 
@@ -284,9 +284,10 @@ export class FileRecordLog implements RecordLog {
     await this.#next?.handle.close();
   }
 
-  #last(): Segment {
+  #last(): LogSegment {
     const last = this.#segments.at(-1);
-    if (last === undefined) throw corrupt(this.#options.directory, 0, "the log is not open");
+    if (last === undefined)
+      throw logCorruptError(this.#options.directory, 0, "the log is not open");
     return last;
   }
 
@@ -301,7 +302,7 @@ export class FileRecordLog implements RecordLog {
     this.#bufferedFrom = 0;
   }
 
-  async #createSegment(number: number): Promise<Segment> {
+  async #createSegment(number: number): Promise<LogSegment> {
     const path = join(this.#options.directory, segmentName(number));
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_TRUNC;
     const handle = await this.#files.open(path, flags);
@@ -317,24 +318,24 @@ export class FileRecordLog implements RecordLog {
  * Writes bytes again to ensure that they are durable. They may exist only in the page cache: the previous process may
  * have ended before it synced them, or after a failed sync, which leaves the pages marked as clean.
  */
-async function rewrite(segment: Segment, start: number, end: number): Promise<void> {
+async function rewrite(segment: LogSegment, start: number, end: number): Promise<void> {
   for (let offset = start; offset < end; offset += scanChunkBytes) {
     const chunk = Buffer.allocUnsafe(Math.min(scanChunkBytes, end - offset));
     await readFully(segment, chunk, offset);
-    await writeWhole(segment.handle, [chunk], offset);
+    await writeFully(segment.handle, [chunk], offset);
   }
   await segment.handle.datasync();
 }
 
 async function* scanSegment(
-  segment: Segment,
+  segment: LogSegment,
   start: number,
   end: number,
 ): AsyncGenerator<LogRecord> {
   let chunk: Buffer = Buffer.alloc(0);
   let chunkOffset = start;
   const readBytes = async (offset: number, length: number): Promise<Buffer> => {
-    if (offset + length > end) throw corrupt(segment.path, offset, "a record is cut short");
+    if (offset + length > end) throw logCorruptError(segment.path, offset, "a record is cut short");
     if (offset < chunkOffset || offset + length > chunkOffset + chunk.length) {
       chunk = Buffer.allocUnsafe(Math.min(Math.max(length, scanChunkBytes), end - offset));
       chunkOffset = offset;
@@ -346,9 +347,10 @@ async function* scanSegment(
   while (offset < end) {
     const head = Buffer.from(await readBytes(offset, headBytes));
     const length = head.readUInt32BE(0);
-    if (length > recordBytesMax) throw corrupt(segment.path, offset, "an impossible length");
+    if (length > recordBytesMax)
+      throw logCorruptError(segment.path, offset, "an impossible length");
     const bytes = await readBytes(offset + headBytes, length);
-    yield checked(segment, { head, bytes: Buffer.from(bytes), offset });
+    yield verifyRecord(segment, { head, bytes: Buffer.from(bytes), offset });
     offset += headBytes + length;
   }
 }

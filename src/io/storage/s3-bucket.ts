@@ -3,8 +3,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { S3mini, S3ServiceError } from "s3mini";
 import { Backoff, CodedError } from "../../core/base/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
-import { EndlessListingError, listObjects, type Page } from "./s3-listing.ts";
-import { isCompletion, type S3Keys, S3Requests } from "./s3-requests.ts";
+import { EndlessListingError, listObjects, type S3ListPage } from "./s3-listing.ts";
+import { isCompletion, type S3Credentials, S3Requests } from "./s3-requests.ts";
 
 /** Address of a bucket, and credentials for it. */
 interface S3Options {
@@ -15,7 +15,7 @@ interface S3Options {
   /** Prefix of all object names, so that several hosts can share a bucket. */
   readonly prefix: string;
   /** Returns the current credentials. Temporary ones change over time. */
-  readonly keys: () => Promise<S3Keys>;
+  readonly keys: () => Promise<S3Credentials>;
 }
 
 /** Longer files are uploaded in parts of this size, bytes. */
@@ -42,7 +42,7 @@ export function openS3Bucket(options: S3Options): Bucket {
   const client = createClient(options, send);
   const objectKey = (name: string): string => `${prefix}${name}`;
   const address = `${endpoint}/${bucket}`;
-  const fetchPage = (query: PageQuery): Promise<Page> => requestPage(options, send, query);
+  const fetchPage = (query: PageQuery): Promise<S3ListPage> => requestPage(options, send, query);
   return {
     where: address,
     close: () => requests.close(),
@@ -75,7 +75,7 @@ export function openS3Bucket(options: S3Options): Bucket {
         return bytes;
       }),
     list: async function* () {
-      const fetchListPage = (from: string | undefined): Promise<Page> =>
+      const fetchListPage = (from: string | undefined): Promise<S3ListPage> =>
         withRetries(requests, address, () => fetchPage({ prefix, count: pageSize, from }));
       for await (const { key, bytes } of listObjects(address, fetchListPage))
         yield { name: key.slice(prefix.length), bytes };
@@ -125,7 +125,7 @@ async function readRange(
 async function confirmMissing(
   key: string,
   address: string,
-  fetchPage: (query: PageQuery) => Promise<Page>,
+  fetchPage: (query: PageQuery) => Promise<S3ListPage>,
 ): Promise<void> {
   const first = await listObjects(address, (from) =>
     fetchPage({ prefix: key, count: 1, from }),
@@ -150,7 +150,7 @@ async function requestPage(
   options: S3Options,
   send: typeof fetch,
   query: PageQuery,
-): Promise<Page> {
+): Promise<S3ListPage> {
   let sent = 0;
   let interceptedToken: string | undefined;
   const client = createClient(options, async (input, init) => {

@@ -9,7 +9,7 @@ const emptyPagesMax = 1000;
 const repeatedPagesMax = 8;
 
 /** One response to a request for a listing. */
-export interface Page {
+export interface S3ListPage {
   readonly objects: readonly { readonly key: string; readonly bytes: number }[];
   /** `undefined` on the last page. */
   readonly nextToken: string | undefined;
@@ -28,11 +28,11 @@ export class EndlessListingError extends BucketError {
 /** Yields the objects of all pages. Throws {@link EndlessListingError}, and the errors of `fetchPage`. */
 export async function* listObjects(
   address: string,
-  fetchPage: (token: string | undefined) => Promise<Page>,
-): AsyncGenerator<Page["objects"][number], void> {
+  fetchPage: (token: string | undefined) => Promise<S3ListPage>,
+): AsyncGenerator<S3ListPage["objects"][number], void> {
   const progress = new ListingProgress();
   for (let token: string | undefined; ; ) {
-    const { objects, nextToken }: Page = await fetchPage(token);
+    const { objects, nextToken }: S3ListPage = await fetchPage(token);
     yield* objects;
     if (nextToken === undefined) return;
     const problem = progress.problemWith(objects.at(-1)?.key, nextToken);

@@ -3,7 +3,7 @@ import { AwsV4Signer } from "aws4fetch";
 import { CodedError } from "../../core/base/index.ts";
 
 /** Credentials of a bucket. Temporary ones have a session token. */
-export interface S3Keys {
+export interface S3Credentials {
   readonly accessKey: string;
   readonly secretKey: string;
   readonly sessionToken?: string | undefined;
@@ -28,11 +28,11 @@ const redirectsMax = 3;
 export class S3Requests {
   /** Bound: the requests of the last minutes. Each stays until its timeout, which grows with its content. */
   readonly #running = new Set<AbortController>();
-  readonly #keys: () => Promise<S3Keys>;
+  readonly #keys: () => Promise<S3Credentials>;
   readonly #region: string;
   isClosed = false;
 
-  constructor(keys: () => Promise<S3Keys>, region: string) {
+  constructor(keys: () => Promise<S3Credentials>, region: string) {
     this.#keys = keys;
     this.#region = region;
   }

@@ -2,7 +2,7 @@ import { createPrivateKey, sign } from "node:crypto";
 import type { PublicKey } from "../../core/base/index.ts";
 
 /** Key and certificate for TLS, in PEM. */
-export interface Certificate {
+export interface TlsCertificate {
   readonly key: string;
   readonly cert: string;
 }
@@ -45,10 +45,10 @@ function pem(label: string, bytes: Uint8Array): string {
  * Creates a self-signed Ed25519 certificate (RFC 5280) for a host's identity. Peers do not verify the certificate itself.
  * They compare its key with the one they expect, and the handshake proves that the host has the private key.
  */
-export function selfSigned(
+export function createSelfSigned(
   { publicKey, seed }: { readonly publicKey: PublicKey; readonly seed: Uint8Array },
   release: string,
-): Certificate {
+): TlsCertificate {
   const key = sequence(der(0x02, Buffer.from([0])), ed25519, der(0x04, der(0x04, seed)));
   const name = distinguishedName(`smalti ${publicKey.slice(0, 16)}`, `release ${release}`);
   const version = der(0xa0, der(0x02, Buffer.from([2])));

@@ -2,15 +2,15 @@ import type { KeyObject } from "node:crypto";
 import type { Socket } from "node:net";
 import { connect, createServer, type Server, type TLSSocket } from "node:tls";
 import {
-  Allowance,
   type Author,
   Backoff,
   CodedError,
-  type LinkName,
+  KeyedRateLimiter,
+  type LinkId,
   limits,
   type PublicKey,
 } from "../../core/base/index.ts";
-import { type Certificate, selfSigned } from "./certificate.ts";
+import { createSelfSigned, type TlsCertificate } from "./certificate.ts";
 import { FrameReader, framed } from "./frames.ts";
 import { Heartbeats, type Liveness, livenessTickMs, Probes } from "./liveness.ts";
 
@@ -45,7 +45,7 @@ const redialDelay = { firstMs: 100, maxMs: 1000 };
 /** Most unauthenticated connections at a time. */
 const unauthenticatedMax = 64;
 /** Rate limit for new links per peer. Each one costs a hello and a response with what the peer lacks. */
-const newLinkRate = { everyMs: 1000, atOnce: 8 };
+const newLinkRate = { everyMs: 1000, burst: 8 };
 /** The ALPN name with which both ends promise heartbeats. */
 const heartbeatProtocol = "smalti/1+heartbeat";
 const protocols = [heartbeatProtocol, "smalti/1"];
@@ -67,7 +67,7 @@ export async function openLinks(options: {
   /** The release of smalti that this host runs, for its peers. */
   readonly release: string;
 }): Promise<Links> {
-  const links = new Links(options, selfSigned(options.identity, options.release));
+  const links = new Links(options, createSelfSigned(options.identity, options.release));
   await links.open();
   return links;
 }
@@ -79,7 +79,7 @@ export class Links {
   /** Bound: the other writers; constant. */
   readonly #peers: readonly LinkPeer[];
   readonly #events: LinkEvents;
-  readonly #certificate: Certificate;
+  readonly #certificate: TlsCertificate;
   readonly #server: Server;
   /** Bound: one per writer; a newer link replaces it, and a lost one is removed. */
   readonly #links = new Map<Author, Link>();
@@ -87,7 +87,7 @@ export class Links {
   readonly #timers = new Map<Author, NodeJS.Timeout>();
   /** Bound: one per writer. */
   readonly #bannedUntil = new Map<Author, number>();
-  readonly #newLinkLimiter = new Allowance<Author>(newLinkRate);
+  readonly #newLinkLimiter = new KeyedRateLimiter<Author>(newLinkRate);
   /** Bound: one connection per dialled writer; removed when it closes. */
   readonly #connecting = new Set<TLSSocket>();
   /** Bound: `unauthenticatedMax` (64) sockets, each for `handshakeMs` (5 s); beyond that the oldest is destroyed. */
@@ -104,7 +104,7 @@ export class Links {
       readonly peers: readonly LinkPeer[];
       readonly events: LinkEvents;
     },
-    certificate: Certificate,
+    certificate: TlsCertificate,
   ) {
     this.#self = options.self;
     this.#listen = options.listen;
@@ -158,12 +158,12 @@ export class Links {
   }
 
   /** Sends a frame on a link, if it is still up. Drops the link if the peer reads too slowly. */
-  send({ peer, session }: LinkName, frame: Uint8Array): void {
+  send({ peer, session }: LinkId, frame: Uint8Array): void {
     const link = this.#links.get(peer);
     if (link?.session === session) this.#write(link, frame, framed(frame));
   }
 
-  broadcast(to: readonly LinkName[], frame: Uint8Array): void {
+  broadcast(to: readonly LinkId[], frame: Uint8Array): void {
     const parts = framed(frame);
     for (const { peer, session } of to) {
       const link = this.#links.get(peer);

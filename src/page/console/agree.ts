@@ -1,6 +1,6 @@
-import { answerOf } from "./answer.ts";
-import { el, find, say, tile } from "./dom.ts";
-import type { Host, Proof, Shape, View } from "./view.ts";
+import { summarise } from "./answer.ts";
+import { el, find, setText, tile } from "./dom.ts";
+import type { HostState, HostView, NetworkView, Proof } from "./view.ts";
 
 /** With at least this many hosts, tiles are small and have no labels. */
 const compactFrom = 25;
@@ -8,10 +8,10 @@ const compactFrom = 25;
 const visibleReasonsMax = 8;
 
 /** Shows the hosts as tiles, with the summary above and the reasons below. */
-export function showAgreement(view: View): void {
-  const summary = answerOf(view, Date.now());
-  say(find("#agree .answer"), summary.title);
-  say(find("#agree .text"), summary.text);
+export function showAgreement(view: NetworkView): void {
+  const summary = summarise(view, Date.now());
+  setText(find("#agree .answer"), summary.title);
+  setText(find("#agree .text"), summary.text);
   const next = find("#agree .next");
   next.replaceChildren(
     ...(summary.next === undefined ? [] : [el("b", {}, "Next: "), `${summary.next} `]),
@@ -22,12 +22,12 @@ export function showAgreement(view: View): void {
   const hosts = find("#agree .hosts");
   hosts.classList.toggle("many", isCompact);
   hosts.replaceChildren(...groups.flatMap((group) => group ?? []));
-  showReasons(view.hosts.filter(({ why: reason }) => reason !== ""));
+  showReasons(view.hosts.filter(({ reason }) => reason !== ""));
   document.title = `${summary.title} smalti`;
   showIcon(worstState(view.hosts));
 }
 
-function renderGroup({ hosts, trust }: View, isWriter: boolean): HTMLElement | undefined {
+function renderGroup({ hosts, trust }: NetworkView, isWriter: boolean): HTMLElement | undefined {
   const members = hosts.filter((host) => host.isWriter === isWriter);
   if (members.length === 0) return undefined;
   const label = isWriter ? `Writers, ${trust.network.quorum} needed` : "Readers";
@@ -40,7 +40,7 @@ function renderGroup({ hosts, trust }: View, isWriter: boolean): HTMLElement | u
   );
 }
 
-function renderTile({ name, url, is: state, word: label }: Host, isCompact: boolean): HTMLElement {
+function renderTile({ name, url, state, label }: HostView, isCompact: boolean): HTMLElement {
   if (isCompact)
     return el(
       "li",
@@ -52,14 +52,14 @@ function renderTile({ name, url, is: state, word: label }: Host, isCompact: bool
   return el("li", {}, tile(state), link, el("span", {}, label));
 }
 
-function tileWithTitle(state: Shape, name: string, label: string): HTMLElement {
+function tileWithTitle(state: HostState, name: string, label: string): HTMLElement {
   const element = tile(state);
   element.title = `${name} ${label}`;
   return element;
 }
 
 /** Shows the reasons, and keeps open the proofs that the user expanded. */
-function showReasons(hosts: readonly Host[]): void {
+function showReasons(hosts: readonly HostView[]): void {
   const list = find("#agree .why");
   const open = new Set(
     [...list.querySelectorAll<HTMLDetailsElement>("details[open]")].map(
@@ -70,12 +70,12 @@ function showReasons(hosts: readonly Host[]): void {
     el(
       "li",
       {},
-      tile(host.is),
+      tile(host.state),
       el(
         "div",
         {},
         el("b", {}, host.name),
-        ` ${host.why}`,
+        ` ${host.reason}`,
         host.proof && renderProof(host.proof, host.name, open.has(host.name)),
       ),
     ),
@@ -115,12 +115,12 @@ function renderProof({ kind, bytes, url }: Proof, name: string, isOpen: boolean)
   );
 }
 
-function worstState(hosts: readonly Host[]): Shape {
-  const order: readonly Shape[] = ["wrong", "silent", "late", "open"];
-  return order.find((state) => hosts.some((host) => host.is === state)) ?? "right";
+function worstState(hosts: readonly HostView[]): HostState {
+  const order: readonly HostState[] = ["wrong", "silent", "late", "open"];
+  return order.find((state) => hosts.some((host) => host.state === state)) ?? "right";
 }
 
-const icons: Readonly<Record<Shape, readonly [color: string, path: string]>> = {
+const icons: Readonly<Record<HostState, readonly [color: string, path: string]>> = {
   right: ["5f97e2", "M0 0h16v16H0z"],
   open: ["9aa5b6", "M0 0h16v16H0z"],
   late: ["d3a02f", "M0 0h16v16H0zM2 2v6h12V2z"],
@@ -129,7 +129,7 @@ const icons: Readonly<Record<Shape, readonly [color: string, path: string]>> = {
 };
 
 /** Shows the worst tile in the browser's tab. */
-function showIcon(state: Shape): void {
+function showIcon(state: HostState): void {
   const [color, path] = icons[state];
   const svg = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><path fill="#${color}" fill-rule="evenodd" d="${path}"/></svg>`;
   find<HTMLLinkElement>("link[rel=icon]").href = `data:image/svg+xml,${encodeURIComponent(svg)}`;

@@ -1,7 +1,7 @@
-import type { Host, View } from "./view.ts";
+import type { HostView, NetworkView } from "./view.ts";
 
 /** The console's summary of the network, and what to do next. */
-export interface Answer {
+export interface Summary {
   readonly title: string;
   readonly text: string;
   readonly next?: string;
@@ -14,12 +14,12 @@ const words = ["no", "one", "two", "three", "four", "five", "six", "seven", "eig
 /** Spells out a small number. */
 export const numberWord = (n: number): string => words[n] ?? n.toLocaleString("en");
 
-export function counted(n: number, singular: string, plural = `${singular}s`): string {
+export function countText(n: number, singular: string, plural = `${singular}s`): string {
   return `${numberWord(n)} ${n === 1 ? singular : plural}`;
 }
 
 /** Joins names: `a, b and c`. */
-export function listed(names: readonly string[], conjunction = "and"): string {
+export function joinNames(names: readonly string[], conjunction = "and"): string {
   if (names.length > 6)
     return `${names.slice(0, 5).join(", ")} ${conjunction} ${names.length - 5} others`;
   return names.length < 2
@@ -44,29 +44,29 @@ function agoText(ms: number): string {
   return "just now";
 }
 
-const namesOf = (hosts: readonly Host[]): readonly string[] => hosts.map(({ name }) => name);
+const namesOf = (hosts: readonly HostView[]): readonly string[] => hosts.map(({ name }) => name);
 
 /** Summarises whether the hosts agree. The first matching case wins. */
-export function answerOf(view: View, nowMs: number): Answer {
+export function summarise(view: NetworkView, nowMs: number): Summary {
   const { hosts, newest, isFork, trust } = view;
   const { quorum, faults } = trust.network;
   const writers = hosts.filter(({ isWriter }) => isWriter);
-  const faultyHosts = hosts.filter(({ is: state }) => state === "wrong");
+  const faultyHosts = hosts.filter(({ state }) => state === "wrong");
   if (!view.isDone)
     return {
-      title: `Querying ${counted(hosts.length, "host")}…`,
+      title: `Querying ${countText(hosts.length, "host")}…`,
       text: "Each tile fills in once that host's response is verified.",
     };
-  if (hosts.every(({ is: state }) => state === "silent" || state === "open"))
+  if (hosts.every(({ state }) => state === "silent" || state === "open"))
     return {
       title: "This page cannot tell.",
-      text: `None of ${counted(hosts.length, "host")} responded to this browser. They may still be working.`,
+      text: `None of ${countText(hosts.length, "host")} responded to this browser. They may still be working.`,
       next: "Check your connection and reload, or open this page on another mirror.",
     };
   if (isFork)
     return {
       title: "No. Stop relying on new files.",
-      text: `The log has forked: there are two conflicting histories, each signed by ${quorum} of ${writers.length} writers. More than ${counted(faults.f, "writer")} must have signed both.`,
+      text: `The log has forked: there are two conflicting histories, each signed by ${quorum} of ${writers.length} writers. More than ${countText(faults.f, "writer")} must have signed both.`,
       next: "Save the evidence and contact the administrators.",
     };
   if (newest === undefined && !view.isEmpty)
@@ -86,45 +86,48 @@ export function answerOf(view: View, nowMs: number): Answer {
 
 /** Whether enough writers are working to accept updates, and what to do about the others. */
 function describeWriters(
-  { hosts, trust }: View,
-  faultyHosts: readonly Host[],
-): Omit<Answer, "text"> {
+  { hosts, trust }: NetworkView,
+  faultyHosts: readonly HostView[],
+): Omit<Summary, "text"> {
   const { quorum } = trust.network;
   const writers = hosts.filter(({ isWriter }) => isWriter);
-  const unavailable = writers.filter(({ is: state }) => state !== "right" && state !== "wrong");
-  const faulty = writers.filter(({ is: state }) => state === "wrong");
+  const unavailable = writers.filter(({ state }) => state !== "right" && state !== "wrong");
+  const faulty = writers.filter(({ state }) => state === "wrong");
   const healthy = writers.length - unavailable.length - faulty.length;
   const isOneEnough = healthy + faulty.length + 1 >= quorum && healthy + 1 >= quorum;
   const restart =
     unavailable.length === 0
       ? {}
-      : { next: `Restart ${listed(namesOf(unavailable), isOneEnough ? "or" : "and")}.` };
+      : { next: `Restart ${joinNames(namesOf(unavailable), isOneEnough ? "or" : "and")}.` };
   if (healthy + faulty.length < quorum)
     return { title: "Yes, but no updates can be published.", ...restart };
   if (healthy < quorum)
-    return { title: `Yes, but publishing depends on ${listed(namesOf(faulty))}.`, ...restart };
+    return { title: `Yes, but publishing depends on ${joinNames(namesOf(faulty))}.`, ...restart };
   const replace =
     faulty.length === 0
       ? restart
       : {
-          next: `Replace ${listed(namesOf(faulty))} with another host:`,
+          next: `Replace ${joinNames(namesOf(faulty))} with another host:`,
           command: `smalti member replace ${faulty[0]?.name} REQUEST`,
         };
   if (faultyHosts.length > 0)
-    return { title: `Yes, although ${listed(namesOf(faultyHosts))} lied.`, ...replace };
-  const others = hosts.filter(({ is: state }) => state !== "right");
+    return { title: `Yes, although ${joinNames(namesOf(faultyHosts))} lied.`, ...replace };
+  const others = hosts.filter(({ state }) => state !== "right");
   return others.length > 0
-    ? { title: `Yes, all but ${listed(namesOf(others))}.`, ...restart }
-    : { title: `Yes, all ${counted(hosts.length, "host")}.` };
+    ? { title: `Yes, all but ${joinNames(namesOf(others))}.`, ...restart }
+    : { title: `Yes, all ${countText(hosts.length, "host")}.` };
 }
 
 /** Who confirmed the newest height, and how many more writers may fail. */
-function describeConfirmation({ hosts, newest, trust }: View, nowMs: number): Pick<Answer, "text"> {
+function describeConfirmation(
+  { hosts, newest, trust }: NetworkView,
+  nowMs: number,
+): Pick<Summary, "text"> {
   const { quorum, faults } = trust.network;
   const writers = hosts.filter(({ isWriter }) => isWriter);
-  const failed = writers.filter(({ is: state }) => state !== "right");
+  const failed = writers.filter(({ state }) => state !== "right");
   const signers = (newest?.signers ?? []).map((name) => name.split("/").at(-1) ?? name);
-  const signerText = signers.length > 6 ? `${signers.length} writers` : listed(signers);
+  const signerText = signers.length > 6 ? `${signers.length} writers` : joinNames(signers);
   const ago = agoText(nowMs - (newest?.leaseS ?? 0) * 1000);
   const confirmation = `Height ${newest?.height}, confirmed ${ago} by ${signerText}.`;
   if (writers.length - failed.length < quorum)
@@ -137,8 +140,8 @@ function describeConfirmation({ hosts, newest, trust }: View, nowMs: number): Pi
   const tolerance = `${capitalise(numberWord(tolerated))} of the ${numberWord(writers.length)} writers may ${failureKind}`;
   if (failed.length === 0) return { text: `${confirmation} ${tolerance} without harm${suffix}.` };
   const remaining = tolerated - failed.length;
-  const more = remaining > 0 ? `${counted(remaining, "more", "more")} may` : "no other may";
+  const more = remaining > 0 ? `${countText(remaining, "more", "more")} may` : "no other may";
   return {
-    text: `${confirmation} ${tolerance}. ${listed(namesOf(failed))} did, so ${more}${suffix}.`,
+    text: `${confirmation} ${tolerance}. ${joinNames(namesOf(failed))} did, so ${more}${suffix}.`,
   };
 }

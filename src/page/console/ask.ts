@@ -4,7 +4,7 @@ const timeoutMs = 5000;
 const [bytesMax, textMax] = [8 * 1024 * 1024, 2 * 1024 * 1024];
 
 /** A host responded with an error, or with something other than what was requested. */
-export class Refusal extends Error {
+export class ResponseError extends Error {
   override readonly name = "ResponseError";
   readonly status: number;
 
@@ -15,7 +15,7 @@ export class Refusal extends Error {
 }
 
 /** Requests a URL. An untrusted host may have supplied it, so the request carries no credentials and no referrer. */
-export async function ask(
+export async function getBytes(
   url: string,
   waitMs: number = timeoutMs,
   sizeMax: number = bytesMax,
@@ -27,7 +27,7 @@ export async function ask(
     cache: "no-store",
     signal: AbortSignal.timeout(waitMs),
   });
-  if (!response.ok) throw new Refusal(url, response.status);
+  if (!response.ok) throw new ResponseError(url, response.status);
   const pieces: Uint8Array[] = [];
   let length = 0;
   const reader = response.body?.getReader();
@@ -35,7 +35,7 @@ export async function ask(
     length += next.value.length;
     if (length > sizeMax) {
       await reader?.cancel();
-      throw new Refusal(url, 413);
+      throw new ResponseError(url, 413);
     }
     pieces.push(next.value);
   }
@@ -48,8 +48,8 @@ export async function ask(
   return body;
 }
 
-export async function askText(url: string, waitMs?: number): Promise<string> {
-  return new TextDecoder().decode(await ask(url, waitMs, textMax));
+export async function getText(url: string, waitMs?: number): Promise<string> {
+  return new TextDecoder().decode(await getBytes(url, waitMs, textMax));
 }
 
 /** Untrusted JSON: every field may have any type. */
@@ -59,7 +59,7 @@ export const isJson = (value: unknown): value is Json =>
   typeof value === "object" && value !== null;
 
 export async function askJson(url: string, waitMs?: number): Promise<Json> {
-  const value: unknown = JSON.parse(await askText(url, waitMs));
+  const value: unknown = JSON.parse(await getText(url, waitMs));
   return isJson(value) ? value : {};
 }
 
@@ -81,7 +81,9 @@ export const textIn = (json: Json, field: string): string | undefined => {
 const graceMs = 700;
 
 /** Returns the responses that arrive soon after the first one, so that a hanging request causes no delay. */
-export async function promptly<T>(requests: readonly Promise<T>[]): Promise<readonly T[]> {
+export async function collectPromptResponses<T>(
+  requests: readonly Promise<T>[],
+): Promise<readonly T[]> {
   const responses: T[] = [];
   const collected = requests.map((request) =>
     request.then((response) => void responses.push(response)),
@@ -92,7 +94,7 @@ export async function promptly<T>(requests: readonly Promise<T>[]): Promise<read
 }
 
 /** Runs `work` for every item, at most `limit` at a time. `work` must catch its own errors. */
-export async function inTurn<T>(
+export async function runConcurrently<T>(
   items: readonly T[],
   limit: number,
   work: (item: T) => Promise<void>,

@@ -3,14 +3,14 @@ import type { Json } from "./ask.ts";
 import type { Proof } from "./view.ts";
 
 /** A host, and what it responded. */
-export interface Asked {
+export interface HostProbe {
   readonly url: string;
   readonly isWriter: boolean;
   /**
    * A reader reports its own key. The host that listed the reader could otherwise give it the key of a convicted host.
    */
   key: string | undefined;
-  isAsked?: true;
+  isQueried?: true;
   name: string;
   /** Set once it has responded. */
   status?: Json;
@@ -21,11 +21,11 @@ export interface Asked {
   lacks?: "state" | "answer" | "epoch";
   proof?: Proof;
   /** The path of a published file for which it sent wrong bytes. */
-  changed?: string;
+  alteredPath?: string;
 }
 
 /** The newest state that any of the hosts proved. */
-export function newestOf(hosts: readonly Asked[]): VerifiedHead | undefined {
+export function newestHead(hosts: readonly HostProbe[]): VerifiedHead | undefined {
   const heads = hosts.flatMap(({ head }) => head ?? []);
   return heads.sort((a, b) => b.logSize - a.logSize || b.leaseS - a.leaseS)[0];
 }

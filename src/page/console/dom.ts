@@ -1,6 +1,6 @@
-import { InvariantError, unseen } from "../../core/base/index.ts";
+import { InvariantError, invisibleCharacter } from "../../core/base/index.ts";
 
-const invisibleCharacters = new RegExp(`(?![\\n\\t])(?:${unseen})`, "gu");
+const invisibleCharacters = new RegExp(`(?![\\n\\t])(?:${invisibleCharacter})`, "gu");
 
 /** Replaces invisible and bidirectional control characters in untrusted text. */
 const sanitise = (text: string): string => text.replace(invisibleCharacters, "\ufffd");
@@ -23,7 +23,7 @@ export function el<K extends keyof HTMLElementTagNameMap>(
 }
 
 /** Creates an SVG element. */
-export function shape(
+export function svgElement(
   tag: string,
   attributes: Readonly<Record<string, string | number>>,
   text?: string,
@@ -45,7 +45,7 @@ export function find<T extends Element = HTMLElement>(selector: string): T {
 }
 
 /** Sets the text only if it differs, so that screen readers do not repeat it. */
-export function say(element: Element, text: string): void {
+export function setText(element: Element, text: string): void {
   const sanitised = sanitise(text);
   if (element.textContent !== sanitised) element.textContent = sanitised;
 }

@@ -1,6 +1,6 @@
 import type { Author } from "../../core/base/index.ts";
 import type { Decision, Vertex } from "../../core/dag/index.ts";
-import { shape } from "./dom.ts";
+import { svgElement } from "./dom.ts";
 import type { Votes } from "./votes.ts";
 
 interface Point {
@@ -24,7 +24,7 @@ function drawSlot(slot: Slot, votes: Votes, { x, y, size }: Point & { size: numb
   if (blocks.length > 1) {
     const leg = size * 0.88;
     return [1, -1].map((sign) =>
-      shape("path", {
+      svgElement("path", {
         class: "lie",
         d: `M${x - sign * half} ${y - sign * half}h${sign * leg}l${-sign * leg} ${sign * leg}z`,
       }),
@@ -37,11 +37,11 @@ function drawSlot(slot: Slot, votes: Votes, { x, y, size }: Point & { size: numb
   const inset = className === "no" ? 0.75 : 0;
   const side = Math.max(1, size - 2 * inset);
   const [left, top] = [x - half + inset, y - half + inset];
-  return [shape("rect", { class: className, x: left, y: top, width: side, height: side })];
+  return [svgElement("rect", { class: className, x: left, y: top, width: side, height: side })];
 }
 
 /** Draws the newest rounds as a band. */
-export function drawAll(svg: SVGElement, votes: Votes, selected: Decision): void {
+export function drawOverview(svg: SVGElement, votes: Votes, selected: Decision): void {
   const width = roundWidth(svg, votes);
   const size = width - Math.max(1, width / 12);
   const { n } = votes.setting.rule;
@@ -62,7 +62,7 @@ export function drawAll(svg: SVGElement, votes: Votes, selected: Decision): void
   svg.replaceChildren(
     ...drawLabels(votes, position),
     ...tiles,
-    ...(selected.slot.round < first ? [] : [shape("rect", ring)]),
+    ...(selected.slot.round < first ? [] : [svgElement("rect", ring)]),
   );
 }
 
@@ -81,12 +81,12 @@ function drawLabels(
     if (height === undefined || leader.round < (rounds[0] ?? 0) || x < last + labelSpacing)
       return [];
     last = x;
-    return [shape("text", { x, y: 12, "text-anchor": "middle" }, `height ${height}`)];
+    return [svgElement("text", { x, y: 12, "text-anchor": "middle" }, `height ${height}`)];
   });
 }
 
 /** The slot under a click on the band. */
-export function roundAt(event: MouseEvent, votes: Votes): Slot {
+export function slotAt(event: MouseEvent, votes: Votes): Slot {
   const svg = event.currentTarget as Element;
   const box = svg.getBoundingClientRect();
   const width = roundWidth(svg, votes);
@@ -97,16 +97,16 @@ export function roundAt(event: MouseEvent, votes: Votes): Slot {
 }
 
 /** Draws a decision and the rounds after it, with the votes that decided. */
-export function drawNear(
+export function drawDetail(
   svg: SVGElement,
   options: {
     readonly votes: Votes;
-    readonly now: Decision;
+    readonly selected: Decision;
     readonly names: readonly string[];
     readonly title: string;
   },
 ): void {
-  const { votes, now: selected, names, title } = options;
+  const { votes, selected, names, title } = options;
   const [left, top, height, size] = [40, 40, 44, 24];
   const columns = Math.max(3, Math.min(6, Math.floor((svg.clientWidth - left) / 84)));
   const width = (svg.clientWidth - left) / columns;
@@ -122,17 +122,17 @@ export function drawNear(
     .map(({ from, to, rank }) => {
       const [a, b] = [position(from), position(to)];
       const kind = ["ref", "seen", "vote"][rank] ?? "ref";
-      return shape("line", { class: kind, x1: a.x, y1: a.y, x2: b.x, y2: b.y });
+      return svgElement("line", { class: kind, x1: a.x, y1: a.y, x2: b.x, y2: b.y });
     });
   const labels = names.map((name, author) =>
-    shape(
+    svgElement(
       "text",
       { x: 0, y: top + author * height + 4, class: author === selected.slot.author ? "now" : "" },
       name,
     ),
   );
   const roundLabels = rounds.map((round, i) =>
-    shape(
+    svgElement(
       "text",
       {
         x: position({ round, author: 0 }).x,
@@ -149,7 +149,7 @@ export function drawNear(
     ),
   );
   const { x, y } = position(selected.slot);
-  const ring = shape("rect", { class: "ring", x: x - 17, y: y - 17, width: 34, height: 34 });
+  const ring = svgElement("rect", { class: "ring", x: x - 17, y: y - 17, width: 34, height: 34 });
   svg.setAttribute("height", String(top + names.length * height));
   svg.setAttribute("aria-label", title);
   svg.replaceChildren(...edges, ...labels, ...roundLabels, ...tiles, ring);

@@ -1,11 +1,11 @@
 import { sha256 } from "@noble/hashes/sha2.js";
 import { isDigest, toHex } from "../../core/base/index.ts";
 import { checkPathProof, type ProvenPath } from "../../core/proof/index.ts";
-import { listed, numberWord } from "./answer.ts";
-import { askJson, askText, type Json, rowsIn, textIn } from "./ask.ts";
-import { el, find, say, tile } from "./dom.ts";
-import { urlOfPath } from "./paths.ts";
-import type { View } from "./view.ts";
+import { joinNames, numberWord } from "./answer.ts";
+import { askJson, getText, type Json, rowsIn, textIn } from "./ask.ts";
+import { el, find, setText, tile } from "./dom.ts";
+import { encodePath } from "./paths.ts";
+import type { NetworkView } from "./view.ts";
 
 /** Bytes that are hashed before the page yields to other work. */
 const sliceBytes = 4 * 1024 * 1024;
@@ -34,7 +34,7 @@ type IsSuperseded = () => boolean;
 const [locationsMax, indexingMs] = [10, 25_000];
 
 /** Sets up the form that verifies files. `view` returns the network as the page last saw it. */
-export function answerFiles(view: () => View | undefined): void {
+export function startFileCheck(view: () => NetworkView | undefined): void {
   const form = find<HTMLFormElement>("#file form");
   const input = find<HTMLInputElement>("#file input[name=hash]");
   const picker = find<HTMLInputElement>("#file input[type=file]");
@@ -76,7 +76,7 @@ const cannotTell: Verdict = {
 };
 
 function show({ state, title, text, link, steps = [] }: Verdict): void {
-  say(find("#found .answer"), title);
+  setText(find("#found .answer"), title);
   find("#found .answer").classList.remove("soft");
   find("#found .text").replaceChildren(
     `${text} `,
@@ -92,14 +92,14 @@ function show({ state, title, text, link, steps = [] }: Verdict): void {
 
 async function checkFile(
   file: File,
-  view: View | undefined,
+  view: NetworkView | undefined,
   isSuperseded: IsSuperseded,
 ): Promise<Verdict> {
   const hash = sha256.create();
   for (let offset = 0; offset < file.size; offset += sliceBytes) {
     if (isSuperseded()) return cannotTell;
     if (file.size > sliceBytes)
-      say(
+      setText(
         find("#found .answer"),
         `Reading ${file.name}: ${Math.floor((100 * offset) / file.size)} %`,
       );
@@ -112,7 +112,7 @@ async function checkFile(
 const publishedName = (name: string): string => name.replace(/ ?\(\d+\)(?=\.[^.]*$|$)/, "");
 
 /** Takes a digest, also with a name as `sha256sum` prints it, a path, or the URL of a file. */
-async function checkText(text: string, view: View | undefined): Promise<Verdict> {
+async function checkText(text: string, view: NetworkView | undefined): Promise<Verdict> {
   const [, hex, named] = /^(?:sha256[:-])?([0-9a-f]{64})(?:\s+\*?(.+))?$/i.exec(text) ?? [];
   const digest = hex?.toLowerCase();
   if (isDigest(digest)) {
@@ -135,8 +135,8 @@ async function checkText(text: string, view: View | undefined): Promise<Verdict>
 }
 
 /** The hosts to query: those that proved a state. */
-function usableUrls(view: View | undefined): readonly string[] {
-  const hosts = view?.hosts.filter(({ is: state }) => state === "right" || state === "late") ?? [];
+function usableUrls(view: NetworkView | undefined): readonly string[] {
+  const hosts = view?.hosts.filter(({ state }) => state === "right" || state === "late") ?? [];
   return hosts.map(({ url }) => url);
 }
 
@@ -144,12 +144,12 @@ function usableUrls(view: View | undefined): readonly string[] {
 async function fetchPathProof(
   path: string,
   height: number | "latest",
-  view: View | undefined,
+  view: NetworkView | undefined,
 ): Promise<{ readonly proven: ProvenPath; readonly url: string } | undefined> {
   const newest = view?.newest?.height ?? 0;
   for (const url of usableUrls(view)) {
-    const proofUrl = `${url}/.smalti/proof/${height}/${urlOfPath(path)}`;
-    const text = await askText(proofUrl).catch(() => "");
+    const proofUrl = `${url}/.smalti/proof/${height}/${encodePath(path)}`;
+    const text = await getText(proofUrl).catch(() => "");
     const checked = view && checkPathProof(view.trust, text);
     // A host that is behind, or hides the newest state, does not decide what is there now.
     const isCurrent = height !== "latest" || (checked?.ok && checked.value.height >= newest);
@@ -168,16 +168,16 @@ function proofSteps({ height, signers }: ProvenPath, digest: string): readonly s
     "path",
     `height ${height}`,
     "log",
-    `signed by ${listed(names)}`,
+    `signed by ${joinNames(names)}`,
     "genesis",
   ];
 }
 
-async function checkPath(path: string, view: View | undefined): Promise<Verdict> {
+async function checkPath(path: string, view: NetworkView | undefined): Promise<Verdict> {
   const found = await fetchPathProof(path, "latest", view);
   if (found === undefined) return cannotTell;
   const { entry, height } = found.proven;
-  const link = { path, url: `${found.url}/${urlOfPath(path)}` };
+  const link = { path, url: `${found.url}/${encodePath(path)}` };
   if (entry === undefined)
     return {
       state: "wrong",
@@ -201,7 +201,10 @@ async function checkPath(path: string, view: View | undefined): Promise<Verdict>
 }
 
 /** The locations that hosts return are only hints. Each is verified with a proof. */
-async function checkDigest({ digest, name }: LocalFile, view: View | undefined): Promise<Verdict> {
+async function checkDigest(
+  { digest, name }: LocalFile,
+  view: NetworkView | undefined,
+): Promise<Verdict> {
   const query = `sha256=${digest}${name === undefined ? "" : `&name=${encodeURIComponent(name)}`}`;
   const urls = usableUrls(view).slice(0, 6);
   const results = await Promise.all(
@@ -231,7 +234,10 @@ async function checkDigest({ digest, name }: LocalFile, view: View | undefined):
 async function unknownDigestVerdict(
   { digest, name }: LocalFile,
   named: readonly Json[],
-  { view, respondedCount }: { readonly view: View | undefined; readonly respondedCount: number },
+  {
+    view,
+    respondedCount,
+  }: { readonly view: NetworkView | undefined; readonly respondedCount: number },
 ): Promise<Verdict> {
   const [only] = named;
   const other = named.length === 1 && only !== undefined ? textIn(only, "path") : undefined;
@@ -242,7 +248,7 @@ async function unknownDigestVerdict(
       state: "wrong",
       title: `No. This is not ${name}.`,
       text: "A different file is published under this name. Do not use this copy. Download the published one:",
-      link: { path: other, url: `${found?.url}/${urlOfPath(other)}` },
+      link: { path: other, url: `${found?.url}/${encodePath(other)}` },
       steps: [`yours ${shortDigest(digest)}`, `published ${shortDigest(entry.digest)}`],
     };
   const others =
@@ -265,7 +271,7 @@ function unique(rows: readonly Json[]): readonly Json[] {
 async function verifyLocation(
   location: Json,
   { digest, when }: { readonly digest: string; readonly when: "now" | "then" },
-  view: View | undefined,
+  view: NetworkView | undefined,
 ): Promise<Verdict | undefined> {
   const path = textIn(location, "path");
   if (path === undefined) return undefined;
@@ -290,7 +296,7 @@ async function verifyLocation(
     text: `It was current up to height ${until}.${isGone ? " The file has since been removed." : " The current version:"}`,
     ...(isGone || current === undefined
       ? {}
-      : { link: { path, url: `${current.url}/${urlOfPath(path)}` } }),
+      : { link: { path, url: `${current.url}/${encodePath(path)}` } }),
     steps: proofSteps(past.proven, digest),
   };
 }

@@ -1,9 +1,9 @@
 import { checkConsistency, type Trust } from "../../core/proof/index.ts";
-import { askText } from "./ask.ts";
-import type { Asked } from "./asked.ts";
+import { getText } from "./ask.ts";
+import type { HostProbe } from "./asked.ts";
 
 /** Whether two certified logs contradict each other: one size with two roots, or an older log that is not a prefix. */
-export async function areForked(hosts: readonly Asked[], trust: Trust): Promise<boolean> {
+export async function areForked(hosts: readonly HostProbe[], trust: Trust): Promise<boolean> {
   const roots = new Map<number, string>();
   for (const { head } of hosts) {
     if (head === undefined) continue;
@@ -35,7 +35,7 @@ async function provesDifferentPrefix(
   [older, newer]: readonly [LogHead, LogHead],
 ): Promise<boolean> {
   const url = `${host}/.smalti/consistency/${older.size}?to=${newer.size}`;
-  const proof = checkConsistency(trust, await askText(url).catch(() => ""));
+  const proof = checkConsistency(trust, await getText(url).catch(() => ""));
   if (!proof.ok) return false;
   const [from, to] = [proof.value.older.checkpoint, proof.value.newer.checkpoint];
   const matchesRequest = from.size === older.size && to.size === newer.size;

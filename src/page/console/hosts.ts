@@ -3,22 +3,22 @@ import { type Digest, isDigest, isPublicKey, type PublicKey } from "../../core/b
 import { sha256 } from "../../core/crypto/index.ts";
 import { checkPathProof, type Trust, verifyHead } from "../../core/proof/index.ts";
 import {
-  ask,
   askJson,
-  askText,
-  inTurn,
+  getBytes,
+  getText,
   isJson,
   type Json,
-  Refusal,
+  ResponseError,
   rowsIn,
+  runConcurrently,
   textIn,
 } from "./ask.ts";
-import { type Asked, newestOf, shortUrl } from "./asked.ts";
+import { type HostProbe, newestHead, shortUrl } from "./asked.ts";
 import { areForked } from "./fork.ts";
-import { hostOf, metAt, reasonsAt, withReasons } from "./meaning.ts";
-import { followed } from "./network.ts";
-import { urlOfPath } from "./paths.ts";
-import type { View } from "./view.ts";
+import { assessHost, fetchReasons, fetchRecentContacts, withReasons } from "./meaning.ts";
+import { followEpochs } from "./network.ts";
+import { encodePath } from "./paths.ts";
+import type { NetworkView } from "./view.ts";
 
 /** How many hosts are queried at most, how many at a time, and for how long in total, milliseconds. */
 const [hostsMax, concurrency, queryBudgetMs] = [200, 6, 20_000];
@@ -28,26 +28,26 @@ const epochSourcesMax = 24;
 const [accusedMax, nameMax] = [64, 64];
 
 /** Queries all hosts of the network. `onProgress` gets the view after each response. */
-export async function lookAt(
+export async function probeNetwork(
   known: Trust,
   seeds: readonly string[],
-  onProgress: (view: View) => void,
-): Promise<View> {
+  onProgress: (view: NetworkView) => void,
+): Promise<NetworkView> {
   const { trust, hosts } = await discover(known, seeds);
-  const view = (isDone: boolean, isFork = false): View => ({
+  const view = (isDone: boolean, isFork = false): NetworkView => ({
     trust,
     isDone,
     isFork,
-    newest: newestOf(hosts),
+    newest: newestHead(hosts),
     isEmpty: hosts.filter(isEmptyWriter).length > trust.network.faults.f,
-    hosts: hosts.map((probe) => hostOf(probe, { isDone, hosts })),
+    hosts: hosts.map((probe) => assessHost(probe, { isDone, hosts })),
   });
   onProgress(view(false));
   const proofs: Accusations = new Map();
   const endMs = performance.now() + queryBudgetMs;
-  await inTurn(hosts, concurrency, async (host) => {
+  await runConcurrently(hosts, concurrency, async (host) => {
     if (performance.now() > endMs) return;
-    host.isAsked = true;
+    host.isQueried = true;
     await queryHost(host, trust, proofs).catch(() => undefined);
     onProgress(view(false));
   });
@@ -55,12 +55,15 @@ export async function lookAt(
   await compareFiles(hosts, trust).catch(() => undefined);
   const isFork = await areForked(hosts, trust);
   const result = view(true, isFork);
-  if (result.hosts.every(({ is: state }) => state !== "silent")) return result;
-  const [reasons, contacts] = await Promise.all([reasonsAt(hosts), metAt(hosts, trust)]);
+  if (result.hosts.every(({ state }) => state !== "silent")) return result;
+  const [reasons, contacts] = await Promise.all([
+    fetchReasons(hosts),
+    fetchRecentContacts(hosts, trust),
+  ]);
   return { ...result, hosts: result.hosts.map((host) => withReasons(host, reasons, contacts)) };
 }
 
-const isEmptyWriter = ({ isWriter, lacks }: Asked): boolean => isWriter && lacks === "state";
+const isEmptyWriter = ({ isWriter, lacks }: HostProbe): boolean => isWriter && lacks === "state";
 
 // ── host discovery ──
 
@@ -68,10 +71,10 @@ const isEmptyWriter = ({ isWriter, lacks }: Asked): boolean => isWriter && lacks
 async function discover(
   known: Trust,
   seeds: readonly string[],
-): Promise<{ readonly trust: Trust; readonly hosts: Asked[] }> {
-  const trust = await followed(known, seeds);
+): Promise<{ readonly trust: Trust; readonly hosts: HostProbe[] }> {
+  const trust = await followEpochs(known, seeds);
   const hosts = await knownHosts(trust, seeds);
-  const later = await followed(
+  const later = await followEpochs(
     trust,
     hosts.slice(0, epochSourcesMax).map(({ url }) => url),
   );
@@ -80,9 +83,9 @@ async function discover(
     : { trust: later, hosts: await knownHosts(later, seeds) };
 }
 
-async function knownHosts({ network }: Trust, seeds: readonly string[]): Promise<Asked[]> {
+async function knownHosts({ network }: Trust, seeds: readonly string[]): Promise<HostProbe[]> {
   const writers = network.writers.map(
-    ({ name, http, nodeKey }): Asked => ({
+    ({ name, http, nodeKey }): HostProbe => ({
       url: trimSlashes(http),
       name,
       isWriter: true,
@@ -99,14 +102,14 @@ async function knownHosts({ network }: Trust, seeds: readonly string[]): Promise
 const trimSlashes = (url: string): string => url.replace(/\/+$/, "");
 
 /** The mirrors and neighbours that a host knows, and itself. */
-async function readersKnownTo(seed: string): Promise<readonly Asked[]> {
+async function readersKnownTo(seed: string): Promise<readonly HostProbe[]> {
   const [mirrors = {}, neighbours = {}] = await Promise.all(
     ["mirrors", "neighbours"].map((name) =>
       askJson(`${seed}/.smalti/${name}.json`).catch((): Json => ({})),
     ),
   );
   const rows = [neighbours, ...rowsIn(mirrors, "mirrors"), ...rowsIn(neighbours, "neighbours")];
-  return rows.flatMap((row): readonly Asked[] => {
+  return rows.flatMap((row): readonly HostProbe[] => {
     const url = textIn(row, "url") ?? "";
     if (!/^https?:\/\//.test(url)) return [];
     return [{ url: trimSlashes(url), name: shortUrl(url), isWriter: false, key: undefined }];
@@ -116,9 +119,9 @@ async function readersKnownTo(seed: string): Promise<readonly Asked[]> {
 // ── querying each host ──
 
 /** Key of an accused host → the evidence against it, one item from each host that offers any. */
-type Accusations = Map<PublicKey, { readonly id: Digest; readonly from: Asked }[]>;
+type Accusations = Map<PublicKey, { readonly id: Digest; readonly from: HostProbe }[]>;
 
-async function queryHost(host: Asked, trust: Trust, proofs: Accusations): Promise<void> {
+async function queryHost(host: HostProbe, trust: Trust, proofs: Accusations): Promise<void> {
   host.status = await askJson(`${host.url}/.smalti/status.json`);
   if (!host.isWriter) {
     const claimedKey = textIn(host.status, "nodeKey");
@@ -131,18 +134,18 @@ async function queryHost(host: Asked, trust: Trust, proofs: Accusations): Promis
     recordHead(host, verifyHead(trust, json));
     accuse(proofs, rowsIn(json, "convicted").slice(0, accusedMax), host);
   } catch (error) {
-    host.lacks = error instanceof Refusal && error.status === 404 ? "state" : "answer";
+    host.lacks = error instanceof ResponseError && error.status === 404 ? "state" : "answer";
   }
 }
 
-function accuse(proofs: Accusations, rows: readonly Json[], from: Asked): void {
+function accuse(proofs: Accusations, rows: readonly Json[], from: HostProbe): void {
   const accused = new Map(rows.map(({ key, evidence }) => [key, evidence]));
   for (const [key, id] of accused)
     if (isPublicKey(key) && isDigest(id))
       proofs.set(key, [...(proofs.get(key) ?? []), { id, from }]);
 }
 
-function recordHead(host: Asked, verified: ReturnType<typeof verifyHead>): void {
+function recordHead(host: HostProbe, verified: ReturnType<typeof verifyHead>): void {
   if (verified.ok) host.head = verified.value;
   else if (verified.error.code === "OTHER_EPOCH") host.lacks = "epoch";
   else host.fault = verified.error.detail;
@@ -150,19 +153,19 @@ function recordHead(host: Asked, verified: ReturnType<typeof verifyHead>): void 
 
 /** Verifies the evidence against each host, until one item is valid. */
 async function verifyAccusations(
-  hosts: readonly Asked[],
+  hosts: readonly HostProbe[],
   trust: Trust,
   accusations: Accusations,
 ): Promise<void> {
   // Of f + 1 writers, at least one is honest and offers valid evidence.
   const enough = trust.network.faults.f + 1;
-  await inTurn(hosts, concurrency, async (host) => {
+  await runConcurrently(hosts, concurrency, async (host) => {
     const offered = isPublicKey(host.key) ? (accusations.get(host.key) ?? []) : [];
     const byWriters = offered.filter(({ from }) => from.isWriter);
     const byReaders = offered.filter(({ from }) => !from.isWriter);
     for (const { id, from } of [...byWriters.slice(0, enough), ...byReaders.slice(0, enough)]) {
       const url = `${from.url}/.smalti/evidence/${id}`;
-      const wire = await ask(url).catch(() => undefined);
+      const wire = await getBytes(url).catch(() => undefined);
       const verdict = wire && judge(wire, trust);
       if (verdict?.ok !== true || verdict.value.culprit !== host.key) continue;
       const { kind } = verdict.value;
@@ -175,8 +178,8 @@ async function verifyAccusations(
 }
 
 /** Requests one small file from every host, and compares the bytes with the proven digest. */
-async function compareFiles(hosts: readonly Asked[], trust: Trust): Promise<void> {
-  const newest = newestOf(hosts);
+async function compareFiles(hosts: readonly HostProbe[], trust: Trust): Promise<void> {
+  const newest = newestHead(hosts);
   const upToDate = hosts.filter(
     ({ head }) => head?.height === newest?.height && head !== undefined,
   );
@@ -184,17 +187,17 @@ async function compareFiles(hosts: readonly Asked[], trust: Trust): Promise<void
     const { small } = await askJson(`${url}/.smalti/v1/places`).catch((): Json => ({}));
     const path = isJson(small) ? textIn(small, "path") : undefined;
     if (path === undefined) continue;
-    const urlPath = urlOfPath(path);
-    const text = await askText(`${url}/.smalti/proof/latest/${urlPath}`).catch(() => "");
+    const urlPath = encodePath(path);
+    const text = await getText(`${url}/.smalti/proof/latest/${urlPath}`).catch(() => "");
     const proven = checkPathProof(trust, text);
     const entry = proven.ok ? proven.value.entry : undefined;
     if (!proven.ok || entry?.kind !== "file" || proven.value.path !== path) continue;
-    await inTurn(upToDate, concurrency, async (host) => {
+    await runConcurrently(upToDate, concurrency, async (host) => {
       // Hosts that do not mirror the tree refuse or redirect.
-      const bytes = await ask(`${host.url}/@${proven.value.height}/${urlPath}`).catch(
+      const bytes = await getBytes(`${host.url}/@${proven.value.height}/${urlPath}`).catch(
         () => undefined,
       );
-      if (bytes !== undefined && sha256(bytes) !== entry.digest) host.changed = path;
+      if (bytes !== undefined && sha256(bytes) !== entry.digest) host.alteredPath = path;
     });
     return;
   }

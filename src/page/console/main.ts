@@ -9,17 +9,17 @@
 
 import type { Trust } from "../../core/proof/index.ts";
 import { showAgreement } from "./agree.ts";
-import { find, say } from "./dom.ts";
-import { answerFiles } from "./file.ts";
-import { lookAt } from "./hosts.ts";
-import { networkFrom } from "./network.ts";
+import { find, setText } from "./dom.ts";
+import { startFileCheck } from "./file.ts";
+import { probeNetwork } from "./hosts.ts";
+import { loadNetwork } from "./network.ts";
 import { showOrder, startOrder } from "./order.ts";
-import type { View } from "./view.ts";
-import { Watch } from "./watch.ts";
+import type { NetworkView } from "./view.ts";
+import { HostWatcher } from "./watch.ts";
 
 /** Minimum and maximum interval between two refreshes while the page is visible, milliseconds. */
 const [refreshMinMs, refreshMaxMs] = [1000, 30_000];
-const watch = new Watch();
+const watch = new HostWatcher();
 
 /** The seed hosts: those after `#from=` in the address, or else the host that served this page. */
 function seedHosts(): readonly string[] {
@@ -28,54 +28,50 @@ function seedHosts(): readonly string[] {
   return named.length > 0 || !location.protocol.startsWith("http") ? named : [location.origin];
 }
 
-let view: View | undefined;
+let view: NetworkView | undefined;
 let trust: Trust | undefined;
 
 /** Points the page's links to a host that responds, even if the page was loaded from elsewhere. */
-function pointLinks({ hosts }: View): void {
+function pointLinks({ hosts }: NetworkView): void {
   const isServedByHost = hosts.some(({ url }) => url === location.origin);
-  const base = isServedByHost
-    ? location.origin
-    : hosts.find(({ is: state }) => state === "right")?.url;
+  const base = isServedByHost ? location.origin : hosts.find(({ state }) => state === "right")?.url;
   if (base === undefined) return;
   for (const link of document.querySelectorAll<HTMLAnchorElement>("a[data-at]"))
     link.href = `${base}${link.dataset["at"]}`;
 }
 
-function show(next: View): void {
+function show(next: NetworkView): void {
   view = next;
   pointLinks(next);
   showAgreement(next);
   const { group } = next.trust.network;
-  say(find("#network"), group.slice(0, 16));
-  say(find("#genesis"), group.match(/.{16}/g)?.join(" ") ?? group);
-  const responded = next.hosts.filter(
-    ({ is: state }) => state !== "silent" && state !== "open",
-  ).length;
+  setText(find("#network"), group.slice(0, 16));
+  setText(find("#genesis"), group.match(/.{16}/g)?.join(" ") ?? group);
+  const responded = next.hosts.filter(({ state }) => state !== "silent" && state !== "open").length;
   const time = new Date().toISOString().slice(11, 19);
-  say(find("#from"), `${responded} of ${next.hosts.length} hosts responded at ${time} UTC`);
+  setText(find("#from"), `${responded} of ${next.hosts.length} hosts responded at ${time} UTC`);
 }
 
 async function refresh(): Promise<void> {
   const seeds = seedHosts();
   if (seeds.length === 0) {
-    say(find("#agree .answer"), "Which network should this page check?");
-    say(
+    setText(find("#agree .answer"), "Which network should this page check?");
+    setText(
       find("#agree .text"),
       "Append the address of any host of your network to the URL: #from=http://HOST",
     );
     return;
   }
   try {
-    trust ??= await networkFrom(seeds);
+    trust ??= await loadNetwork(seeds);
   } catch {
-    say(find("#agree .answer"), "This page cannot tell.");
-    say(find("#agree .text"), `No response from ${seeds.join(" or ")}.`);
+    setText(find("#agree .answer"), "This page cannot tell.");
+    setText(find("#agree .text"), `No response from ${seeds.join(" or ")}.`);
     return;
   }
   // After the first load, tiles change only once all hosts have been queried again.
   const isFirst = view === undefined;
-  const result = await lookAt(trust, seeds, (partial) => isFirst && show(partial));
+  const result = await probeNetwork(trust, seeds, (partial) => isFirst && show(partial));
   show(result);
   watch.follow(result.hosts, result.newest?.height ?? 0);
   await showOrder(result);
@@ -83,7 +79,7 @@ async function refresh(): Promise<void> {
 
 async function run(): Promise<never> {
   for (;;) {
-    await refresh().catch((error: unknown) => say(find("#agree .text"), String(error)));
+    await refresh().catch((error: unknown) => setText(find("#agree .text"), String(error)));
     // Several hosts often announce the same change, and a faulty one could announce changes all the time.
     await new Promise((done) => setTimeout(done, refreshMinMs));
     await watch.next(refreshMaxMs);
@@ -95,7 +91,7 @@ async function run(): Promise<never> {
   }
 }
 
-answerFiles(() => view);
+startFileCheck(() => view);
 startOrder();
 addEventListener("hashchange", () => {
   if (location.hash.startsWith("#from=")) location.reload();

@@ -1,19 +1,19 @@
-import { certifiedBy, type Trust } from "../../core/proof/index.ts";
-import { listed } from "./answer.ts";
+import { type Trust, verifyCertified } from "../../core/proof/index.ts";
+import { joinNames } from "./answer.ts";
 import { askJson, type Json, rowsIn, textIn } from "./ask.ts";
-import { type Asked, newestOf, shortUrl } from "./asked.ts";
-import type { Host } from "./view.ts";
+import { type HostProbe, newestHead, shortUrl } from "./asked.ts";
+import type { HostView } from "./view.ts";
 
 /** The number of unresponsive hosts whose checkpoints are verified. */
 const contactsMax = 8;
 
-type Assessment = Pick<Host, "is" | "word" | "why" | "proof">;
+type Assessment = Pick<HostView, "state" | "label" | "reason" | "proof">;
 
 /** Derives the state of a host from its responses. */
-export function hostOf(
-  probe: Asked,
-  { isDone, hosts }: { readonly isDone: boolean; readonly hosts: readonly Asked[] },
-): Host {
+export function assessHost(
+  probe: HostProbe,
+  { isDone, hosts }: { readonly isDone: boolean; readonly hosts: readonly HostProbe[] },
+): HostView {
   const { url, isWriter } = probe;
   const assessment =
     assessMisbehaviour(probe) ??
@@ -22,48 +22,57 @@ export function hostOf(
   return { name: displayName(probe, hosts), url, isWriter, ...assessment };
 }
 
-function assessMisbehaviour({ proof, changed: alteredPath, fault }: Asked): Assessment | undefined {
-  if (proof !== undefined) return { is: "wrong", word: "lied", why: `${proof.detail}.`, proof };
+function assessMisbehaviour({ proof, alteredPath, fault }: HostProbe): Assessment | undefined {
+  if (proof !== undefined)
+    return { state: "wrong", label: "lied", reason: `${proof.detail}.`, proof };
   if (alteredPath !== undefined)
-    return { is: "wrong", word: "lied", why: `sent this page an altered copy of ${alteredPath}.` };
+    return {
+      state: "wrong",
+      label: "lied",
+      reason: `sent this page an altered copy of ${alteredPath}.`,
+    };
   return fault === undefined
     ? undefined
     : {
-        is: "wrong",
-        word: "unverified",
-        why: `returned a state that failed verification: ${fault}.`,
+        state: "wrong",
+        label: "unverified",
+        reason: `returned a state that failed verification: ${fault}.`,
       };
 }
 
 /** Why nothing is known of a host's newest state. */
 function assessMissingState(
-  { status, lacks, isAsked: isQueried }: Asked,
+  { status, lacks, isQueried }: HostProbe,
   isDone: boolean,
 ): Assessment | undefined {
   if (status === undefined)
     return isDone && isQueried === true
-      ? { is: "silent", word: "no response", why: "did not respond to this page." }
-      : { is: "open", word: isDone ? "not queried" : "querying", why: "" };
+      ? { state: "silent", label: "no response", reason: "did not respond to this page." }
+      : { state: "open", label: isDone ? "not queried" : "querying", reason: "" };
   if (lacks === "answer")
     return {
-      is: "silent",
-      word: "no state",
-      why: "responded, but did not return its current state.",
+      state: "silent",
+      label: "no state",
+      reason: "responded, but did not return its current state.",
     };
   const reason = "is in an epoch that this page could not verify.";
-  return lacks === "epoch" ? { is: "open", word: "not checked", why: reason } : undefined;
+  return lacks === "epoch" ? { state: "open", label: "not checked", reason } : undefined;
 }
 
-function assessLag({ head, status }: Asked, hosts: readonly Asked[], isDone: boolean): Assessment {
-  const behind = (newestOf(hosts)?.height ?? 0) - (head?.height ?? 0);
-  if (behind <= 0 || !isDone) return { is: "right", word: "agrees", why: "" };
+function assessLag(
+  { head, status }: HostProbe,
+  hosts: readonly HostProbe[],
+  isDone: boolean,
+): Assessment {
+  const behind = (newestHead(hosts)?.height ?? 0) - (head?.height ?? 0);
+  if (behind <= 0 || !isDone) return { state: "right", label: "agrees", reason: "" };
   const note = status && textIn(status, "note");
   const reason = `serves height ${head?.height ?? 0}.${note === undefined ? "" : ` It reports: ${note}.`}`;
-  return { is: "late", word: `${behind} behind`, why: reason };
+  return { state: "late", label: `${behind} behind`, reason };
 }
 
 /** A reader chooses its name. If others have it as well, the address tells them apart. */
-function displayName({ name, url, isWriter }: Asked, hosts: readonly Asked[]): string {
+function displayName({ name, url, isWriter }: HostProbe, hosts: readonly HostProbe[]): string {
   const isShared = hosts.some((other) => other.url !== url && other.name === name);
   return isWriter || !isShared ? name : `${name} (${shortUrl(url)})`;
 }
@@ -71,7 +80,7 @@ function displayName({ name, url, isWriter }: Asked, hosts: readonly Asked[]): s
 /** Host → the writers that report it as unresponsive, and since when. */
 type Reasons = ReadonlyMap<string, readonly { readonly by: string; readonly sinceMs: number }[]>;
 
-export async function reasonsAt(hosts: readonly Asked[]): Promise<Reasons> {
+export async function fetchReasons(hosts: readonly HostProbe[]): Promise<Reasons> {
   const source = hosts.find(({ isWriter, status }) => isWriter && status !== undefined);
   const json = await askJson(`${source?.url}/.smalti/opinions.json`).catch((): Json => ({}));
   const reasons = new Map<string, { readonly by: string; readonly sinceMs: number }[]>();
@@ -89,14 +98,17 @@ export async function reasonsAt(hosts: readonly Asked[]): Promise<Reasons> {
  * Returns the unresponsive hosts that sent a certified checkpoint to a writer in the last minute. For these, the cause
  * may be the network path from this browser.
  */
-export async function metAt(hosts: readonly Asked[], trust: Trust): Promise<RecentContacts> {
+export async function fetchRecentContacts(
+  hosts: readonly HostProbe[],
+  trust: Trust,
+): Promise<RecentContacts> {
   const source = hosts.find(({ isWriter, status }) => isWriter && status !== undefined);
   const json = await askJson(`${source?.url}/.smalti/mirrors.json`).catch((): Json => ({}));
   const notes = new Map(
     rowsIn(json, "mirrors").map((row) => [textIn(row, "url"), textIn(row, "checkpoint")]),
   );
   const silent = hosts.filter(({ status }) => status === undefined).slice(0, contactsMax);
-  const contacts = silent.filter(({ url }) => certifiedBy(trust, notes.get(url) ?? "").ok);
+  const contacts = silent.filter(({ url }) => verifyCertified(trust, notes.get(url) ?? "").ok);
   return { by: source?.name ?? "", urls: contacts.map(({ url }) => url) };
 }
 
@@ -106,21 +118,21 @@ interface RecentContacts {
 }
 
 /** Adds what the writers report about an unresponsive host. */
-export function withReasons(host: Host, reasons: Reasons, contacts: RecentContacts): Host {
+export function withReasons(host: HostView, reasons: Reasons, contacts: RecentContacts): HostView {
   const reports = reasons.get(host.name) ?? [];
-  if (host.is !== "silent") return host;
+  if (host.state !== "silent") return host;
   if (reports.length === 0)
     return contacts.urls.includes(host.url)
       ? {
           ...host,
-          why: `${host.why} It sent ${contacts.by} a certified checkpoint within the last minute.`,
+          reason: `${host.reason} It sent ${contacts.by} a certified checkpoint within the last minute.`,
         }
       : host;
   const since = timeText(Math.min(...reports.map(({ sinceMs }) => sinceMs)));
-  const names = listed(reports.map((report) => report.by));
+  const names = joinNames(reports.map((report) => report.by));
   return {
     ...host,
-    why: `${host.why} ${names} ${reports.length === 1 ? "reports" : "report"} that it has been unresponsive since ${since}.`,
+    reason: `${host.reason} ${names} ${reports.length === 1 ? "reports" : "report"} that it has been unresponsive since ${since}.`,
   };
 }
 

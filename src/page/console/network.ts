@@ -5,19 +5,19 @@ import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import { dagForJudges } from "../../core/dag/index.ts";
 import { votingForJudges } from "../../core/pbft/index.ts";
 import { type Trust, walkHops } from "../../core/proof/index.ts";
-import { ask, askText, promptly } from "./ask.ts";
+import { collectPromptResponses, getBytes, getText } from "./ask.ts";
 
 const algorithms = [dagForJudges, ...votingForJudges];
 const verifier = new Ed25519Verifier();
 const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsAtOnce);
 
 /** Reads the genesis of the host that sent this page, or of another one if the page was opened from a file. */
-export async function networkFrom(seeds: readonly string[]): Promise<Trust> {
+export async function loadNetwork(seeds: readonly string[]): Promise<Trust> {
   let lastError: unknown;
   const origins = location.protocol.startsWith("http") ? [location.origin] : [];
   for (const seed of [...origins, ...seeds])
     try {
-      const text = await askText(`${seed}/.smalti/genesis.json`);
+      const text = await getText(`${seed}/.smalti/genesis.json`);
       return { network: readGenesis(text, "genesis", algorithms), verifier };
     } catch (error) {
       lastError = error;
@@ -26,11 +26,13 @@ export async function networkFrom(seeds: readonly string[]): Promise<Trust> {
 }
 
 /** Follows epoch-change proofs (hops) to the newest epoch that any of the hosts can prove. */
-export async function followed(trust: Trust, hosts: readonly string[]): Promise<Trust> {
+export async function followEpochs(trust: Trust, hosts: readonly string[]): Promise<Trust> {
   for (let { network } = trust; ; ) {
     const previousEpoch = network.epoch;
     const query = `group=${network.group}&from=${previousEpoch}`;
-    const responses = await promptly(hosts.map((host) => ask(`${host}/.smalti/epochs?${query}`)));
+    const responses = await collectPromptResponses(
+      hosts.map((host) => getBytes(`${host}/.smalti/epochs?${query}`)),
+    );
     for (const wire of responses) {
       const hops = read(wire, hopsShape, "hops");
       network = walkHops({ network, verifier }, hops.ok ? hops.value : []);

@@ -1,10 +1,10 @@
 import type { Decision, Vertex } from "../../core/dag/index.ts";
-import { counted, listed } from "./answer.ts";
-import { el, find, say, tile } from "./dom.ts";
-import { drawAll, drawNear, roundAt } from "./drawing.ts";
+import { countText, joinNames } from "./answer.ts";
+import { el, find, setText, tile } from "./dom.ts";
+import { drawDetail, drawOverview, slotAt } from "./drawing.ts";
 import { signedStates } from "./signed-states.ts";
-import type { View } from "./view.ts";
-import { type Votes, votesAt } from "./votes.ts";
+import type { NetworkView } from "./view.ts";
+import { loadVotes, type Votes } from "./votes.ts";
 
 /** The number of hosts that are asked for commits, until one returns certified ones. */
 const sourcesMax = 3;
@@ -13,17 +13,17 @@ let votes: Votes | undefined;
 let names: readonly string[] = [];
 
 /** Explains how the order was decided, and lets the user step through the decisions. */
-export async function showOrder(view: View): Promise<void> {
+export async function showOrder(view: NetworkView): Promise<void> {
   const { network } = view.trust;
   names = network.writers.map(({ name }) => name);
-  const upToDate = view.hosts.filter(({ is: state }) => state === "right");
+  const upToDate = view.hosts.filter(({ state }) => state === "right");
   // Writers also return the newest blocks, which no commit has ordered yet.
   const sources = [...upToDate.filter(({ isWriter }) => isWriter), ...upToDate].slice(
     0,
     sourcesMax,
   );
   let loaded: Votes | undefined;
-  for (const { url } of sources) loaded ??= await votesAt(url, view.trust).catch(() => undefined);
+  for (const { url } of sources) loaded ??= await loadVotes(url, view.trust).catch(() => undefined);
   const [first] = sources;
   if (first === undefined) return;
   if (loaded === undefined) return explainWithoutVotes(view, first.url);
@@ -31,15 +31,15 @@ export async function showOrder(view: View): Promise<void> {
   const previous = votes?.decisions[Number(slider().value)];
   votes = loaded;
   const { decided, different } = loaded;
-  say(
+  setText(
     find("#order .answer"),
     decided === 0
       ? "By votes. There are too few to recount yet."
       : different === 0
-        ? `By votes. This page recounted them: all ${counted(decided, "commit")} match.`
-        : `This page recounted the votes: ${different} of ${counted(decided, "commit")} differ.`,
+        ? `By votes. This page recounted them: all ${countText(decided, "commit")} match.`
+        : `This page recounted the votes: ${different} of ${countText(decided, "commit")} differ.`,
   );
-  say(
+  setText(
     find("#order .text"),
     "In each round, every writer signs a block that refers to blocks of the previous round. Each reference is a vote. From the votes alone, every host computes the same order.",
   );
@@ -58,14 +58,14 @@ export async function showOrder(view: View): Promise<void> {
 const slider = (): HTMLInputElement => find<HTMLInputElement>("#votes input");
 
 /** An algorithm with a primary has no DAG votes to show, so this lists the signers instead. */
-async function explainWithoutVotes({ trust }: View, url: string): Promise<void> {
+async function explainWithoutVotes({ trust }: NetworkView, url: string): Promise<void> {
   const { name } = trust.network.consensus.configured.algorithm;
   const isDag = name === "dag";
-  say(
+  setText(
     find("#order .answer"),
     isDag ? "No votes yet." : `By a primary, and ${trust.network.quorum} signatures.`,
   );
-  say(
+  setText(
     find("#order .text"),
     isDag
       ? "The votes appear here once something is ordered."
@@ -78,7 +78,7 @@ async function explainWithoutVotes({ trust }: View, url: string): Promise<void> 
         "li",
         {},
         tile("right"),
-        el("div", {}, `Height ${height}, ${tree}: signed by ${listed(signers)}.`),
+        el("div", {}, `Height ${height}, ${tree}: signed by ${joinNames(signers)}.`),
       ),
     ),
   );
@@ -90,14 +90,14 @@ function show(index: number): void {
   slider().value = String(index);
   const title = decisionTitle(decision, votes);
   slider().setAttribute("aria-valuetext", title);
-  say(find("#decision .title"), title);
-  say(find("#decision .effect"), describeEffect(decision, votes));
+  setText(find("#decision .title"), title);
+  setText(find("#decision .effect"), describeEffect(decision, votes));
   find("#decision .rule").replaceChildren(...renderRule(decision, votes));
   find<HTMLButtonElement>("#back").disabled = index === 0;
   find<HTMLButtonElement>("#next").disabled = index === votes.decisions.length - 1;
-  drawAll(find<SVGElement>("#all"), votes, decision);
+  drawOverview(find<SVGElement>("#all"), votes, decision);
   find("#goto").replaceChildren(...jumpButtons(votes));
-  drawNear(find<SVGElement>("#near"), { votes, now: decision, names, title });
+  drawDetail(find<SVGElement>("#near"), { votes, selected: decision, names, title });
 }
 
 const nameOf = ({ slot }: Decision): string => names[slot.author] ?? String(slot.author);
@@ -127,7 +127,7 @@ function describeEffect(decision: Decision, loaded: Votes): string {
     const state = loaded.states.get(index);
     const published =
       state === undefined ? "" : ` According to one host, it published height ${state}.`;
-    return `It orders ${counted(blocks.length, "block")}: ${first.join(", ")}${more}.${published} Order: … ${nearbyCommits(index, loaded)} …`;
+    return `It orders ${countText(blocks.length, "block")}: ${first.join(", ")}${more}.${published} Order: … ${nearbyCommits(index, loaded)} …`;
   }
   return blocksIn(decision, loaded).length === 0
     ? "The other writers continue without it."
@@ -194,7 +194,7 @@ export function startOrder(): void {
   find("#next").addEventListener("click", () => show(Number(slider().value) + 1));
   addEventListener("resize", () => show(Number(slider().value)));
   find<SVGElement>("#all").addEventListener("click", (event) => {
-    const slot = votes && roundAt(event, votes);
+    const slot = votes && slotAt(event, votes);
     const index = votes?.decisions.findIndex(
       (candidate) => candidate.slot.round === slot?.round && candidate.slot.author === slot.author,
     );

@@ -1,3 +1,3 @@
 /** Percent-encodes a path for a URL. */
-export const urlOfPath = (path: string): string =>
+export const encodePath = (path: string): string =>
   path.split("/").map(encodeURIComponent).join("/");

@@ -1,5 +1,5 @@
-import { certifiedBy, type Trust } from "../../core/proof/index.ts";
-import { askJson, askText, rowsIn, textIn } from "./ask.ts";
+import { type Trust, verifyCertified } from "../../core/proof/index.ts";
+import { askJson, getText, rowsIn, textIn } from "./ask.ts";
 
 /** The number of states that are listed. */
 const statesMax = 5;
@@ -18,8 +18,8 @@ export async function signedStates(url: string, trust: Trust): Promise<readonly 
     rows.map(async (row): Promise<readonly SignedState[]> => {
       const height = Number(row["height"]);
       const { leafIndex } = await askJson(`${url}/.smalti/head?height=${height}`);
-      const note = await askText(`${url}/.smalti/checkpoint/${Number(leafIndex) + 1}`);
-      const certified = certifiedBy(trust, note);
+      const note = await getText(`${url}/.smalti/checkpoint/${Number(leafIndex) + 1}`);
+      const certified = verifyCertified(trust, note);
       if (!certified.ok) return [];
       const signers = certified.value.signers.map((name) => name.split("/").at(-1) ?? name);
       return [{ height, tree: textIn(row, "tree") ?? "", signers }];

@@ -8,18 +8,18 @@ import type { Trust, VerifiedHead } from "../../core/proof/index.ts";
  * - "silent": it did not respond;
  * - "wrong": this page has proof that it misbehaved.
  */
-export type Shape = "open" | "right" | "late" | "silent" | "wrong";
+export type HostState = "open" | "right" | "late" | "silent" | "wrong";
 
 /** A host as this page found it. */
-export interface Host {
+export interface HostView {
   readonly name: string;
   readonly url: string;
   readonly isWriter: boolean;
-  readonly is: Shape;
+  readonly state: HostState;
   /** A short label beside the tile. */
-  readonly word: string;
+  readonly label: string;
   /** The explanation that follows the name of a host that is not "right"; empty otherwise. */
-  readonly why: string;
+  readonly reason: string;
   /** The evidence of its misbehaviour. */
   readonly proof?: Proof;
 }
@@ -34,9 +34,9 @@ export interface Proof {
 }
 
 /** The whole network as this page found it. */
-export interface View {
+export interface NetworkView {
   readonly trust: Trust;
-  readonly hosts: readonly Host[];
+  readonly hosts: readonly HostView[];
   /** The newest verified state; `undefined` if nothing is published, or no host responded. */
   readonly newest: VerifiedHead | undefined;
   /** Whether at least f + 1 writers, and thus an honest one, report that nothing is published. */

@@ -18,7 +18,7 @@ import {
   votesOf,
 } from "../../core/dag/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
-import { ask, askJson, Refusal, rowsIn, textIn } from "./ask.ts";
+import { askJson, getBytes, ResponseError, rowsIn, textIn } from "./ask.ts";
 
 /** Limits on the commits that are loaded, the rounds that are shown, and the rounds that those commits may span. */
 const [commitsMax, roundsMax, spanMax] = [256, 64, 4096];
@@ -49,13 +49,13 @@ export interface Votes {
 }
 
 /** Loads the newest commits from a host, and decides them again. `undefined` if the network runs no DAG. */
-export async function votesAt(url: string, trust: Trust): Promise<Votes | undefined> {
+export async function loadVotes(url: string, trust: Trust): Promise<Votes | undefined> {
   const setting = dagSettingOf(trust.network.consensus.configured);
   if (setting === undefined) return undefined;
   const { commit } = await askJson(`${url}/.smalti/status.json`);
   const first = trust.network.parent?.at.commit.index ?? 0;
   const after = Math.max(first, Number(commit) - commitsMax);
-  const wire = await ask(`${url}/.smalti/v1/commits?after=${after}&tell=headers`);
+  const wire = await getBytes(`${url}/.smalti/v1/commits?after=${after}&tell=headers`);
   const outline = read(wire, outlineShape, "commits");
   if (!outline.ok || outline.value.length < 2) return undefined;
   const states = await loadStates(url, outline.value).catch(() => new Map<number, string>());
@@ -104,14 +104,14 @@ async function recount(
 ): Promise<Omit<Votes, "states">> {
   const claimed = commitsIn(outline);
   const span = (claimed.at(-1)?.leader.round ?? 0) - (claimed[0]?.leader.round ?? 0);
-  if (span < 0 || span > spanMax) throw new Refusal("commits", 422);
+  if (span < 0 || span > spanMax) throw new ResponseError("commits", 422);
   const { graph, voters } = await buildGraph(outline, dagConfig(trust, setting), trust);
   const certified = claimed.slice(0, countCertified(claimed, voters, trust));
   // Without all blocks, the recount could differ even though every writer is honest.
   const hasAllBlocks = certified.every(({ blocks }) =>
     blocks.every((ref) => graph.get(refKey(ref))),
   );
-  if (certified.length === 0 || !hasAllBlocks) throw new Refusal("commits", 422);
+  if (certified.length === 0 || !hasAllBlocks) throw new ResponseError("commits", 422);
   // The blocks before the first commit were not loaded, so the recount starts at that commit.
   const [firstCommit, ...signed] = certified;
   const { round = 1, author = Author(0) } = firstCommit?.leader ?? {};

@@ -1,4 +1,4 @@
-import type { Host } from "./view.ts";
+import type { HostView } from "./view.ts";
 
 /** The number of hosts whose event streams are followed. The others are only polled. */
 const followedMax = 24;
@@ -7,14 +7,14 @@ const followedMax = 24;
 const eventsMax = 8;
 
 /** Browsers allow few connections to one origin, and a stream keeps one. */
-function onePerOrigin(hosts: readonly Host[]): readonly Host[] {
+function onePerOrigin(hosts: readonly HostView[]): readonly HostView[] {
   const valid = hosts.filter(({ url }) => URL.canParse(url)).reverse();
   const byOrigin = valid.map((host) => [new URL(host.url).origin, host] as const);
   return [...new Map(byOrigin).values()].reverse();
 }
 
 /** Detects when a host goes down, comes back, or serves a new height. */
-export class Watch {
+export class HostWatcher {
   /** Bound: `followedMax` (24) hosts whose events the page follows. */
   readonly #sources = new Map<string, EventSource>();
   /** Whether there was an event since the last {@link next}. */
@@ -26,7 +26,7 @@ export class Watch {
   #wake: () => void = () => undefined;
 
   /** Follows these hosts and no others. `height` is known already. */
-  follow(hosts: readonly Host[], height: number): void {
+  follow(hosts: readonly HostView[], height: number): void {
     if (height > this.#height) this.#eventCounts.clear();
     this.#height = height;
     const wanted = onePerOrigin(hosts).slice(0, followedMax);
@@ -38,7 +38,7 @@ export class Watch {
     for (const host of wanted) if (!this.#sources.has(host.url)) this.#open(host, height);
   }
 
-  #open({ url, is: state }: Host, height: number): void {
+  #open({ url, state }: HostView, height: number): void {
     const source = new EventSource(`${url}/.smalti/v1/events?after=${height}`);
     this.#sources.set(url, source);
     let isUp = state !== "silent";

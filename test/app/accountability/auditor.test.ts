@@ -19,7 +19,7 @@ for (const [name, { isFound }] of Object.entries(slow))
     const due = [{ key: "mirror", url }];
     const parts = {
       neighbours: {
-        roll: { due: () => due.pop(), saw: assert.fail, forget: assert.fail },
+        roll: { takeDue: () => due.pop(), recordOutcome: assert.fail, forget: assert.fail },
         mayReach: () => {
           if (isFound) return Promise.resolve(true);
           begin();

@@ -31,7 +31,7 @@ test("a wrong answer under another key is no proof: the mirror has not answered"
   const http = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const mirror = { name: "mirror", http, nodeKey: by.publicKey };
   const resultOf = async (): Promise<string> =>
-    (await challenger.ask(mirror, { digest: sha256(bytes), bytes })).result;
+    (await challenger.challenge(mirror, { digest: sha256(bytes), bytes })).result;
   assert.equal(await resultOf(), "wrong");
   by = signer("throwaway");
   assert.equal(await resultOf(), "unanswered");

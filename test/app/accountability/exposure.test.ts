@@ -5,15 +5,15 @@ import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { ExposureScan } from "../../../src/app/host/accountability/index.ts";
 import { isKeyLost } from "../../../src/app/host/committee/index.ts";
-import { type Finding, keyFindings } from "../../../src/cli/diagnostics/secret-findings.ts";
+import { keyFindings, type SecretFinding } from "../../../src/cli/diagnostics/secret-findings.ts";
 import { encodeEvidence } from "../../../src/core/accountability/index.ts";
 import { Author, type Digest } from "../../../src/core/base/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { type Segment, segmentOf } from "../../../src/core/consensus/index.ts";
-import { messageKinds, readJointWord, signChange } from "../../../src/core/mirror/index.ts";
-import { signJointWord } from "../../../src/core/mirror/threshold/messages.ts";
+import { messageKinds, readThresholdMessage, signChange } from "../../../src/core/mirror/index.ts";
+import { signThresholdMessage } from "../../../src/core/mirror/threshold/messages.ts";
 import { initialState } from "../../../src/core/replica/index.ts";
-import { numberProofBytes } from "../../../src/core/secret/index.ts";
+import { scalarProofBytes } from "../../../src/core/secret/index.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 
 const { network: first, verifier, signer } = castOf();
@@ -27,10 +27,10 @@ function after(network: Network, commit: number, more: object = {}): Network {
 
 function complaintWire(point: number, by = "w0 block"): Uint8Array {
   const value = new Uint8Array(32).fill(point);
-  const proof = new Uint8Array(numberProofBytes);
-  const says = { kind: "complains", dealer: 2, dealing: group, value, proof } as const;
-  const message = { key: "other", made: group, round: 0, epoch: 0, place: 1, says };
-  return signJointWord(message, signer(by), group);
+  const proof = new Uint8Array(scalarProofBytes);
+  const body = { kind: "complains", dealer: 2, dealing: group, value, proof } as const;
+  const message = { key: "other", changeId: group, round: 0, epoch: 0, index: 1, body };
+  return signThresholdMessage(message, signer(by), group);
 }
 
 const complaint = (point: number, by?: string): Segment =>
@@ -56,7 +56,7 @@ async function scanned(history: History): Promise<Record<string, string | number
   const { batches, network = first, dropped = 0, evidence = [], protocol = 1 } = history;
   const { stored = new Map<string, Uint8Array>() } = history;
   const names = batches.filter((batch) => typeof batch === "string");
-  const jointKeys = new Map(names.map((name) => [name, { by: changeOf(name).id }]));
+  const thresholdKeys = new Map(names.map((name) => [name, { changeId: changeOf(name).id }]));
   let read = 0;
   const batch = (index: number): Promise<object> => {
     const item = batches[index - 1] ?? "";
@@ -69,7 +69,7 @@ async function scanned(history: History): Promise<Record<string, string | number
     network,
     verifier,
     role: {
-      state: { ...initialState(first), protocol, jointKeys, commit: { index: batches.length } },
+      state: { ...initialState(first), protocol, thresholdKeys, commit: { index: batches.length } },
     },
     store: {
       state: {
@@ -77,7 +77,7 @@ async function scanned(history: History): Promise<Record<string, string | number
         write: (entries: [string, Uint8Array][]) => entries.map((entry) => stored.set(...entry)),
       },
       batches: { batch, nextStored: (index: number) => Math.max(index, dropped + 1) },
-      past: { isComing: false },
+      past: { isBackfilling: false },
     },
     archive: {
       evidence: () => evidence.map((wire) => [group, wire]),
@@ -124,9 +124,9 @@ test("without its history, a host finds complaints in stored evidence, or says t
   const history = { batches, network: after(after(first, 2), 3), dropped: 3 };
   const unknown = "history-dropped";
   assert.deepEqual(await scanned(history), { a: unknown, b: unknown, c: "none", read: 1 });
-  const word = readJointWord(complaintWire(1));
+  const word = readThresholdMessage(complaintWire(1));
   assert.ok(word.ok);
-  const proof = { kind: "false-part", word: word.value, about: new Uint8Array(0) } as const;
+  const proof = { kind: "false-part", message: word.value, about: new Uint8Array(0) } as const;
   const found = await scanned({ ...history, evidence: [encodeEvidence(first, proof)] });
   assert.deepEqual(found, { a: "exposed", b: unknown, c: "none", read: 1 });
 });
@@ -140,7 +140,7 @@ test("a host scans again the commit indexes that a refounding reuses", async () 
 });
 
 test("a key is lost only after a refounding that keeps too few of its holders", () => {
-  const custody = { epoch: 0, holders: { needs: 3 } };
+  const custody = { epoch: 0, holders: { threshold: 3 } };
   const keeping = (count: number, more: object): Network => ({
     ...after(first, 1, more),
     writers: first.writers.slice(0, count),
@@ -157,7 +157,7 @@ test("a key is lost only after a refounding that keeps too few of its holders", 
 async function findingsFor(
   fields: readonly object[],
   network = first,
-): Promise<readonly Finding[]> {
+): Promise<readonly SecretFinding[]> {
   const row = { name: "k", publicKey: signer("k").publicKey, epoch: 0, exposure: "none" };
   const servers = fields.map((own) =>
     // Each host lists the key twice, and must count once.

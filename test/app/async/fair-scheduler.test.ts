@@ -83,7 +83,7 @@ describe("FairScheduler", () => {
   test("a full queue refuses only new work of its own client", async () => {
     const harness = new Harness();
     const { scheduler } = harness;
-    const admitted = [harness.submit("a", 8, 1), scheduler.turn("a"), scheduler.admit("b")];
+    const admitted = [harness.submit("a", 8, 1), scheduler.acquire("a"), scheduler.admit("b")];
     await assert.rejects(scheduler.admit("a"), BusyError);
     await Promise.all(admitted);
     await scheduler.admit("a");

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Aside, LeastFirst } from "../../../src/app/shared/async/index.ts";
+import { LeastServedLimiter, YieldingQueue } from "../../../src/app/shared/async/index.ts";
 
 test("between two long pieces, the event loop does other work", async () => {
-  const aside = new Aside();
+  const aside = new YieldingQueue();
   const done: string[] = [];
   const piece = (name: string): Promise<void> => aside.run(() => void done.push(name));
   const pieces = Promise.all(["a", "b", "c"].map(piece));
@@ -24,7 +24,7 @@ test("between two long pieces, the event loop does other work", async () => {
 });
 
 test("whoever received least is next, and then who waited longest", async () => {
-  const turns = new LeastFirst(1);
+  const turns = new LeastServedLimiter(1);
   const order: string[] = [];
   let open: () => void = () => undefined;
   const first = turns.run(

@@ -5,13 +5,13 @@ import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { tailMessages } from "../../../src/app/client/broadcast/index.ts";
-import { askBytes } from "../../../src/app/shared/http/index.ts";
+import { getBytes } from "../../../src/app/shared/http/index.ts";
 import { Author } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
 import { segmentOf, segmentValue } from "../../../src/core/consensus/index.ts";
 import { messageKinds } from "../../../src/core/mirror/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
-import { selfSigned } from "../../../src/io/transport/certificate.ts";
+import { createSelfSigned } from "../../../src/io/transport/certificate.ts";
 import { framed } from "../../../src/io/transport/frames.ts";
 import { type Links, openLinks } from "../../../src/io/transport/index.ts";
 import { serveFor } from "../../support/http/local-server.ts";
@@ -117,7 +117,7 @@ test("a release without heartbeats gets a probe instead of an empty frame", {
   t.mock.timers.enable({ apis: ["setInterval"] });
   const acceptor = await createEnd(t, 1);
   const released = connectTls({
-    ...selfSigned(keys[0], "0.2.0"),
+    ...createSelfSigned(keys[0], "0.2.0"),
     host: "127.0.0.1",
     port: acceptor.links.port,
     rejectUnauthorized: false,
@@ -155,7 +155,7 @@ test("a pool of forgotten HTTP connections costs one timeout", async (t) => {
   const server = await serveFor(t, (_, response) => response.end("ok"));
   const proxy = await ForgetfulProxy.before(t, Number(new URL(server).port));
   const get = (timeoutMs: number): Promise<Buffer> =>
-    askBytes(`http://127.0.0.1:${proxy.port}/`, 100, { timeoutMs, deadlineMs: 20_000 });
+    getBytes(`http://127.0.0.1:${proxy.port}/`, 100, { timeoutMs, deadlineMs: 20_000 });
   await Promise.all([1, 2, 3, 4].map(() => get(10_000)));
   proxy.forget();
   await assert.rejects(get(50), { code: "SILENT" });

@@ -14,10 +14,14 @@ import {
   readClocks,
   WritersClock,
 } from "../../../src/app/client/trees/index.ts";
-import { readAgreed } from "../../../src/app/client/trees/trust/clock-reading.ts";
-import { ClockWatch, TimeDesk, TimePort } from "../../../src/app/host/committee/index.ts";
+import { readAgreedOffset } from "../../../src/app/client/trees/trust/clock-reading.ts";
+import {
+  ClockWatch,
+  RoughtimeService,
+  RoughtimeUdpServer,
+} from "../../../src/app/host/committee/index.ts";
 import { deviationsOf } from "../../../src/app/host/committee/time/clock-watch.ts";
-import { HeadKeeper } from "../../../src/app/host/light/head-keeper.ts";
+import { HeadCache } from "../../../src/app/host/light/head-keeper.ts";
 import { createMetrics, type Log } from "../../../src/app/host/telemetry/index.ts";
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import type { Trust } from "../../../src/core/proof/index.ts";
@@ -43,13 +47,13 @@ describe("the clocks of four writers", () => {
     const writers = await Promise.all(
       cast.network.writers.map(async (writer, i) => {
         const nodeKey = { signer: cast.signer(`w${i} node`) } as LoadedKey;
-        const desk = new TimeDesk({ nodeKey });
+        const desk = new RoughtimeService({ nodeKey });
         const server = createServer(async (request, response) => {
           const by = ahead[i];
           await onQuestion();
           if (by === hangs) return;
           asked++;
-          const said = desk.answer(await buffer(request), Date.now() + (by ?? 0));
+          const said = desk.respond(await buffer(request), Date.now() + (by ?? 0));
           if (by === undefined || !said.ok) response.writeHead(503).end();
           else response.end(said.value);
         });
@@ -75,7 +79,7 @@ describe("the clocks of four writers", () => {
       new Promise((answer) => {
         if (waiting.push(answer) === 4) for (const one of waiting) one();
       });
-    assert.ok((await readAgreed(trust)) !== undefined);
+    assert.ok((await readAgreedOffset(trust)) !== undefined);
   });
 
   test("one that lies, or is silent, changes nothing", async () => {
@@ -96,7 +100,7 @@ describe("the clocks of four writers", () => {
   test("a client gets the time although one hangs or lies", async () => {
     for (const one of [hangs, yearMs, -yearMs]) {
       ahead = [0, one, 0, 0];
-      const agreed = await readAgreed(trust);
+      const agreed = await readAgreedOffset(trust);
       assert.ok(agreed !== undefined && agreed.fromMs <= 0 && agreed.toMs >= 0);
       assert.ok(agreed.toMs - agreed.fromMs < 60_000);
     }
@@ -106,7 +110,7 @@ describe("the clocks of four writers", () => {
     ahead = [0, yearMs, yearMs, 0];
     assert.equal((await readClocks(trust)).agreed, undefined);
     ahead = [0, undefined, undefined, 0];
-    assert.equal(await readAgreed(trust), undefined);
+    assert.equal(await readAgreedOffset(trust), undefined);
   });
 
   test("a machine in 1970 gets the right time, and is told", async (t) => {
@@ -185,8 +189,7 @@ describe("the clocks of four writers", () => {
     ahead = [yearMs, yearMs, yearMs, yearMs];
     const head = { height: 1, logSize: 5, leaseS: Math.floor(real() / 1000) - 100 };
     const client = { newestHead: async () => head } as unknown as MirrorClient;
-    const keeper = (maxAgeS: number) =>
-      new HeadKeeper(client, maxAgeS, new WritersClock(trust, {}));
+    const keeper = (maxAgeS: number) => new HeadCache(client, maxAgeS, new WritersClock(trust, {}));
     assert.equal((await keeper(200).newest()).height, 1);
     await assert.rejects(keeper(60).newest(), { code: "STALE" });
   });
@@ -204,7 +207,7 @@ describe("the clocks of four writers", () => {
 
 test("the time is told over UDP too, and no answer is longer than its request", async () => {
   const nodeKey = { signer: cast.signer("w0 node") } as LoadedKey;
-  const port = new TimePort({ nodeKey, at: { host: "127.0.0.1", port: 0 } });
+  const port = new RoughtimeUdpServer({ nodeKey, listen: { host: "127.0.0.1", port: 0 } });
   await port.start();
   const client = createSocket("udp4");
   try {

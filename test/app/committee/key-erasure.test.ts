@@ -3,7 +3,7 @@ import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { eraseUnneededKeys, savedShares } from "../../../src/app/host/committee/index.ts";
+import { eraseUnneededKeys, loadSavedShares } from "../../../src/app/host/committee/index.ts";
 import { saveShare } from "../../../src/app/host/committee/saved-shares.ts";
 import { defined } from "../../../src/core/base/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
@@ -37,7 +37,7 @@ async function afterEpoch(t: TestContext, change = (world: JointWorld) => world.
     const owner = { network, role: world, store: { state }, nodeKey: writer.node, keysDirectory };
     const { isKeeping } = await eraseUnneededKeys(owner as never);
     const hasOldKey = (await readdir(keysDirectory)).includes("block.json");
-    const shares = [...(await savedShares(keysDirectory)).values()].map((one) => one.share);
+    const shares = [...(await loadSavedShares(keysDirectory)).values()].map((one) => one.share);
     return { isKeeping, hasOldKey, shares };
   };
   return { world, share, erase, keysDirectory };
@@ -82,7 +82,7 @@ test("a host that executes its history again keeps the shares of later epochs an
     { group: sha256Text("after a split"), epoch: 1, share: 3n },
   ];
   for (const one of saved)
-    await saveShare(keysDirectory, sha256Text(`${one.share}`), { ...one, place: 1 });
+    await saveShare(keysDirectory, sha256Text(`${one.share}`), { ...one, index: 1 });
   await writeFile(join(keysDirectory, `${sha256Text("")}.share.7.tmp`), "left by a crash");
   assert.deepEqual((await erase()).shares.toSorted(), [2n, 3n]);
   assert.ok(!(await readdir(keysDirectory)).some((name) => name.endsWith(".tmp")));

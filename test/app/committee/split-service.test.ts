@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { SplitDesk } from "../../../src/app/host/committee/split/split-service.ts";
+import { SplitService } from "../../../src/app/host/committee/split/split-service.ts";
 import { fail, ok, type Result, toBase64 } from "../../../src/core/base/index.ts";
 import { castOf, digestOf, logOf, noteOf } from "../../support/mirror/evidence-cast.ts";
 
@@ -39,7 +39,7 @@ async function joinPlan(
   };
   const nodeKey = { publicKey: network.writers[0]?.nodeKey };
   const parts = { network, verifier, heads: {}, writer, dataDirectory, nodeKey };
-  const joined = await new SplitDesk(parts as never).join(plan.id);
+  const joined = await new SplitService(parts as never).join(plan.id);
   return [...events, joined.ok ? "ok" : joined.error.code, stored()];
 }
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { loadConfig, loadGenesis } from "../../../src/app/host/config/index.ts";
 import { createTestnet } from "../../../src/app/host/setup/index.ts";
-import { jsonPart, savedText } from "../../../src/core/base/index.ts";
+import { decodeTextFile, extractJsonObject } from "../../../src/core/base/index.ts";
 import { createKeyFile, loadKeyFile } from "../../../src/io/files/index.ts";
 
 /** How editors save a text → whether it can be read. */
@@ -29,8 +29,11 @@ describe("texts as editors save them", () => {
     const { publicKey } = await createKeyFile(join(work, "key.json"), "publisher");
     const texts = {
       "config.toml": `version = 1\nrole = "reader"\nmoniker = "m"  # Zürich\n`,
-      "genesis.json": savedText(await readFile(join(net.directory, "genesis.json")), "genesis"),
-      "key.json": savedText(await readFile(join(work, "key.json")), "key"),
+      "genesis.json": decodeTextFile(
+        await readFile(join(net.directory, "genesis.json")),
+        "genesis",
+      ),
+      "key.json": decodeTextFile(await readFile(join(work, "key.json")), "key"),
     };
     for (const [form, saved] of Object.entries(forms)) {
       const home = await mkdtemp(join(work, "home-"));
@@ -50,7 +53,7 @@ describe("texts as editors save them", () => {
       "half of a letter": Buffer.from("ü").subarray(0, 1),
     };
     for (const [what, bytes] of Object.entries(others))
-      assert.throws(() => savedText(bytes, "a.toml"), /a\.toml is not UTF-8 text/, what);
+      assert.throws(() => decodeTextFile(bytes, "a.toml"), /a\.toml is not UTF-8 text/, what);
   });
 
   test("a JSON object is found between the lines of a mail", () => {
@@ -60,9 +63,9 @@ describe("texts as editors save them", () => {
         `send this:\n${json}\nnext: {x}\n`,
         `{see below}\n> ok\r\n${json.replace(/^/gm, "> ")}\r\n`,
       ])
-        assert.deepEqual(JSON.parse(jsonPart(text)), { a: { b: 1 } }, text);
-    assert.equal(jsonPart("no JSON"), "no JSON");
+        assert.deepEqual(JSON.parse(extractJsonObject(text)), { a: { b: 1 } }, text);
+    assert.equal(extractJsonObject("no JSON"), "no JSON");
     const long = "{\n".repeat(1_000_000);
-    assert.equal(jsonPart(long), long, "a long text is not searched");
+    assert.equal(extractJsonObject(long), long, "a long text is not searched");
   });
 });

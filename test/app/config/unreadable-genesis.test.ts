@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { loadGenesis } from "../../../src/app/host/config/index.ts";
 import { startNode } from "../../../src/app/host/node/index.ts";
-import { checkedGenesis, createTestnet } from "../../../src/app/host/setup/index.ts";
+import { createTestnet, formatValidGenesis } from "../../../src/app/host/setup/index.ts";
 import { parseGenesis } from "../../../src/app/shared/genesis/index.ts";
 import { defined, limits } from "../../../src/core/base/index.ts";
 import { smalti } from "../../support/hosts/net.ts";
@@ -65,7 +65,7 @@ for (const [what, edit] of Object.entries(edits)) {
   test(`a genesis with ${what} founds no network of version 1, but still loads`, async (t) => {
     const { home, file } = await editedHome(t, 1, edit);
     const { genesis } = await loadGenesis(file);
-    assert.throws(() => checkedGenesis(genesis), refusal);
+    assert.throws(() => formatValidGenesis(genesis), refusal);
     await assert.rejects(startAndStop(home), refusal);
   });
 

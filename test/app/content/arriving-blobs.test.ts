@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { after, before, describe, test } from "node:test";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { ChunkSums } from "../../../src/app/client/trees/index.ts";
-import { ArrivingBlobs } from "../../../src/app/host/content/arriving-blobs.ts";
+import { ChunkedDownloads } from "../../../src/app/host/content/arriving-blobs.ts";
 import { piecesOf } from "../../../src/app/host/content/pieces.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { chunksDigest } from "../../../src/core/mirror/index.ts";
@@ -48,19 +48,19 @@ describe("a large blob fetched in parts", () => {
 
   test("parts arrive in any order, are readable at once, and are verified", async () => {
     const blobs = new SimBlobStore();
-    const arriving = new ArrivingBlobs(blobs);
+    const arriving = new ChunkedDownloads(blobs);
     const parts = partsOf().toReversed();
     assert.equal(parts.length, 3);
     for (const [i, part] of parts.entries()) {
       const { start, end } = part;
       assert.equal(arriving.has(digest, start, end), false);
       assert.equal(await arriving.finish(part.blob), false);
-      assert.equal(await arriving.bring(source, part, by), end - start);
+      assert.equal(await arriving.fetchPart(source, part, by), end - start);
       const read: Uint8Array[] = [];
       const pieces = arriving.read(digest, start, end)?.(Buffer.alloc(2 ** 18)) ?? [];
       for await (const piece of pieces) read.push(Buffer.from(piece));
       assert.ok(Buffer.concat(read).equals(content.subarray(start, end)), `part ${i}`);
-      assert.equal(await arriving.bring(source, part, by), 0, "the part is stored already");
+      assert.equal(await arriving.fetchPart(source, part, by), 0, "the part is stored already");
     }
     const beyond = content.length + 1;
     assert.equal(arriving.has(digest, 0, beyond), false);
@@ -68,22 +68,22 @@ describe("a large blob fetched in parts", () => {
     assert.equal(await arriving.finish(blob), true);
     assert.equal(arriving.has(digest, 0, beyond), false);
     assert.ok(Buffer.from(await blobs.read(digest)).equals(content));
-    assert.ok(arriving.has(digest, 0, 10) && arriving.listOf(digest) === undefined);
+    assert.ok(arriving.has(digest, 0, 10) && arriving.chunkList(digest) === undefined);
   });
 
   test("a wrong chunk is refused and not served, and earlier parts survive a restart", async () => {
     const blobs = new SimBlobStore();
     const [first, second] = partsOf();
     assert.ok(first !== undefined && second !== undefined);
-    const arriving = new ArrivingBlobs(blobs);
-    await arriving.bring(source, first, by);
+    const arriving = new ChunkedDownloads(blobs);
+    await arriving.fetchPart(source, first, by);
     given = Buffer.from(content);
     given.writeUInt8((given.at(second.end - 1) ?? 0) ^ 1, second.end - 1);
-    await assert.rejects(arriving.bring(source, second, by), { code: "BLOB_CORRUPT" });
+    await assert.rejects(arriving.fetchPart(source, second, by), { code: "BLOB_CORRUPT" });
     assert.equal(arriving.has(digest, second.start, second.start + 1), false);
     given = content;
-    const again = new ArrivingBlobs(blobs);
-    assert.equal(await again.bring(source, first, by), 0);
+    const again = new ChunkedDownloads(blobs);
+    assert.equal(await again.fetchPart(source, first, by), 0);
     assert.ok(again.has(digest, first.start, first.end));
   });
 
@@ -96,9 +96,9 @@ describe("a large blob fetched in parts", () => {
     ]);
     const base = digestOf(before);
     await blobs.putLarge({ digest: base, size: before.length, offset: 0 }, inPieces(before));
-    const arriving = new ArrivingBlobs(blobs);
+    const arriving = new ChunkedDownloads(blobs);
     sent = 0;
-    for (const part of partsOf()) await arriving.bring(source, part, { ...by, base });
+    for (const part of partsOf()) await arriving.fetchPart(source, part, { ...by, base });
     assert.ok(sent <= limits.blobChunkBytes, `${sent} bytes were sent`);
     assert.equal(
       await arriving.finish({
@@ -112,12 +112,12 @@ describe("a large blob fetched in parts", () => {
 
   test("fetching in parts ends after three wrong chunk lists, not after one", async () => {
     given = Buffer.from(content).fill(0, 9, 10);
-    const arriving = new ArrivingBlobs(new SimBlobStore());
+    const arriving = new ChunkedDownloads(new SimBlobStore());
     const [part = assert.fail("no parts")] = partsOf();
-    for (let i = 0; i < 5; i++) assert.equal(await arriving.bring(source, part, by), 0);
-    assert.equal(arriving.isParted(part.blob), true);
-    for (const other of ["b", "c"]) await arriving.bring(`${source}/${other}`, part, by);
-    assert.equal(arriving.isParted(part.blob), false);
+    for (let i = 0; i < 5; i++) assert.equal(await arriving.fetchPart(source, part, by), 0);
+    assert.equal(arriving.canFetchInParts(part.blob), true);
+    for (const other of ["b", "c"]) await arriving.fetchPart(`${source}/${other}`, part, by);
+    assert.equal(arriving.canFetchInParts(part.blob), false);
     given = content;
   });
 
@@ -125,20 +125,24 @@ describe("a large blob fetched in parts", () => {
     const other = Buffer.from(content).fill(0, 0, 9);
     const [wrong = assert.fail("no parts")] = partsOf(chunksDigest(listOf(other)));
     const [right = assert.fail("no parts")] = partsOf();
-    const arriving = new ArrivingBlobs(new SimBlobStore());
+    const arriving = new ChunkedDownloads(new SimBlobStore());
     given = other;
-    assert.ok((await arriving.bring(source, wrong, by)) > 0);
+    assert.ok((await arriving.fetchPart(source, wrong, by)) > 0);
     given = content;
-    assert.equal(await arriving.bring(source, right, by), limits.blobChunkBytes, "what differs");
+    assert.equal(
+      await arriving.fetchPart(source, right, by),
+      limits.blobChunkBytes,
+      "what differs",
+    );
   });
 
   test("nor does a false size, or a list that no source has", async () => {
     const [first = assert.fail("no parts"), , last = first] = partsOf();
     const nowhere = chunksDigest(new Uint8Array(32));
     for (const claim of [{ size: content.length - 1 }, { chunks: nowhere }]) {
-      const arriving = new ArrivingBlobs(new SimBlobStore());
-      await arriving.bring(source, { ...first, blob: { ...first.blob, ...claim } }, by);
-      assert.equal(await arriving.bring(source, last, by), last.end - last.start);
+      const arriving = new ChunkedDownloads(new SimBlobStore());
+      await arriving.fetchPart(source, { ...first, blob: { ...first.blob, ...claim } }, by);
+      assert.equal(await arriving.fetchPart(source, last, by), last.end - last.start);
     }
   });
 
@@ -146,17 +150,17 @@ describe("a large blob fetched in parts", () => {
     const other = Buffer.from(content);
     other.writeUInt8((other.at(9) ?? 0) ^ 1, 9);
     given = other;
-    const arriving = new ArrivingBlobs(new SimBlobStore());
+    const arriving = new ChunkedDownloads(new SimBlobStore());
     const parts = partsOf(chunksDigest(listOf(other)));
-    for (const part of parts) await arriving.bring(source, part, by);
+    for (const part of parts) await arriving.fetchPart(source, part, by);
     const [{ blob } = assert.fail("no parts")] = parts;
     assert.equal(await arriving.finish(blob).catch(() => false), false);
-    assert.equal(arriving.isParted(blob), false);
+    assert.equal(arriving.canFetchInParts(blob), false);
     given = content;
-    const strict = new ArrivingBlobs(new SimBlobStore());
+    const strict = new ChunkedDownloads(new SimBlobStore());
     const [part = assert.fail("no parts")] = parts;
     assert.equal(
-      await strict.bring(source, part, by),
+      await strict.fetchPart(source, part, by),
       0,
       "a chunk list that differs from the tree's is refused",
     );

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Completion } from "../../../src/app/host/content/completion.ts";
-import { Errands } from "../../../src/app/host/content/index.ts";
-import { Signal } from "../../../src/app/shared/async/index.ts";
+import { RetryingTasks } from "../../../src/app/host/content/index.ts";
+import { Notifier } from "../../../src/app/shared/async/index.ts";
 import { bigEndian } from "../../../src/core/base/index.ts";
 import { stateKeys } from "../../../src/core/mirror/index.ts";
 
@@ -11,20 +11,20 @@ test("a host that joined by snapshot pauses while no source has a file", async (
   t.mock.method(performance, "now", () => 0);
   const errors: string[] = [];
   const log = { error: ({ reason }: { reason: string }) => void errors.push(reason) };
-  const news = new Signal();
-  const errands = new Errands({ news, log, fatal: assert.fail } as never);
+  const notifier = new Notifier();
+  const errands = new RetryingTasks({ notifier, log, fatal: assert.fail } as never);
   let rounds = 0;
   let ended: Promise<void> = Promise.resolve();
   const completion = new Completion({
-    state: { get: (key: string) => (key === stateKeys.begun ? bigEndian(5, 6) : undefined) },
+    state: { get: (key: string) => (key === stateKeys.firstHeight ? bigEndian(5, 6) : undefined) },
     archive: { height: () => ({}) },
     fetcher: { isStopped: false },
     newest: () => 5,
-    wholeTrees: async () => {
+    fetchTrees: async () => {
       rounds++;
       return 1;
     },
-    untilDone: (what: string, work: () => Promise<void>) => {
+    retry: (what: string, work: () => Promise<void>) => {
       ended = errands.run(what, work);
       return ended;
     },
@@ -32,9 +32,9 @@ test("a host that joined by snapshot pauses while no source has a file", async (
   completion.advance();
   for (let i = 0; i < 50; i++) {
     await new Promise((done) => setImmediate(done));
-    news.notify();
+    notifier.notify();
   }
-  news.close();
+  notifier.close();
   await ended;
   assert.equal(rounds, 1);
   assert.match(errors.join(), /no host has 1 files of height 5/);

@@ -10,7 +10,7 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { crc32 } from "node:zlib";
 import { ContentFetcher } from "../../../src/app/host/content/content.ts";
-import { bulkHead } from "../../../src/app/shared/http/index.ts";
+import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { changesDigest, encodeChanges } from "../../../src/core/mirror/index.ts";
 import {
@@ -123,7 +123,7 @@ describe("fetching a large file of which a part changed", () => {
 
   test("a blob wanted by two callers is fetched once", async () => {
     lacksFor = 0;
-    const again = fetcher.ifThere(new Map([[digest, changed.length]]));
+    const again = fetcher.fetchAvailable(new Map([[digest, changed.length]]));
     await Promise.all([bring(), again]);
     assert.equal(asked.filter((what) => what.startsWith("bytes")).length, 1, asked.join());
     assert.equal(blobs.size(digest), changed.length);
@@ -214,7 +214,7 @@ describe("missing content", () => {
   });
 
   test("is fetched once for two updates with the same change list", async () => {
-    answer = Buffer.concat([bulkHead(leaf.digest, content.length), content]);
+    answer = Buffer.concat([bulkHeader(leaf.digest, content.length), content]);
     const both = await Promise.all([fetcher.ensure(ref, {}), fetcher.ensure(ref, {})]);
     for (const brought of both) assert.ok(Buffer.from(brought?.bytes ?? []).equals(list));
     assert.equal(asked, 1);
@@ -222,16 +222,16 @@ describe("missing content", () => {
 
   test("is not requested from a private address that a neighbour named", async () => {
     fetcher.stop();
-    const near = (): readonly string[] => [
+    const neighbours = (): readonly string[] => [
       `http://localhost:${(server.address() as AddressInfo).port}`,
     ];
-    const together = { near, anchors: () => [], reach: () => false };
+    const swarm = { neighbours, writers: () => [], ssrfGuard: () => false };
     const whyNot = new Promise<unknown>((debug) => {
       const log = { ...quiet, debug };
       const sources = () => [];
-      fetcher = new ContentFetcher({ blobs, together, sources, log, onBytes: silent });
+      fetcher = new ContentFetcher({ blobs, swarm, sources, log, onBytes: silent });
     });
-    const looking = fetcher.ifThere(new Map([[leaf.digest, leaf.size]]));
+    const looking = fetcher.fetchAvailable(new Map([[leaf.digest, leaf.size]]));
     assert.match(JSON.stringify(await whyNot), /within a private network/);
     fetcher.stop();
     await looking;

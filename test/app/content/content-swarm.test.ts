@@ -5,12 +5,12 @@ import type { AddressInfo } from "node:net";
 import { afterEach, describe, mock, type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { ChunkSums } from "../../../src/app/client/trees/index.ts";
-import { ArrivingBlobs } from "../../../src/app/host/content/arriving-blobs.ts";
+import { ChunkedDownloads } from "../../../src/app/host/content/arriving-blobs.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
 import { ContentSwarm } from "../../../src/app/host/content/content-swarm.ts";
 import { ChangeLists, ContentFetcher, Offers } from "../../../src/app/host/content/index.ts";
 import { partBytes, piecesOf } from "../../../src/app/host/content/pieces.ts";
-import { bulkHead } from "../../../src/app/shared/http/index.ts";
+import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { changesDigest, chunksDigest, encodeChanges } from "../../../src/core/mirror/index.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
@@ -72,8 +72,8 @@ describe("fetching an update from several sources", () => {
       { digest: digestOf(large), size: large.length, offset: 0 },
       inPieces(large),
     );
-    const arriving = new ArrivingBlobs(blobs);
-    const offers = new Offers(blobs, { arriving, copies: 4, lists: new ChangeLists(blobs) });
+    const chunked = new ChunkedDownloads(blobs);
+    const offers = new Offers(blobs, { chunked, copies: 4, lists: new ChangeLists(blobs) });
     let asked = 0;
     const corrupted = (bytes: Uint8Array): Uint8Array =>
       kind === "corrupt" ? Uint8Array.from(bytes, (byte, i) => (i === 9 ? byte ^ 1 : byte)) : bytes;
@@ -91,7 +91,7 @@ describe("fetching an update from several sources", () => {
           return void response.end(wanted.map((byte, i) => (i === first ? byte & -byte : 0)));
         const bits =
           kind === "honest"
-            ? await offers.of(digest, { asker: "asker", origin: "here" }, wanted)
+            ? await offers.offer(digest, { requester: "asker", origin: "here" }, wanted)
             : wanted;
         return void response.end(bits);
       }
@@ -111,7 +111,7 @@ describe("fetching an update from several sources", () => {
       const { digests = [] } = JSON.parse(Buffer.concat(body).toString()) as { digests?: Digest[] };
       for (const one of digests) {
         const bytes = corrupted(await blobs.read(one));
-        response.write(Buffer.concat([bulkHead(one, bytes.length), bytes]));
+        response.write(Buffer.concat([bulkHeader(one, bytes.length), bytes]));
       }
       response.end();
     };
@@ -131,7 +131,7 @@ describe("fetching an update from several sources", () => {
     const quiet = { warn: () => undefined, debug: () => undefined } as never;
     const fetcher = new ContentFetcher({
       ...{ blobs, log: quiet, sources: () => urls },
-      together: { near: () => urls, anchors: () => urls },
+      swarm: { neighbours: () => urls, writers: () => urls },
       onBytes: (url, bytes) => void given.set(url, (given.get(url) ?? 0) + bytes),
     });
     const startedMs = performance.now();
@@ -145,8 +145,8 @@ describe("fetching an update from several sources", () => {
   test("a second attempt goes on with what arrived, and reads no byte of it again", async () => {
     const { url } = await sourceOf("honest");
     const blobs = new SimBlobStore();
-    const arriving = new ArrivingBlobs(blobs);
-    const swarm = new ContentSwarm({ near: () => [url], anchors: () => [] }, arriving);
+    const arriving = new ChunkedDownloads(blobs);
+    const swarm = new ContentSwarm({ neighbours: () => [url], writers: () => [] }, arriving);
     const changes = files.slice(0, 1);
     const pieces = piecesOf({ tree: "t", baseHeight: 0, changes });
     const read = mock.method(blobs, "readPart");
@@ -158,7 +158,7 @@ describe("fetching an update from several sources", () => {
         fetchPart: async (source, part) => {
           if (brought >= parts) return false;
           const by = { base: undefined, timeoutMs: 60_000 };
-          if ((await arriving.bring(source, part, by)) > 0) brought++;
+          if ((await arriving.fetchPart(source, part, by)) > 0) brought++;
           return true;
         },
       });
@@ -173,8 +173,8 @@ describe("fetching an update from several sources", () => {
     const { url } = await sourceOf("silent");
     const pieces = small.map((bytes) => ({ digest: digestOf(bytes), size: bytes.length }));
     const missing = new Map(pieces.map(({ digest, size }) => [digest, size]));
-    const sources = { near: () => [url], anchors: () => [] };
-    const swarm = new ContentSwarm(sources, new ArrivingBlobs(new SimBlobStore()));
+    const sources = { neighbours: () => [url], writers: () => [] };
+    const swarm = new ContentSwarm(sources, new ChunkedDownloads(new SimBlobStore()));
     const now = performance.now.bind(performance);
     let aheadMs = 0;
     const clock = mock.method(performance, "now", () => now() + aheadMs);
@@ -207,7 +207,7 @@ describe("fetching an update from several sources", () => {
     const fetcher = new BlobFetcher({
       ...{ blobs, log: { warn: () => undefined, debug: () => undefined } as never },
       sources: () => urls.slice(1),
-      together: { near: () => urls.slice(0, 1), anchors: () => [] },
+      swarm: { neighbours: () => urls.slice(0, 1), writers: () => [] },
       onBytes: (url, bytes) =>
         void sent.splice(urls.indexOf(url), 1, (sent[urls.indexOf(url)] ?? 0) + bytes),
     });
@@ -246,16 +246,16 @@ describe("fetching an update from several sources", () => {
   });
 
   test("a reader that has all of an update offers it to any neighbour; others ration it", async () => {
-    const served = async (liftsWhenWhole: boolean, stored: readonly Uint8Array[]) => {
+    const served = async (unlimitedWhenComplete: boolean, stored: readonly Uint8Array[]) => {
       const blobs = new SimBlobStore();
       await blobs.putSmall([list, ...stored].map((bytes) => ({ digest: digestOf(bytes), bytes })));
       const whole = { digest: digestOf(large), size: large.length, offset: 0 };
       await blobs.putLarge(whole, inPieces(large));
-      const of = { arriving: new ArrivingBlobs(blobs), lists: new ChangeLists(blobs) };
-      const offers = new Offers(blobs, { ...of, copies: 4, liftsWhenWhole });
+      const of = { chunked: new ChunkedDownloads(blobs), lists: new ChangeLists(blobs) };
+      const offers = new Offers(blobs, { ...of, copies: 4, unlimitedWhenComplete });
       const first = Uint8Array.of(1);
       const asking = Array.from({ length: 10 }, (_, i) =>
-        offers.of(ref.digest, { asker: `${i}`, origin: `${i}` }, first),
+        offers.offer(ref.digest, { requester: `${i}`, origin: `${i}` }, first),
       );
       return (await Promise.all(asking)).filter((bits) => bits?.[0] === 1).length;
     };
@@ -272,9 +272,9 @@ describe("fetching an update from several sources", () => {
     for (let run = 0; run < 10; run++) {
       const pieces = small.map((bytes) => ({ digest: digestOf(bytes), size: bytes.length }));
       const missing = new Map(pieces.map(({ digest, size }) => [digest, size]));
-      const sources = { near: () => urls, anchors: () => [] };
+      const sources = { neighbours: () => urls, writers: () => [] };
       const asked: string[] = [];
-      await new ContentSwarm(sources, new ArrivingBlobs(new SimBlobStore())).run(ref.digest, {
+      await new ContentSwarm(sources, new ChunkedDownloads(new SimBlobStore())).run(ref.digest, {
         ...{ pieces, missing, isOver: () => false, fetchPart: async () => true },
         fetch: async (source, wanted) => {
           if (asked.push(source) > 1) for (const some of [missing, wanted]) some.clear();
@@ -304,8 +304,8 @@ describe("fetching an update from several sources", () => {
       return now() + aheadMs;
     });
     const asked = { stingy: 0, other: [] as number[] };
-    const sources = { near: () => [stingy.url, other.url], anchors: () => [] };
-    await new ContentSwarm(sources, new ArrivingBlobs(new SimBlobStore())).run(ref.digest, {
+    const sources = { neighbours: () => [stingy.url, other.url], writers: () => [] };
+    await new ContentSwarm(sources, new ChunkedDownloads(new SimBlobStore())).run(ref.digest, {
       ...{ pieces, missing, isOver: () => false, fetchPart: async () => true },
       fetch: async (source, wanted) => {
         if (source === stingy.url) asked.stingy++;
@@ -330,8 +330,8 @@ describe("fetching an update from several sources", () => {
     const now = performance.now.bind(performance);
     let [aheadMs, slowlyAsked] = [0, 0];
     t.mock.method(performance, "now", () => now() + aheadMs);
-    const sources = { near: () => urls, anchors: () => [] };
-    await new ContentSwarm(sources, new ArrivingBlobs(new SimBlobStore())).run(ref.digest, {
+    const sources = { neighbours: () => urls, writers: () => [] };
+    await new ContentSwarm(sources, new ChunkedDownloads(new SimBlobStore())).run(ref.digest, {
       ...{ pieces, missing, isOver: () => false, fetchPart: async () => true },
       fetch: async (source, wanted, signal) => {
         if (source === urls[0]) {

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import { hashChunks as listOf } from "../../../src/app/client/trees/publish/hash-file.ts";
-import { ArrivingBlobs } from "../../../src/app/host/content/arriving-blobs.ts";
+import { ChunkedDownloads } from "../../../src/app/host/content/arriving-blobs.ts";
 import { LargeContent, LargeIntake } from "../../../src/app/host/content/index.ts";
 import { type NeighbourHost, neighbourRoutes } from "../../../src/app/host/discovery/index.ts";
 import { blobRoutes } from "../../../src/app/host/gateway/api/blob-routes.ts";
@@ -53,7 +53,7 @@ describe("the list of chunks of a blob that arrives whole", () => {
     for (const hasFollowers of [true, false]) {
       const intake = new LargeIntake(await storeOf(t), () => hasFollowers);
       assert.equal(await intake.putLarge(whole, inPieces(content, 100_000)), true);
-      assert.deepEqual(intake.listOf(whole.digest), hasFollowers ? listOf(content) : undefined);
+      assert.deepEqual(intake.chunkList(whole.digest), hasFollowers ? listOf(content) : undefined);
     }
   });
 
@@ -62,11 +62,11 @@ describe("the list of chunks of a blob that arrives whole", () => {
     const other = bytesOf(2, content.length);
     await assert.rejects(intake.putLarge(whole, inPieces(other)), { code: "BLOB_CORRUPT" });
     assert.equal(await intake.putLarge(whole, inPieces(content.subarray(0, MiB))), false);
-    assert.equal(intake.listOf(whole.digest), undefined);
+    assert.equal(intake.chunkList(whole.digest), undefined);
     const rest = inPieces(content.subarray(MiB));
     assert.equal(await intake.putLarge({ ...whole, offset: MiB }, rest), true);
     assert.equal(await intake.putLarge(whole, inPieces(other)), true, "it is stored already");
-    assert.equal(intake.listOf(whole.digest), undefined);
+    assert.equal(intake.chunkList(whole.digest), undefined);
   });
 });
 
@@ -135,7 +135,7 @@ test("parts are sent right through shared buffers, of a stored blob and of an ar
     const range = searchParams.get("bytes")?.split("-").map(Number);
     return range === undefined ? listOf(content) : content.subarray(...range);
   });
-  const arriving = new ArrivingBlobs(await storeOf(t));
+  const arriving = new ChunkedDownloads(await storeOf(t));
   const server = configureServer();
   const buffers = new Set<Buffer>();
   const host: Pick<NeighbourHost, "part"> = {
@@ -165,7 +165,7 @@ test("parts are sent right through shared buffers, of a stored blob and of an ar
     (await Promise.all(Array.from({ length: 40 }, isSent))).every(Boolean);
   for (let start = 0; start < whole.size; start += 2 * MiB) {
     const part = { blob, start, end: Math.min(whole.size, start + 2 * MiB) };
-    await arriving.bring(source, part, { base: undefined, timeoutMs: 20_000 });
+    await arriving.fetchPart(source, part, { base: undefined, timeoutMs: 20_000 });
   }
   assert.ok((await areSent()) && (await areSent()), "while it arrives");
   const [meanwhile, isStored] = await Promise.all([areSent(), arriving.finish(blob)]);
@@ -183,14 +183,14 @@ test("a false list of chunks is not cached, nor passed on once the true blob is 
     search ? other.subarray(0, MiB) : listOf(other),
   );
   const blobs = await storeOf(t);
-  const arriving = new ArrivingBlobs(blobs);
-  await arriving.bring(
+  const arriving = new ChunkedDownloads(blobs);
+  await arriving.fetchPart(
     source,
     { blob, start: 0, end: MiB },
     { base: undefined, timeoutMs: 20_000 },
   );
   const server = configureServer();
-  const neighbours = { chunksOf: arriving.listOf.bind(arriving) };
+  const neighbours = { chunksOf: arriving.chunkList.bind(arriving) };
   blobRoutes(server, () => ({ blobs, neighbours }) as never);
   const port = await listenOn(server, { host: "127.0.0.1", port: 0 });
   t.after(() => server.close());

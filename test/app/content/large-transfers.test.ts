@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { afterEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fill } from "../../../src/app/client/trees/read/large-blob.ts";
+import { downloadRemainder } from "../../../src/app/client/trees/read/large-blob.ts";
 import { LargeContent } from "../../../src/app/host/content/large-content.ts";
-import { steadily } from "../../../src/app/shared/http/index.ts";
+import { enforceMinimumRate } from "../../../src/app/shared/http/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import type { BlobStore } from "../../../src/io/ports/index.ts";
 import { Servers } from "../../support/http/served-heads.ts";
@@ -33,7 +33,9 @@ describe("a blob of the largest size", () => {
       write: async (piece: Uint8Array) => void written.push(piece),
       reset: async () => undefined,
     };
-    await assert.rejects(fill(await open(), blob, { sink, hash, pace }), { code: "CUT_SHORT" });
+    await assert.rejects(downloadRemainder(await open(), blob, { sink, hash, pace }), {
+      code: "CUT_SHORT",
+    });
     assert.equal(Buffer.concat(written).toString(), "abc");
   });
 
@@ -66,7 +68,7 @@ test("a download that is too slow is aborted, whatever is left to send", async (
   }
   let bytes = 0;
   const read = async (): Promise<void> => {
-    for await (const piece of steadily(dripping(), pace)) {
+    for await (const piece of enforceMinimumRate(dripping(), pace)) {
       bytes += piece.length;
       // The time that the reader takes does not count.
       nowMs += 60_000;

@@ -8,7 +8,7 @@ import fc from "fast-check";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { additionsOf, rootOfLeaves } from "../../../src/app/client/trees/publish/local-root.ts";
 import { ChangeLists } from "../../../src/app/host/content/index.ts";
-import { steerHeapGrowth } from "../../../src/cli/hosts/heap-growth.ts";
+import { tuneHeapGrowth } from "../../../src/cli/hosts/heap-growth.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
 import { DirectoryStore, differences, EncodedChanges } from "../../../src/core/mirror/index.ts";
@@ -34,7 +34,7 @@ test("a large change list displaces other large ones that are not in use", async
   t.mock.method(performance, "now", () => nowMs);
   const lists = new ChangeLists(new SimBlobStore());
   const keep = (name: string, bytes: number): unknown =>
-    lists.keep(sha256Text(name), new EncodedChanges(new Uint8Array(bytes)));
+    lists.add(sha256Text(name), new EncodedChanges(new Uint8Array(bytes)));
   const isKept = (name: string): boolean => lists.get(sha256Text(name)) !== undefined;
   for (const name of ["idle", "used"]) keep(name, 2_000_000);
   keep("small", 1000);
@@ -56,7 +56,7 @@ test("a heap is collected early while it is large, and a writer's late while it 
     spaceOf("old_space", oldMiB),
   ]);
   const set = t.mock.method(v8, "setFlagsFromString", () => undefined);
-  steerHeapGrowth({ role: "writer" });
+  tuneHeapGrowth({ role: "writer" });
   const percents = [18, 60, 70, 40, 18].map((mib) => {
     oldMiB = mib;
     t.mock.timers.tick(1000);

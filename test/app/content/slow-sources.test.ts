@@ -7,8 +7,8 @@ import { setImmediate as turn } from "node:timers/promises";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
-import { sideBySide } from "../../../src/app/host/content/side-by-side.ts";
-import { bulkHead } from "../../../src/app/shared/http/index.ts";
+import { runTransfers } from "../../../src/app/host/content/side-by-side.ts";
+import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { bytesOf, digestOf } from "../../support/storage/blob-rules.ts";
 
@@ -21,9 +21,9 @@ async function cutAt(
   let nowMs = 0;
   t.mock.method(performance, "now", () => nowMs);
   const cut: (number | undefined)[] = plans.map(() => undefined);
-  const transfers = plans.map(([weight, ms, isGood = true, isSpared = false], i) => ({
+  const transfers = plans.map(([weight, ms, isGood = true, isExempt = false], i) => ({
     weight,
-    isSpared,
+    isExempt,
     run: (signal: AbortSignal) =>
       new Promise<boolean>((done) => {
         signal.onabort = () => {
@@ -37,7 +37,7 @@ async function cutAt(
       }),
   }));
   let isOver = false;
-  void sideBySide(transfers, undefined).then(() => {
+  void runTransfers(transfers, undefined).then(() => {
     isOver = true;
   });
   while (!isOver) {
@@ -109,7 +109,7 @@ const small = new Map(
 const wanted = new Map([...small].map(([digest, bytes]) => [digest, bytes.length]));
 
 function drip(response: ServerResponse): void {
-  response.write(bulkHead(digestOf(bytesOf(0, 1)), 100_000));
+  response.write(bulkHeader(digestOf(bytesOf(0, 1)), 100_000));
   const timer = setInterval(() => response.write("."), 50);
   response.once("close", () => clearInterval(timer));
 }
@@ -121,7 +121,9 @@ async function sourceOf(t: TestContext, most: number, then: "ends" | "drips") {
     const { digests } = (await json(request)) as { digests: Digest[] };
     asked.push(digests.length);
     for (const digest of digests.slice(0, most))
-      response.write(Buffer.concat([bulkHead(digest, 100), small.get(digest) ?? Buffer.alloc(0)]));
+      response.write(
+        Buffer.concat([bulkHeader(digest, 100), small.get(digest) ?? Buffer.alloc(0)]),
+      );
     if (then === "ends") response.end();
     else drip(response);
   });
@@ -134,7 +136,7 @@ async function fetchFrom(near: string, writer: string): Promise<void> {
   const blobs = new SimBlobStore();
   await new BlobFetcher({
     ...{ blobs, log: quiet, sources: () => [writer], onBytes: () => undefined },
-    together: { near: () => [near], anchors: () => [writer] },
+    swarm: { neighbours: () => [near], writers: () => [writer] },
   }).fetch(wanted, {});
   assert.ok([...small.keys()].every((digest) => blobs.has(digest)));
 }
@@ -182,7 +184,7 @@ async function slowLineTo(t: TestContext, all: readonly Uint8Array[]) {
         (digest) => [digest, blobs.get(digest) ?? Buffer.alloc(0)] as const,
       );
       let rest = Buffer.concat(
-        items.flatMap(([digest, bytes]) => [bulkHead(digest, bytes.length), bytes]),
+        items.flatMap(([digest, bytes]) => [bulkHeader(digest, bytes.length), bytes]),
       );
       const timer = setInterval(() => {
         response.write(rest.subarray(0, 1000));
@@ -238,7 +240,7 @@ test("a writer leaves one that drips as another one gets the content, step by st
     const asked =
       request.method === "HEAD" ? [] : ((await json(request)) as { digests: Digest[] }).digests;
     for (const [digest, bytes] of all.slice(0, has))
-      if (asked.includes(digest)) response.write(Buffer.concat([bulkHead(digest, 100), bytes]));
+      if (asked.includes(digest)) response.write(Buffer.concat([bulkHeader(digest, 100), bytes]));
     response.end();
   });
   await new Promise<void>((done) => other.listen(0, "127.0.0.1", done));
@@ -267,7 +269,7 @@ async function claimant(t: TestContext, answer: (response: ServerResponse) => vo
 
 const one = bytesOf(1, 100);
 const afterSilence = (ms: number) => (response: ServerResponse) => {
-  const whole = Buffer.concat([bulkHead(digestOf(one), one.length), one]);
+  const whole = Buffer.concat([bulkHeader(digestOf(one), one.length), one]);
   const timer = setTimeout(() => response.end(whole), ms);
   response.once("close", () => clearTimeout(timer));
 };

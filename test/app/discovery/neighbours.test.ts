@@ -9,7 +9,7 @@ import { Ed25519Verifier, type Signer } from "../../../src/core/crypto/index.ts"
 const silent = (): void => undefined;
 
 /** Returns which private URLs the first writer of a network accepts from strangers. */
-function reachOf(...writers: readonly string[]): Neighbours["reach"] {
+function reachOf(...writers: readonly string[]): Neighbours["ssrfGuard"] {
   const network = {
     group: "ab".repeat(32) as Digest,
     writers: writers.map((http, i) => ({ http, nodeKey: `writer ${i}` })),
@@ -23,8 +23,8 @@ function reachOf(...writers: readonly string[]): Neighbours["reach"] {
     auditEveryS: undefined,
   });
   const holds = () => ({ height: 0, from: 1, trees: [] });
-  neighbours.serve({ network, progress: () => noProgress, holds, heard: silent });
-  return neighbours.reach;
+  neighbours.enterEpoch({ network, progress: () => noProgress, holds, heard: silent });
+  return neighbours.ssrfGuard;
 }
 
 test("strangers may name private addresses only if all writers have such ones", () => {

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { beforeEach, describe, test } from "node:test";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
-import { Unsealer } from "../../../src/app/host/embargo/embargo-decryptor.ts";
-import { sealing } from "../../../src/app/shared/embargo-cipher/index.ts";
+import { EmbargoDecryptor } from "../../../src/app/host/embargo/embargo-decryptor.ts";
+import { encryptEmbargo } from "../../../src/app/shared/embargo-cipher/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { DirectoryStore, type Leaf } from "../../../src/core/mirror/index.ts";
@@ -19,7 +19,7 @@ async function sealed(): Promise<Buffer> {
   const read = async function* ({ digest }: { readonly digest: Digest }) {
     yield contents.find((bytes) => sha256(bytes) === digest) ?? Buffer.alloc(0);
   };
-  for await (const piece of sealing(key, all, read)) pieces.push(piece);
+  for await (const piece of encryptEmbargo(key, all, read)) pieces.push(piece);
   return Buffer.concat(pieces);
 }
 
@@ -48,16 +48,16 @@ describe("an embargo that ended", () => {
       undefined,
       new Map([["t~1", { kind: "directory", root, count: files.length }]]),
     );
-    const unsealer = new Unsealer({
+    const unsealer = new EmbargoDecryptor({
       ...{ blobs, archive: { directories }, state: { get: () => undefined } },
-      errands: { run: (_: string, work: () => Promise<void>) => work() },
+      tasks: { run: (_: string, work: () => Promise<void>) => work() },
       log: {
         info: () => undefined,
         warn: ({ reason }: { reason: string }) => warnings.push(reason),
       },
-    } as unknown as ConstructorParameters<typeof Unsealer>[0]);
-    unsealer.open({ tree: "t~1", trees: trees?.root, key, updates: [update] });
-    await unsealer.contentOf(update);
+    } as unknown as ConstructorParameters<typeof EmbargoDecryptor>[0]);
+    unsealer.decrypt({ tree: "t~1", trees: trees?.root, key, updates: [update] });
+    await unsealer.whenDecrypted(update);
   }
 
   test("gives all its content, however it was cut into files", async () => {

@@ -39,14 +39,14 @@ test("a writer looks seldom at an embargo whose publisher has lost the right to 
     const stop = new AbortController();
     return new Promise((resolve) => {
       const network = { epoch: 0, quorum: 3, startMs: 0, writers: [] };
-      const embargo = { ...row, epoch: 0, awaited: undefined };
+      const embargo = { ...row, epoch: 0, releasedUpdate: undefined };
       const state = {
         ...{ tsMs: 2000, pending: new Map(), policy: { version: 0, publishers } },
         embargoes: new Map([[row.id, embargo]]),
-        jointKeys: new Map(),
+        thresholdKeys: new Map(),
         commit: { index: 1 },
       };
-      const news = {
+      const notifier = {
         isClosed: false,
         until: async (_: unknown, { ms }: { readonly ms: number }) => {
           stop.abort();
@@ -55,7 +55,7 @@ test("a writer looks seldom at an embargo whose publisher has lost the right to 
       };
       const role = { state, order: () => ({ ok: true }) };
       const store = { state: { get: () => undefined } };
-      const parts = { network, newest: network, role, store, news, log: console };
+      const parts = { network, newest: network, role, store, notifier, log: console };
       new ShareKeeper(parts as unknown as ConstructorParameters<typeof ShareKeeper>[0]).start(
         stop.signal,
       );
@@ -80,8 +80,8 @@ test("a writer orders one batch for a release that does not appear, and one more
         commit: { index: 0 },
         policy: { version: 0, publishers },
         pending: new Map([[row.id, pending]]),
-        embargoes: new Map([[row.id, { ...row, phase: "open", epoch: 0, awaited: row.id }]]),
-        jointKeys: new Map(),
+        embargoes: new Map([[row.id, { ...row, phase: "open", epoch: 0, releasedUpdate: row.id }]]),
+        thresholdKeys: new Map(),
       },
       order: () => ({ ok: ++orders > 0 }),
     };
@@ -95,8 +95,8 @@ test("a writer orders one batch for a release that does not appear, and one more
     };
     const network = { epoch: 0, quorum: 3, startMs: 0, writers: [] };
     const store = { state: { get: () => undefined } };
-    const news = { isClosed: false, until };
-    const parts = { network, newest: network, role, store, news, log: console };
+    const notifier = { isClosed: false, until };
+    const parts = { network, newest: network, role, store, notifier, log: console };
     const stopped = once(stop.signal, "abort");
     new ShareKeeper(parts as unknown as ConstructorParameters<typeof ShareKeeper>[0]).start(
       stop.signal,

@@ -127,9 +127,9 @@ test("beyond its queue, a client gets 503 with Retry-After, and others are serve
 test("few possession proofs are read at once, and another client gets the next slot but one", async (t) => {
   const gateway = new Gateway(t);
   const reads: { readonly digest: string; readonly finish: () => void }[] = [];
-  const answer = (digest: string): Promise<unknown> =>
+  const respond = (digest: string): Promise<unknown> =>
     new Promise((resolve) => reads.push({ digest, finish: () => resolve(ok({})) }));
-  accountabilityRoutes(gateway.server, () => ({ possession: { answer } }) as never);
+  accountabilityRoutes(gateway.server, () => ({ possession: { respond } }) as never);
   let admitted = 0;
   gateway.server.addHook("preHandler", async ({ url }) => {
     if (url.includes("possession")) admitted++;

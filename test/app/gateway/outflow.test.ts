@@ -31,11 +31,11 @@ test("if all places are taken, the busiest address loses a stalled response", ()
   enter("198.51.100.7", "alone and stalled");
   assert.equal(enter("203.0.113.5", "early"), undefined, "no response is stalled yet");
   now = 30_000;
-  slow?.moved();
+  slow?.onProgress();
   assert.notEqual(enter("203.0.113.5", "a"), undefined);
   assert.deepEqual(cut, ["greedy 1"]);
-  slow?.leave();
-  slow?.leave();
+  slow?.release();
+  slow?.release();
   assert.notEqual(enter("203.0.113.5", "b"), undefined);
   assert.deepEqual(cut, ["greedy 1"], "exactly one place was free");
   assert.notEqual(enter("203.0.113.5", "c"), undefined);
@@ -52,7 +52,7 @@ test("a response takes one place for each chunk that it holds in memory", () => 
   assert.equal(enter(8 << 20), undefined, "32 places of 40 are taken");
   assert.notEqual(enter(2 << 20), undefined);
   assert.equal(enter(0), undefined);
-  large?.leave();
+  large?.release();
   assert.notEqual(enter(8 << 20), undefined);
 });
 
@@ -74,6 +74,6 @@ test("tasks start in order, two at a time, and a failed one releases its slot", 
 test("no open response is refused a read, however many read at once", async () => {
   const flow = new Outflow();
   const read = async (): Promise<string> => "piece";
-  const pieces = await Promise.all(Array.from({ length: 1500 }, () => flow.reading(read)));
+  const pieces = await Promise.all(Array.from({ length: 1500 }, () => flow.queueRead(read)));
   assert.equal(pieces.length, 1500);
 });

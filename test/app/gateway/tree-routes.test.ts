@@ -33,23 +33,26 @@ describe("serving files of a tree over HTTP", () => {
   afterEach(() => server.close());
 
   test("redirects and metalinks are right below the path of a proxy, too", async () => {
-    const external = "https://host.example/mirror";
-    const host = { ...memory.host, external, duplicates: () => ["https://other.example"] };
+    const externalUrl = "https://host.example/mirror";
+    const host = { ...memory.host, externalUrl, healthyMirrors: () => ["https://other.example"] };
     const behind = Fastify();
     treeRoutes(behind, () => host);
     try {
       const location = async (url: string, headers = {}): Promise<string> =>
         new URL(
           String((await behind.inject({ url, headers })).headers.location),
-          `${external}${url}`,
+          `${externalUrl}${url}`,
         ).href;
-      assert.equal(await location("/t/p"), `${external}/t/p/`);
-      assert.equal(await location("/@3"), `${external}/@3/`);
+      assert.equal(await location("/t/p"), `${externalUrl}/t/p/`);
+      assert.equal(await location("/@3"), `${externalUrl}/@3/`);
       const date = { "accept-datetime": new Date(5000).toUTCString() };
-      assert.equal(await location("/t/p/-/p-1.tgz", date), `${external}/@5/t/p/-/p-1.tgz`);
+      assert.equal(await location("/t/p/-/p-1.tgz", date), `${externalUrl}/@5/t/p/-/p-1.tgz`);
       const { body } = await behind.inject("/t/p/-/p-1.tgz.meta4");
       const urls = [...body.matchAll(/<url[^>]*>([^<]*)/g)].map(([, url]) => url);
-      assert.deepEqual(urls, [`${external}/t/p/-/p-1.tgz`, "https://other.example/t/p/-/p-1.tgz"]);
+      assert.deepEqual(urls, [
+        `${externalUrl}/t/p/-/p-1.tgz`,
+        "https://other.example/t/p/-/p-1.tgz",
+      ]);
     } finally {
       await behind.close();
     }
@@ -85,7 +88,7 @@ describe("serving files of a tree over HTTP", () => {
   test("what is asked for often is answered alike, until anything about it changes", async () => {
     let mirrors = ["https://one.example"];
     const { blobs, ...rest } = memory.host;
-    const host = { ...rest, blobs: { ...blobs }, duplicates: () => mirrors };
+    const host = { ...rest, blobs: { ...blobs }, healthyMirrors: () => mirrors };
     const hot = Fastify();
     treeRoutes(hot, () => host);
     try {

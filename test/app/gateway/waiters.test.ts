@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { originOf, Waiters } from "../../../src/app/host/gateway/limits/waiters.ts";
-import { Signal } from "../../../src/app/shared/async/notifier.ts";
+import { Notifier } from "../../../src/app/shared/async/notifier.ts";
 
 describe("waiting requests", () => {
   test("if all places are taken, the busiest address loses its oldest request", () => {
@@ -31,7 +31,7 @@ describe("waiting requests", () => {
   });
 
   test("an aborted request stops waiting", async () => {
-    const [news, stop] = [new Signal(), new AbortController()];
+    const [news, stop] = [new Notifier(), new AbortController()];
     const waiting = news.until(() => false, { ms: 600_000, signal: stop.signal });
     stop.abort();
     assert.equal(await waiting, false);

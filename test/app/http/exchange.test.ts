@@ -5,7 +5,13 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from "node:net";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ask, askBytes, drop, lent, ServerError } from "../../../src/app/shared/http/index.ts";
+import {
+  borrowPieces,
+  discardBody,
+  getBytes,
+  ServerError,
+  sendRequest,
+} from "../../../src/app/shared/http/index.ts";
 
 const timeoutMs = 500;
 
@@ -40,12 +46,12 @@ describe("one HTTP exchange", () => {
       const dripping = setInterval(() => response.write("x"), 20);
       response.once("close", () => clearInterval(dripping));
     };
-    return assert.rejects(ask(url(), { timeoutMs }), { name: "ServerError", status: 500 });
+    return assert.rejects(sendRequest(url(), { timeoutMs }), { name: "ServerError", status: 500 });
   });
 
   test("an error whose text stalls is an error with its status", () => {
     answer = (_, response) => response.writeHead(500).flushHeaders();
-    return assert.rejects(ask(url(), { timeoutMs }), { name: "ServerError", status: 500 });
+    return assert.rejects(sendRequest(url(), { timeoutMs }), { name: "ServerError", status: 500 });
   });
 
   test("a stream may send each piece from the same memory, and a lent piece is freed", async () => {
@@ -53,7 +59,7 @@ describe("one HTTP exchange", () => {
     const pieces: Uint8Array[] = [];
     answer = async (request, response) => {
       const copies: Buffer[] = [];
-      for await (const piece of lent(request)) {
+      for await (const piece of borrowPieces(request)) {
         copies.push(Buffer.from(piece));
         pieces.push(piece);
       }
@@ -64,7 +70,7 @@ describe("one HTTP exchange", () => {
       for (let at = 0; at < sent.length; at += room.length)
         yield room.fill(sent.subarray(at, at + room.length));
     }
-    const { body } = await ask(url(), { method: "PUT", body: fromOneRoom() });
+    const { body } = await sendRequest(url(), { method: "PUT", body: fromOneRoom() });
     assert.equal(await collected(body), "true");
     assert.ok(pieces.reduce((sum, { length }) => sum + length, 0) < sent.length / 2);
   });
@@ -76,13 +82,13 @@ describe("one HTTP exchange", () => {
     }
     for (const body of ["a text", Buffer.from("bytes"), parts()]) {
       const wanted = typeof body === "string" || Buffer.isBuffer(body) ? String(body) : "astream";
-      const { statusCode, body: said } = await ask(url(), { method: "POST", body });
+      const { statusCode, body: said } = await sendRequest(url(), { method: "POST", body });
       assert.deepEqual([statusCode, await collected(said)], [200, wanted]);
     }
-    const { body } = await ask(url());
-    drop(body);
+    const { body } = await sendRequest(url());
+    discardBody(body);
     await once(body, "end");
-    await collected((await ask(url())).body);
+    await collected((await sendRequest(url())).body);
     assert.equal(connections, 1);
   });
 
@@ -91,7 +97,7 @@ describe("one HTTP exchange", () => {
     const left = [...bodies.keys()];
     answer = (_, response) =>
       response.setHeader("which", left[0] ?? 0).end(bodies[left.shift() ?? 0]);
-    const answers = await Promise.all(bodies.map(() => ask(url(), { timeoutMs: 0 })));
+    const answers = await Promise.all(bodies.map(() => sendRequest(url(), { timeoutMs: 0 })));
     for (const { headers, body } of answers.reverse()) {
       assert.ok(body.readableLength <= 2 * 2 ** 20, "what nobody reads stays with the server");
       const whole = Buffer.concat(await body.toArray());
@@ -103,14 +109,14 @@ describe("one HTTP exchange", () => {
     answer = (_, response) => {
       for (let i = 0; i < 100; i++) response.writeProcessing();
     };
-    await assert.rejects(askBytes(url(), 10), /interim answers only/);
+    await assert.rejects(getBytes(url(), 10), /interim answers only/);
   });
 
   test("only a body of a stated length is read in large pieces: others may take long to parse", async () => {
     const body = Buffer.alloc(8 * 2 ** 20);
     const longestOf = async (): Promise<number> => {
       let longest = 0;
-      const { body: pieces } = await ask(url());
+      const { body: pieces } = await sendRequest(url());
       await once(
         pieces.on("data", ({ length }) => {
           longest = Math.max(longest, length);
@@ -127,13 +133,13 @@ describe("one HTTP exchange", () => {
 
   test("a request that was given up before it began is no uncaught error", async () => {
     answer = (_, response) => response.end("ok");
-    await askBytes(url(), 10);
+    await getBytes(url(), 10);
     const signal = AbortSignal.abort();
     const refused: Promise<void>[] = [];
     // Node says that at once on a connection that is reused: before any code that waits goes on.
     await new Promise<void>((resolve) =>
       process.nextTick(() => {
-        refused.push(assert.rejects(askBytes(url(), 10, { signal }), { name: "AbortError" }));
+        refused.push(assert.rejects(getBytes(url(), 10, { signal }), { name: "AbortError" }));
         resolve();
       }),
     );
@@ -150,12 +156,12 @@ describe("one HTTP exchange", () => {
       error.status === 409 &&
       error.code === "TAKEN" &&
       /somebody was first/.test(error.message);
-    await assert.rejects(ask(url()), isSaid);
+    await assert.rejects(sendRequest(url()), isSaid);
   });
 
   test("a request on a kept connection that the server closed is repeated", async () => {
     answer = (_, response) => response.end("here");
-    await collected((await ask(url())).body);
+    await collected((await sendRequest(url())).body);
     // The server cuts the connection on the next request, as if it had closed it just before.
     let isCut = false;
     answer = (request, response) => {
@@ -163,42 +169,48 @@ describe("one HTTP exchange", () => {
       isCut = true;
       return request.socket.destroy();
     };
-    assert.equal(await collected((await ask(url())).body), "here");
+    assert.equal(await collected((await sendRequest(url())).body), "here");
     assert.equal(connections, 2);
   });
 
   test("a request that is not idempotent is never repeated", async () => {
     answer = (_, response) => response.end("here");
-    await collected((await ask(url())).body);
+    await collected((await sendRequest(url())).body);
     let asked = 0;
     answer = (request) => {
       asked++;
       return request.socket.destroy();
     };
-    await assert.rejects(ask(url(), { method: "POST", body: "done" }), { code: "ECONNRESET" });
+    await assert.rejects(sendRequest(url(), { method: "POST", body: "done" }), {
+      code: "ECONNRESET",
+    });
     assert.equal(asked, 1);
   });
 
   test("a request that is cut twice fails", async () => {
     answer = (_, response) => response.end("here");
-    await collected((await ask(url())).body);
+    await collected((await sendRequest(url())).body);
     let asked = 0;
     answer = (request) => {
       asked++;
       return request.socket.destroy();
     };
-    await assert.rejects(ask(url()), { code: "ECONNRESET" });
+    await assert.rejects(sendRequest(url()), { code: "ECONNRESET" });
     assert.equal(asked, 2);
   });
 
   test("a request restricted to public addresses reaches no private one", async () => {
     answer = (_, response) => response.end("here");
     const { port } = server.address() as AddressInfo;
-    await collected((await ask(url())).body);
-    await collected((await ask(`http://localhost:${port}/`)).body);
+    await collected((await sendRequest(url())).body);
+    await collected((await sendRequest(`http://localhost:${port}/`)).body);
     const urls = [url(), `http://localhost:${port}/`, `https://localhost:${port}/`];
     for (const one of urls)
-      await assert.rejects(ask(one, { reach: () => false }), { code: "WITHIN_NETWORK" }, one);
+      await assert.rejects(
+        sendRequest(one, { ssrfGuard: () => false }),
+        { code: "WITHIN_NETWORK" },
+        one,
+      );
     assert.equal(connections, 2);
   });
 
@@ -213,7 +225,7 @@ describe("one HTTP exchange", () => {
     ];
     for (const [i, silence] of silences.entries()) {
       answer = silence;
-      const asked = ask(url(), { timeoutMs }).then(({ body }) => collected(body));
+      const asked = sendRequest(url(), { timeoutMs }).then(({ body }) => collected(body));
       await assert.rejects(asked, /within 500 ms|aborted/, `silence ${i}`);
     }
   });
@@ -226,7 +238,7 @@ describe("one HTTP exchange", () => {
         await sleep(timeoutMs / 5);
       }
     };
-    await assert.rejects(ask(url(), { timeoutMs }), /no answer within 500 ms/);
+    await assert.rejects(sendRequest(url(), { timeoutMs }), /no answer within 500 ms/);
   });
 
   test("a time-out of zero means no time-out", async () => {
@@ -236,14 +248,14 @@ describe("one HTTP exchange", () => {
       await sleep(100);
       response.end("r");
     };
-    const { body } = await ask(url(), { timeoutMs: 0 });
+    const { body } = await sendRequest(url(), { timeoutMs: 0 });
     assert.equal(await collected(body), "later");
   });
 
   test("a slow reader does not cause a time-out", async () => {
     const whole = Buffer.alloc(4 * 1024 * 1024, "x");
     answer = (_, response) => response.end(whole);
-    const { body } = await ask(url(), { timeoutMs });
+    const { body } = await sendRequest(url(), { timeoutMs });
     let length = 0;
     for await (const piece of body) {
       if (length === 0) await sleep(3 * timeoutMs);
@@ -254,22 +266,22 @@ describe("one HTTP exchange", () => {
 
   test("a signal aborts the exchange before the response, and a deadline within it", async () => {
     answer = () => undefined;
-    await assert.rejects(ask(url(), { signal: AbortSignal.timeout(50) }), {
+    await assert.rejects(sendRequest(url(), { signal: AbortSignal.timeout(50) }), {
       name: /Timeout|Abort/,
     });
     answer = (_, response) => {
       response.writeHead(200);
       response.write("begun");
     };
-    await assert.rejects(askBytes(url(), 100, { deadlineMs: 100 }));
+    await assert.rejects(getBytes(url(), 100, { deadlineMs: 100 }));
   });
 
   test("a protocol switch is an error", async () => {
     answer = ({ socket }) => {
       socket.write("HTTP/1.1 101 Switching\r\nconnection: upgrade\r\nupgrade: x\r\n\r\n");
     };
-    await assert.rejects(ask(url()), /without an answer/);
-    await assert.rejects(ask(url(), { method: "POST", body: "x" }), /without an answer/);
+    await assert.rejects(sendRequest(url()), /without an answer/);
+    await assert.rejects(sendRequest(url(), { method: "POST", body: "x" }), /without an answer/);
   });
 
   test("the upload stops once the server has answered", async () => {
@@ -287,9 +299,9 @@ describe("one HTTP exchange", () => {
         response.end("{}");
       };
       isLeft = false;
-      const asked = ask(url(), { method: "PUT", body: endless() });
+      const asked = sendRequest(url(), { method: "PUT", body: endless() });
       if (status === 409) await assert.rejects(asked, ServerError);
-      else drop((await asked).body);
+      else discardBody((await asked).body);
       for (let i = 0; !isLeft; i++) {
         assert.ok(i < 1000, `${status}: the upload continues`);
         await sleep(10);
@@ -302,7 +314,7 @@ describe("one HTTP exchange", () => {
       response.writeHead(200, { "content-length": String(8 * 1024 * 1024) });
       response.write(Buffer.alloc(4 * 1024 * 1024));
     };
-    const { body } = await ask(url(), { timeoutMs });
+    const { body } = await sendRequest(url(), { timeoutMs });
     await sleep(3 * timeoutMs);
     await assert.rejects(collected(body), /no byte within 500 ms/);
   });
@@ -317,7 +329,7 @@ describe("one HTTP exchange", () => {
         });
       };
     });
-    drop((await ask(url())).body);
+    discardBody((await sendRequest(url())).body);
     await cut;
   });
 
@@ -332,7 +344,7 @@ describe("one HTTP exchange", () => {
       yield Buffer.alloc(100_000);
       throw new Error("the disk is gone");
     }
-    await assert.rejects(ask(url(), { method: "PUT", body: broken() }), /the disk is gone/);
+    await assert.rejects(sendRequest(url(), { method: "PUT", body: broken() }), /the disk is gone/);
     assert.equal(await ended, false);
   });
 });

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { groupsAt } from "../../../src/app/host/committee/split/split-groups.ts";
+import { fetchSplitGroups } from "../../../src/app/host/committee/split/split-groups.ts";
 import { SourceKeys } from "../../../src/app/host/sync/source-keys.ts";
 import { SourceOpinions } from "../../../src/app/host/sync/source-opinions.ts";
 import { createMetrics } from "../../../src/app/host/telemetry/index.ts";
-import { ask, askFields, rowsOf } from "../../../src/app/shared/http/index.ts";
+import { getJsonObject, objectsIn, sendRequest } from "../../../src/app/shared/http/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { serveFor } from "../../support/http/local-server.ts";
 
@@ -15,15 +15,15 @@ describe("unexpected responses of unknown servers", () => {
     let text = "";
     const url = await serveFor(t, (_, response) => response.end(text));
     for (text of ["null", "[]", "7", '"text"', "", "{"])
-      await assert.rejects(askFields(url), { code: "NOT_JSON" }, text);
+      await assert.rejects(getJsonObject(url), { code: "NOT_JSON" }, text);
     text = '{"height":1}';
-    assert.deepEqual(await askFields(url), { height: 1 });
+    assert.deepEqual(await getJsonObject(url), { height: 1 });
   });
 
   test("only objects count as rows of a list, up to a limit", () => {
     for (const value of [undefined, null, 7, "text", { length: 2 }])
-      assert.deepEqual(rowsOf(value, 9), []);
-    assert.deepEqual(rowsOf([null, { a: 1 }, [2], "b", { c: 3 }], 4), [{ a: 1 }]);
+      assert.deepEqual(objectsIn(value, 9), []);
+    assert.deepEqual(objectsIn([null, { a: 1 }, [2], "b", { c: 3 }], 4), [{ a: 1 }]);
   });
 
   test("no response about splits breaks the host that requested it", async (t) => {
@@ -32,10 +32,10 @@ describe("unexpected responses of unknown servers", () => {
     const wires = [null, 7, "", "AAAA", "not base64!"].map((wire) => ({ wire }));
     for (const groups of [undefined, null, 7, {}, [null], ["text"], [[]], wires]) {
       text = JSON.stringify({ groups });
-      assert.deepEqual(await groupsAt(url, {} as never), [], text);
+      assert.deepEqual(await fetchSplitGroups(url, {} as never), [], text);
     }
     text = "null";
-    assert.deepEqual(await groupsAt(url, {} as never), []);
+    assert.deepEqual(await fetchSplitGroups(url, {} as never), []);
   });
 });
 
@@ -43,7 +43,7 @@ describe("what a host stores about unknown servers", () => {
   test("an error message is truncated, and an invalid error code is replaced", async (t) => {
     const body = JSON.stringify({ code: "a\nb", message: "ä".repeat(400_000) });
     const url = await serveFor(t, (_, response) => response.writeHead(400).end(body));
-    await assert.rejects(ask(url), (error: Error & { code: string }) => {
+    await assert.rejects(sendRequest(url), (error: Error & { code: string }) => {
       assert.equal(error.code, "HTTP");
       assert.ok(Buffer.byteLength(error.message) <= limits.errorMessageBytesMax + url.length + 2);
       return true;
@@ -53,19 +53,19 @@ describe("what a host stores about unknown servers", () => {
   test("a reader stores no opinion on a host that its settings do not name", (t) => {
     const opinions = new SourceOpinions(["http://known"], () => false);
     const kept = t.mock.method(Map.prototype, "set");
-    opinions.silent("http://stranger", new Error("no answer"));
+    opinions.recordNoResponse("http://stranger", new Error("no answer"));
     assert.equal(kept.mock.callCount(), 0);
-    opinions.silent("http://known", new Error("no answer"));
+    opinions.recordNoResponse("http://known", new Error("no answer"));
     assert.equal(kept.mock.callCount(), 1);
   });
 
   test("the metrics do not grow with the number of source URLs", async () => {
     const { syncBytes, sources } = createMetrics();
-    for (let i = 0; i < 1000; i++) syncBytes.inc({ peer: sources.of(`http://${i}`) }, 1);
+    for (let i = 0; i < 1000; i++) syncBytes.inc({ peer: sources.labelFor(`http://${i}`) }, 1);
     const { values } = await syncBytes.get();
     assert.equal(values.length, 257);
     assert.deepEqual(values.at(-1), { value: 744, labels: { peer: "others" } });
-    assert.equal(sources.of("http://0"), "http://0");
+    assert.equal(sources.labelFor("http://0"), "http://0");
   });
 
   test("a source that returned no valid key is asked again after a pause", async (t) => {
@@ -103,7 +103,7 @@ describe("what a host stores about unknown servers", () => {
     const keys = new SourceKeys({ writers: [] } as never, () => false);
     assert.equal(keys.keyOf(url), undefined);
     // A request for the key would have left before this one.
-    await askFields(`${url}/later`);
+    await getJsonObject(`${url}/later`);
     assert.deepEqual(requested, ["/later"]);
   });
 });

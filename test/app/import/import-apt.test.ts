@@ -111,7 +111,7 @@ describe("apt archives as they are", () => {
     );
     const notes: string[] = [];
     const omitted: Record<string, string> = {};
-    const tree = await source.bring(staging, {
+    const tree = await source.fetch(staging, {
       onNote: (text) => void notes.push(text),
       onOmitted: (path, why) => void Object.assign(omitted, { [path]: why }),
     });
@@ -202,7 +202,7 @@ describe("apt archives as they are", () => {
     upstream.lies.set(index, Buffer.from(entry({ Section: "new" })));
     const spec = { kind: "apt", url: `${upstream.url}/updating` } as const;
     const source = await openSource(spec, { suites: ["s"] });
-    const tree = await source.bring(join(work, "updating"), {});
+    const tree = await source.fetch(join(work, "updating"), {});
     upstream.lies.clear();
     assert.equal(await readFile(join(tree, "dists/s", all), "utf8"), entry());
     await make("updating", { indices: { [all]: entry() } });
@@ -304,7 +304,7 @@ describe("apt archives as they are", () => {
       response.writeHead(found === undefined ? 404 : 200).end(found);
     });
     const source = await openSource({ kind: "apt", url }, { suites: ["./"] });
-    const tree = await source.bring(join(work, "store"), {});
+    const tree = await source.fetch(join(work, "store"), {});
     assert.deepEqual(await readFile(join(tree, "pool/demo.deb")), deb);
   });
 
@@ -426,7 +426,7 @@ describe("apt archives as they are", () => {
     const { paths: before } = await imported("refused", {}, staging);
     const source = await openSource({ kind: "apt", url: upstream.url });
     assert.ok(source instanceof AptSource);
-    await source.unpublished(staging);
+    await source.onNotPublished(staging);
     await make("refused", { indices: { [all]: entry({ Section: "misc" }) }, fields: byHash });
     const { paths } = await imported("refused", {}, staging);
     assert.equal(paths.length, before.length);

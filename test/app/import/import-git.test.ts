@@ -8,7 +8,7 @@ import { join, relative } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { deflateSync } from "node:zlib";
 import { scanDirectory } from "../../../src/app/client/trees/index.ts";
-import { packsToMerge, packsToShow } from "../../../src/app/shared/import/git/git-packs.ts";
+import { packsToMerge, packsToPublish } from "../../../src/app/shared/import/git/git-packs.ts";
 import { type Claim, openSource } from "../../../src/app/shared/import/index.ts";
 import { SourceError } from "../../../src/app/shared/import/source.ts";
 import { must, put } from "../../support/clients/ecosystem.ts";
@@ -73,7 +73,7 @@ describe("git import", () => {
   async function imported(url: string, staging = fresh("staging")): Promise<Imported> {
     const notes: string[] = [];
     const source = await openSource({ kind: "git", url });
-    const directory = await source.bring(staging, { onNote: (text) => void notes.push(text) });
+    const directory = await source.fetch(staging, { onNote: (text) => void notes.push(text) });
     return { directory, notes, witness: (from = url) => refused(directory, from) };
   }
   async function refused(directory: string, url: string): Promise<readonly string[]> {
@@ -224,13 +224,13 @@ describe("git import", () => {
     assert.deepEqual(named([900, 7, 1, 1, 1, 1]), [1, 1, 1, 1, 7]);
     const record = fresh("record");
     const day = 24 * 3600 * 1000;
-    assert.deepEqual(await packsToShow(["pack-a", "pack-b"], record, 0), ["pack-a", "pack-b"]);
-    assert.deepEqual(await packsToShow(["pack-c"], record, day - 1), [
+    assert.deepEqual(await packsToPublish(["pack-a", "pack-b"], record, 0), ["pack-a", "pack-b"]);
+    assert.deepEqual(await packsToPublish(["pack-c"], record, day - 1), [
       "pack-c",
       "pack-a",
       "pack-b",
     ]);
-    assert.deepEqual(await packsToShow(["pack-c"], record, day), ["pack-c"]);
+    assert.deepEqual(await packsToPublish(["pack-c"], record, day), ["pack-c"]);
   });
 
   test("no run deletes most of the tree that an earlier release has published", async () => {

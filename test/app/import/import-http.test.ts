@@ -56,7 +56,7 @@ describe("what web servers answer", () => {
     const notes: string[] = [];
     const omitted: string[] = [];
     const source = await openSource({ kind: "http", url: at });
-    const tree = await source.bring(join(work, String(count++)), {
+    const tree = await source.fetch(join(work, String(count++)), {
       onNote: (text) => notes.push(text),
       onOmitted: (path, why) => omitted.push(`${path}: ${why}`),
     });
@@ -143,7 +143,7 @@ describe("what web servers answer", () => {
       else response.writeHead(200, { "content-encoding": "x-gzip" }).end(gzip);
     };
     const source = await openSource({ kind: "http", url });
-    const tree = await source.bring(join(work, "stored"), {});
+    const tree = await source.fetch(join(work, "stored"), {});
     assert.deepEqual(await readFile(join(tree, "f.gz")), gzip);
   });
 
@@ -234,7 +234,7 @@ describe("what web servers answer", () => {
     assert.match(notes.join(), /HTTP 403; such files count as missing/);
     handler = (_, response) => void response.writeHead(403).end();
     const source = await openSource({ kind: "http", url });
-    await assert.rejects(source.bring(join(work, "refused"), {}), /HTTP 403 \(forbidden\)/);
+    await assert.rejects(source.fetch(join(work, "refused"), {}), /HTTP 403 \(forbidden\)/);
   });
 
   test("a server that asks for a password is told apart from one without the file", async () => {

@@ -87,7 +87,7 @@ describe("imports from npm registries", () => {
   async function imported(options: SourceOptions): Promise<Imported> {
     const source = await openSource({ kind: "npm", url }, options);
     const [notes, omitted]: [string[], string[]] = [[], []];
-    const tree = await source.bring(join(work, `staging-${count++}`), {
+    const tree = await source.fetch(join(work, `staging-${count++}`), {
       onNote: (text) => void notes.push(text),
       onOmitted: (path) => void omitted.push(path),
     });

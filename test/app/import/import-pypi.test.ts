@@ -65,7 +65,7 @@ describe("imports from Python package indices", () => {
   async function imported(...packages: readonly string[]): Promise<Imported> {
     const source = await openSource({ kind: "pypi", url: `${url}/simple` }, { packages });
     const [notes, omitted]: [string[], string[]] = [[], []];
-    const tree = await source.bring(join(work, `staging-${count++}`), {
+    const tree = await source.fetch(join(work, `staging-${count++}`), {
       onNote: (text) => void notes.push(text),
       onOmitted: (path, why) => void omitted.push(`${path}: ${why}`),
     });
@@ -138,7 +138,7 @@ describe("imports from Python package indices", () => {
         { kind: "pypi", url: `${upstream.url}/simple` },
         { packages: ["demo"] },
       );
-      return source.bring(join(work, into), {});
+      return source.fetch(join(work, into), {});
     };
     try {
       for (const [attribute, expected] of [

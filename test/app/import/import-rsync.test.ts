@@ -84,7 +84,7 @@ describe("rsync import", () => {
     const fetched: string[] = [];
     let bytes = 0;
     const source = await openSource({ kind: "rsync", url: `rsync://127.0.0.1:${at}/m/` });
-    const directory = await source.bring(staging, {
+    const directory = await source.fetch(staging, {
       onNote: (text) => void notes.push(text),
       onFile: (path) => void fetched.push(path),
       onBytes: (more) => {
@@ -268,7 +268,7 @@ describe("rsync import", () => {
     ] as const) {
       const url = `rsync://127.0.0.1:${port}/m/${address}`;
       const source = await openSource({ kind: "rsync", url });
-      const directory = await source.bring(join(work, "literal"), {});
+      const directory = await source.fetch(join(work, "literal"), {});
       assert.deepEqual([...(await scanDirectory(directory)).keys()], [name]);
     }
   });
@@ -280,11 +280,11 @@ describe("rsync import", () => {
         /expected rsync:\/\/HOST\/MODULE\//,
       );
     const source = await openSource({ kind: "rsync", url: `rsync://127.0.0.1:${port}/none` });
-    await assert.rejects(source.bring(join(work, "none"), {}), /Unknown module 'none'/);
+    await assert.rejects(source.fetch(join(work, "none"), {}), /Unknown module 'none'/);
     // Otherwise rsync would ask at the terminal.
     process.env["RSYNC_PASSWORD"] = "wrong";
     const closed = await openSource({ kind: "rsync", url: `rsync://127.0.0.1:${port}/closed` });
-    await assert.rejects(closed.bring(join(work, "none"), {}), /set RSYNC_PASSWORD/);
+    await assert.rejects(closed.fetch(join(work, "none"), {}), /set RSYNC_PASSWORD/);
     delete process.env["RSYNC_PASSWORD"];
   });
 
@@ -305,7 +305,7 @@ describe("rsync import", () => {
       await put(join(module, path), path);
     const notes: string[] = [];
     const source = await openSource({ kind: "dir", url: module });
-    await source.bring("", { onNote: (text) => void notes.push(text) });
+    await source.fetch("", { onNote: (text) => void notes.push(text) });
     const found = ["d/.a.Xy12Zq", "d/.~tmp~"].map((path) => JSON.stringify(join(module, path)));
     assert.equal(notes.length, 1);
     for (const path of found) assert.ok(notes[0]?.includes(path), notes[0]);
@@ -317,7 +317,7 @@ describe("rsync import", () => {
     await put(join(module, "file"), "1");
     await symlink(module, join(work, "alias"));
     const source = await openSource({ kind: "dir", url: join(work, "alias") });
-    const local = await scanDirectory(await source.bring("", {}));
+    const local = await scanDirectory(await source.fetch("", {}));
     const claims = [...local].map(([path, { leaf }]): Claim => ({ path, leaf }));
     assert.deepEqual([...local.keys()], ["file"]);
     const seen = { work, bytes: async () => Buffer.alloc(0), file: async () => "" };

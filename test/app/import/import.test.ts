@@ -48,7 +48,7 @@ describe("imports", () => {
     source: Source,
     staging = join(work, `staging-${count++}`),
   ): Promise<Imported> {
-    const directory = await source.bring(staging, {});
+    const directory = await source.fetch(staging, {});
     const local = await scanDirectory(directory);
     const claims = [...local].map(([path, { leaf }]): Claim => ({ path, leaf }));
     const at = join(work, `work-${count++}`);
@@ -127,7 +127,7 @@ describe("imports", () => {
       const staging = join(work, "rsync-staging");
       await until(
         () =>
-          source.bring(staging, {}).then(
+          source.fetch(staging, {}).then(
             () => true,
             () => false,
           ),
@@ -136,7 +136,7 @@ describe("imports", () => {
       );
       const fetched: string[] = [];
       let bytes = 0;
-      await source.bring(join(work, "rsync-counted"), {
+      await source.fetch(join(work, "rsync-counted"), {
         onFile: (path) => fetched.push(path),
         onBytes: (more) => {
           bytes += more;
@@ -179,7 +179,7 @@ describe("imports", () => {
     assert.deepEqual(await now.witness(source), ["c++/a b.txt", "äöü %41#?.bin"]);
     await assert.rejects(
       async () =>
-        (await openSource({ kind: "http", url: `${upstream.url}/none` })).bring(staging, {}),
+        (await openSource({ kind: "http", url: `${upstream.url}/none` })).fetch(staging, {}),
       /nothing is there/,
     );
     await assert.rejects(async () => openSource({ kind: "http", url: "file:///etc" }), SourceError);
@@ -207,22 +207,22 @@ describe("imports", () => {
     ]);
     upstream.lies.set("/apt/pool/main/demo_1.0_all.deb", Buffer.from("not a package"));
     await assert.rejects(
-      source.bring(join(work, "apt-lie"), {}),
+      source.fetch(join(work, "apt-lie"), {}),
       /demo_1\.0_all\.deb has 13 bytes/,
     );
     const whole = await readFile(join(archive, "apt/pool/main/demo_1.0_all.deb"));
     upstream.lies.set("/apt/pool/main/demo_1.0_all.deb", Buffer.alloc(whole.length));
-    await assert.rejects(source.bring(join(work, "apt-lie"), {}), /is not what its index says/);
+    await assert.rejects(source.fetch(join(work, "apt-lie"), {}), /is not what its index says/);
     upstream.lies.clear();
     const release = await readFile(join(archive, "apt/dists/stable/InRelease"), "utf8");
     upstream.lies.set(
       "/apt/dists/stable/InRelease",
       Buffer.from(release.replace("Suite: stable", "Suite: faible")),
     );
-    await assert.rejects(source.bring(join(work, "apt-lie"), {}), /gpgv/);
+    await assert.rejects(source.fetch(join(work, "apt-lie"), {}), /gpgv/);
     upstream.lies.clear();
     const none = await openSource({ kind: "apt", url }, { suites: ["none"] });
-    await assert.rejects(none.bring(join(work, "apt-none"), {}), /has no suite none/);
+    await assert.rejects(none.fetch(join(work, "apt-none"), {}), /has no suite none/);
   });
 
   test("npm: imports chosen packages, and rejects altered packuments", async () => {
@@ -261,7 +261,7 @@ describe("imports", () => {
     await writeFile(packument, honest);
     assert.deepEqual(await now.witness(anybody, [foreign("evil.html")]), ["evil.html"]);
     upstream.lies.set("/npm/@demo/thing/-/thing-1.0.0.tgz", Buffer.from("evil"));
-    await assert.rejects(source.bring(join(work, "npm-lie"), {}), /integrity/);
+    await assert.rejects(source.fetch(join(work, "npm-lie"), {}), /integrity/);
     upstream.lies.clear();
     const lock = join(work, "package-lock.json");
     await put(
@@ -275,7 +275,7 @@ describe("imports", () => {
     assert.deepEqual(paths(locked), paths(now));
     const absent = await openSource({ kind: "npm", url }, { packages: ["@demo/thing@7.0.0"] });
     await assert.rejects(
-      absent.bring(join(work, "npm-none"), {}),
+      absent.fetch(join(work, "npm-none"), {}),
       /there is no @demo\/thing@7\.0\.0/,
     );
   });
@@ -337,7 +337,7 @@ describe("imports", () => {
       [`files/demo/${wheel}.metadata`],
     );
     await assert.rejects(
-      (await openSource({ kind: "pypi", url }, { packages: ["nothing"] })).bring(
+      (await openSource({ kind: "pypi", url }, { packages: ["nothing"] })).fetch(
         join(work, "pypi-none"),
         {},
       ),
@@ -390,7 +390,7 @@ describe("imports", () => {
       SourceError,
     );
     await assert.rejects(
-      (await openSource({ kind: "git", url: "ext::sh -c evil" })).bring(join(work, "ext"), {}),
+      (await openSource({ kind: "git", url: "ext::sh -c evil" })).fetch(join(work, "ext"), {}),
       /git/,
     );
   });

@@ -32,7 +32,7 @@ describe("unusual import sources", () => {
     source: Source,
     staging = join(work, `staging-${count++}`),
   ): Promise<{ readonly tree: string; readonly paths: readonly string[] }> {
-    const tree = await source.bring(staging, {});
+    const tree = await source.fetch(staging, {});
     return { tree, paths: [...(await scanDirectory(tree)).keys()] };
   }
 
@@ -108,7 +108,7 @@ describe("unusual import sources", () => {
       const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
       const omitted: string[] = [];
       const source = await openSource({ kind: "http", url });
-      await source.bring(join(work, "deep"), { onOmitted: (path) => void omitted.push(path) });
+      await source.fetch(join(work, "deep"), { onOmitted: (path) => void omitted.push(path) });
       assert.ok(pages < 200, `${pages} pages`);
       assert.equal(omitted.length, 1);
     } finally {
@@ -133,11 +133,11 @@ describe("unusual import sources", () => {
     try {
       const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
       const bad = await openSource({ kind: "http", url: `${url}/bad` });
-      await assert.rejects(bad.bring(join(work, "bad"), {}), /sub\/ is listed, but does not exist/);
+      await assert.rejects(bad.fetch(join(work, "bad"), {}), /sub\/ is listed, but does not exist/);
       const omitted = new Map<string, string>();
       const ok = await openSource({ kind: "http", url: `${url}/ok` });
       const onOmitted = (path: string, why: string): void => void omitted.set(path, why);
-      const tree = await ok.bring(join(work, "ok"), { onOmitted });
+      const tree = await ok.fetch(join(work, "ok"), { onOmitted });
       assert.deepEqual([...(await scanDirectory(tree)).keys()], ["a"]);
       assert.deepEqual([...omitted].sort(), [
         ["/%FF", "the name is not UTF-8"],

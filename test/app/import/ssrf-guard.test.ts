@@ -56,7 +56,7 @@ describe("which addresses an import may reach", () => {
     test(`a redirect to the local machine is not followed: ${name}`, async () => {
       const http = await openSource({ kind: "http", url: `${source}/${name}` });
       await assert.rejects(
-        http.bring(join(work, name), {}),
+        http.fetch(join(work, name), {}),
         /within this network; to allow it: --also/,
       );
       assert.equal(asked, 0);
@@ -64,7 +64,7 @@ describe("which addresses an import may reach", () => {
 
   test("a redirect is followed to addresses that the operator allowed", async () => {
     const http = await openSource({ kind: "http", url: `${source}/address`, also: [secrets] });
-    const directory = await http.bring(join(work, "also"), {});
+    const directory = await http.fetch(join(work, "also"), {});
     assert.equal(await readFile(join(directory, "file"), "utf8"), "secret");
     assert.ok(asked > 0);
   });

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import Fastify from "fastify";
 import type { MirrorClient } from "../../../src/app/client/trees/index.ts";
 import { treeRoutes } from "../../../src/app/host/gateway/index.ts";
-import type { HeadKeeper } from "../../../src/app/host/light/head-keeper.ts";
+import type { HeadCache } from "../../../src/app/host/light/head-keeper.ts";
 import { LightHost } from "../../../src/app/host/light/light-host.ts";
 import { type Digest, Height } from "../../../src/core/base/index.ts";
 import type { Entry } from "../../../src/core/mirror/index.ts";
@@ -19,7 +19,7 @@ test("a light proxy serves a file again after it evicted the file's entry", asyn
   const record = { height: Height(1), trees, tsMs: 1000 };
   const host = new LightHost({
     client: client as unknown as MirrorClient,
-    heads: { last: record } as unknown as HeadKeeper,
+    heads: { last: record } as unknown as HeadCache,
     spool: tmpdir(),
   });
   const server = Fastify();

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { IncomingHttpHeaders } from "node:http";
 import { test } from "node:test";
-import { foreign } from "../../../src/app/host/node/admin.ts";
+import { browserRequestFault } from "../../../src/app/host/node/admin.ts";
 
 /** Each request, and whether the port answers it. */
 function check(
@@ -11,7 +11,7 @@ function check(
 ): void {
   for (const one of all) {
     const headers = typeof one === "string" ? { host: one } : one;
-    const why = foreign({ method, headers }, ["Mirror.Example"]);
+    const why = browserRequestFault({ method, headers }, ["Mirror.Example"]);
     assert.equal(why === undefined, isAnswered, `${method} ${JSON.stringify(headers)}: ${why}`);
   }
 }

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { remembered } from "../../../src/app/host/node/remembered.ts";
+import { cachedList } from "../../../src/app/host/node/remembered.ts";
 
 test("a list of mirrors stays the same object until it changes, so hot answers stay valid", (t) => {
   let [nowMs, mirror] = [0, "a"];
   t.mock.method(performance, "now", () => nowMs);
-  const list = remembered(1000, () => [mirror]);
+  const list = cachedList(1000, () => [mirror]);
   const first = list();
   nowMs = 1000;
   assert.equal(list(), first);

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { makeRoom } from "../../../src/app/host/publishing/publish-room.ts";
+import { freeUploadSlot } from "../../../src/app/host/publishing/publish-room.ts";
 import { FairQueue } from "../../../src/app/shared/async/fair-queue.ts";
 import { BusyError, Limiter } from "../../../src/app/shared/async/index.ts";
-import { SharedRoom } from "../../../src/app/shared/async/shared-room.ts";
+import { Quota } from "../../../src/app/shared/async/shared-room.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import type { SignedUpdate } from "../../../src/core/mirror/index.ts";
@@ -23,7 +23,7 @@ test("the publisher with the most open updates loses its least recently used one
   const open = new Map([[id("honest"), openOf("alice")]]);
   for (let i = 0; i < 255; i++) open.set(id(`greedy ${i}`), openOf("mallory"));
   for (let i = 0; i < 300; i++) {
-    makeRoom(open, new Map());
+    freeUploadSlot(open, new Map());
     open.set(id(`more ${i}`), openOf("mallory"));
   }
   assert.equal(open.size, 256);
@@ -35,7 +35,7 @@ test("an update with many blobs takes several places", () => {
   const open = new Map([[id("honest"), openOf("alice")]]);
   for (let i = 0; i < 20; i++) {
     open.set(id(`large ${i}`), openOf("mallory", 1_000_000));
-    assert.ok(makeRoom(open, new Map()));
+    assert.ok(freeUploadSlot(open, new Map()));
   }
   assert.deepEqual(
     [...open.keys()],
@@ -46,22 +46,22 @@ test("an update with many blobs takes several places", () => {
 test("updates that wait for the order are not evicted, even if no other fits", () => {
   const ordered = new Map(Array.from({ length: 255 }, (_, i) => [id(`${i}`), openOf("mallory")]));
   const open = new Map([[id("honest"), openOf("alice")]]);
-  assert.ok(makeRoom(open, ordered));
+  assert.ok(freeUploadSlot(open, ordered));
   assert.equal(open.size, 0, "alice has the only open update, so it is evicted");
   ordered.set(id("last"), openOf("mallory"));
-  assert.ok(!makeRoom(open, ordered));
+  assert.ok(!freeUploadSlot(open, ordered));
 });
 
 test("a shared room bounds what each cause takes, and the total", () => {
-  const room = new SharedRoom<string>({ own: 4, all: 10 });
-  assert.ok(room.take("a", 4));
-  assert.ok(!room.take("a", 1));
-  assert.ok(room.take("b", 4));
-  assert.ok(!room.take("c", 3));
-  assert.ok(room.take("c", 2));
-  room.give("a", 4);
-  assert.ok(!room.take("d", 5), "more than its own share");
-  assert.ok(room.take("d", 4));
+  const room = new Quota<string>({ own: 4, all: 10 });
+  assert.ok(room.reserve("a", 4));
+  assert.ok(!room.reserve("a", 1));
+  assert.ok(room.reserve("b", 4));
+  assert.ok(!room.reserve("c", 3));
+  assert.ok(room.reserve("c", 2));
+  room.release("a", 4);
+  assert.ok(!room.reserve("d", 5), "more than its own share");
+  assert.ok(room.reserve("d", 4));
 });
 
 test("tasks of one cause start in order up to a total size, and delay no other cause", async () => {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ChangeLists } from "../../../src/app/host/content/index.ts";
-import { Desk, type DeskWriter } from "../../../src/app/host/publishing/publish-desk.ts";
+import { UploadService, type UploadWriter } from "../../../src/app/host/publishing/publish-desk.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { encodeChanges, signUpdate } from "../../../src/core/mirror/index.ts";
 import { initialState } from "../../../src/core/replica/index.ts";
@@ -21,11 +21,11 @@ test("an update submitted while the epoch ends is refused, not reported as order
   const update = signUpdate({ ...record, nonce: "00".repeat(16) }, alice);
   const publishers = [{ key: alice.publicKey, name: "alice", trees: ["demo"] }];
   const state = initialState(network);
-  let whyNot: DeskWriter["whyNot"];
+  let whyNot: UploadWriter["submitFault"];
   const ordered: unknown[] = [];
-  const writer: DeskWriter = {
+  const writer: UploadWriter = {
     state: { ...state, policy: { ...state.policy, publishers } },
-    get whyNot() {
+    get submitFault() {
       return whyNot;
     },
     hasOutcome: () => false,
@@ -42,7 +42,7 @@ test("an update submitted while the epoch ends is refused, not reported as order
     },
   } as unknown as BlobStore;
   const parts = { network, blobs, intake: blobs, writer, lists: new ChangeLists(blobs) };
-  const desk = new Desk(verifier, () => parts);
+  const desk = new UploadService(verifier, () => parts);
   const opened = await desk.open(update.wire);
   assert.ok(opened.ok && opened.value.state === "open");
   const submitted = await desk.submit(update.id);
@@ -58,10 +58,10 @@ test("the content of an update in the order is taken, although a new update woul
   const update = signUpdate({ ...record, nonce: "00".repeat(16) }, alice);
   const pending = new Map();
   const state = { ...initialState(network), pending };
-  const writer = { state, hasOutcome: () => false } as unknown as DeskWriter;
+  const writer = { state, hasOutcome: () => false } as unknown as UploadWriter;
   const blobs = { has: () => false, size: () => undefined } as unknown as BlobStore;
   const parts = { network, blobs, intake: blobs, writer, lists: new ChangeLists(blobs) };
-  const desk = new Desk(verifier, () => parts);
+  const desk = new UploadService(verifier, () => parts);
   assert.equal((await desk.open(update.wire)).ok, false);
   pending.set(update.id, {});
   assert.equal((await desk.open(update.wire)).ok, true);

@@ -28,7 +28,7 @@ test("a witness check that fails to write to the disk does not affect the next o
   const list = encodeChanges({ tree: "t", baseHeight: 0, changes: [removal] });
   const changes = new EncodedChanges(list);
   const see = (id: string): Promise<boolean> =>
-    witness.see({ id, record: { tree: "t", source } } as never, changes, () => false);
+    witness.verify({ id, record: { tree: "t", source } } as never, changes, () => false);
   const first = see("first");
   await isRefused;
   await rm(inTheWay);

@@ -60,7 +60,7 @@ describe("a writer that witnesses imports", needing("git"), () => {
     const list = new EncodedChanges(encodeChanges({ tree: "demo", baseHeight: 0, changes }));
     const record = { tree: "demo", source: { kind, url, observers: 3 } };
     const update = { id: digest, record } as unknown as SignedUpdate;
-    assert.equal(await witness.see(update, list, () => false), false);
+    assert.equal(await witness.verify(update, list, () => false), false);
     return detail;
   }
 

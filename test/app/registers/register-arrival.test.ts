@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Scheduler, SimStateStore } from "../../../sim/index.ts";
-import { Arrival } from "../../../src/app/host/register-server/arrival.ts";
+import { RegisterTransfer } from "../../../src/app/host/register-server/arrival.ts";
 import { CodedError } from "../../../src/core/base/index.ts";
 
 const group = "ab".repeat(32);
@@ -23,10 +23,16 @@ test("after a refounding, a new writer that is cut off does not take silence for
     throw new CodedError(isSilent ? "NO_SERVER" : "NOT_READY", "nothing");
   };
   const later = (ms: number, run: () => void) => scheduler.after(ms, run);
-  const arrival = new Arrival({
-    ...{ trust: { network }, of: 0, hasOwn: false, self: "self", nowMs: () => scheduler.nowMs },
-    ...{ store: new SimStateStore(() => undefined), way: { ask, later, nonce: () => group } },
-  } as unknown as ConstructorParameters<typeof Arrival>[0]);
+  const arrival = new RegisterTransfer({
+    ...{
+      trust: { network },
+      sourceEpoch: 0,
+      wasMember: false,
+      self: "self",
+      nowMs: () => scheduler.nowMs,
+    },
+    ...{ store: new SimStateStore(() => undefined), transport: { ask, later, nonce: () => group } },
+  } as unknown as ConstructorParameters<typeof RegisterTransfer>[0]);
   let isComplete = false;
   void arrival.run().then((done) => {
     isComplete = done;

@@ -8,14 +8,14 @@ import {
   decodeRecord,
   encodeRecord,
   encodeRequest,
+  findNewestRecord,
   isValidRecord,
-  newestOf,
   type RegisterRecord,
   type RegisterRequest,
   signProposal,
-  wireIn,
+  storedWire,
 } from "../../../src/core/register/index.ts";
-import { encodeHeldRegister } from "../../../src/core/register/messages.ts";
+import { encodeRegisterState } from "../../../src/core/register/messages.ts";
 import {
   clientOf,
   type Lie,
@@ -41,7 +41,7 @@ const writeAll = (net: RegisterServers, ...of: readonly [name: string, value: st
 };
 const heldAt = (store: SimStateStore | undefined, name: string): RegisterRecord | undefined => {
   const stored = store?.get(`r/${name}!c`);
-  const record = stored && decodeRecord(wireIn(stored));
+  const record = stored && decodeRecord(storedWire(stored));
   return record?.ok === true ? record.value : undefined;
 };
 
@@ -55,8 +55,8 @@ describe("a client's register operations while one of four servers lies", () => 
   test("a refusal with another register's value does not lose an acknowledged write", async () => {
     const net = new RegisterServers();
     writeAll(net, ["busy", "1"], ["busy", "2"], ["busy", "3"], ["x", "1"], ["x", "2"]);
-    const busy = encodeHeldRegister(
-      wireIn(net.stores[3]?.get("r/busy!c") ?? Buffer.of()),
+    const busy = encodeRegisterState(
+      storedWire(net.stores[3]?.get("r/busy!c") ?? Buffer.of()),
       undefined,
     );
     for (let i = 0; i < 20; i++) {
@@ -78,7 +78,7 @@ describe("a client's register operations while one of four servers lies", () => 
           signer("mallory"),
         );
         const forged = encode([body, new Uint8Array(64)]);
-        return encodeHeldRegister(undefined, author % 2 === 0 ? undefined : forged);
+        return encodeRegisterState(undefined, author % 2 === 0 ? undefined : forged);
       };
       for (let i = 0; i < 10; i++)
         await clientOf(net, lie).write(`x${i}`, Buffer.from("v"), signer("alice"));
@@ -92,7 +92,7 @@ describe("a client's register operations while one of four servers lies", () => 
       const record = net.record(proposal, net.consents(proposal, [0, 1, 2]));
       net.ask(0, { kind: "write", record });
       const bare = { ...record, consents: { epoch: 0, votes: [] } };
-      const lie = isAbout("read", encodeHeldRegister(encodeRecord(bare), undefined));
+      const lie = isAbout("read", encodeRegisterState(encodeRecord(bare), undefined));
       assert.match(text((await clientOf(net, lie).read("x")).record), /^(half written)?$/);
     }
   });
@@ -111,7 +111,7 @@ describe("a client's register operations while one of four servers lies", () => 
       [2, two],
       [3, two],
     ]);
-    assert.equal(text(newestOf(held, { network: net.network, verifier }).record), "new");
+    assert.equal(text(findNewestRecord(held, { network: net.network, verifier }).record), "new");
   });
 
   test("a listing is correct although the liar repeats pages or adds names", async (t) => {
@@ -205,7 +205,7 @@ test("after a storage error, a host acknowledges no write any more", async () =>
     const proposal = net.propose("alice", name, 1, "v");
     const record = net.record(proposal, net.consents(proposal, all));
     const request = { kind: "write", epoch: 0, nonce: "1".repeat(64), record } as RegisterRequest;
-    await hosts.desks[0]?.answer(encodeRequest(request));
+    await hosts.desks[0]?.respond(encodeRequest(request));
   };
   await assert.rejects(write("x"), /no space/);
   store.flushed = flushed;
@@ -343,7 +343,7 @@ describe("successive committees", () => {
     const next = nextOf(net.network, [4, 5, 6, 7]);
     await hosts.enter(next, [...all, 4, 5, 6]);
     await until(() => [4, 5, 6].every((i) => hosts.desks[i]?.isReady === true));
-    for (const i of all) await hosts.desks[i]?.giveUp();
+    for (const i of all) await hosts.desks[i]?.removeAll();
     assert.equal(heldAt(hosts.stores[0], "x"), undefined);
     await hosts.enter(next, [7]);
     await until(() => hosts.desks[7]?.isReady === true);
@@ -362,8 +362,8 @@ describe("successive committees", () => {
     await hosts.enter(three, [0]);
     const of = { epoch: 3, nonce: "1".repeat(64), after: "" };
     const about = (epoch: number): Uint8Array =>
-      encodeRequest({ kind: "inventory", of: epoch, ...of } as RegisterRequest);
-    const said = await Promise.all([0, 1, 2].map((epoch) => hosts.desks[0]?.answer(about(epoch))));
+      encodeRequest({ kind: "inventory", sourceEpoch: epoch, ...of } as RegisterRequest);
+    const said = await Promise.all([0, 1, 2].map((epoch) => hosts.desks[0]?.respond(about(epoch))));
     const codes = said.map((answer) => (answer?.ok === true ? "" : answer?.error.code));
     assert.deepEqual(codes, ["", "NOT_FOUND", "NOT_READY"]);
     await hosts.stop();
@@ -380,10 +380,10 @@ describe("successive committees", () => {
     assert.ok(store !== undefined);
     const { flushed } = store;
     store.flushed = () => new Promise(() => undefined);
-    void hosts.desks[0]?.giveUp();
+    void hosts.desks[0]?.removeAll();
     store.flushed = flushed;
     const reborn = hosts.deskOf(store, 0);
-    await reborn.enter(next, { isWhole: true });
+    await reborn.enter(next, { isIntact: true });
     assert.deepEqual(
       [...store.range({ start: "b/", end: "r0" })].map(([key]) => key),
       ["m/periods"],

@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { SimStateStore } from "../../../sim/kernel/stores.ts";
-import { type RegisterWay } from "../../../src/app/client/registers/index.ts";
-import { Changes } from "../../../src/app/host/register-server/changes.ts";
-import { RegisterDesk } from "../../../src/app/host/register-server/index.ts";
+import type { RegisterTransport } from "../../../src/app/client/registers/index.ts";
+import { ChangeWaiters } from "../../../src/app/host/register-server/changes.ts";
+import { RegisterReplica } from "../../../src/app/host/register-server/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { type Network, successorOf } from "../../../src/core/committee/index.ts";
 import {
@@ -22,7 +22,7 @@ import { RegisterServers, signer, verifier } from "../../support/registers/regis
 
 const nonce = "1".repeat(64) as Digest;
 /** No other host answers. */
-const unreachable: RegisterWay = {
+const unreachable: RegisterTransport = {
   network: new RegisterServers().network,
   ask: () => Promise.reject(new Error("no answer")),
   advance: () => Promise.resolve(false),
@@ -34,16 +34,16 @@ const unreachable: RegisterWay = {
   below: () => 0,
 };
 
-function deskOf(store: StateStore, author = 0): RegisterDesk {
+function deskOf(store: StateStore, author = 0): RegisterReplica {
   const node = signer(`node ${author}`);
-  const of = { store, verifier, node, way: unreachable, nowMs: () => 0 };
-  return new RegisterDesk({ ...of, mayWrite: () => true });
+  const of = { store, verifier, node, transport: unreachable, nowMs: () => 0 };
+  return new RegisterReplica({ ...of, mayWrite: () => true });
 }
 
 function seatIn(network: Network, author = 0) {
   const { epoch } = network;
   const key = epoch === 0 ? `cosign ${author}` : `cosign ${author} ${epoch}`;
-  return { seat: { author, signer: signer(key) }, isWhole: true };
+  return { writer: { author, signer: signer(key) }, isIntact: true };
 }
 
 /** The network with the same writers and new keys. */
@@ -93,11 +93,11 @@ describe("the register desk of a host", () => {
     busy = new Promise((done) => {
       sync = done;
     });
-    const written = desk.answer(write());
-    const seen = desk.answer(read());
+    const written = desk.respond(write());
+    const seen = desk.respond(read());
     assert.ok(await isPending(written), "the write was acknowledged too early");
     assert.ok(await isPending(seen), "the value was returned too early");
-    const other = desk.answer(encodeRequest({ kind: "read", epoch: 0, nonce, name: "notice" }));
+    const other = desk.respond(encodeRequest({ kind: "read", epoch: 0, nonce, name: "notice" }));
     assert.ok(!(await isPending(other)));
     // A write that began in an epoch is not acknowledged after its end.
     const next = nextOf(net.network);
@@ -106,12 +106,12 @@ describe("the register desk of a host", () => {
     await entered;
     const came = await written;
     assert.ok(!came.ok && came.error.code === "OTHER_EPOCH");
-    const old = await desk.answer(read());
+    const old = await desk.respond(read());
     assert.ok(
       !old.ok && old.error.code === "OTHER_EPOCH",
       "a request for an ended epoch is refused",
     );
-    assert.ok((await desk.answer(read(1))).ok);
+    assert.ok((await desk.respond(read(1))).ok);
   });
 
   test("a write whose epoch ends while it waits for a change has no effect", async () => {
@@ -119,7 +119,7 @@ describe("the register desk of a host", () => {
     const desk = deskOf(store);
     await desk.enter(net.network, seatIn(net.network));
     const stop = new AbortController();
-    const written = desk.answer(write(), { ms: 60_000, signal: stop.signal });
+    const written = desk.respond(write(), { ms: 60_000, signal: stop.signal });
     const next = nextOf(net.network);
     await desk.enter(next, seatIn(next));
     stop.abort();
@@ -135,7 +135,7 @@ describe("the register desk of a host", () => {
     ] as const) {
       const { network } = new RegisterServers(writers);
       const desk = deskOf(new SimStateStore(() => undefined));
-      await desk.enter(network, { ...seatIn(network), isWhole: false });
+      await desk.enter(network, { ...seatIn(network), isIntact: false });
       await setImmediate();
       assert.equal(desk.isReady, isReady, `${writers} writers`);
       await desk.stop();
@@ -145,24 +145,24 @@ describe("the register desk of a host", () => {
   test("a host hands over registers only if it is complete and has left the epoch", async () => {
     const store = new SimStateStore(() => undefined);
     const desk = deskOf(store);
-    const inventory = (epoch: number, of: number): Uint8Array =>
-      encodeRequest({ kind: "inventory", epoch, nonce, of, after: "" });
+    const inventory = (epoch: number, sourceEpoch: number): Uint8Array =>
+      encodeRequest({ kind: "inventory", epoch, nonce, sourceEpoch, after: "" });
     await desk.enter(net.network, seatIn(net.network));
-    const early = await desk.answer(inventory(1, 0));
+    const early = await desk.respond(inventory(1, 0));
     assert.ok(!early.ok && early.error.code === "BEHIND");
     const next = nextOf(net.network);
     await desk.enter(next, seatIn(next));
-    const given = await desk.answer(inventory(1, 0));
+    const given = await desk.respond(inventory(1, 0));
     const reply = given.ok ? decodeReply(given.value) : given;
     assert.ok(reply.ok && reply.value.author === 0);
     const lost = deskOf(new SimStateStore(() => undefined));
-    await lost.enter(next, { ...seatIn(next), isWhole: false });
+    await lost.enter(next, { ...seatIn(next), isIntact: false });
     for (const request of [inventory(1, 0), read(1)]) {
-      const refused = await lost.answer(request);
+      const refused = await lost.respond(request);
       assert.ok(!refused.ok && refused.error.code === "NOT_READY");
     }
     await lost.stop();
-    const stranger = await desk.answer(inventory(1, 5));
+    const stranger = await desk.respond(inventory(1, 5));
     assert.ok(!stranger.ok && stranger.error.code === "NOT_FOUND");
   });
 
@@ -170,11 +170,11 @@ describe("the register desk of a host", () => {
     const store = new SimStateStore(() => undefined);
     const desk = deskOf(store);
     await desk.enter(net.network, seatIn(net.network));
-    assert.ok((await desk.answer(write())).ok);
-    await desk.giveUp();
+    assert.ok((await desk.respond(write())).ok);
+    await desk.removeAll();
     assert.ok([...store.range({ start: "", end: "~" })].length > 2, "a writer keeps its registers");
-    await desk.enter(nextOf(net.network), { isWhole: true });
-    await desk.giveUp();
+    await desk.enter(nextOf(net.network), { isIntact: true });
+    await desk.removeAll();
     const left = [...store.range({ start: "", end: "~" })].map(([key]) => key);
     assert.deepEqual(left, ["m/periods"]);
   });
@@ -186,11 +186,11 @@ describe("the register desk of a host", () => {
       const store = await openStateStore(directory);
       const desk = deskOf(store);
       await desk.enter(net.network, seatIn(net.network));
-      if (life === 1) assert.ok((await desk.answer(write())).ok);
+      if (life === 1) assert.ok((await desk.respond(write())).ok);
       const browse: RegisterRequest = { kind: "browse", epoch: 0, nonce, prefix: "", after: "" };
-      const page = await desk.answer(encodeRequest(browse));
+      const page = await desk.respond(encodeRequest(browse));
       assert.ok(page.ok && Buffer.from(page.value).includes("4711"));
-      const odd = await desk.answer(Uint8Array.of(1, 2, 3));
+      const odd = await desk.respond(Uint8Array.of(1, 2, 3));
       assert.ok(!odd.ok && /MALFORMED|NOT_CANONICAL/.test(odd.error.code));
       await desk.stop();
       await store.close();
@@ -198,7 +198,7 @@ describe("the register desk of a host", () => {
   });
 
   test("waiting for a change ends with the change, a time-out or a signal", async () => {
-    const changes = new Changes();
+    const changes = new ChangeWaiters();
     let id = 0;
     const waiting = changes.until("a", () => id > 0, { ms: 60_000 });
     const other = changes.until("b", () => false, { ms: 30 });

@@ -30,7 +30,7 @@ test("a collection requested during a dry run really removes the blobs", async (
     ...{ heads: { servedHeight: 1 }, role: { state: empty } },
     archive: { height: () => undefined },
     content: { height: 1, retainer: { keep: () => undefined } },
-    fetcher: { ifThere: async () => 0 },
+    fetcher: { fetchAvailable: async () => 0 },
     config: { retain: { heights: "1", daily: 0, monthly: 0 } },
   } as never;
   const collector = new GarbageCollector(parts, undefined);

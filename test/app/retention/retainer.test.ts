@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { Holdings } from "../../../src/app/host/retention/holdings.ts";
+import { MirroredTrees } from "../../../src/app/host/retention/holdings.ts";
 import { Retainer } from "../../../src/app/host/retention/retainer.ts";
 import type { Archive } from "../../../src/app/host/store/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
@@ -21,12 +21,12 @@ test("property: only content that a retained height still has is fetched", () =>
       let newest = changes.length;
       const state = { get: () => undefined, write: () => undefined } as unknown as StateStore;
       const retainer = new Retainer({
-        holdings: new Holdings([], state, { isNew: true, hasRoom: false }),
+        holdings: new MirroredTrees([], state, { isNew: true, hasAdoptionQuota: false }),
         retain: { heights, history: "all", daily: 0, monthly: 0, every_s: 3600 },
         state,
         archive: { height: (n: number) => ({ tsMs: n, trees: n }) } as unknown as Archive,
         newest: () => newest,
-        before: (trees) => (_, name) => at(Number(trees), name) as Digest | undefined,
+        fileLookup: (trees) => (_, name) => at(Number(trees), name) as Digest | undefined,
       });
       for (let height = 1; height <= changes.length; height++) {
         const [name, digest] = changes[height - 1] ?? ["", undefined];

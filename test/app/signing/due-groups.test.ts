@@ -6,7 +6,7 @@ const paths = Array.from({ length: 3000 }, (_, i) => `file-${i}`);
 
 function filled(most: number): DueGroups<string> {
   const due = new DueGroups<string>(most);
-  for (const path of paths) if (due.takes(path)) due.add(path, [path]);
+  for (const path of paths) if (due.accepts(path)) due.add(path, [path]);
   return due;
 }
 
@@ -14,7 +14,7 @@ test("files that lack signatures are kept up to a limit: all of the first groups
   const due = filled(100);
   const kept = [...due.groups.values()].flat();
   assert.ok(kept.length > 0 && kept.length <= 100, `${kept.length} files`);
-  const first = paths.filter((path) => DueGroups.nameOf(path) <= due.to);
+  const first = paths.filter((path) => DueGroups.groupOf(path) <= due.lastGroup);
   assert.deepEqual(kept.toSorted(), first.toSorted());
 });
 

@@ -64,7 +64,7 @@ class Before {
   /** Has all files signed that lack a signature. The signatures are false, which nobody checks here. */
   look(): void {
     const { world } = this;
-    const publicKey = defined(world.state.jointKeys.get("archive")?.publicKey, "a key");
+    const publicKey = defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key");
     const named = { name: "archive", publicKey, createdS: 0, number: undefined };
     const signing = {
       keys: new Map([[publicKey, named]]),
@@ -112,7 +112,7 @@ class Before {
         publisher,
         hashes: new ContentHashes({ lend }),
       } as unknown as ConstructorParameters<typeof Renewals>[1],
-    ).look();
+    ).poll();
   }
 }
 
@@ -120,8 +120,8 @@ test("a file that somebody replaces while the writers sign the old one stays new
   const before = new Before();
   const { world } = before;
   before.publish(before.change("a", "old"), before.change("b", "old"));
-  const rule = writeRule({ form: "minisign", tree: "files", path: ["*"], patienceS: 1 });
-  const publishers = [defined(world.state.jointKeys.get("archive")?.publicKey, "a key")];
+  const rule = writeRule({ form: "minisign", tree: "files", path: ["*"], timeoutS: 1 });
+  const publishers = [defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key")];
   world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [rule] });
   let isReplaced = false;
   before.meanwhile = () => {
@@ -142,8 +142,8 @@ test("a file that cannot be signed is tried once, and the others are signed", as
   const before = new Before();
   const { world } = before;
   before.publish(before.change("a", "no newline"), before.change("b", "a text\n"));
-  const rule = writeRule({ form: "signify", tree: "files", path: ["*"], patienceS: 1 });
-  const publishers = [defined(world.state.jointKeys.get("archive")?.publicKey, "a key")];
+  const rule = writeRule({ form: "signify", tree: "files", path: ["*"], timeoutS: 1 });
+  const publishers = [defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key")];
   world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [rule] });
   before.look();
   await until(async () => "b.sig" in before.files, 10_000, "the other one is signed");
@@ -159,7 +159,7 @@ async function signed(
   isDone: () => boolean,
 ): Promise<void> {
   const { world } = before;
-  const publishers = [defined(world.state.jointKeys.get("archive")?.publicKey, "a key")];
+  const publishers = [defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key")];
   const trees = rules.map(writeRule);
   world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees });
   before.look();
@@ -183,10 +183,10 @@ test("a second form is added to files of which some are signed already", async (
 test("files with two forms that updates do not wait for are signed once", async () => {
   const before = new Before();
   before.publish(before.change("a", "a"), before.change("b", "b"));
-  const ssh = { ...all, form: "ssh", patienceS: 1 } as const;
+  const ssh = { ...all, form: "ssh", timeoutS: 1 } as const;
   await signed(before, [ssh], () => "b.sshsig" in before.files);
   const { height } = before.world.state;
-  const both = [ssh, { ...all, form: "minisign", patienceS: 1 }] as const;
+  const both = [ssh, { ...all, form: "minisign", timeoutS: 1 }] as const;
   await signed(before, both, () =>
     ["a.minisig", "b.minisig"].every((name) => name in before.files),
   );

@@ -30,10 +30,10 @@ async function sign(
   const made = await signFiles(changes, {
     rulesOn: () => [{ key, name: "k", rule: { form, tree: "t", path: ["*"] } }],
     keys: new Map([[key, { name: "k", publicKey: key, createdS: 0, number: undefined }]]),
-    timeOf: () => 1,
+    signatureTimeS: () => 1,
     leafAt: (path) => (isThere(path) ? leaf : undefined),
-    ...{ blobs, hashes: new ContentHashes({ lend }), isGone: () => false },
-    work: (step: () => Promise<void>) => step(),
+    ...{ blobs, hashes: new ContentHashes({ lend }), isCancelled: () => false },
+    schedule: (step: () => Promise<void>) => step(),
     sign: async (_, messages) => {
       counts.push(messages.length);
       return messages.map(() => new Uint8Array(64));

@@ -28,7 +28,7 @@ test("writers that began with different sizes go on with the first one in the or
   const parts = {
     role: {
       state: {
-        ...{ height: 1, signings, jointKeys: new Map([["log", { epoch }]]) },
+        ...{ height: 1, signings, thresholdKeys: new Map([["log", { epoch }]]) },
         policy: { publishers: [{ key, name: "log", trees: [logRule] }] },
       },
     },
@@ -43,27 +43,32 @@ test("writers that began with different sizes go on with the first one in the or
   };
   const signing = {
     keys: new Map([[key, { name: "log" }]]),
-    sign: ({ wanted }: { readonly wanted: { readonly size: number } }, isGone: () => boolean) => {
-      sizes.push(wanted.size);
+    sign: ({ payload }: { readonly payload: { readonly size: number } }, isGone: () => boolean) => {
+      sizes.push(payload.size);
       gone.push(isGone);
       return new Promise(() => undefined);
     },
   };
   const log = new SignedLog(parts as never, signing as never);
-  log.look();
+  log.poll();
   assert.deepEqual([sizes, gone[0]?.()], [[9], false]);
   // Others asked for a smaller one first.
   signings.set(id, { key: "log", isDone: false });
-  const wanted = { kind: "checkpoint", size: 5, message: new Uint8Array(1) } as const;
-  const nothing = { waiting: new Map(), attempts: [], turns: new Map(), debts: new Map() };
-  const open = { ...nothing, liars: new Set<number>(), signatures: undefined, wanted };
+  const payload = { kind: "checkpoint", size: 5, message: new Uint8Array(1) } as const;
+  const nothing = {
+    waiting: new Map(),
+    attempts: [],
+    commitmentCounts: new Map(),
+    abandonCounts: new Map(),
+  };
+  const open = { ...nothing, faulty: new Set<number>(), signatures: undefined, payload };
   data.set(stateKeys.signing(id), encodeSigning(open));
   assert.equal(gone[0]?.(), true);
   // Nobody can hold up the others with a size that is signed already.
   data.set(
     stateKeys.signedCheckpoint("log"),
-    encodeSignedCheckpoint({ size: 7, message: wanted.message }, new Uint8Array(64)),
+    encodeSignedCheckpoint({ size: 7, message: payload.message }, new Uint8Array(64)),
   );
-  new SignedLog(parts as never, signing as never).look();
+  new SignedLog(parts as never, signing as never).poll();
   assert.deepEqual([sizes, gone[1]?.()], [[9, 9], false]);
 });

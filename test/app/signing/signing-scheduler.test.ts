@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { turnsOf } from "../../../src/app/host/signing/turns.ts";
+import { scheduleSigning } from "../../../src/app/host/signing/turns.ts";
 import { Digest, PublicKey } from "../../../src/core/base/index.ts";
 
 const waiting = (id: number, publisher: number, size = 1, failures = 0) => ({
@@ -9,7 +9,7 @@ const waiting = (id: number, publisher: number, size = 1, failures = 0) => ({
   ...{ size, failures },
 });
 const chosen = (...all: readonly ReturnType<typeof waiting>[]): readonly number[] =>
-  [...turnsOf(all)].map(Number);
+  [...scheduleSigning(all)].map(Number);
 
 test("publishers take turns, with so many updates each and so many in all", () => {
   const tenOf = (publisher: number) =>

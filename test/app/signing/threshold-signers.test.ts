@@ -155,7 +155,7 @@ describe("writers that sign together", () => {
       (await hosts.textOf("a.narinfo.sshsig")).replace(/-----[^\n]+-----|\n/g, ""),
       "base64",
     );
-    const { publicKey = "" } = hosts.world.state.jointKeys.get("archive") ?? {};
+    const { publicKey = "" } = hosts.world.state.thresholdKeys.get("archive") ?? {};
     const long = (bytes: Uint8Array) => {
       const size = Buffer.alloc(4);
       size.writeUInt32BE(bytes.length);

@@ -3,9 +3,9 @@ import { beforeEach, describe, test } from "node:test";
 import { planOf, SimBlobStore, SimDisk, SimStateStore, World } from "../../../sim/index.ts";
 import {
   type HostStore,
-  keepSplit,
   openHostStore,
-  splitsIn,
+  readSplits,
+  storeSplit,
 } from "../../../src/app/host/store/index.ts";
 import { Author, Digest, limits, Prng } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
@@ -158,10 +158,10 @@ describe("recovery of what a host has signed", () => {
 
   test("new founding documents of splits do not evict the earlier ones", () => {
     const documents = Array.from({ length: 70 }, (_, i) => Buffer.from([i]));
-    for (const document of documents) assert.equal(keepSplit(state, document), true);
+    for (const document of documents) assert.equal(storeSplit(state, document), true);
     const kept = [...documents.slice(0, 63), documents.at(-1)];
     assert.deepEqual(
-      splitsIn(state).map((one) => one[0]),
+      readSplits(state).map((one) => one[0]),
       kept.map((one) => one?.[0]),
     );
   });

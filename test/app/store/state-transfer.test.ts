@@ -4,13 +4,13 @@ import { describe, test } from "node:test";
 import { EpochWorld, SimDisk, SimStateStore } from "../../../sim/index.ts";
 import { SnapshotFiles } from "../../../src/app/host/store/epochs/snapshot-files.ts";
 import {
-  certifiedName,
+  certifiedSnapshotRecord,
+  type EpochSnapshot,
   type HostStore,
   installSnapshot,
-  listOf,
-  type NamedSnapshot,
+  readOfferedSnapshot,
+  readPieceList,
   scheduleInstall,
-  snapshotHere,
   unfinishedTransfer,
 } from "../../../src/app/host/store/index.ts";
 import { type Digest, defined } from "../../../src/core/base/index.ts";
@@ -29,7 +29,7 @@ async function offering(): Promise<{
   readonly world: EpochWorld;
   readonly store: HostStore;
   readonly network: Network;
-  readonly named: NamedSnapshot;
+  readonly named: EpochSnapshot;
 }> {
   const world = new EpochWorld(90);
   await world.boot();
@@ -61,12 +61,12 @@ interface Joining {
 }
 
 /** Copies the pieces to an empty host, whose state has one entry that no other host has. */
-async function fetched(from: HostStore, named: NamedSnapshot): Promise<Joining> {
+async function fetched(from: HostStore, named: EpochSnapshot): Promise<Joining> {
   const disk = new SimDisk(async () => undefined);
   await disk.mkdir("/data");
   const state = new SimStateStore((work) => queueMicrotask(work));
   const snapshots = new SnapshotFiles(disk, "/data");
-  const list = await listOf(from.snapshots, named);
+  const list = await readPieceList(from.snapshots, named);
   assert.ok(list.ok);
   for (const piece of [named, ...list.value.pieces])
     await snapshots.put(
@@ -84,27 +84,27 @@ const entriesOf = (state: SimStateStore): string =>
 
 describe("a host starts from the snapshot that a quorum named", () => {
   test("its state is exactly the snapshot, which it offers itself", async () => {
-    const { store, network, named } = await offering();
-    const to = await fetched(store, named);
-    assert.ok(await scheduleInstall(to, named));
-    assert.deepEqual(unfinishedTransfer(to.state)?.digest, named.digest);
-    await installSnapshot(to, { named, newest: network });
-    const again = await fetched(store, named);
+    const { store, network, named: snapshot } = await offering();
+    const to = await fetched(store, snapshot);
+    assert.ok(await scheduleInstall(to, snapshot));
+    assert.deepEqual(unfinishedTransfer(to.state)?.digest, snapshot.digest);
+    await installSnapshot(to, { snapshot, newest: network });
+    const again = await fetched(store, snapshot);
     again.state.clear();
-    await installSnapshot(again, { named, newest: network });
+    await installSnapshot(again, { snapshot, newest: network });
     assert.equal(
       entriesOf(to.state),
       entriesOf(again.state),
       "an entry from before the transfer is left",
     );
-    assert.equal(snapshotHere(to.state)?.digest, named.digest);
+    assert.equal(readOfferedSnapshot(to.state)?.digest, snapshot.digest);
     assert.equal(unfinishedTransfer(to.state), undefined);
   });
 
   test("the transfer does not begin with a damaged piece", async () => {
     const { store, named } = await offering();
     const to = await fetched(store, named);
-    const list = await listOf(to.snapshots, named);
+    const list = await readPieceList(to.snapshots, named);
     const piece = (list.ok && list.value.pieces[0]) || assert.fail();
     const file = await to.disk.open(`/data/snapshots/${piece.digest}`, constants.O_RDWR);
     await file.write(Buffer.from([0xff]), 0, 1, 3);
@@ -114,14 +114,14 @@ describe("a host starts from the snapshot that a quorum named", () => {
   });
 
   test("the state of another log of the same length is refused", async () => {
-    const { store, network, named } = await offering();
-    const to = await fetched(store, named);
+    const { store, network, named: snapshot } = await offering();
+    const to = await fetched(store, snapshot);
     const parent = defined(network.parent, "it has a parent epoch");
     const other = {
       ...network,
       parent: { ...parent, at: { ...parent.at, root: new Uint8Array(32) } },
     };
-    await assert.rejects(installSnapshot(to, { named, newest: other }), {
+    await assert.rejects(installSnapshot(to, { snapshot, newest: other }), {
       code: "STORAGE_SNAPSHOT_BROKEN",
     });
   });
@@ -133,7 +133,8 @@ describe("a host starts from the snapshot that a quorum named", () => {
     );
     assert.ok(record.ok);
     const { leaf } = record.value;
-    const at = (epoch: number, size: number) => certifiedName(store.state, { epoch, size })?.digest;
+    const at = (epoch: number, size: number) =>
+      certifiedSnapshotRecord(store.state, { epoch, size })?.digest;
     assert.equal(at(1, leaf), undefined, "a network refounded from here does not include the name");
     assert.equal(at(1, leaf + 1), named.digest);
     assert.equal(at(2, leaf + 1), undefined);

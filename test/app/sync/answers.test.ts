@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { Bans } from "../../../src/app/host/node/bans.ts";
-import type { Question } from "../../../src/app/host/store/index.ts";
-import { Answers } from "../../../src/app/host/sync/answers.ts";
+import type { LogRequest } from "../../../src/app/host/store/index.ts";
+import { PeerRequestQueue } from "../../../src/app/host/sync/answers.ts";
 import { Author } from "../../../src/core/base/index.ts";
 
-const question = (peer: number, after: number): Question => ({
+const question = (peer: number, after: number): LogRequest => ({
   type: "serve-range",
   link: { peer: Author(peer), session: 1 },
   after,
@@ -16,20 +16,20 @@ describe("requests answered from disk", () => {
   test("each peer has a short queue of its own, and one request at a time", async () => {
     const begun: string[] = [];
     const ends: (() => void)[] = [];
-    const answers = new Answers((asked) => {
+    const answers = new PeerRequestQueue((asked) => {
       begun.push(`${asked.link.peer} ${asked.type === "serve-range" ? asked.after : ""}`);
       return new Promise((resolve) => ends.push(resolve));
     });
-    const taken = [1, 2, 3, 4, 5, 6, 7].map((after) => answers.ask(question(1, after)));
+    const taken = [1, 2, 3, 4, 5, 6, 7].map((after) => answers.enqueue(question(1, after)));
     assert.deepEqual(taken, [true, true, true, true, true, false, false]);
-    assert.equal(answers.ask(question(2, 1)), true);
+    assert.equal(answers.enqueue(question(2, 1)), true);
     assert.deepEqual(begun, ["1 1", "2 1"]);
     for (let i = 0; i < 8; i++) {
       for (const end of ends.splice(0)) end();
       await turn();
     }
     assert.deepEqual(begun, ["1 1", "2 1", "1 2", "1 3", "1 4", "1 5"]);
-    assert.equal(answers.ask(question(1, 8)), true);
+    assert.equal(answers.enqueue(question(1, 8)), true);
     assert.equal(begun.at(-1), "1 8");
   });
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { planOf, World } from "../../../sim/index.ts";
-import { FollowAnswers } from "../../../src/app/host/sync/follow-answers.ts";
+import { FollowResponseCache } from "../../../src/app/host/sync/follow-answers.ts";
 
 const { network } = new World(planOf(1, { n: 4 }));
 
@@ -17,7 +17,7 @@ test("followers at the same position share one answer until there are newer comm
       return { commits: [], voters: [] };
     },
   };
-  const answers = new FollowAnswers(commits);
+  const answers = new FollowResponseCache(commits);
   const all = await Promise.all(Array.from({ length: 100 }, () => answers.after(3, undefined)));
   assert.equal(made, 1);
   assert.equal(new Set(all).size, 1);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isHeadNews } from "../../../src/app/host/sync/head-news.ts";
+import { isHeadNewTo } from "../../../src/app/host/sync/head-news.ts";
 import { Height } from "../../../src/core/base/index.ts";
 
 const root = new Uint8Array(32);
@@ -8,7 +8,7 @@ const due = { size: 20, root, height: Height(3), commit: 50 };
 
 test("a checkpoint is news only for followers that can get the commit that made it", () => {
   const news = (certified: number, commit: number, size = 10): boolean =>
-    isHeadNews({ head: { due }, certified, leaseS: 7 }, { commit, size, leaseS: 7 });
+    isHeadNewTo({ head: { due }, certified, leaseS: 7 }, { commit, size, leaseS: 7 });
   assert.equal(news(49, 49), false, "its commit is not certified yet");
   assert.equal(news(50, 49), true, "the answer includes the commit");
   assert.equal(news(49, 50), true, "the follower has the commit from another source");
@@ -17,8 +17,8 @@ test("a checkpoint is news only for followers that can get the commit that made 
 
 test("a renewed lease is news for followers that have the checkpoint", () => {
   const news = (leaseS: number): boolean =>
-    isHeadNews({ head: { due }, certified: 50, leaseS }, { commit: 50, size: 20, leaseS: 7 });
+    isHeadNewTo({ head: { due }, certified: 50, leaseS }, { commit: 50, size: 20, leaseS: 7 });
   assert.deepEqual([news(7), news(8)], [false, true]);
   const none = { head: undefined, certified: 0, leaseS: 0 };
-  assert.equal(isHeadNews(none, { commit: 0, size: 0, leaseS: 0 }), false);
+  assert.equal(isHeadNewTo(none, { commit: 0, size: 0, leaseS: 0 }), false);
 });

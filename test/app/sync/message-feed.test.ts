@@ -1,28 +1,28 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageFeed } from "../../../src/app/host/sync/index.ts";
-import { Signal } from "../../../src/app/shared/async/index.ts";
+import { Notifier } from "../../../src/app/shared/async/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
 import { messageKinds } from "../../../src/core/mirror/index.ts";
 
 /** A host that executed ten messages of one batch. `isComing`: whether it still fetches history. */
-function hostWith(isComing: boolean) {
+function hostWith(isBackfilling: boolean) {
   const messages = Array.from({ length: 10 }, (_, i) => Buffer.from([i]));
   const segments = [segmentOf(messageKinds.application, messages)];
   let isStored = false;
   const store = {
-    past: { isComing },
+    past: { isBackfilling },
     batches: { batch: async () => (isStored ? { payloads: [{ segments }] } : undefined) },
   };
   const archive = {
     messageCommit: () => ({ commit: 1, first: 0 }),
     appended: () => new Uint8Array(0),
   };
-  const news = new Signal();
-  const feed = new MessageFeed({ store, archive, news, next: 10 } as never);
+  const notifier = new Notifier();
+  const feed = new MessageFeed({ store, archive, notifier, next: 10 } as never);
   const arrive = (): void => {
     isStored = true;
-    news.notify();
+    notifier.notify();
   };
   return { feed, arrive };
 }

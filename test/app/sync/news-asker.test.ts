@@ -4,9 +4,9 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { planOf, World } from "../../../sim/index.ts";
-import { NewsAsker } from "../../../src/app/host/sync/index.ts";
+import { CommitPoller } from "../../../src/app/host/sync/index.ts";
 import { Prng } from "../../../src/core/base/index.ts";
-import { Following, noProgress } from "../../../src/core/broadcast/index.ts";
+import { noProgress, PlumtreeBroadcast } from "../../../src/core/broadcast/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
 
 const { network } = new World(planOf(1, { n: 4 }));
@@ -27,26 +27,26 @@ test("a host that knows of later batches waits at no source that lacks them", as
   await Promise.all(servers.map((server) => once(server, "listening")));
   const ports = servers.map((server) => (server.address() as AddressInfo).port);
   const anchors = ports.map((port) => `http://127.0.0.1:${port}`);
-  const asker = new NewsAsker({
-    broadcast: new Following({ anchors, random: new Prng(1), atOnce: 1 }),
-    taker: {
+  const asker = new CommitPoller({
+    broadcast: new PlumtreeBroadcast({ anchors, random: new Prng(1), followedMax: 1 }),
+    consumer: {
       protocol: network.consensus,
       progress: noProgress,
       stage: "epoch=2",
-      mayAsk: true,
+      mayRequest: true,
       isReady: true,
       isBehind: true,
-      take: () => assert.fail("there are no news"),
-      onNothing: silent,
-      onSilence: () => assert.fail("each source answers"),
-      onFalse: (_, fault) => assert.fail(fault.detail),
-      onNobody: silent,
+      apply: () => assert.fail("there are no news"),
+      onNoCommits: silent,
+      onNoResponse: () => assert.fail("each source answers"),
+      onInvalid: (_, fault) => assert.fail(fault.detail),
+      onIdle: silent,
     },
     log: { debug: silent, info: silent, warn: silent, error: silent },
     neighbours: undefined,
   });
   try {
-    asker.look();
+    asker.poll();
     await once(events, "both", { signal: AbortSignal.timeout(15_000) });
   } finally {
     await asker.stop();

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { EpochWorld, SimBlobStore, SimDisk, SimStateStore } from "../../../sim/index.ts";
 import { openHostStore } from "../../../src/app/host/store/index.ts";
 import { logKeys } from "../../../src/app/host/store/keys.ts";
-import { PastFetcher } from "../../../src/app/host/sync/index.ts";
+import { HistoryFetcher } from "../../../src/app/host/sync/index.ts";
 import { bigEndian } from "../../../src/core/base/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { createGuard } from "../../../src/io/files/index.ts";
@@ -59,7 +59,7 @@ async function fetchedFrom(codes: readonly string[], network: Network, { verifie
   );
   const urls = servers.map((one) => `http://127.0.0.1:${(one.address() as AddressInfo).port}`);
   const store = await withoutPast();
-  const fetcher = new PastFetcher({ store, network, sources: () => urls, verifier, log });
+  const fetcher = new HistoryFetcher({ store, network, sources: () => urls, verifier, log });
   const limit = setTimeout(() => fetcher.stop(), 20_000);
   const isDone = await fetcher.run();
   clearTimeout(limit);
@@ -92,7 +92,7 @@ test("a storage error ends the fetching of the past", async () => {
   const { verifier } = world;
   const sources = (): readonly string[] => ["http://127.0.0.1:9"];
   const { network } = world.newest;
-  const fetcher = new PastFetcher({ store, network, sources, verifier, log });
+  const fetcher = new HistoryFetcher({ store, network, sources, verifier, log });
   const limit = setTimeout(() => fetcher.stop(), 5000);
   await assert.rejects(fetcher.run(), failure);
   clearTimeout(limit);

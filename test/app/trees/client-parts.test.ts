@@ -18,8 +18,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
 import {
-  isLikeLocal,
-  overlapOf,
+  findOverlap,
+  matchesLocalAfterPublish,
   type Plan,
   planPublish,
   ScanCache,
@@ -42,7 +42,7 @@ function sumsOf(bytes: Uint8Array): number[] {
 
 describe("the overlap of a file with its earlier version", () => {
   const overlap = (remote: Uint8Array, local: Uint8Array) =>
-    overlapOf(
+    findOverlap(
       { size: remote.length, chunkBytes, sums: sumsOf(remote) },
       {
         size: local.length,
@@ -270,10 +270,10 @@ describe("the scan cache", () => {
         differences: [{ path: "gone", before, after: undefined }],
         delete: isDelete,
       });
-    assert.equal(isLikeLocal(plan(true), 7), true);
-    assert.equal(isLikeLocal(plan(true), 8), false);
-    assert.equal(isLikeLocal(plan(true), undefined), false);
-    assert.equal(isLikeLocal(plan(false), 7), false);
+    assert.equal(matchesLocalAfterPublish(plan(true), 7), true);
+    assert.equal(matchesLocalAfterPublish(plan(true), 8), false);
+    assert.equal(matchesLocalAfterPublish(plan(true), undefined), false);
+    assert.equal(matchesLocalAfterPublish(plan(false), 7), false);
   });
 
   test("the working directory is scanned like any other", async () => {

@@ -8,7 +8,7 @@ import { SimBlobStore } from "../../../sim/index.ts";
 import { EarlyFetches } from "../../../src/app/client/trees/publish/early-fetches.ts";
 import { ContentFetcher } from "../../../src/app/host/content/content.ts";
 import { LargeContent } from "../../../src/app/host/content/large-content.ts";
-import { FetchDesk } from "../../../src/app/host/publishing/index.ts";
+import { PrefetchService } from "../../../src/app/host/publishing/index.ts";
 import { readAll } from "../../../src/app/shared/http/index.ts";
 import { Author, CodedError } from "../../../src/core/base/index.ts";
 import {
@@ -49,9 +49,9 @@ test("an early fetch from a cheater neither delays nor spoils the one from an ho
   const honest = await sourceOf(t, (_, response) => void response.end(bytes));
   honest.server.on("request", ({ headers }) => assert.equal(headers.range, undefined));
   const { blobs, content } = host();
-  await content.early(short.url, { ...blob, by: "short" }, 60_000);
+  await content.fetchEarly(short.url, { ...blob, by: "short" }, 60_000);
   assert.equal(await blobs.partialSize(blob.digest, `shortsize${blob.size}`), 0);
-  content.early(hanging.url, { ...blob, by: "hanging" }, 60_000).catch(() => undefined);
+  content.fetchEarly(hanging.url, { ...blob, by: "hanging" }, 60_000).catch(() => undefined);
   await once(hanging.server, "request");
   await content.fetch(honest.url, blob, { timeoutMs: 60_000 });
   assert.ok(blobs.has(blob.digest));
@@ -65,7 +65,7 @@ test("the same source is not asked twice", async (t) => {
   });
   const { blobs, content } = host();
   await Promise.all([
-    content.early(url, { ...blob, by: "p" }, 5000),
+    content.fetchEarly(url, { ...blob, by: "p" }, 5000),
     content.fetch(url, blob, { timeoutMs: 5000 }),
   ]);
   assert.deepEqual([blobs.has(blob.digest), asked], [true, 1]);
@@ -78,7 +78,7 @@ test("nobody waits for an early fetch of another size", { timeout: 20_000 }, asy
     else response.end(bytes);
   });
   const { blobs, content } = host();
-  content.early(url, { ...blob, size: 2 ** 40, by: "p" }, 60_000).catch(() => undefined);
+  content.fetchEarly(url, { ...blob, size: 2 ** 40, by: "p" }, 60_000).catch(() => undefined);
   await once(server, "request");
   await content.fetch(url, blob, { timeoutMs: 60_000 });
   assert.ok(blobs.has(blob.digest));
@@ -91,7 +91,7 @@ test("an early fetch that fails says nothing about the source", async (t) => {
     else response.end(bytes);
   });
   const { blobs, content } = host();
-  const early = assert.rejects(content.early(url, { ...blob, by: "p" }, 5000));
+  const early = assert.rejects(content.fetchEarly(url, { ...blob, by: "p" }, 5000));
   await Promise.all([early, content.fetch(url, blob, { timeoutMs: 5000 })]);
   assert.ok(blobs.has(blob.digest));
 });
@@ -103,7 +103,7 @@ test("a source that was too slow for an early fetch gets no second turn", async 
     Promise.reject(new CodedError("TOO_SLOW", "")),
   );
   const both = [
-    content.early(url, { ...blob, by: "p" }, 5000),
+    content.fetchEarly(url, { ...blob, by: "p" }, 5000),
     content.fetch(url, blob, { timeoutMs: 5000 }),
   ];
   await Promise.all(both.map((one) => assert.rejects(one, { code: "TOO_SLOW" })));
@@ -131,7 +131,7 @@ test("an update with a wrong size is not complete, although its blob arrives mea
   const fetcher = new ContentFetcher({ blobs, log, sources: () => [liar.url], onBytes });
   await assert.rejects(fetcher.ensure(ref), { name: "WrongSizeError" });
   const parted = { ...leaf, chunks: ref.digest };
-  assert.equal(await fetcher.arriving.finish(parted), false);
+  assert.equal(await fetcher.chunked.finish(parted), false);
 });
 
 test("early fetches of one blob with two sizes have two partial files", async (t) => {
@@ -139,7 +139,7 @@ test("early fetches of one blob with two sizes have two partial files", async (t
   const { blobs, content } = host();
   const put = t.mock.method(blobs, "putLarge");
   const sizes = [blob.size, blob.size + 1];
-  await Promise.all(sizes.map((size) => content.early(url, { ...blob, size, by: "p" }, 5000)));
+  await Promise.all(sizes.map((size) => content.fetchEarly(url, { ...blob, size, by: "p" }, 5000)));
   assert.equal(new Set(put.mock.calls.map(({ arguments: [one] }) => one?.by)).size, 2);
 });
 
@@ -171,10 +171,10 @@ test("a writer fetches two files at a time for a publisher, eight in all, and no
     convicted: new Set([Author(3)]),
   };
   const running: ((isComplete: boolean) => void)[] = [];
-  const desk = new FetchDesk({
-    ...{ network, verifier, writer: { state, whyNot: undefined } },
+  const desk = new PrefetchService({
+    ...{ network, verifier, writer: { state, submitFault: undefined } },
     nodeKey: { publicKey: network.writers[0]?.nodeKey ?? assert.fail() },
-    fetcher: { early: () => new Promise((done) => running.push(done)) },
+    fetcher: { fetchEarly: () => new Promise((done) => running.push(done)) },
   });
   const ask = async (publisher: number, from = 1): Promise<string> => {
     const key = keys[publisher] ?? assert.fail();

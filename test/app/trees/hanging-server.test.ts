@@ -3,7 +3,7 @@ import { createServer, type Server } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { answeringFirst } from "../../../src/app/client/trees/read/any-server.ts";
+import { sortByResponsiveness } from "../../../src/app/client/trees/read/any-server.ts";
 
 describe("ordering servers when some hang", () => {
   const servers: Server[] = [];
@@ -34,7 +34,7 @@ describe("ordering servers when some hang", () => {
   for (const at of [0, 3])
     test(`hanging server ${at} of four is ordered last, and its request cancelled`, async () => {
       const urls = await Promise.all([0, 1, 2, 3].map((i) => serve(i === at)));
-      const order = await answeringFirst(urls);
+      const order = await sortByResponsiveness(urls);
       assert.deepEqual(order, [...urls.filter((_, i) => i !== at), urls[at]]);
       for (let i = 0; i < 50 && held.size > 0; i++) await sleep(10);
       assert.equal(held.size, 0, "the request to the hanging server is still open");
@@ -42,6 +42,6 @@ describe("ordering servers when some hang", () => {
 
   test("if all servers hang, their order stays", async () => {
     const urls = await Promise.all([0, 1].map(() => serve(true)));
-    assert.deepEqual(await answeringFirst(urls), urls);
+    assert.deepEqual(await sortByResponsiveness(urls), urls);
   });
 });

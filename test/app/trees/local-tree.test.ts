@@ -12,7 +12,7 @@ import {
   scanDirectory,
 } from "../../../src/app/client/trees/index.ts";
 import { findChanged } from "../../../src/app/client/trees/publish/find-changed.ts";
-import { changedWhile } from "../../../src/app/client/trees/publish/local-error.ts";
+import { fileChangedError } from "../../../src/app/client/trees/publish/local-error.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import type { Difference, Leaf } from "../../../src/core/mirror/index.ts";
 
@@ -111,7 +111,7 @@ describe("scanning a directory", () => {
     const leaves = [...(await scanDirectory(join(work, "t"))).values()];
     assert.equal(await findChanged(leaves), undefined);
     const found = async (): Promise<string | undefined> => (await findChanged(leaves))?.message;
-    const expected = changedWhile(at("b")).message;
+    const expected = fileChangedError(at("b")).message;
     await writeFile(at("b"), "B");
     assert.equal(await found(), expected, "changed, with the same size");
     await writeFile(at("b"), "longer");
@@ -161,7 +161,7 @@ describe("planning a publication", () => {
         delete: true,
         localFiles,
       });
-      refuseMassDeletion(deleted.length, { of: before, where: '"t"', share });
+      refuseMassDeletion(deleted.length, { total: before, where: '"t"', share });
     };
     assert.throws(() => refuse(60, 0), /60 of 60 files of "t" would be deleted.*--max-delete 100%/);
     assert.throws(() => refuse(31, 29), /31 of 60/);

@@ -7,8 +7,8 @@ import { Command } from "commander";
 import { ForkError } from "../../../src/app/client/trees/index.ts";
 import { formatGenesis, withSplit } from "../../../src/app/shared/genesis/index.ts";
 import { commandFor } from "../../../src/cli/command-table.ts";
-import { keepEvidence } from "../../../src/cli/lib/context.ts";
-import { admit, heightsAfter } from "../../../src/cli/members/rejoin.ts";
+import { saveEvidence } from "../../../src/cli/lib/context.ts";
+import { admitGroup, heightsAfter } from "../../../src/cli/members/rejoin.ts";
 import { encodeEvidence, evidenceId } from "../../../src/core/accountability/index.ts";
 import { Author, type Digest, toBase64 } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
@@ -200,7 +200,7 @@ describe("commands that query lying servers", () => {
     const gone = await mkdtemp(join(directory, "gone-"));
     process.chdir(gone);
     await rm(gone, { recursive: true });
-    const files = await keepEvidence(new ForkError("two heads", [Buffer.from("proof")])).finally(
+    const files = await saveEvidence(new ForkError("two heads", [Buffer.from("proof")])).finally(
       () => process.chdir(before),
     );
     const [file = assert.fail()] = files;
@@ -264,8 +264,8 @@ describe("commands that query lying servers", () => {
     const down = await ScriptedServer.open();
     const gone = down.url;
     down.close();
-    await admit([gone, url], sibling);
-    await assert.rejects(admit([gone], sibling));
+    await admitGroup([gone, url], sibling);
+    await assert.rejects(admitGroup([gone], sibling));
   });
 
   test("all heights since the split are listed, and a gap is an error", async () => {

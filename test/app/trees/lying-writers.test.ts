@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, describe, test } from "node:test";
 import { changePublisher, resubmit } from "../../../src/app/client/trees/index.ts";
-import { untilWitnessed } from "../../../src/app/client/trees/publish/observed.ts";
+import { waitForWitnesses } from "../../../src/app/client/trees/publish/observed.ts";
 import { Upload } from "../../../src/app/client/trees/publish/upload.ts";
 import { Height, type PublicKey, toBase64 } from "../../../src/core/base/index.ts";
 import { inclusionProof, sha256 } from "../../../src/core/crypto/index.ts";
@@ -120,7 +120,7 @@ describe("the outcome of an update", () => {
 
   const witnessed = async (said: readonly unknown[]): Promise<void> => {
     const writers = await Promise.all(said.map((one) => serve(() => one)));
-    await untilWitnessed({ writers, id, observers: 3, believed: 2, timeoutMs: 0 });
+    await waitForWitnesses({ writers, id, observers: 3, believed: 2, timeoutMs: 0 });
   };
   const unknown = { state: "unknown" };
 
@@ -154,7 +154,7 @@ test("an upload fails if the writer keeps asking for the same content", async ()
   try {
     const changes = new Uint8Array(7);
     const upload = new Upload({ update, changes, files, bases: new Map(), onProgress: undefined });
-    await assert.rejects(upload.to(writer, new AbortController()), { code: "INCOMPLETE" });
+    await assert.rejects(upload.sendTo(writer, new AbortController()), { code: "INCOMPLETE" });
     assert.equal(lists, 3);
   } finally {
     await rm(directory, { recursive: true, force: true });

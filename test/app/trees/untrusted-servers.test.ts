@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { afterEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { askSigned } from "../../../src/app/client/trees/audit/served-receipt.ts";
+import { requestSigned } from "../../../src/app/client/trees/audit/served-receipt.ts";
 import { MirrorClient } from "../../../src/app/client/trees/index.ts";
 import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
 import { EpochTrust, verifyAcrossEpochs } from "../../../src/app/client/trees/trust/epoch-trust.ts";
-import { Marks } from "../../../src/app/client/trees/trust/high-water.ts";
-import { convictedAmong } from "../../../src/app/client/trees/trust/proven-lie.ts";
-import { bulkHead } from "../../../src/app/shared/http/index.ts";
+import { MemoryMarkStore } from "../../../src/app/client/trees/trust/high-water.ts";
+import { findConvicted } from "../../../src/app/client/trees/trust/proven-lie.ts";
+import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { encodeEvidence, evidenceId } from "../../../src/core/accountability/index.ts";
 import { fail, ok } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
@@ -48,7 +48,7 @@ describe("finding the newest state", () => {
 
 test("concurrent requests for the newest state store it once", async () => {
   const url = await servers.open(answerHeads(heads, 5));
-  const marks = new Marks();
+  const marks = new MemoryMarkStore();
   const client = new MirrorClient({ trust, servers: [url], marks, maxAgeS: Infinity });
   let writes = 0;
   const write = marks.write.bind(marks);
@@ -83,7 +83,7 @@ describe("a conviction", () => {
       [honest, accusing(evidenceId(wire))],
       ["http://culprit", { host: key }],
     ]);
-    assert.deepEqual([...(await convictedAmong(trust, shown)).keys()], ["http://culprit"]);
+    assert.deepEqual([...(await findConvicted(trust, shown)).keys()], ["http://culprit"]);
     assert.ok(asked <= 1, "the liar is asked for one proof per culprit");
   });
 
@@ -93,7 +93,7 @@ describe("a conviction", () => {
       [silent, accusing(digestOf("none"))],
       ["http://culprit", { host: key }],
     ]);
-    assert.equal((await convictedAmong(trust, shown, 30)).size, 0);
+    assert.equal((await findConvicted(trust, shown, 30)).size, 0);
   });
 });
 
@@ -158,9 +158,9 @@ test("the body of a signed response is read only up to the length of the file", 
     response.on("drain", pour);
     pour();
   });
-  assert.equal((await askSigned(trust, endless, 100_000)).content, undefined);
+  assert.equal((await requestSigned(trust, endless, 100_000)).content, undefined);
   const honest = await servers.open((_, response) => response.end("content"));
-  assert.equal((await askSigned(trust, honest, 7)).content, sha256(Buffer.from("content")));
+  assert.equal((await requestSigned(trust, honest, 7)).content, sha256(Buffer.from("content")));
 });
 
 test("a server that omits most requested files is asked once, then the others", async () => {
@@ -176,10 +176,10 @@ test("a server that omits most requested files is asked once, then the others", 
       const { digests } = JSON.parse(text) as { digests: ReturnType<typeof digestOf>[] };
       const items = digests.map((digest) => {
         const bytes = files.get(digest) ?? assert.fail();
-        return Buffer.concat([bulkHead(digest, bytes.length), bytes]);
+        return Buffer.concat([bulkHeader(digest, bytes.length), bytes]);
       });
       // The odd server adds a blob that was not requested.
-      const besides = name === "odd" ? [bulkHead(digestOf("odd"), 0)] : [];
+      const besides = name === "odd" ? [bulkHeader(digestOf("odd"), 0)] : [];
       response.end(Buffer.concat(name === "honest" ? items : [...items.slice(0, 1), ...besides]));
     });
   const urls = await Promise.all((["slow", "odd", "honest"] as const).map(openAs));

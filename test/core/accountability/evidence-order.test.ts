@@ -23,7 +23,7 @@ import {
 } from "../../../src/core/mirror/index.ts";
 import { type Opinion, opinionIn, signStatement } from "../../../src/core/opinion/index.ts";
 import { initialState, mirrorConfigOf } from "../../../src/core/replica/index.ts";
-import { Proofs } from "../../../src/core/replica/proofs.ts";
+import { PendingEvidence } from "../../../src/core/replica/proofs.ts";
 import { misdeeds } from "../../support/mirror/evidence-cases.ts";
 import {
   blockOf,
@@ -123,7 +123,7 @@ describe("ordered evidence", () => {
     assert.deepEqual([...replica.state.convicted], [1]);
     const id = evidenceId(twins(1, 5));
     const leaves = replica.leaves().filter(({ kind }) => kind === "evidence");
-    assert.deepEqual(leaves, [{ kind: "evidence", id, culprit: nodeKey(1), of: 0 }]);
+    assert.deepEqual(leaves, [{ kind: "evidence", id, culprit: nodeKey(1), misbehaviourCode: 0 }]);
     assert.deepEqual(replica.data.get(stateKeys.evidence(id)), twins(1, 5));
     const place = replica.leaves().findIndex(({ kind }) => kind === "evidence");
     assert.deepEqual([replica.record()?.leaf, replica.record()?.evidence], [place, id]);
@@ -169,15 +169,15 @@ describe("ordered evidence", () => {
   });
 
   test("a writer submits no proof against an invented reader that another writer sent", () => {
-    const proofs = new Proofs({
-      ...{ self: Author(0), court: { network, verifier } },
+    const proofs = new PendingEvidence({
+      ...{ self: Author(0), context: { network, verifier } },
       get: (key) => replica.data.get(key),
     });
     const receipt = served(cast, { content: digestOf("something else") }, "reader 1");
     const wire = wireOf({ kind: "wrong-answer", receipt, proof: proofOfCast });
-    assert.ok(proofs.learn(wire, { isTold: true, atMs: 0 }).ok);
+    assert.ok(proofs.add(wire, { isFromPeer: true, atMs: 0 }).ok);
     assert.equal(proofs.due(60_000), undefined, "it would push out true proofs of this writer");
-    assert.ok(proofs.learn(wire, { isTold: false, atMs: 60_000 }).ok);
+    assert.ok(proofs.add(wire, { isFromPeer: false, atMs: 60_000 }).ok);
     assert.ok(proofs.due(120_000) !== undefined);
   });
 

@@ -7,8 +7,8 @@ import {
   encodeEvidence,
   evidenceId,
   evidenceKinds,
-  filePathOf,
   judge,
+  receiptFilePath,
 } from "../../../src/core/accountability/index.ts";
 import { signatureBase } from "../../../src/core/accountability/receipt.ts";
 import { equalBytes, flagDays } from "../../../src/core/base/index.ts";
@@ -251,8 +251,8 @@ test("a receipt signs the signature base of RFC 9421 §2.5, byte for byte", () =
 });
 
 test("only receipts for paths of files convict, and a path is decoded as hosts serve it", () => {
-  assert.deepEqual(filePathOf("/alpha/a%20file"), ["alpha", "a file"]);
-  assert.deepEqual(filePathOf("/alpha/sub%2Fdeep"), ["alpha", "sub", "deep"]);
+  assert.deepEqual(receiptFilePath("/alpha/a%20file"), ["alpha", "a file"]);
+  assert.deepEqual(receiptFilePath("/alpha/sub%2Fdeep"), ["alpha", "sub", "deep"]);
   const none = ["", "alpha/x", "/alpha", "/alpha/", "/alpha//x", "//alpha/x", "/alpha/../x"];
   const own = [
     "/.smalti/x",
@@ -263,7 +263,7 @@ test("only receipts for paths of files convict, and a path is decoded as hosts s
     "/alpha%2F/",
   ];
   for (const path of [...none, ...own]) {
-    assert.equal(filePathOf(path), undefined, path);
+    assert.equal(receiptFilePath(path), undefined, path);
     const receipt = served(cast, { path, content: digestOf("a lie") });
     assert.equal(verdictOf({ kind: "wrong-answer", receipt, proof: published(cast) }).ok, false);
   }
@@ -388,7 +388,7 @@ function signaturesIn(evidence: Evidence): readonly Uint8Array[] {
       return [evidence.claim.signature];
     case "false-share":
     case "false-part":
-      return [evidence.word.signature];
+      return [evidence.message.signature];
     default:
       return [evidence.first.signature, evidence.second.signature];
   }

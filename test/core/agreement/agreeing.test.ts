@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Ceremony, Participant } from "../../../src/core/agreement/index.ts";
-import { sealBundle, signIn } from "../../../src/core/agreement/messages.ts";
+import { type Ceremony, CeremonyParticipant } from "../../../src/core/agreement/index.ts";
+import { encodeBundle, signStatement } from "../../../src/core/agreement/messages.ts";
 import { type Digest, Prng } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { fakeSigner, fakeVerifier } from "../../support/consensus/dag-world.ts";
@@ -17,13 +17,17 @@ const ceremonyOf = (n: number): Ceremony => ({
 const participantOf = (ceremony: Ceremony, i: number, value: string) => {
   const signer = signers[i];
   assert.ok(signer !== undefined);
-  return new Participant(ceremony, { signer, verifier: fakeVerifier, value: bytesOf(value) });
+  return new CeremonyParticipant(ceremony, {
+    signer,
+    verifier: fakeVerifier,
+    value: bytesOf(value),
+  });
 };
-const endWith = (one: Participant, messages: readonly Uint8Array[]): void => {
-  for (const message of messages) one.hear(message);
-  one.end();
+const endWith = (one: CeremonyParticipant, messages: readonly Uint8Array[]): void => {
+  for (const message of messages) one.receive(message);
+  one.endRound();
 };
-const outcomeOf = (one: Participant): string[] | undefined =>
+const outcomeOf = (one: CeremonyParticipant): string[] | undefined =>
   one.decisions?.map(({ value }) => (value === undefined ? "-" : Buffer.from(value).toString()));
 
 /**
@@ -97,22 +101,22 @@ test("all honest participants agree on every value, whatever up to f others do",
 });
 
 /** Two of seven hide a quorum for a value, and show it to one of the others in some round. Returns what all decide. */
-function hide(until: number, padding: number): readonly Participant[] {
+function hide(until: number, padding: number): readonly CeremonyParticipant[] {
   const ceremony = ceremonyOf(7);
   const honest = Array.from({ length: 5 }, (_, i) => participantOf(ceremony, i, `value ${i}`));
   const [sender, friend] = [5, 6];
   const value = bytesOf("hidden");
-  const said = sha256(value);
+  const valueDigest = sha256(value);
   const sign = (by: number, kind: "value" | "vote" | "relay") => {
     const signer = signers[by];
     assert.ok(signer !== undefined);
-    return signIn(ceremony, signer, { kind, of: sender, said });
+    return signStatement(ceremony, signer, { kind, subject: sender, valueDigest });
   };
   const from = (by: number, round: number, parts: object): Uint8Array => {
     const signer = signers[by];
     assert.ok(signer !== undefined);
     const none = { values: [], votes: [], proofs: [] };
-    return sealBundle(ceremony, signer, { from: by, round, ...none, ...parts });
+    return encodeBundle(ceremony, signer, { from: by, round, ...none, ...parts });
   };
   const signed = { sender, bytes: value, signature: sign(sender, "value") };
   // Three honest ones hear the value, and vote for it. With both cheaters, that is a quorum, which nobody else sees.
@@ -138,7 +142,7 @@ function hide(until: number, padding: number): readonly Participant[] {
 test("a quorum that cheaters hide until the last round counts for nobody", () => {
   const honest = hide(5, 0);
   for (const one of honest) assert.equal(outcomeOf(one)?.[5], "-");
-  const proof = honest[0]?.decisions?.[5]?.said;
+  const proof = honest[0]?.decisions?.[5]?.signedValues;
   assert.equal(proof?.length, 1, "one signed value is no proof of a lie");
 });
 
@@ -171,7 +175,7 @@ test("whoever sends two values is convicted by them", () => {
   }
   for (const one of honest) {
     const [, , , last] = one.decisions ?? [];
-    const texts = last?.said.map(({ bytes }) => Buffer.from(bytes).toString()).sort();
+    const texts = last?.signedValues.map(({ bytes }) => Buffer.from(bytes).toString()).sort();
     assert.deepEqual(texts, ["a", "b"]);
   }
 });

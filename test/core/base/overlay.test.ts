@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { KindedMap, Overlay } from "../../../src/core/base/index.ts";
+import { KeySpaceMap, Overlay } from "../../../src/core/base/index.ts";
 
 const key = fc.tuple(fc.constantFrom("a", "b", "n"), fc.nat(20)).map(([kind, n]) => `${kind}/${n}`);
 const entry = fc.tuple(key, fc.option(fc.nat(9), { nil: undefined }));
@@ -11,7 +11,7 @@ const part = fc.oneof(
   {
     weight: 1,
     arbitrary: fc.tuple(fc.array(entry, { maxLength: 8 }), fc.boolean()).map(([own, isKinded]) => {
-      const map = isKinded ? new KindedMap<number | undefined>() : new Map();
+      const map = isKinded ? new KeySpaceMap<number | undefined>() : new Map();
       for (let i = 0; i < 5000; i++) map.set(`x/${i}`, 1);
       for (const [name, value] of own) map.set(name, value);
       return map as Map<string, number | undefined>;
@@ -45,7 +45,7 @@ test("property: an overlay returns the newest value of each key, copied or adopt
 });
 
 test("a range over a large batch has all keys of its kind, each with its last value", () => {
-  const batch = new KindedMap<number>();
+  const batch = new KeySpaceMap<number>();
   for (let i = 0; i < 5000; i++) batch.set(`x/${i}`, i);
   batch.set("a/1", 1).set("a/2", 2).set("a/1", 3);
   assert.throws(() => batch.delete("a/2"), /no value/);

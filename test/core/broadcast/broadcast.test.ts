@@ -4,19 +4,23 @@ import fc from "fast-check";
 import { signaturesOf } from "../../../sim/kernel/crypto.ts";
 import { Prng, type PublicKey } from "../../../src/core/base/index.ts";
 import {
-  type Ask,
-  Following,
+  FollowerSlots,
   Gossip,
   isAhead,
   noProgress,
-  Places,
+  PlumtreeBroadcast,
   type Progress,
-  Ration,
   rarestFirst,
   type SignedRecord,
+  type SourceRequest,
+  SuperSeeder,
   signRecord,
 } from "../../../src/core/broadcast/index.ts";
-import { isCurrent, nextMadeS, readRecord } from "../../../src/core/broadcast/mirror-record.ts";
+import {
+  isCurrent,
+  nextRecordTimeS,
+  readRecord,
+} from "../../../src/core/broadcast/mirror-record.ts";
 import { PeerView } from "../../../src/core/broadcast/peer-view.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 
@@ -25,7 +29,7 @@ const group = sha256(Buffer.from("network"));
 const nowS = 1_700_000_000;
 
 function recordOf(name: string, url = `http://${name}.example`, madeS = nowS): SignedRecord {
-  const about = { url, trees: [], height: 7, from: 1, room: 0, places: 8, madeS };
+  const about = { url, trees: [], height: 7, from: 1, spareBytes: 0, followerSlots: 8, madeS };
   return signRecord(group, { ...about, labels: { country: "at" } }, signer(name));
 }
 
@@ -52,9 +56,13 @@ describe("mirror records", () => {
     assert.ok(isCurrent({ madeS: nowS }, nowS + 3599));
     assert.ok(!isCurrent({ madeS: nowS }, nowS + 3600));
     assert.ok(!isCurrent({ madeS: nowS + 301 }, nowS));
-    assert.equal(nextMadeS(undefined, nowS), nowS);
-    assert.equal(nextMadeS({ madeS: nowS }, nowS), nowS + 1, "the second one of a second is news");
-    assert.equal(nextMadeS({ madeS: nowS + 86_400 }, nowS), nowS, "the clock was put right");
+    assert.equal(nextRecordTimeS(undefined, nowS), nowS);
+    assert.equal(
+      nextRecordTimeS({ madeS: nowS }, nowS),
+      nowS + 1,
+      "the second one of a second is news",
+    );
+    assert.equal(nextRecordTimeS({ madeS: nowS + 86_400 }, nowS), nowS, "the clock was put right");
   });
 });
 
@@ -123,10 +131,10 @@ describe("gossip between two hosts", () => {
       anchors: () =>
         anchors.map((one) => ({ url: `http://${one}.example`, key: signer(one).publicKey })),
       isAnchor: () => isAnchor,
-      own: () => (isReachable ? own() : undefined),
+      ownRecord: () => (isReachable ? own() : undefined),
       progress: () => at(commit),
-      heard: (url, progress) => void heard.push(`${name}: ${url} is at ${progress.commit}`),
-      mayAsk: (url) => !url.includes("forbidden"),
+      onClaim: (url, progress) => void heard.push(`${name}: ${url} is at ${progress.commit}`),
+      mayContact: (url) => !url.includes("forbidden"),
     });
 
   test("two hosts exchange their progress and the mirrors that they know", () => {
@@ -135,9 +143,9 @@ describe("gossip between two hosts", () => {
     two.view.offer(recordOf("forbidden"), nowS);
     const encounter =
       one.due(nowS * 1000) ?? assert.fail("a host without neighbours exchanges at once");
-    const answer = two.asked(encounter.message, nowS * 1000);
+    const answer = two.onRequest(encounter.message, nowS * 1000);
     assert.ok(answer.ok);
-    one.answered(encounter, answer.value, nowS * 1000);
+    one.onResponse(encounter, answer.value, nowS * 1000);
     assert.deepEqual(heard.splice(0), [
       "two: http://one.example is at 5",
       "one: http://two.example is at 6",
@@ -157,7 +165,7 @@ describe("gossip between two hosts", () => {
     for (let i = 0; i < 9; i++) present.view.offer(recordOf(`reader${i}`), nowS);
     for (let at = 0; at < 6; at++) {
       const encounter = present.due((nowS + 20 * at) * 1000);
-      if (encounter?.url === "http://away.example") away.asked(encounter.message, nowS * 1000);
+      if (encounter?.url === "http://away.example") away.onRequest(encounter.message, nowS * 1000);
     }
     const expected = "away: http://present.example is at 9";
     assert.deepEqual(heard.splice(0), [expected, expected]);
@@ -171,8 +179,8 @@ describe("gossip between two hosts", () => {
     two.view.offer(recordOf("three"), nowS);
     const encounter =
       one.due(nowS * 1000) ?? assert.fail("a host without neighbours exchanges at once");
-    const answer = two.asked(encounter.message, nowS * 1000);
-    one.answered(encounter, answer.ok ? answer.value : undefined, nowS * 1000);
+    const answer = two.onRequest(encounter.message, nowS * 1000);
+    one.onResponse(encounter, answer.ok ? answer.value : undefined, nowS * 1000);
     assert.deepEqual(
       one.view.neighbours.map(({ url }) => url),
       ["http://three.example"],
@@ -185,9 +193,9 @@ describe("gossip between two hosts", () => {
     const meet = (answer: Uint8Array | undefined): void => {
       one.view.offer(recordOf("two", undefined, nowS), nowS);
       const encounter = { url: "http://two.example", key: signer("two").publicKey };
-      one.answered({ ...encounter, message: new Uint8Array(0) }, answer, nowS * 1000);
+      one.onResponse({ ...encounter, message: new Uint8Array(0) }, answer, nowS * 1000);
     };
-    const three = gossipOf("three", 1, []).asked(
+    const three = gossipOf("three", 1, []).onRequest(
       gossipOf("x", 1, ["y"]).due(nowS * 1000)?.message ?? assert.fail(),
       nowS * 1000,
     );
@@ -251,19 +259,23 @@ describe("the sources that a reader follows", () => {
   const anchors = ["w0", "w1", "w2", "w3"];
   const begun = (
     neighbours: readonly string[] = [],
-  ): { following: Following; asks: readonly Ask[] } => {
-    const following = new Following({
-      ...{ anchors, neighbours: () => neighbours, random: new Prng(4), atOnce: 2 },
+  ): { following: PlumtreeBroadcast; asks: readonly SourceRequest[] } => {
+    const following = new PlumtreeBroadcast({
+      ...{ anchors, neighbours: () => neighbours, random: new Prng(4), followedMax: 2 },
     });
-    following.advanced(at(0));
+    following.onProgress(at(0));
     return { following, asks: following.due(nowS * 1000) };
   };
 
   test("a clock that was ahead and is put right does not keep a reader from asking", () => {
-    const following = new Following({ anchors: ["w0"], random: new Prng(4), atOnce: 1 });
+    const following = new PlumtreeBroadcast({
+      anchors: ["w0"],
+      random: new Prng(4),
+      followedMax: 1,
+    });
     const wrongMs = (nowS + 30 * 86_400) * 1000;
     const [ask = assert.fail()] = following.due(wrongMs);
-    following.told(ask, "silent", wrongMs);
+    following.onResult(ask, "silent", wrongMs);
     assert.deepEqual(following.due(nowS * 1000), []);
     assert.ok(following.wakeMs(nowS * 1000) <= nowS * 1000 + 1000);
     assert.equal(following.due(nowS * 1000 + 1000).length, 1);
@@ -273,85 +285,85 @@ describe("the sources that a reader follows", () => {
   test("one source sends news, and the other only announces them", () => {
     const { following, asks } = begun();
     assert.deepEqual(
-      asks.map(({ how }) => how),
+      asks.map(({ mode }) => mode),
       ["eager", "lazy"],
     );
-    const [eager, lazy] = asks as [Ask, Ask];
-    following.told(lazy, { ahead: at(1) }, nowS * 1000 + 10);
+    const [eager, lazy] = asks as [SourceRequest, SourceRequest];
+    following.onResult(lazy, { ahead: at(1) }, nowS * 1000 + 10);
     assert.deepEqual(
-      following.due(nowS * 1000 + 20).map(({ how }) => how),
+      following.due(nowS * 1000 + 20).map(({ mode }) => mode),
       ["lazy"],
       "announced news may still arrive from the sending source",
     );
-    following.advanced(at(1));
-    following.told(eager, "news", nowS * 1000 + 30);
+    following.onProgress(at(1));
+    following.onResult(eager, "news", nowS * 1000 + 30);
     assert.equal(following.followed[0], eager.source);
-    const later = following.due(nowS * 1000 + 400).map(({ how }) => how);
+    const later = following.due(nowS * 1000 + 400).map(({ mode }) => mode);
     assert.ok(!later.includes("now"), "news that arrived are not requested");
   });
 
   test("a source that delivers what the sending one withholds replaces it", () => {
     const { following, asks } = begun();
-    const [mute, lazy] = asks as [Ask, Ask];
-    following.told(lazy, { ahead: at(1) }, nowS * 1000);
-    const late = following.due(nowS * 1000 + 301).find(({ how }) => how === "now");
+    const [mute, lazy] = asks as [SourceRequest, SourceRequest];
+    following.onResult(lazy, { ahead: at(1) }, nowS * 1000);
+    const late = following.due(nowS * 1000 + 301).find(({ mode }) => mode === "now");
     assert.equal(late?.source, lazy.source);
-    following.advanced(at(1));
-    following.told(late ?? assert.fail(), "news", nowS * 1000 + 310);
+    following.onProgress(at(1));
+    following.onResult(late ?? assert.fail(), "news", nowS * 1000 + 310);
     const next = following.due(nowS * 1000 + 311);
-    assert.deepEqual(next, [{ source: lazy.source, how: "eager" }]);
+    assert.deepEqual(next, [{ source: lazy.source, mode: "eager" }]);
     assert.notEqual(mute.source, following.followed[0]);
   });
 
   test("claims of strangers about followed sources are ignored", () => {
     const { following, asks } = begun();
-    const [eager, lazy] = asks as [Ask, Ask];
-    for (const { source } of asks) following.heard(source, at(1_000_000), nowS * 1000);
-    following.advanced(at(1));
-    following.told(eager, "news", nowS * 1000 + 400);
-    following.heard(eager.source, at(1_000_000), nowS * 1000 + 400);
-    assert.deepEqual(following.due(nowS * 1000 + 800), [{ source: eager.source, how: "eager" }]);
+    const [eager, lazy] = asks as [SourceRequest, SourceRequest];
+    for (const { source } of asks) following.onClaim(source, at(1_000_000), nowS * 1000);
+    following.onProgress(at(1));
+    following.onResult(eager, "news", nowS * 1000 + 400);
+    following.onClaim(eager.source, at(1_000_000), nowS * 1000 + 400);
+    assert.deepEqual(following.due(nowS * 1000 + 800), [{ source: eager.source, mode: "eager" }]);
     assert.notEqual(lazy.source, eager.source);
   });
 
   test("a source whose announcement proved false is not asked again at once", () => {
     const { following, asks } = begun();
-    const [, lazy] = asks as [Ask, Ask];
-    following.told(lazy, { ahead: at(1_000_000) }, nowS * 1000);
-    const tried = following.due(nowS * 1000 + 301).find(({ how }) => how === "now");
-    following.told(tried ?? assert.fail(), "nothing", nowS * 1000 + 302);
+    const [, lazy] = asks as [SourceRequest, SourceRequest];
+    following.onResult(lazy, { ahead: at(1_000_000) }, nowS * 1000);
+    const tried = following.due(nowS * 1000 + 301).find(({ mode }) => mode === "now");
+    following.onResult(tried ?? assert.fail(), "nothing", nowS * 1000 + 302);
     const next = following.due(nowS * 1000 + 303).map(({ source }) => source);
     assert.ok(!next.includes(lazy.source), `${next}`);
   });
 
   test("a reader turned away by a full writer follows neighbours, and asks no other writer", () => {
     const { following, asks } = begun(["r1", "r2", "r3"]);
-    for (const ask of asks) following.told(ask, "full", nowS * 1000);
+    for (const ask of asks) following.onResult(ask, "full", nowS * 1000);
     const next = following.due(nowS * 1000 + 1).map(({ source }) => source);
     assert.ok(next.length === 2 && next.every((source) => source.startsWith("r")), `${next}`);
   });
 
   test("a reader asks a writer once its neighbours brought no news for 150 s", () => {
     let misled = 0;
-    const following = new Following({
-      ...{ anchors, neighbours: () => ["r1", "r2"], random: new Prng(5), atOnce: 2 },
-      onMisled: () => misled++,
+    const following = new PlumtreeBroadcast({
+      ...{ anchors, neighbours: () => ["r1", "r2"], random: new Prng(5), followedMax: 2 },
+      onWithheld: () => misled++,
     });
-    following.advanced(at(3));
-    for (const ask of following.due(nowS * 1000)) following.told(ask, "full", nowS * 1000);
+    following.onProgress(at(3));
+    for (const ask of following.due(nowS * 1000)) following.onResult(ask, "full", nowS * 1000);
     following.due(nowS * 1000 + 1);
-    assert.ok(!following.due((nowS + 149) * 1000).some(({ how }) => how === "now"));
-    const [rescue] = following.due((nowS + 151) * 1000).filter(({ how }) => how === "now");
+    assert.ok(!following.due((nowS + 149) * 1000).some(({ mode }) => mode === "now"));
+    const [rescue] = following.due((nowS + 151) * 1000).filter(({ mode }) => mode === "now");
     assert.ok(rescue !== undefined && anchors.includes(rescue.source));
-    following.advanced(at(9, nowS + 150));
-    following.told(rescue, "news", (nowS + 151) * 1000);
+    following.onProgress(at(9, nowS + 150));
+    following.onResult(rescue, "news", (nowS + 151) * 1000);
     assert.equal(misled, 1);
   });
 });
 
 describe("serving many hosts", () => {
   test("places: many followers from one address cannot keep others away", () => {
-    const places = new Places(4);
+    const places = new FollowerSlots(4);
     for (const name of ["a", "b", "c", "d"]) assert.ok(places.take(name, "crowd", 0));
     assert.ok(!places.take("e", "crowd", 1000));
     assert.ok(places.take("f", "elsewhere", 1000));
@@ -365,14 +377,14 @@ describe("serving many hosts", () => {
 
   test("pieces: each is offered to few hosts at first, and to more over time", () => {
     const random = new Prng(6);
-    const ration = new Ration(Array(100).fill(10), {
+    const ration = new SuperSeeder(Array(100).fill(10), {
       copies: 2,
       moreMs: 1000,
       bytesAtOnce: 250,
       random,
     });
     const isHere = (piece: number): boolean => piece !== 13;
-    const from = (asker: string, origin = asker) => ({ asker, origin });
+    const from = (requester: string, origin = requester) => ({ requester, origin });
     const given = new Map<number, number>();
     for (let i = 0; i < 20; i++) {
       const offered = ration.offer(from(`asker ${i}`), isHere, 0);
@@ -389,7 +401,7 @@ describe("serving many hosts", () => {
     assert.equal(ration.offer(from("late"), isHere, 999).size, 0);
     assert.ok(ration.offer(from("late"), isHere, 1000).size > 0);
     // The clock may jump back.
-    const back = new Ration(Array(10).fill(10), {
+    const back = new SuperSeeder(Array(10).fill(10), {
       copies: 2,
       moreMs: 1000,
       bytesAtOnce: 100,
@@ -398,7 +410,7 @@ describe("serving many hosts", () => {
     back.offer(from("a"), () => true, 9000);
     assert.equal(back.offer(from("b"), () => true, 0).size, 10);
     // Many names at one address get half of the copies, and leave the rest to others.
-    const other = new Ration(Array(100).fill(10), {
+    const other = new SuperSeeder(Array(100).fill(10), {
       copies: 2,
       moreMs: 1e9,
       bytesAtOnce: 250,
@@ -411,9 +423,9 @@ describe("serving many hosts", () => {
   test("pieces: an offer is measured in bytes, so no host is offered all parts of a large file", () => {
     const sizes = [...Array<number>(32).fill(2000), ...Array<number>(1000).fill(1)];
     const by = { copies: 1, moreMs: 1e9, bytesAtOnce: 8000, random: new Prng(6) };
-    const ration = new Ration(sizes, by);
+    const ration = new SuperSeeder(sizes, by);
     const offers = Array.from({ length: 10 }, (_, i) => [
-      ...ration.offer({ asker: `${i}`, origin: `${i}` }, () => true, 0),
+      ...ration.offer({ requester: `${i}`, origin: `${i}` }, () => true, 0),
     ]);
     for (const offer of offers) assert.ok(offer.filter((piece) => piece < 32).length <= 4);
     assert.equal(offers.flat().length, sizes.length);
@@ -428,7 +440,7 @@ describe("serving many hosts", () => {
           has: (piece: number) => pieces.includes(piece),
         }));
         const missing = Array.from({ length: 30 }, (_, piece) => ({ piece, size: 10 }));
-        const plan = rarestFirst(missing, holders, { random: new Prng(seed), room: 50 });
+        const plan = rarestFirst(missing, holders, { random: new Prng(seed), bytesPerSource: 50 });
         const asked = [...plan].flatMap(([source, pieces]) =>
           pieces.map((piece) => ({ source, piece })),
         );
@@ -448,7 +460,7 @@ describe("serving many hosts", () => {
       { source: "rare", has: (piece: number) => piece < 2 },
     ];
     const missing = Array.from({ length: 10 }, (_, piece) => ({ piece, size: 10 }));
-    const plan = rarestFirst(missing, two, { random: new Prng(1), room: 30 });
+    const plan = rarestFirst(missing, two, { random: new Prng(1), bytesPerSource: 30 });
     assert.ok(
       (plan.get("all") ?? []).every((piece) => piece >= 2),
       "pieces with a single holder are requested from it first",

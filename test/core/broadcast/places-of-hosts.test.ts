@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { placeOf } from "../../../src/core/broadcast/index.ts";
+import { networkLocation } from "../../../src/core/broadcast/index.ts";
 
 test("all spellings of a URL belong to the same network", () => {
   const spellings = {
@@ -16,5 +16,5 @@ test("all spellings of a URL belong to the same network", () => {
     "example.org": ["example.org", "a.EXAMPLE.org", "b.example.org.", "c.example.org:8080/path"],
   };
   for (const [place, hosts] of Object.entries(spellings))
-    for (const host of hosts) assert.equal(placeOf(`http://${host}`), place, host);
+    for (const host of hosts) assert.equal(networkLocation(`http://${host}`), place, host);
 });

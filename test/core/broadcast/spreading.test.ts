@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Author, Prng } from "../../../src/core/base/index.ts";
 import {
+  FrameRelay,
   isRelayMessage,
-  type Sending,
-  Spreading,
-  type SpreadingWay,
+  type OutgoingFrame,
+  type RelayMode,
 } from "../../../src/core/broadcast/index.ts";
-import { alone } from "../../../src/core/broadcast/kept-frames.ts";
+import { toOwnBuffer } from "../../../src/core/broadcast/kept-frames.ts";
 import {
   encodeRelayMessage,
   type RelayMessage,
@@ -17,16 +17,16 @@ import { sha256 } from "../../../src/core/crypto/index.ts";
 
 /** One way from a writer to another takes this long, milliseconds. */
 const hopMs = 20;
-const spreadingOf = (self: number, writers: number, way: SpreadingWay = "epidemic") =>
-  new Spreading({
-    ...{ self: Author(self), writers, way, random: new Prng(self) },
+const spreadingOf = (self: number, writers: number, mode: RelayMode = "epidemic") =>
+  new FrameRelay({
+    ...{ self: Author(self), writers, mode, random: new Prng(self) },
     from: { bytes: 100, relays: 3 },
   });
 
 /** Writers that only say frames to all, in virtual time. `outgoing` lets some of them cheat. */
 class Writers {
   readonly all: readonly Author[];
-  readonly hosts: readonly Spreading[];
+  readonly hosts: readonly FrameRelay[];
   /** Writer → what it got: `author:text`, and when. */
   readonly got: { readonly what: string; readonly atMs: number }[][];
   readonly uploaded: number[];
@@ -35,14 +35,14 @@ class Writers {
   nowMs = 0;
   #events: { readonly atMs: number; readonly run: () => void }[] = [];
 
-  constructor(n: number, wayOf: (author: Author) => SpreadingWay = () => "epidemic") {
+  constructor(n: number, wayOf: (author: Author) => RelayMode = () => "epidemic") {
     this.all = Array.from({ length: n }, (_, i) => Author(i));
     this.got = this.all.map(() => []);
     this.uploaded = this.all.map(() => 0);
     this.hosts = this.all.map((self) => spreadingOf(self, n, wayOf(self)));
     for (const one of this.all)
       for (const other of this.all)
-        if (one !== other) this.send(one, this.hosts[one]?.greeted(other) ?? []);
+        if (one !== other) this.send(one, this.hosts[one]?.onHandshake(other) ?? []);
     this.run(1000);
     this.uploaded.fill(0);
   }
@@ -55,10 +55,10 @@ class Writers {
     const frame = Buffer.alloc(Math.max(bytes, text.length + 1));
     frame.write(`${text}\n`);
     const peers = this.peersOf(author);
-    this.send(author, this.hosts[author]?.say(frame, peers, this.nowMs) ?? []);
+    this.send(author, this.hosts[author]?.broadcast(frame, peers, this.nowMs) ?? []);
   }
 
-  send(from: Author, sendings: readonly Sending[]): void {
+  send(from: Author, sendings: readonly OutgoingFrame[]): void {
     for (const { to, frame } of sendings)
       for (const peer of to) {
         this.uploaded[from] = (this.uploaded[from] ?? 0) + frame.length;
@@ -81,10 +81,10 @@ class Writers {
     if (host === undefined) return;
     if (!isRelayMessage(frame)) return this.#take(at, from, frame);
     if (!host.isEpidemic) return;
-    const heard = host.hear(from, frame, this.nowMs);
+    const heard = host.receive(from, frame, this.nowMs);
     assert.ok(heard.ok);
     for (const one of heard.value.frames) this.#take(at, one.from, one.frame);
-    this.send(at, heard.value.sendings);
+    this.send(at, heard.value.outgoing);
   }
 
   run(forMs: number): void {
@@ -93,7 +93,7 @@ class Writers {
       const due = this.#events.filter(({ atMs }) => atMs <= this.nowMs);
       this.#events = this.#events.filter(({ atMs }) => atMs > this.nowMs);
       for (const { run } of due) run();
-      for (const author of this.all) this.send(author, this.hosts[author]?.look(this.nowMs) ?? []);
+      for (const author of this.all) this.send(author, this.hosts[author]?.poll(this.nowMs) ?? []);
     }
   }
 
@@ -110,9 +110,13 @@ class Writers {
 test("a record waits only while its writer has announced a frame that did not come", () => {
   const host = spreadingOf(0, 7);
   const hear = (peer: number, message: RelayMessage): void =>
-    void host.hear(Author(peer), encodeRelayMessage(message), 0);
+    void host.receive(Author(peer), encodeRelayMessage(message), 0);
   const frame = Buffer.alloc(200, "x");
-  const waits = () => [host.onItsWayMs(Author(1)), host.onItsWayMs(Author(2)), host.onItsWayMs()];
+  const waits = () => [
+    host.inTransitMs(Author(1)),
+    host.inTransitMs(Author(2)),
+    host.inTransitMs(),
+  ];
   assert.deepEqual(waits(), [0, 0, 0]);
   hear(1, { type: "notice", digest: sha256(frame) });
   assert.deepEqual(waits(), [400, 0, 400]);
@@ -122,8 +126,8 @@ test("a record waits only while its writer has announced a frame that did not co
 
 test("kept frames hold no more memory than their own", () => {
   const around = new Uint8Array(1_000_000);
-  assert.equal(alone(around), around);
-  assert.equal(alone(around.subarray(7, 107)).buffer.byteLength, 100);
+  assert.equal(toOwnBuffer(around), around);
+  assert.equal(toOwnBuffer(around.subarray(7, 107)).buffer.byteLength, 100);
 });
 
 const texts = (author: number, count: number): readonly string[] =>
@@ -191,7 +195,7 @@ describe("messages that writers pass on for one another", () => {
       if (from === 0 && to === 1 && digest !== undefined) {
         const wanted = Buffer.from(digest);
         if (wanted[2] === 129) wanted[2] = 131;
-        writers.hosts[0]?.hear(to, wanted, writers.nowMs);
+        writers.hosts[0]?.receive(to, wanted, writers.nowMs);
       }
       return frame;
     };
@@ -248,14 +252,14 @@ describe("messages that writers pass on for one another", () => {
   test("floods of announcements, and of frames that nobody announced, are bounded", () => {
     const host = spreadingOf(0, 7);
     const hear = (peer: number, message: RelayMessage) => {
-      const heard = host.hear(Author(peer), encodeRelayMessage(message), 0);
+      const heard = host.receive(Author(peer), encodeRelayMessage(message), 0);
       assert.ok(heard.ok);
-      return heard.value.sendings;
+      return heard.value.outgoing;
     };
     for (const peer of [1, 2, 3, 4, 5, 6]) hear(peer, { type: "relays" });
     for (let i = 0; i < 500; i++)
       hear(1, { type: "notice", digest: sha256(Buffer.from(`nothing ${i}`)) });
-    assert.equal(host.look(1000).length, 64);
+    assert.equal(host.poll(1000).length, 64);
     const frame = Buffer.alloc(relayedBytesMax, 7);
     const relayed = {
       type: "relayed",
@@ -272,7 +276,7 @@ describe("messages that writers pass on for one another", () => {
     for (let i = 0; i < 100; i++)
       hear(3, { ...relayed, frame: Buffer.from(`${i}`.repeat(i % 2 === 0 ? 100_000 : 1)) });
     const twice = { ...relayed, to: [Author(1), Author(1)] } as const;
-    assert.ok(!host.hear(Author(3), encodeRelayMessage(twice), 0).ok);
+    assert.ok(!host.receive(Author(3), encodeRelayMessage(twice), 0).ok);
     // A frame that is kept no longer is known nevertheless.
     for (let i = 0; i < 20; i++) {
       const other = { ...relayed, frame: Buffer.alloc(relayedBytesMax, i + 20) };
@@ -280,7 +284,7 @@ describe("messages that writers pass on for one another", () => {
     }
     for (let i = 0; i < 20; i++)
       hear(3, { type: "notice", digest: sha256(Buffer.alloc(relayedBytesMax, i + 20)) });
-    assert.equal(host.look(1_000_000).length, 64, "none of them is requested");
+    assert.equal(host.poll(1_000_000).length, 64, "none of them is requested");
     const { size, most } = host.bounds;
     assert.ok(size <= most && most < 64_000_000, `${size} of ${most}`);
   });

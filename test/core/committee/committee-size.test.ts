@@ -9,7 +9,7 @@ import {
   plan,
   withdrawalFault,
 } from "../../../src/core/committee/index.ts";
-import { dagOf } from "../../../src/core/dag/index.ts";
+import { dagGenesisSettings } from "../../../src/core/dag/index.ts";
 import { decide } from "../../../src/core/mirror/index.ts";
 import { pbft } from "../../../src/core/pbft/index.ts";
 import {
@@ -29,14 +29,14 @@ import {
 describe("a committee has 1 to 64 writers, whatever administrators sign", () => {
   test("adding a writer to a full committee is refused", () => {
     const members = Array.from({ length: limits.committeeWritersMax }, (_, i) => member(`w${i}`));
-    const full = { ...configuration, ...dagOf(members.length), members };
+    const full = { ...configuration, ...dagGenesisSettings(members.length), members };
     const one = signed({ kind: "add", join: join("one more") }, ["a0"]);
     const decided = decide(emptyMembership, one, { ...view, configuration: full });
     assert.ok(!decided.ok && decided.error.code === "BAD_CHANGE");
   });
 
   test("the only writer of a committee cannot leave, even if it is convicted", () => {
-    const alone = { ...configuration, ...dagOf(1), members: [member("w0")] };
+    const alone = { ...configuration, ...dagGenesisSettings(1), members: [member("w0")] };
     const remove = signed({ kind: "remove", nodeKey: key("w0 node") }, ["a0"]);
     const decided = decide(emptyMembership, remove, { ...view, configuration: alone });
     assert.ok(!decided.ok && decided.error.code === "GENESIS_COUNT");
@@ -49,7 +49,7 @@ describe("a committee has 1 to 64 writers, whatever administrators sign", () => 
       protocol: 1,
     });
     assert.ok(next.ok);
-    assert.deepEqual(next.value.kept, [key("w0 node")]);
+    assert.deepEqual(next.value.retainedOffenders, [key("w0 node")]);
   });
 
   test("a removal whose addition was withdrawn waits, and keeps no epoch from ending", () => {
@@ -114,14 +114,23 @@ test("a genesis whose publishers no state can hold is refused", () => {
     { ...publisher, trees: [`a/${"b".repeat(limits.grantBytesMax)}`] },
   ];
   for (const [i, one] of [publisher, ...faulty].entries()) {
-    const genesis = { name: "x", timeMs: tsMs, ...dagOf(4), publishers: [one], administrators: [] };
+    const genesis = {
+      name: "x",
+      timeMs: tsMs,
+      ...dagGenesisSettings(4),
+      publishers: [one],
+      administrators: [],
+    };
     assert.equal(networkOf({ ...genesis, writers }, algorithms).ok, i === 0);
   }
 });
 
 test("a budget of crash faults that breaks quorum intersection is refused", () => {
   const faults = { n: 4, f: 0, c: 3, k: 0 };
-  for (const { consensus } of [dagOf(4), { consensus: { algorithm: "pbft", parameters: {} } }]) {
+  for (const { consensus } of [
+    dagGenesisSettings(4),
+    { consensus: { algorithm: "pbft", parameters: {} } },
+  ]) {
     const checked = checkedConfiguration({ ...configuration, faults, consensus }, [
       ...algorithms,
       pbft,

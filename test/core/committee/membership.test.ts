@@ -9,7 +9,7 @@ import {
 } from "../../../src/core/base/index.ts";
 import {
   approve,
-  areFresh,
+  areKeysUnused,
   type CommitteeChange,
   decodeConfiguration,
   type EpochConfiguration,
@@ -22,8 +22,8 @@ import {
   plan,
   successorOf,
 } from "../../../src/core/committee/index.ts";
-import { dagOf } from "../../../src/core/dag/index.ts";
-import { isDue } from "../../../src/core/mirror/governance/ending.ts";
+import { dagGenesisSettings } from "../../../src/core/dag/index.ts";
+import { isEpochEndDue } from "../../../src/core/mirror/governance/ending.ts";
 import { decide, readChange, signChange } from "../../../src/core/mirror/index.ts";
 import { initialState, successorState } from "../../../src/core/replica/index.ts";
 
@@ -251,9 +251,9 @@ describe("the next epoch", () => {
 
   test("an epoch ends after its length, or once a convicted writer can be removed", () => {
     const members = ["w0", "w1", "w2", "w3", "w4"].map((name) => member(name));
-    const five = { ...configuration, ...dagOf(5), members };
+    const five = { ...configuration, ...dagGenesisSettings(5), members };
     const isDueAt = (ms: number, of: Partial<EpochConfiguration>, convicted: PublicKey[] = []) =>
-      isDue(emptyMembership, {
+      isEpochEndDue(emptyMembership, {
         ...{ ...view, configuration: { ...five, ...of }, tsMs: tsMs + ms },
         convicted: new Set(convicted),
       });
@@ -270,7 +270,7 @@ describe("the next epoch", () => {
     const members = ["w0", "w1", "w2"].map((name) => member(name));
     const three = {
       ...{ ...present, isEverybodyReady: true },
-      configuration: { ...configuration, ...dagOf(3), members },
+      configuration: { ...configuration, ...dagGenesisSettings(3), members },
     };
     const faultsAfter = (change: CommitteeChange) => {
       const next = nextEpoch(planned(change), three);
@@ -282,12 +282,12 @@ describe("the next epoch", () => {
     assert.equal(faultsAfter({ kind: "remove", nodeKey: key("w0 node") }), "BAD_CHANGE");
     const convicted = new Set([key("w0 node")]);
     const next = nextEpoch(emptyMembership, { ...three, convicted });
-    assert.deepEqual(next.ok && next.value.kept, [key("w0 node")]);
+    assert.deepEqual(next.ok && next.value.retainedOffenders, [key("w0 node")]);
   });
 
   test("three writers that were fewer, or a split left, bear a crash from the flag day on", () => {
     const members = ["w0", "w1", "w2"].map((name) => member(name));
-    const { consensus, faults } = dagOf(3);
+    const { consensus, faults } = dagGenesisSettings(3);
     const three = { ...configuration, epoch: 1, members, consensus, faults: { ...faults, c: 0 } };
     const before = { ...present, configuration: three };
     const after = { ...before, tsMs: flagDays.threeBearCrashMs };
@@ -315,7 +315,7 @@ describe("the next epoch", () => {
     const convicted = new Set([key("w2 node")]);
     const four = nextEpoch(emptyMembership, { ...present, convicted });
     assert.ok(four.ok);
-    assert.deepEqual(four.value.kept, [key("w2 node")]);
+    assert.deepEqual(four.value.retainedOffenders, [key("w2 node")]);
     const ready = new Set([key("w4 node")]);
     const five = nextEpoch(
       { ...planned({ kind: "add", join: join("w4") }), ready },
@@ -323,16 +323,16 @@ describe("the next epoch", () => {
     );
     assert.ok(five.ok);
     assert.deepEqual(names(five.value.configuration), ["w0", "w1", "w3", "w4"]);
-    assert.deepEqual(five.value.kept, []);
+    assert.deepEqual(five.value.retainedOffenders, []);
   });
 
   test("a convicted writer of seven stays, because six tolerate fewer faults", () => {
     const members = ["w0", "w1", "w2", "w3", "w4", "w5", "w6"].map((name) => member(name));
-    const seven = { ...configuration, ...dagOf(7), members };
+    const seven = { ...configuration, ...dagGenesisSettings(7), members };
     const convicted = new Set([key("w2 node")]);
     const next = nextEpoch(emptyMembership, { ...present, configuration: seven, convicted });
     assert.ok(next.ok);
-    assert.deepEqual(next.value.kept, [key("w2 node")]);
+    assert.deepEqual(next.value.retainedOffenders, [key("w2 node")]);
     assert.equal(next.value.configuration.members.length, 7);
   });
 
@@ -351,8 +351,8 @@ describe("the next epoch", () => {
     const around = { keys: new Map([[key("w0 node"), own]]), planned: coming };
     const z = key("z");
     for (const taken of [key("w3 block"), key("w3 node"), key("x"), key("w4 cosign"), z])
-      assert.equal(areFresh(configuration, around, { blockKey: taken, cosignKey: z }), false);
-    assert.ok(areFresh(configuration, around, { blockKey: key("q"), cosignKey: z }));
+      assert.equal(areKeysUnused(configuration, around, { blockKey: taken, cosignKey: z }), false);
+    assert.ok(areKeysUnused(configuration, around, { blockKey: key("q"), cosignKey: z }));
   });
 
   test("an ending epoch waits for new keys of all remaining writers, but not for ever", () => {
@@ -414,7 +414,13 @@ describe("the next epoch", () => {
 test("a new epoch keeps planned changes, and maps convictions to the writers' new places", () => {
   const made = networkOf(
     {
-      ...{ name: "x", timeMs: tsMs, ...dagOf(5), publishers: [], administrators: admins },
+      ...{
+        name: "x",
+        timeMs: tsMs,
+        ...dagGenesisSettings(5),
+        publishers: [],
+        administrators: admins,
+      },
       writers: ["w0", "w1", "w2", "w3", "w4"].map((name) => member(name)),
     },
     algorithms,
@@ -422,7 +428,7 @@ test("a new epoch keeps planned changes, and maps convictions to the writers' ne
   assert.ok(made.ok);
   const before = made.value;
   const four = before.configuration.members.slice(1);
-  const next = { ...before.configuration, ...dagOf(4), epoch: 1, members: four };
+  const next = { ...before.configuration, ...dagGenesisSettings(4), epoch: 1, members: four };
   const at = { size: 0, root: new Uint8Array(32), note: "", commit: { index: 0, digest: group } };
   const network = successorOf(before, { configuration: next, at, tsMs });
   assert.ok(network.ok);

@@ -13,16 +13,16 @@ import {
   type CommitteeChange,
   emptyMembership,
   type Genesis,
-  knowsEmbargoes,
-  knowsJointKeys,
   type Network,
   networkOf,
   nextEpoch,
   type ProtocolSupport,
   signSupport,
   successorOf,
+  supportsEmbargoes,
+  supportsThresholdKeys,
 } from "../../../src/core/committee/index.ts";
-import { dagOf } from "../../../src/core/dag/index.ts";
+import { dagGenesisSettings } from "../../../src/core/dag/index.ts";
 import {
   decide,
   decodeState,
@@ -35,7 +35,7 @@ import {
 } from "../../../src/core/mirror/index.ts";
 import { initialState } from "../../../src/core/replica/index.ts";
 import { refoundedState, successorState } from "../../../src/core/replica/succession.ts";
-import { fractionState } from "../../../src/core/split/index.ts";
+import { stateAfterSplit } from "../../../src/core/split/index.ts";
 import {
   admins,
   algorithms,
@@ -145,7 +145,7 @@ describe("an upgrade", () => {
 const genesis: Genesis = {
   name: "x",
   timeMs: tsMs,
-  ...dagOf(4),
+  ...dagGenesisSettings(4),
   writers: configuration.members,
   administrators: admins,
   publishers: [],
@@ -178,7 +178,7 @@ describe("the protocol version", () => {
   test("survives a refounding and a split, which both drop a planned upgrade", () => {
     for (const [begin, network] of [
       [refoundedState, afterLoss],
-      [fractionState, split],
+      [stateAfterSplit, split],
     ] as const) {
       assert.deepEqual(versionOf(begin(upgraded, network).state), [2, "0.3.0"]);
       const { state } = begin({ ...before, membership: planned(upgrade()) }, network);
@@ -241,7 +241,7 @@ describe("the protocol version", () => {
 });
 
 describe("a dated rule applies from its date at version 1, and always at version 2", () => {
-  const { consensus, faults } = dagOf(3);
+  const { consensus, faults } = dagGenesisSettings(3);
   const members = configuration.members.slice(1);
   const three = { ...configuration, members, consensus, faults: { ...faults, c: 0 } };
   const impossible = planned({ kind: "remove", nodeKey: key("w0 node") });
@@ -261,8 +261,8 @@ describe("a dated rule applies from its date at version 1, and always at version
       const network = must(successorOf(first, { configuration: next, at: lost, tsMs }));
       return refoundedState({ ...initialState(first), protocol }, network).state.forgottenMs > 0;
     },
-    embargoesMs: (rules) => knowsEmbargoes(first, rules),
-    jointKeysMs: (rules) => knowsJointKeys(first, rules),
+    embargoesMs: (rules) => supportsEmbargoes(first, rules),
+    jointKeysMs: (rules) => supportsThresholdKeys(first, rules),
   };
   for (const [rule, isApplied] of Object.entries(applies))
     test(rule, () => {

@@ -8,7 +8,7 @@ import {
   membershipValue,
   nextEpoch,
 } from "../../../src/core/committee/index.ts";
-import { dagOf } from "../../../src/core/dag/index.ts";
+import { dagGenesisSettings } from "../../../src/core/dag/index.ts";
 import { configuration, member, planned, present } from "../../support/mirror/committee-cast.ts";
 
 /** Reads the proposal of a rule whose parameters are a list of so many numbers that JSON writes longer. */
@@ -27,7 +27,7 @@ test("the state can hold the longest parameters that an administrator can propos
 });
 
 test("the next epoch has the parameters that it runs with, if it cannot hold the approved ones", () => {
-  const alone = { ...configuration, ...dagOf(1), members: [member("w0")] };
+  const alone = { ...configuration, ...dagGenesisSettings(1), members: [member("w0")] };
   const parametersAfter = (numbers: number): unknown => {
     const rule = ruleWith(numbers);
     assert.ok(rule.ok);

@@ -19,7 +19,7 @@ test("a writer restored from an old disk signs nothing during state transfer", (
   const observer = machineOf(config, 0, { ...freshRecovery, maySign: false });
   for (const block of rounds.flat()) {
     for (const effect of observer.step(
-      { type: "block", block, from: block.ref.author, how: "pushed" },
+      { type: "block", block, from: block.ref.author, delivery: "pushed" },
       1000,
     )) {
       if (effect.type !== "persist-commit") continue;

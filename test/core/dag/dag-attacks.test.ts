@@ -14,7 +14,7 @@ import {
   type VerifiedBlock,
   verifyBlock,
 } from "../../../src/core/dag/index.ts";
-import { WaitingRoom } from "../../../src/core/dag/waiting-room.ts";
+import { SuspendedBlocks } from "../../../src/core/dag/waiting-room.ts";
 import {
   authorsOf,
   configOf,
@@ -220,7 +220,7 @@ test("after state transfer a host asks for the tips it dropped while it lagged",
     for (const ref of lagging.admission.missing()) {
       const block = source?.block(ref);
       const from = Author(0);
-      if (block !== undefined) lagging.step({ type: "block", block, from, how: "fetched" }, 4);
+      if (block !== undefined) lagging.step({ type: "block", block, from, delivery: "fetched" }, 4);
     }
   }
   const lost = tips.filter(({ ref }) => lagging.block(ref) === undefined);
@@ -291,7 +291,7 @@ test("a cheating writer cannot fill the graph with twins that no correct writer 
     for (const block of rest)
       if (machine.admission.isWanted(block.ref)) machine.step(fetched(block, 3), 2);
   }
-  const grown = machine.sizes.graph + machine.sizes.waiting - before;
+  const grown = machine.sizes.graph + machine.sizes.suspended - before;
   assert.ok(
     grown <= 2 * 45,
     `36 pushed tips of one cheater brought ${grown} blocks, each of up to half a megabyte`,
@@ -314,7 +314,7 @@ test("each writer's blocks that wait for parents are bounded in bytes", () => {
     machine.step(pushed(block), 1);
     bytes += block.payload.length;
   }
-  const held = (bytes * machine.sizes.waiting) / 300;
+  const held = (bytes * machine.sizes.suspended) / 300;
   assert.ok(
     held <= limits.suspendedBytesMax + 4 * limits.payloadBytesMax,
     `one cheater makes a host store ${held} bytes of unsolicited blocks`,
@@ -322,7 +322,7 @@ test("each writer's blocks that wait for parents are bounded in bytes", () => {
 });
 
 test("a full waiting room evicts the highest round and keeps the lowest", () => {
-  const room = new WaitingRoom(4, () => undefined);
+  const room = new SuspendedBlocks(4, () => undefined);
   const config = configOf(three);
   const block = (round: number): VerifiedBlock => {
     const parents = [3, 0, 1, 2].map((author): Ref => {
@@ -331,10 +331,10 @@ test("a full waiting room evicts the highest round and keeps the lowest", () => 
     return forge(config, { author: 3, round, parents });
   };
   const first = block(2);
-  room.park(first, first.header.parents);
+  room.suspend(first, first.header.parents);
   for (let round = 3; round <= limits.suspendedBlocksMax + 2; round++) {
     const next = block(round);
-    room.park(next, next.header.parents);
+    room.suspend(next, next.header.parents);
   }
   assert.ok(room.has(refKey(first.ref)), "the lowest round stays");
 });

@@ -84,7 +84,7 @@ test("descendants of a refused twin are accepted once another writer builds on t
   for (const block of world.honest.flat()) machine.step(fetched(block, 1), 1);
   const [shown, hidden] = [twinChain(world, 1, 1), twinChain(world, 30, 2)];
   for (const block of [...shown, ...hidden]) machine.step(pushed(block), 2);
-  assert.equal(machine.sizes.waiting, 0, "the whole hidden chain is refused");
+  assert.equal(machine.sizes.suspended, 0, "the whole hidden chain is refused");
   const known = new Map(hidden.map((block) => [refKey(block.ref), block]));
   /** Pushes a block, and answers all requests that follow. */
   const take = (block: VerifiedBlock): void => {

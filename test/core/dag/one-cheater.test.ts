@@ -6,7 +6,7 @@ import { Author, Digest, limits, Round } from "../../../src/core/base/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { CommitVotes } from "../../../src/core/dag/commit-votes.ts";
-import { type Entry, entryOf } from "../../../src/core/dag/entry.ts";
+import { createEntry, type Entry } from "../../../src/core/dag/entry.ts";
 import { Graph } from "../../../src/core/dag/graph.ts";
 import {
   dagConfigOf,
@@ -17,7 +17,7 @@ import {
   verifyBlock,
 } from "../../../src/core/dag/index.ts";
 import { linearize } from "../../../src/core/dag/linearize.ts";
-import { WaitingRoom } from "../../../src/core/dag/waiting-room.ts";
+import { SuspendedBlocks } from "../../../src/core/dag/waiting-room.ts";
 import type { HostInput } from "../../../src/core/replica/index.ts";
 import {
   configOf,
@@ -70,11 +70,7 @@ describe("numbers that a cheater chooses", () => {
     for (const block of fullRounds(config, 5).flat()) machine.step(pushed(block), 1);
     const effects = machine.step(pushed(farBlock), 2);
     assert.ok(effects.some((e) => e.type === "dropped" && e.code === "FAR_FUTURE"));
-    assert.deepEqual(
-      machine.blocks.passedOver(farBlock),
-      [],
-      "a dropped block passes over nothing",
-    );
+    assert.deepEqual(machine.blocks.skippedBy(farBlock), [], "a dropped block passes over nothing");
     assert.deepEqual(machine.blocks.inventory(far), []);
   });
 
@@ -85,10 +81,10 @@ describe("numbers that a cheater chooses", () => {
     const parents = [genesisRef(config, Author(3)), ...[0, 1, 2].map((a) => invented(9, a))];
     const over = forge(config, { author: 3, round: 10, parents });
     machine.step(pushed(over), 2);
-    assert.equal(machine.sizes.waiting, 1);
+    assert.equal(machine.sizes.suspended, 1);
     const own = rounds.flat().filter(({ ref }) => ref.author === 3);
     assert.deepEqual(
-      machine.blocks.passedOver(over),
+      machine.blocks.skippedBy(over),
       own.map(({ ref }) => ref),
     );
   });
@@ -156,7 +152,7 @@ describe("numbers that a cheater chooses", () => {
 test("a commit orders a bounded number of blocks and bytes, the lowest rounds first", () => {
   const rounds = fullRounds(config, 6);
   const graph = new Graph<Entry>();
-  for (const one of rounds.flat()) graph.add(entryOf(one));
+  for (const one of rounds.flat()) graph.add(createEntry(one));
   const [leader] = graph.atSlot(6, Author(0));
   assert.ok(leader !== undefined);
   const ordered = (blocksMax: number, bytesMax: number): number[] =>
@@ -178,10 +174,10 @@ describe("memory that a cheater fills", () => {
 
   test("an ancestor of another writer's block waits, even if its author's share is full", () => {
     const gone: string[] = [];
-    const room = new WaitingRoom(4, (ref) => gone.push(refKey(ref)));
+    const room = new SuspendedBlocks(4, (ref) => gone.push(refKey(ref)));
     for (let i = 0; i < 400; i++) {
       const one = junk(3, 2 + (i % 3));
-      room.park(one, one.header.parents);
+      room.suspend(one, one.header.parents);
     }
     assert.ok(room.fullness <= 1 && gone.length > 100, "junk is bounded");
     // An honest block descends from a chain of the cheater's blocks.
@@ -194,7 +190,7 @@ describe("memory that a cheater fills", () => {
     }
     const honest = block(1, 40, parents);
     for (const next of [honest, ...chain.toReversed()]) {
-      room.park(next, next.header.parents);
+      room.suspend(next, next.header.parents);
       assert.ok(room.has(refKey(next.ref)), `round ${next.ref.round} is parked`);
     }
     assert.ok(
@@ -203,16 +199,16 @@ describe("memory that a cheater fills", () => {
     );
     for (let i = 0; i < 400; i++) {
       const one = junk(3, 2 + (i % 3));
-      room.park(one, one.header.parents);
+      room.suspend(one, one.header.parents);
     }
     for (const next of [honest, ...chain])
       assert.ok(room.has(refKey(next.ref)), "more junk does not evict them");
   });
 
   test("a full share keeps its lowest rounds, in whatever order blocks arrive", () => {
-    const room = new WaitingRoom(4, () => undefined);
+    const room = new SuspendedBlocks(4, () => undefined);
     const parked = Array.from({ length: 400 }, (_, i) => junk(1, i % 2 === 0 ? 500 - i : 100 + i));
-    for (const one of parked) room.park(one, one.header.parents);
+    for (const one of parked) room.suspend(one, one.header.parents);
     const here = parked.filter((one) => room.has(refKey(one.ref))).map(({ ref }) => ref.round);
     const gone = parked.filter((one) => !room.has(refKey(one.ref))).map(({ ref }) => ref.round);
     assert.ok(here.length > 100 && gone.length > 50);
@@ -223,13 +219,13 @@ describe("memory that a cheater fills", () => {
   });
 
   test("missing blocks are requested on behalf of each author in turn", () => {
-    const room = new WaitingRoom(4, () => undefined);
+    const room = new SuspendedBlocks(4, () => undefined);
     for (let i = 0; i < 140; i++) {
       const one = junk(3, 2);
-      room.park(one, one.header.parents);
+      room.suspend(one, one.header.parents);
     }
     const honest = junk(1, 50);
-    room.park(honest, honest.header.parents);
+    room.suspend(honest, honest.header.parents);
     const first = room.missing().slice(0, limits.fetchRefsMax).map(refKey);
     for (const parent of honest.header.parents)
       assert.ok(
@@ -249,7 +245,7 @@ describe("memory that a cheater fills", () => {
     }
     stuck.step({ type: "inventory", refs: informed.blocks.inventory(1), from: Author(0) }, 2);
     assert.deepEqual(stuck.admission.missing(), [secret.ref]);
-    stuck.step({ type: "block", block: secret, from: Author(0), how: "fetched" }, 3);
+    stuck.step({ type: "block", block: secret, from: Author(0), delivery: "fetched" }, 3);
     assert.ok(stuck.block(secret.ref) !== undefined);
     assert.deepEqual(stuck.admission.missing(), []);
   });
@@ -276,10 +272,10 @@ describe("frames that a cheater sends", () => {
   test("a waiting frame counts with its overhead, so that short frames are not free", () => {
     const inbox = new Inbox<HostInput>();
     for (let i = 0; i < 1000; i++) inbox.push(message(3, 2));
-    assert.equal(inbox.waiting(Author(3)), 1000 * (limits.frameOverheadBytes + 2));
-    assert.equal(inbox.waiting(Author(1)), 0);
+    assert.equal(inbox.queuedBytes(Author(3)), 1000 * (limits.frameOverheadBytes + 2));
+    assert.equal(inbox.queuedBytes(Author(1)), 0);
     while (!inbox.isEmpty) inbox.take();
-    assert.equal(inbox.waiting(Author(3)), 0);
+    assert.equal(inbox.queuedBytes(Author(3)), 0);
   });
 
   test("the inbox serves peers and the host's own inputs in turn", () => {
@@ -386,11 +382,11 @@ describe("a writer that has lost its disk", () => {
     const [one, two] = rounds[4]?.slice(1) ?? [];
     assert.ok(withheld && own && one && two);
     // Its own last block waits for a block that a cheater withholds.
-    machine.step({ type: "block", block: own, from: Author(3), how: "fetched" }, 3);
+    machine.step({ type: "block", block: own, from: Author(3), delivery: "fetched" }, 3);
     machine.step({ type: "resume", minRound: 6 }, 4);
     for (const block of [one, two]) machine.step(pushed(block), 5);
     machine.step({ type: "submit", ticket: 1, segment: segmentOf(0, [Buffer.from("on")]) }, 6);
-    machine.step({ type: "block", block: withheld, from: Author(3), how: "fetched" }, 7);
+    machine.step({ type: "block", block: withheld, from: Author(3), delivery: "fetched" }, 7);
     const effects = machine.step({ type: "tick" }, 5000);
     const [next] = effects.flatMap((effect) => (effect.type === "broadcast" ? [effect.block] : []));
     assert.equal(next?.ref.round, 6);

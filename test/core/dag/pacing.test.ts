@@ -1,18 +1,18 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Author } from "../../../src/core/base/index.ts";
-import { LeaderPatience, RoundClock } from "../../../src/core/dag/pacing.ts";
+import { LeaderWaitPolicy, RoundClock } from "../../../src/core/dag/pacing.ts";
 
 const all = (n: number): Author[] => Array.from({ length: n - 1 }, (_, i) => Author(i + 1));
 
 /** The view of writer 0 of `n`, with all peers reachable. */
-function absenceOf(n: number, most: number): LeaderPatience {
-  const absence = new LeaderPatience(n, most);
+function absenceOf(n: number, most: number): LeaderWaitPolicy {
+  const absence = new LeaderWaitPolicy(n, most);
   absence.update(new Set(all(n)), all(n));
   return absence;
 }
 
-function awaitedOf(absence: LeaderPatience, n: number, round = 1): number[] {
+function awaitedOf(absence: LeaderWaitPolicy, n: number, round = 1): number[] {
   return all(n).filter((author) => absence.isAwaited(author, round));
 }
 
@@ -21,9 +21,9 @@ describe("the writers for whose blocks a writer waits", () => {
     const absence = absenceOf(4, 1);
     assert.deepEqual(awaitedOf(absence, 4), [1, 2, 3]);
     for (let i = 0; i < 20; i++)
-      for (const author of all(4)) absence.came(author, author === 3 ? 200 : 3);
+      for (const author of all(4)) absence.onBlock(author, author === 3 ? 200 : 3);
     assert.deepEqual(awaitedOf(absence, 4), [1, 2]);
-    for (let i = 0; i < 20; i++) for (const author of all(4)) absence.came(author, 3);
+    for (let i = 0; i < 20; i++) for (const author of all(4)) absence.onBlock(author, 3);
     assert.deepEqual(awaitedOf(absence, 4), [1, 2, 3]);
   });
 
@@ -64,7 +64,7 @@ describe("the writers for whose blocks a writer waits", () => {
 
   test("of two candidates, the writer that misses rounds is left out before the late one", () => {
     const absence = absenceOf(4, 1);
-    for (let i = 0; i < 30; i++) absence.came(Author(1), 500);
+    for (let i = 0; i < 30; i++) absence.onBlock(Author(1), 500);
     absence.missed(Author(2), 5);
     assert.deepEqual(awaitedOf(absence, 4, 6), [1, 3]);
     absence.missed(Author(3), 5);
@@ -80,9 +80,9 @@ describe("the writers for whose blocks a writer waits", () => {
   test("writers that are all far away do not count as late", () => {
     const absence = absenceOf(4, 1);
     for (let i = 0; i < 20; i++) {
-      absence.came(Author(1), 0);
-      absence.came(Author(2), 90);
-      absence.came(Author(3), 180);
+      absence.onBlock(Author(1), 0);
+      absence.onBlock(Author(2), 90);
+      absence.onBlock(Author(3), 180);
     }
     assert.deepEqual(awaitedOf(absence, 4), [1, 2, 3]);
   });
@@ -97,7 +97,7 @@ describe("the writers for whose blocks a writer waits", () => {
     ] as const) {
       const absence = absenceOf(n, most);
       for (let i = 0; i < 30; i++)
-        for (const author of all(n)) absence.came(author, author > most ? 0 : 500 + author);
+        for (const author of all(n)) absence.onBlock(author, author > most ? 0 : 500 + author);
       assert.equal(awaitedOf(absence, n).length, n - 1 - most, `${n} writers, f of them late`);
       const reachable = new Set(all(n).slice(0, -1));
       absence.update(reachable, all(n));

@@ -7,16 +7,16 @@ import { sha256 } from "../../../src/core/crypto/index.ts";
 import {
   type AuditedMirror,
   type AuditReport,
-  AuditRoll,
   type AuditRow,
+  AuditSchedule,
   auditedMirrors,
-  copiesOf,
+  countCopies,
   drawFile,
   readReport,
   signReport,
-  treesToTakeOn,
+  treesToAdopt,
 } from "../../../src/core/durability/index.ts";
-import { applyChanges, DirectoryStore, Holding } from "../../../src/core/mirror/index.ts";
+import { applyChanges, DirectoryStore, MirroredSet } from "../../../src/core/mirror/index.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 
 const { signer, verifier, network } = castOf(4);
@@ -24,7 +24,15 @@ const { group } = network;
 const nowS = 1_700_000_000;
 
 function mirror(name: string, about: Partial<SignedRecord> = {}): SignedRecord {
-  const said = { trees: [], height: 7, from: 1, room: 0, places: 8, labels: {}, madeS: nowS };
+  const said = {
+    trees: [],
+    height: 7,
+    from: 1,
+    spareBytes: 0,
+    followerSlots: 8,
+    labels: {},
+    madeS: nowS,
+  };
   return signRecord(group, { url: `http://${name}.example`, ...said, ...about }, signer(name));
 }
 
@@ -123,9 +131,13 @@ describe("copies", () => {
       held(mirror("d", { url: "http://10.1.9.9:80" })),
       { ...held(mirror("e")), isHeld: false },
     ];
-    assert.deepEqual(copiesOf(mirrors, { tree: "debian" }), { newest: 3, past: 2, operators: 2 });
-    assert.equal(copiesOf(mirrors, { tree: "data" }).newest, 2);
-    assert.equal(copiesOf(mirrors, { tree: "data", path: "2026/may" }).newest, 3);
+    assert.deepEqual(countCopies(mirrors, { tree: "debian" }), {
+      newest: 3,
+      past: 2,
+      operators: 2,
+    });
+    assert.equal(countCopies(mirrors, { tree: "data" }).newest, 2);
+    assert.equal(countCopies(mirrors, { tree: "data", path: "2026/may" }).newest, 3);
   });
 
   test("property: as many mirrors with room take on a tree as copies are missing", () => {
@@ -133,15 +145,15 @@ describe("copies", () => {
     fc.assert(
       fc.property(names, fc.integer({ min: 1, max: 8 }), fc.nat(3), (ids, copies, full) => {
         const firm = Array.from({ length: full }, (_, i) => held(mirror(`full${i}`)));
-        const spare = ids.map((id) => held(mirror(`m${id}`, { trees: ["mine"], room: 100 })));
+        const spare = ids.map((id) => held(mirror(`m${id}`, { trees: ["mine"], spareBytes: 100 })));
         const takers = spare.filter(({ record }) => {
-          const self = { key: record.key, holding: new Holding(record.trees) };
-          const by = { mirrors: [...firm, ...spare], self, copies, room: 100 };
+          const self = { key: record.key, holding: new MirroredSet(record.trees) };
+          const by = { mirrors: [...firm, ...spare], self, copies, freeBytes: 100 };
           const trees = [
             { tree: "large", bytes: 101 },
             { tree: "rare", bytes: 60 },
           ];
-          const taken = treesToTakeOn(trees, by);
+          const taken = treesToAdopt(trees, by);
           assert.ok(taken.every((tree) => tree === "rare"));
           return taken.length > 0;
         });
@@ -153,35 +165,35 @@ describe("copies", () => {
 
 describe("the mirrors that a writer audits", () => {
   test("each mirror is audited once per interval, the one that waits longest first", () => {
-    const roll = new AuditRoll(60);
-    for (const name of ["a", "b", "c"]) roll.hear(mirror(name), nowS);
-    assert.equal(roll.due(nowS), undefined);
-    const first = [10, 11, 12, 13].map((s) => roll.due(nowS + s)?.url);
+    const roll = new AuditSchedule(60);
+    for (const name of ["a", "b", "c"]) roll.add(mirror(name), nowS);
+    assert.equal(roll.takeDue(nowS), undefined);
+    const first = [10, 11, 12, 13].map((s) => roll.takeDue(nowS + s)?.url);
     assert.deepEqual(new Set(first.slice(0, 3)).size, 3);
     assert.equal(first[3], undefined);
-    assert.equal(roll.due(nowS + 70)?.url, first[0]);
+    assert.equal(roll.takeDue(nowS + 70)?.url, first[0]);
   });
 
   test("a mirror holds nothing after three missed audits, until it passes one", () => {
-    const roll = new AuditRoll(60);
+    const roll = new AuditSchedule(60);
     const [good, none] = [mirror("good"), mirror("none")];
-    for (const one of [good, none]) roll.hear(one, nowS);
+    for (const one of [good, none]) roll.add(one, nowS);
     const isHeld = (): readonly boolean[] => roll.rows().map((row) => row.isHeld);
-    roll.saw(good.key, "right", nowS);
+    roll.recordOutcome(good.key, "right", nowS);
     for (let i = 0; i < 2; i++)
-      for (const { key } of [good, none]) roll.saw(key, "unreachable", nowS);
+      for (const { key } of [good, none]) roll.recordOutcome(key, "unreachable", nowS);
     assert.deepEqual(isHeld(), [true, false]);
-    for (const { key } of [good, none]) roll.saw(key, "unreachable", nowS);
+    for (const { key } of [good, none]) roll.recordOutcome(key, "unreachable", nowS);
     assert.deepEqual(isHeld(), [false], "a mirror that never responded is forgotten");
     assert.ok(roll.isSilent(good.key));
-    roll.saw(good.key, "right", nowS);
+    roll.recordOutcome(good.key, "right", nowS);
     assert.deepEqual(isHeld(), [true]);
   });
 
   test("a mirror that restarts and lags before its first passed audit is not forgotten", () => {
-    const roll = new AuditRoll(60);
+    const roll = new AuditSchedule(60);
     const slow = mirror("slow");
-    roll.hear(slow, nowS);
+    roll.add(slow, nowS);
     const outcomes = [
       "unreachable",
       "unreachable",
@@ -189,32 +201,32 @@ describe("the mirrors that a writer audits", () => {
       "missing",
       "missing",
     ] as const;
-    for (const outcome of outcomes) roll.saw(slow.key, outcome, nowS);
+    for (const outcome of outcomes) roll.recordOutcome(slow.key, outcome, nowS);
     const isHeld = (): readonly boolean[] => roll.rows().map((row) => row.isHeld);
     assert.deepEqual([isHeld(), roll.isSilent(slow.key)], [[false], false]);
-    roll.saw(slow.key, "right", nowS);
+    roll.recordOutcome(slow.key, "right", nowS);
     assert.deepEqual(isHeld(), [true]);
   });
 
   test("mirrors of one network, or dead ones, cannot push others out of the roll", () => {
-    const roll = new AuditRoll(60);
+    const roll = new AuditSchedule(60);
     const honest = Array.from({ length: 40 }, (_, i) => mirror(`h${i}`));
     for (const one of honest) {
-      roll.hear(one, nowS);
-      roll.saw(one.key, "right", nowS);
+      roll.add(one, nowS);
+      roll.recordOutcome(one.key, "right", nowS);
     }
     for (let i = 0; i < 2 * limits.auditedMirrorsMax; i++) {
       const fake = mirror(`f${i}`, { url: `http://10.0.${i % 250}.1:${1000 + i}` });
-      roll.hear(fake, nowS);
-      roll.saw(fake.key, "right", nowS);
+      roll.add(fake, nowS);
+      roll.recordOutcome(fake.key, "right", nowS);
     }
     for (let i = 0; i < 2 * limits.auditedMirrorsMax; i++) {
       const dead = mirror(`d${i}`);
-      roll.hear(dead, nowS);
-      roll.saw(dead.key, "unreachable", nowS);
+      roll.add(dead, nowS);
+      roll.recordOutcome(dead.key, "unreachable", nowS);
     }
     const late = mirror("late");
-    roll.hear(late, nowS);
+    roll.add(late, nowS);
     assert.ok(roll.size <= limits.auditedMirrorsMax);
     const known = new Set(roll.rows().map(({ record }) => Buffer.from(record).toString("hex")));
     for (const { wire, url } of [...honest, late])
@@ -246,7 +258,7 @@ test("audits draw from exactly the files that a mirror holds", () => {
   const drawn = (patterns: readonly string[]): ReadonlySet<string> =>
     new Set(
       Array.from({ length: 4000 }, () => {
-        const found = drawFile(store, trees, { holding: new Holding(patterns), random });
+        const found = drawFile(store, trees, { holding: new MirroredSet(patterns), random });
         return found === undefined ? "" : `${found.tree}/${found.path}`;
       }),
     );

@@ -8,10 +8,10 @@ import {
   appendOf,
   decodeState,
   encodeState,
+  findAppended,
   messageKinds,
   numbersPerMs,
   type OrderedMessage,
-  placeIn,
   readAppend,
   signAppend,
   stateKeys,
@@ -73,7 +73,7 @@ describe("appended messages are ordered once", () => {
     assert.equal(state.messages, 7);
     assert.deepEqual([...(data.get(stateKeys.appended(1)) ?? [])], [1, 0, 1]);
     const stored = data.get(stateKeys.appender(client.publicKey));
-    const places = [0, 1, 3].map((sequence) => placeIn(stored, sequence));
+    const places = [0, 1, 3].map((sequence) => findAppended(stored, sequence));
     assert.deepEqual(places, [{ first: 3, count: 2 }, { first: 5, count: 1 }, undefined]);
   });
 
@@ -121,7 +121,7 @@ describe("appended messages are ordered once", () => {
         if (value === undefined) store.delete(key);
         else store.set(key, value);
       }
-      return done.value.place.isNew;
+      return done.value.appended.isNew;
     };
     const most = limits.appendersMax;
     assert.ok(take("early", 0, 0) && take("faithful", 1, 0));

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Digest, fromHex } from "../../../src/core/base/index.ts";
-import { decode, decodeWithMarks, encode } from "../../../src/core/codec/index.ts";
+import { decode, decodeKeepingBom, encode } from "../../../src/core/codec/index.ts";
 import {
   applyChanges,
   type Change,
   DirectoryStore,
   nodeDigest,
 } from "../../../src/core/mirror/index.ts";
-import { entryIn } from "../../../src/core/proof/index.ts";
+import { lookupInNodes } from "../../../src/core/proof/index.ts";
 
 test("an update of a directory with a thousand entries reads each node once", () => {
   const nodes = new Map<Digest, Uint8Array>();
@@ -40,7 +40,7 @@ test("a proof with a trie that is deeper than the hash is refused", () => {
       nodes.push(node);
       root = nodeDigest(node);
     }
-    const found = entryIn(nodes, root, { path: ["a"] });
+    const found = lookupInNodes(nodes, root, { path: ["a"] });
     return found.ok ? "absent" : found.error.code;
   });
   assert.deepEqual(
@@ -54,7 +54,7 @@ test("nodes that a stranger adds to a proof are never decoded", () => {
   const top = encode([1, Array(16).fill(null)]);
   const asked: Uint8Array[] = [];
   const isReadable = (node: Uint8Array): boolean => asked.push(node) > 0;
-  assert.ok(entryIn([encode("junk"), top], nodeDigest(top), { path: ["a"], isReadable }).ok);
+  assert.ok(lookupInNodes([encode("junk"), top], nodeDigest(top), { path: ["a"], isReadable }).ok);
   assert.deepEqual(asked, [top]);
 });
 
@@ -62,9 +62,9 @@ test("text that begins with a byte order mark is read in nodes, and still refuse
   for (const length of [0, 20, 21, 252, 253, 70_000])
     for (const marks of ["\uFEFF", "\uFEFF\uFEFF"]) {
       const value = [marks + "x".repeat(length), 1];
-      assert.deepEqual(decodeWithMarks(encode(value)), { ok: true, value });
+      assert.deepEqual(decodeKeepingBom(encode(value)), { ok: true, value });
       assert.equal(decode(encode(value)).ok, false);
     }
   // The first bytes of a mark in the text, and the last one behind it.
-  assert.equal(decodeWithMarks(Uint8Array.of(0x82, 0x62, 0xef, 0xbb, 0xbf)).ok, false);
+  assert.equal(decodeKeepingBom(Uint8Array.of(0x82, 0x62, 0xef, 0xbb, 0xbf)).ok, false);
 });

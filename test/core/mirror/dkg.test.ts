@@ -5,16 +5,20 @@ import { encodeEvidence, judge } from "../../../src/core/accountability/index.ts
 import { Author, defined, toHex } from "../../../src/core/base/index.ts";
 import { elementOfKey, sha256Text } from "../../../src/core/crypto/index.ts";
 import {
+  announcedRecipients,
   announceShareKeys,
-  dealOwnedKey,
-  encodeJointWord,
+  dealImportedKey,
+  encodeThresholdMessage,
   messageKinds,
   type OrderedMessage,
-  readJointWord,
-  recipientsIn,
-  sharingsOf,
+  readSharings,
+  readThresholdMessage,
 } from "../../../src/core/mirror/index.ts";
-import { aboutDealing, isKind, jointWordId } from "../../../src/core/mirror/threshold/messages.ts";
+import {
+  dealingContext,
+  isKind,
+  thresholdMessageId,
+} from "../../../src/core/mirror/threshold/messages.ts";
 import { revealSharedSecret } from "../../../src/core/secret/feldman-vss.ts";
 import { blame, deriveShareKey, noRecipient } from "../../../src/core/secret/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
@@ -41,9 +45,9 @@ function founded(options = {}) {
 }
 
 const writerOf = (world: JointWorld, i: number) => defined(world.writers[i], "writer");
-const keyOf = (world: JointWorld) => defined(world.state.jointKeys.get(name), "key");
-const sharings = (world: JointWorld) => sharingsOf(name, { get: (key) => world.get(key) });
-const kindsIn = (world: JointWorld) => new Set(world.history.map(({ says }) => says.kind));
+const keyOf = (world: JointWorld) => defined(world.state.thresholdKeys.get(name), "key");
+const sharings = (world: JointWorld) => readSharings(name, { get: (key) => world.get(key) });
+const kindsIn = (world: JointWorld) => new Set(world.history.map(({ body }) => body.kind));
 const codes = (events: ReturnType<JointWorld["order"]>) =>
   events.flatMap((event) => (event.type === "ignored" ? [event.code] : []));
 const message = (
@@ -64,7 +68,7 @@ const cheating =
 function pending(world: JointWorld, writer: Writer) {
   const { configuration } = world.network;
   const view = { state: world.state, get: (key: string) => world.get(key), configuration };
-  return [...writer.holder.look(view, [])].flatMap(
+  return [...writer.holder.poll(view, [])].flatMap(
     ([what, word]) => writer.lie(word, what, writer) ?? [],
   );
 }
@@ -81,8 +85,8 @@ function culprits({ events, network, writers }: JointWorld) {
     if (event.type !== "false-part") return [];
     const evidence = encodeEvidence(network, {
       kind: "false-part",
-      word: event.word,
-      about: event.about,
+      message: event.message,
+      about: event.subject,
     });
     const verdict = judge(evidence, { network, verifier });
     assert.ok(verdict.ok, verdict.ok ? "" : verdict.error.detail);
@@ -124,22 +128,26 @@ describe("a blame message", () => {
   it("needs a proof of possession for this dealing, context and recipient", () => {
     const world = founded();
     const [own, other] = world.history.filter((word) => isKind(word, "deals"));
-    assert.ok(own?.says.encryption && other?.says.encryption);
+    assert.ok(own?.body.encryption && other?.body.encryption);
     const [key] = writerOf(world, 1).keys.values();
-    const holder = { place: 2, key: defined(key, "key"), about: aboutDealing(own, own.says.to) };
-    assert.ok(blame(own.says, holder, randomBytes));
-    const otherContext = { ...holder, about: aboutDealing(other, other.says.to) };
-    assert.equal(blame(own.says, otherContext, randomBytes), undefined);
-    const { encryption, ...unproven } = own.says;
+    const holder = {
+      index: 2,
+      key: defined(key, "key"),
+      context: dealingContext(own, own.body.to),
+    };
+    assert.ok(blame(own.body, holder, randomBytes));
+    const otherContext = { ...holder, context: dealingContext(other, other.body.to) };
+    assert.equal(blame(own.body, otherContext, randomBytes), undefined);
+    const { encryption, ...unproven } = own.body;
     const swapped = <T>([a, b, ...rest]: readonly T[]) => [b as T, a as T, ...rest];
     for (const dealt of [
       unproven,
-      other.says,
-      { ...own.says, coefficients: other.says.coefficients },
-      { ...own.says, shares: other.says.shares },
+      other.body,
+      { ...own.body, coefficients: other.body.coefficients },
+      { ...own.body, shares: other.body.shares },
       {
-        ...own.says,
-        shares: swapped(own.says.shares),
+        ...own.body,
+        shares: swapped(own.body.shares),
         encryption: { ...encryption, proofs: swapped(encryption.proofs) },
       },
     ])
@@ -157,17 +165,17 @@ describe("a blame message", () => {
       "dealing",
     );
     const key = deriveShareKey(defined([...liar.keys.values()][0], "key"), "dkg");
-    const about = aboutDealing(dealing, dealing.says.to);
-    const proof = revealSharedSecret(dealing.says, { place: 4, key, about }, randomBytes);
-    const says = {
+    const context = dealingContext(dealing, dealing.body.to);
+    const proof = revealSharedSecret(dealing.body, { index: 4, key, context }, randomBytes);
+    const body = {
       kind: "blames",
-      dealer: dealing.place,
-      dealing: jointWordId(dealing),
+      dealer: dealing.index,
+      dealing: thresholdMessageId(dealing),
       ...proof,
     } as const;
     const { signature: _, ...word } = dealing;
     const before = keyOf(world);
-    const events = world.order(message(signedBy(liar, { ...word, place: 4, says }, world)));
+    const events = world.order(message(signedBy(liar, { ...word, index: 4, body }, world)));
     assert.deepEqual(
       [codes(events), culprits(world), keyOf(world)],
       [["NOT_PROVEN"], ["w3"], before],
@@ -244,7 +252,7 @@ describe("a writer that is away", () => {
     world.announce([defined(late, "writer")]);
     world.talk();
     assert.deepEqual(
-      [sharings(world).current?.agreed.size, sharings(world).fallbacks[0]],
+      [sharings(world).current?.confirmed.size, sharings(world).fallbacks[0]],
       [4, undefined],
     );
     assert.deepEqual(
@@ -298,11 +306,11 @@ describe("a key that waits for a silent writer", () => {
     writerOf(world, 0).lie = silent;
     world.change({ kind: "joint-key", name });
     world.talk();
-    const { by, publicKey } = keyOf(world);
+    const { changeId, publicKey } = keyOf(world);
     assert.equal(publicKey, undefined);
     world.change({ kind: "joint-key", name, allowsAbsent: true });
     world.talk();
-    assert.ok(keyOf(world).by === by && world.sign(name, "text"));
+    assert.ok(keyOf(world).changeId === changeId && world.sign(name, "text"));
     const again = world.change({ kind: "joint-key", name, allowsAbsent: true });
     assert.ok(again.some((event) => event.type === "finished" && event.outcome === "refused"));
   });
@@ -335,8 +343,8 @@ describe("share keys", () => {
     assert.equal(new Set(keys.map(({ publicKey }) => publicKey)).size, 3);
     const world = founded();
     const blockKeys = world.network.writers.map(({ blockKey }) => blockKey);
-    const recipients = world.history.flatMap(({ says }) =>
-      says.kind === "deals" ? (says.encryption?.recipients ?? blockKeys) : [],
+    const recipients = world.history.flatMap(({ body }) =>
+      body.kind === "deals" ? (body.encryption?.recipients ?? blockKeys) : [],
     );
     assert.ok(recipients.length > 0 && !recipients.some((key) => blockKeys.includes(key)));
   });
@@ -365,21 +373,24 @@ describe("share keys", () => {
 describe("an imported key", () => {
   function imported(
     world: JointWorld,
-    recipients: Parameters<typeof dealOwnedKey>[2]["recipients"],
+    recipients: Parameters<typeof dealImportedKey>[2]["recipients"],
   ) {
     const owned = newKey();
-    const dealt = dealOwnedKey(name, owned.seed, {
+    const dealt = dealImportedKey(name, owned.seed, {
       to: world.network.configuration,
       recipients,
       random: randomBytes,
     });
     world.change({ kind: "joint-key", name, brought: { createdS: 1, dealt } });
     world.talk();
-    return world.state.jointKeys.get(name)?.publicKey === owned.publicKey;
+    return world.state.thresholdKeys.get(name)?.publicKey === owned.publicKey;
   }
   const announced = ({ state, network }: JointWorld) =>
     defined(
-      recipientsIn({ shareKeys: state.shareKeys, configuration: network.configuration }, "dkg"),
+      announcedRecipients(
+        { shareKeys: state.shareKeys, configuration: network.configuration },
+        "dkg",
+      ),
       "keys",
     );
 
@@ -404,15 +415,15 @@ describe("protocol version 1", () => {
     const liar = writerOf(world, 3);
     world.change({ kind: "joint-key", name });
     liar.lie = lying(jointLies["deals what it does not know"], world);
-    const word = readJointWord(defined(pending(world, liar)[0], "dealing"));
+    const word = readThresholdMessage(defined(pending(world, liar)[0], "dealing"));
     assert.ok(word.ok);
     const evidence = encodeEvidence(world.network, {
       kind: "false-part",
-      word: word.value,
+      message: word.value,
       about: new Uint8Array(0),
     });
     const messages = [
-      message(encodeJointWord(word.value)),
+      message(encodeThresholdMessage(word.value)),
       message(evidence, messageKinds.evidence),
     ];
     world.state = { ...world.state, protocol: 1, shareKeys: new Map() };

@@ -4,16 +4,16 @@ import { describe, it } from "node:test";
 import { encodeEvidence, judge, judgeOrdered } from "../../../src/core/accountability/index.ts";
 import { Author, defined, type PublicKey } from "../../../src/core/base/index.ts";
 import { epochOf } from "../../../src/core/committee/index.ts";
-import { signWord } from "../../../src/core/mirror/embargo/share-message.ts";
+import { signShareMessage } from "../../../src/core/mirror/embargo/share-message.ts";
 import {
+  announcedRecipients,
   decodeSeal,
   messageKinds,
   newEmbargo,
-  readShareWord,
-  recipientsIn,
+  readShareMessage,
   releasedMark,
-  signDealt,
-  signShown,
+  signResharing,
+  signReveal,
   signUpdate,
   stateKeys,
 } from "../../../src/core/mirror/index.ts";
@@ -31,7 +31,10 @@ const hourMs = 3_600_000;
 const link = { path: "0", leaf: { kind: "link", target: "x" }, expect: "anything" } as const;
 
 const announced = ({ state, network }: JointWorld) =>
-  recipientsIn({ shareKeys: state.shareKeys, configuration: network.configuration }, "embargo");
+  announcedRecipients(
+    { shareKeys: state.shareKeys, configuration: network.configuration },
+    "embargo",
+  );
 
 /** Publishes an embargo for these keys, and returns the outcome. */
 function embargo(world: JointWorld, recipients: readonly PublicKey[] | undefined) {
@@ -51,20 +54,20 @@ function sealOf(world: JointWorld) {
 }
 
 /** The holder with this index, and its block key. */
-function holder(world: JointWorld, number: number) {
-  const { about, epoch, shares, holders, recipients } = sealOf(world);
-  const blockKey = defined(holders.keys[number - 1], "holder");
+function holder(world: JointWorld, index: number) {
+  const { context, epoch, shares, holders, recipients } = sealOf(world);
+  const blockKey = defined(holders.keys[index - 1], "holder");
   const key = defined(
     world.writers.find(({ keys }) => keys.has(blockKey))?.keys.get(blockKey),
     "key",
   );
-  const share = defined(shares[number - 1], "share");
+  const share = defined(shares[index - 1], "share");
   const hasShareKey = recipients !== undefined;
-  return [{ group: world.network.group, about, epoch, number, share, hasShareKey }, key] as const;
+  return [{ group: world.network.group, context, epoch, index, share, hasShareKey }, key] as const;
 }
 
 const reshared = (world: JointWorld, number: number, recipients = announced(world)) =>
-  signDealt(...holder(world, number), {
+  signResharing(...holder(world, number), {
     to: world.network.configuration,
     recipients,
     random: randomBytes,
@@ -82,7 +85,7 @@ const codes = (events: ReturnType<typeof order>) =>
 function opens(world: JointWorld, ...numbers: number[]) {
   world.nowMs += hourMs;
   world.order(timeUp);
-  const shown = numbers.map((number) => signShown(...holder(world, number), randomBytes));
+  const shown = numbers.map((number) => signReveal(...holder(world, number), randomBytes));
   return order(world, ...shown).some(({ type }) => type === "unsealed");
 }
 
@@ -100,7 +103,7 @@ describe("the shares of an embargo", () => {
     const world = new JointWorld(4);
     assert.equal(embargo(world, undefined), "published");
     world.follow(world.writers);
-    const toBlockKeys = signDealt(...holder(world, 1), {
+    const toBlockKeys = signResharing(...holder(world, 1), {
       to: world.network.configuration,
       random: randomBytes,
     });
@@ -129,8 +132,8 @@ describe("the shares of an embargo", () => {
     world.nowMs += hourMs;
     world.order(timeUp);
     const [own, key] = holder(world, 1);
-    const byBlockKey = signShown({ ...own, hasShareKey: false }, key, randomBytes);
-    const byAnyKey = signShown(own, { ...key, seed: randomBytes(32) }, randomBytes);
+    const byBlockKey = signReveal({ ...own, hasShareKey: false }, key, randomBytes);
+    const byAnyKey = signReveal(own, { ...key, seed: randomBytes(32) }, randomBytes);
     assert.deepEqual(codes(order(world, byBlockKey, byAnyKey)), ["OTHER_SHARE", "OTHER_SHARE"]);
   });
 
@@ -151,13 +154,17 @@ describe("a false share from a writer that was replaced", () => {
       embargo(world, announced(world));
       const liar = defined(world.writers[3], "writer");
       world.follow(world.writers.with(3, new Writer("new", () => world.network.group)));
-      const read = readShareWord(reshared(world, 4));
+      const read = readShareMessage(reshared(world, 4));
       assert.ok(read.ok);
       const { signature: _, ...word } = read.value;
-      const says = { ...word.says, proof: randomBytes(word.says.proof.length) };
-      const lie = signWord({ ...word, says }, holder(world, 4)[1].signer, world.network.group);
+      const body = { ...word.body, proof: randomBytes(word.body.proof.length) };
+      const lie = signShareMessage(
+        { ...word, body },
+        holder(world, 4)[1].signer,
+        world.network.group,
+      );
       const found = order(world, lie).find((event) => event.type === "false-share");
-      const evidence = { kind: "false-share", word: defined(found, "event").word } as const;
+      const evidence = { kind: "false-share", message: defined(found, "event").message } as const;
       const { network } = world;
       for (const epoch of [0, 1]) {
         const wire = encodeEvidence(defined(epochOf(network, epoch), "epoch"), evidence);

@@ -9,10 +9,10 @@ import { dag } from "../../../src/core/dag/index.ts";
 import {
   type Change,
   changesDigest,
-  contentKeyOf,
   DirectoryStore,
   decodeSeal,
   decodeState,
+  deriveContentKey,
   EncodedChanges,
   encodeChanges,
   encodeHeld,
@@ -22,13 +22,13 @@ import {
   type MirrorState,
   messageKinds,
   newEmbargo,
-  newTime,
   type OrderedMessage,
-  readShareWord,
+  readShareMessage,
   releasedMark,
+  rescheduleTerms,
   type SignedUpdate,
-  signDealt,
-  signShown,
+  signResharing,
+  signReveal,
   signUpdate,
   stateKeys,
 } from "../../../src/core/mirror/index.ts";
@@ -157,16 +157,16 @@ class Mirror {
   }
 
   /** What a writer says about its share: shows it, or deals it to the writers of this network. */
-  word(number: number, to?: Network, by = defined(this.blocks[number - 1], "key")): OrderedMessage {
-    const [id, { about, epoch }] = this.only;
+  word(index: number, to?: Network, by = defined(this.blocks[index - 1], "key")): OrderedMessage {
+    const [id, { context, epoch }] = this.only;
     const seal = decodeSeal(defined(this.data.get(stateKeys.seal(id)), "seal"));
     const { group } = this.network;
-    const own = { group, about, epoch, number, share: defined(seal.shares[number - 1], "share") };
+    const own = { group, context, epoch, index, share: defined(seal.shares[index - 1], "share") };
     const wire =
       to === undefined
-        ? signShown(own, by, randomBytes)
-        : signDealt(own, by, { to: to.configuration, random: randomBytes });
-    return message(messageKinds.share, wire, number - 1);
+        ? signReveal(own, by, randomBytes)
+        : signResharing(own, by, { to: to.configuration, random: randomBytes });
+    return message(messageKinds.share, wire, index - 1);
   }
 }
 
@@ -257,7 +257,7 @@ describe("an embargo", () => {
     const { key = new Uint8Array(32) } = decodeSeal(
       defined(mirror.data.get(stateKeys.seal(mirror.only[0])), "seal"),
     );
-    assert.deepEqual(contentKeyOf(key), sealing.contentKey);
+    assert.deepEqual(deriveContentKey(key), sealing.contentKey);
   });
 
   it("convicts a writer who signs a false proof, and opens without it", () => {
@@ -272,9 +272,9 @@ describe("an embargo", () => {
     const events = mirror.order(hourMs, false1, honest, false1);
     assert.deepEqual(codes(events), ["KNOWN_LIAR"]);
     assert.ok(mirror.order(hourMs + 1, mirror.word(3)).some(({ type }) => type === "unsealed"));
-    const seen = events.flatMap((event) => (event.type === "false-share" ? [event.word] : []));
+    const seen = events.flatMap((event) => (event.type === "false-share" ? [event.message] : []));
     assert.equal(seen.length, 1);
-    const evidence = { kind: "false-share", word: defined(seen[0], "word") } as const;
+    const evidence = { kind: "false-share", message: defined(seen[0], "word") } as const;
     const wire = encodeEvidence(mirror.network, evidence);
     const judged = mirror.order(hourMs + 2, message(messageKinds.evidence, wire, 1));
     assert.ok(judged.some(({ type }) => type === "convicted"));
@@ -286,9 +286,9 @@ describe("an embargo", () => {
     });
     assert.ok(verdict.ok && verdict.value.kind === "false-share");
     // An honest word proves nothing.
-    const word = readShareWord(honest.bytes);
+    const word = readShareMessage(honest.bytes);
     assert.ok(word.ok);
-    const slander = encodeEvidence(mirror.network, { kind: "false-share", word: word.value });
+    const slander = encodeEvidence(mirror.network, { kind: "false-share", message: word.value });
     assert.ok(
       !judge(slander, {
         network: mirror.network,
@@ -322,16 +322,16 @@ describe("an embargo", () => {
     const { update, terms } = embargoed(mirror);
     mirror.publish(1, update);
     const again = (embargo: Uint8Array) => mirror.update(sealedTree, link("0"), embargo);
-    assert.equal(mirror.publish(2, again(newTime(startMs + 2 * hourMs))), "published");
+    assert.equal(mirror.publish(2, again(rescheduleTerms(startMs + 2 * hourMs))), "published");
     mirror.order(hourMs, message(messageKinds.timeUp, new Uint8Array(0)));
     assert.equal(mirror.only[1].phase, "sealed");
-    assert.equal(mirror.publish(hourMs + 1, again(newTime(startMs))), "published");
+    assert.equal(mirror.publish(hourMs + 1, again(rescheduleTerms(startMs))), "published");
     assert.equal(mirror.only[1].phase, "due");
     assert.equal(mirror.publish(hourMs + 2, again(terms)), "refused");
     const removal = mirror.update(sealedTree, deletion);
     assert.equal(mirror.publish(hourMs + 3, removal), "published");
     assert.equal(mirror.state.embargoes.size, 0);
-    assert.equal(mirror.publish(hourMs + 4, again(newTime(startMs))), "refused");
+    assert.equal(mirror.publish(hourMs + 4, again(rescheduleTerms(startMs))), "refused");
   });
 
   it("stays closed while its publisher has no right to the tree", () => {
@@ -408,7 +408,7 @@ describe("an embargo", () => {
     assert.equal(mirror.publish(1, mirror.update(sealedTree, link("0"))), "refused");
     mirror.publish(2, embargoed(mirror).update);
     assert.equal(mirror.publish(3, mirror.update(sealedTree, link("1"))), "refused");
-    const retimed = mirror.update(sealedTree, link("1"), newTime(startMs + 1));
+    const retimed = mirror.update(sealedTree, link("1"), rescheduleTerms(startMs + 1));
     assert.equal(mirror.publish(4, retimed), "refused");
     assert.equal(mirror.only[1].untilMs, startMs + hourMs);
   });

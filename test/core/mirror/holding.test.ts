@@ -7,12 +7,12 @@ import { sha256 } from "../../../src/core/crypto/index.ts";
 import {
   applyChanges,
   DirectoryStore,
-  Holding,
+  MirroredSet,
   type NodeReader,
 } from "../../../src/core/mirror/index.ts";
 
 test("a host holds all of a path, a part of it, or nothing", () => {
-  const holding = new Holding(["debian", "npm-*", "data/2026/may"]);
+  const holding = new MirroredSet(["debian", "npm-*", "data/2026/may"]);
   for (const [tree, path, part] of [
     ["debian", "", "all"],
     ["debian", "dists/x", "all"],
@@ -25,15 +25,15 @@ test("a host holds all of a path, a part of it, or nothing", () => {
     ["data", "2026/mayor", "none"],
     ["data", "2025", "none"],
   ] as const)
-    assert.equal(holding.at(tree, path), part, `${tree}/${path}`);
-  assert.equal(new Holding().at("any", "thing"), "all");
+    assert.equal(holding.coverage(tree, path), part, `${tree}/${path}`);
+  assert.equal(new MirroredSet().coverage("any", "thing"), "all");
 });
 
 const name = fc.constantFrom("a", "b", "c", "d");
 const path = fc.array(name, { minLength: 2, maxLength: 4 }).map((names) => names.join("/"));
 
 /** Digests of the files that two walks with one shared `seen` visit. Equal paths in two trees have equal content. */
-function walked(files: readonly string[], holding: Holding): ReadonlySet<Digest> {
+function walked(files: readonly string[], holding: MirroredSet): ReadonlySet<Digest> {
   const nodes = new Map<string, Uint8Array>();
   const read: NodeReader = (root) => nodes.get(root);
   const store = new DirectoryStore(read, (root, node) => void nodes.set(root, node));
@@ -59,7 +59,7 @@ test("a directory held in part in one tree is still visited as a whole in anothe
     ["a/x", "b"],
     ["a", "b/x"],
   ])
-    assert.equal(walked(files, new Holding(patterns)).size, 2, patterns.join());
+    assert.equal(walked(files, new MirroredSet(patterns)).size, 2, patterns.join());
 });
 
 test("property: a walk visits exactly the held files, whatever was visited before", () => {
@@ -70,7 +70,7 @@ test("property: a walk visits exactly the held files, whatever was visited befor
       (paths, patterns) => {
         // No path is both a file and a directory.
         const files = paths.filter((one) => !paths.some((other) => other.startsWith(`${one}/`)));
-        const holding = new Holding(patterns.map((names) => names.join("/")));
+        const holding = new MirroredSet(patterns.map((names) => names.join("/")));
         const held = files.filter((one) => holding.has(one.slice(0, 1), one.slice(2)));
         assert.deepEqual(walked(files, holding), new Set(held.map(contentOf)));
       },

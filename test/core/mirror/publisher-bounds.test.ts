@@ -22,7 +22,7 @@ import {
   type MirrorState,
   type PendingUpdate,
 } from "../../../src/core/mirror/index.ts";
-import { roomFor } from "../../../src/core/mirror/update/pending.ts";
+import { decideAdmission } from "../../../src/core/mirror/update/pending.ts";
 import { changePolicy, withApproval } from "../../../src/core/mirror/update/policy.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 
@@ -166,15 +166,15 @@ describe("a publisher's share", () => {
 
   test("a publisher with a full share gets no room, and others do", () => {
     const pending = open(of("greedy", limits.pendingPerPublisherMax));
-    assert.deepEqual(roomFor(key("greedy"), [...pending.values()]), { isAdmitted: false });
-    assert.deepEqual(roomFor(key("alice"), [...pending.values()]), { isAdmitted: true });
+    assert.deepEqual(decideAdmission(key("greedy"), [...pending.values()]), { isAdmitted: false });
+    assert.deepEqual(decideAdmission(key("alice"), [...pending.values()]), { isAdmitted: true });
   });
 
   test("if all room is taken, the busiest publisher's newest update makes room", () => {
     const many = Array.from({ length: 16 }, (_, i) => of(`greedy ${i}`, 256)).flat();
     const pending = open(many);
     assert.equal(pending.size, limits.pendingUpdatesMax);
-    const { isAdmitted, evicted } = roomFor(key("alice"), [...pending.values()]);
+    const { isAdmitted, evicted } = decideAdmission(key("alice"), [...pending.values()]);
     assert.ok(isAdmitted && evicted !== undefined);
     assert.equal(
       evicted.acceptedMs,
@@ -183,11 +183,11 @@ describe("a publisher's share", () => {
     );
     const fair = open(Array.from({ length: limits.pendingUpdatesMax }, (_, i) => `p${i}`));
     assert.deepEqual(
-      roomFor(key("p7"), [...fair.values()]),
+      decideAdmission(key("p7"), [...fair.values()]),
       { isAdmitted: false },
       "nobody is the busiest",
     );
-    assert.deepEqual(roomFor(key("alice"), [...fair.values()]), { isAdmitted: false });
+    assert.deepEqual(decideAdmission(key("alice"), [...fair.values()]), { isAdmitted: false });
   });
 });
 
@@ -223,8 +223,12 @@ describe("the replicated state", () => {
       const of = [author.key, ...group.map(({ key: by }) => by)];
       const publishers = signers.map((one) => ({ ...one, approval: { needs: of.length, of } }));
       const policy = { version: i, administrators: [administrator], publishers };
-      for (const { key: by } of group)
-        approvedBy = withApproval(policy, { publisher: author.key, approvedBy }, { by, tsMs: 1 });
+      for (const { key: approver } of group)
+        approvedBy = withApproval(
+          policy,
+          { publisher: author.key, approvedBy },
+          { approver, tsMs: 1 },
+        );
       for (const { key: by } of group) assert.ok(approvedBy.has(by));
       assert.ok(approvedBy.size <= limits.approversMax + 1);
     }

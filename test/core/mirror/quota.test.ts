@@ -60,7 +60,7 @@ describe("a publisher's updates per hour", () => {
     const read = decodeState(encodeState(replica.state));
     assert.ok(read.ok);
     assert.deepEqual(encodeState(read.value), encodeState(replica.state));
-    assert.deepEqual([...read.value.taken.updates.values()], [3]);
+    assert.deepEqual([...read.value.quotaUsage.updates.values()], [3]);
     replica.state = read.value;
     replica.run([of()]);
     assert.equal(open(replica), 3);
@@ -72,12 +72,15 @@ describe("a publisher's updates per hour", () => {
     const gone = Array.from({ length: limits.publishersMax }, (_, i) =>
       sha256(Buffer.from(`${i}`)),
     );
-    const updates = new Map(replica.state.taken.updates);
+    const updates = new Map(replica.state.quotaUsage.updates);
     for (const key of gone.slice(1)) updates.set(key as unknown as PublicKey, 1);
-    replica.state = { ...replica.state, taken: { hour: 10, updates } };
+    replica.state = { ...replica.state, quotaUsage: { hour: 10, updates } };
     assert.equal(updates.size, limits.publishersMax);
     replica.run([update(replica, alice, [put("a", "1")]).message]);
-    assert.deepEqual([...replica.state.taken.updates.keys()], [bob.publicKey, alice.publicKey]);
+    assert.deepEqual(
+      [...replica.state.quotaUsage.updates.keys()],
+      [bob.publicKey, alice.publicKey],
+    );
     assert.ok(decodeState(encodeState(replica.state)).ok);
   });
 
@@ -90,19 +93,22 @@ describe("a publisher's updates per hour", () => {
     );
     replica.run(messages);
     assert.equal(replica.outcomes().filter((outcome) => outcome === "busy").length, 5);
-    assert.deepEqual([...replica.state.taken.updates.values()], [limits.pendingPerPublisherMax]);
+    assert.deepEqual(
+      [...replica.state.quotaUsage.updates.values()],
+      [limits.pendingPerPublisherMax],
+    );
   });
 
   test("a state without quotas, from an older version, can be decoded", () => {
-    const { taken, ...rest } = limited().state;
-    const old = encodeState({ ...rest, taken: { hour: 0, updates: new Map() } });
-    assert.equal(taken.hour, 0);
+    const { quotaUsage, ...rest } = limited().state;
+    const old = encodeState({ ...rest, quotaUsage: { hour: 0, updates: new Map() } });
+    assert.equal(quotaUsage.hour, 0);
     // The last of 14 fields is [0, []]: without it there are 13.
     const bytes = Uint8Array.from([0x8d, ...old.slice(1, -3)]);
     assert.deepEqual([...old.slice(0, 1), ...old.slice(-3)], [0x8e, 0x82, 0, 0x80]);
     const read = decodeState(bytes);
     assert.ok(read.ok, read.ok ? "" : read.error.detail);
-    assert.deepEqual(read.value.taken, { hour: 0, updates: new Map() });
+    assert.deepEqual(read.value.quotaUsage, { hour: 0, updates: new Map() });
   });
 
   test("a publisher without a quota of its own gets the default", () => {

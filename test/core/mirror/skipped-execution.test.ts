@@ -213,8 +213,8 @@ describe("the check of what a batch wrote", () => {
       ledger.state = { ...ledger.state, protocolRelease: "x".repeat(10_000) };
     },
     "an entry of a large map": (ledger) => {
-      const updates = new Map([...ledger.state.taken.updates, [alice.publicKey, -1]]);
-      ledger.state = { ...ledger.state, taken: { hour: 0, updates } };
+      const updates = new Map([...ledger.state.quotaUsage.updates, [alice.publicKey, -1]]);
+      ledger.state = { ...ledger.state, quotaUsage: { hour: 0, updates } };
     },
   };
   for (const [name, bug] of Object.entries(bugs))

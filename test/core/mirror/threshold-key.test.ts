@@ -15,10 +15,10 @@ import {
   messageKinds,
   noRule,
   type OrderedMessage,
-  readJointWord,
+  readThresholdMessage,
   signedSource,
-  signersOf,
   stateKeys,
+  thresholdKeyHolders,
   updateBody,
   writeRule,
 } from "../../../src/core/mirror/index.ts";
@@ -40,17 +40,20 @@ function founded(n = 4, seed = 1): JointWorld {
 }
 
 const keyOf = (world: JointWorld): PublicKey =>
-  defined(world.state.jointKeys.get("archive")?.publicKey, "a key");
+  defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key");
 
 /** Node keys of those whom the evidence of a world convicts. */
 function convicted({ events, network }: JointWorld): ReadonlySet<PublicKey> {
   const found = events.flatMap((event) => {
     if (event.type !== "false-part") return [];
-    const { word, about } = event;
-    const verdict = judge(encodeEvidence(network, { kind: "false-part", word, about }), {
-      network,
-      verifier,
-    });
+    const { message, subject } = event;
+    const verdict = judge(
+      encodeEvidence(network, { kind: "false-part", message, about: subject }),
+      {
+        network,
+        verifier,
+      },
+    );
     assert.ok(verdict.ok, verdict.ok ? "" : verdict.error.detail);
     return [verdict.value.culprit];
   });
@@ -78,7 +81,7 @@ describe("a joint key", () => {
       world.follow(members);
       world.talk();
       assert.equal(keyOf(world), key);
-      assert.equal(world.state.jointKeys.get("archive")?.epoch, i + 1);
+      assert.equal(world.state.thresholdKeys.get("archive")?.epoch, i + 1);
       assert.ok(world.sign("archive", `epoch ${i}`));
     }
   });
@@ -86,7 +89,7 @@ describe("a joint key", () => {
   it("signs after all writers lost what they had in memory", () => {
     const world = founded();
     const message = Buffer.from("a");
-    const want = { key: "archive", wanted: { kind: "messages", messages: [message] } } as const;
+    const want = { key: "archive", payload: { kind: "messages", messages: [message] } } as const;
     for (let i = 0; i < 3; i++) {
       world.talk([want], 2);
       for (const writer of world.writers) writer.restart();
@@ -146,12 +149,12 @@ describe("a joint key", () => {
 
   it("is of no use to those who hand it over", () => {
     const world = founded();
-    const wanted = { kind: "messages", messages: [Buffer.from("a")] } as const;
+    const payload = { kind: "messages", messages: [Buffer.from("a")] } as const;
     const { configuration } = world.network;
     const view = { state: world.state, get: (key: string) => world.data.get(key), configuration };
     world.follow(world.writers);
     const events = world.writers.flatMap(({ holder }, i) =>
-      [...holder.look(view, [{ key: "archive", wanted }]).values()].flatMap((bytes) =>
+      [...holder.poll(view, [{ key: "archive", payload }]).values()].flatMap((bytes) =>
         world.order({ author: Author(i), kind: messageKinds.joint, bytes }),
       ),
     );
@@ -169,14 +172,14 @@ describe("a joint key", () => {
     const alone = new JointWorld(1);
     const outcome = alone.change({ kind: "joint-key", name: "archive" });
     assert.ok(outcome.some((event) => event.type === "finished" && event.outcome === "refused"));
-    assert.equal(signersOf(alone.network.configuration).needs, 1);
+    assert.equal(thresholdKeyHolders(alone.network.configuration).threshold, 1);
   });
 
   it("is forgotten with its rights", () => {
     const world = founded();
     const publishers = [keyOf(world)];
     world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [] });
-    assert.equal(world.state.jointKeys.size, 0);
+    assert.equal(world.state.thresholdKeys.size, 0);
     assert.deepEqual(
       [...world.data.keys()].filter((key) => key.startsWith("J/")),
       [],
@@ -187,19 +190,19 @@ describe("a joint key", () => {
 describe("a writer with a share", () => {
   it("uses a nonce once, also if an old copy of its disk shows another history", () => {
     const world = founded();
-    const wanted = { kind: "messages", messages: [Buffer.from("a")] } as const;
+    const payload = { kind: "messages", messages: [Buffer.from("a")] } as const;
     const words = (): readonly OrderedMessage[] => {
       const { configuration } = world.network;
       const view = { state: world.state, get: (key: string) => world.data.get(key), configuration };
       return world.writers.map(({ holder }, i) => {
-        const [bytes] = [...holder.look(view, [{ key: "archive", wanted }]).values()];
+        const [bytes] = [...holder.poll(view, [{ key: "archive", payload }]).values()];
         return { author: Author(i), kind: messageKinds.joint, bytes: defined(bytes, "a word") };
       });
     };
     const kinds = (): readonly string[] =>
       words().map(({ bytes }) => {
-        const read = readJointWord(bytes);
-        return read.ok ? read.value.says.kind : read.error.code;
+        const read = readThresholdMessage(bytes);
+        return read.ok ? read.value.body.kind : read.error.code;
       });
     const asked = words();
     const [state, data] = [world.state, new Map(world.data)];
@@ -219,14 +222,14 @@ describe("a writer with much to sign", () => {
     const { configuration } = world.network;
     const view = { state: world.state, get: (key: string) => world.data.get(key), configuration };
     const wants = Array.from({ length: 7 }, (_, i) => {
-      const wanted = { kind: "messages", messages: [Buffer.from(`${i}`)] } as const;
-      return { key: "archive", wanted };
+      const payload = { kind: "messages", messages: [Buffer.from(`${i}`)] } as const;
+      return { key: "archive", payload };
     });
     const [writer] = world.writers;
     assert.ok(writer);
     const said = [1, 2, 3, 4].map((turn) => [
-      writer.holder.look(view, wants, turn).size,
-      writer.holder.isPatient,
+      writer.holder.poll(view, wants, turn).size,
+      writer.holder.hasDeferredWork,
     ]);
     assert.deepEqual(said, [
       [2, true],
@@ -243,10 +246,10 @@ describe("an update with files that the writers sign", () => {
   });
 
   /** A world in which such an update waits. */
-  function waiting(patienceS?: number): { readonly world: JointWorld; readonly id: Digest } {
+  function waiting(timeoutS?: number): { readonly world: JointWorld; readonly id: Digest } {
     const world = founded();
     const path = ["dists", "*", "Release"];
-    const rule = writeRule({ form: "openpgp", tree: "debian", path, patienceS });
+    const rule = writeRule({ form: "openpgp", tree: "debian", path, timeoutS });
     const publishers = [keyOf(world)];
     world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [rule] });
     const release = {
@@ -282,7 +285,7 @@ describe("an update with files that the writers sign", () => {
       ...{ nonce: id.slice(0, 32), changes: { digest, bytes: bytes.length } },
       source: { kind: signedSource, url: id, observers: 0 },
     });
-    world.talk([{ key: "archive", wanted: { kind: "update", body } }]);
+    world.talk([{ key: "archive", payload: { kind: "update", body } }]);
   }
 
   it("waits for its signatures, and appears with them", () => {

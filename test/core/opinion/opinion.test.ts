@@ -8,9 +8,9 @@ import {
   defaultDetector,
   type Observation,
   type Opinion,
-  Watch,
+  PeerMonitor,
 } from "../../../src/core/opinion/index.ts";
-import { detectorOf } from "../../../src/core/opinion/watch.ts";
+import { createDetector } from "../../../src/core/opinion/watch.ts";
 
 type Kind = DetectorChoice["detector"];
 const timed: readonly Kind[] = ["fixed", "adaptive"];
@@ -18,10 +18,10 @@ const all: readonly Kind[] = [...timed, "rounds", "manual"];
 
 /** A detector, and observations of one host for it. */
 class Trial {
-  readonly detector: ReturnType<typeof detectorOf>;
+  readonly detector: ReturnType<typeof createDetector>;
 
   constructor(kind: Kind, choice: Partial<DetectorChoice> = {}) {
-    this.detector = detectorOf({ ...defaultDetector, ...choice, detector: kind }, 0);
+    this.detector = createDetector({ ...defaultDetector, ...choice, detector: kind }, 0);
     this.see(0, { type: "link", isUp: true });
   }
 
@@ -30,11 +30,11 @@ class Trial {
     return this;
   }
 
-  /** Plays rounds at a fixed pace. The host's block of each arrives `lateMs` after the next round began. */
-  rounds(from: number, to: number, { everyMs = 10_000, lateMs = 0 } = {}): this {
+  /** Plays rounds at a fixed pace. The host's block of each arrives `lateSinceMs` after the next round began. */
+  rounds(from: number, to: number, { everyMs = 10_000, lateSinceMs = 0 } = {}): this {
     for (let round = from; round <= to; round++) {
       this.see(round * everyMs, { type: "round", round: round + 1 });
-      this.see(round * everyMs + lateMs, { type: "heard" }, { type: "block", round });
+      this.see(round * everyMs + lateSinceMs, { type: "heard" }, { type: "block", round });
     }
     return this;
   }
@@ -164,28 +164,31 @@ describe("each detector", () => {
   });
 
   test("phi: the time-out adapts to a host that is always late, a fixed one does not", () => {
-    const lateMs = 1500;
+    const lateSinceMs = 1500;
     const punctual = new Trial("adaptive").rounds(1, 400).detector as PhiAccrual;
     const limitMs = punctual.waitLimitMs;
     assert.ok(limitMs > 300 && limitMs < 1000, `${limitMs} ms for a punctual host`);
     assert.ok(
-      3 * limitMs > lateMs,
+      3 * limitMs > lateSinceMs,
       "the host is less than three times as late as a punctual one may be",
     );
-    const late = new Trial("adaptive").rounds(1, 400, { lateMs });
-    const fixed = new Trial("fixed").rounds(1, 400, { lateMs });
+    const late = new Trial("adaptive").rounds(1, 400, { lateSinceMs });
+    const fixed = new Trial("fixed").rounds(1, 400, { lateSinceMs });
     for (const trial of [late, fixed]) trial.see(5_000_000, { type: "round", round: 402 });
-    assert.equal(late.opinion(5_000_000 + lateMs), "ok");
+    assert.equal(late.opinion(5_000_000 + lateSinceMs), "ok");
     assert.equal(late.opinion(5_000_000 + 3 * limitMs), "ok");
-    assert.equal(fixed.opinion(5_000_000 + lateMs), "suspected");
+    assert.equal(fixed.opinion(5_000_000 + lateSinceMs), "suspected");
     const { waitLimitMs } = late.detector as PhiAccrual;
-    assert.ok(waitLimitMs < 2 * lateMs + limitMs, `${waitLimitMs} ms: it is suspected in the end`);
+    assert.ok(
+      waitLimitMs < 2 * lateSinceMs + limitMs,
+      `${waitLimitMs} ms: it is suspected in the end`,
+    );
     assert.equal(late.opinion(5_000_000 + waitLimitMs), "suspected");
   });
 
   test("phi: φ is the threshold at the wait limit, and rises with the wait", () => {
     for (const phi of [1, 3, 8, 12]) {
-      const detector = new Trial("adaptive", { phi }).rounds(1, 50, { lateMs: 70 })
+      const detector = new Trial("adaptive", { phi }).rounds(1, 50, { lateSinceMs: 70 })
         .detector as PhiAccrual;
       assert.ok(Math.abs(detector.phi(detector.waitLimitMs) - phi) < 1e-6);
       fc.assert(
@@ -197,8 +200,8 @@ describe("each detector", () => {
   });
 
   test("phi: idle hours between bursts do not change the wait limit", () => {
-    const busy = new Trial("adaptive").rounds(1, 200, { everyMs: 100, lateMs: 20 });
-    const idle = new Trial("adaptive").rounds(1, 200, { everyMs: 3_600_000, lateMs: 20 });
+    const busy = new Trial("adaptive").rounds(1, 200, { everyMs: 100, lateSinceMs: 20 });
+    const idle = new Trial("adaptive").rounds(1, 200, { everyMs: 3_600_000, lateSinceMs: 20 });
     const [a, b] = [busy, idle].map(({ detector }) => (detector as PhiAccrual).waitLimitMs);
     assert.equal(a, b);
   });
@@ -238,51 +241,56 @@ describe("each detector", () => {
 describe("the watch over all others", () => {
   const others = [1, 2, 3].map(Author);
   const watchOf = (choice: Partial<DetectorChoice> = {}) => {
-    const watch = new Watch({
+    const watch = new PeerMonitor({
       others,
       choice: { ...defaultDetector, detector: "fixed", ...choice },
       atMs: 0,
     });
-    watch.links(new Set(others), 0);
+    watch.onLinks(new Set(others), 0);
     return watch;
   };
-  const bring = (watch: Watch, authors: readonly number[], rounds: number, atMs: number): void => {
+  const bring = (
+    watch: PeerMonitor,
+    authors: readonly number[],
+    rounds: number,
+    atMs: number,
+  ): void => {
     for (const author of authors)
       watch.observe(Author(author), { type: "block", round: rounds }, atMs);
   };
 
   test("only linked hosts with a missing block are probed, and unanswered probes count", () => {
     const watch = watchOf();
-    watch.links(new Set([1, 3].map(Author)), 0);
-    watch.round(5, 0);
+    watch.onLinks(new Set([1, 3].map(Author)), 0);
+    watch.onRound(5, 0);
     bring(watch, [1], 4, 0);
-    assert.deepEqual(watch.look(999).probe, []);
+    assert.deepEqual(watch.poll(999).probe, []);
     const unanswered = [1000, 1999, 2000, 3000].map((atMs) => {
-      const { probe } = watch.look(atMs);
+      const { probe } = watch.poll(atMs);
       assert.deepEqual(probe, atMs === 1999 ? [] : [3], `${atMs}`);
       return watch.reasonFor(Author(3), 0).unanswered;
     });
     assert.deepEqual(unanswered, [0, 0, 1, 2], "the last probe may still be answered");
     watch.observe(Author(3), { type: "heard" }, 3500);
-    watch.look(4000);
+    watch.poll(4000);
     assert.equal(watch.reasonFor(Author(3), 0).unanswered, 0);
     bring(watch, [3], 4, 4100);
-    assert.deepEqual(watch.look(1e9).probe, [], "an idle network needs no probes");
+    assert.deepEqual(watch.poll(1e9).probe, [], "an idle network needs no probes");
   });
 
   test("the watch wakes exactly when a probe or a change of opinion is due", () => {
     for (const detector of all) {
       const watch = watchOf({ detector, suspectAfterMs: 700, deadAfterMs: 2500 });
       assert.equal(watch.wakeAtMs(0), undefined);
-      watch.round(5, 0);
+      watch.onRound(5, 0);
       bring(watch, [1, 2], 4, 0);
-      watch.look(0);
+      watch.poll(0);
       for (let atMs = 0; atMs < 4000; ) {
         const next = watch.wakeAtMs(atMs);
         assert.ok(next !== undefined && next > atMs);
-        const idle = watch.look(Math.max(atMs, next - 1));
+        const idle = watch.poll(Math.max(atMs, next - 1));
         assert.deepEqual([...idle.changed, ...idle.probe], [], `${detector} before ${next}`);
-        const due = watch.look(next);
+        const due = watch.poll(next);
         assert.deepEqual([...new Set([...due.changed, ...due.probe])], [3], `${detector} ${next}`);
         atMs = next;
       }
@@ -292,51 +300,51 @@ describe("the watch over all others", () => {
 
   test("the operator's opinion overrides the detector's until it is withdrawn", () => {
     const watch = watchOf();
-    watch.look(10);
-    watch.say(Author(2), "dead", 20);
-    assert.deepEqual(watch.look(20).changed, [2]);
-    assert.deepEqual(watch.look(21).changed, []);
+    watch.poll(10);
+    watch.override(Author(2), "dead", 20);
+    assert.deepEqual(watch.poll(20).changed, [2]);
+    assert.deepEqual(watch.poll(21).changed, []);
     assert.equal(watch.opinionOn(Author(2)), "dead");
     const reason = { code: "operator", sinceMs: 1020, rounds: 0, unanswered: 0 };
     assert.deepEqual(watch.reasonFor(Author(2), 1000), reason);
-    watch.say(Author(3), "ok", 30);
-    watch.round(9, 30);
-    watch.look(5000);
+    watch.override(Author(3), "ok", 30);
+    watch.onRound(9, 30);
+    watch.poll(5000);
     assert.deepEqual(
       others.map((author) => watch.opinionOn(author)),
       ["suspected", "dead", "ok"],
     );
-    watch.say(Author(3), undefined, 5001);
-    assert.deepEqual(watch.look(5001).changed, [3]);
+    watch.override(Author(3), undefined, 5001);
+    assert.deepEqual(watch.poll(5001).changed, [3]);
     assert.equal(watch.opinionOn(Author(3)), "suspected");
-    watch.say(Author(9), "dead", 0);
+    watch.override(Author(9), "dead", 0);
     assert.equal(watch.opinionOn(Author(9)), "ok", "the watch has no opinion on unknown hosts");
   });
 
   test("dead hosts are shunned first, then those that are late the longest", () => {
     const watch = watchOf({ suspectAfterMs: 100, deadAfterMs: 1e9 });
     bring(watch, [1], 8, 0);
-    watch.round(9, 0);
+    watch.onRound(9, 0);
     bring(watch, [1], 9, 50);
     watch.observe(Author(2), { type: "block", round: 5 }, 300);
-    watch.look(90);
+    watch.poll(90);
     assert.deepEqual(watch.shunned, []);
-    watch.look(1000);
+    watch.poll(1000);
     assert.deepEqual(watch.shunned, [3, 2]);
-    watch.round(11, 1000);
-    watch.look(2000);
+    watch.onRound(11, 1000);
+    watch.poll(2000);
     assert.deepEqual(watch.shunned, [3, 2, 1]);
-    watch.say(Author(1), "dead", 2000);
-    watch.look(2000);
+    watch.override(Author(1), "dead", 2000);
+    watch.poll(2000);
     assert.deepEqual(watch.shunned, [1, 3, 2]);
   });
 
   test("a reason has the POSIX time, the missed rounds and the unanswered probes", () => {
     const watch = watchOf();
     watch.observe(Author(2), { type: "block", round: 8 }, 0);
-    watch.round(421, 5000);
-    watch.look(6000);
-    watch.look(7000);
+    watch.onRound(421, 5000);
+    watch.poll(6000);
+    watch.poll(7000);
     const reason = { code: "no-block", sinceMs: 1_000_005_000, rounds: 412, unanswered: 1 };
     assert.deepEqual(watch.reasonFor(Author(2), 1_000_000_000), reason);
     assert.equal(watch.reasonFor(Author(2), 1_000_000_000).rounds, 412);

@@ -9,14 +9,14 @@ import {
   genesisBatch,
   makeBatch,
   type Request,
-  requestMaker,
+  requestSigner,
 } from "../../../src/core/pbft/batch.ts";
 import type { PbftConfig } from "../../../src/core/pbft/config.ts";
 import { verifyChain } from "../../../src/core/pbft/range.ts";
 import { requestRecord } from "../../../src/core/pbft/records.ts";
 import { Requests } from "../../../src/core/pbft/requests.ts";
 import type { AgreementOutput } from "../../../src/core/pbft/saying.ts";
-import { changeBytes, type Opening } from "../../../src/core/pbft/view-change.ts";
+import { type NewView, viewChangeBytes } from "../../../src/core/pbft/view-change.ts";
 import {
   genesisTip,
   type Phase,
@@ -36,13 +36,13 @@ const config: PbftConfig = {
   f: 1,
   quorum: 3,
   startMs,
-  before: 0,
+  batchesBefore: 0,
   genesisDigest: "0".repeat(64) as Digest,
   votes: "to-everybody",
 };
 const genesis = genesisBatch(config);
 const requestOf = (author: number, number: number): Request =>
-  requestMaker(
+  requestSigner(
     config,
     Author(author),
     sign(author),
@@ -63,7 +63,7 @@ function batchOf(requests: readonly Request[], other: Partial<Batch> = {}): Batc
 }
 
 /** Opens a view, 2 unless given, with the view changes of these writers. All name the batch that was `prepared`. */
-function openingBy(authors: readonly number[], prepared?: VoteCertificate, view = 2): Opening {
+function openingBy(authors: readonly number[], prepared?: VoteCertificate, view = 2): NewView {
   const { certificate: _, ...genesisOnly } = genesisTip(config);
   const tip = prepared ?? genesisOnly;
   const change = {
@@ -72,7 +72,7 @@ function openingBy(authors: readonly number[], prepared?: VoteCertificate, view 
   };
   const changes = authors.map((author) => ({
     ...{ ...change, author: Author(author) },
-    signature: sign(author)(changeBytes(config, change)),
+    signature: sign(author)(viewChangeBytes(config, change)),
   }));
   return { view, changes, certificate: prepared };
 }
@@ -88,13 +88,13 @@ describe("proposals of the primary", () => {
     const nothing = (): void => undefined;
     const say: AgreementOutput = {
       ...{ log: nothing, guard: nothing, request: nothing, propose: nothing, certificate: nothing },
-      ...{ leave: nothing, open: nothing, accept: nothing, certified: nothing },
-      ...{ misbehaviour: nothing, violation: nothing, show: nothing },
+      ...{ viewChange: nothing, newView: nothing, accept: nothing, certified: nothing },
+      ...{ misbehaviour: nothing, violation: nothing, forwardVote: nothing },
       vote: (vote) => void votes.push(vote),
     };
     const of = { config, self: Author(1), sign: sign(1), verifier: signatures.verifier };
     backup = new Agreement({ ...of, records: [], guard: 0, mayVote: true }, say);
-    for (const request of [first, second]) backup.requests.take(request, 0);
+    for (const request of [first, second]) backup.requests.add(request, 0);
   });
 
   const votesFor = (batch: Batch, nowMs = startMs): boolean => {
@@ -138,11 +138,11 @@ describe("proposals of the primary", () => {
         const lengths = [...new Array<number>(7).fill(0), 100];
         const messages = lengths.map((less) => new Uint8Array(limits.messageBytesMax - less));
         const segment = segmentOf(0, messages);
-        const make = requestMaker(config, Author(author), sign(author));
+        const make = requestSigner(config, Author(author), sign(author));
         return make(number, encodePayload([segment]));
       }),
     );
-    for (const request of long) assert.ok(backup.requests.take(request, 0));
+    for (const request of long) assert.ok(backup.requests.add(request, 0));
     assert.ok(!votesFor(batchOf(long)));
   });
 
@@ -154,7 +154,7 @@ describe("proposals of the primary", () => {
 });
 
 test("a request whose number is taken by one from before a restart gets a new number", () => {
-  const make = requestMaker(config, Author(1), sign(1));
+  const make = requestSigner(config, Author(1), sign(1));
   const requests = new Requests({ self: Author(1), ordered: [0, 0, 0, 0], make });
   const submission = (ticket: number): Submission => ({
     ticket,
@@ -164,13 +164,13 @@ test("a request whose number is taken by one from before a restart gets a new nu
   const sent = requests.next(0);
   assert.equal(sent?.number, 1);
   const old = requestOf(1, 1);
-  const { tickets, again } = requests.order(batchOf([old]), [old], 0);
+  const { tickets, renumbered } = requests.order(batchOf([old]), [old], 0);
   assert.equal(tickets.size, 0, "the old request has no ticket");
   assert.deepEqual(
-    again.map(({ number }) => number),
+    renumbered.map(({ number }) => number),
     [2],
   );
-  const [next] = again;
+  const [next] = renumbered;
   assert.ok(next !== undefined);
   const batch = batchOf([old, next], { ordered: [0, 2, 0, 0] });
   assert.deepEqual([...requests.order(batch, [next], 0).tickets.values()], [[7]]);
@@ -193,7 +193,7 @@ test("a reader accepts a range with a commit certificate, not with a prepare cer
 });
 
 test("only the request whose number was taken is sent again, not those ordered after it", () => {
-  const make = requestMaker(config, Author(1), sign(1));
+  const make = requestSigner(config, Author(1), sign(1));
   const requests = new Requests({ self: Author(1), ordered: [0, 0, 0, 0], make });
   const submission = (ticket: number, bytes: number): Submission => ({
     ticket,
@@ -207,10 +207,10 @@ test("only the request whose number was taken is sent again, not those ordered a
   assert.ok(first?.number === 1 && second?.number === 2);
   const old = requestOf(1, 1);
   const batch = batchOf([old, second], { ordered: [0, 2, 0, 0] });
-  const { tickets, again } = requests.order(batch, [old, second], 0);
+  const { tickets, renumbered } = requests.order(batch, [old, second], 0);
   assert.deepEqual([...tickets.keys()], [second.digest]);
   assert.deepEqual(
-    again.map(({ number, segments }) => [number, segments]),
+    renumbered.map(({ number, segments }) => [number, segments]),
     [[3, first.segments]],
   );
 });
@@ -220,10 +220,14 @@ describe("what a host stores and signs", () => {
   const noting = (what: string) => (): void => void said.push(what);
   const say: AgreementOutput = {
     ...{ log: noting("log"), guard: noting("guard"), request: noting("request") },
-    ...{ propose: noting("propose"), certificate: noting("certificate"), leave: noting("leave") },
-    ...{ open: noting("open"), accept: noting("accept"), certified: noting("certified") },
+    ...{
+      propose: noting("propose"),
+      certificate: noting("certificate"),
+      viewChange: noting("leave"),
+    },
+    ...{ newView: noting("open"), accept: noting("accept"), certified: noting("certified") },
     ...{ misbehaviour: noting("misbehaviour"), violation: noting("violation") },
-    ...{ show: noting("show"), vote: noting("vote") },
+    ...{ forwardVote: noting("show"), vote: noting("vote") },
   };
   const of = { config, self: Author(1), sign: sign(1), verifier: signatures.verifier };
   let host: Agreement;
@@ -259,7 +263,7 @@ describe("what a host stores and signs", () => {
       signature: sign(author)(voteBytes(config, later)),
     }));
     // Another writer proves a tip of a later view: votes of this host's view are ignored from then on.
-    host.learn({ ...later, certificate: { ...later, votes } });
+    host.adoptTip({ ...later, certificate: { ...later, votes } });
     const forged = { ...voteFor(0, batch), signature: new Uint8Array(64) };
     host.onProposal(batch, forged);
     assert.deepEqual(host.proposals, []);
@@ -267,12 +271,12 @@ describe("what a host stores and signs", () => {
   });
 
   test("own votes of failed views that a peer replays do not push out the present ones", () => {
-    assert.ok(host.onOpening(openingBy([0, 2, 3]), Author(2)).ok);
+    assert.ok(host.onNewView(openingBy([0, 2, 3]), Author(2)).ok);
     assert.equal(host.view, 2);
     const replayed = voteFor(1, batchOf([requestOf(2, 1)]));
     assert.ok(host.onVote(replayed).ok);
-    assert.equal(host.votes.ballots.of(Author(1), replayed), undefined);
-    assert.ok(host.knows(replayed), "the log shows that this host left the view");
+    assert.equal(host.votes.ballots.get(Author(1), replayed), undefined);
+    assert.ok(host.remembersVote(replayed), "the log shows that this host left the view");
   });
 
   test("only the primary's opening replaces another valid one, which a liar may hand out", () => {
@@ -281,14 +285,14 @@ describe("what a host stores and signs", () => {
     const votes = [0, 2, 3].map((author) => voteFor(author, batch));
     const prepared = { phase: "prepare", view: 0, index, digest, votes } as const;
     const [low, high] = [openingBy([0, 1, 3]), openingBy([0, 2, 3], prepared)];
-    assert.ok(host.onOpening(low, Author(0)).ok);
-    assert.ok(host.onOpening(high, Author(3)).ok);
-    assert.equal(host.opening, low, "the view is open already");
-    assert.ok(host.onOpening(high, Author(2)).ok);
-    assert.equal(host.opening, high, "its proposals build on its own base");
+    assert.ok(host.onNewView(low, Author(0)).ok);
+    assert.ok(host.onNewView(high, Author(3)).ok);
+    assert.equal(host.newView, low, "the view is open already");
+    assert.ok(host.onNewView(high, Author(2)).ok);
+    assert.equal(host.newView, high, "its proposals build on its own base");
     assert.equal(host.tip.digest, digest);
-    assert.ok(host.onOpening(openingBy([0, 2, 3], prepared, 5), Author(0)).ok);
-    assert.equal(host.opening, high, "this host opens its own view 5");
+    assert.ok(host.onNewView(openingBy([0, 2, 3], prepared, 5), Author(0)).ok);
+    assert.equal(host.newView, high, "this host opens its own view 5");
   });
 
   test("a host that has voted in a view never takes another base there", () => {
@@ -298,22 +302,22 @@ describe("what a host stores and signs", () => {
     const votes = [0, 2, 3].map((author) => voteFor(author, batch));
     const prepared = { phase: "prepare", view: 0, index, digest, votes } as const;
     const low = openingBy([0, 1, 3]);
-    assert.ok(host.onOpening(low, Author(2)).ok);
-    host.requests.take(request, 0);
+    assert.ok(host.onNewView(low, Author(2)).ok);
+    host.requests.add(request, 0);
     const said = { phase: "prepare", view: 2, index, digest } as const;
     const signature = sign(2)(voteBytes(config, said));
     assert.ok(host.onProposal(batch, { ...said, author: Author(2), signature }).ok);
     host.advance({ nowMs: 0, time: { low: startMs, high: startMs }, slackMs: 2000 });
     assert.equal(host.ownVotes.length, 1);
-    assert.ok(host.onOpening(openingBy([0, 2, 3], prepared), Author(2)).ok);
-    assert.equal(host.opening, low);
+    assert.ok(host.onNewView(openingBy([0, 2, 3], prepared), Author(2)).ok);
+    assert.equal(host.newView, low);
   });
 
   test("a host that left its group signs no request and no view change", () => {
     host.forgotten = { view: 0 };
     host.leaveGroup();
     host.requests.submit({ ticket: 1, segment: segmentOf(0, [Buffer.from("mine")]) });
-    host.leave(3);
+    host.startViewChange(3);
     host.advance({ nowMs: 0, time: { low: startMs, high: startMs }, slackMs: 2000 });
     assert.deepEqual(said, []);
   });

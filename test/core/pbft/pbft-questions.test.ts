@@ -12,7 +12,7 @@ import {
   type PbftMessage,
   pbft,
   pbftConfigOf,
-  requestMaker,
+  requestSigner,
   voteBytes,
 } from "../../../src/core/pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
@@ -32,7 +32,7 @@ const helloWith = (accepted: number): PbftMessage => ({
 /** The primary's proposal of a request that it has not sent. */
 function proposal(): PbftMessage {
   const payload = encodePayload([segmentOf(0, [Buffer.from("x")])]);
-  const request = requestMaker(config, Author(0), signOf("w0"))(1, payload);
+  const request = requestSigner(config, Author(0), signOf("w0"))(1, payload);
   const { index, digest, wire } = nextBatch(genesisBatch(config), [request], config.startMs);
   const point = { phase: "prepare", view: 0, index, digest } as const;
   const vote = { ...point, author: Author(0), signature: signOf("w0")(voteBytes(config, point)) };

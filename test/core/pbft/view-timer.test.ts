@@ -6,7 +6,12 @@ import { ViewTimer } from "../../../src/core/pbft/view-timer.ts";
 
 const config: PbftConfig = {
   ...{ group: "a".repeat(64) as Digest, epoch: 0, keys: [], f: 1, quorum: 3 },
-  ...{ startMs: 0, before: 0, genesisDigest: "0".repeat(64) as Digest, votes: "to-everybody" },
+  ...{
+    startMs: 0,
+    batchesBefore: 0,
+    genesisDigest: "0".repeat(64) as Digest,
+    votes: "to-everybody",
+  },
 };
 const pacing = { leaderTimeoutMs: 100, minRoundMs: 50 };
 const all = new Set([0, 1, 2, 3].map(Author));
@@ -15,7 +20,7 @@ const all = new Set([0, 1, 2, 3].map(Author));
 const standing = (view: number, left: readonly number[] = []) => ({
   ...{ view, isActive: true, primary: Author(view % 4), wantedUntil: 0 },
   ...{ chain: { accepted: { index: 0 } }, requests: { oldest: { sinceMs: 0 } } },
-  departures: {
+  viewChanges: {
     from: (least: number) => left.filter((one) => one >= least).map((one) => ({ view: one })),
   },
 });
@@ -23,25 +28,29 @@ const standing = (view: number, left: readonly number[] = []) => ({
 describe("a view", () => {
   test("the time-out doubles after a view without progress, and progress resets it", () => {
     const timer = new ViewTimer(config, pacing);
-    let paceMs = 0;
+    let monotonicMs = 0;
     const lasts = (view: number): number => {
-      const beganMs = paceMs;
+      const beganMs = monotonicMs;
       for (;;) {
-        const { view: next, wakeAtMs } = timer.look(standing(view), { reachable: all, paceMs });
-        if (next !== undefined) return paceMs - beganMs;
-        assert.ok(wakeAtMs !== undefined && wakeAtMs > paceMs, "it wakes again, later");
-        paceMs = wakeAtMs;
+        const { view: next, wakeAtMs } = timer.poll(standing(view), {
+          reachable: all,
+          monotonicMs,
+        });
+        if (next !== undefined) return monotonicMs - beganMs;
+        assert.ok(wakeAtMs !== undefined && wakeAtMs > monotonicMs, "it wakes again, later");
+        monotonicMs = wakeAtMs;
       }
     };
     const first = lasts(0);
     assert.deepEqual([lasts(1), lasts(2), lasts(3)], [2 * first, 4 * first, 8 * first]);
-    timer.progressed();
+    timer.onProgress();
     assert.equal(lasts(4), first);
   });
 
   test("a host follows f+1 writers to the lowest view that one of them needs, and never f", () => {
     const next = (left: readonly number[]): number | undefined =>
-      new ViewTimer(config, pacing).look(standing(2, left), { reachable: all, paceMs: 1 }).view;
+      new ViewTimer(config, pacing).poll(standing(2, left), { reachable: all, monotonicMs: 1 })
+        .view;
     assert.equal(next([1_000_000]), undefined);
     assert.equal(next([3, 1_000_000]), 3);
     assert.equal(

@@ -9,15 +9,23 @@ import { Author, type Digest } from "../../../src/core/base/index.ts";
 import { genesisBatch, nextBatch } from "../../../src/core/pbft/batch.ts";
 import type { PbftConfig } from "../../../src/core/pbft/config.ts";
 import { CrashRecovery } from "../../../src/core/pbft/crash-recovery.ts";
-import { doubleVoteOf, hiddenBatchOf, judgePbft } from "../../../src/core/pbft/misbehaviour.ts";
+import {
+  judgePbft,
+  proveDoubleVote,
+  proveHiddenBatch,
+} from "../../../src/core/pbft/misbehaviour.ts";
 import { NetworkTime, timeAfter } from "../../../src/core/pbft/network-time.ts";
 import {
   acceptedRecord,
   type PbftRecord,
   proposedRecord,
-  standingRecord,
+  viewStateRecord,
 } from "../../../src/core/pbft/records.ts";
-import { baseOf, changeBytes, type ViewChange } from "../../../src/core/pbft/view-change.ts";
+import {
+  type ViewChange,
+  verifyNewView,
+  viewChangeBytes,
+} from "../../../src/core/pbft/view-change.ts";
 import {
   genesisTip,
   isSigned,
@@ -39,7 +47,7 @@ const config: PbftConfig = {
   f: 1,
   quorum: 3,
   startMs: 0,
-  before: 0,
+  batchesBefore: 0,
   genesisDigest: digestOf("0"),
   votes: "to-everybody",
 };
@@ -71,7 +79,7 @@ function changeOf(
   return {
     ...said,
     author: Author(author),
-    signature: signer(author).sign(changeBytes(config, said)),
+    signature: signer(author).sign(viewChangeBytes(config, said)),
   };
 }
 
@@ -110,7 +118,7 @@ describe("the start of a view", () => {
   const changes = [changeOf(0, 4), changeOf(1, 4, { certificate: prepared }), changeOf(2, 4)];
 
   test("a view starts from the last batch that any view change of a quorum names", () => {
-    const base = baseOf({ view: 4, changes, certificate: prepared }, config, verifier);
+    const base = verifyNewView({ view: 4, changes, certificate: prepared }, config, verifier);
     assert.ok(base.ok);
     assert.deepEqual([base.value.view, base.value.index], [1, 5]);
   });
@@ -119,14 +127,16 @@ describe("the start of a view", () => {
     const later = certificateOf([1, 2, 3], "prepare", 2, 3);
     const two = [changeOf(0, 4, { certificate: prepared }), changeOf(1, 4, { certificate: later })];
     const all = [...two, changeOf(2, 4)];
-    const base = baseOf({ view: 4, changes: all, certificate: later }, config, verifier);
+    const base = verifyNewView({ view: 4, changes: all, certificate: later }, config, verifier);
     assert.ok(base.ok && base.value.index === 3);
-    assert.ok(!baseOf({ view: 4, changes: all, certificate: prepared }, config, verifier).ok);
+    assert.ok(
+      !verifyNewView({ view: 4, changes: all, certificate: prepared }, config, verifier).ok,
+    );
   });
 
   test("a view needs a quorum of valid view changes, and a certificate for the named batch", () => {
     const opens = (said: readonly ViewChange[], certificate: VoteCertificate | undefined) =>
-      baseOf({ view: 4, changes: said, certificate }, config, verifier).ok;
+      verifyNewView({ view: 4, changes: said, certificate }, config, verifier).ok;
     const [first, second] = changes;
     assert.ok(first && second);
     assert.ok(!opens(changes.slice(0, 2), prepared));
@@ -141,32 +151,32 @@ describe("what a writer can be convicted of", () => {
   const by = { config, verifier };
   test("a writer is convicted of two votes for one index in one view", () => {
     const [one, two] = [voteOf(1, "commit", 2), voteOf(1, "commit", 2, "c")];
-    const found = judgePbft(doubleVoteOf(config, one, two), by);
+    const found = judgePbft(proveDoubleVote(config, one, two), by);
     assert.ok(found.ok && found.value.author === 1);
-    assert.ok(!judgePbft(doubleVoteOf(config, one, one), by).ok);
-    assert.ok(!judgePbft(doubleVoteOf(config, one, voteOf(1, "commit", 3, "c")), by).ok);
-    assert.ok(!judgePbft(doubleVoteOf(config, one, voteOf(2, "commit", 2, "c")), by).ok);
+    assert.ok(!judgePbft(proveDoubleVote(config, one, one), by).ok);
+    assert.ok(!judgePbft(proveDoubleVote(config, one, voteOf(1, "commit", 3, "c")), by).ok);
+    assert.ok(!judgePbft(proveDoubleVote(config, one, voteOf(2, "commit", 2, "c")), by).ok);
   });
 
   test("a writer is convicted of hiding a batch that it voted for, unless it forgot it", () => {
     const vote = voteOf(1, "commit", 2, "b", 7);
-    assert.ok(judgePbft(hiddenBatchOf(config, vote, changeOf(1, 3)), by).ok);
+    assert.ok(judgePbft(proveHiddenBatch(config, vote, changeOf(1, 3)), by).ok);
     const lost = changeOf(1, 3, { isReturning: true });
-    assert.ok(!judgePbft(hiddenBatchOf(config, vote, lost), by).ok);
-    assert.ok(!judgePbft(hiddenBatchOf(config, vote, changeOf(1, 2)), by).ok);
+    assert.ok(!judgePbft(proveHiddenBatch(config, vote, lost), by).ok);
+    assert.ok(!judgePbft(proveHiddenBatch(config, vote, changeOf(1, 2)), by).ok);
     assert.ok(
-      !judgePbft(hiddenBatchOf(config, voteOf(1, "prepare", 2, "b", 7), changeOf(1, 3)), by).ok,
+      !judgePbft(proveHiddenBatch(config, voteOf(1, "prepare", 2, "b", 7), changeOf(1, 3)), by).ok,
     );
-    assert.ok(!judgePbft(hiddenBatchOf(config, vote, changeOf(2, 3)), by).ok);
+    assert.ok(!judgePbft(proveHiddenBatch(config, vote, changeOf(2, 3)), by).ok);
   });
 });
 
 test("order time stays between the honest clocks, whatever f writers say", () => {
   const time = new NetworkTime(1);
-  time.hear(Author(1), 60_000, 50_000);
-  time.hear(Author(2), 55_000, 50_000);
+  time.observe(Author(1), 60_000, 50_000);
+  time.observe(Author(2), 55_000, 50_000);
   for (const lie of [0, 10 ** 12]) {
-    time.hear(Author(3), lie, 50_000);
+    time.observe(Author(3), lie, 50_000);
     const { low, high } = time.read(50_000);
     assert.ok(low >= 50_000 && high <= 60_000, `${low} to ${high}`);
   }
@@ -183,15 +193,15 @@ test("a host that lost its votes votes again only beyond everything that was in 
   const back = new CrashRecovery(config, true);
   const told = { view: 5, proven: { view: 4, index: 100 } };
   back.claim(Author(1), told);
-  assert.ok(!back.isBack({ view: 9, index: 900 }), "one answer is too few");
+  assert.ok(!back.tryFinish({ view: 9, index: 900 }), "one answer is too few");
   back.claim(Author(2), { view: 4000, proven: { view: 4, index: 90 } });
   assert.deepEqual(
     back.floor,
     { view: 6, index: 118 },
     "one false claim does not raise the view beyond reach",
   );
-  assert.ok(!back.isBack({ view: 7, index: 117 }), "the claim may be true");
-  assert.ok(back.isBack({ view: 5, index: 118 }));
+  assert.ok(!back.tryFinish({ view: 7, index: 117 }), "the claim may be true");
+  assert.ok(back.tryFinish({ view: 5, index: 118 }));
 });
 
 test("a log that ends between a proposal and the vote for it lost what the host signed", () => {
@@ -199,11 +209,11 @@ test("a log that ends between a proposal and the vote for it lost what the host 
   const genesis = genesisBatch(config);
   const batch = nextBatch(genesis, [], 1);
   const votes = [voteOf(1, "prepare", 0)];
-  const standing = { view: 0, isActive: true, opening: undefined, tip: genesisTip(config), votes };
+  const standing = { view: 0, isActive: true, newView: undefined, tip: genesisTip(config), votes };
   const is = (...records: readonly PbftRecord[]): boolean =>
     consensus.isVouchedFor(records, { guard: 1, self: Author(1) });
   assert.ok(!is(proposedRecord(batch)));
-  assert.ok(is(proposedRecord(batch), standingRecord(standing, 0)));
+  assert.ok(is(proposedRecord(batch), viewStateRecord(standing, 0)));
   assert.ok(is(acceptedRecord(batch)));
 });
 
@@ -213,8 +223,8 @@ test("who forgot its votes waits for a view after the last vote that anybody has
   back.claim(Author(1), { view: 9, proven, mine: { view: 8, index: 9 } });
   back.claim(Author(2), { view: 3, proven });
   assert.equal(back.floor?.view, 9, "several views in a row prepared nothing");
-  assert.ok(!back.isBack({ view: 8, index: 8 }));
-  assert.ok(back.isBack({ view: 10, index: 8 }));
+  assert.ok(!back.tryFinish({ view: 8, index: 8 }));
+  assert.ok(back.tryFinish({ view: 10, index: 8 }));
 });
 
 test("evidence against writers of both PBFT algorithms decodes to itself", () => {
@@ -223,8 +233,8 @@ test("evidence against writers of both PBFT algorithms decodes to itself", () =>
   for (const votes of ["to-everybody", "to-the-primary"] as const) {
     const of = { ...config, votes };
     for (const proof of [
-      doubleVoteOf(of, voteOf(1, "commit", 2), voteOf(1, "commit", 2, "c")),
-      hiddenBatchOf(of, voteOf(1, "commit", 2, "b", 7), changeOf(1, 3)),
+      proveDoubleVote(of, voteOf(1, "commit", 2), voteOf(1, "commit", 2, "c")),
+      proveHiddenBatch(of, voteOf(1, "commit", 2, "b", 7), changeOf(1, 3)),
     ]) {
       const wire = encodeEvidence(network, { kind: "consensus", proof });
       const read = decodeEvidence(wire, kinds);

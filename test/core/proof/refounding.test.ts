@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { SimStateStore } from "../../../sim/index.ts";
 import { signaturesOf } from "../../../sim/kernel/crypto.ts";
-import { RefoundingDesk } from "../../../src/app/host/committee/index.ts";
-import { fractionWrites } from "../../../src/app/host/store/epochs/fraction-writes.ts";
-import { contestIn, hopsIn, keepContest } from "../../../src/app/host/store/index.ts";
+import { RefoundingService } from "../../../src/app/host/committee/index.ts";
+import { splitWrites } from "../../../src/app/host/store/epochs/fraction-writes.ts";
+import { readContest, readHops, storeContest } from "../../../src/app/host/store/index.ts";
 import type { PublicKey } from "../../../src/core/base/index.ts";
 import {
   type JoinRequest,
@@ -14,7 +14,7 @@ import {
   signJoinRequest,
 } from "../../../src/core/committee/index.ts";
 import { inclusionProof, type Signer, sha256 } from "../../../src/core/crypto/index.ts";
-import { dag, dagOf } from "../../../src/core/dag/index.ts";
+import { dag, dagGenesisSettings } from "../../../src/core/dag/index.ts";
 import { encodeLeaf, encodeState, stateKeys } from "../../../src/core/mirror/index.ts";
 import { encodeConviction } from "../../../src/core/mirror/records.ts";
 import {
@@ -52,7 +52,7 @@ function requestOf(network: Network, i: number): JoinRequest {
 function lost(): { readonly network: Network; readonly log: Log; readonly document: Refounding } {
   const made = networkOf(
     {
-      ...{ name: "lost", timeMs: 1, ...dagOf(4), publishers: [] },
+      ...{ name: "lost", timeMs: 1, ...dagGenesisSettings(4), publishers: [] },
       writers: [0, 1, 2, 3].map(member),
       ...{ administrators: [anna, ben, cleo].map(({ publicKey }) => publicKey), threshold: 2 },
     },
@@ -135,7 +135,13 @@ describe("only administrators can refound a network", () => {
     const next = founded(network, signRefounding(document, [anna, ben]));
     const store = new SimStateStore((work) => queueMicrotask(work));
     const state = { ...initialState(network), log: log.frontier };
-    const conviction = { count: 1, evidence: network.group, of: 1, tsMs: 5, pardon: "" };
+    const conviction = {
+      count: 1,
+      evidence: network.group,
+      misbehaviourCode: 1,
+      tsMs: 5,
+      pardon: "",
+    };
     const [early, late] = [1, 2].map((i) => stateKeys.conviction(member(i).nodeKey)) as [
       string,
       string,
@@ -145,7 +151,7 @@ describe("only administrators can refound a network", () => {
       [early, encodeConviction({ ...conviction, leaf: 1 })],
       [late, encodeConviction({ ...conviction, leaf: 2 })],
     ]);
-    const gone = fractionWrites(store, next).flatMap(([key, value]) => (value ? [] : [key]));
+    const gone = splitWrites(store, next).flatMap(([key, value]) => (value ? [] : [key]));
     assert.deepEqual([gone.includes(early), gone.includes(late)], [false, true]);
   });
 
@@ -172,25 +178,27 @@ describe("what a host acknowledges about a refounding is durable", () => {
   const { network, document } = lost();
   /** A store that makes nothing durable by itself. */
   const idleStore = (): SimStateStore => new SimStateStore(() => undefined);
-  const deskOn = (state: SimStateStore): RefoundingDesk => {
-    const parts = { network, verifier, heads: {}, store: { state }, moveOn: () => undefined };
-    return new RefoundingDesk(parts as unknown as ConstructorParameters<typeof RefoundingDesk>[0]);
+  const deskOn = (state: SimStateStore): RefoundingService => {
+    const parts = { network, verifier, heads: {}, store: { state }, advanceEpoch: () => undefined };
+    return new RefoundingService(
+      parts as unknown as ConstructorParameters<typeof RefoundingService>[0],
+    );
   };
 
   test("the document of the administrators", async () => {
     const state = idleStore();
     const wire = signRefounding(document, [anna, ben]);
-    assert.ok((await deskOn(state).take(wire)).ok);
+    assert.ok((await deskOn(state).accept(wire)).ok);
     state.restore(state.backup());
-    assert.deepEqual([...hopsIn(state, network, network.epoch)], [wire]);
+    assert.deepEqual([...readHops(state, network, network.epoch)], [wire]);
   });
 
   test("the decision of the operator", async () => {
     const state = idleStore();
-    keepContest(state, { document: network.group, note: document.note, signers: [] });
+    storeContest(state, { document: network.group, note: document.note, signers: [] });
     await state.flushed();
     assert.ok((await deskOn(state).resume()).ok);
     state.restore(state.backup());
-    assert.equal(contestIn(state), undefined);
+    assert.equal(readContest(state), undefined);
   });
 });

@@ -17,7 +17,7 @@ import { decodeStateBody } from "../../../src/core/mirror/index.ts";
 import {
   checkConsistency,
   checkPathProof,
-  nodesOnTheWay,
+  nodesAlongPath,
   verifyHead,
   walkHops,
   writeConsistency,
@@ -100,7 +100,7 @@ function secondEpoch(): string {
   const trees = decodeStateBody(body);
   assert.ok(trees.ok);
   const path = "demo/file.txt";
-  const nodes = nodesOnTheWay((root) => world.nodes.get(root), trees.value.trees, path.split("/"));
+  const nodes = nodesAlongPath((root) => world.nodes.get(root), trees.value.trees, path.split("/"));
   const json = {
     genesis: JSON.parse(world.genesis),
     epochs: world.hops.map(toBase64),

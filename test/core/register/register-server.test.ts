@@ -6,27 +6,27 @@ import { read } from "../../../src/core/codec/index.ts";
 import { successorOf } from "../../../src/core/committee/index.ts";
 import { statementBytes } from "../../../src/core/register/certificate.ts";
 import {
-  admit,
-  answerTransfer,
+  admitTransferred,
   decodeReply,
   encodeReading,
   fetchedShape,
-  heldIn,
+  findNewestRecord,
+  inventoryEntryShape,
   isCertified,
   isLater,
   isValidRecord,
-  newestOf,
   type Proposal,
   pageShape,
   type RegisterRecord,
   RegisterServer,
-  readingOf,
-  stockShape,
+  respondToTransfer,
+  verifyReading,
+  verifyReadReply,
 } from "../../../src/core/register/index.ts";
 import { encodeReply } from "../../../src/core/register/messages.ts";
 import { encodeRecord } from "../../../src/core/register/record.ts";
-import { Shelf } from "../../../src/core/register/shelf.ts";
-import { isSignedBy, signTogether } from "../../../src/core/register/together.ts";
+import { RegisterStore } from "../../../src/core/register/shelf.ts";
+import { isSignedBy, signBatch } from "../../../src/core/register/together.ts";
 import { RegisterServers, signer, verifier } from "../../support/registers/register-servers.ts";
 
 const all = [0, 1, 2, 3];
@@ -56,7 +56,7 @@ describe("a register server", () => {
     for (const record of new Prng(1).shuffled(records)) net.ask(0, { kind: "write", record });
     const last = records.slice(-1 - limits.registerPastMax, -1).toReversed();
     for (const store of net.stores) {
-      const kept = [...new Shelf(store).past("a")].map((wire) => Buffer.from(wire));
+      const kept = [...new RegisterStore(store).past("a")].map((wire) => Buffer.from(wire));
       assert.deepEqual(
         kept,
         last.map((record) => Buffer.from(encodeRecord(record))),
@@ -161,14 +161,14 @@ describe("a register server", () => {
     assert.ok(old !== undefined);
     const [group, nonce] = [net.network.group, nonceOf("1")];
     const by = { group, author: 0, signer: signer("node 0") };
-    const bodyOf = (request: Parameters<typeof answerTransfer>[1]): Uint8Array => {
-      const reply = decodeReply(answerTransfer(old, request, by));
+    const bodyOf = (request: Parameters<typeof respondToTransfer>[1]): Uint8Array => {
+      const reply = decodeReply(respondToTransfer(old, request, by));
       return (reply.ok ? reply.value.body : undefined) ?? new Uint8Array(0);
     };
-    const about = { epoch: 1, nonce, of: 0 };
+    const about = { epoch: 1, nonce, sourceEpoch: 0 };
     const page = read(
       bodyOf({ kind: "inventory", after: "", ...about }),
-      pageShape(stockShape),
+      pageShape(inventoryEntryShape),
       "page",
     );
     assert.ok(page.ok && page.value.items.length === 1);
@@ -178,9 +178,15 @@ describe("a register server", () => {
     const trust = { network: net.network, verifier, mayWrite: () => true };
     for (const [key, stored] of found.value) {
       const refused = { ...trust, mayWrite: () => false };
-      assert.equal(admit(view, { key, stored, isVouched: false }, refused)?.writes.size, 0);
-      assert.equal(admit(view, { key: `${key}1`, stored, isVouched: true }, trust), undefined);
-      view.write(admit(view, { key, stored, isVouched: false }, trust)?.writes ?? []);
+      assert.equal(
+        admitTransferred(view, { key, stored, isVouched: false }, refused)?.writes.size,
+        0,
+      );
+      assert.equal(
+        admitTransferred(view, { key: `${key}1`, stored, isVouched: true }, trust),
+        undefined,
+      );
+      view.write(admitTransferred(view, { key, stored, isVouched: false }, trust)?.writes ?? []);
     }
     const server = new RegisterServer({
       ...{ network: net.network, author: 1, signer: signer("cosign 1"), verifier, view },
@@ -189,14 +195,14 @@ describe("a register server", () => {
     const consentTo = (proposal: Proposal): boolean => {
       const about = { kind: "prepare", isGuess: false, base: undefined, rivals: [] } as const;
       const handled = server.handle({ epoch: 0, nonce, proposal, ...about });
-      return handled.ok && handled.value.said.body === undefined;
+      return handled.ok && handled.value.reply.body === undefined;
     };
     assert.ok(!consentTo(net.propose("alice", "a", 1, "other")));
     assert.ok(!consentTo(net.propose("alice", "a", 2, "other")));
     assert.ok(consentTo(one));
     for (const key of ["r/a!c", ...keys])
       assert.equal(
-        admit(view, { key, stored: new Uint8Array(40), isVouched: true }, trust),
+        admitTransferred(view, { key, stored: new Uint8Array(40), isVouched: true }, trust),
         undefined,
       );
   });
@@ -206,7 +212,7 @@ test("each message signed in a batch verifies by itself, and no other message do
   const by = signer("cosign 0");
   for (let size = 1; size <= 40; size++) {
     const messages = Array.from({ length: size }, (_, i) => Buffer.from(`message ${i}`));
-    const signatures = signTogether(messages, by);
+    const signatures = signBatch(messages, by);
     for (const [i, message] of messages.entries()) {
       const signature = signatures[i] ?? new Uint8Array(0);
       const isGood = (of: { message: Uint8Array; signature: Uint8Array }): boolean =>
@@ -341,12 +347,12 @@ describe("Alice and Bob share a file on servers of which one is malicious", () =
     const answers = all.map((author) => {
       const reply = net.ask(author, { kind: "read", name: "file" }, question.nonce);
       assert.ok(typeof reply !== "string");
-      return heldIn(trust, question, encodeReply(reply)) ?? assert.fail();
+      return verifyReadReply(trust, question, encodeReply(reply)) ?? assert.fail();
     });
     for (const silent of all) {
       const quorum = answers.filter(({ author }) => author !== silent);
       const held = new Map(quorum.map(({ author, record }) => [author, record]));
-      const { record, holders } = newestOf(held, trust);
+      const { record, holders } = findNewestRecord(held, trust);
       assert.equal(record?.id, records[0]?.id, `without server ${silent}`);
       assert.deepEqual(
         [...holders],
@@ -365,7 +371,7 @@ describe("Alice and Bob share a file on servers of which one is malicious", () =
       [1, now],
       [2, now],
     ]);
-    const { record, holders } = newestOf(held, { network: net.network, verifier });
+    const { record, holders } = findNewestRecord(held, { network: net.network, verifier });
     assert.equal(record?.id, now?.id);
     assert.deepEqual([...holders], [1, 2], "server 0 gets the newest version before Bob does");
   });
@@ -387,7 +393,7 @@ describe("Alice and Bob share a file on servers of which one is malicious", () =
         [1, now],
         [2, now],
       ]);
-      assert.equal(newestOf(held, { network: net.network, verifier }).record?.id, now.id);
+      assert.equal(findNewestRecord(held, { network: net.network, verifier }).record?.id, now.id);
       assert.ok(!isValidRecord({ network: net.network, verifier }, record));
     }
   });
@@ -405,14 +411,14 @@ describe("Alice and Bob share a file on servers of which one is malicious", () =
     const before = all.map((author) => asked(author, "a"));
     const question = { name: "file", nonce: nonceOf("b") };
     const trust = { network: net.network, verifier };
-    assert.equal(heldIn(trust, question, before[0] ?? new Uint8Array(0)), undefined);
+    assert.equal(verifyReadReply(trust, question, before[0] ?? new Uint8Array(0)), undefined);
     const stored = { epoch: 0, votes: [] };
-    const replayed = readingOf(trust, question, encodeReading({ replies: before, stored }));
+    const replayed = verifyReading(trust, question, encodeReading({ replies: before, stored }));
     assert.ok(!replayed.ok && replayed.error.code === "NO_QUORUM");
     const fresh = all.map((author) => asked(author, "b"));
-    const read = readingOf(trust, question, encodeReading({ replies: fresh, stored }));
+    const read = verifyReading(trust, question, encodeReading({ replies: fresh, stored }));
     assert.ok(read.ok && read.value?.id === old?.id);
-    const twice = readingOf(
+    const twice = verifyReading(
       trust,
       question,
       encodeReading({ replies: [fresh[0], fresh[0], fresh[1]] as Uint8Array[], stored }),

@@ -15,12 +15,12 @@ test("a host that has just started shows no opinion on writers that have not ans
     0,
   );
   const shownAt = (atMs: number): string[] => {
-    opinions.watch.look(atMs);
+    opinions.monitor.poll(atMs);
     return opinions.views(0).map(({ about, opinion }) => `${about} ${opinion}`);
   };
   assert.deepEqual(shownAt(5000), []);
-  assert.deepEqual(opinions.watch.shunned, [1, 2, 3], "it does not wait for them");
-  opinions.watch.links(new Set([Author(1)]), 6000);
+  assert.deepEqual(opinions.monitor.shunned, [1, 2, 3], "it does not wait for them");
+  opinions.monitor.onLinks(new Set([Author(1)]), 6000);
   assert.deepEqual(shownAt(6000), ["1 ok"]);
   assert.deepEqual(shownAt(defaultDetector.deadAfterMs).length, 3, "then silence counts");
 });

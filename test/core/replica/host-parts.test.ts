@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { planOf, World } from "../../../sim/index.ts";
 import { Author, Digest, Prng, Round } from "../../../src/core/base/index.ts";
-import { MissingRecords, StateTransfer } from "../../../src/core/broadcast/index.ts";
+import { BlockSynchroniser, StateTransfer } from "../../../src/core/broadcast/index.ts";
 import type { AcceptedBatch } from "../../../src/core/consensus/index.ts";
 import { cosign, leaseOf, verifyNote } from "../../../src/core/crypto/index.ts";
 import { refKey } from "../../../src/core/dag/block.ts";
@@ -39,10 +39,10 @@ describe("crash recovery (dag.md §12)", () => {
       [2, 4, 9],
     ]);
     assert.equal(recovery.resume(seesAll), undefined);
-    assert.ok(recovery.isOpen);
+    assert.ok(recovery.isRecovering);
     recovery.claim(Author(3), { mine: undefined, theirs: undefined });
     assert.equal(recovery.resume(seesAll), 11);
-    assert.ok(!recovery.isOpen);
+    assert.ok(!recovery.isRecovering);
   });
 
   test("a recovered host signs two rounds above every reported block, its own included", () => {
@@ -69,23 +69,23 @@ describe("crash recovery (dag.md §12)", () => {
 });
 
 test("the answers that a peer owes are bounded, and forgotten with its link", () => {
-  const synchronizer = new MissingRecords(new Prng(1), refKey);
+  const synchronizer = new BlockSynchroniser(new Prng(1), refKey);
   const peer = Author(1);
   const ask = (round: number): void => {
     const ref = refOf(round, 2);
-    synchronizer.named([ref], peer);
+    synchronizer.onReferenced([ref], peer);
     assert.equal(synchronizer.requests([ref], new Set([peer]), round * 1000).length, 1);
   };
   const owed = (): number => {
     let count = 0;
-    while (synchronizer.takeOwed(peer)) count++;
+    while (synchronizer.settleRequest(peer)) count++;
     return count;
   };
   for (let round = 1; round <= 500; round++) ask(round);
-  for (let i = 0; i < 500; i++) synchronizer.askedAll();
+  for (let i = 0; i < 500; i++) synchronizer.onBroadcastRequest();
   assert.equal(owed(), 128, "64 requests to this peer, and 64 to all peers");
   ask(501);
-  synchronizer.askedAll();
+  synchronizer.onBroadcastRequest();
   synchronizer.forget(peer);
   assert.equal(owed(), 0);
 });
@@ -99,16 +99,16 @@ describe("state transfer (dag.md §11)", () => {
 
   test("only the peer that was asked owes an answer, and only one, however late", () => {
     const stateTransfer = new StateTransfer(new Prng(1));
-    assert.equal(stateTransfer.takeOwed(Author(2)), false);
+    assert.equal(stateTransfer.settleRequest(Author(2)), false);
     assert.equal(stateTransfer.next(state([2]), 1000), 2);
-    assert.equal(stateTransfer.takeOwed(Author(1)), false);
+    assert.equal(stateTransfer.settleRequest(Author(1)), false);
     assert.equal(
       stateTransfer.next(state([1, 2]), 5000),
       1,
       "a peer that did not answer is not asked next",
     );
-    assert.equal(stateTransfer.takeOwed(Author(2)), true);
-    assert.equal(stateTransfer.takeOwed(Author(2)), false);
+    assert.equal(stateTransfer.settleRequest(Author(2)), true);
+    assert.equal(stateTransfer.settleRequest(Author(2)), false);
   });
 
   test("a peer that falsely claims to be ahead is asked three times, and then ignored", () => {
@@ -138,11 +138,11 @@ describe("state transfer (dag.md §11)", () => {
     for (let i = 0; i < 30; i++, nowMs += 10) {
       const now = { ...state([1, 2, 3]), lastIndex, endorsedIndex: 100_000 };
       const peer = stateTransfer.next(now, nowMs);
-      if (peer === undefined || !stateTransfer.takeOwed(peer)) continue;
+      if (peer === undefined || !stateTransfer.settleRequest(peer)) continue;
       asked.push(peer);
       nowMs += peer === 3 ? 2900 : 50;
       lastIndex += peer === 3 ? 1 : 400;
-      stateTransfer.answered(peer, lastIndex, nowMs);
+      stateTransfer.onResponse(peer, lastIndex, nowMs);
     }
     assert.ok(asked.length > 20 && asked.filter((peer) => peer === 3).length <= 1, `${asked}`);
   });
@@ -154,8 +154,8 @@ describe("state transfer (dag.md §11)", () => {
       const nowMs = 1000 + 4000 * i;
       const peer = stateTransfer.next({ ...state([1, 2, 3]), lastIndex: 10 + i }, nowMs);
       asked.push(peer);
-      if (peer !== undefined && peer !== 3 && stateTransfer.takeOwed(peer))
-        stateTransfer.answered(peer, 11 + i);
+      if (peer !== undefined && peer !== 3 && stateTransfer.settleRequest(peer))
+        stateTransfer.onResponse(peer, 11 + i);
     }
     assert.ok(asked.filter((peer) => peer === 3).length <= 1, `${asked}`);
   });

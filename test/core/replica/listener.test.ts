@@ -98,7 +98,7 @@ test("a listener numbers messages as hosts do, and its epoch ends with theirs", 
       tsMs += random.below(500);
       const batch = drawBatch(random, index, tsMs);
       const isNew = host.take(batch);
-      const heard = listener.take(batch);
+      const heard = listener.accept(batch);
       repeated += isNew.filter((one) => !one).length;
       const signed = heard.filter(({ client }) => client !== undefined).length;
       assert.equal(signed, isNew.filter(Boolean).length, `seed ${seed}, batch ${index}`);
@@ -112,7 +112,7 @@ test("a listener numbers messages as hosts do, and its epoch ends with theirs", 
       const restored = Listener.restored(network, verifier, position);
       assert.ok(restored.ok);
       listener = restored.value;
-      if (listener.last.index < index) listener.take(batch);
+      if (listener.last.index < index) listener.accept(batch);
       assert.equal(listener.next, host.state.messages);
     }
   }
@@ -135,7 +135,7 @@ function forget(startMs: number, sequence: number): readonly boolean[] {
     const payloads = [{ author: Author(0), segments, tickets: [] }];
     const batch = { index, digest: group, tsMs: Math.max(startMs, host.state.tsMs + 1), payloads };
     const isNew = host.take(batch);
-    listener.take(batch);
+    listener.accept(batch);
     assert.equal(listener.next, host.state.messages, `batch ${index}`);
     return isNew;
   };
@@ -175,23 +175,25 @@ test("a position with any bit flipped is refused; one without a checksum is stil
 test("a listener needs no store entry of the embargoes, keys and signings in its position", () => {
   const id = sha256(Buffer.from("secret")) as Digest;
   const { publicKey } = signer("publisher");
-  const embargo = { tree: "t~00000000", publisher: publicKey, untilMs: 0, epoch: 0, about: id };
-  const key = { by: id, createdS: 0, publicKey, epoch: 0, round: 1, words: 0 };
+  const embargo = { tree: "t~00000000", publisher: publicKey, untilMs: 0, epoch: 0, context: id };
+  const key = { changeId: id, createdS: 0, publicKey, epoch: 0, round: 1, revision: 0 };
   const state: MirrorState = {
     ...initialState(network),
-    embargoes: new Map([[id, { ...embargo, phase: "open", awaited: id }]]),
-    jointKeys: new Map([["k", { ...key, certificate: undefined, number: undefined }]]),
-    signings: new Map([[id, { key: "k", by: 1, sinceMs: untilMs, isDone: false, words: 0 }]]),
+    embargoes: new Map([[id, { ...embargo, phase: "open", releasedUpdate: id }]]),
+    thresholdKeys: new Map([["k", { ...key, certificate: undefined, keyNumber: undefined }]]),
+    signings: new Map([
+      [id, { key: "k", requester: 1, sinceMs: untilMs, isDone: false, revision: 0 }],
+    ]),
   };
   const saved = encodePosition({ group, epoch: 0, next: 0, state, clients: [], entries: [] });
   const restored = Listener.restored(network, verifier, saved);
   assert.ok(restored.ok);
   const segments = [segmentOf(messageKinds.application, [Buffer.from("hello")])];
   const payloads = [{ author: Author(0), segments, tickets: [] }];
-  const heard = restored.value.take({ index: 1, digest: id, tsMs: untilMs, payloads });
+  const heard = restored.value.accept({ index: 1, digest: id, tsMs: untilMs, payloads });
   assert.equal(heard.length, 1);
   const position = readPosition(restored.value.position(1));
   assert.ok(position.ok);
-  const { embargoes, jointKeys, signings } = position.value.state;
-  assert.equal(embargoes.size + jointKeys.size + signings.size, 0);
+  const { embargoes, thresholdKeys, signings } = position.value.state;
+  assert.equal(embargoes.size + thresholdKeys.size + signings.size, 0);
 });

@@ -235,7 +235,7 @@ describe("a missing change list", () => {
     take(executor.run());
     for (let next = asked.shift(); next !== undefined; next = asked.shift()) {
       const { after, until } = next;
-      take(executor.acceptAgain(log.filter(({ index }) => index > after && index <= until)));
+      take(executor.acceptDeferred(log.filter(({ index }) => index > after && index <= until)));
     }
     assert.deepEqual(
       told,

@@ -5,14 +5,14 @@ import { type Evidence, encodeEvidence, judge } from "../../../src/core/accounta
 import { Author } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
 import { type Opinion, signStatement } from "../../../src/core/opinion/index.ts";
-import { certifiedBy } from "../../../src/core/proof/index.ts";
+import { verifyCertified } from "../../../src/core/proof/index.ts";
 import type { CertifiedPoint, JoinRecord } from "../../../src/core/replica/index.ts";
 import { proposeSplit } from "../../../src/core/replica/split-plan.ts";
 import { type SplitEffect, Splitting } from "../../../src/core/replica/splitting.ts";
 import {
   encodeGroup,
   encodePlan,
-  fractionOf,
+  networkAfterSplit,
   readGroup,
   readPlan,
   type SplitPlan,
@@ -195,7 +195,7 @@ describe("a founded group", () => {
       const group = read(encodeGroup(plan, side, signatures));
       assert.ok(group.ok);
       assert.deepEqual(group.value.members, plan.sides[side]);
-      const fraction = fractionOf(network, group.value);
+      const fraction = networkAfterSplit(network, group.value);
       assert.ok(fraction.ok);
       assert.equal(fraction.value.group, group.value.group);
       assert.equal(fraction.value.quorum, 2);
@@ -213,10 +213,10 @@ describe("a founded group", () => {
     const joins = all.map((one) => [one, signJoin(quiet, 0, signer(`w${one} node`))] as const);
     const group = read(encodeGroup(quiet, 0, new Map(joins)));
     assert.ok(group.ok);
-    const fraction = fractionOf(network, group.value);
+    const fraction = networkAfterSplit(network, group.value);
     assert.ok(fraction.ok);
     const leases = [dayS, dayS + 3600].map((timeS) => {
-      const seen = certifiedBy({ network: fraction.value, verifier }, noteAt(timeS));
+      const seen = verifyCertified({ network: fraction.value, verifier }, noteAt(timeS));
       return seen.ok && seen.value.leaseS;
     });
     assert.deepEqual(leases, [dayS, dayS + 60]);
@@ -272,7 +272,7 @@ class Hosts {
   join(plan: SplitPlan, ...authors: readonly number[]): void {
     for (const author of authors) {
       const host = this.hosts[author];
-      assert.ok(host?.learn(plan.wire).ok);
+      assert.ok(host?.addPlan(plan.wire).ok);
       host?.join(plan.id);
       this.settle();
     }
@@ -280,7 +280,7 @@ class Hosts {
 
   settle(): void {
     for (let isBusy = true; isBusy; ) {
-      const effects = all.map((at) => this.hosts[at]?.look(this.certified[at]) ?? []);
+      const effects = all.map((at) => this.hosts[at]?.poll(this.certified[at]) ?? []);
       isBusy = effects.some(({ length }) => length > 0);
       for (const at of all) for (const effect of effects[at] ?? []) this.#on(at, effect);
     }
@@ -296,7 +296,7 @@ class Hosts {
     }
     if (effect.type !== "say" || effect.message.type !== "split") return;
     for (const other of all)
-      if (other !== at) assert.ok(this.hosts[other]?.hear(at, effect.message.wire, 0).ok);
+      if (other !== at) assert.ok(this.hosts[other]?.onMessage(at, effect.message.wire, 0).ok);
   }
 
   left(): number[] {
@@ -337,9 +337,9 @@ describe("agreeing on a split", () => {
   test("the guard record precedes the signature", () => {
     four.join(plan, 0);
     const host = four.hosts[1];
-    host?.learn(plan.wire);
+    host?.addPlan(plan.wire);
     host?.join(plan.id);
-    const types = host?.look(pointOf(6)).map(({ type }) => type);
+    const types = host?.poll(pointOf(6)).map(({ type }) => type);
     assert.deepEqual(types, ["say", "guard-split", "say"]);
   });
 
@@ -347,7 +347,7 @@ describe("agreeing on a split", () => {
     four.join(plan, 0, 1);
     four.join(other, 0, 1, 2, 3);
     for (const at of [0, 1]) {
-      assert.match(four.hosts[at]?.whyNot(other.id, pointOf(6)) ?? "", /joined another/);
+      assert.match(four.hosts[at]?.signingObstacle(other.id, pointOf(6)) ?? "", /joined another/);
       four.restart(at);
       assert.ok(four.hosts[at]?.hasLeft);
     }
@@ -377,18 +377,18 @@ describe("agreeing on a split", () => {
     ] as const;
     for (const [certified, why] of rows) {
       const host = four.boot(Author(0));
-      host.learn(plan.wire);
-      assert.match(host.whyNot(plan.id, certified) ?? "", why);
-      host.hear(Author(1), encode([plan.wire, true, null]), 0);
+      host.addPlan(plan.wire);
+      assert.match(host.signingObstacle(plan.id, certified) ?? "", why);
+      host.onMessage(Author(1), encode([plan.wire, true, null]), 0);
       host.join(plan.id);
       const hasMore = certified?.size === 7;
       assert.deepEqual(
-        host.look(certified).map(({ type }) => type),
+        host.poll(certified).map(({ type }) => type),
         hasMore ? ["checkpoint", "say", "say"] : ["checkpoint", "say"],
       );
       assert.equal(host.hasLeft, false);
       assert.equal(host.plans[0]?.joining.includes(Author(0)), !hasMore);
-      const isSigned = host.look(pointOf(6)).some(({ type }) => type === "guard-split");
+      const isSigned = host.poll(pointOf(6)).some(({ type }) => type === "guard-split");
       assert.equal(isSigned, !hasMore);
     }
   });
@@ -411,29 +411,30 @@ describe("agreeing on a split", () => {
       }),
     );
     const codes = flood.map(({ wire }) => {
-      const heard = host.hear(Author(3), encode([wire, false, null]), 0);
+      const heard = host.onMessage(Author(3), encode([wire, false, null]), 0);
       return heard.ok ? "" : heard.error.code;
     });
     assert.ok(codes.includes("TOO_MANY_PLANS"), "a peer that floods is stopped");
     assert.ok(
-      host.hear(Author(1), encode([plan.wire, true, null]), 0).ok,
+      host.onMessage(Author(1), encode([plan.wire, true, null]), 0).ok,
       "another peer's plan is accepted",
     );
-    assert.ok(host.learn(plan.wire).ok, "the operator's plan is accepted");
+    assert.ok(host.addPlan(plan.wire).ok, "the operator's plan is accepted");
   });
 
   test("a host that joined a group joins no other one at a later checkpoint either", () => {
     const host = four.boot(Author(0), { group: network.group, size: 6, plan: plan.id });
     const later = planOf({ parent: parentOf(7) });
-    host.learn(later.wire);
-    assert.match(host.whyNot(later.id, pointOf(7)) ?? "", /joined another/);
+    host.addPlan(later.wire);
+    assert.match(host.signingObstacle(later.id, pointOf(7)) ?? "", /joined another/);
   });
 
   test("a host that signs two plans is convicted by all hosts that hear both", () => {
     const both = [plan, other].map((one) =>
       encode([one.wire, true, signJoin(one, 1, signer("w3 node"))]),
     );
-    for (const wire of both) for (const at of [0, 1, 2]) four.hosts[at]?.hear(Author(3), wire, 0);
+    for (const wire of both)
+      for (const at of [0, 1, 2]) four.hosts[at]?.onMessage(Author(3), wire, 0);
     four.settle();
     assert.equal(four.evidence.length, 3);
     for (const evidence of four.evidence) {
@@ -449,12 +450,12 @@ describe("agreeing on a split", () => {
 
   test("forged signatures, and signatures of plans at other sizes, convict nobody", () => {
     const forged = encode([plan.wire, true, signJoin(plan, 1, signer("w2 node"))]);
-    const heard = four.hosts[0]?.hear(Author(3), forged, 0);
+    const heard = four.hosts[0]?.onMessage(Author(3), forged, 0);
     assert.equal(heard?.ok === false ? heard.error.code : "", "BAD_SIGNATURE");
     assert.deepEqual(four.hosts[0]?.plans[0]?.signed, []);
     const later = planOf({ parent: parentOf(5) });
     for (const one of [plan, later])
-      four.hosts[0]?.hear(
+      four.hosts[0]?.onMessage(
         Author(3),
         encode([one.wire, true, signJoin(one, 1, signer("w3 node"))]),
         0,
@@ -466,9 +467,9 @@ describe("agreeing on a split", () => {
   test("property: arbitrary bytes from a peer are refused, and never throw", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 99 }), (bytes) => {
-        assert.equal(four.hosts[0]?.hear(Author(1), bytes, 0).ok, false);
+        assert.equal(four.hosts[0]?.onMessage(Author(1), bytes, 0).ok, false);
         const around = encode([plan.wire, true, bytes]);
-        assert.equal(four.hosts[0]?.hear(Author(1), around, 0).ok, false);
+        assert.equal(four.hosts[0]?.onMessage(Author(1), around, 0).ok, false);
       }),
     );
   });

@@ -35,8 +35,8 @@ test("a withdrawn opinion is sent once more as ok while nothing is ordered", () 
       .map(({ statement }) => `${statement.about} ${statement.opinion}`);
   assert.deepEqual(sent(10_000), []);
   const setOpinion = (opinion: Opinion | undefined, atMs: number): void => {
-    opinions.watch.say(other, opinion, atMs);
-    opinions.watch.look(atMs);
+    opinions.monitor.override(other, opinion, atMs);
+    opinions.monitor.poll(atMs);
   };
   setOpinion("dead", 11_000);
   assert.deepEqual([sent(20_000), sent(30_000)], [["1 dead"], ["1 dead"]]);
@@ -49,7 +49,7 @@ test("only the statements of the given writers are returned, not those of absent
   const reason = { code: "silent", sinceMs: 0, rounds: 0, unanswered: 0 } as const;
   const statement = { by: other, about: Author(2), opinion: "dead", reason, serial: 1 } as const;
   const { wire } = signStatement(network, statement, signer("w1 node"));
-  assert.equal(opinions.hear(wire).ok, true);
-  assert.equal(opinions.toldBy(new Set([other])).length, 1);
-  assert.equal(opinions.toldBy(new Set([Author(3)])).length, 0);
+  assert.equal(opinions.onStatement(wire).ok, true);
+  assert.equal(opinions.receivedFrom(new Set([other])).length, 1);
+  assert.equal(opinions.receivedFrom(new Set([Author(3)])).length, 0);
 });

@@ -14,20 +14,20 @@ import {
   encryptShares,
 } from "../../../src/core/secret/feldman-vss.ts";
 import {
-  type DealtNumber,
-  dealNumber,
+  combineCommitments,
+  combineShares,
+  dealVss,
+  decryptVssShare,
+  FrostSigning,
   type Holders,
   isCommitment,
-  isNumberDealt,
-  isWronged,
-  joinCoefficients,
-  joinShares,
+  isComplaintValid,
+  isVssDealingValid,
   type Nonces,
   newNonces,
-  openNumber,
-  randomNumber,
-  Signature,
-  shareAt,
+  randomScalar,
+  type VssDealing,
+  verificationShare,
 } from "../../../src/core/secret/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
 
@@ -73,31 +73,31 @@ const rfc = {
 class Committee {
   readonly keys: readonly ReturnType<typeof newKey>[];
   readonly holders: Holders;
-  readonly about = randomBytes(32);
+  readonly context = randomBytes(32);
   coefficients: readonly Uint8Array[] = [];
   shares: readonly bigint[] = [];
 
-  constructor(size: number, needs: number) {
+  constructor(size: number, threshold: number) {
     this.keys = Array.from({ length: size }, newKey);
-    this.holders = { keys: this.keys.map(({ publicKey }) => publicKey), needs };
+    this.holders = { keys: this.keys.map(({ publicKey }) => publicKey), threshold };
   }
 
-  deal(number: bigint): DealtNumber {
-    return dealNumber(number, { ...this, random: randomBytes });
+  deal(number: bigint): VssDealing {
+    return dealVss(number, { ...this, random: randomBytes });
   }
 
-  open(dealt: DealtNumber, place: number): bigint | undefined {
-    return openNumber(dealt, {
-      place,
-      key: defined(this.keys[place - 1], "key"),
-      about: this.about,
+  open(dealt: VssDealing, index: number): bigint | undefined {
+    return decryptVssShare(dealt, {
+      index,
+      key: defined(this.keys[index - 1], "key"),
+      context: this.context,
     });
   }
 
-  take(dealt: ReadonlyMap<number, DealtNumber>, again: boolean): void {
-    this.coefficients = joinCoefficients(dealt, again);
+  take(dealt: ReadonlyMap<number, VssDealing>, again: boolean): void {
+    this.coefficients = combineCommitments(dealt, again);
     this.shares = this.keys.map((_, i) =>
-      joinShares(
+      combineShares(
         new Map([...dealt].map(([by, one]) => [by, defined(this.open(one, i + 1), "right share")])),
         again,
       ),
@@ -113,15 +113,17 @@ class Committee {
       places.map((place) => [place, newNonces(this.shares[place - 1] ?? 0n, randomBytes)]),
     );
     const commitments = new Map([...made].map(([place, { commitment }]) => [place, commitment]));
-    const signature = new Signature(this.key, message, commitments);
+    const signature = new FrostSigning(this.key, message, commitments);
     const parts = places.map((place) => {
       const nonces = made.get(place)?.nonces as Nonces;
-      const part = signature.part(place, this.shares[place - 1] ?? 0n, nonces);
-      assert.ok(signature.isPart(place, part, shareAt(this.coefficients, place)));
-      assert.ok(!signature.isPart(place, part, shareAt(this.coefficients, place + 1)));
+      const part = signature.signShare(place, this.shares[place - 1] ?? 0n, nonces);
+      assert.ok(signature.verifyShare(place, part, verificationShare(this.coefficients, place)));
+      assert.ok(
+        !signature.verifyShare(place, part, verificationShare(this.coefficients, place + 1)),
+      );
       return part;
     });
-    return signature.join(parts);
+    return signature.aggregate(parts);
   }
 }
 
@@ -129,7 +131,7 @@ function founded(size: number, needs: number): Committee {
   const committee = new Committee(size, needs);
   const dealers = Array.from({ length: needs }, (_, i) => i + 1);
   committee.take(
-    new Map(dealers.map((by) => [by, committee.deal(randomNumber(randomBytes))])),
+    new Map(dealers.map((by) => [by, committee.deal(randomScalar(randomBytes))])),
     false,
   );
   return committee;
@@ -150,9 +152,9 @@ describe("signatures of a committee", () => {
       }),
     );
     const commitments = new Map([...nonces].map(([place, { commitment }]) => [place, commitment]));
-    const signature = new Signature(hex(rfc.key), hex(rfc.message), commitments);
+    const signature = new FrostSigning(hex(rfc.key), hex(rfc.message), commitments);
     const parts = rfc.signers.map(({ place, part }) => {
-      const made = signature.part(
+      const made = signature.signShare(
         place,
         shares.get(place) ?? 0n,
         defined(nonces.get(place), "n").nonces,
@@ -160,7 +162,7 @@ describe("signatures of a committee", () => {
       assert.equal(toHex(made), part);
       return made;
     });
-    assert.equal(toHex(signature.join(parts)), rfc.signature);
+    assert.equal(toHex(signature.aggregate(parts)), rfc.signature);
     assert.ok(verifies(hex(rfc.key), hex(rfc.message), hex(rfc.signature)));
   });
 
@@ -186,15 +188,19 @@ describe("signatures of a committee", () => {
       [1, 2, 3].map((place) => [place, newNonces(shares[place - 1] ?? 0n, randomBytes)]),
     );
     const commitments = new Map([...made].map(([place, { commitment }]) => [place, commitment]));
-    const signature = new Signature(key, Buffer.from("a"), commitments);
+    const signature = new FrostSigning(key, Buffer.from("a"), commitments);
     const [one, two] = [1, 2].map((place) =>
-      signature.part(place, shares[place - 1] ?? 0n, defined(made.get(place), "nonces").nonces),
+      signature.signShare(
+        place,
+        shares[place - 1] ?? 0n,
+        defined(made.get(place), "nonces").nonces,
+      ),
     );
     assert.ok(one !== undefined && two !== undefined);
-    assert.ok(signature.isPart(1, one, shareAt(coefficients, 1)));
-    assert.ok(!signature.isPart(2, one, shareAt(coefficients, 2)));
+    assert.ok(signature.verifyShare(1, one, verificationShare(coefficients, 1)));
+    assert.ok(!signature.verifyShare(2, one, verificationShare(coefficients, 2)));
     const zero = new Uint8Array(32);
-    assert.ok(!signature.isPart(3, zero, shareAt(coefficients, 3)));
+    assert.ok(!signature.verifyShare(3, zero, verificationShare(coefficients, 3)));
     assert.ok(!isCommitment(new Uint8Array(64)));
     assert.ok(!isCommitment(Buffer.alloc(64, 1).fill(0, 1, 32).fill(0, 33)), "the neutral element");
   });
@@ -202,21 +208,21 @@ describe("signatures of a committee", () => {
 
 describe("a dealt number", () => {
   const committee = new Committee(4, 3);
-  const { about, holders } = committee;
-  const number = randomNumber(randomBytes);
+  const { context, holders } = committee;
+  const number = randomScalar(randomBytes);
   const dealt = committee.deal(number);
 
   it("has the form that its holders expect, and a dealer who knows it", () => {
-    assert.ok(isNumberDealt(dealt, holders, about));
-    assert.ok(!isNumberDealt(dealt, holders, randomBytes(32)), "for something else");
+    assert.ok(isVssDealingValid(dealt, holders, context));
+    assert.ok(!isVssDealingValid(dealt, holders, randomBytes(32)), "for something else");
     const [, ...rest] = dealt.coefficients;
-    const all = { ...holders, needs: 4 };
-    const longer = dealNumber(number, { holders: all, about, random: randomBytes });
-    assert.ok(!isNumberDealt(longer, holders, about), "more shares would be needed");
+    const all = { ...holders, threshold: 4 };
+    const longer = dealVss(number, { holders: all, context, random: randomBytes });
+    assert.ok(!isVssDealingValid(longer, holders, context), "more shares would be needed");
     const other = writeElement(secretSum([[groupGenerator, number + 1n]]));
-    assert.ok(!isNumberDealt({ ...dealt, coefficients: [other, ...rest] }, holders, about));
+    assert.ok(!isVssDealingValid({ ...dealt, coefficients: [other, ...rest] }, holders, context));
     const nothing = committee.deal(0n);
-    assert.ok(!isNumberDealt(nothing, holders, about), "nothing is no secret");
+    assert.ok(!isVssDealingValid(nothing, holders, context), "nothing is no secret");
   });
 
   it("has no share that is nothing", () => {
@@ -225,9 +231,9 @@ describe("a dealt number", () => {
     const slope = scalars.divide(scalars.subtract(0n, number), 2n);
     const first = [concatBytes([scalars.write(slope), new Uint8Array(32)])];
     const random = (count: number): Uint8Array => first.shift() ?? randomBytes(count);
-    const options = { holders: pair.holders, about: pair.about, random };
+    const options = { holders: pair.holders, context: pair.context, random };
     const flat = encryptShares(number, [5n, 6n, 7n], options);
-    assert.ok(isNumberDealt(flat, pair.holders, pair.about), "nobody else sees it");
+    assert.ok(isVssDealingValid(flat, pair.holders, pair.context), "nobody else sees it");
     assert.notEqual(pair.open(flat, 1), undefined);
     assert.equal(pair.open(flat, 2), undefined);
   });
@@ -235,20 +241,22 @@ describe("a dealt number", () => {
   it("convicts a dealer of a wrong share, and whoever complains of a right one", () => {
     const wrong = {
       ...dealt,
-      shares: dealt.shares.map((one, i) => (i === 1 ? { ...one, masked: randomBytes(32) } : one)),
+      shares: dealt.shares.map((one, i) =>
+        i === 1 ? { ...one, ciphertext: randomBytes(32) } : one,
+      ),
     };
-    assert.ok(isNumberDealt(wrong, holders, about), "nobody else sees it");
+    assert.ok(isVssDealingValid(wrong, holders, context), "nobody else sees it");
     assert.equal(committee.open(wrong, 2), undefined);
     assert.notEqual(committee.open(wrong, 1), undefined);
     const key = defined(committee.keys[1], "key");
-    const of = { place: 2, key, about };
-    const by = { place: 2, by: key.publicKey, about };
-    assert.equal(isWronged(wrong, complain(wrong, of, randomBytes), by), true);
-    assert.equal(isWronged(dealt, complain(dealt, of, randomBytes), by), false);
+    const of = { index: 2, key, context };
+    const by = { index: 2, holderKey: key.publicKey, context };
+    assert.equal(isComplaintValid(wrong, complain(wrong, of, randomBytes), by), true);
+    assert.equal(isComplaintValid(dealt, complain(dealt, of, randomBytes), by), false);
     const said = complain(wrong, of, randomBytes);
-    assert.equal(isWronged(dealt, said, by), undefined, "a proof about another share");
+    assert.equal(isComplaintValid(dealt, said, by), undefined, "a proof about another share");
     assert.equal(
-      isWronged(wrong, { ...said, value: dealt.coefficients[0] ?? said.value }, by),
+      isComplaintValid(wrong, { ...said, value: dealt.coefficients[0] ?? said.value }, by),
       undefined,
     );
   });

@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import fc from "fast-check";
-import { evaluate, weighted, weightsAt } from "../../../src/core/secret/field.ts";
-import { joinSecret, type SecretShare, splitSecret } from "../../../src/core/secret/index.ts";
+import { evaluate, lagrangeCoefficientsAt, weightedSum } from "../../../src/core/secret/field.ts";
+import { restoreSecret, type SecretShare, splitSecret } from "../../../src/core/secret/index.ts";
 
 const secret = Buffer.from("the key of an administrator");
 const split = (needs: number, of: number) => splitSecret(secret, { needs, of }, randomBytes);
 const textOf = (shares: readonly SecretShare[]): string => {
-  const joined = joinSecret(shares);
+  const joined = restoreSecret(shares);
   if (!joined.ok) return joined.error.code;
   return `${Buffer.from(joined.value.secret)}; wrong: ${joined.value.wrong.map(({ number }) => number).join()}`;
 };
@@ -22,7 +22,10 @@ test("a polynomial through some of its points is the same one", () => {
     fc.property(fc.uint8Array({ minLength: 1, maxLength: 6 }), fc.nat(255), (coefficients, at) => {
       const places = Array.from(coefficients, (_, i) => i + 1);
       const values = places.map((place) => evaluate([...coefficients], place));
-      assert.equal(weighted(weightsAt(places, at), values), evaluate([...coefficients], at));
+      assert.equal(
+        weightedSum(lagrangeCoefficientsAt(places, at), values),
+        evaluate([...coefficients], at),
+      );
     }),
   );
 });
@@ -63,7 +66,7 @@ test("fewer shares than needed fit every secret equally well", () => {
   const found = new Set<number>();
   for (let byte = 0; byte < 256; byte++) {
     const values = [one, two].map(({ bytes }) => bytes[33] ?? 0);
-    found.add(weighted(weightsAt([1, 2, three.number], 0), [...values, byte]));
+    found.add(weightedSum(lagrangeCoefficientsAt([1, 2, three.number], 0), [...values, byte]));
   }
   assert.equal(found.size, 256);
 });

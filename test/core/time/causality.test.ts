@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/core/base/index.ts";
 import { happenedBefore } from "../../../src/core/time/causality.ts";
-import { chainBetween, type Deed, vectorClocks } from "../../../src/core/time/index.ts";
+import { type CausalEvent, chainBetween, vectorClocks } from "../../../src/core/time/index.ts";
 
 /** Draws what some authors did, each after it had seen some of what the others did. */
-function draw(random: Prng): Deed[] {
-  const deeds: Deed[] = [];
-  const last = new Map<number, Deed>();
+function draw(random: Prng): CausalEvent[] {
+  const deeds: CausalEvent[] = [];
+  const last = new Map<number, CausalEvent>();
   for (let i = 0; i < 40; i++) {
     const author = random.below(5);
     const own = last.get(author);

@@ -7,11 +7,11 @@ import { fromBase64, Prng, type PublicKey, toHex } from "../../../src/core/base/
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import {
   agreedInterval,
-  answerTime,
   delegate,
   nextNonce,
   readTime,
   requestTime,
+  respondWithTime,
 } from "../../../src/core/time/index.ts";
 
 const bytesOf = (text = ""): Uint8Array => fromBase64(text) ?? assert.fail("no base64");
@@ -49,7 +49,7 @@ describe("signed time (RFC 10049)", () => {
   test("a host signs its time for one request, and every changed byte is noticed", () => {
     const request = requestTime(key, nonce);
     assert.equal(request.length, 1036);
-    const answer = answerTime(request, delegation, nowMs);
+    const answer = respondWithTime(request, delegation, nowMs);
     assert.ok(answer.ok && answer.value.length <= request.length);
     const read = (wire: Uint8Array) => readTime(wire, { request, key, verifier });
     assert.deepEqual(read(answer.value), { ok: true, value: { atMs: nowMs, radiusMs: 3000 } });
@@ -61,10 +61,10 @@ describe("signed time (RFC 10049)", () => {
       assert.ok(!said.ok || said.value.atMs === nowMs, `byte ${at}`);
     }
     const late = delegate(signer("host"), signer("for a day"), { sinceS: 1, endS: 2 });
-    const expired = answerTime(request, late, nowMs);
+    const expired = respondWithTime(request, late, nowMs);
     assert.ok(expired.ok && !read(expired.value).ok);
     const stranger = requestTime(signer("stranger").publicKey, nonce);
-    assert.equal(answerTime(stranger, delegation, nowMs).ok, false);
+    assert.equal(respondWithTime(stranger, delegation, nowMs).ok, false);
   });
 
   test("any bytes are refused, and never cost more than reading them", () => {
@@ -72,7 +72,7 @@ describe("signed time (RFC 10049)", () => {
       fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => {
         const wire = Buffer.concat([Buffer.from("ROUGHTIM"), Buffer.alloc(4), bytes]);
         wire.writeUInt32LE(bytes.length, 8);
-        assert.equal(answerTime(wire, delegation, nowMs).ok, false);
+        assert.equal(respondWithTime(wire, delegation, nowMs).ok, false);
         assert.equal(readTime(wire, { request: wire, key, verifier }).ok, false);
       }),
     );

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/core/base/index.ts";
-import { stuckAmong, type Wait } from "../../../src/core/time/index.ts";
+import { findDeadlocked, type WaitNode } from "../../../src/core/time/index.ts";
 
-const graph = (waits: Readonly<Record<string, Wait>>): string[] =>
-  [...stuckAmong(new Map(Object.entries(waits)))].sort();
-const all = (...of: string[]): Wait => ({ needs: of.length, of });
-const any = (...of: string[]): Wait => ({ needs: 1, of });
+const graph = (waits: Readonly<Record<string, WaitNode>>): string[] =>
+  [...findDeadlocked(new Map(Object.entries(waits)))].sort();
+const all = (...on: string[]): WaitNode => ({ needs: on.length, on });
+const any = (...on: string[]): WaitNode => ({ needs: 1, on });
 
 test("a cycle blocks those that need all, and a knot those that need any", () => {
   assert.deepEqual(graph({ a: all("b"), b: all("c"), c: all("a"), d: all("e") }), ["a", "b", "c"]);
@@ -17,7 +17,7 @@ test("a cycle blocks those that need all, and a knot those that need any", () =>
     "c",
     "d",
   ]);
-  assert.deepEqual(graph({ a: { needs: 2, of: ["b", "c", "d"] }, b: all("a") }), []);
+  assert.deepEqual(graph({ a: { needs: 2, on: ["b", "c", "d"] }, b: all("a") }), []);
   assert.deepEqual(graph({ a: any() }), ["a"], "nobody has what it waits for");
 });
 
@@ -25,7 +25,7 @@ test("a cycle blocks those that need all, and a knot those that need any", () =>
 class Workers {
   readonly #random: Prng;
   /** Worker → what it waits for, with the number of that wait. */
-  readonly waits = new Map<string, Wait & { readonly serial: number }>();
+  readonly waits = new Map<string, WaitNode & { readonly serial: number }>();
   #serial = 0;
 
   constructor(random: Prng) {
@@ -36,19 +36,20 @@ class Workers {
   step(): void {
     const name = `${this.#random.below(5)}`;
     if (this.waits.has(name)) {
-      if (!stuckAmong(this.waits).has(name) && this.#random.below(2) === 0) this.waits.delete(name);
+      if (!findDeadlocked(this.waits).has(name) && this.#random.below(2) === 0)
+        this.waits.delete(name);
       return;
     }
-    const of = [0, 1, 2, 3, 4]
+    const on = [0, 1, 2, 3, 4]
       .map(String)
       .filter((one) => one !== name && this.#random.below(3) === 0);
-    if (of.length === 0) return;
-    this.waits.set(name, { needs: 1 + this.#random.below(of.length), of, serial: ++this.#serial });
+    if (on.length === 0) return;
+    this.waits.set(name, { needs: 1 + this.#random.below(on.length), on, serial: ++this.#serial });
   }
 
   /** Asks one worker after the other, while all of them go on. */
-  asked(): Map<string, Wait & { readonly serial: number }> {
-    const said = new Map<string, Wait & { readonly serial: number }>();
+  asked(): Map<string, WaitNode & { readonly serial: number }> {
+    const said = new Map<string, WaitNode & { readonly serial: number }>();
     for (let i = 0; i < 5; i++) {
       const found = this.waits.get(`${i}`);
       if (found !== undefined) said.set(`${i}`, found);
@@ -64,13 +65,13 @@ test("two rounds of questions that agree show no deadlock that never was, one ro
     const workers = new Workers(new Prng(seed));
     for (let i = 0; i < 6; i++) workers.step();
     const first = workers.asked();
-    const between = stuckAmong(workers.waits);
+    const between = findDeadlocked(workers.waits);
     const second = workers.asked();
-    for (const name of stuckAmong(first)) phantoms += between.has(name) ? 0 : 1;
+    for (const name of findDeadlocked(first)) phantoms += between.has(name) ? 0 : 1;
     // A wait counts if it was the same in both rounds: then it existed between them.
     const same = [...first].filter(([name, { serial }]) => second.get(name)?.serial === serial);
     const isSettled = same.length === first.size && same.length === second.size;
-    const stuck = isSettled ? stuckAmong(new Map(same)) : new Set<string>();
+    const stuck = isSettled ? findDeadlocked(new Map(same)) : new Set<string>();
     for (const name of stuck) wrong += between.has(name) ? 0 : 1;
     found += stuck.size;
   }

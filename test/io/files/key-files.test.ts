@@ -6,9 +6,9 @@ import { after, before, describe, test } from "node:test";
 import {
   checkRoleKeys,
   freshKeys,
-  hasMovedOn,
+  hasEnteredLaterEpoch,
+  keyFilePrefix,
   markEntered,
-  nameOf,
 } from "../../../src/app/host/committee/epoch-keys.ts";
 import { listKeys } from "../../../src/cli/hosts/keys-commands.ts";
 import { Author, type Digest } from "../../../src/core/base/index.ts";
@@ -59,11 +59,12 @@ describe("key files", () => {
     const member = { name: "w0", blockKey: block.publicKey, cosignKey: cosign.publicKey };
     const network = { ...of, configuration: { members: [member] } } as unknown as Network;
     const hasMoved = (self?: number) =>
-      hasMovedOn(keys, { network, self: self === undefined ? undefined : Author(self) });
+      hasEnteredLaterEpoch(keys, { network, self: self === undefined ? undefined : Author(self) });
     assert.equal(await hasMoved(0), false);
     await freshKeys(keys, { group, epoch: 2 });
     assert.equal(await hasMoved(0), false, "the present keys are there");
-    for (const role of ["block", "cosign"]) await rm(join(keys, `${nameOf(of)}${role}.json`));
+    for (const role of ["block", "cosign"])
+      await rm(join(keys, `${keyFilePrefix(of)}${role}.json`));
     assert.equal(await hasMoved(0), true, "they were erased");
     assert.equal(await hasMoved(), false, "whoever is no writer signs nothing");
     await freshKeys(keys, of);

@@ -242,7 +242,7 @@ describe("mishaps with a bucket lose nothing", () => {
       const [flushed, remove] = [index.flushed.bind(index), bucket.remove.bind(bucket)];
       t.mock.method(index, "flushed", () => flushed().then(() => void steps.push("flushed")));
       t.mock.method(bucket, "remove", (name: string) => remove(name).then(() => steps.push(name)));
-      store.cold?.forget(`large/${large}`);
+      store.cold?.scheduleDeletion(`large/${large}`);
       await until(() => bucket.removed.length > 0, 20_000, "it is deleted");
       assert.deepEqual(steps.slice(0, 2), ["flushed", `large/${large}`]);
     });

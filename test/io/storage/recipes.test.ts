@@ -183,7 +183,7 @@ describe("a large blob that differs little from a stored one", () => {
     const pieces: Uint8Array[] = [];
     for await (const piece of store.stream(digestOf(second), 0, second.length)) {
       pieces.push(piece);
-      await store.writeOut(digestOf(second));
+      await store.expandRecipe(digestOf(second));
       await truncate(fileOf(first));
     }
     assert.ok(pieces.length > 1 && second.equals(Buffer.concat(pieces)));

@@ -4,12 +4,12 @@ import { X509Certificate } from "node:crypto";
 import { test } from "node:test";
 import * as x509 from "@peculiar/x509";
 import { newKey } from "../../../src/io/files/index.ts";
-import { selfSigned } from "../../../src/io/transport/certificate.ts";
+import { createSelfSigned } from "../../../src/io/transport/certificate.ts";
 
 test("a certificate says what other programs read in it", () => {
   const { publicKey, seed } = newKey();
   for (const release of ["0.2.0", "1".repeat(200)]) {
-    const { key, cert } = selfSigned({ publicKey, seed }, release);
+    const { key, cert } = createSelfSigned({ publicKey, seed }, release);
     const read = new X509Certificate(cert);
     assert.ok(read.verify(read.publicKey), "it is signed with its own key");
     assert.equal(

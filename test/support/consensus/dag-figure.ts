@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { Author, Digest, Round } from "../../../src/core/base/index.ts";
 import { type Decision, decideFrom } from "../../../src/core/dag/decide.ts";
-import { Graph, leadersOf, type SlotPlace, type Vertex } from "../../../src/core/dag/graph.ts";
+import { Graph, leadersOf, type SlotPosition, type Vertex } from "../../../src/core/dag/graph.ts";
 import type { CommitRule, Ref } from "../../../src/core/dag/index.ts";
 import { vertexOf } from "./dag-vertex.ts";
 
@@ -37,7 +37,7 @@ function textOf(decision: Decision): string {
 }
 
 function firstOpen(decisions: readonly Decision[], rule: CommitRule, count: number): string {
-  const last: SlotPlace = decisions.at(-1)?.slot ?? { round: 1, rank: -1 };
+  const last: SlotPosition = decisions.at(-1)?.slot ?? { round: 1, rank: -1 };
   const same = leadersOf(last.round, rule.n, count).find((slot) => slot.rank > last.rank);
   const next = same ?? leadersOf(last.round + 1, rule.n, count)[0];
   return `${letters[next?.author ?? 0]}${next?.round}`;

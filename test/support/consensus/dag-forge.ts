@@ -137,7 +137,7 @@ export const pushed = (block: VerifiedBlock): Extract<DagInput, { type: "block" 
   type: "block",
   block,
   from: block.ref.author,
-  how: "pushed",
+  delivery: "pushed",
 });
 
 /** A block that writer `from` sent on request. */
@@ -148,7 +148,7 @@ export const fetched = (
   type: "block",
   block,
   from: Author(from),
-  how: "fetched",
+  delivery: "fetched",
 });
 
 /** The blocks that a machine broadcasts. */

@@ -212,7 +212,12 @@ export class DagNet {
   ): void {
     const verified = verifyBlock(block.wire, this.config, fakeVerifier);
     if (verified.ok)
-      this.step(to, { type: "block", block: verified.value, from: Author(by.from), how: by.how });
+      this.step(to, {
+        type: "block",
+        block: verified.value,
+        from: Author(by.from),
+        delivery: by.how,
+      });
   }
 
   #after(run: () => void): void {

@@ -1,6 +1,6 @@
 import { Prng } from "../../../src/core/base/index.ts";
 import { type Decision, decideFrom } from "../../../src/core/dag/decide.ts";
-import { Graph, type SlotPlace, type Vertex } from "../../../src/core/dag/graph.ts";
+import { Graph, type SlotPosition, type Vertex } from "../../../src/core/dag/graph.ts";
 import type { CommitRule } from "../../../src/core/dag/index.ts";
 import { horizonAfter, linearize } from "../../../src/core/dag/linearize.ts";
 import {
@@ -20,7 +20,7 @@ export class LiveOrder {
   readonly #options: DrawOptions;
   readonly #graph = new Graph<Vertex>();
   readonly #ordered = new Set<string>();
-  #cursor: SlotPlace = { round: 1, rank: -1 };
+  #cursor: SlotPosition = { round: 1, rank: -1 };
   #horizon = 0;
 
   constructor(options: DrawOptions) {

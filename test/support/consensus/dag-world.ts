@@ -260,11 +260,11 @@ export class DagWorld {
     from: number,
     to: number,
     block: VerifiedBlock,
-    how: "pushed" | "fetched" = "pushed",
+    delivery: "pushed" | "fetched" = "pushed",
   ): void {
     const verified = verifyBlock(block.wire, this.config, fakeVerifier);
     if (verified.ok)
-      this.step(to, { type: "block", block: verified.value, from: Author(from), how });
+      this.step(to, { type: "block", block: verified.value, from: Author(from), delivery });
   }
 
   #fetch(i: number, refs: readonly { readonly digest: Digest }[]): void {

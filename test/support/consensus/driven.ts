@@ -7,7 +7,7 @@ import {
   World,
 } from "../../../sim/index.ts";
 import { Author } from "../../../src/core/base/index.ts";
-import type { SpreadingWay } from "../../../src/core/broadcast/index.ts";
+import type { RelayMode } from "../../../src/core/broadcast/index.ts";
 import { type Block, blockFromWire } from "../../../src/core/dag/index.ts";
 import {
   type HostEffect,
@@ -48,7 +48,7 @@ export class Driven {
   readonly effects: HostEffect[] = [];
   nowMs = 1000;
 
-  constructor(author: number, recovery: Partial<HostRecovery> = {}, way: SpreadingWay = "direct") {
+  constructor(author: number, recovery: Partial<HostRecovery> = {}, mode: RelayMode = "direct") {
     this.author = author;
     this.others = [0, 1, 2, 3].filter((other) => other !== author);
     this.host = new WriterHost({
@@ -61,7 +61,7 @@ export class Driven {
       view: { get: () => undefined, changes: () => undefined },
       pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
       recovery: { ...emptyRecovery, ...recovery },
-      spreading: { way },
+      spreading: { mode },
       seed: 1,
     });
   }

@@ -18,7 +18,7 @@ import {
 } from "../../../src/core/dag/block.ts";
 import { dagConfigOf, wireOf } from "../../../src/core/dag/index.ts";
 import { type LoadedKey, loadKeyFile } from "../../../src/io/files/index.ts";
-import { type Certificate, selfSigned } from "../../../src/io/transport/certificate.ts";
+import { createSelfSigned, type TlsCertificate } from "../../../src/io/transport/certificate.ts";
 import { FrameReader, frameHead } from "../../../src/io/transport/frames.ts";
 import { until } from "../hosts/net.ts";
 
@@ -74,12 +74,12 @@ export interface Forgery {
 export class Rogue {
   readonly #network: Network;
   readonly #block: LoadedKey;
-  readonly #certificate: Certificate;
+  readonly #certificate: TlsCertificate;
   readonly #others = new Map<number, Map<number, VerifiedBlock>>();
   readonly #links = new Map<string, RogueLink>();
   #own: Ref;
 
-  constructor(network: Network, block: LoadedKey, certificate: Certificate) {
+  constructor(network: Network, block: LoadedKey, certificate: TlsCertificate) {
     this.#network = network;
     this.#block = block;
     this.#certificate = certificate;
@@ -92,7 +92,7 @@ export class Rogue {
       await loadKeyFile(join(keys, "node.json"), "node"),
       await loadKeyFile(join(keys, "block.json"), "block"),
     ];
-    return new Rogue(network, block, selfSigned(node, "0.0.0"));
+    return new Rogue(network, block, createSelfSigned(node, "0.0.0"));
   }
 
   get config(): ReturnType<typeof dagConfigOf> {
@@ -102,7 +102,7 @@ export class Rogue {
   /** Connects to a writer. Returns the link after the handshake, or `undefined` if the writer closed it before. */
   connect(
     name: string,
-    certificate: Partial<Certificate> = this.#certificate,
+    certificate: Partial<TlsCertificate> = this.#certificate,
   ): Promise<RogueLink | undefined> {
     const address = this.#network.writers.find((writer) => writer.name === name)?.address ?? "";
     const [host = "", port = ""] = address.split(":");

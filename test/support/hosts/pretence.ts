@@ -1,5 +1,5 @@
 import type { IncomingMessage } from "node:http";
-import { bulkHead } from "../../../src/app/shared/http/index.ts";
+import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { type Digest, Height, toBase64 } from "../../../src/core/base/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import {
@@ -150,7 +150,7 @@ async function bulk(
   const others: Digest[] = [];
   for (const digest of digests) {
     const own = bytes?.get(digest);
-    if (own !== undefined) answers.push(bulkHead(digest, own.length), own);
+    if (own !== undefined) answers.push(bulkHeader(digest, own.length), own);
     else if (!withheld?.has(digest)) others.push(digest);
   }
   const rest = await fetch(`${honest}${request.url}`, {

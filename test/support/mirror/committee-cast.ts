@@ -9,7 +9,7 @@ import {
   signJoinRequest,
 } from "../../../src/core/committee/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
-import { dag, dagOf } from "../../../src/core/dag/index.ts";
+import { dag, dagGenesisSettings } from "../../../src/core/dag/index.ts";
 import { signChange } from "../../../src/core/mirror/index.ts";
 
 export const signatures = signaturesOf(false);
@@ -31,7 +31,7 @@ export function member(name: string, labels: Member["labels"] = {}): Member {
 export const admins = ["a0", "a1", "a2"].map(key);
 export const configuration: EpochConfiguration = {
   epoch: 4,
-  ...dagOf(4),
+  ...dagGenesisSettings(4),
   members: ["w0", "w1", "w2", "w3"].map((name) => member(name)),
   administrators: admins,
   threshold: 2,

@@ -13,11 +13,15 @@ import {
   writeElement,
 } from "../../../src/core/crypto/index.ts";
 import type { DagMisbehaviour } from "../../../src/core/dag/index.ts";
-import { signWord } from "../../../src/core/mirror/embargo/share-message.ts";
-import { readJointWord, readShareWord, signersOf } from "../../../src/core/mirror/index.ts";
-import { signJointWord } from "../../../src/core/mirror/threshold/messages.ts";
+import { signShareMessage } from "../../../src/core/mirror/embargo/share-message.ts";
+import {
+  readShareMessage,
+  readThresholdMessage,
+  thresholdKeyHolders,
+} from "../../../src/core/mirror/index.ts";
+import { signThresholdMessage } from "../../../src/core/mirror/threshold/messages.ts";
 import type { StateProof } from "../../../src/core/proof/index.ts";
-import { numberProofBytes, shownProofBytes } from "../../../src/core/secret/index.ts";
+import { decryptionProofBytes, scalarProofBytes } from "../../../src/core/secret/index.ts";
 import {
   blockOf,
   type Cast,
@@ -91,35 +95,43 @@ export const misdeeds: Readonly<Record<Kind, (cast: Cast) => Evidence>> = {
   }),
   "false-share": ({ signer, network }) => {
     const nothing = new Uint8Array(32);
-    const says = { kind: "shown", value: nothing, proof: new Uint8Array(shownProofBytes) } as const;
-    const share = { mask: nothing, masked: nothing };
-    const word = { about: digestOf("an embargo"), epoch: 0, number: author + 1, share, says };
-    const read = readShareWord(signWord(word, signer(`w${author} block`), network.group));
+    const body = {
+      kind: "shown",
+      value: nothing,
+      proof: new Uint8Array(decryptionProofBytes),
+    } as const;
+    const share = { ephemeralKey: nothing, ciphertext: nothing };
+    const word = { context: digestOf("an embargo"), epoch: 0, index: author + 1, share, body };
+    const read = readShareMessage(
+      signShareMessage(word, signer(`w${author} block`), network.group),
+    );
     if (!read.ok) throw new Error(read.error.detail);
-    return { kind: "false-share", word: read.value };
+    return { kind: "false-share", message: read.value };
   },
   "false-part": ({ signer, network }) => {
     const { configuration, group } = network;
-    const { keys, needs } = signersOf(configuration);
+    const { keys, threshold } = thresholdKeyHolders(configuration);
     const nothing = new Uint8Array(32);
-    const says = {
+    const body = {
       kind: "deals" as const,
       to: configurationDigest(configuration),
-      coefficients: Array.from({ length: needs }, () => writeElement(groupGenerator)),
-      shares: keys.map(() => ({ mask: nothing, masked: nothing })),
-      proof: new Uint8Array(numberProofBytes),
+      coefficients: Array.from({ length: threshold }, () => writeElement(groupGenerator)),
+      shares: keys.map(() => ({ ephemeralKey: nothing, ciphertext: nothing })),
+      proof: new Uint8Array(scalarProofBytes),
     };
     const word = {
       key: "a key",
-      made: digestOf("a change"),
+      changeId: digestOf("a change"),
       round: 0,
       epoch: 0,
-      place: author + 1,
-      says,
+      index: author + 1,
+      body,
     };
-    const read = readJointWord(signJointWord(word, signer(`w${author} block`), group));
+    const read = readThresholdMessage(
+      signThresholdMessage(word, signer(`w${author} block`), group),
+    );
     if (!read.ok) throw new Error(read.error.detail);
-    return { kind: "false-part", word: read.value, about: new Uint8Array(0) };
+    return { kind: "false-part", message: read.value, about: new Uint8Array(0) };
   },
 };
 

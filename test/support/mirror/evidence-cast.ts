@@ -1,8 +1,8 @@
 import { type Signatures, signaturesOf } from "../../../sim/kernel/crypto.ts";
 import {
-  type Court,
   type Evidence,
-  possessionAnswer,
+  type EvidenceContext,
+  possessionHash,
   type ServedClaim,
   type ServedReceipt,
   signPossession,
@@ -51,7 +51,7 @@ export const rootOfText = (text: string): Uint8Array => sha256Bytes(Buffer.from(
 /** A network with the keys of all its hosts, with which honest and cheating hosts of the tests sign. */
 export interface Cast {
   readonly network: Network;
-  readonly court: Court;
+  readonly court: EvidenceContext;
   readonly verifier: Verifier;
   readonly signer: Signatures["signer"];
 }
@@ -316,7 +316,7 @@ export function possessed(
       key: by.publicKey,
       content: sha256(content),
       nonce: asked,
-      answer: possessionAnswer(asked, has),
+      answer: possessionHash(asked, has),
     },
     by,
   );

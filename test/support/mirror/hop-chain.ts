@@ -14,9 +14,9 @@ import {
   type Signer,
   sha256,
 } from "../../../src/core/crypto/index.ts";
-import { dag, dagOf } from "../../../src/core/dag/index.ts";
+import { dag, dagGenesisSettings } from "../../../src/core/dag/index.ts";
 import { encodeLeaf } from "../../../src/core/mirror/index.ts";
-import { encodeHop, hopTo, type Trust } from "../../../src/core/proof/index.ts";
+import { encodeHop, type Trust, verifyHop } from "../../../src/core/proof/index.ts";
 import { Log } from "./made-log.ts";
 
 const signatures = signaturesOf(true);
@@ -40,7 +40,13 @@ export function hopChain(epochs: number): {
   const verifier = new Ed25519Verifier();
   const made = networkOf(
     {
-      ...{ name: "hops", timeMs: 1, ...dagOf(4), writers: committee(0), publishers: [] },
+      ...{
+        name: "hops",
+        timeMs: 1,
+        ...dagGenesisSettings(4),
+        writers: committee(0),
+        publishers: [],
+      },
       ...{ administrators: [signer("administrator").publicKey], threshold: 1 },
     },
     [dag],
@@ -77,7 +83,7 @@ export function hopChain(epochs: number): {
       configuration,
     };
     const wire = encodeHop(hop);
-    const next = hopTo({ network, verifier }, wire);
+    const next = verifyHop({ network, verifier }, wire);
     assert.ok(next.ok, next.ok ? "" : next.error.detail);
     network = next.value;
     hops.push(wire);

@@ -8,7 +8,7 @@ import {
   encodeStateBody,
   stateDigest,
 } from "../../../src/core/mirror/index.ts";
-import { nodesOnTheWay, writePathProof } from "../../../src/core/proof/index.ts";
+import { nodesAlongPath, writePathProof } from "../../../src/core/proof/index.ts";
 import { type Committee, Log } from "../../../testing/clients/index.ts";
 
 export { type Committee, Log };
@@ -67,7 +67,7 @@ export function provenIn(
     leafIndex,
     hashes: inclusionProof(leafIndex, log.frontier.size, log.read),
     body: encodeStateBody(body),
-    nodes: nodesOnTheWay((root) => nodes.get(root), trees, path.split("/")),
+    nodes: nodesAlongPath((root) => nodes.get(root), trees, path.split("/")),
     note: log.note(),
   });
 }

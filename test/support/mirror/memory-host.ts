@@ -60,7 +60,7 @@ export class MemoryHost {
         lend: (digest) => this.#stream(digest),
       },
       status: () => ({ moniker: "memory" }),
-      wantBlob: () => undefined,
+      refetchBlob: () => undefined,
       heightAt: () => 5,
     };
   }

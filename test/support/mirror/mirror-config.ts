@@ -10,7 +10,7 @@ export function lonelyMirror(group: Digest, heldQuorum: number): MirrorConfig {
     groups: new Set([group]),
     verifier: fakeVerifier,
     heldQuorum,
-    court: {
+    evidenceVerifier: {
       idOf: sha256,
       judge: () => fail("NOT_PROVEN", "no court here"),
       statement: () => fail("MALFORMED", "no opinions here"),
@@ -30,7 +30,7 @@ export function lonelyMirror(group: Digest, heldQuorum: number): MirrorConfig {
     algorithms: [],
     startMs: 0,
     hasEmbargoes: () => true,
-    hasJointKeys: () => true,
+    hasThresholdKeys: () => true,
     authorOf: () => undefined,
   };
 }

@@ -4,10 +4,10 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
 import { ChangeLists } from "../../../src/app/host/content/index.ts";
-import { JointSigner } from "../../../src/app/host/signing/index.ts";
-import type { SignerParts } from "../../../src/app/host/signing/signing.ts";
+import { ThresholdSigner } from "../../../src/app/host/signing/index.ts";
+import type { SignerDeps } from "../../../src/app/host/signing/signing.ts";
 import { Archive } from "../../../src/app/host/store/index.ts";
-import { Signal } from "../../../src/app/shared/async/index.ts";
+import { Notifier } from "../../../src/app/shared/async/index.ts";
 import { Author, type Digest, defined } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import {
@@ -70,7 +70,7 @@ class Data extends Map<string, Uint8Array> {
 
 interface Host {
   readonly data: Data;
-  readonly news: Signal;
+  readonly news: Notifier;
   readonly end: AbortController;
   state: MirrorState;
 }
@@ -101,7 +101,7 @@ export class JointHosts {
       const [[, key] = []] = writer.keys;
       await writeKey(keysDirectory, defined(key, "a block key"));
       const host = {
-        ...{ data: new Data(), news: new Signal(), end: new AbortController() },
+        ...{ data: new Data(), news: new Notifier(), end: new AbortController() },
         state: world.state,
       };
       for (const [name, value] of this.#data) host.data.set(name, value);
@@ -123,18 +123,18 @@ export class JointHosts {
         store: { state: host.data, blobs },
         archive: new Archive(host.data as never),
         fetcher: { lists: this.#slowly(new ChangeLists(blobs), i) },
-        news: host.news,
+        notifier: host.news,
         log: { warn: complain, error: complain, info: () => undefined },
       };
       if (!silent.includes(i))
-        new JointSigner(parts as unknown as SignerParts).start(host.end.signal);
+        new ThresholdSigner(parts as unknown as SignerDeps).start(host.end.signal);
     }
     this.#timer = setInterval(() => this.#turn(everyMs), everyMs);
   }
 
-  #slowly(lists: ChangeLists, i: number): Pick<ChangeLists, "keep" | "read"> {
+  #slowly(lists: ChangeLists, i: number): Pick<ChangeLists, "add" | "read"> {
     return {
-      keep: (digest, list) => lists.keep(digest, list),
+      add: (digest, list) => lists.add(digest, list),
       read: async (digest) => {
         await sleep(this.readMs[i] ?? 0);
         return lists.read(digest);
@@ -185,12 +185,12 @@ export class JointHosts {
 
   async makeKey(name: string): Promise<void> {
     this.world.change({ kind: "joint-key", name });
-    const isThere = async () => this.world.state.jointKeys.get(name)?.publicKey !== undefined;
+    const isThere = async () => this.world.state.thresholdKeys.get(name)?.publicKey !== undefined;
     await until(isThere, 20_000, "the writers have made the key");
   }
 
   rule(name: string, ...rules: readonly string[]): void {
-    const key = defined(this.world.state.jointKeys.get(name)?.publicKey, "a key");
+    const key = defined(this.world.state.thresholdKeys.get(name)?.publicKey, "a key");
     this.world.change({ kind: "grant", publishers: [key], needs: 1, name, trees: rules });
   }
 

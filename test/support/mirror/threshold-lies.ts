@@ -4,21 +4,21 @@ import { defined, type PublicKey } from "../../../src/core/base/index.ts";
 import { epochOf, type Network } from "../../../src/core/committee/index.ts";
 import { type Signer, scalars, writeMultiple } from "../../../src/core/crypto/index.ts";
 import {
-  type JointSaying,
-  readJointWord,
-  type SignedJointWord,
+  readThresholdMessage,
+  type SignedThresholdMessage,
+  type ThresholdMessageBody,
 } from "../../../src/core/mirror/index.ts";
 import {
-  aboutDealing,
+  dealingContext,
   dealTo,
   isKind,
-  type JointWord,
-  jointWordId,
   type KeyMessage,
-  signJointWord,
+  signThresholdMessage,
+  type ThresholdMessage,
+  thresholdMessageId,
 } from "../../../src/core/mirror/threshold/messages.ts";
 import { encryptShares } from "../../../src/core/secret/feldman-vss.ts";
-import { numberProofBytes, randomNumber } from "../../../src/core/secret/index.ts";
+import { randomScalar, scalarProofBytes } from "../../../src/core/secret/index.ts";
 import { provePossession } from "../../../src/core/secret/pedpop.ts";
 
 /** The keys of a liar. */
@@ -30,41 +30,44 @@ interface Writer {
 /** What a liar sees of its network. */
 interface JointWorld {
   readonly network: Network;
-  readonly history: readonly SignedJointWord[];
+  readonly history: readonly SignedThresholdMessage[];
   sharesOf(writer: Writer, name: string): readonly bigint[];
 }
 
-type Dealing = Extract<JointSaying, { kind: "deals" }>;
+type Dealing = Extract<ThresholdMessageBody, { kind: "deals" }>;
 
 /** What a liar can use: its own message, and everything that was ordered. */
 export interface LiarView {
-  readonly word: JointWord;
-  readonly history: readonly SignedJointWord[];
+  readonly word: ThresholdMessage;
+  readonly history: readonly SignedThresholdMessage[];
   /** A sound dealing of another secret. */
   readonly dealt: (secret: bigint) => Dealing;
 }
-export type Twist = (says: JointSaying, view: LiarView) => JointSaying | undefined;
+export type Twist = (
+  says: ThresholdMessageBody,
+  view: LiarView,
+) => ThresholdMessageBody | undefined;
 
 /** A dealing that passes every public check, although the share of each victim is wrong. */
-export function withWrongShares(word: JointWord, victims: readonly number[]): Dealing {
-  const { says } = word;
-  assert.ok(says.kind === "deals");
+export function withWrongShares(word: ThresholdMessage, victims: readonly number[]): Dealing {
+  const { body } = word;
+  assert.ok(body.kind === "deals");
   const isVictim = (i: number): boolean => victims.includes(i + 1);
-  const garbled = says.shares.map((one, i) =>
-    isVictim(i) ? { ...one, masked: randomBytes(32) } : one,
+  const garbled = body.shares.map((one, i) =>
+    isVictim(i) ? { ...one, ciphertext: randomBytes(32) } : one,
   );
-  if (says.encryption === undefined) return { ...says, shares: garbled };
+  if (body.encryption === undefined) return { ...body, shares: garbled };
   // The proofs of possession cover all ciphertexts, so the liar deals again, and keeps its ephemeral keys.
-  const { recipients } = says.encryption;
-  const about = aboutDealing(word, says.to);
-  const ephemerals = recipients.map(() => randomNumber(randomBytes));
-  const holders = { keys: recipients, needs: says.coefficients.length };
-  const options = { holders, about, random: randomBytes };
-  const right = encryptShares(secretOf(says), ephemerals, options);
+  const { recipients } = body.encryption;
+  const context = dealingContext(word, body.to);
+  const ephemerals = recipients.map(() => randomScalar(randomBytes));
+  const holders = { keys: recipients, threshold: body.coefficients.length };
+  const options = { holders, context, random: randomBytes };
+  const right = encryptShares(secretOf(body), ephemerals, options);
   const shares = right.shares.map((one, i) =>
-    isVictim(i) ? { ...one, masked: randomBytes(32) } : one,
+    isVictim(i) ? { ...one, ciphertext: randomBytes(32) } : one,
   );
-  return { ...says, ...provePossession({ ...right, shares }, ephemerals, options) };
+  return { ...body, ...provePossession({ ...right, shares }, ephemerals, options) };
 }
 
 /** The secrets that liars know, by their commitments. */
@@ -83,12 +86,12 @@ function secretOf({ coefficients: [constant] }: Dealing): bigint {
 /** The newest dealing of another writer, of any key and epoch. */
 function foreignDealing({ word, history }: LiarView): KeyMessage<"deals"> | undefined {
   return history.findLast(
-    (one): one is KeyMessage<"deals"> => isKind(one, "deals") && one.place !== word.place,
+    (one): one is KeyMessage<"deals"> => isKind(one, "deals") && one.index !== word.index,
   );
 }
 
 const ifDealing =
-  (twist: (says: Dealing, view: LiarView) => JointSaying): Twist =>
+  (twist: (says: Dealing, view: LiarView) => ThresholdMessageBody): Twist =>
   (says, view) =>
     says.kind === "deals" ? twist(says, view) : says;
 
@@ -104,10 +107,13 @@ export const jointLies = {
     ...says,
     coefficients: [...says.coefficients, ...says.coefficients.slice(0, 1)],
   })),
-  "deals another share than its own": ifDealing((_, { dealt }) => dealt(randomNumber(randomBytes))),
+  "deals another share than its own": ifDealing((_, { dealt }) => dealt(randomScalar(randomBytes))),
   "replays the ephemeral keys of another dealing": ifDealing((says, view) => {
-    const other = foreignDealing(view)?.says ?? says;
-    const shares = says.shares.map((own, i) => ({ ...own, mask: (other.shares[i] ?? own).mask }));
+    const other = foreignDealing(view)?.body ?? says;
+    const shares = says.shares.map((own, i) => ({
+      ...own,
+      ephemeralKey: (other.shares[i] ?? own).ephemeralKey,
+    }));
     return {
       ...says,
       shares,
@@ -116,7 +122,7 @@ export const jointLies = {
     };
   }),
   "replays another dealing": ifDealing((says, view) => ({
-    ...(foreignDealing(view)?.says ?? says),
+    ...(foreignDealing(view)?.body ?? says),
     to: says.to,
   })),
   "complains of the honest": (says, view) => {
@@ -124,17 +130,21 @@ export const jointLies = {
     if (accused === undefined || (says.kind !== "agrees" && says.kind !== "confirms")) return says;
     return {
       kind: says.kind === "agrees" ? "complains" : "blames",
-      dealer: accused.place,
-      dealing: jointWordId(accused),
+      dealer: accused.index,
+      dealing: thresholdMessageId(accused),
       value: randomBytes(32),
-      proof: new Uint8Array(numberProofBytes),
+      proof: new Uint8Array(scalarProofBytes),
     };
   },
   "asks, and never signs": (says) => (says.kind === "signs" ? undefined : says),
   "gives a wrong part": (says) =>
-    says.kind === "signs" ? { ...says, parts: says.parts.map(() => randomBytes(32)) } : says,
+    says.kind === "signs"
+      ? { ...says, signatureShares: says.signatureShares.map(() => randomBytes(32)) }
+      : says,
   "gives zero": (says) =>
-    says.kind === "signs" ? { ...says, parts: says.parts.map(() => new Uint8Array(32)) } : says,
+    says.kind === "signs"
+      ? { ...says, signatureShares: says.signatureShares.map(() => new Uint8Array(32)) }
+      : says,
   "commits to nothing": (says) =>
     says.kind === "asks"
       ? { ...says, commitments: says.commitments.map(() => Buffer.alloc(64, 1)) }
@@ -144,22 +154,26 @@ export const jointLies = {
 /** Has a writer send what a lie makes of its messages. */
 export function lying(twist: Twist, world: JointWorld) {
   return (wire: Uint8Array, _: string, writer: Writer): Uint8Array | undefined => {
-    const read = readJointWord(wire);
+    const read = readThresholdMessage(wire);
     assert.ok(read.ok);
     const { signature: __, ...word } = read.value;
     for (const share of world.sharesOf(writer, word.key)) learnSecret(share);
-    const recipients = word.says.kind === "deals" ? word.says.encryption?.recipients : undefined;
+    const recipients = word.body.kind === "deals" ? word.body.encryption?.recipients : undefined;
     const dealt = (secret: bigint): Dealing =>
       dealTo(secret, word, { to: world.network.configuration, recipients, random: randomBytes });
-    const says = twist(word.says, { word, history: world.history, dealt });
-    if (says === undefined) return undefined;
-    return says === word.says ? wire : signedBy(writer, { ...word, says }, world);
+    const body = twist(word.body, { word, history: world.history, dealt });
+    if (body === undefined) return undefined;
+    return body === word.body ? wire : signedBy(writer, { ...word, body }, world);
   };
 }
 
 /** Signs any message with a writer's block key of the epoch that the message names. */
-export function signedBy(writer: Writer, word: JointWord, { network }: JointWorld): Uint8Array {
+export function signedBy(
+  writer: Writer,
+  word: ThresholdMessage,
+  { network }: JointWorld,
+): Uint8Array {
   const { members } = (epochOf(network, word.epoch) ?? network).configuration;
-  const key = writer.keys.get(defined(members[word.place - 1], "member").blockKey);
-  return signJointWord(word, (key ?? writer.node).signer, network.group);
+  const key = writer.keys.get(defined(members[word.index - 1], "member").blockKey);
+  return signThresholdMessage(word, (key ?? writer.node).signer, network.group);
 }

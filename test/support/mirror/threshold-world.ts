@@ -29,22 +29,22 @@ import {
   encodeHeld,
   encodeState,
   encodeTimeUp,
-  holderAmong,
-  JointHolder,
+  findHolder,
   type KeyShare,
   type MirrorEvent,
   type MirrorState,
   messageKinds,
   type OrderedMessage,
-  readJointWord,
-  type SignedJointWord,
+  readSharings,
+  readThresholdMessage,
+  Shareholder,
+  type SignedThresholdMessage,
   type SignedUpdate,
+  type SigningRequest,
   sharingId,
-  sharingsOf,
   signaturesFor,
   signChange,
   signUpdate,
-  type Want,
 } from "../../../src/core/mirror/index.ts";
 import { initialState, mirrorConfigOf } from "../../../src/core/replica/index.ts";
 import { type LoadedKey, newKey } from "../../../src/io/files/index.ts";
@@ -73,7 +73,7 @@ export class Writer {
   readonly keys = new Map<PublicKey, Key>();
   readonly savedShares = new Map<Digest, KeyShare>();
   readonly name: string;
-  holder: JointHolder;
+  holder: Shareholder;
   lie: Lie = (word) => word;
 
   constructor(name: string, group: () => Digest) {
@@ -84,12 +84,12 @@ export class Writer {
 
   readonly #group: () => Digest;
 
-  #newHolder(): JointHolder {
-    return new JointHolder({
+  #newHolder(): Shareholder {
+    return new Shareholder({
       group: this.#group(),
       random: randomBytes,
       nodeKey: this.node.signer,
-      keyWith: (key) => this.keys.get(key),
+      findBlockKey: (key) => this.keys.get(key),
       savedShare: (sharing) => this.savedShares.get(sharing),
     });
   }
@@ -140,7 +140,7 @@ export class JointWorld {
   state: MirrorState;
   nowMs = 0;
   /** Every message about a key that was ordered, oldest first. A liar may reuse parts of them. */
-  readonly history: SignedJointWord[] = [];
+  readonly history: SignedThresholdMessage[] = [];
 
   /** Writers in `silent` announce no share keys. */
   constructor(n: number, seed = 1, options: WorldOptions = {}) {
@@ -198,7 +198,7 @@ export class JointWorld {
     // What a restart reads must do as well.
     const read = decodeState(encodeState(this.state));
     assert.ok(read.ok);
-    assert.deepEqual(read.value.jointKeys, this.state.jointKeys);
+    assert.deepEqual(read.value.thresholdKeys, this.state.thresholdKeys);
     const done = executeWhole(
       this.isRestarting ? read.value : this.state,
       { index, digest, tsMs: startMs + this.nowMs, applications: 0, messages },
@@ -216,7 +216,7 @@ export class JointWorld {
       else this.data.set(key, value);
     this.events.push(...done.events);
     for (const { kind, bytes } of messages) {
-      const word = kind === messageKinds.joint ? readJointWord(bytes) : undefined;
+      const word = kind === messageKinds.joint ? readThresholdMessage(bytes) : undefined;
       if (word?.ok) this.history.push(word.value);
     }
     return done.events;
@@ -235,13 +235,13 @@ export class JointWorld {
   }
 
   /** Has the writers say what is due, in a random order, until nothing is. */
-  talk(wants: readonly Want[] = [], rounds = 80): void {
+  talk(wants: readonly SigningRequest[] = [], rounds = 80): void {
     let idle = 0;
     for (let round = 0; round < rounds && idle < 9; round++) {
       const { configuration } = this.network;
       const view = { state: this.state, get: (key: string) => this.data.get(key), configuration };
       const said = this.writers.flatMap((writer, i) =>
-        [...writer.holder.look(view, wants)].flatMap(([what, word]) => {
+        [...writer.holder.poll(view, wants)].flatMap(([what, word]) => {
           const bytes = writer.lie(word, what, writer);
           const author = Author(Math.min(i, configuration.members.length - 1));
           return bytes === undefined ? [] : [{ author, kind: messageKinds.joint, bytes }];
@@ -260,8 +260,10 @@ export class JointWorld {
 
   /** Changes whenever something is said that counts. */
   get #words(): string {
-    const { jointKeys, signings } = this.state;
-    return [...jointKeys.values(), ...signings.values()].map(({ words }) => words).join(" ");
+    const { thresholdKeys, signings } = this.state;
+    return [...thresholdKeys.values(), ...signings.values()]
+      .map(({ revision }) => revision)
+      .join(" ");
   }
 
   /** A writer's shares in the current sharing of a key and in its fallback. */
@@ -270,9 +272,9 @@ export class JointWorld {
   }
 
   #sharesOf({ keys }: Writer, name: string): readonly (readonly [Digest, KeyShare])[] {
-    const { current, fallbacks } = sharingsOf(name, { get: (key) => this.get(key) });
+    const { current, fallbacks } = readSharings(name, { get: (key) => this.get(key) });
     return [current ?? [], fallbacks].flat().flatMap((sharing) => {
-      const holder = holderAmong(sharing.holders.keys, { keyWith: (key) => keys.get(key) });
+      const holder = findHolder(sharing.holders.keys, { findBlockKey: (key) => keys.get(key) });
       const share = holder && decryptShare(sharing, holder);
       return share === undefined ? [] : [[sharingId(sharing), share] as const];
     });
@@ -280,24 +282,24 @@ export class JointWorld {
 
   /** Has a writer save its shares, erase all block keys but the present one, and restart. */
   eraseOldKeys(writer: Writer): void {
-    for (const name of this.state.jointKeys.keys())
+    for (const name of this.state.thresholdKeys.keys())
       for (const [id, share] of this.#sharesOf(writer, name)) writer.savedShares.set(id, share);
     const present = this.network.writers.map(({ blockKey }) => blockKey);
     for (const key of writer.keys.keys()) if (!present.includes(key)) writer.keys.delete(key);
     writer.restart();
   }
 
-  signatures(want: Want): readonly Uint8Array[] | undefined {
+  signatures(want: SigningRequest): readonly Uint8Array[] | undefined {
     return signaturesFor(want, { get: (key) => this.data.get(key), state: this.state });
   }
 
   /** Signs one message with a joint key, and checks the signature as anybody would. */
   sign(key: string, text: string): boolean {
     const message = Buffer.from(text);
-    const want = { key, wanted: { kind: "messages", messages: [message] } } as const;
+    const want = { key, payload: { kind: "messages", messages: [message] } } as const;
     this.talk([want]);
     const [signature] = this.signatures(want) ?? [];
-    const publicKey = this.state.jointKeys.get(key)?.publicKey;
+    const publicKey = this.state.thresholdKeys.get(key)?.publicKey;
     return (
       signature !== undefined &&
       publicKey !== undefined &&

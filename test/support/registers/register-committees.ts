@@ -1,10 +1,10 @@
 import { randomBytes } from "node:crypto";
 import { SimStateStore } from "../../../sim/kernel/stores.ts";
-import { RegisterClient, type RegisterWay } from "../../../src/app/client/registers/index.ts";
-import { RegisterDesk } from "../../../src/app/host/register-server/index.ts";
+import { RegisterClient, type RegisterTransport } from "../../../src/app/client/registers/index.ts";
+import { RegisterReplica } from "../../../src/app/host/register-server/index.ts";
 import { CodedError, type Digest, toHex } from "../../../src/core/base/index.ts";
 import { type Network, successorOf } from "../../../src/core/committee/index.ts";
-import { answerTo, signReplies } from "../../../src/core/register/answer.ts";
+import { responseTo, signReplies } from "../../../src/core/register/answer.ts";
 import { decodeRequest, type RegisterRequest } from "../../../src/core/register/index.ts";
 import { type RegisterServers, signer, verifier } from "./register-servers.ts";
 
@@ -36,7 +36,7 @@ function requestIn(wire: Uint8Array): RegisterRequest {
 
 /** Returns a client of servers, some of which may lie. */
 export function clientOf(net: RegisterServers, lie: Lie = () => undefined): RegisterClient {
-  const way: RegisterWay = {
+  const way: RegisterTransport = {
     network: net.network,
     ask: async ({ index }, wire) => {
       const [author, request] = [Number(index), requestIn(wire)];
@@ -47,7 +47,7 @@ export function clientOf(net: RegisterServers, lie: Lie = () => undefined): Regi
       const handled = net.servers[author]?.handle(request);
       if (handled?.ok !== true) throw refused(handled?.error.code ?? "");
       net.stores[author]?.write(handled.value.writes);
-      return net.servers[author]?.sign([handled.value.said])[0] ?? new Uint8Array(0);
+      return net.servers[author]?.sign([handled.value.reply])[0] ?? new Uint8Array(0);
     },
     ...wayBeside,
   };
@@ -61,7 +61,7 @@ function signedBy(
 ): Uint8Array {
   const { epoch, nonce } = request;
   const by = { author, signer: signer(`${role} ${author}`) };
-  return signReplies([answerTo({ group, epoch, nonce }, body)], by)[0] ?? new Uint8Array(0);
+  return signReplies([responseTo({ group, epoch, nonce }, body)], by)[0] ?? new Uint8Array(0);
 }
 
 /** Returns the network of the next epoch, with the hosts of these numbers as members. */
@@ -86,7 +86,7 @@ export function nextOf(network: Network, numbers: readonly number[]): Network {
 /** Hosts with registers, which send requests to one another and enter epochs on command. */
 export class RegisterHosts {
   readonly stores: readonly SimStateStore[];
-  readonly desks: readonly RegisterDesk[];
+  readonly desks: readonly RegisterReplica[];
   readonly founders: RegisterServers;
   /** The lies of the first committee's members to hosts that take over their registers. */
   lie: Lie = () => undefined;
@@ -103,8 +103,8 @@ export class RegisterHosts {
     this.desks = this.stores.map((store, i) => this.deskOf(store, i));
   }
 
-  deskOf(store: SimStateStore, i: number): RegisterDesk {
-    const way: RegisterWay = {
+  deskOf(store: SimStateStore, i: number): RegisterReplica {
+    const transport: RegisterTransport = {
       network: this.founders.network,
       ask: async ({ name }, wire) => {
         const [author, request] = [Number(name.slice(1)), requestIn(wire)];
@@ -112,7 +112,7 @@ export class RegisterHosts {
         if (said instanceof Error) throw said;
         if (said !== undefined)
           return signedBy(this.founders.network, { author, role: "node" }, { request, body: said });
-        const answer = await this.desks[author]?.answer(wire);
+        const answer = await this.desks[author]?.respond(wire);
         if (answer?.ok !== true) throw refused(answer?.error.code ?? "");
         return answer.value;
       },
@@ -123,18 +123,18 @@ export class RegisterHosts {
         return () => clearTimeout(timer);
       },
     };
-    const of = { store, verifier, node: signer(`node ${i}`), way };
-    return new RegisterDesk({ ...of, nowMs: () => this.nowMs, mayWrite: () => this.mayWrite });
+    const of = { store, verifier, node: signer(`node ${i}`), transport };
+    return new RegisterReplica({ ...of, nowMs: () => this.nowMs, mayWrite: () => this.mayWrite });
   }
 
   /** Lets some hosts enter an epoch. */
-  async enter(network: Network, numbers: readonly number[], isWhole = true): Promise<void> {
+  async enter(network: Network, numbers: readonly number[], isIntact = true): Promise<void> {
     for (const i of numbers) {
       const { publicKey } = signer(`node ${i}`);
       const author = network.writers.find(({ nodeKey }) => nodeKey === publicKey)?.index;
       const key = network.epoch === 0 ? `cosign ${i}` : `cosign ${i} ${network.epoch}`;
-      const seat = author === undefined ? undefined : { author, signer: signer(key) };
-      await this.desks[i]?.enter(network, { seat, isWhole });
+      const writer = author === undefined ? undefined : { author, signer: signer(key) };
+      await this.desks[i]?.enter(network, { writer, isIntact });
     }
   }
 

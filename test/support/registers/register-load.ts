@@ -1,7 +1,7 @@
-import { HttpWay, RegisterClient } from "../../../src/app/client/registers/index.ts";
+import { HttpRegisterTransport, RegisterClient } from "../../../src/app/client/registers/index.ts";
 import { EpochTrust, type Trust } from "../../../src/app/client/trees/index.ts";
 import type { Signer } from "../../../src/core/crypto/index.ts";
-import { beginning, isLater, type Timestamp } from "../../../src/core/register/index.ts";
+import { isLater, type Timestamp, zeroTimestamp } from "../../../src/core/register/index.ts";
 
 /** A completed operation of a client, with its result. */
 interface Done {
@@ -47,7 +47,7 @@ export class RegisterLoad {
 
   start(): void {
     // The clients share one connection handler, which batches simultaneous requests.
-    const way = new HttpWay(new EpochTrust(this.trust));
+    const way = new HttpRegisterTransport(new EpochTrust(this.trust));
     this.#running = Promise.all(this.signers.map((signer, i) => this.#run(signer, i, way)));
   }
 
@@ -56,7 +56,7 @@ export class RegisterLoad {
     await this.#running;
   }
 
-  async #run(signer: Signer, client: number, way: HttpWay): Promise<void> {
+  async #run(signer: Signer, client: number, way: HttpRegisterTransport): Promise<void> {
     const registers = new RegisterClient({ way, verifier: this.trust.verifier });
     for (let i = 0; !this.#isOver; i++) {
       const place = Math.floor(Math.random() * this.names.length);
@@ -70,7 +70,7 @@ export class RegisterLoad {
             ? await registers.read(name)
             : await registers.write(name, Buffer.from(text), signer);
         const value = Buffer.from(record?.value ?? []).toString();
-        const at = record?.at ?? beginning;
+        const at = record?.at ?? zeroTimestamp;
         this.done.push({ name, kind, at, value, invoked, responded: performance.now() });
       } catch (error) {
         if (kind === "write") this.unknown.add(text);
@@ -104,7 +104,7 @@ export function faultOf({
   for (const name of new Set(done.map((one) => one.name))) {
     const own = done.filter((one) => one.name === name);
     const ended = own.toSorted((a, b) => a.responded - b.responded);
-    let [next, newest] = [0, beginning];
+    let [next, newest] = [0, zeroTimestamp];
     for (const one of own.toSorted((a, b) => a.invoked - b.invoked)) {
       for (; (ended[next]?.responded ?? Number.POSITIVE_INFINITY) < one.invoked; next++) {
         const { at } = ended[next] ?? one;

@@ -3,9 +3,9 @@ import { SimStateStore } from "../../../sim/kernel/stores.ts";
 import type { Digest, PublicKey } from "../../../src/core/base/index.ts";
 import { type Network, networkOf } from "../../../src/core/committee/index.ts";
 import type { Signer, Verifier } from "../../../src/core/crypto/index.ts";
-import { dag, dagOf } from "../../../src/core/dag/index.ts";
+import { dag, dagGenesisSettings } from "../../../src/core/dag/index.ts";
 import {
-  certificateOf,
+  buildCertificate,
   decodeReply,
   type Proposal,
   type RegisterRecord,
@@ -38,7 +38,7 @@ export class RegisterServers {
     }));
     const made = networkOf(
       {
-        ...{ name: "registers", timeMs: 1, ...dagOf(n), writers, publishers: [] },
+        ...{ name: "registers", timeMs: 1, ...dagGenesisSettings(n), writers, publishers: [] },
         ...{ administrators: [keyOf("administrator")], threshold: 1 },
       },
       [dag],
@@ -67,7 +67,7 @@ export class RegisterServers {
     const handled = this.servers[author]?.handle({ epoch: 0, nonce, ...request });
     if (handled?.ok !== true) return handled?.error.code ?? "";
     this.stores[author]?.write(handled.value.writes);
-    const [wire = new Uint8Array(0)] = this.servers[author]?.sign([handled.value.said]) ?? [];
+    const [wire = new Uint8Array(0)] = this.servers[author]?.sign([handled.value.reply]) ?? [];
     const reply = decodeReply(wire);
     return reply.ok ? reply.value : reply.error.code;
   }
@@ -104,6 +104,6 @@ export class RegisterServers {
   }
 
   record(proposal: Proposal, votes: readonly (readonly [number, Uint8Array])[]): RegisterRecord {
-    return { ...proposal, consents: certificateOf(this.network, votes) };
+    return { ...proposal, consents: buildCertificate(this.network, votes) };
   }
 }

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { bulkHead } from "../../../src/app/shared/http/index.ts";
+import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { Digest } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
 import { segmentOf, segmentValue } from "../../../src/core/consensus/index.ts";
@@ -183,7 +183,7 @@ describe("hostile clients of a host", () => {
     const content = randomBytes(1000);
     const url = await opened([fileOf(content)]);
     const bulk = (bytes: Uint8Array, digest = sha256(bytes)): Buffer =>
-      Buffer.concat([bulkHead(Digest(digest), bytes.length), bytes]);
+      Buffer.concat([bulkHeader(Digest(digest), bytes.length), bytes]);
     const post = (body: Uint8Array): Promise<Answer> =>
       ask("POST", `${url}/blobs`, { headers: stream, body });
     refused(await post(bulk(randomBytes(10))), "a blob that is not named");
@@ -191,7 +191,7 @@ describe("hostile clients of a host", () => {
     refused(await post(bulk(content.subarray(1), sha256(content))), "another size");
     refused(await post(bulk(content).subarray(0, 500)), "cut short");
     refused(
-      await post(Buffer.concat([bulkHead(sha256(content), 0xffff_ffff), content])),
+      await post(Buffer.concat([bulkHeader(sha256(content), 0xffff_ffff), content])),
       "an endless item",
     );
     refused(

@@ -8,8 +8,8 @@ import { buffer } from "node:stream/consumers";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
-import { Participant } from "../../../src/core/agreement/index.ts";
-import { jsonPart, type PublicKey } from "../../../src/core/base/index.ts";
+import { CeremonyParticipant } from "../../../src/core/agreement/index.ts";
+import { extractJsonObject, type PublicKey } from "../../../src/core/base/index.ts";
 import { Ed25519Verifier, sha256 } from "../../../src/core/crypto/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { smalti } from "../../support/hosts/net.ts";
@@ -34,7 +34,7 @@ before(async () => {
     const { stdout } = await smalti([...made, "-o", "json"]);
     const entry = join(directory, `w${i}.json`);
     await writeFile(entry, stdout);
-    const { nodeKey } = JSON.parse(jsonPart(stdout));
+    const { nodeKey } = JSON.parse(extractJsonObject(stdout));
     operators.push({ home, entry, key: nodeKey, listen: `127.0.0.1:${port}` });
   }
 });
@@ -78,7 +78,9 @@ test("an operator who claims the address of another one is named with it", async
   const [victim, thief] = operators;
   assert.ok(victim !== undefined && thief !== undefined);
   const [theirs, own] = await Promise.all(
-    [victim, thief].map(async ({ entry }) => JSON.parse(jsonPart(await readFile(entry, "utf8")))),
+    [victim, thief].map(async ({ entry }) =>
+      JSON.parse(extractJsonObject(await readFile(entry, "utf8"))),
+    ),
   );
   const entry = join(directory, "stolen.json");
   await writeFile(entry, JSON.stringify({ ...own, http: theirs.http }));
@@ -98,12 +100,12 @@ test("an operator who sends two entries is named by its own signatures, and the 
   assert.ok(cheater !== undefined && first !== undefined);
   const { signer } = await loadKeyFile(join(cheater.home, "config", "keys", "node.json"), "node");
   const startMs = Math.ceil(Date.now() / 1000) * 1000 + 6000;
-  const entry = JSON.parse(jsonPart(await readFile(cheater.entry, "utf8")));
+  const entry = JSON.parse(extractJsonObject(await readFile(cheater.entry, "utf8")));
   let plan: { participants: PublicKey[] } | undefined;
-  let twins: Participant[] = [];
+  let twins: CeremonyParticipant[] = [];
   const server = createServer(async (request, response) => {
     const body = await buffer(request);
-    for (const twin of twins) twin.hear(body);
+    for (const twin of twins) twin.receive(body);
     response.end(JSON.stringify({ plan, nowMs: Date.now() }));
   });
   const ran = [0, 1, 2].map((i) => agree(i, { name: "lies", at: startMs }));
@@ -116,7 +118,7 @@ test("an operator who sends two entries is named by its own signatures, and the 
   const ceremony = { id: sha256(Buffer.from(JSON.stringify(plan))), keys: plan.participants };
   twins = ["http://127.0.0.1:1", "http://127.0.0.1:2"].map((http) => {
     const value = Buffer.from(JSON.stringify({ ...entry, http }));
-    return new Participant({ ...ceremony, faults: 1 }, { signer, verifier, value });
+    return new CeremonyParticipant({ ...ceremony, faults: 1 }, { signer, verifier, value });
   });
   const [host = "", port = ""] = cheater.listen.split(":");
   await once(server.listen(Number(port), host), "listening");
@@ -129,7 +131,7 @@ test("an operator who sends two entries is named by its own signatures, and the 
           await fetch(`http://${listen}/agree`, { method: "POST", body }).catch(() => undefined);
       }
       await sleep(startMs + round * 2000 - Date.now());
-      for (const twin of twins) twin.end();
+      for (const twin of twins) twin.endRound();
     }
     const ends = await Promise.all(ran);
     assert.equal(new Set(ends.map(({ code }) => code)).size, 1, "all or nobody");

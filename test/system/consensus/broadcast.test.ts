@@ -2,16 +2,16 @@ import assert from "node:assert/strict";
 import { appendFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { startNodeWithin } from "../../../src/app/host/node/index.ts";
-import { outside } from "../../../src/app/host/node/outside.ts";
-import type { Ask, Broadcast, Told } from "../../../src/core/broadcast/index.ts";
+import { startNodeWithPorts } from "../../../src/app/host/node/index.ts";
+import { defaultPorts } from "../../../src/app/host/node/outside.ts";
+import type { Broadcast, SourceRequest, SourceResult } from "../../../src/core/broadcast/index.ts";
 import { startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 
 /** The smallest possible broadcast algorithm: it always follows the first source. */
 class OneSource implements Broadcast {
   readonly followed: readonly string[];
-  readonly #heard: Told[] = [];
+  readonly #heard: SourceResult[] = [];
   #isAsked = false;
 
   constructor(source: string) {
@@ -22,17 +22,17 @@ class OneSource implements Broadcast {
     return this.#heard.filter((told) => told === "news").length;
   }
 
-  advanced(): void {
+  onProgress(): void {
     // It asks its source in any case.
   }
 
-  heard(): void {
+  onClaim(): void {
     // It follows no other source.
   }
 
-  due(): readonly Ask[] {
+  due(): readonly SourceRequest[] {
     const [source = ""] = this.followed;
-    const asks = this.#isAsked ? [] : [{ source, how: "eager" } as const];
+    const asks = this.#isAsked ? [] : [{ source, mode: "eager" } as const];
     this.#isAsked = true;
     return asks;
   }
@@ -41,7 +41,7 @@ class OneSource implements Broadcast {
     return nowMs + 1000;
   }
 
-  told(_: Ask, told: Told): void {
+  onResult(_: SourceRequest, told: SourceResult): void {
     this.#heard.push(told);
     this.#isAsked = false;
   }
@@ -53,8 +53,8 @@ test("a real host runs with another broadcast algorithm", async () => {
     const { host } = net.host("r0");
     await net.host("r0").end();
     let broadcast: OneSource | undefined;
-    const node = await startNodeWithin(host.home, {
-      ...outside,
+    const node = await startNodeWithPorts(host.home, {
+      ...defaultPorts,
       broadcast: ({ anchors: [source = ""] }) => {
         broadcast = new OneSource(source);
         return broadcast;
@@ -82,10 +82,10 @@ test("a reader whose operator chose its sources follows no other host", async ()
     await net.host("r0").end();
     await appendFile(join(host.home, "config", "config.toml"), `\n[sync]\nfrom = ["${chosen}"]\n`);
     const asked: string[] = [];
-    const node = await startNodeWithin(host.home, {
-      ...outside,
+    const node = await startNodeWithPorts(host.home, {
+      ...defaultPorts,
       broadcast: (options) => {
-        const following = outside.broadcast(options);
+        const following = defaultPorts.broadcast(options);
         const due = following.due.bind(following);
         following.due = (nowMs) => {
           const asks = due(nowMs);

@@ -4,10 +4,10 @@ import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import {
-  aboutUpdate,
-  hopeOf,
-  orderedIn,
-  type Waiting,
+  confirmedUpdates,
+  explainUpdate,
+  findWaitResolver,
+  type PendingReports,
 } from "../../../src/cli/diagnostics/waiting.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
@@ -29,7 +29,7 @@ const lacksOf = (letter: string) => ({ lacks: { path: `${letter}.iso`, digest: d
 const waitingFor = (
   writers: readonly (readonly [string, object | undefined])[],
   heldBy = one.heldBy,
-): Waiting => ({
+): PendingReports => ({
   ...{ needed: 3, updates: [], busy: new Set(["w9"]) },
   opinions: new Map([["w2", "dead: silent since 14:02"]]),
   isSettled: true,
@@ -40,7 +40,7 @@ const waitingFor = (
 
 test("an update waits for writers that are silent, and for content that one or nobody has", () => {
   const told = (writers: readonly (readonly [string, object | undefined])[]): string =>
-    aboutUpdate(one, waitingFor(writers))
+    explainUpdate(one, waitingFor(writers))
       .reasons.map(({ why, next = "" }) => `${why} ${next}`)
       .join("\n");
   const usual = told([
@@ -70,7 +70,7 @@ test("an update waits for writers that are silent, and for content that one or n
 test("nobody can end a wait only if all lack the same content", () => {
   const hope = (...letters: readonly string[]) => {
     const writers = letters.map((letter, i) => [`w${i}`, lacksOf(letter)] as const);
-    return hopeOf({ ...one, heldBy: [] }, waitingFor(writers, []));
+    return findWaitResolver({ ...one, heldBy: [] }, waitingFor(writers, []));
   };
   assert.equal(hope("c", "c", "c", "c"), "none");
   assert.equal(hope("c", "d", "c", "c"), "some", "the first two help one another");
@@ -81,7 +81,7 @@ test("one writer that lies decides nothing of what waits", () => {
   const heldByAll = { ...one, heldBy: ["w0", "w1", "w2", "w3"], missingApprovals: 9 };
   const invented = { ...one, id: digest("f") };
   for (const lie of [[], [heldByAll], [invented, invented], [{ ...one, tree: "other" }]]) {
-    const found = orderedIn([{ updates: lie }, honest, honest, honest], 2);
+    const found = confirmedUpdates([{ updates: lie }, honest, honest, honest], 2);
     assert.deepEqual(found, [one]);
   }
 });

@@ -7,10 +7,10 @@ import { after, before, describe, test } from "node:test";
 import { loadGenesis } from "../../../src/app/host/config/index.ts";
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import { type Trust, verifyHead } from "../../../src/core/proof/index.ts";
-import { answerOf } from "../../../src/page/console/answer.ts";
+import { summarise } from "../../../src/page/console/answer.ts";
 import { areForked } from "../../../src/page/console/fork.ts";
-import { lookAt } from "../../../src/page/console/hosts.ts";
-import type { View } from "../../../src/page/console/view.ts";
+import { probeNetwork } from "../../../src/page/console/hosts.ts";
+import type { NetworkView } from "../../../src/page/console/view.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import { bentHost } from "../../support/http/lying-host.ts";
 
@@ -48,11 +48,11 @@ describe("the console accuses no honest host", () => {
     return `http://127.0.0.1:${(server.address() as { port: number }).port}`;
   }
 
-  const look = (...homes: readonly string[]): Promise<View> =>
-    lookAt(trust, homes, () => undefined);
-  const words = ({ hosts }: View): Readonly<Record<string, string>> =>
+  const look = (...homes: readonly string[]): Promise<NetworkView> =>
+    probeNetwork(trust, homes, () => undefined);
+  const words = ({ hosts }: NetworkView): Readonly<Record<string, string>> =>
     Object.fromEntries(
-      hosts.map(({ name, word }) => [name.replace(/\(.*\)/, "(its address)"), word]),
+      hosts.map(({ name, label }) => [name.replace(/\(.*\)/, "(its address)"), label]),
     );
   const agree = { w0: "agrees", w1: "agrees", w2: "agrees", w3: "agrees" };
   const json = (right: Buffer) => JSON.parse(right.toString()) as Record<string, unknown>;
@@ -66,7 +66,7 @@ describe("the console accuses no honest host", () => {
     });
     const view = await look(url);
     assert.deepEqual(words(view), { ...agree, "w1 (its address)": "lied" });
-    assert.match(answerOf(view, Date.now()).title, /^Yes, although w1 \(127/);
+    assert.match(summarise(view, Date.now()).title, /^Yes, although w1 \(127/);
   });
 
   test("a host that answers another question about the growth of the log", async () => {
@@ -112,7 +112,7 @@ describe("the console accuses no honest host", () => {
     const view = await look(url);
     assert.equal(view.trust.network.epoch, 1);
     assert.deepEqual(words(view), { ...agree, r0: "agrees" });
-    assert.equal(answerOf(view, Date.now()).title, "Yes, all five hosts.");
+    assert.equal(summarise(view, Date.now()).title, "Yes, all five hosts.");
     assert.ok((await readFile(join(tree, "file.txt"))).length > 0);
   });
 });

@@ -75,7 +75,7 @@ describe("private keys stay private", () => {
     await saveShare(net.directory, group, {
       group,
       epoch: 0,
-      place: 1,
+      index: 1,
       share: scalars.from(randomBytes(32)),
     });
     const share = await readFile(join(net.directory, `${group}.share`), "utf8");

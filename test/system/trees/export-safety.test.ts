@@ -15,7 +15,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, afterEach, before, beforeEach, describe, test } from "node:test";
 import { exportTree, MirrorClient } from "../../../src/app/client/trees/index.ts";
-import { bulkHead } from "../../../src/app/shared/http/index.ts";
+import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { Digest } from "../../../src/core/base/index.ts";
 import { Ed25519Verifier, sha256 } from "../../../src/core/crypto/index.ts";
 import { exportCollisions, type Leaf } from "../../../src/core/mirror/index.ts";
@@ -37,7 +37,7 @@ function contentServer(blobs: ReadonlyMap<string, Buffer>): Server {
       const { digests } = JSON.parse(asked) as { digests: string[] };
       for (const name of digests) {
         const bytes = blobs.get(name) ?? Buffer.alloc(0);
-        response.write(Buffer.concat([bulkHead(Digest(name), bytes.length), bytes]));
+        response.write(Buffer.concat([bulkHeader(Digest(name), bytes.length), bytes]));
       }
       response.end();
     });

@@ -1,30 +1,30 @@
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
-import { blockKeysIn } from "../../../src/app/host/committee/index.ts";
+import { loadBlockKeys } from "../../../src/app/host/committee/index.ts";
 import { type Digest, Prng, type PublicKey } from "../../../src/core/base/index.ts";
 import type { Signer } from "../../../src/core/crypto/index.ts";
 import {
-  isWordSigned,
-  type SignedWord,
-  signWord,
+  isShareMessageSigned,
+  type SignedShareMessage,
+  signShareMessage,
 } from "../../../src/core/mirror/embargo/share-message.ts";
 import {
   decryptShare,
-  holderAmong,
-  type JointSaying,
+  findHolder,
   messageKinds,
-  readJointWord,
-  readShareWord,
-  type SignedJointWord,
-  sharingsOf,
+  readShareMessage,
+  readSharings,
+  readThresholdMessage,
+  type SignedThresholdMessage,
+  type ThresholdMessageBody,
 } from "../../../src/core/mirror/index.ts";
 import {
-  aboutDealing,
-  isJointWordSigned,
-  type JointWord,
-  signJointWord,
+  dealingContext,
+  isThresholdMessageSigned,
+  signThresholdMessage,
+  type ThresholdMessage,
 } from "../../../src/core/mirror/threshold/messages.ts";
-import { dealNumber, dealPedPop } from "../../../src/core/secret/index.ts";
+import { dealPedPop, dealVss } from "../../../src/core/secret/index.ts";
 import { type LoadedKey, loadKeyFile } from "../../../src/io/files/index.ts";
 import { learnSecret } from "../../support/mirror/threshold-lies.ts";
 import type { ObservedHost, ObservedWorld } from "../observed-world.ts";
@@ -33,7 +33,7 @@ import type { Submission, Tap } from "../tap.ts";
 import type { Transcript } from "../transcript.ts";
 import { embargoLies, privateKeyLies, publicKeyLies, type Strategy } from "./share-lies.ts";
 
-type Dealing = Extract<JointSaying, { kind: "deals" }>;
+type Dealing = Extract<ThresholdMessageBody, { kind: "deals" }>;
 
 /** Longest delay until the liar replays something after an honest message, milliseconds. */
 const replayMs = 1500;
@@ -98,7 +98,7 @@ export class ShareLiar {
   /** Copies the keys of its host, if that still has a disk. */
   async copyKeys(): Promise<void> {
     const directory = join(this.host.home, "config", "keys");
-    const keys = await blockKeysIn(directory).catch(() => []);
+    const keys = await loadBlockKeys(directory).catch(() => []);
     for (const [publicKey, key] of keys) this.blockKeys.set(publicKey, key);
     this.#nodeKey ??= await loadKeyFile(join(directory, "node.json"), "node");
   }
@@ -133,16 +133,16 @@ export class ShareLiar {
     const signer = this.#pick([...this.blockKeys.values()])?.signer;
     const { writers } = this.#world.net.trust.network;
     const index = 1 + writers.findIndex(({ name }) => name === this.host.name);
-    const [key, share] = [readJointWord(bytes), readShareWord(bytes)];
+    const [key, share] = [readThresholdMessage(bytes), readShareMessage(bytes)];
     if (signer !== undefined && kind === messageKinds.joint && key.ok)
-      return signJointWord({ ...key.value, place: index }, signer, this.#group);
+      return signThresholdMessage({ ...key.value, index }, signer, this.#group);
     if (signer !== undefined && kind === messageKinds.share && share.ok)
-      return signWord({ ...share.value, number: index }, signer, this.#group);
+      return signShareMessage({ ...share.value, index }, signer, this.#group);
     return bytes;
   }
 
   #rewrite({ kind, bytes }: Submission, strategy: Strategy): Uint8Array | undefined {
-    const [key, share] = [readJointWord(bytes), readShareWord(bytes)];
+    const [key, share] = [readThresholdMessage(bytes), readShareMessage(bytes)];
     if (kind === messageKinds.joint && key.ok) return this.#rewriteKey(key.value, strategy);
     if (kind === messageKinds.share && share.ok) return this.#rewriteShare(share.value, strategy);
     return strategy.withholdsAnnouncements === true ? undefined : bytes;
@@ -154,37 +154,41 @@ export class ShareLiar {
     return keys.findLast(({ publicKey }) => isSignedBy(publicKey))?.signer;
   }
 
-  #rewriteShare(message: SignedWord, { embargo }: Strategy): Uint8Array | undefined {
+  #rewriteShare(message: SignedShareMessage, { embargo }: Strategy): Uint8Array | undefined {
     const context = { verifier: this.#world.net.trust.verifier, group: this.#group };
-    const signer = this.#signerOf((by) => isWordSigned(message, { ...context, by }));
+    const signer = this.#signerOf((holderKey) =>
+      isShareMessageSigned(message, { ...context, holderKey }),
+    );
     const lie = embargo === undefined ? message : embargo(message, this.#transcript);
-    return signer && lie && signWord(lie, signer, this.#group);
+    return signer && lie && signShareMessage(lie, signer, this.#group);
   }
 
-  #rewriteKey(message: SignedJointWord, { key }: Strategy): Uint8Array | undefined {
+  #rewriteKey(message: SignedThresholdMessage, { key }: Strategy): Uint8Array | undefined {
     const context = { verifier: this.#world.net.trust.verifier, group: this.#group };
-    const signer = this.#signerOf((by) => isJointWordSigned(message, { ...context, by }));
+    const signer = this.#signerOf((signingKey) =>
+      isThresholdMessageSigned(message, { ...context, signingKey }),
+    );
     // Only its own dealings are wrong.
-    if (signer === undefined || message.says.kind === "blames") return undefined;
-    if (message.says.kind === "deals") this.#learnShares(message.key);
+    if (signer === undefined || message.body.kind === "blames") return undefined;
+    if (message.body.kind === "deals") this.#learnShares(message.key);
     const view = {
       word: message,
       history: this.#transcript.keyMessages,
       transcript: this.#transcript,
       dealt: (secret: bigint): Dealing => redeal(message, secret, signer.publicKey),
     };
-    const says = key === undefined ? message.says : key(message.says, view);
-    return says && signJointWord({ ...message, says }, signer, this.#group);
+    const body = key === undefined ? message.body : key(message.body, view);
+    return body && signThresholdMessage({ ...message, body }, signer, this.#group);
   }
 
   /** Decrypts its shares of a key. A resharing with wrong shares passes only if it is of the right secret. */
   #learnShares(name: string): void {
     const replica = this.#tap.replica(this.host);
     if (replica === undefined) return;
-    const { current, fallbacks } = sharingsOf(name, replica);
+    const { current, fallbacks } = readSharings(name, replica);
     for (const sharing of [current ?? [], fallbacks].flat()) {
-      const keyWith = (key: PublicKey): LoadedKey | undefined => this.blockKeys.get(key);
-      const holder = holderAmong(sharing.holders.keys, { keyWith });
+      const findBlockKey = (key: PublicKey): LoadedKey | undefined => this.blockKeys.get(key);
+      const holder = findHolder(sharing.holders.keys, { findBlockKey });
       const own = holder && decryptShare(sharing, holder);
       if (own !== undefined) learnSecret(own.share);
     }
@@ -192,11 +196,11 @@ export class ShareLiar {
 }
 
 /** Deals another secret in place of a dealing. Version 1 does not name its recipients, so `fallback` gets all shares. */
-function redeal(message: JointWord, secret: bigint, fallback: PublicKey): Dealing {
-  const dealing = message.says as Dealing;
+function redeal(message: ThresholdMessage, secret: bigint, fallback: PublicKey): Dealing {
+  const dealing = message.body as Dealing;
   const { encryption, shares, coefficients, to } = dealing;
   const keys = encryption?.recipients ?? shares.map(() => fallback);
-  const holders = { keys, needs: coefficients.length };
-  const options = { holders, about: aboutDealing(message, to), random: randomBytes };
-  return { ...dealing, ...(encryption ? dealPedPop : dealNumber)(secret, options) };
+  const holders = { keys, threshold: coefficients.length };
+  const options = { holders, context: dealingContext(message, to), random: randomBytes };
+  return { ...dealing, ...(encryption ? dealPedPop : dealVss)(secret, options) };
 }

@@ -1,18 +1,21 @@
 import { randomBytes } from "node:crypto";
 import { defined } from "../../../src/core/base/index.ts";
 import { groupGenerator, readElement, writeElement } from "../../../src/core/crypto/index.ts";
-import type { ShareWord } from "../../../src/core/mirror/embargo/share-message.ts";
-import type { JointSaying } from "../../../src/core/mirror/index.ts";
+import type { ShareMessage } from "../../../src/core/mirror/embargo/share-message.ts";
+import type { ThresholdMessageBody } from "../../../src/core/mirror/index.ts";
 import { isKind } from "../../../src/core/mirror/threshold/messages.ts";
 import { jointLies, type LiarView, withWrongShares } from "../../support/mirror/threshold-lies.ts";
 import type { Transcript } from "../transcript.ts";
 
 /** Each lie takes what the liar's host would send, and returns what the liar signs instead; `undefined` is silence. */
 export type KeyLie = (
-  body: JointSaying,
+  body: ThresholdMessageBody,
   view: LiarView & { readonly transcript: Transcript },
-) => JointSaying | undefined;
-export type EmbargoLie = (message: ShareWord, transcript: Transcript) => ShareWord | undefined;
+) => ThresholdMessageBody | undefined;
+export type EmbargoLie = (
+  message: ShareMessage,
+  transcript: Transcript,
+) => ShareMessage | undefined;
 
 /** How a liar treats the messages of its host. It sends the truth about whatever is left out. */
 export interface Strategy {
@@ -35,11 +38,14 @@ function blinded(mask: Uint8Array): Uint8Array {
 /** Deals with the ephemeral keys of an embargo and of an honest dealing, so that a blame would decrypt their shares. */
 export const reuseEphemeralKeys: KeyLie = (body, { transcript }) => {
   if (body.kind !== "deals") return body;
-  const dealing = transcript.keyMessages.findLast((message) => isKind(message, "deals"))?.says;
+  const dealing = transcript.keyMessages.findLast((message) => isKind(message, "deals"))?.body;
   const sources = [[...transcript.seals.values()].at(-1)?.seal.shares, dealing?.shares];
   const shares = body.shares.map((own, i) => {
-    const { mask } = (sources[i % 2] ?? sources[1 - (i % 2)])?.[i] ?? own;
-    return { mask: i < 2 ? mask : blinded(mask), masked: randomBytes(32) };
+    const { ephemeralKey } = (sources[i % 2] ?? sources[1 - (i % 2)])?.[i] ?? own;
+    return {
+      ephemeralKey: i < 2 ? ephemeralKey : blinded(ephemeralKey),
+      ciphertext: randomBytes(32),
+    };
   });
   return { ...body, shares };
 };
@@ -50,9 +56,9 @@ export function cheat(victim: number): KeyLie {
 }
 
 /** Sends the body of an honest message of one of these kinds under its own name. */
-function replay(when: JointSaying["kind"], kind: JointSaying["kind"]): KeyLie {
+function replay(when: ThresholdMessageBody["kind"], kind: ThresholdMessageBody["kind"]): KeyLie {
   return (body, { history }) =>
-    body.kind === when ? (history.findLast(({ says }) => says.kind === kind)?.says ?? body) : body;
+    body.kind === when ? (history.findLast(({ body }) => body.kind === kind)?.body ?? body) : body;
 }
 
 /** Lies about threshold keys that protocol version 1 tolerates too. */
@@ -79,28 +85,30 @@ export const privateKeyLies: readonly KeyLie[] = [
 
 export const falseProof: EmbargoLie = (message) => ({
   ...message,
-  says: { ...message.says, proof: randomBytes(message.says.proof.length) },
+  body: { ...message.body, proof: randomBytes(message.body.proof.length) },
 });
 
 /** The newest honest message of the same kind, of any embargo and epoch. */
-function similar({ says }: ShareWord, { shareMessages }: Transcript): ShareWord | undefined {
-  return shareMessages.findLast((other) => other.says.kind === says.kind);
+function similar({ body }: ShareMessage, { shareMessages }: Transcript): ShareMessage | undefined {
+  return shareMessages.findLast((other) => other.body.kind === body.kind);
 }
 
 export const embargoLies: readonly EmbargoLie[] = [
   () => undefined,
   falseProof,
   // The revealed share or the resharing of another holder.
-  (message, transcript) => ({ ...message, says: (similar(message, transcript) ?? message).says }),
+  (message, transcript) => ({ ...message, body: (similar(message, transcript) ?? message).body }),
   // The same, and it claims that holder's ciphertext and key.
   (message, transcript) => {
-    const { about, epoch, number } = message;
-    return { ...(similar(message, transcript) ?? message), about, epoch, number };
+    const { context, epoch, index } = message;
+    return { ...(similar(message, transcript) ?? message), context, epoch, index };
   },
   // Its true message, for another embargo.
   (message, { seals }) => {
-    const other = [...seals.values()].findLast(({ about }) => about !== message.about);
-    const share = other?.seal.shares[message.number - 1];
-    return other && share ? { ...message, about: other.about, epoch: other.epoch, share } : message;
+    const other = [...seals.values()].findLast(({ about }) => about !== message.context);
+    const share = other?.seal.shares[message.index - 1];
+    return other && share
+      ? { ...message, context: other.about, epoch: other.epoch, share }
+      : message;
   },
 ];

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { RegisterRogue, registerTricks } from "../../../sim/index.ts";
-import { HttpWay, registersOf } from "../../../src/app/client/registers/index.ts";
+import { HttpRegisterTransport, registersOf } from "../../../src/app/client/registers/index.ts";
 import { checkReceipt, EpochTrust } from "../../../src/app/client/trees/index.ts";
 import { signServed } from "../../../src/core/accountability/index.ts";
 import { type Digest, defined, type Prng } from "../../../src/core/base/index.ts";
@@ -27,7 +27,12 @@ async function rogueIn(world: World, random: Prng): Promise<RegisterRogue> {
   await world.type("publisher", "grant", signer.publicKey, "ref:shared/*", ...key);
   world.typed.push(`# from now on, ${file.replace(world.directory, ".")} breaks rules`);
   const trust = new EpochTrust(world.net.trust);
-  const of = { way: new HttpWay(trust, world.servers), signer, verifier: trust.verifier, random };
+  const of = {
+    way: new HttpRegisterTransport(trust, world.servers),
+    signer,
+    verifier: trust.verifier,
+    random,
+  };
   return new RegisterRogue({ ...of, signed: () => undefined });
 }
 

@@ -5,13 +5,13 @@ import { type Segment, segmentOf } from "../../../core/consensus/index.ts";
 import { type Signer, sha256, sha256Bytes } from "../../../core/crypto/index.ts";
 import { messageKinds, numbersPerMs, signAppend } from "../../../core/mirror/index.ts";
 import {
-  askFields,
-  type Fields,
+  getJsonObject,
   isNatural,
+  type JsonObject,
+  linkedAbort,
   ServerError,
-  stopWith,
 } from "../../shared/http/index.ts";
-import { answeringFirst, quorumOf } from "../trees/index.ts";
+import { quorumOf, sortByResponsiveness } from "../trees/index.ts";
 import { checkMessages, tailMessages } from "./broadcast-client.ts";
 
 /** Maximum size in bytes of the batch under one sequence number, unless a single message is longer. */
@@ -200,7 +200,7 @@ export class Appender {
 
   /** Returns the writers, with unresponsive ones last. */
   #writers(): Promise<readonly string[]> {
-    this.#sortedWriters ??= answeringFirst(this.#options.writers);
+    this.#sortedWriters ??= sortByResponsiveness(this.#options.writers);
     return this.#sortedWriters;
   }
 
@@ -267,7 +267,7 @@ async function appendOnce(
     headers,
     timeoutMs: writerTimeoutMs,
   } as const;
-  const response = await askFields(url, request);
+  const response = await getJsonObject(url, request);
   const votes = new Votes(batch, byzantineMax(writers) + 1);
   if (!(await votes.count(writer, response)))
     throw new ServerError(
@@ -297,7 +297,7 @@ class Votes {
   }
 
   /** Counts a response. Returns false if it has no position, or if the host cannot return the messages there. */
-  async count(host: string, { index, count, record }: Fields): Promise<boolean> {
+  async count(host: string, { index, count, record }: JsonObject): Promise<boolean> {
     if (!isNatural(index) || !isNatural(count)) return false;
     const position = { index, count };
     const isOwn =
@@ -348,12 +348,12 @@ async function awaitConfirmation(
   { path }: SignedBatch,
   hosts: readonly string[],
 ): Promise<Votes["agreed"]> {
-  const stop = stopWith(undefined);
+  const stop = linkedAbort(undefined);
   const { signal } = stop;
   const timer = setTimeout(() => stop.abort(), confirmTimeoutMs);
   const poll = async (host: string): Promise<void> => {
     while (!signal.aborted) {
-      const response = await askFields(`${host}${path}`, { signal }).catch(() => undefined);
+      const response = await getJsonObject(`${host}${path}`, { signal }).catch(() => undefined);
       if (response !== undefined && (await votes.count(host, response))) break;
       await sleep(confirmPollMs, undefined, { signal }).catch(() => undefined);
     }

@@ -3,7 +3,7 @@ import { CodedError, type Fault, fail, limits, ok, type Result } from "../../../
 import { fields, read } from "../../../core/codec/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { AcceptedBatch, BatchPoint, BatchRange } from "../../../core/consensus/index.ts";
-import { askBytes, ServerError, stopWith } from "../../shared/http/index.ts";
+import { getBytes, linkedAbort, ServerError } from "../../shared/http/index.ts";
 import { type EpochTrust, NoHonestServerError, type ServerPool } from "../trees/index.ts";
 
 /** Maximum number of concurrent requests, and the milliseconds of silence after which another one starts (hedging). */
@@ -27,19 +27,19 @@ const smallResponseMs = 250;
 const invalidResponseCode = "VERIFICATION_FAILED";
 
 /** A broadcast reader's position: its epoch, and the last batch that it executed. */
-export interface ReaderPlace {
+export interface ReaderCursor {
   readonly network: Network;
   readonly last: BatchPoint;
 }
 
 /** The result of a poll: certified batches, the end of the epoch, or nothing (only if the poll does not wait). */
-export type BatchNews =
+export type BatchPollResult =
   | { readonly kind: "batches"; readonly batches: readonly AcceptedBatch[] }
   | { readonly kind: "epoch" }
   | { readonly kind: "nothing" };
 
 /** Returns the epoch that follows the given one in the lineage of `newest`. */
-export function nextAfter(newest: Network, { group, epoch }: Network): Network | undefined {
+export function epochAfter(newest: Network, { group, epoch }: Network): Network | undefined {
   const lineage = lineageOf(newest);
   return lineage[
     lineage.findIndex((network) => network.group === group && network.epoch === epoch) + 1
@@ -69,11 +69,11 @@ export class BatchSource {
    * are polled too, so that none can withhold batches. If `isWaiting` is false, one server without new batches is
    * enough to return `nothing`. Throws HISTORY_GONE, {@link NoHonestServerError}, and the abort reason of `signal`.
    */
-  async after(
-    cursor: ReaderPlace,
+  async fetchAfter(
+    cursor: ReaderCursor,
     { signal, isWaiting }: { readonly signal: AbortSignal; readonly isWaiting: boolean },
-  ): Promise<BatchNews> {
-    const stop = stopWith(signal);
+  ): Promise<BatchPollResult> {
+    const stop = linkedAbort(signal);
     const { order } = this.#pool;
     const first = this.#rotation % order.length;
     const poll = new Poll([...order.slice(first), ...order.slice(0, first)], isWaiting);
@@ -91,7 +91,11 @@ export class BatchSource {
   }
 
   /** Polls one server after another until one has a result. */
-  async #pollServers(cursor: ReaderPlace, poll: Poll, signal: AbortSignal): Promise<BatchNews> {
+  async #pollServers(
+    cursor: ReaderCursor,
+    poll: Poll,
+    signal: AbortSignal,
+  ): Promise<BatchPollResult> {
     for (;;) {
       const server = await poll.take(signal);
       const startedMs = performance.now();
@@ -109,7 +113,7 @@ export class BatchSource {
   }
 
   /** Returns the delay after a response without new batches. Throws if no server can still succeed. */
-  #pauseAfter(result: Result<BatchNews>, poll: Poll, request: SentRequest): number {
+  #pauseAfter(result: Result<BatchPollResult>, poll: Poll, request: SentRequest): number {
     if (result.ok) {
       this.#hasAnyResponded = true;
       poll.recordSuccess(request.server);
@@ -139,9 +143,9 @@ export class BatchSource {
 
   async #request(
     server: string,
-    { network, last }: ReaderPlace,
+    { network, last }: ReaderCursor,
     { signal, wait }: { readonly signal: AbortSignal; readonly wait: number },
-  ): Promise<Result<BatchNews>> {
+  ): Promise<Result<BatchPollResult>> {
     const { group, epoch } = network;
     const newest = this.#trust.network;
     const epochQuery = `group=${group}&epoch=${epoch}&known=${newest.group === group ? newest.epoch : epoch}`;
@@ -151,7 +155,7 @@ export class BatchSource {
     try {
       const url = `${server}/.smalti/v1/commits?${query}`;
       const startedMs = performance.now();
-      const response = await askBytes(url, limits.frameBytesMax, { signal, timeoutMs });
+      const response = await getBytes(url, limits.frameBytesMax, { signal, timeoutMs });
       this.#adapt(response.length, performance.now() - startedMs);
       return await this.#verifyResponse(server, response, { network, last });
     } catch (error) {
@@ -179,8 +183,8 @@ export class BatchSource {
   async #verifyResponse(
     server: string,
     response: Uint8Array,
-    cursor: ReaderPlace,
-  ): Promise<Result<BatchNews>> {
+    cursor: ReaderCursor,
+  ): Promise<Result<BatchPollResult>> {
     const { consensus } = cursor.network;
     const range = read(
       response,
@@ -199,9 +203,9 @@ export class BatchSource {
 
   #verifyRange(
     range: BatchRange,
-    { network, last }: ReaderPlace,
+    { network, last }: ReaderCursor,
   ): Result<readonly AcceptedBatch[]> {
-    const until = nextAfter(this.#trust.network, network)?.parent?.at.commit;
+    const until = epochAfter(this.#trust.network, network)?.parent?.at.commit;
     const { verifier } = this.#trust;
     const verified = network.consensus.verifyRange(range, last, {
       verifier,
@@ -212,9 +216,9 @@ export class BatchSource {
 
   /** Whether the server proves the end of the epoch that this client considered the newest. */
   async #provesEpochEnd(server: string, network: Network): Promise<boolean> {
-    if (nextAfter(this.#trust.network, network) !== undefined) return false;
+    if (epochAfter(this.#trust.network, network) !== undefined) return false;
     await this.#trust.advance(server).catch(() => false);
-    return nextAfter(this.#trust.network, network) !== undefined;
+    return epochAfter(this.#trust.network, network) !== undefined;
   }
 
   /** Polls all servers for the epochs after the newest known one, until `isKnown` returns true. */
@@ -296,7 +300,7 @@ class Poll {
     this.#queue.push(server);
   }
 
-  isSatisfiedBy({ kind }: BatchNews): boolean {
+  isSatisfiedBy({ kind }: BatchPollResult): boolean {
     return kind !== "nothing" || !this.#isWaiting;
   }
 

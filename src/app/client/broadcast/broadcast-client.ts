@@ -11,15 +11,15 @@ import {
 } from "../../../core/consensus/index.ts";
 import { messageKinds } from "../../../core/mirror/index.ts";
 import {
-  ask,
-  askBytes,
-  askFields,
+  getBytes,
+  getJsonObject,
   isNatural,
+  linkedAbort,
   readFrames,
   ServerError,
-  stopWith,
+  sendRequest,
 } from "../../shared/http/index.ts";
-import { askAny } from "../trees/index.ts";
+import { requestAny } from "../trees/index.ts";
 
 /** One message of the total order. */
 export interface LoggedMessage {
@@ -63,7 +63,7 @@ export async function appendMessages(
   const body = encode(segmentValue(segmentOf(messageKinds.application, messages)));
   const url = `${writer}/.smalti/v1/log`;
   const headers = { "content-type": "application/octet-stream" };
-  const { index, count } = await askFields(url, {
+  const { index, count } = await getJsonObject(url, {
     method: "POST",
     body,
     headers,
@@ -105,7 +105,7 @@ async function* tailBatches(
   from: number,
   signal?: AbortSignal,
 ): AsyncGenerator<TailFrame> {
-  const { body } = await ask(`${host}/.smalti/v1/log?from=${from}`, {
+  const { body } = await sendRequest(`${host}/.smalti/v1/log?from=${from}`, {
     timeoutMs: streamIdleTimeoutMs,
     ...(signal === undefined ? {} : { signal }),
   });
@@ -163,7 +163,7 @@ export async function* tailOfAny(
   let next = from;
   let failures = 0;
   for (let candidates = servers; !signal.aborted; ) {
-    const { server } = await askAny(candidates, checkHealth);
+    const { server } = await requestAny(candidates, checkHealth);
     try {
       for await (const message of tailWhileHealthy(server, next, signal)) {
         yield message;
@@ -188,7 +188,7 @@ async function* tailWhileHealthy(
   from: number,
   signal: AbortSignal,
 ): AsyncGenerator<LoggedMessage> {
-  const stop = stopWith(signal);
+  const stop = linkedAbort(signal);
   const healthTimer = setInterval(() => {
     void checkHealth(server).catch(() => stop.abort());
   }, healthCheckMs);
@@ -206,5 +206,5 @@ async function* tailWhileHealthy(
 function checkHealth(server: string, signal?: AbortSignal): Promise<Uint8Array> {
   const timeoutMs = healthCheckMs;
   const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
-  return askBytes(`${server}/.smalti/v1/policy`, limits.requestBytesMax, options);
+  return getBytes(`${server}/.smalti/v1/policy`, limits.requestBytesMax, options);
 }

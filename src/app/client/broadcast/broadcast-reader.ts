@@ -2,10 +2,22 @@ import { CodedError } from "../../../core/base/index.ts";
 import { epochOf } from "../../../core/committee/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../../core/consensus/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
-import { type HeardMessages, Listener } from "../../../core/replica/index.ts";
-import { stopWith } from "../../shared/http/index.ts";
-import { EpochTrust, ForkError, type Lie, mostOf, ServerPool, StaleError } from "../trees/index.ts";
-import { type BatchNews, BatchSource, nextAfter, type ReaderPlace } from "./batch-source.ts";
+import { type DeliveredMessages, Listener } from "../../../core/replica/index.ts";
+import { linkedAbort } from "../../shared/http/index.ts";
+import {
+  EpochTrust,
+  ForkError,
+  type Lie,
+  requestQuorum,
+  ServerPool,
+  StaleError,
+} from "../trees/index.ts";
+import {
+  type BatchPollResult,
+  BatchSource,
+  epochAfter,
+  type ReaderCursor,
+} from "./batch-source.ts";
 import type { LoggedMessage } from "./broadcast-client.ts";
 import { ReaderSkips } from "./reader-skips.ts";
 import { listenerAtSnapshot } from "./snapshot-start.ts";
@@ -35,7 +47,7 @@ export interface ReaderOptions {
 
 /** The next poll, which runs while the caller reads the messages of the previous one. */
 interface Prefetch {
-  readonly result: Promise<BatchNews>;
+  readonly result: Promise<BatchPollResult>;
   abort(): void;
 }
 
@@ -76,7 +88,7 @@ export class BroadcastReader {
   }
 
   #parsePosition(position: Uint8Array): { readonly epoch: number; readonly next: number } {
-    const parsed = Listener.placeOf(position);
+    const parsed = Listener.decodePosition(position);
     if (parsed.ok && parsed.value.group === this.#trust.network.group) return parsed.value;
     const reason = parsed.ok ? "it belongs to another network" : parsed.error.detail;
     throw new CodedError("MALFORMED_POSITION", `cannot resume from this position: ${reason}`);
@@ -114,9 +126,9 @@ export class BroadcastReader {
         "this reader is already in use; end the other messages() loop first",
       );
     this.#isReading = true;
-    const stop = stopWith(signal);
+    const stop = linkedAbort(signal);
     try {
-      await this.#skips.learn(stop.signal);
+      await this.#skips.refresh(stop.signal);
       this.#listener ??= await this.#createListener(stop.signal);
       // The caller may have left the loop in the middle of a batch.
       if (this.#next < this.#listener.next) this.#listener.undo();
@@ -143,7 +155,7 @@ export class BroadcastReader {
     }
   }
 
-  *#unpack(delivered: readonly HeardMessages[], first: number): Generator<VerifiedMessage> {
+  *#unpack(delivered: readonly DeliveredMessages[], first: number): Generator<VerifiedMessage> {
     let index = first;
     for (const { segment, client } of delivered)
       for (const view of messagesOf(segment)) {
@@ -181,10 +193,10 @@ export class BroadcastReader {
     }
   }
 
-  #poll({ network, last }: ReaderPlace, signal: AbortSignal, isWaiting = true): Prefetch {
-    const stop = stopWith(signal);
+  #poll({ network, last }: ReaderCursor, signal: AbortSignal, isWaiting = true): Prefetch {
+    const stop = linkedAbort(signal);
     const result = this.#source
-      .after({ network, last }, { signal: stop.signal, isWaiting })
+      .fetchAfter({ network, last }, { signal: stop.signal, isWaiting })
       .finally(() => stop.end());
     // The poll may fail while the caller still reads earlier messages. It is awaited later.
     result.catch(() => undefined);
@@ -193,14 +205,14 @@ export class BroadcastReader {
 
   /** Whether the listener has executed every batch of its epoch. */
   #isAtEnd({ network, last, isOver }: Listener): boolean {
-    const end = nextAfter(this.#trust.network, network)?.parent?.at.commit.index;
+    const end = epochAfter(this.#trust.network, network)?.parent?.at.commit.index;
     return isOver || last.index >= (end ?? Number.POSITIVE_INFINITY);
   }
 
   /** Moves the listener to the next epoch if its current one has ended. */
   async #enterNextEpoch(listener: Listener, signal: AbortSignal): Promise<void> {
     if (!this.#isAtEnd(listener)) return;
-    const next = () => nextAfter(this.#trust.network, listener.network);
+    const next = () => epochAfter(this.#trust.network, listener.network);
     await this.#source.learnEpochs(() => next() !== undefined, signal);
     const network = next();
     const entered = network && listener.enter(network);
@@ -243,7 +255,7 @@ export class BroadcastReader {
   }
 
   async #atSnapshot(signal: AbortSignal): Promise<Listener | undefined> {
-    await mostOf(
+    await requestQuorum(
       this.#pool.order,
       (server, requestSignal) => this.#trust.advance(server, { signal: requestSignal }),
       signal,
@@ -267,7 +279,7 @@ export class BroadcastReader {
   }
 }
 
-function batchesIn(result: BatchNews): readonly AcceptedBatch[] {
+function batchesIn(result: BatchPollResult): readonly AcceptedBatch[] {
   return result.kind === "batches" ? result.batches : [];
 }
 

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError } from "../../../core/base/index.ts";
 import type { AcceptedBatch } from "../../../core/consensus/index.ts";
 import type { SkipLeaf } from "../../../core/mirror/index.ts";
-import type { HeardMessages, Listener } from "../../../core/replica/index.ts";
+import type { DeliveredMessages, Listener } from "../../../core/replica/index.ts";
 import { type EpochTrust, fetchSkips, type ServerPool } from "../trees/index.ts";
 
 /** How often, and at what interval, a reader checks whether the network skipped a batch part that failed locally. */
@@ -21,7 +21,7 @@ export class ReaderSkips {
   }
 
   /** Fetches the certified skips from all servers. */
-  async learn(signal: AbortSignal): Promise<void> {
+  async refresh(signal: AbortSignal): Promise<void> {
     await fetchSkips(this.#pool.order, {
       trust: this.#trust,
       from: 0,
@@ -44,16 +44,16 @@ export class ReaderSkips {
     listener: Listener,
     batch: AcceptedBatch,
     signal: AbortSignal,
-  ): Promise<readonly HeardMessages[]> {
+  ): Promise<readonly DeliveredMessages[]> {
     for (let attempt = 0; ; attempt++) {
       try {
-        return listener.take(batch, [...(this.#byCommit.get(batch.index)?.values() ?? [])]);
+        return listener.accept(batch, [...(this.#byCommit.get(batch.index)?.values() ?? [])]);
       } catch (error) {
         const isUnconfirmed = error instanceof CodedError && error.code === "EXECUTION_FAILED";
         if (!isUnconfirmed || attempt === confirmation.attempts) throw error;
       }
       if (attempt > 0) await sleep(confirmation.intervalMs, undefined, { signal });
-      await this.learn(signal);
+      await this.refresh(signal);
     }
   }
 }

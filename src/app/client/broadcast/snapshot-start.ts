@@ -3,9 +3,14 @@ import { epochOf, type SnapshotRef } from "../../../core/committee/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { readPiece, readSnapshotList, type SnapshotEntry } from "../../../core/mirror/index.ts";
 import { verifyOffer } from "../../../core/proof/index.ts";
-import { isHeard, Listener, spaceOf } from "../../../core/replica/index.ts";
-import { askBytes } from "../../shared/http/index.ts";
-import { type EpochTrust, mostOf, type ServerPool, wrong } from "../trees/index.ts";
+import { isListenerEntry, keySpaceInfo, Listener } from "../../../core/replica/index.ts";
+import { getBytes } from "../../shared/http/index.ts";
+import {
+  type EpochTrust,
+  invalidResponse,
+  requestQuorum,
+  type ServerPool,
+} from "../trees/index.ts";
 
 const offerTimeoutMs = 5000;
 
@@ -25,9 +30,9 @@ export async function listenerAtSnapshot(
   const fetch = (ref: SnapshotRef): Promise<Uint8Array> => fetchPiece(pool, ref, signal);
   const list = expectReadable(readSnapshotList(await fetch(offer)));
   const network = defined(epochOf(trust.network, offer.epoch), "a verified offer names an epoch");
-  const isNeeded = (entry: SnapshotEntry): boolean => isHeard(entry, network.group);
+  const isNeeded = (entry: SnapshotEntry): boolean => isListenerEntry(entry, network.group);
   const needed = await new SnapshotScanner(list.pieces, fetch, isNeeded).read();
-  const isSlice = ([key]: SnapshotEntry): boolean => spaceOf(key).space === "";
+  const isSlice = ([key]: SnapshotEntry): boolean => keySpaceInfo(key).space === "";
   const state = Buffer.concat(needed.filter(isSlice).map(([, slice]) => slice));
   const entries = needed.filter((entry) => !isSlice(entry));
   return expectReadable(Listener.atEpoch(network, trust.verifier, { state, entries }));
@@ -54,11 +59,11 @@ async function fetchNewestOffer(
     requestSignal: AbortSignal,
   ): Promise<readonly Offer[]> => {
     const options = { timeoutMs: offerTimeoutMs, signal: requestSignal };
-    const wire = await askBytes(`${server}/.smalti/state`, 2 * limits.noteBytesMax, options);
+    const wire = await getBytes(`${server}/.smalti/state`, 2 * limits.noteBytesMax, options);
     const offer = verifyOffer(trust, wire);
     return offer.ok ? [offer.value] : [];
   };
-  const offers = (await mostOf(pool.order, fetchOffers, signal)).flat();
+  const offers = (await requestQuorum(pool.order, fetchOffers, signal)).flat();
   return offers.sort((a, b) => b.epoch - a.epoch)[0];
 }
 
@@ -70,13 +75,13 @@ function fetchPiece(
   return pool.first("a piece of the certified state", async (server, requestSignal) => {
     signal.throwIfAborted();
     const url = `${server}/.smalti/state/${digest}?bytes=${bytes}`;
-    const response = await askBytes(url, bytes, {
+    const response = await getBytes(url, bytes, {
       timeoutMs: pool.timeoutMs,
       signal: requestSignal,
     });
     return sha256(response) === digest
       ? ok(response)
-      : wrong("a piece of the state does not match its digest");
+      : invalidResponse("a piece of the state does not match its digest");
   });
 }
 
@@ -118,7 +123,7 @@ class SnapshotScanner {
     from: { readonly at: number; readonly key: string },
     to: { readonly at: number; readonly key: string },
   ): Promise<void> {
-    const [{ space, isHeard: isNeeded }, after] = [spaceOf(from.key), spaceOf(to.key)];
+    const [{ space, isNeeded }, after] = [keySpaceInfo(from.key), keySpaceInfo(to.key)];
     if (to.at - from.at < 2 || (space === after.space && !isNeeded)) return;
     const at = Math.floor((from.at + to.at) / 2);
     const { first, last } = await this.#load(at);

@@ -6,17 +6,17 @@ import { type QuorumSystem, thresholdSystem } from "../../../core/quorum/index.t
 import {
   decodeReply,
   encodeRequest,
-  isAnswerTo,
-  isStated,
+  isResponseTo,
+  isStatementSigned,
   type RegisterReply,
   type RegisterRequest,
 } from "../../../core/register/index.ts";
-import { Avoided } from "../../shared/http/index.ts";
-import { askQuorum } from "./quorum-call.ts";
-import { pause, type RegisterWay, type ServerOf } from "./way.ts";
+import { PeerBackoff } from "../../shared/http/index.ts";
+import { callQuorum } from "./quorum-call.ts";
+import { pause, type RegisterServerAddress, type RegisterTransport } from "./way.ts";
 
 /** Identifies a request to the servers of one epoch. */
-export interface Question {
+export interface QuorumRequestContext {
   readonly network: Network;
   readonly nonce: Digest;
 }
@@ -24,7 +24,11 @@ export interface Question {
 /** How to build a request and verify its replies. `verify` returns `undefined` for an invalid reply. */
 interface RequestSpec<T> {
   readonly request: (tag: Pick<RegisterRequest, "epoch" | "nonce">) => RegisterRequest;
-  readonly take: (reply: RegisterReply, context: Question, wire: Uint8Array) => T | undefined;
+  readonly verify: (
+    reply: RegisterReply,
+    context: QuorumRequestContext,
+    wire: Uint8Array,
+  ) => T | undefined;
   /** Whether the request goes to all servers, not only to a quorum. */
   readonly isForAll?: boolean;
   /** Long poll: servers respond once they hold a record other than `known`, or after this time. */
@@ -35,8 +39,8 @@ interface RequestSpec<T> {
 }
 
 /** The responses of a quorum of one epoch. */
-export interface Answered<T> extends Question {
-  readonly answers: ReadonlyMap<number, T>;
+export interface QuorumResponses<T> extends QuorumRequestContext {
+  readonly responses: ReadonlyMap<number, T>;
 }
 
 /** The request's epoch has ended. The request is repeated in the next one. */
@@ -58,15 +62,15 @@ const lateBackoffMs = 10_000;
 const hedgeMs = 150;
 
 /** Sends requests to quorums of the network's current committee. Responses from two epochs never count together. */
-export class Asker {
-  readonly transport: RegisterWay;
+export class CommitteeClient {
+  readonly transport: RegisterTransport;
   readonly verifier: Verifier;
   readonly #timeoutMs: number;
   readonly #graceMs: number;
-  readonly #lateServers: Avoided;
+  readonly #lateServers: PeerBackoff;
 
   constructor(options: {
-    readonly transport: RegisterWay;
+    readonly transport: RegisterTransport;
     readonly verifier: Verifier;
     readonly timeoutMs: number;
     readonly graceMs: number;
@@ -76,38 +80,41 @@ export class Asker {
     this.verifier = options.verifier;
     this.#timeoutMs = options.timeoutMs;
     this.#graceMs = options.graceMs;
-    this.#lateServers = new Avoided(
+    this.#lateServers = new PeerBackoff(
       { firstMs: lateBackoffMs, longestMs: lateBackoffMs },
       options.nowMs,
     );
   }
 
   /** Sends a request to a quorum. Throws NO_QUORUM, or the fault on which all refusing servers agree. */
-  async request<T>(spec: RequestSpec<T>): Promise<Answered<T>> {
+  async request<T>(spec: RequestSpec<T>): Promise<QuorumResponses<T>> {
     for (;;) {
       const nonce = spec.nonce ?? this.transport.nonce();
       const context = { network: this.transport.network, nonce };
       try {
-        return { ...context, answers: await this.#requestInEpoch(context, spec) };
+        return { ...context, responses: await this.#requestInEpoch(context, spec) };
       } catch (error) {
         if (!(error instanceof EpochOver)) throw error;
       }
     }
   }
 
-  #requestInEpoch<T>(context: Question, spec: RequestSpec<T>): Promise<ReadonlyMap<number, T>> {
+  #requestInEpoch<T>(
+    context: QuorumRequestContext,
+    spec: RequestSpec<T>,
+  ): Promise<ReadonlyMap<number, T>> {
     const { network, nonce } = context;
     const { waitMs = 0, isForAll = false } = spec;
     const request = spec.request({ epoch: network.epoch, nonce });
     const wire = encodeRequest(request);
     const isLong = request.kind === "browse" || request.kind === "past";
-    return askQuorum<T>({
+    return callQuorum<T>({
       system: quorumSystemFor(network),
       order: this.#order(network),
       forAllMs: isForAll ? this.#graceMs : undefined,
       timeoutMs: this.#timeoutMs + waitMs,
       hedgeMs: hedgeMs + waitMs,
-      ask: async (member, options) => {
+      request: async (member, options) => {
         const server = network.writers[member];
         if (server === undefined) throw new CodedError("INTERNAL", `there is no writer ${member}`);
         const { epoch } = network;
@@ -120,7 +127,7 @@ export class Asker {
         });
         const reply = decodeReply(response);
         const verified =
-          reply.ok && reply.value.author === member && spec.take(reply.value, context, response);
+          reply.ok && reply.value.author === member && spec.verify(reply.value, context, response);
         if (verified === false || verified === undefined)
           throw new CodedError(
             "WRONG_ANSWER",
@@ -128,7 +135,7 @@ export class Asker {
           );
         return verified;
       },
-      later: (ms, run) => this.transport.later(ms, run),
+      schedule: (ms, run) => this.transport.later(ms, run),
       isFinal: (error) => error instanceof EpochOver,
       onLate: (member) => this.#rememberLate(network, member),
     });
@@ -136,17 +143,17 @@ export class Asker {
 
   /** Sends a request to one server, and retries while its fault may be transient. */
   async #sendWithRetry<T>(
-    server: ServerOf,
+    server: RegisterServerAddress,
     attempt: {
       readonly wire: Uint8Array;
       readonly epoch: number;
       readonly isLong: boolean;
       readonly asking: RequestSpec<T>;
       readonly signal: AbortSignal;
-      readonly inTrouble: (why: unknown) => void;
+      readonly onTrouble: (why: unknown) => void;
     },
   ): Promise<Uint8Array> {
-    const { wire, epoch, isLong, asking: spec, signal, inTrouble } = attempt;
+    const { wire, epoch, isLong, asking: spec, signal, onTrouble } = attempt;
     const { waitMs, known } = spec;
     const options = { signal, isLong, ...(waitMs && { waitMs }), ...(known && { known }) };
     for (;;) {
@@ -155,14 +162,18 @@ export class Asker {
       } catch (error) {
         if (signal.aborted) throw error;
         await this.#throwUnlessTransient(server, error, epoch);
-        inTrouble(error);
+        onTrouble(error);
         await pause(this.transport, retryMs, signal);
       }
     }
   }
 
   /** Rethrows an error that is not transient. Throws {@link EpochOver} if the network has entered a later epoch. */
-  async #throwUnlessTransient(server: ServerOf, error: unknown, epoch: number): Promise<void> {
+  async #throwUnlessTransient(
+    server: RegisterServerAddress,
+    error: unknown,
+    epoch: number,
+  ): Promise<void> {
     const { code, status } = error as { code?: unknown; status?: unknown };
     if (code === "OTHER_EPOCH") await this.transport.advance(server);
     // Another request may have learned of the new epoch first.
@@ -182,7 +193,7 @@ export class Asker {
 
   #rememberLate({ writers }: Network, member: number): void {
     const key = writers[member]?.nodeKey;
-    if (key !== undefined) this.#lateServers.failed(key);
+    if (key !== undefined) this.#lateServers.recordFailure(key);
   }
 }
 
@@ -200,23 +211,24 @@ function quorumSystemFor(network: Network): QuorumSystem {
 }
 
 /** Returns a reply verifier that accepts a server's statement on a proposal or record, and yields its signature. */
-export function statementOn(
-  statement: Parameters<typeof isStated>[0],
+export function statementVerifier(
+  statement: Parameters<typeof isStatementSigned>[0],
   id: Digest,
   verifier: Verifier,
-): RequestSpec<Uint8Array>["take"] {
+): RequestSpec<Uint8Array>["verify"] {
   return ({ author, signature, body }, { network }) =>
-    body === undefined && isStated(statement, { network, verifier }, { id, author, signature })
+    body === undefined &&
+    isStatementSigned(statement, { network, verifier }, { id, author, signature })
       ? signature
       : undefined;
 }
 
 /** Returns a reply verifier that accepts only a response to this exact request, and yields its decoded body. */
-export function answerOf<T>(shape: Shape<T>, verifier: Verifier): RequestSpec<T>["take"] {
+export function responseVerifier<T>(shape: Shape<T>, verifier: Verifier): RequestSpec<T>["verify"] {
   return (reply, { network, nonce }) => {
     const key = network.writers[reply.author]?.cosignKey;
     const { group, epoch } = network;
-    if (key === undefined || !isAnswerTo({ group, epoch, nonce }, reply, { key, verifier }))
+    if (key === undefined || !isResponseTo({ group, epoch, nonce }, reply, { key, verifier }))
       return undefined;
     const decoded = reply.body === undefined ? undefined : read(reply.body, shape, "answer");
     return decoded?.ok === true ? decoded.value : undefined;

@@ -29,7 +29,7 @@ const batchItemShape: Shape<BatchItem> = (value, what) => {
 };
 
 /** Encodes a server's responses to a batch, in the order of the requests. */
-export function encodeAnswers(items: readonly BatchItem[]): Uint8Array {
+export function encodeResponses(items: readonly BatchItem[]): Uint8Array {
   return encode(
     items.map((item) => (item instanceof Uint8Array ? item : [item.code, item.message])),
   );
@@ -39,13 +39,13 @@ export function encodeAnswers(items: readonly BatchItem[]): Uint8Array {
 export function decodeRequests(wire: Uint8Array): ReturnType<typeof read<readonly Uint8Array[]>> {
   return read(
     wire,
-    list(bytesOf(limits.registerAnswerBytesMax), limits.registersAtOnce),
+    list(bytesOf(limits.registerResponseBytesMax), limits.registersAtOnce),
     "requests",
   );
 }
 
 /** Sends requests to one server: one at a time under low load, in batches under high load. */
-export class Batches {
+export class RequestBatcher {
   readonly #post: (body: Uint8Array, isBatch: boolean) => Promise<Uint8Array>;
   /**
    * Bound: this process's pending requests to one writer. Each is removed when it is sent, times out, or is cancelled

@@ -9,30 +9,35 @@ import {
 import type { Network } from "../../../core/committee/index.ts";
 import type { Signer, Verifier } from "../../../core/crypto/index.ts";
 import {
-  beginning,
+  buildCertificate,
   type Certificate,
-  certificateOf,
   commonEnd,
-  type Held,
-  heldIn,
-  heldShape,
+  findNewestRecord,
   isLater,
   isSameCopy,
   isSignedFor,
   isValidRecord,
-  keptRecordShape,
-  newestOf,
   type Page,
   type Proposal,
   pageShape,
   type Reading,
   type RegisterRecord,
   type RegisterReply,
+  type RegisterState,
+  registerStateShape,
   signProposal,
+  storedRecordShape,
   type Timestamp,
+  verifyReadReply,
+  zeroTimestamp,
 } from "../../../core/register/index.ts";
-import { type Answered, Asker, answerOf, statementOn } from "./asker.ts";
-import { pause, type RegisterWay } from "./way.ts";
+import {
+  CommitteeClient,
+  type QuorumResponses,
+  responseVerifier,
+  statementVerifier,
+} from "./asker.ts";
+import { pause, type RegisterTransport } from "./way.ts";
 
 /** The record of a register, with the signed responses that prove it. */
 export interface ReadRegister extends Reading {
@@ -61,7 +66,7 @@ interface Refused {
   /** Earlier proposals of this client that it did not finish. */
   readonly open: readonly Proposal[];
   /** Whether some servers consented nevertheless. */
-  readonly isHeld: boolean;
+  readonly hasConsents: boolean;
 }
 
 /** Names whose last record is cached. With a cached record, the next write needs no extra round trip. */
@@ -77,7 +82,7 @@ const attemptsMax = 32;
  * one, unless a write is in progress (`docs/spec/registers.md`).
  */
 export class RegisterClient {
-  readonly #committee: Asker;
+  readonly #committee: CommitteeClient;
   readonly #verifier: Verifier;
   /** Name → its last record. Looking a name up does not renew it; `#remember` does. */
   readonly #lastRecords = new BoundedMap<string, RegisterRecord>(cachedRecordsMax, "oldest");
@@ -88,7 +93,7 @@ export class RegisterClient {
    * that is about to exit should use less.
    */
   constructor(options: {
-    readonly way: RegisterWay;
+    readonly way: RegisterTransport;
     readonly verifier: Verifier;
     readonly timeoutMs?: number;
     /** @deprecated Use `timeoutMs`. */
@@ -99,7 +104,7 @@ export class RegisterClient {
     const timeoutMs = options.timeoutMs ?? options.patienceMs ?? 10_000;
     const { graceMs = 2000, nowMs = () => performance.now() } = options;
     const { way, verifier } = options;
-    this.#committee = new Asker({ transport: way, verifier, timeoutMs, graceMs, nowMs });
+    this.#committee = new CommitteeClient({ transport: way, verifier, timeoutMs, graceMs, nowMs });
     this.#verifier = verifier;
   }
 
@@ -112,10 +117,10 @@ export class RegisterClient {
     options: { readonly known?: Digest; readonly waitMs?: number; readonly nonce?: Digest } = {},
   ): Promise<ReadRegister> {
     for (;;) {
-      const { network, answers } = await this.#committee.request({
+      const { network, responses } = await this.#committee.request({
         request: (tag) => ({ ...tag, kind: "read", name }),
-        take: (_, { network: replyNetwork, nonce }, wire) => {
-          const verified = heldIn(
+        verify: (_, { network: replyNetwork, nonce }, wire) => {
+          const verified = verifyReadReply(
             { network: replyNetwork, verifier: this.#verifier },
             { name, nonce },
             wire,
@@ -124,15 +129,15 @@ export class RegisterClient {
         },
         ...options,
       });
-      const records = new Map([...answers].map(([member, { record }]) => [member, record]));
-      const { record, holders } = newestOf(records, { network, verifier: this.#verifier });
+      const records = new Map([...responses].map(([member, { record }]) => [member, record]));
+      const { record, holders } = findNewestRecord(records, { network, verifier: this.#verifier });
       const { epoch, quorum } = network;
       const isOnQuorum = record === undefined || holders.size >= quorum;
       const stored = isOnQuorum ? { epoch, votes: [] } : await this.#store(record);
       // The replies and the write-back certificate must be from the same epoch.
       if (stored.epoch !== epoch) continue;
       if (record !== undefined) this.#remember(record);
-      return { record, epoch, stored, replies: [...answers.values()].map(({ wire }) => wire) };
+      return { record, epoch, stored, replies: [...responses.values()].map(({ wire }) => wire) };
     }
   }
 
@@ -141,7 +146,7 @@ export class RegisterClient {
    * earlier record, so none changed between the rounds. Throws NO_QUORUM, and REGISTER_CONTENDED if they keep changing.
    */
   readTogether(names: readonly string[]): Promise<readonly ReadRegister[]> {
-    return togetherBy((name) => this.read(name), names);
+    return readAtomically((name) => this.read(name), names);
   }
 
   /**
@@ -175,12 +180,12 @@ export class RegisterClient {
   }
 
   async #store(record: RegisterRecord): Promise<Certificate> {
-    const { network, answers } = await this.#committee.request({
+    const { network, responses } = await this.#committee.request({
       request: (tag) => ({ ...tag, kind: "write", record }),
-      take: statementOn("register-stored", record.id, this.#verifier),
+      verify: statementVerifier("register-stored", record.id, this.#verifier),
       isForAll: true,
     });
-    return certificateOf(network, answers);
+    return buildCertificate(network, responses);
   }
 
   /**
@@ -192,23 +197,23 @@ export class RegisterClient {
     params: PrepareParams,
     consents: Consents,
   ): Promise<Consented | Refused> {
-    const verifyConsent = statementOn("register-consent", proposal.id, this.#verifier);
-    const verifyRefusal = answerOf(heldShape, this.#verifier);
-    const reasons = new RefusalReasons(proposal, params.base?.at ?? beginning);
-    const { network, answers } = await this.#committee.request({
+    const verifyConsent = statementVerifier("register-consent", proposal.id, this.#verifier);
+    const verifyRefusal = responseVerifier(registerStateShape, this.#verifier);
+    const reasons = new RefusalReasons(proposal, params.base?.at ?? zeroTimestamp);
+    const { network, responses } = await this.#committee.request({
       request: (tag) => ({ ...tag, kind: "prepare", proposal, ...params }),
-      take: (reply, context, wire): Uint8Array | "refused" | undefined => {
+      verify: (reply, context, wire): Uint8Array | "refused" | undefined => {
         if (reply.body === undefined) return verifyConsent(reply, context, wire);
         const stored = verifyRefusal(reply, context, wire);
         const trust = { network: context.network, verifier: this.#verifier };
-        return stored !== undefined && reasons.isOne(stored, trust) ? "refused" : undefined;
+        return stored !== undefined && reasons.accept(stored, trust) ? "refused" : undefined;
       },
     });
-    const votes = consents.of(proposal, network);
-    for (const [member, response] of answers)
+    const votes = consents.votesFor(proposal, network);
+    for (const [member, response] of responses)
       if (response !== "refused") votes.set(member, response);
-    if (votes.size >= network.quorum) return { consents: certificateOf(network, votes) };
-    return { record: reasons.record, open: reasons.open, isHeld: votes.size > 0 };
+    if (votes.size >= network.quorum) return { consents: buildCertificate(network, votes) };
+    return { record: reasons.record, open: reasons.open, hasConsents: votes.size > 0 };
   }
 
   /**
@@ -216,7 +221,7 @@ export class RegisterClient {
    * this client left unfinished are completed first.
    */
   async #recoverFromRefusal(
-    { record, open, isHeld }: Refused,
+    { record, open, hasConsents }: Refused,
     {
       before: previous,
       own: proposal,
@@ -225,7 +230,7 @@ export class RegisterClient {
   ): Promise<PrepareParams> {
     const base = record ?? previous.base;
     const blocking = open
-      .filter(({ at }) => isLater(at, base?.at ?? beginning))
+      .filter(({ at }) => isLater(at, base?.at ?? zeroTimestamp))
       .sort((a, b) => b.at.n - a.at.n);
     const [first] = blocking;
     if (first === undefined) return { isGuess: false, base, rivals: [] };
@@ -239,7 +244,7 @@ export class RegisterClient {
       ({ at }) => at.n === first.at.n,
     );
     const { transport } = this.#committee;
-    const isFirst = isHeld && rivalProposals.every(({ id }) => id >= proposal.id);
+    const isFirst = hasConsents && rivalProposals.every(({ id }) => id >= proposal.id);
     if (!isFirst) await pause(transport, sameKeyWaitMs + transport.below(sameKeyWaitMs));
     const current = (await this.read(first.name)).record;
     if (current !== undefined && !isLater(first.at, current.at))
@@ -260,10 +265,10 @@ export class RegisterClient {
     /** Servers that returned forged records. Their responses no longer count, or the listing might never end. */
     const faultyServers = new Set<number>();
     for (let after = "", listed = 0; listed < namesMax; ) {
-      const { network, answers } = await this.#browse({ prefix, after }, faultyServers);
-      const { until, names } = mergePages(answers);
+      const { network, responses } = await this.#browse({ prefix, after }, faultyServers);
+      const { until, names } = mergePages(responses);
       for (const [, records] of names) {
-        const { record } = newestOf(records, { network, verifier: this.#verifier });
+        const { record } = findNewestRecord(records, { network, verifier: this.#verifier });
         for (const member of forgingServers(records, record)) faultyServers.add(member);
         if (record?.value !== undefined) yield record;
       }
@@ -276,11 +281,11 @@ export class RegisterClient {
   #browse(
     range: { readonly prefix: string; readonly after: string },
     faultyServers: ReadonlySet<number>,
-  ): Promise<Answered<Page<RegisterRecord>>> {
-    const verifyPage = answerOf(pageShape(keptRecordShape), this.#verifier);
+  ): Promise<QuorumResponses<Page<RegisterRecord>>> {
+    const verifyPage = responseVerifier(pageShape(storedRecordShape), this.#verifier);
     return this.#committee.request({
       request: (tag) => ({ ...tag, kind: "browse", ...range }),
-      take: (reply, context, wire) => {
+      verify: (reply, context, wire) => {
         const page = faultyServers.has(reply.author) ? undefined : verifyPage(reply, context, wire);
         return page !== undefined && isNextPage(page, reply, range) ? page : undefined;
       },
@@ -289,12 +294,12 @@ export class RegisterClient {
 
   /** Returns the past records of a register, latest first, as far as its servers have kept them. */
   async past(name: string): Promise<readonly RegisterRecord[]> {
-    const { network, answers } = await this.#committee.request({
+    const { network, responses } = await this.#committee.request({
       request: (tag) => ({ ...tag, kind: "past", name }),
-      take: answerOf(pageShape(keptRecordShape), this.#verifier),
+      verify: responseVerifier(pageShape(storedRecordShape), this.#verifier),
     });
     const recordsById = new Map(
-      [...answers.values()].flatMap(({ items }) =>
+      [...responses.values()].flatMap(({ items }) =>
         items.map((record) => [record.id, record] as const),
       ),
     );
@@ -323,7 +328,7 @@ export class RegisterClient {
 }
 
 /** Reads several registers atomically, given a function that reads one. */
-export async function togetherBy<T extends Pick<ReadRegister, "record">>(
+export async function readAtomically<T extends Pick<ReadRegister, "record">>(
   read: (name: string) => Promise<T>,
   names: readonly string[],
 ): Promise<readonly T[]> {
@@ -346,7 +351,7 @@ class Consents {
   readonly #votes = new Map<string, Map<number, Uint8Array>>();
 
   /** Consents to a proposal in an epoch: server → signature. */
-  of({ id }: Proposal, { epoch }: Network): Map<number, Uint8Array> {
+  votesFor({ id }: Proposal, { epoch }: Network): Map<number, Uint8Array> {
     const key = `${epoch} ${id}`;
     const votes = this.#votes.get(key) ?? new Map<number, Uint8Array>();
     this.#votes.set(key, votes);
@@ -371,7 +376,7 @@ class RefusalReasons {
   }
 
   /** Whether a server's response contains a valid reason. If so, the reason is recorded. */
-  isOne({ record, open }: Held, trust: Parameters<typeof isValidRecord>[0]): boolean {
+  accept({ record, open }: RegisterState, trust: Parameters<typeof isValidRecord>[0]): boolean {
     const { name, group, at } = this.#proposal;
     const isNewer = (proposal: Proposal): boolean =>
       proposal.name === name && proposal.group === group && isLater(proposal.at, this.#baseTime);

@@ -1,11 +1,11 @@
 import { randomBytes, randomInt } from "node:crypto";
 import { type Digest, limits, toHex } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
-import { askBytes, ServerError } from "../../shared/http/index.ts";
+import { getBytes, ServerError } from "../../shared/http/index.ts";
 import { EpochTrust, type Trust } from "../trees/index.ts";
-import { Batches } from "./batches.ts";
+import { RequestBatcher } from "./batches.ts";
 import { RegisterClient } from "./client.ts";
-import type { RegisterWay, ServerOf } from "./way.ts";
+import type { RegisterServerAddress, RegisterTransport } from "./way.ts";
 
 /** Path at which writers serve register requests. */
 const registersPath = "/.smalti/v1/registers";
@@ -21,10 +21,10 @@ export function later(ms: number, run: () => void): () => void {
 }
 
 /** Reaches the writers' registers over HTTP. */
-export class HttpWay implements RegisterWay {
+export class HttpRegisterTransport implements RegisterTransport {
   readonly #trust: EpochTrust;
   /** Base URL → the batcher of requests to that server. Bound: one per writer that was ever contacted. */
-  readonly #batchers = new Map<string, Batches>();
+  readonly #batchers = new Map<string, RequestBatcher>();
   readonly later = later;
   readonly #bootstrapHosts: readonly string[];
   /** The last poll of the bootstrap hosts, and the time until which there is no other. */
@@ -44,9 +44,9 @@ export class HttpWay implements RegisterWay {
   }
 
   async ask(
-    server: ServerOf,
+    server: RegisterServerAddress,
     request: Uint8Array,
-    options: Parameters<RegisterWay["ask"]>[2],
+    options: Parameters<RegisterTransport["ask"]>[2],
   ): Promise<Uint8Array> {
     try {
       return await this.#send(server, request, options);
@@ -68,26 +68,26 @@ export class HttpWay implements RegisterWay {
   }
 
   #send(
-    { http }: ServerOf,
+    { http }: RegisterServerAddress,
     request: Uint8Array,
-    { signal, isLong = false, waitMs = 0, known }: Parameters<RegisterWay["ask"]>[2],
+    { signal, isLong = false, waitMs = 0, known }: Parameters<RegisterTransport["ask"]>[2],
   ): Promise<Uint8Array> {
     if (waitMs === 0 && !isLong) return this.#batcherFor(http).send(request, signal);
     const url = `${http}${registersPath}?wait=${waitMs / 1000}&known=${known ?? ""}`;
     return post(url, request, { timeoutMs: timeoutMs + waitMs, signal });
   }
 
-  #batcherFor(http: string): Batches {
+  #batcherFor(http: string): RequestBatcher {
     const batcher =
       this.#batchers.get(http) ??
-      new Batches((body, isBatch) =>
+      new RequestBatcher((body, isBatch) =>
         post(`${http}${registersPath}${isBatch ? "?many" : ""}`, body, { timeoutMs }),
       );
     this.#batchers.set(http, batcher);
     return batcher;
   }
 
-  advance({ http }: Pick<ServerOf, "http">): Promise<boolean> {
+  advance({ http }: Pick<RegisterServerAddress, "http">): Promise<boolean> {
     return this.#trust.advance(http, { timeoutMs }).catch(() => false);
   }
 
@@ -109,7 +109,10 @@ export function registersOf(
   { servers = [] }: { readonly servers?: readonly string[] } = {},
 ): RegisterClient {
   const epochTrust = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
-  return new RegisterClient({ way: new HttpWay(epochTrust, servers), verifier: trust.verifier });
+  return new RegisterClient({
+    way: new HttpRegisterTransport(epochTrust, servers),
+    verifier: trust.verifier,
+  });
 }
 
 function post(
@@ -118,7 +121,7 @@ function post(
   options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
 ): Promise<Uint8Array> {
   const headers = { "content-type": "application/octet-stream" };
-  return askBytes(url, limits.registerAnswerBytesMax, {
+  return getBytes(url, limits.registerResponseBytesMax, {
     method: "POST",
     headers,
     body,

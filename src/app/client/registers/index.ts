@@ -7,16 +7,16 @@
  * `receipt.ts` proves a write offline, and `poll.ts` polls mirrors, which sign nothing.
  */
 
-export { decodeRequests, encodeAnswers } from "./batches.ts";
+export { decodeRequests, encodeResponses } from "./batches.ts";
 export {
   type ReadRegister,
   RegisterClient,
-  togetherBy,
+  readAtomically,
   type WrittenRegister,
 } from "./client.ts";
-export { HttpWay, registersOf } from "./http-way.ts";
+export { HttpRegisterTransport, registersOf } from "./http-way.ts";
 export { pollMirrors } from "./poll.ts";
 export { checkRegisterReceipt, type ProvenRegister, writeRegisterReceipt } from "./receipt.ts";
-export { askRelay } from "./relay.ts";
-export type { RegisterWay, ServerOf } from "./way.ts";
+export { readThroughRelay } from "./relay.ts";
+export type { RegisterServerAddress, RegisterTransport } from "./way.ts";
 export { pause } from "./way.ts";

@@ -1,8 +1,8 @@
 import { CodedError } from "../../../core/base/index.ts";
 import { mGridSystem, type QuorumSystem, thresholdSystem } from "../../../core/quorum/index.ts";
-import { askFields, isNatural } from "../../shared/http/index.ts";
+import { getJsonObject, isNatural } from "../../shared/http/index.ts";
 import { later } from "./http-way.ts";
-import { askQuorum } from "./quorum-call.ts";
+import { callQuorum } from "./quorum-call.ts";
 
 /**
  * From this number of mirrors on, a quorum is some rows and columns of a square grid, not a majority of all mirrors.
@@ -43,20 +43,20 @@ export async function pollMirrors(
     .map(({ url }) => url);
   const system = pollingSystem(shuffled.length);
   const mirrors = shuffled.slice(0, system.n);
-  const answers = await askQuorum<number>({
+  const answers = await callQuorum<number>({
     system,
     order: mirrors.map((_, i) => i),
     timeoutMs,
     hedgeMs,
-    ask: (member, { signal }) => fetchHeight(mirrors[member] ?? "", signal),
-    later,
+    request: (member, { signal }) => fetchHeight(mirrors[member] ?? "", signal),
+    schedule: later,
   });
   const heights = [...answers.values()].sort((a, b) => b - a);
   return { system, mirrors, answers, height: heights[system.f] ?? 0 };
 }
 
 async function fetchServedHeight(url: string, signal: AbortSignal): Promise<number> {
-  const { height } = await askFields(`${url}/.smalti/status.json`, { signal });
+  const { height } = await getJsonObject(`${url}/.smalti/status.json`, { signal });
   if (!isNatural(height))
     throw new CodedError("UNEXPECTED_ANSWER", `the status of ${url} has no height`);
   return height;

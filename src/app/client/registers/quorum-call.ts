@@ -1,12 +1,12 @@
 import { CodedError } from "../../../core/base/index.ts";
 import { Probe, type QuorumSystem } from "../../../core/quorum/index.ts";
-import { askMany, type Choice } from "../../shared/http/index.ts";
+import { fanOut, type HostSelector } from "../../shared/http/index.ts";
 
-type FanOutOptions<T> = Parameters<typeof askMany<number, T>>[0];
+type FanOutOptions<T> = Parameters<typeof fanOut<number, T>>[0];
 
 /** One request to a quorum. */
 export interface QuorumCall<T>
-  extends Required<Pick<FanOutOptions<T>, "ask" | "timeoutMs" | "hedgeMs" | "later">>,
+  extends Required<Pick<FanOutOptions<T>, "request" | "timeoutMs" | "hedgeMs" | "schedule">>,
     Pick<FanOutOptions<T>, "isFinal" | "onLate" | "signal"> {
   readonly system: QuorumSystem;
   /** All members, in the order in which they are tried. */
@@ -16,7 +16,7 @@ export interface QuorumCall<T>
 }
 
 /** Selects all members at once. The call is done when a quorum has responded. */
-class AllMembers implements Choice<number> {
+class AllMembers implements HostSelector<number> {
   readonly #probe: Probe;
   #remaining: readonly number[];
 
@@ -35,12 +35,12 @@ class AllMembers implements Choice<number> {
     return selected;
   }
 
-  onAnswer(member: number): void {
-    this.#probe.onAnswer(member);
+  onResponse(member: number): void {
+    this.#probe.onResponse(member);
   }
 
-  onSilence(member: number): void {
-    this.#probe.onSilence(member);
+  onFailure(member: number): void {
+    this.#probe.onFailure(member);
   }
 }
 
@@ -48,19 +48,19 @@ class AllMembers implements Choice<number> {
  * Sends a request to members until a quorum has responded. It starts with as many as a quorum needs, and replaces those
  * that are silent or send an invalid response. Late responses still count. Throws NO_QUORUM with each member's error.
  */
-export async function askQuorum<T>(call: QuorumCall<T>): Promise<ReadonlyMap<number, T>> {
+export async function callQuorum<T>(call: QuorumCall<T>): Promise<ReadonlyMap<number, T>> {
   const { system, order, forAllMs, ...options } = call;
-  const choice = forAllMs === undefined ? new Probe(system, order) : new AllMembers(call);
+  const selector = forAllMs === undefined ? new Probe(system, order) : new AllMembers(call);
   const linger = forAllMs === undefined ? {} : { lingerMs: forAllMs };
-  const result = await askMany<number, T>({ ...options, ...linger, choice });
-  if (result.isEnough) return result.answers;
+  const result = await fanOut<number, T>({ ...options, ...linger, selector });
+  if (result.isEnough) return result.responses;
   const failures = [...result.errors].map(
     ([member, error]) => `\n  ${memberName(member)}: ${errorText(error)}`,
   );
   const silent = result.silent
     .filter((member) => !result.errors.has(member))
     .map((member) => `\n  ${memberName(member)}: no answer`);
-  const summary = `${result.answers.size} of ${system.size} writers answered`;
+  const summary = `${result.responses.size} of ${system.size} writers answered`;
   throw new CodedError(
     commonCode([...result.errors.values()]),
     `${summary}${[...failures, ...silent].join("")}`,

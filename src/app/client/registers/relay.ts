@@ -8,8 +8,8 @@ import {
   type Result,
   toHex,
 } from "../../../core/base/index.ts";
-import { type RegisterRecord, readingOf } from "../../../core/register/index.ts";
-import { askFields } from "../../shared/http/index.ts";
+import { type RegisterRecord, verifyReading } from "../../../core/register/index.ts";
+import { getJsonObject } from "../../shared/http/index.ts";
 import { type EpochTrust, verifyAcrossEpochs } from "../trees/index.ts";
 
 /** The record of a register, relayed by an untrusted host and proven by the writers' signatures. */
@@ -22,18 +22,18 @@ export interface RelayedRegister {
  * Reads a register through a host that need not be a writer, nor honest. The host collects a quorum's responses to this
  * client's nonce, and the client verifies them. Faults: MALFORMED_*, OTHER_EPOCH, NO_QUORUM.
  */
-export async function askRelay(
+export async function readThroughRelay(
   trust: EpochTrust,
   server: string,
   { name, signal }: { readonly name: string; readonly signal?: AbortSignal },
 ): Promise<Result<RelayedRegister>> {
   const nonce = toHex(randomBytes(32)) as Digest;
   const url = `${server}/.smalti/register/${name}?nonce=${nonce}`;
-  const { reading } = await askFields(url, signal === undefined ? {} : { signal });
+  const { reading } = await getJsonObject(url, signal === undefined ? {} : { signal });
   const wire = typeof reading === "string" ? fromBase64(reading) : undefined;
   if (wire === undefined) return fail("MALFORMED_PROOF", 'the response has no "reading" field');
   const verified = await verifyAcrossEpochs(trust, server, () =>
-    readingOf(trust, { name, nonce }, wire),
+    verifyReading(trust, { name, nonce }, wire),
   );
   return verified.ok ? ok({ record: verified.value, by: verified.value?.at.client }) : verified;
 }

@@ -2,11 +2,14 @@ import type { Digest } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 
 /** A writer and the URL of its HTTP service. */
-export type ServerOf = Pick<Network["writers"][number], "index" | "name" | "nodeKey" | "http">;
+export type RegisterServerAddress = Pick<
+  Network["writers"][number],
+  "index" | "name" | "nodeKey" | "http"
+>;
 
 /** Resolves after `ms` milliseconds, or when `signal` aborts. */
 export function pause(
-  transport: Pick<RegisterWay, "later">,
+  transport: Pick<RegisterTransport, "later">,
   ms: number,
   signal?: AbortSignal,
 ): Promise<void> {
@@ -22,12 +25,12 @@ export function pause(
 }
 
 /** How a register client reaches the servers. It is public as the `way` option of `RegisterClient`. */
-export interface RegisterWay {
+export interface RegisterTransport {
   /** The network in the newest known epoch. */
   readonly network: Network;
   /** Sends one request to one server. Rejects with an error that has the server's code, if it gave one. */
   ask(
-    server: ServerOf,
+    server: RegisterServerAddress,
     request: Uint8Array,
     options: {
       readonly signal: AbortSignal;
@@ -38,7 +41,7 @@ export interface RegisterWay {
     },
   ): Promise<Uint8Array>;
   /** Fetches epoch-change proofs from a server. Returns whether `network` is in a later epoch now. */
-  advance(server: ServerOf): Promise<boolean>;
+  advance(server: RegisterServerAddress): Promise<boolean>;
   /** Calls `run` after `ms` milliseconds. Returns the function that cancels it. */
   later(ms: number, run: () => void): () => void;
   /** Returns 32 random bytes. */

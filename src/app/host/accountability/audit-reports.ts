@@ -3,7 +3,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { type AuditReport, readReport, signReport } from "../../../core/durability/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
-import { askBytes } from "../../shared/http/index.ts";
+import { getBytes } from "../../shared/http/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 
 /** Time for which a report is cached before it is created or fetched again, milliseconds. */
@@ -36,7 +36,7 @@ export class AuditReports {
   }
 
   /** Returns the report of a writer; `undefined` for any other host, or if no report is available. */
-  async of(key: PublicKey): Promise<Uint8Array | undefined> {
+  async get(key: PublicKey): Promise<Uint8Array | undefined> {
     const writer = this.#deps.newest.writers.find(({ nodeKey }) => nodeKey === key);
     if (writer === undefined) return undefined;
     const cached = this.#cache.get(key);
@@ -70,7 +70,7 @@ export class AuditReports {
     const { network, verifier } = this.#deps;
     const url = `${http}/.smalti/v1/audits/${key}`;
     const options = { timeoutMs: 3000 };
-    const wire = await askBytes(url, limits.auditReportBytesMax, options).catch(() => undefined);
+    const wire = await getBytes(url, limits.auditReportBytesMax, options).catch(() => undefined);
     const report = wire && readReport(wire, { group: network.group, verifier });
     return report?.ok && report.value.by === key ? wire : undefined;
   }
@@ -78,7 +78,7 @@ export class AuditReports {
   /** Returns the reports of all writers, as far as they are available. */
   async all(): Promise<readonly AuditReport[]> {
     const { network, newest, verifier } = this.#deps;
-    const wires = await Promise.all(newest.writers.map(({ nodeKey }) => this.of(nodeKey)));
+    const wires = await Promise.all(newest.writers.map(({ nodeKey }) => this.get(nodeKey)));
     return wires.flatMap((wire) => {
       const report = wire && readReport(wire, { group: network.group, verifier });
       return report?.ok ? [report.value] : [];

@@ -3,21 +3,26 @@ import { type Digest, limits, Prng } from "../../../core/base/index.ts";
 import type { SignedRecord } from "../../../core/broadcast/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { type AuditOutcome, type DrawnFile, drawFile } from "../../../core/durability/index.ts";
-import { Holding } from "../../../core/mirror/index.ts";
+import { MirroredSet } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
-import { askFields, type Fields, isNatural, type Reach } from "../../shared/http/index.ts";
+import {
+  getJsonObject,
+  isNatural,
+  type JsonObject,
+  type SsrfGuard,
+} from "../../shared/http/index.ts";
 import type { Config } from "../config/index.ts";
 import type { ContentFetcher } from "../content/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 import { heightAt } from "../gateway/index.ts";
 import type { WriterRole } from "../loop/index.ts";
-import type { Content } from "../retention/index.ts";
+import type { ContentManager } from "../retention/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import type { Challenger, Question } from "./challenger.ts";
+import type { ChallengeContent, Challenger } from "./challenger.ts";
 
 /** Interval at which the writer polls for mirrors whose audit is due, milliseconds. */
 const pollEveryMs = 1000;
@@ -34,7 +39,7 @@ interface AuditorDeps {
   readonly store: { readonly blobs: BlobStore };
   readonly archive: Archive;
   readonly heads: Heads;
-  readonly content: Content;
+  readonly content: ContentManager;
   readonly fetcher: Pick<ContentFetcher, "lists">;
   readonly challenger: Challenger;
   readonly writer: Pick<WriterRole, "push">;
@@ -65,7 +70,7 @@ export class Auditor implements Service {
   }
 
   /** Challenges another writer to prove that it has the content of a new height. */
-  async published(changes: Digest): Promise<void> {
+  async onPublished(changes: Digest): Promise<void> {
     const { network, nodeKey, fetcher, challenger, writer, log } = this.#deps;
     const others = network.writers.filter((member) => member.nodeKey !== nodeKey.publicKey);
     try {
@@ -81,7 +86,7 @@ export class Auditor implements Service {
   async #auditNext(signal: AbortSignal): Promise<void> {
     const { neighbours, archive, log, nodeKey } = this.#deps;
     const { roll } = neighbours;
-    const record = roll?.due(Date.now() / 1000);
+    const record = roll?.takeDue(Date.now() / 1000);
     if (roll === undefined || record === undefined) return;
     const { key } = record;
     try {
@@ -91,7 +96,7 @@ export class Auditor implements Service {
       // A cancelled audit says nothing about the mirror.
       if (signal.aborted) return;
       if (outcome === "convicted") roll.forget(key);
-      else roll.saw(key, outcome, Math.floor(Date.now() / 1000));
+      else roll.recordOutcome(key, outcome, Math.floor(Date.now() / 1000));
     } catch (error) {
       log.warn({ url: record.url, reason: String(error) }, "a mirror could not be audited");
     }
@@ -99,14 +104,14 @@ export class Auditor implements Service {
 
   /** The result for this writer itself. It counts as one report among those of all writers. */
   #ownOutcome(): AuditOutcome {
-    return this.#deps.content.isWhole ? "right" : "missing";
+    return this.#deps.content.isComplete ? "right" : "missing";
   }
 
   async #audit(record: SignedRecord, signal: AbortSignal): Promise<AuditOutcome | "convicted"> {
     const { network, neighbours, challenger, writer: self } = this.#deps;
     const { key, url: http } = record;
-    const { reach } = neighbours;
-    const height = await fetchHeight(record, { signal, reach });
+    const { ssrfGuard } = neighbours;
+    const height = await fetchHeight(record, { signal, ssrfGuard });
     if (height === undefined) return "unreachable";
     if (height < this.#expectedHeight) return "missing";
     const writer = network.writers.find(({ nodeKey }) => nodeKey === key);
@@ -114,7 +119,7 @@ export class Auditor implements Service {
     const challenges = await this.#createChallenges(record, height);
     if (challenges.length === 0) return "nothing to ask";
     for (const challenge of challenges) {
-      const outcome = await challenger.ask(host, challenge, signal);
+      const outcome = await challenger.challenge(host, challenge, signal);
       if (outcome.result === "unanswered") return "missing";
       if (outcome.result !== "wrong") continue;
       self.push({ type: "evidence", wire: outcome.proof });
@@ -130,10 +135,10 @@ export class Auditor implements Service {
   async #createChallenges(
     { trees, from }: SignedRecord,
     servedHeight: number,
-  ): Promise<readonly Question[]> {
-    const holding = new Holding(trees);
+  ): Promise<readonly ChallengeContent[]> {
+    const holding = new MirroredSet(trees);
     const newest = Math.min(servedHeight, this.#deps.heads.servedHeight);
-    const challenges: Question[] = [];
+    const challenges: ChallengeContent[] = [];
     for (let i = 0; i < filesAtOnce; i++) {
       const isPast = from <= 1 && i % 2 === 1;
       const height = isPast ? 1 + this.#random.below(newest) : newest;
@@ -151,7 +156,7 @@ export class Auditor implements Service {
     return heightAt(beforeMs, heads.servedHeight, (height) => archive.height(height)?.tsMs ?? 0);
   }
 
-  #drawFile(height: number, holding: Holding): DrawnFile | undefined {
+  #drawFile(height: number, holding: MirroredSet): DrawnFile | undefined {
     const { archive, content } = this.#deps;
     if (height < 1 || !content.retainer.keeps(height)) return undefined;
     const options = { holding, random: this.#random };
@@ -165,7 +170,7 @@ export class Auditor implements Service {
   async #createChallenge(
     { tree, path, file }: DrawnFile,
     height: number,
-  ): Promise<Question | undefined> {
+  ): Promise<ChallengeContent | undefined> {
     const { blobs } = this.#deps.store;
     const { digest, size } = file;
     const at = { height, path: `${tree}/${path}` };
@@ -189,9 +194,9 @@ export class Auditor implements Service {
  */
 async function fetchHeight(
   { url, key }: SignedRecord,
-  options: { readonly signal: AbortSignal; readonly reach: Reach },
+  options: { readonly signal: AbortSignal; readonly ssrfGuard: SsrfGuard },
 ): Promise<number | undefined> {
-  const response = askFields(`${url}/.smalti/status.json`, { timeoutMs, ...options });
-  const { nodeKey, height } = await response.catch((): Fields => ({}));
+  const response = getJsonObject(`${url}/.smalti/status.json`, { timeoutMs, ...options });
+  const { nodeKey, height } = await response.catch((): JsonObject => ({}));
   return nodeKey === key && isNatural(height) ? height : undefined;
 }

@@ -3,7 +3,7 @@ import {
   encodeEvidence,
   isPossessionSigned,
   judge,
-  possessionAnswer,
+  possessionHash,
 } from "../../../core/accountability/index.ts";
 import {
   type Digest,
@@ -18,7 +18,7 @@ import type { Verifier } from "../../../core/crypto/index.ts";
 import type { EncodedChanges } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
-import { askFields, type Fields, type Reach } from "../../shared/http/index.ts";
+import { getJsonObject, type JsonObject, type SsrfGuard } from "../../shared/http/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 
 /** Shortest time between two challenges after publications, milliseconds. */
@@ -27,13 +27,13 @@ const intervalMinMs = 1000;
 const contentBytesMax = 2048;
 const timeoutMs = 5000;
 
-export interface ChallengerParts {
+export interface ChallengerDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly metrics: Metrics;
   readonly log: Log;
   readonly store: { readonly blobs: BlobStore };
-  readonly neighbours: { readonly reach: Reach };
+  readonly neighbours: { readonly ssrfGuard: SsrfGuard };
 }
 
 /** A host to challenge, and its name in metrics. Only a response under its own key counts as right. */
@@ -44,7 +44,7 @@ interface ChallengedHost {
 }
 
 /** The content that a challenge covers: a whole blob, or a range of a large one. */
-export interface Question {
+export interface ChallengeContent {
   readonly digest: Digest;
   /** The expected bytes, from this host's store. */
   readonly bytes: Uint8Array;
@@ -55,7 +55,7 @@ export interface Question {
 }
 
 /** The result of a challenge. Only `wrong` proves anything. */
-export type Answered =
+export type ChallengeOutcome =
   | { readonly result: "right" }
   | { readonly result: "unanswered" }
   | { readonly result: "wrong"; readonly proof: Uint8Array };
@@ -65,11 +65,11 @@ export type Answered =
  * the host. A missing response proves nothing, and is only counted.
  */
 export class Challenger {
-  readonly #deps: ChallengerParts;
+  readonly #deps: ChallengerDeps;
   readonly #random = new Prng(randomBytes(4).readUInt32BE(0));
   #lastMs = Number.NEGATIVE_INFINITY;
 
-  constructor(deps: ChallengerParts) {
+  constructor(deps: ChallengerDeps) {
     this.#deps = deps;
   }
 
@@ -86,12 +86,12 @@ export class Challenger {
     if (host === undefined || nowMs < this.#lastMs + intervalMinMs) return undefined;
     this.#lastMs = nowMs;
     const content = await this.#pickSmallFile(changes);
-    const outcome = content && (await this.ask(host, content));
+    const outcome = content && (await this.challenge(host, content));
     return outcome?.result === "wrong" ? outcome.proof : undefined;
   }
 
   /** Picks a random small file of the update. */
-  async #pickSmallFile(changes: EncodedChanges): Promise<Question | undefined> {
+  async #pickSmallFile(changes: EncodedChanges): Promise<ChallengeContent | undefined> {
     const list = await runInSlices(changes.read());
     if (!list.ok) return undefined;
     const { blobs } = this.#deps.store;
@@ -104,10 +104,14 @@ export class Challenger {
   }
 
   /** Challenges a host. A challenge that `signal` cancels is not counted. */
-  async ask(host: ChallengedHost, challenge: Question, signal?: AbortSignal): Promise<Answered> {
+  async challenge(
+    host: ChallengedHost,
+    challenge: ChallengeContent,
+    signal?: AbortSignal,
+  ): Promise<ChallengeOutcome> {
     const { metrics, log } = this.#deps;
     const request = this.#send(host, challenge, signal);
-    const outcome = await request.catch((error: unknown): Answered => {
+    const outcome = await request.catch((error: unknown): ChallengeOutcome => {
       log.debug({ host: host.name, reason: String(error) }, "no response to a challenge");
       return { result: "unanswered" };
     });
@@ -118,17 +122,17 @@ export class Challenger {
 
   async #send(
     { http, nodeKey }: ChallengedHost,
-    challenge: Question,
+    challenge: ChallengeContent,
     signal: AbortSignal | undefined,
-  ): Promise<Answered> {
+  ): Promise<ChallengeOutcome> {
     const { digest, bytes, start, at } = challenge;
     const nonce = randomBytes(32).toString("hex") as Digest;
     const query = new URLSearchParams({ nonce });
     if (start !== undefined) query.set("bytes", `${start}-${start + bytes.length}`);
     if (at !== undefined) query.set("at", `${at.height}/${at.path}`);
-    const response = await askFields(`${http}/.smalti/v1/possession/${digest}?${query}`, {
+    const response = await getJsonObject(`${http}/.smalti/v1/possession/${digest}?${query}`, {
       timeoutMs,
-      reach: this.#deps.neighbours.reach,
+      ssrfGuard: this.#deps.neighbours.ssrfGuard,
       ...(signal === undefined ? {} : { signal }),
     });
     // A response under another key would convict that key instead of the challenged host.
@@ -137,14 +141,14 @@ export class Challenger {
     const verdict =
       start === undefined ? this.#judge({ digest, bytes, nonce }, response) : undefined;
     if (verdict instanceof Uint8Array) return { result: "wrong", proof: verdict };
-    const isRight = response["answer"] === possessionAnswer(nonce, bytes);
+    const isRight = response["answer"] === possessionHash(nonce, bytes);
     return { result: isRight && verdict !== false ? "right" : "unanswered" };
   }
 
   /** Returns the proof if the response is wrong, false if it has no valid signature, and true if it is right. */
   #judge(
-    { digest, bytes, nonce }: Question & { readonly nonce: Digest },
-    { key, answer, signature: text }: Fields,
+    { digest, bytes, nonce }: ChallengeContent & { readonly nonce: Digest },
+    { key, answer, signature: text }: JsonObject,
   ): Uint8Array | boolean {
     const { network, verifier } = this.#deps;
     const signature = typeof text === "string" ? fromBase64(text) : undefined;

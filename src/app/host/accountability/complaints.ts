@@ -3,14 +3,14 @@ import { type Digest, toHex } from "../../../core/base/index.ts";
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
-  isJointWordSigned,
+  embargoTerms,
+  isThresholdMessageSigned,
   type MirrorState,
   messageKinds,
   readChange,
-  readJointWord,
+  readThresholdMessage,
   readUpdate,
-  type SignedJointWord,
-  termsOf,
+  type SignedThresholdMessage,
   updateOf,
 } from "../../../core/mirror/index.ts";
 
@@ -37,33 +37,36 @@ export function complaintIn(
   { network, verifier }: ComplaintContext,
 ): Complaint | undefined {
   const message = keyMessageIn(kind, wire, network);
-  if (message?.says.kind !== "complains") return undefined;
-  const { epoch, place, says } = message;
-  const by = epochOf(network, epoch)?.writers[place - 1]?.blockKey;
-  if (by === undefined || !isJointWordSigned(message, { by, verifier, group: network.group }))
+  if (message?.body.kind !== "complains") return undefined;
+  const { epoch, index, body } = message;
+  const signingKey = epochOf(network, epoch)?.writers[index - 1]?.blockKey;
+  if (
+    signingKey === undefined ||
+    !isThresholdMessageSigned(message, { signingKey, verifier, group: network.group })
+  )
     return undefined;
-  return { epoch, id: `${epoch} ${place} ${toHex(says.value)}` };
+  return { epoch, id: `${epoch} ${index} ${toHex(body.value)}` };
 }
 
 function keyMessageIn(
   kind: number,
   wire: Uint8Array,
   network: Network,
-): SignedJointWord | undefined {
+): SignedThresholdMessage | undefined {
   if (kind === messageKinds.joint) {
-    const decoded = readJointWord(wire);
+    const decoded = readThresholdMessage(wire);
     return decoded.ok ? decoded.value : undefined;
   }
   if (kind !== messageKinds.evidence) return undefined;
   const decoded = decodeEvidence(wire, misbehavioursOf(network));
   return decoded.ok && decoded.value.evidence.kind === "false-part"
-    ? decoded.value.evidence.word
+    ? decoded.value.evidence.message
     : undefined;
 }
 
 const isSealing = (wire: Uint8Array): boolean => {
   const record = updateOf(wire);
-  return record !== undefined && termsOf(record)?.sealed !== undefined;
+  return record !== undefined && embargoTerms(record)?.sealed !== undefined;
 };
 
 /**
@@ -71,9 +74,9 @@ const isSealing = (wire: Uint8Array): boolean => {
  * that are still encrypted. Proposals and pending updates count too, because they already carry their encrypted shares.
  */
 export function secretsIn(state: MirrorState): ReadonlySet<Digest> {
-  const { jointKeys, embargoes, pending, membership } = state;
+  const { thresholdKeys, embargoes, pending, membership } = state;
   const secrets = new Set<Digest>();
-  for (const { by } of jointKeys.values()) secrets.add(by);
+  for (const { changeId } of thresholdKeys.values()) secrets.add(changeId);
   for (const [id, { change }] of membership.proposals)
     if (change.kind === "joint-key" && change.brought !== undefined) secrets.add(id);
   for (const [id, { phase }] of embargoes)

@@ -14,8 +14,8 @@ import { type Network, nextEpoch } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   type ConvictionRecord,
-  keysOf,
   messageKinds,
+  nodeKeysOf,
   readPardon,
 } from "../../../core/mirror/index.ts";
 import {
@@ -49,7 +49,7 @@ interface EvidenceDeps {
 }
 
 /** Reports this host's opinions and its proofs of misbehaviour, and accepts proofs from others. */
-export class EvidenceDesk {
+export class EvidenceService {
   readonly #deps: EvidenceDeps;
   #signed: { readonly atMs: number; readonly wires: Promise<readonly string[]> } | undefined;
 
@@ -111,7 +111,7 @@ export class EvidenceDesk {
       algorithms,
       tsMs,
       protocol,
-      convicted: keysOf(convicted, configuration),
+      convicted: nodeKeysOf(convicted, configuration),
     });
     if (!next.ok) return [];
     const staying = new Set(next.value.configuration.members.map(({ nodeKey }) => nodeKey));
@@ -189,7 +189,7 @@ export class EvidenceDesk {
       if (row !== undefined) rows.push(row);
     }
     const ordered = new Set(rows.map(({ id }) => id));
-    for (const verdict of this.#deps.writer?.found ?? [])
+    for (const verdict of this.#deps.writer?.pendingEvidence ?? [])
       if (!ordered.has(verdict.id)) rows.push(this.#evidenceRow(verdict, "found"));
     return rows;
   }
@@ -212,8 +212,8 @@ export class EvidenceDesk {
   }
 
   proof(id: Digest): Uint8Array | undefined {
-    const unordered = this.#deps.writer?.found.find((verdict) => verdict.id === id);
-    return this.#deps.archive.proofOfMisdeed(id) ?? unordered?.wire;
+    const unordered = this.#deps.writer?.pendingEvidence.find((verdict) => verdict.id === id);
+    return this.#deps.archive.evidenceById(id) ?? unordered?.wire;
   }
 
   /** Accepts a proof from a client. Resolves once the writer has stored it. */
@@ -255,7 +255,7 @@ export class EvidenceDesk {
   }
 
   /** Sets the operator's opinion on another writer; `undefined` withdraws it. Faults: NOT_A_WRITER, UNKNOWN_WRITER. */
-  say(name: string, opinion: Opinion | undefined): Result<void> {
+  setOpinion(name: string, opinion: Opinion | undefined): Result<void> {
     const about = this.#deps.network.writers.find((writer) => writer.name === name);
     if (this.#deps.writer === undefined) return fail("NOT_A_WRITER", "this host is a reader");
     if (about === undefined || about.name === this.#deps.config.moniker)
@@ -269,6 +269,6 @@ function convictionFields(
   record: ConvictionRecord,
   network: Network,
 ): Pick<ConvictionRow, "kind" | "count" | "evidence" | "tsMs" | "pardon"> {
-  const { of, count, evidence, tsMs, pardon } = record;
-  return { kind: kindName(network, of), count, evidence, tsMs, pardon };
+  const { misbehaviourCode, count, evidence, tsMs, pardon } = record;
+  return { kind: kindName(network, misbehaviourCode), count, evidence, tsMs, pardon };
 }

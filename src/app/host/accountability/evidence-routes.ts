@@ -2,24 +2,24 @@ import type { FastifyInstance } from "fastify";
 import { isDigest, isPublicKey, limits } from "../../../core/base/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
 import {
-  answer,
   bodyOf,
   type NeighbourReport,
-  type PossessionQuestion,
+  type PossessionChallenge,
   refuseCode,
   runFairly,
+  sendResult,
 } from "../gateway/index.ts";
 import type { AuditReports } from "./audit-reports.ts";
-import type { EvidenceDesk } from "./evidence-desk.ts";
+import type { EvidenceService } from "./evidence-desk.ts";
 import type { MirrorList } from "./mirror-list.ts";
-import type { PossessionDesk } from "./possession-desk.ts";
+import type { PossessionService } from "./possession-desk.ts";
 
 /** Possession proofs whose content is read and hashed at the same time. */
 const proofsAtOnce = 8;
 
 interface AccountabilityServices {
-  readonly evidence: EvidenceDesk;
-  readonly possession: PossessionDesk;
+  readonly evidence: EvidenceService;
+  readonly possession: PossessionService;
   readonly audits: AuditReports;
   readonly mirrors: MirrorList;
   readonly neighbours: { report(): NeighbourReport };
@@ -49,10 +49,10 @@ export function accountabilityRoutes(
   server.post(
     "/.smalti/v1/evidence",
     { bodyLimit: limits.evidenceBytesMax },
-    async (request, reply) => answer(reply, await current().evidence.submit(bodyOf(request))),
+    async (request, reply) => sendResult(reply, await current().evidence.submit(bodyOf(request))),
   );
   server.post("/.smalti/v1/pardons", async (request, reply) =>
-    answer(reply, current().evidence.pardon(bodyOf(request))),
+    sendResult(reply, current().evidence.pardon(bodyOf(request))),
   );
   const limiter = new FairLimiter(proofsAtOnce);
   server.get("/.smalti/v1/possession/:digest", async (request, reply) => {
@@ -61,13 +61,13 @@ export function accountabilityRoutes(
     if (!isDigest(digest) || challenge === undefined)
       return refuseCode(reply, "BAD_REQUEST", "digest and nonce must be 64 hex digits each");
     const proof = await runFairly(request, limiter, () =>
-      current().possession.answer(digest, challenge),
+      current().possession.respond(digest, challenge),
     );
-    return answer(reply, proof);
+    return sendResult(reply, proof);
   });
   server.get("/.smalti/v1/audits/:writer", async (request, reply) => {
     const { writer } = request.params as { writer: string };
-    const report = isPublicKey(writer) ? await current().audits.of(writer) : undefined;
+    const report = isPublicKey(writer) ? await current().audits.get(writer) : undefined;
     if (report === undefined)
       return refuseCode(reply, "NOT_FOUND", "this host has no audit report of that writer");
     return reply
@@ -80,7 +80,7 @@ export function accountabilityRoutes(
 /** Lists the hosts that serve this network. */
 function mirrorRoutes(server: FastifyInstance, current: () => AccountabilityServices): void {
   server.get("/.smalti/mirrors.json", async (_, reply) => {
-    await current().mirrors.ask();
+    await current().mirrors.refresh();
     const known = current()
       .neighbours.report()
       .neighbours.filter(({ isMet }) => isMet);
@@ -105,7 +105,7 @@ function parseChallenge({
   nonce,
   bytes,
   at,
-}: Record<string, unknown>): PossessionQuestion | undefined {
+}: Record<string, unknown>): PossessionChallenge | undefined {
   if (!isDigest(nonce)) return undefined;
   const [, start, end] = /^(\d{1,15})-(\d{1,15})$/.exec(String(bytes)) ?? [];
   const [, height, path] = /^(\d{1,15})\/(.+)$/s.exec(String(at)) ?? [];

@@ -3,16 +3,16 @@ import { type Digest, hasRule, protocolVersions } from "../../../core/base/index
 import {
   epochOf,
   firstEpochOf,
-  knowsJointKeys,
   lineageOf,
   type Network,
   refoundingsOf,
+  supportsThresholdKeys,
 } from "../../../core/committee/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../../core/consensus/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { type MirrorState, messageKinds } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import type { Service, Signal } from "../../shared/async/index.ts";
+import type { Notifier, Service } from "../../shared/async/index.ts";
 import type { Archive, HostStore } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { type Complaint, complaintIn, secretIn, secretsIn } from "./complaints.ts";
@@ -55,10 +55,10 @@ interface ScanDeps {
   readonly store: {
     readonly state: Pick<StateStore, "get" | "write">;
     readonly batches: Pick<HostStore["batches"], "batch" | "nextStored">;
-    readonly past: Pick<HostStore["past"], "isComing">;
+    readonly past: Pick<HostStore["past"], "isBackfilling">;
   };
   readonly archive: Pick<Archive, "evidence" | "outcome">;
-  readonly news: Signal;
+  readonly notifier: Notifier;
   readonly log: Log;
 }
 
@@ -111,7 +111,7 @@ export class ExposureScan implements Service {
 
   get #mayHaveComplaints(): boolean {
     const { network, role } = this.#deps;
-    return this.#record.upgradedEpoch !== 0 && knowsJointKeys(network, role.state);
+    return this.#record.upgradedEpoch !== 0 && supportsThresholdKeys(network, role.state);
   }
 
   /** The newest commit at protocol version 1, as far as this host knows. */
@@ -127,8 +127,8 @@ export class ExposureScan implements Service {
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    const { news, role, log } = this.#deps;
-    while (!signal.aborted && !news.isClosed) {
+    const { notifier, role, log } = this.#deps;
+    while (!signal.aborted && !notifier.isClosed) {
       const { index } = role.state.commit;
       let restMs = pauseMs.pass;
       const isDone = await this.scan(signal).catch((error: unknown) => {
@@ -138,7 +138,7 @@ export class ExposureScan implements Service {
       });
       await sleep(restMs, undefined, { signal, ref: false }).catch(() => undefined);
       if (isDone)
-        await news.until(() => role.state.commit.index !== index, { ms: pauseMs.idle, signal });
+        await notifier.until(() => role.state.commit.index !== index, { ms: pauseMs.idle, signal });
     }
   }
 
@@ -170,7 +170,7 @@ export class ExposureScan implements Service {
     const stored = store.batches.nextStored(index) ?? Number.POSITIVE_INFINITY;
     if (stored > index) {
       // Only earlier epochs are ever dropped.
-      if (index > startOf(network) || store.past.isComing) return false;
+      if (index > startOf(network) || store.past.isBackfilling) return false;
       await this.#skipGap(Math.min(stored - 1, startOf(network), this.#lastToScan), signal);
       return true;
     }

@@ -4,7 +4,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import { opinionIn } from "../../../core/opinion/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
-import { askBytes, askFields, isNatural } from "../../shared/http/index.ts";
+import { getBytes, getJsonObject, isNatural } from "../../shared/http/index.ts";
 import type { Config } from "../config/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 import type { MirrorRow } from "../gateway/index.ts";
@@ -65,7 +65,7 @@ export class MirrorList implements Service {
   }
 
   /** Polls the writers, but only on demand: otherwise every host would poll all of them forever. */
-  async ask(): Promise<void> {
+  async refresh(): Promise<void> {
     const nowMs = performance.now();
     if (this.#writerPoll === undefined || this.#writerPoll.untilMs < nowMs) {
       const { network, nodeKey } = this.#deps;
@@ -85,7 +85,7 @@ export class MirrorList implements Service {
   async #fetchStatus(url: string, signal: AbortSignal): Promise<void> {
     const { group } = this.#deps.network;
     try {
-      const status = await askFields(`${url}/.smalti/status.json`, { timeoutMs: 5000, signal });
+      const status = await getJsonObject(`${url}/.smalti/status.json`, { timeoutMs: 5000, signal });
       const key = isPublicKey(status["nodeKey"]) ? status["nodeKey"] : undefined;
       const height = isNatural(status["height"]) ? status["height"] : undefined;
       const isSameNetwork = status["group"] === group && key !== undefined && height !== undefined;
@@ -93,7 +93,7 @@ export class MirrorList implements Service {
       const { moniker } = status;
       const name = typeof moniker === "string" ? moniker.slice(0, 64) : undefined;
       const behind = height && Math.max(0, this.#deps.heads.servedHeight - height);
-      const note = askBytes(`${url}/.smalti/checkpoint`, limits.noteBytesMax, { signal });
+      const note = getBytes(`${url}/.smalti/checkpoint`, limits.noteBytesMax, { signal });
       const checkpoint = await note.then(String).catch(() => undefined);
       this.#statuses.set(url, { name, key, height, behind, checkpoint, problem });
     } catch (error) {

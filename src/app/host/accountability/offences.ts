@@ -17,7 +17,7 @@ export class Offences {
   }
 
   /** Records a proven misbehaviour, whether this host detected it, received the proof, or saw it ordered. */
-  tell(proof: Pick<Verdict, "offence" | "culprit" | "detail"> & { readonly kind: string }): void {
+  record(proof: Pick<Verdict, "offence" | "culprit" | "detail"> & { readonly kind: string }): void {
     if (this.#counted.has(proof.offence)) return;
     this.#counted.add(proof.offence);
     const { network, log, metrics } = this.#deps;
@@ -37,9 +37,9 @@ export function countConvictions(
   convictions: Iterable<readonly [PublicKey, ConvictionRecord]>,
   { network, metrics }: { readonly network: Network; readonly metrics: Metrics },
 ): void {
-  for (const [key, { of, count }] of convictions) {
+  for (const [key, { misbehaviourCode, count }] of convictions) {
     const writer = network.writers.find(({ nodeKey }) => nodeKey === key);
-    const kind = kindName(network, of);
+    const kind = kindName(network, misbehaviourCode);
     metrics.evidence.inc({ kind, offender: writer?.name ?? "reader" }, count);
   }
 }

@@ -1,5 +1,5 @@
 import {
-  possessionAnswer,
+  possessionHash,
   type ServedClaim,
   type ServedReceipt,
   signPossession,
@@ -19,8 +19,8 @@ import { type Network, refoundingsOf } from "../../../core/committee/index.ts";
 import { parseTreePath } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import type { PossessionQuestion } from "../gateway/index.ts";
-import type { Content } from "../retention/index.ts";
+import type { PossessionChallenge } from "../gateway/index.ts";
+import type { ContentManager } from "../retention/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 
@@ -31,13 +31,13 @@ interface PossessionDeps {
   readonly store: { readonly blobs: BlobStore };
   readonly archive: Archive;
   readonly heads: Heads;
-  readonly content: Content;
+  readonly content: ContentManager;
   /** Called when content is missing that this host should have. */
   readonly onMissing: () => void;
 }
 
 /** Signs receipts for what this host serves, and proves possession of the content that it claims to hold. */
-export class PossessionDesk {
+export class PossessionService {
   readonly #deps: PossessionDeps;
 
   constructor(deps: PossessionDeps) {
@@ -60,9 +60,9 @@ export class PossessionDesk {
    * Responds to a challenge. If the content is missing or damaged, the host signs nothing, reports that and fetches it
    * again. A disk error therefore never convicts an honest host.
    */
-  async answer(
+  async respond(
     content: Digest,
-    { nonce, part, at }: PossessionQuestion,
+    { nonce, part, at }: PossessionChallenge,
   ): Promise<
     Result<{ readonly key: PublicKey; readonly answer: Digest; readonly signature?: string }>
   > {
@@ -84,7 +84,7 @@ export class PossessionDesk {
       localContent.wantBlob({ digest: content, size });
       return fail("BUSY", "this content is being fetched again");
     }
-    const hash = possessionAnswer(nonce, bytes);
+    const hash = possessionHash(nonce, bytes);
     const { publicKey: key } = nodeKey;
     // Not signed: a wrong response for a range could not be proven to third parties.
     if (part !== undefined) return ok({ key, answer: hash });
@@ -94,14 +94,14 @@ export class PossessionDesk {
   }
 
   /** Whether the file at that height and path has this content, and this host should keep it. */
-  #shouldHave(content: Digest, { height, path }: NonNullable<PossessionQuestion["at"]>): boolean {
+  #shouldHave(content: Digest, { height, path }: NonNullable<PossessionChallenge["at"]>): boolean {
     const { archive, heads, content: localContent } = this.#deps;
     const { retainer } = localContent;
     const names = parseTreePath(path);
     const record = height <= heads.servedHeight ? archive.height(height) : undefined;
     if (!names.ok || record === undefined || !retainer.keeps(height)) return false;
     const [tree = "", ...segments] = names.value;
-    if (!retainer.holdings.served.has(tree, segments.join("/"))) return false;
+    if (!retainer.mirroredTrees.served.has(tree, segments.join("/"))) return false;
     const entry = archive.entry(record, tree, segments);
     return entry?.kind === "file" && entry.digest === content;
   }

@@ -23,8 +23,8 @@ import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   decide,
   encodeTimeUp,
-  keysOf,
   messageKinds,
+  nodeKeysOf,
   onReady,
   readChange,
 } from "../../../core/mirror/index.ts";
@@ -32,7 +32,7 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
 import type { EpochReport } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
-import { type Archive, hopsIn } from "../store/index.ts";
+import { type Archive, readHops } from "../store/index.ts";
 import { protocolStatus } from "./protocol-announcer.ts";
 import { OrderClock } from "./time/order-clock.ts";
 
@@ -52,7 +52,7 @@ interface MembershipDeps {
 }
 
 /** Reports the current and the next epoch, and submits changes of the committee. */
-export class ChangeDesk {
+export class MembershipService {
   readonly #deps: MembershipDeps;
   readonly #clock: OrderClock;
   /** Recently submitted messages, identified by their effect. */
@@ -72,7 +72,7 @@ export class ChangeDesk {
       algorithms,
       tsMs,
       protocol,
-      convicted: keysOf(convicted, configuration),
+      convicted: nodeKeysOf(convicted, configuration),
     });
     return {
       version: 1,
@@ -102,7 +102,7 @@ export class ChangeDesk {
         ? { configuration: next.value.configuration }
         : { fault: `${next.error.code}: ${next.error.detail}` },
       joining: this.#joining(),
-      convictedKept: next.ok ? next.value.kept : [],
+      convictedKept: next.ok ? next.value.retainedOffenders : [],
       isEnding: membership.endingMs !== undefined,
       protocol: protocolStatus(role.state),
       announced: [...membership.keys.keys()],
@@ -124,7 +124,7 @@ export class ChangeDesk {
   hops(group: Digest, from: number): readonly Uint8Array[] {
     const hops: Uint8Array[] = [];
     let bytes = 0;
-    for (const wire of hopsIn(this.#deps.store.state, { group }, from)) {
+    for (const wire of readHops(this.#deps.store.state, { group }, from)) {
       bytes += wire.length;
       if (hops.length >= limits.hopsAtOnce || bytes > limits.syncBytesMax) break;
       hops.push(wire);
@@ -146,7 +146,7 @@ export class ChangeDesk {
       verifier,
       tsMs,
       protocol,
-      convicted: keysOf(convicted, configuration),
+      convicted: nodeKeysOf(convicted, configuration),
     };
   }
 
@@ -154,7 +154,7 @@ export class ChangeDesk {
    * Submits a change that administrators signed, if it would have an effect. Faults: those of the change; REFUSED,
    * NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY.
    */
-  change(wire: Uint8Array): Result<{ readonly id: Digest }> {
+  submitChange(wire: Uint8Array): Result<{ readonly id: Digest }> {
     const { network, archive, role } = this.#deps;
     const parsed = readChange(wire, network.group);
     if (!parsed.ok) return parsed;
@@ -189,7 +189,7 @@ export class ChangeDesk {
     return this.#order(messageKinds.change, { wire, effect, cause }) ?? ok({ id });
   }
 
-  ready(wire: Uint8Array): Result<undefined> {
+  submitReady(wire: Uint8Array): Result<undefined> {
     const membership = onReady(this.#deps.role.state.membership, wire, this.#view);
     if (!membership.ok) return membership;
     const effect = [...membership.value.ready].join(" ");
@@ -200,8 +200,8 @@ export class ChangeDesk {
     kind: number,
     { wire, ...action }: Record<"effect" | "cause", string> & { readonly wire: Uint8Array },
   ): Result<never> | undefined {
-    const { whyNot } = this.#deps.role;
-    if (whyNot !== undefined) return { ok: false, error: whyNot };
+    const { submitFault } = this.#deps.role;
+    if (submitFault !== undefined) return { ok: false, error: submitFault };
     // Until it is ordered, a repeated message would still seem to have an effect.
     const status = this.#recent.begin(action.effect, action.cause);
     if (status === "done") return undefined;

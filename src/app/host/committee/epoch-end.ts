@@ -12,9 +12,9 @@ import {
 import { mirrorConfigOf } from "../../../core/replica/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { hopsFrom } from "../../client/trees/index.ts";
+import { fetchHops } from "../../client/trees/index.ts";
 import { every, RecentActions, type Service } from "../../shared/async/index.ts";
-import type { Reach } from "../../shared/http/index.ts";
+import type { SsrfGuard } from "../../shared/http/index.ts";
 import type { Config } from "../config/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 import type { WriterRole } from "../loop/index.ts";
@@ -38,14 +38,14 @@ interface EpochEndDeps {
   readonly verifier: Verifier;
   readonly writer: WriterRole;
   readonly heads: Heads;
-  readonly neighbours: Pick<Neighbours, "reach">;
+  readonly neighbours: Pick<Neighbours, "ssrfGuard">;
   readonly store: { readonly state: StateStore };
   readonly config: Pick<Config, "consensus">;
   readonly nodeKey: LoadedKey;
   readonly keysDirectory: string;
   readonly log: Log;
   /** Moves the host to the next epoch. */
-  readonly moveOn: () => void;
+  readonly advanceEpoch: () => void;
 }
 
 /** Performs a writer's tasks at the end of an epoch and at the beginning of the next one. */
@@ -81,7 +81,7 @@ export class EpochEnd implements Service {
       this.#endIfExpired();
       void this.#findLaterEpoch();
     });
-    this.look();
+    this.poll();
   }
 
   stop(): void {
@@ -92,7 +92,7 @@ export class EpochEnd implements Service {
    * Starts the tasks that are due. Called after every ordered message about epochs, and after every certified
    * checkpoint.
    */
-  look(): void {
+  poll(): void {
     if (this.#stop.signal.aborted) return;
     if (this.#deps.heads.isOver(this.#writer.state)) return this.#advance();
     const { endingMs, next } = this.#writer.state.membership;
@@ -109,7 +109,7 @@ export class EpochEnd implements Service {
 
   #advance(): void {
     this.stop();
-    this.#deps.moveOn();
+    this.#deps.advanceEpoch();
   }
 
   async #logFailure(action: string, work: () => Promise<void>): Promise<void> {
@@ -188,32 +188,32 @@ export class EpochEnd implements Service {
     const isOver = this.#writer.state.membership.next !== undefined;
     if (!isAlone && !isOver) return;
     for (const { http, nodeKey: key } of network.writers)
-      if (key !== nodeKey.publicKey) await this.seekAt(http);
+      if (key !== nodeKey.publicKey) await this.fetchHops(http);
   }
 
   /**
    * Handles a host's claim to be in a later epoch. All writers that this host knows may have been replaced while it was
    * offline.
    */
-  heard(url: string, epoch: number): void {
+  onEpochClaim(url: string, epoch: number): void {
     const isLater = epoch > this.#deps.network.epoch;
     if (isLater && this.#recentClaims.begin(url) === "new")
-      void this.seekAt(url, this.#deps.neighbours.reach);
+      void this.fetchHops(url, this.#deps.neighbours.ssrfGuard);
   }
 
   /** Fetches hops into later epochs from a host, and advances if it has any. */
-  async seekAt(server: string, reach?: Reach): Promise<void> {
+  async fetchHops(server: string, reach?: SsrfGuard): Promise<void> {
     if (this.#fetching.has(server)) return;
     this.#fetching.add(server);
     await this.#fetchHops(server, reach).finally(() => this.#fetching.delete(server));
   }
 
-  async #fetchHops(server: string, reach: Reach | undefined): Promise<void> {
+  async #fetchHops(server: string, ssrfGuard: SsrfGuard | undefined): Promise<void> {
     const { network, verifier } = this.#deps;
     const trust = { network, verifier };
     const { signal } = this.#stop;
-    const options = { timeoutMs: 2000, signal, reach };
-    const hops = await hopsFrom(server, trust, options).catch(() => []);
+    const options = { timeoutMs: 2000, signal, ssrfGuard };
+    const hops = await fetchHops(server, trust, options).catch(() => []);
     if (!signal.aborted && storeHops(hops, this.#deps)) this.#advance();
   }
 }

@@ -25,7 +25,7 @@ const roles = ["block", "cosign"] as const;
 type GroupEpoch = Pick<Network, "group" | "epoch">;
 
 /** Prefix of the key files of an epoch. Keys created by `smalti init` have none. */
-export function nameOf({ group, epoch }: GroupEpoch): string {
+export function keyFilePrefix({ group, epoch }: GroupEpoch): string {
   return `epoch-${group.slice(0, 16)}-${epoch}-`;
 }
 
@@ -41,7 +41,7 @@ const keyFile = (directory: string, pair: string, role: Role): string =>
   join(directory, `${pair}${role}.json`);
 
 /** Finds the keys that a configuration names for this host. Throws KEY_*. */
-export async function keysNamedBy(
+export async function loadRoleKeys(
   { blockKey, cosignKey, name }: Pick<Member, "name" | "blockKey" | "cosignKey">,
   directory: string,
 ): Promise<RoleKeys> {
@@ -90,7 +90,7 @@ function loadIfIntact(path: string, role: Role): Promise<LoadedKey | undefined> 
  */
 export async function freshKeys(directory: string, target: GroupEpoch): Promise<RoleKeys> {
   const loadOrCreate = async (role: Role): Promise<LoadedKey> => {
-    const path = keyFile(directory, nameOf(target), role);
+    const path = keyFile(directory, keyFilePrefix(target), role);
     const exists = await access(path).then(
       () => true,
       () => false,
@@ -107,14 +107,14 @@ export async function freshKeys(directory: string, target: GroupEpoch): Promise<
 }
 
 /** All block keys that this host has, also those of earlier epochs. */
-export async function blockKeysIn(directory: string): Promise<ReadonlyMap<PublicKey, LoadedKey>> {
+export async function loadBlockKeys(directory: string): Promise<ReadonlyMap<PublicKey, LoadedKey>> {
   const files = (await listKeyPairs(directory)).map((pair) => keyFile(directory, pair, "block"));
   const keys = await Promise.all(files.map((file) => loadIfIntact(file, "block")));
   return new Map(keys.flatMap((key) => (key === undefined ? [] : [[key.publicKey, key]])));
 }
 
 /** Finds the first local block key that is among `keys`. */
-export async function blockKeyAmong(
+export async function findBlockKey(
   directory: string,
   keys: readonly PublicKey[],
 ): Promise<LoadedKey | undefined> {
@@ -164,7 +164,7 @@ export async function eraseOldKeys(
  * records that, so that a host that lost its data directory does not sign twice.
  */
 export async function hasEntered(directory: string, target: GroupEpoch): Promise<boolean> {
-  return (await readdir(directory)).includes(`${nameOf(target)}entered`);
+  return (await readdir(directory)).includes(`${keyFilePrefix(target)}entered`);
 }
 
 /**
@@ -172,7 +172,7 @@ export async function hasEntered(directory: string, target: GroupEpoch): Promise
  * follow. Prepared keys prove nothing: a host creates them while its epoch ends, and may use its current keys in the
  * next epoch too.
  */
-export async function hasMovedOn(
+export async function hasEnteredLaterEpoch(
   directory: string,
   { network, self }: { readonly network: Network; readonly self: Author | undefined },
 ): Promise<boolean> {
@@ -186,7 +186,7 @@ export async function hasMovedOn(
   });
   if (later.length === 0 || later.includes("entered")) return later.length > 0;
   // Its current keys are erased only when it begins a later epoch.
-  return keysNamedBy(member, directory).then(
+  return loadRoleKeys(member, directory).then(
     () => false,
     (error: unknown) => {
       if ((error as { code?: unknown }).code === "KEY_NOT_NAMED") return true;
@@ -205,7 +205,7 @@ export async function markEntered(
   others: readonly string[] = [],
 ): Promise<void> {
   const text = [others.length + 1, ...others].map((line) => `${line}\n`).join("");
-  await replaceFile(join(directory, `${nameOf(target)}entered`), text);
+  await replaceFile(join(directory, `${keyFilePrefix(target)}entered`), text);
 }
 
 /** The content of an epoch marker. An earlier release did not record the number of writers. */
@@ -216,7 +216,7 @@ interface EpochMarker {
 }
 
 /** Returns the marker of the last epoch of a group in which this host signed; `undefined` if there is none. */
-export async function lastMark(
+export async function lastEpochMarker(
   directory: string,
   target: GroupEpoch,
 ): Promise<EpochMarker | undefined> {
@@ -225,7 +225,10 @@ export async function lastMark(
     return group === target.group.slice(0, 16) ? Math.max(last, Number(epochText)) : last;
   }, 0);
   if (epoch === 0) return undefined;
-  const text = await readFile(join(directory, `${nameOf({ ...target, epoch })}entered`), "utf8");
+  const text = await readFile(
+    join(directory, `${keyFilePrefix({ ...target, epoch })}entered`),
+    "utf8",
+  );
   const writers = /^\d+(?=\n)/.exec(text)?.[0];
   const others = text.split("\n").filter((url) => /^https?:/.test(url) && URL.canParse(url));
   return { epoch, writers: writers === undefined ? undefined : Number(writers), others };
@@ -235,9 +238,9 @@ export async function lastMark(
  * Returns the URLs of the other writers of the last epoch in which this host signed. If it lost its data, the writers
  * of the genesis may all be gone.
  */
-export async function writersMet(
+export async function lastKnownWriters(
   directory: string,
   target: GroupEpoch,
 ): Promise<readonly string[]> {
-  return (await lastMark(directory, target))?.others ?? [];
+  return (await lastEpochMarker(directory, target))?.others ?? [];
 }

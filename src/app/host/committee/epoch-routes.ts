@@ -2,18 +2,18 @@ import type { FastifyInstance } from "fastify";
 import { isDigest, limits } from "../../../core/base/index.ts";
 import { encode } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
-import { answer, bodyOf, natural, outflow, refuseCode } from "../gateway/index.ts";
-import type { ChangeDesk } from "./change-desk.ts";
+import { bodyOf, outflow, parseNatural, refuseCode, sendResult } from "../gateway/index.ts";
+import type { MembershipService } from "./change-desk.ts";
 import type { ProtocolAnnouncer } from "./protocol-announcer.ts";
-import type { RefoundingDesk } from "./refounding-desk.ts";
-import type { SnapshotDesk } from "./snapshot-desk.ts";
+import type { RefoundingService } from "./refounding-desk.ts";
+import type { SnapshotService } from "./snapshot-desk.ts";
 
 interface EpochServices {
   readonly network: Pick<Network, "group">;
-  readonly changes: ChangeDesk;
+  readonly changes: MembershipService;
   readonly protocols: ProtocolAnnouncer;
-  readonly snapshots: SnapshotDesk;
-  readonly refounding: RefoundingDesk;
+  readonly snapshots: SnapshotService;
+  readonly refounding: RefoundingService;
 }
 
 /**
@@ -22,7 +22,7 @@ interface EpochServices {
 export function epochRoutes(server: FastifyInstance, current: () => EpochServices): void {
   server.get("/.smalti/epochs", (request, reply) => {
     const { group = current().network.group, from = "0" } = request.query as Record<string, string>;
-    const epoch = natural(from);
+    const epoch = parseNatural(from);
     if (!isDigest(group) || epoch === undefined)
       return refuseCode(reply, "BAD_REQUEST", "group must be 64 hex digits, and from a number");
     return reply
@@ -40,11 +40,11 @@ export function epochRoutes(server: FastifyInstance, current: () => EpochService
   refoundingRoutes(server, current);
   const options = { bodyLimit: limits.messageBytesMax };
   server.post("/.smalti/v1/changes", options, (request, reply) =>
-    answer(reply, current().changes.change(bodyOf(request))),
+    sendResult(reply, current().changes.submitChange(bodyOf(request))),
   );
   server.post("/.smalti/v1/ready", options, (request, reply) => {
-    const result = current().changes.ready(bodyOf(request));
-    return answer(reply, result.ok ? { ok: true, value: { ok: true } } : result);
+    const result = current().changes.submitReady(bodyOf(request));
+    return sendResult(reply, result.ok ? { ok: true, value: { ok: true } } : result);
   });
 }
 
@@ -61,11 +61,11 @@ function snapshotRoutes(server: FastifyInstance, current: () => EpochServices): 
   });
   server.get("/.smalti/state/:digest", async (request, reply) => {
     const { digest } = request.params as { digest: string };
-    const bytes = natural((request.query as { bytes?: string }).bytes);
+    const bytes = parseNatural((request.query as { bytes?: string }).bytes);
     if (!isDigest(digest) || bytes === undefined || bytes > limits.snapshotListBytesMax)
       return refuseCode(reply, "BAD_REQUEST", "name a piece by its digest and length in bytes");
-    const piece = await outflow.reading(() => current().snapshots.piece(digest, bytes));
-    if (!piece.ok) return answer(reply, piece);
+    const piece = await outflow.queueRead(() => current().snapshots.piece(digest, bytes));
+    if (!piece.ok) return sendResult(reply, piece);
     reply.header("cache-control", "public, max-age=31536000, immutable");
     reply.type("application/octet-stream");
     return reply.send(Buffer.from(piece.value));
@@ -85,9 +85,9 @@ function refoundingRoutes(server: FastifyInstance, current: () => EpochServices)
   });
   const options = { bodyLimit: 2 * limits.hopBytesMax };
   server.post("/.smalti/v1/refounding", options, async (request, reply) =>
-    answer(reply, await current().refounding.take(bodyOf(request))),
+    sendResult(reply, await current().refounding.accept(bodyOf(request))),
   );
   server.post("/.smalti/v1/contest", options, (request, reply) =>
-    answer(reply, current().refounding.contest(bodyOf(request))),
+    sendResult(reply, current().refounding.contest(bodyOf(request))),
   );
 }

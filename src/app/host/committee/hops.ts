@@ -1,7 +1,7 @@
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import type { FoundHop } from "../../client/trees/index.ts";
-import { isRefused, keepHop } from "../store/index.ts";
+import type { VerifiedHop } from "../../client/trees/index.ts";
+import { isRefoundingRefused, storeHop } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
@@ -10,7 +10,7 @@ import type { Log } from "../telemetry/index.ts";
  * it stored any.
  */
 export function storeHops(
-  hops: readonly FoundHop[],
+  hops: readonly VerifiedHop[],
   deps: {
     readonly store: { readonly state: StateStore };
     readonly heads: Heads;
@@ -21,14 +21,14 @@ export function storeHops(
   const { store, heads, log, verifier } = deps;
   let hasStored = false;
   for (const { from, to, wire } of hops) {
-    if (isRefused(to, { state: store.state, note: heads.newest?.note, verifier })) {
+    if (isRefoundingRefused(to, { state: store.state, note: heads.newest?.note, verifier })) {
       log.warn(
         { epoch: to.epoch },
         "not following the refounded network: its operator refused it, or it lacks what was certified here; to follow it, remove the data directory",
       );
       return hasStored;
     }
-    keepHop(store.state, from, wire);
+    storeHop(store.state, from, wire);
     hasStored = true;
   }
   return hasStored;

@@ -9,19 +9,19 @@
  * `split/` lets a part of the committee continue as its own group. `time/` has Roughtime and the estimate of order time.
  */
 
-export { ChangeDesk } from "./change-desk.ts";
+export { MembershipService } from "./change-desk.ts";
 export { EpochEnd } from "./epoch-end.ts";
 export {
-  blockKeyAmong,
-  blockKeysIn,
   checkRoleKeys,
+  findBlockKey,
   hasEntered,
-  hasMovedOn,
-  keysNamedBy,
-  lastMark,
+  hasEnteredLaterEpoch,
+  lastEpochMarker,
+  lastKnownWriters,
+  loadBlockKeys,
+  loadRoleKeys,
   markEntered,
   type RoleKeys,
-  writersMet,
 } from "./epoch-keys.ts";
 export { epochRoutes } from "./epoch-routes.ts";
 export { SplitReachedError, storeHops } from "./hops.ts";
@@ -31,15 +31,15 @@ export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
 export { MessageRelay, type RelayChannel } from "./message-relay.ts";
 export { OncePerCommit } from "./once-per-commit.ts";
 export { ProtocolAnnouncer, protocolStatus } from "./protocol-announcer.ts";
-export { RefoundingDesk, whyContested } from "./refounding-desk.ts";
-export { savedShares } from "./saved-shares.ts";
-export { SnapshotDesk } from "./snapshot-desk.ts";
+export { contestMessage, RefoundingService } from "./refounding-desk.ts";
+export { loadSavedShares } from "./saved-shares.ts";
+export { SnapshotService } from "./snapshot-desk.ts";
 export { restoreConsents } from "./split/split-consents.ts";
 export { SplitFollower } from "./split/split-follower.ts";
-export { groupsAt } from "./split/split-groups.ts";
+export { fetchSplitGroups } from "./split/split-groups.ts";
 export { splitRoutes } from "./split/split-routes.ts";
-export { SplitDesk } from "./split/split-service.ts";
+export { SplitService } from "./split/split-service.ts";
 export { ClockWatch } from "./time/clock-watch.ts";
 export { OrderClock } from "./time/order-clock.ts";
-export { TimeDesk, timeRoute } from "./time/roughtime-service.ts";
-export { TimePort } from "./time/time-port.ts";
+export { RoughtimeService, timeRoute } from "./time/roughtime-service.ts";
+export { RoughtimeUdpServer } from "./time/time-port.ts";

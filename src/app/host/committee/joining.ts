@@ -2,7 +2,7 @@ import { joinerOf, type Network } from "../../../core/committee/index.ts";
 import { encodeReady } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
-import { askFields } from "../../shared/http/index.ts";
+import { getJsonObject } from "../../shared/http/index.ts";
 import type { Role } from "../loop/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
@@ -16,7 +16,7 @@ interface JoiningDeps {
   readonly role: Role;
   readonly heads: Heads;
   /** Whether this host has all content of the heights that it retains. */
-  readonly content: { readonly isWhole: boolean };
+  readonly content: { readonly isComplete: boolean };
   readonly log: Log;
 }
 
@@ -43,7 +43,7 @@ export class Joining implements Service {
   /** Whether this host has a certified checkpoint, and all content of the heights that it keeps. */
   get #isCaughtUp(): boolean {
     const { heads, content } = this.#deps;
-    return heads.newest !== undefined && content.isWhole;
+    return heads.newest !== undefined && content.isComplete;
   }
 
   async #poll(signal: AbortSignal): Promise<void> {
@@ -53,7 +53,7 @@ export class Joining implements Service {
     const headers = { "content-type": "application/octet-stream" };
     // Sent to all writers, since some may be faulty or offline. One honest writer is enough to get it ordered.
     const requests = network.writers.map(({ http }) =>
-      askFields(`${http}/.smalti/v1/ready`, {
+      getJsonObject(`${http}/.smalti/v1/ready`, {
         method: "POST",
         headers,
         body,

@@ -4,19 +4,19 @@ import { readNote } from "../../../core/crypto/index.ts";
 import {
   decodeSeal,
   decryptShare,
-  holderAmong,
+  findHolder,
   type MirrorState,
+  readSharings,
   type Sharings,
   sharingId,
-  sharingsOf,
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import { groupsOf } from "../../../core/split/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { Heads } from "../sync/index.ts";
-import { blockKeysIn, eraseOldKeys } from "./epoch-keys.ts";
+import { eraseOldKeys, loadBlockKeys } from "./epoch-keys.ts";
 import { isKeyLost } from "./lost-key.ts";
-import { eraseLeftovers, eraseShare, savedShares, saveShare } from "./saved-shares.ts";
+import { eraseLeftovers, eraseShare, loadSavedShares, saveShare } from "./saved-shares.ts";
 
 /** Decides when a host erases the keys and shares of earlier epochs. */
 
@@ -42,7 +42,7 @@ const revertMs = 3_600_000;
 /** The sharings of all threshold keys. Only the store is read: the state may be a batch ahead of it. */
 function allSharings({ role, store }: KeyOwner): readonly Sharings[] {
   const get = (key: string): Uint8Array | undefined => store.state.get(key);
-  return [...role.state.jointKeys.keys()].map((name) => sharingsOf(name, { get }));
+  return [...role.state.thresholdKeys.keys()].map((name) => readSharings(name, { get }));
 }
 
 /** Block keys of earlier epochs whose holders have yet to reshare to the current writers. Their epoch stays open. */
@@ -70,13 +70,16 @@ function neededKeys(owner: KeyOwner, sharings: readonly Sharings[]): ReadonlySet
 async function updateSavedShares(owner: KeyOwner, sharings: readonly Sharings[]): Promise<void> {
   const { keysDirectory, network } = owner;
   const { group, epoch } = network;
-  const [saved, keys] = await Promise.all([savedShares(keysDirectory), blockKeysIn(keysDirectory)]);
+  const [saved, keys] = await Promise.all([
+    loadSavedShares(keysDirectory),
+    loadBlockKeys(keysDirectory),
+  ]);
   const all = sharings.flatMap(({ current, fallbacks }) => [current ?? [], fallbacks].flat());
   const needed = new Map(
     all.filter((sharing) => sharing.epoch < epoch).map((sharing) => [sharingId(sharing), sharing]),
   );
   for (const [id, sharing] of needed) {
-    const holder = holderAmong(sharing.holders.keys, { keyWith: (key) => keys.get(key) });
+    const holder = findHolder(sharing.holders.keys, { findBlockKey: (key) => keys.get(key) });
     const share = holder && !saved.has(id) ? decryptShare(sharing, holder) : undefined;
     if (share !== undefined) await saveShare(keysDirectory, id, { ...share, group, epoch });
   }

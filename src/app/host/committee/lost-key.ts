@@ -4,7 +4,7 @@ import { epochOf, type Network, refoundingsOf } from "../../../core/committee/in
 /** The writers that have shares of a key: those of one epoch, of which `holders.needs` must take part. */
 interface Shareholders {
   readonly epoch: number;
-  readonly holders: { readonly needs: number };
+  readonly holders: { readonly threshold: number };
 }
 
 /**
@@ -26,5 +26,5 @@ export function keepsTooFewHolders(
   // Block keys change with the epoch; node keys identify a writer across epochs.
   const members = new Set(committee.map(({ nodeKey }) => nodeKey));
   const shareholders = epochOf(network, epoch)?.writers ?? [];
-  return shareholders.filter(({ nodeKey }) => members.has(nodeKey)).length < holders.needs;
+  return shareholders.filter(({ nodeKey }) => members.has(nodeKey)).length < holders.threshold;
 }

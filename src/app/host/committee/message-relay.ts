@@ -1,7 +1,7 @@
 import { fail, ok, type Result } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
-import { askFields } from "../../shared/http/index.ts";
+import { getJsonObject } from "../../shared/http/index.ts";
 import type { Role } from "../loop/index.ts";
 import { OncePerCommit } from "./once-per-commit.ts";
 
@@ -52,7 +52,7 @@ export class MessageRelay {
     const { role } = this.#deps;
     const status = this.#accepted.begin(name, quota);
     if (status === "full") return fail("BUSY", this.#channel.busyDetail);
-    if (role.whyNot !== undefined) return { ok: false, error: role.whyNot };
+    if (role.submitFault !== undefined) return { ok: false, error: role.submitFault };
     if (status === "new") this.submitLocally(`${quota} ${name}`, this.#channel.kind, wire);
     return ok({ ok: true });
   }
@@ -64,7 +64,7 @@ export class MessageRelay {
     const headers = { "content-type": "application/octet-stream" };
     const options = { method: "POST", headers, body, timeoutMs: forwardTimeoutMs, signal } as const;
     await Promise.allSettled(
-      this.#deps.network.writers.map(({ http }) => askFields(`${http}${path}`, options)),
+      this.#deps.network.writers.map(({ http }) => getJsonObject(`${http}${path}`, options)),
     );
   }
 

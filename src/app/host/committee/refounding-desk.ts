@@ -9,19 +9,19 @@ import {
 import { bytes, encode, fields, read, type Shape, text } from "../../../core/codec/index.ts";
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
-import { hopTo, isAliveAfter, readRefounding } from "../../../core/proof/index.ts";
+import { isAliveAfter, readRefounding, verifyHop } from "../../../core/proof/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
-import { askBytes, askFields } from "../../shared/http/index.ts";
+import { getBytes, getJsonObject } from "../../shared/http/index.ts";
 import type { WriterRole } from "../loop/index.ts";
 import {
   type Archive,
-  contestIn,
   decideContest,
-  hopsIn,
-  isDecided,
-  keepContest,
-  keepHop,
+  isContestDecided,
+  readContest,
+  readHops,
+  storeContest,
+  storeHop,
 } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
@@ -47,14 +47,14 @@ interface RefoundingDeps {
   readonly writer: Pick<WriterRole, "vitals"> | undefined;
   readonly log: Log;
   readonly fatal: (error: unknown) => void;
-  readonly moveOn: () => void;
+  readonly advanceEpoch: () => void;
 }
 
 /**
  * Accepts the refounding of a network whose committee is lost, and stops the network if that committee turns out to be
  * alive.
  */
-export class RefoundingDesk implements Service {
+export class RefoundingService implements Service {
   readonly #deps: RefoundingDeps;
 
   constructor(deps: RefoundingDeps) {
@@ -64,9 +64,9 @@ export class RefoundingDesk implements Service {
   start(signal: AbortSignal): void {
     const { network, store, writer, fatal } = this.#deps;
     const document = network.parent?.at.refounded?.document;
-    if (document === undefined || isDecided(store.state, document)) return;
+    if (document === undefined || isContestDecided(store.state, document)) return;
     // A host that stopped because of a contest keeps polling, to inform hosts that return later.
-    if (writer === undefined && contestIn(store.state) === undefined) return;
+    if (writer === undefined && readContest(store.state) === undefined) return;
     const poll = (): Promise<void> => this.#pollLostCommittee(signal).catch(fatal);
     void poll().then(() => every(pollEveryMs, signal, poll));
   }
@@ -88,7 +88,7 @@ export class RefoundingDesk implements Service {
    * if this host has a later checkpoint of that committee; if it also still signs, it stops. Faults: those of {@link
    * readRefounding}; TOO_FEW_SIGNATURES, REFOUNDED_EARLIER.
    */
-  async take(wire: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
+  async accept(wire: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
     const { network, verifier, heads, store, writer } = this.#deps;
     const refounding = readRefounding({ network, verifier }, wire);
     if (!refounding.ok) return this.#isApplied(wire) ? ok({ epoch: network.epoch }) : refounding;
@@ -106,7 +106,7 @@ export class RefoundingDesk implements Service {
         `this host has a checkpoint that was certified after leaf ${next.parent?.at.size}; refound the network from this host`,
       );
     }
-    keepHop(store.state, network, wire);
+    storeHop(store.state, network, wire);
     await this.#applyStored();
     return ok({ epoch: next.epoch });
   }
@@ -116,8 +116,8 @@ export class RefoundingDesk implements Service {
    * acknowledged.
    */
   #applyStored(): Promise<void> {
-    const { store, moveOn } = this.#deps;
-    setImmediate(moveOn);
+    const { store, advanceEpoch } = this.#deps;
+    setImmediate(advanceEpoch);
     return store.state.flushed();
   }
 
@@ -141,7 +141,7 @@ export class RefoundingDesk implements Service {
     const proof = read(wire, contestShape, "contest");
     if (!proof.ok) return proof;
     const [document, note] = proof.value;
-    const successor = hopTo({ network, verifier }, document);
+    const successor = verifyHop({ network, verifier }, document);
     if (!successor.ok) return successor;
     if (!isAliveAfter(successor.value, note, verifier))
       return fail("NOT_CONTESTED", "the committee has certified nothing since");
@@ -158,7 +158,7 @@ export class RefoundingDesk implements Service {
     const { network, verifier, store } = this.#deps;
     const lostNetwork = network.parent?.network;
     const [document] =
-      lostNetwork === undefined ? [] : hopsIn(store.state, lostNetwork, lostNetwork.epoch);
+      lostNetwork === undefined ? [] : readHops(store.state, lostNetwork, lostNetwork.epoch);
     const currentUrls = new Set(network.writers.map(({ http }) => http));
     const lostUrls = (lostNetwork?.writers ?? [])
       .map(({ http }) => http)
@@ -166,7 +166,7 @@ export class RefoundingDesk implements Service {
     const options = { timeoutMs: 3000, signal };
     const notes = await Promise.all(
       lostUrls.map((http) =>
-        askBytes(`${http}/.smalti/checkpoint`, limits.noteBytesMax, options).then(String, () => ""),
+        getBytes(`${http}/.smalti/checkpoint`, limits.noteBytesMax, options).then(String, () => ""),
       ),
     );
     const note = notes.find((candidate) => isAliveAfter(network, candidate, verifier));
@@ -174,7 +174,7 @@ export class RefoundingDesk implements Service {
     const headers = { "content-type": "application/octet-stream" };
     const body = Buffer.from(encode([document, note]));
     const requests = lostUrls.map((http) =>
-      askFields(`${http}/.smalti/v1/contest`, { method: "POST", headers, body, ...options }),
+      getJsonObject(`${http}/.smalti/v1/contest`, { method: "POST", headers, body, ...options }),
     );
     await Promise.allSettled(requests);
     if (!signal.aborted) this.#contest(network, note);
@@ -185,14 +185,14 @@ export class RefoundingDesk implements Service {
    * which the operator has decided does not stop the host again.
    */
   #contest(successor: Network, note: string): void {
-    const { store, log, fatal, moveOn } = this.#deps;
+    const { store, log, fatal, advanceEpoch } = this.#deps;
     const { refounded } = defined(successor.parent, "it follows the epoch that was lost").at;
     const { document, signers } = defined(refounded, "administrators founded it");
-    const isKnown = contestIn(store.state)?.document === document;
-    if (isKnown || isDecided(store.state, document)) return;
-    keepContest(store.state, { document, note, signers });
-    log.error({ signers }, whyContested(signers));
-    void store.state.flushed().then(moveOn, fatal);
+    const isKnown = readContest(store.state)?.document === document;
+    if (isKnown || isContestDecided(store.state, document)) return;
+    storeContest(store.state, { document, note, signers });
+    log.error({ signers }, contestMessage(signers));
+    void store.state.flushed().then(advanceEpoch, fatal);
   }
 
   /** Applies the operator's decision that this side is the network. Faults: NOT_CONTESTED. */
@@ -205,7 +205,7 @@ export class RefoundingDesk implements Service {
 }
 
 /** The explanation for the operator of a contested network. */
-export function whyContested(signers: readonly PublicKey[]): string {
+export function contestMessage(signers: readonly PublicKey[]): string {
   const names = signers.map((key) => key.slice(0, 16)).join(", ");
   return `this network was refounded while its committee was alive, by the administrators ${names}: both sides have stopped ordering; agree on one, remove the data directories of the other, then run: smalti epoch resume`;
 }

@@ -27,7 +27,7 @@ const shareFile = (directory: string, sharing: Digest): string =>
   join(directory, `${sharing}.share`);
 
 /** Reads all saved shares, by the id of their sharing. */
-export async function savedShares(directory: string): Promise<ReadonlyMap<Digest, SavedShare>> {
+export async function loadSavedShares(directory: string): Promise<ReadonlyMap<Digest, SavedShare>> {
   const shares = new Map<Digest, SavedShare>();
   for (const name of await readdir(directory)) {
     const sharing = /^(\w+)\.share$/.exec(name)?.[1];
@@ -45,7 +45,7 @@ async function readShare(path: string): Promise<SavedShare | undefined> {
   const parsed = v.safeParse(fileSchema, text);
   if (!parsed.success) return undefined;
   const { group, epoch, index, share } = parsed.output;
-  return { group, epoch, place: index, share: scalars.from(fromHex(share)) };
+  return { group, epoch, index, share: scalars.from(fromHex(share)) };
 }
 
 /** Erases the temporary files of shares whose writing a crash interrupted. */
@@ -60,7 +60,7 @@ export async function saveShare(
   sharing: Digest,
   saved: SavedShare,
 ): Promise<void> {
-  const { group, epoch, place: index } = saved;
+  const { group, epoch, index } = saved;
   const content = { version: 1, group, epoch, index, share: toHex(scalars.write(saved.share)) };
   await replaceFile(shareFile(directory, sharing), `${JSON.stringify(content, null, 2)}\n`);
 }

@@ -7,26 +7,26 @@ import { encodeOffer } from "../../../core/proof/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
-import type { ContentFetcher, Errands } from "../content/index.ts";
+import type { ContentFetcher, RetryingTasks } from "../content/index.ts";
 import type { ReaderRole, WriterRole } from "../loop/index.ts";
-import { bringLists, type Content } from "../retention/index.ts";
+import { backfillChangeLists, type ContentManager } from "../retention/index.ts";
 import {
   type Archive,
-  certifiedName,
+  certifiedSnapshotRecord,
+  createSnapshot,
+  type EpochSnapshot,
   type HostStore,
-  keepSnapshot,
-  listOf,
-  madeSnapshot,
-  makeSnapshot,
-  type NamedSnapshot,
-  removeStrays,
+  offerSnapshot,
+  readOfferedSnapshot,
+  readPieceList,
+  readUnconfirmedSnapshot,
+  removeOrphanedPieces,
   scheduleInstall,
-  snapshotHere,
 } from "../store/index.ts";
 import {
   type Heads,
+  HistoryFetcher,
   newestOffer,
-  PastFetcher,
   SnapshotFetcher,
   type TransferProgress,
 } from "../sync/index.ts";
@@ -55,26 +55,26 @@ interface SnapshotDeps {
   readonly store: HostStore;
   readonly archive: Archive;
   readonly heads: Heads;
-  readonly content: Content;
+  readonly content: ContentManager;
   readonly fetcher: ContentFetcher;
-  readonly errands: Errands;
+  readonly tasks: RetryingTasks;
   readonly writer: WriterRole | undefined;
   readonly reader: ReaderRole | undefined;
-  readonly registers: { readonly isWhole: boolean };
+  readonly registers: { readonly isComplete: boolean };
   readonly sources: readonly string[];
   readonly log: Log;
   readonly fatal: (error: unknown) => void;
-  readonly moveOn: () => void;
+  readonly advanceEpoch: () => void;
 }
 
 /**
  * State transfer: creates a snapshot of the replicated state when an epoch begins, and offers it to other hosts. A host
  * that is far behind starts from such a snapshot, and then fetches the history that it did not execute.
  */
-export class SnapshotDesk implements Service {
+export class SnapshotService implements Service {
   readonly #deps: SnapshotDeps;
   readonly #stop = new AbortController();
-  readonly #past: PastFetcher;
+  readonly #past: HistoryFetcher;
   #fetcher: SnapshotFetcher | undefined;
   /**
    * Adoption of the snapshot that this host created. It may remove pieces, so none are fetched meanwhile, and it does
@@ -86,7 +86,7 @@ export class SnapshotDesk implements Service {
   constructor(deps: SnapshotDeps) {
     this.#deps = deps;
     const { store, newest: network, verifier, log, reader } = deps;
-    this.#past = new PastFetcher({ store, network, sources: this.#sources, verifier, log });
+    this.#past = new HistoryFetcher({ store, network, sources: this.#sources, verifier, log });
     // Set before the first request for batches, because a host that installs a snapshot does not need them now.
     if (reader !== undefined) reader.isPaused = this.#isFarBehind(network.epoch);
   }
@@ -119,10 +119,10 @@ export class SnapshotDesk implements Service {
 
   async #createAndAdopt(): Promise<void> {
     const { store, network, newest } = this.#deps;
-    if (!this.#isFarBehind(newest.epoch)) await removeStrays(store);
+    if (!this.#isFarBehind(newest.epoch)) await removeOrphanedPieces(store);
     const ended = store.takeEnded();
     if (ended !== undefined) await this.#create(ended);
-    while (!this.#isStopped && madeSnapshot(store.state)?.epoch === network.epoch) {
+    while (!this.#isStopped && readUnconfirmedSnapshot(store.state)?.epoch === network.epoch) {
       // Adoption would remove the pieces that are being fetched.
       if (this.#fetcher === undefined) this.#adopting = this.#adopt();
       await this.#adopting;
@@ -135,28 +135,28 @@ export class SnapshotDesk implements Service {
    * Creates the snapshot of the state at the end of an epoch. A host without disk space for it keeps ordering, because
    * other hosts have the snapshot too.
    */
-  async #create(ended: Parameters<typeof makeSnapshot>[0]): Promise<void> {
+  async #create(ended: Parameters<typeof createSnapshot>[0]): Promise<void> {
     const { store, log } = this.#deps;
     const options = { isStopped: () => this.#isStopped, pause: () => setImmediate() };
     try {
-      const snapshot = await makeSnapshot(ended, store, options).finally(() =>
+      const snapshot = await createSnapshot(ended, store, options).finally(() =>
         ended.entries.close(),
       );
       if (snapshot !== undefined)
         log.info({ epoch: snapshot.epoch }, "made a snapshot of the state");
     } catch (error) {
       log.error({ reason: String(error) }, "cannot make a snapshot of the state");
-      await removeStrays(store);
+      await removeOrphanedPieces(store);
     }
   }
 
   /** Orders the message that this host needs nothing more from earlier epochs. */
   #reportTransferred(): void {
     const { content, store, network, nodeKey, registers, writer } = this.#deps;
-    const snapshot = madeSnapshot(store.state);
+    const snapshot = readUnconfirmedSnapshot(store.state);
     const self = network.writers.find((member) => member.nodeKey === nodeKey.publicKey);
     if (writer === undefined || snapshot === undefined || self === undefined) return;
-    if (!content.isWhole || !registers.isWhole) return;
+    if (!content.isComplete || !registers.isComplete) return;
     if (writer.state.membership.transferred.has(self.index)) return;
     writer.order(messageKinds.transferred, encodeTransferred(snapshot.epoch, snapshot));
   }
@@ -168,16 +168,17 @@ export class SnapshotDesk implements Service {
    */
   async #adopt(): Promise<void> {
     const { store, log, config, network, heads } = this.#deps;
-    const snapshot = madeSnapshot(store.state);
+    const snapshot = readUnconfirmedSnapshot(store.state);
     const size = heads.newest?.due.size ?? 0;
-    const certified = snapshot && certifiedName(store.state, { epoch: snapshot.epoch, size });
+    const certified =
+      snapshot && certifiedSnapshotRecord(store.state, { epoch: snapshot.epoch, size });
     if (snapshot === undefined || certified === undefined) return;
     if (certified.digest !== snapshot.digest)
       log.error(
         { epoch: snapshot.epoch },
         "the state of this host differs from that of a quorum; check it with: smalti fsck",
       );
-    await keepSnapshot(store, certified.digest === snapshot.digest ? snapshot : undefined);
+    await offerSnapshot(store, certified.digest === snapshot.digest ? snapshot : undefined);
     const start = epochOf(network, snapshot.epoch)?.parent?.at;
     if (config.retain.history === "epoch" && start !== undefined)
       await store.forget({ commit: start.commit.index, epoch: snapshot.epoch });
@@ -187,9 +188,12 @@ export class SnapshotDesk implements Service {
   offer(): Uint8Array | undefined {
     const { store, heads, archive, network } = this.#deps;
     const head = heads.newest;
-    const stored = snapshotHere(store.state);
+    const stored = readOfferedSnapshot(store.state);
     if (stored === undefined || head === undefined) return undefined;
-    const certified = certifiedName(store.state, { epoch: stored.epoch, size: head.due.size });
+    const certified = certifiedSnapshotRecord(store.state, {
+      epoch: stored.epoch,
+      size: head.due.size,
+    });
     if (certified === undefined) return undefined;
     const { leaf: leafIndex } = certified;
     const leaf = archive.leaf(leafIndex);
@@ -243,7 +247,7 @@ export class SnapshotDesk implements Service {
   }
 
   /** Returns an offered snapshot that is far ahead of this host. */
-  async #findOffer(): Promise<NamedSnapshot | undefined> {
+  async #findOffer(): Promise<EpochSnapshot | undefined> {
     const { newest, verifier } = this.#deps;
     if (!this.#isFarBehind(newest.epoch)) return undefined;
     const offer = await newestOffer(this.#sources(), { network: newest, verifier });
@@ -251,8 +255,8 @@ export class SnapshotDesk implements Service {
     return isUseful ? offer : undefined;
   }
 
-  async #fetchSnapshot(offer: NamedSnapshot): Promise<boolean> {
-    const { store, log, moveOn, reader } = this.#deps;
+  async #fetchSnapshot(offer: EpochSnapshot): Promise<boolean> {
+    const { store, log, advanceEpoch, reader } = this.#deps;
     const { signal } = this.#stop;
     log.info({ epoch: offer.epoch }, "far behind: fetching a snapshot of the state");
     const options = { servers: this.#sources, files: store.snapshots, signal };
@@ -267,8 +271,8 @@ export class SnapshotDesk implements Service {
       });
     if (this.#isStopped) return false;
     this.#fetcher = undefined;
-    const list = await listOf(store.snapshots, offer);
-    if (isComplete) moveOn();
+    const list = await readPieceList(store.snapshots, offer);
+    if (isComplete) advanceEpoch();
     else if (!list.ok && list.error.code === "UPGRADE_REQUIRED") reader?.requireUpgrade(list.error);
     else log.warn({}, "the rest of the snapshot is not available; executing batches instead");
     return isComplete;
@@ -276,19 +280,19 @@ export class SnapshotDesk implements Service {
 
   /** Fetches what this host would have if it had executed everything from the beginning. */
   async #backfill(): Promise<void> {
-    const { content, errands, fetcher, store, log } = this.#deps;
-    const stored = store.state.get(stateKeys.begun);
+    const { content, tasks, fetcher, store, log } = this.#deps;
+    const stored = store.state.get(stateKeys.firstHeight);
     if (stored === undefined && store.past.until === undefined) return;
     const startHeight = stored === undefined ? 0 : readBigEndian(stored);
-    await errands.run("fetch the past", async () => {
+    await tasks.run("fetch the past", async () => {
       // The newest content comes first. Later heights arrive through normal replication.
       while (content.height < startHeight && !this.#isStopped) await this.#pause();
       for (let isDone = false; !isDone; ) {
         isDone = await this.#fetchHistory();
-        await content.bringKept();
+        await content.fetchRetained();
         if (this.#isStopped || fetcher.isStopped) return;
-        store.state.write([[stateKeys.begun, undefined]]);
-        store.past.isResting = !isDone;
+        store.state.write([[stateKeys.firstHeight, undefined]]);
+        store.past.isBackfillPaused = !isDone;
         if (!isDone) await this.#pause(historyRetryMs);
       }
       log.info({ height: startHeight }, "everything that is kept of the past is here");
@@ -299,13 +303,13 @@ export class SnapshotDesk implements Service {
   async #fetchHistory(): Promise<boolean> {
     const { archive, config, fetcher, network, store, verifier } = this.#deps;
     if (config.retain.history !== "all") {
-      store.past.complete();
+      store.past.markComplete();
       return true;
     }
     const isDone = await this.#past.run();
     // The transparency log had this size when the current epoch began.
     const options = { archive, fetcher, blobs: store.blobs };
-    await bringLists(options, network.parent?.at.size ?? 0, verifier);
+    await backfillChangeLists(options, network.parent?.at.size ?? 0, verifier);
     return isDone;
   }
 }

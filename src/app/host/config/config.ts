@@ -2,12 +2,12 @@ import { readFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { parse, stringify } from "smol-toml";
 import * as v from "valibot";
-import { limits, savedText } from "../../../core/base/index.ts";
-import { spreadingWays } from "../../../core/broadcast/index.ts";
+import { decodeTextFile, limits } from "../../../core/base/index.ts";
+import { relayModes } from "../../../core/broadcast/index.ts";
 import { labelNames } from "../../../core/committee/index.ts";
 import { isTreeName, isTreePattern } from "../../../core/mirror/index.ts";
 import { ConfigError, issueText } from "../../shared/genesis/index.ts";
-import { type Tables, withEnvironment } from "./environment.ts";
+import { type ConfigTables, withEnvironment } from "./environment.ts";
 import { addresses, endpoint, milliseconds, rounds, size, url } from "./values.ts";
 
 /** Byzantine behaviours that a host can simulate in a fault-injection exercise. */
@@ -178,7 +178,7 @@ export const schema = v.strictObject({
       leader_timeout_ms: v.optional(milliseconds, 250),
       min_round_ms: v.optional(milliseconds, 1),
       /** How this writer's large messages reach the other writers: directly, or through two relays. */
-      broadcast: v.optional(v.picklist(spreadingWays), "direct"),
+      broadcast: v.optional(v.picklist(relayModes), "direct"),
       /**
        * Rotates the keys in every epoch and erases the old ones, so that a later intruder cannot sign for earlier
        * epochs.
@@ -316,7 +316,7 @@ export function homeOf(directory: string, config?: Config): Home {
 }
 
 /** Maps each table of the config file to the schemas of its settings. Bound: constant, one entry per table. */
-const tables: Tables = new Map(
+const tables: ConfigTables = new Map(
   Object.entries(schema.entries).flatMap(([name, table]) =>
     table.type === "optional" && table.wrapped.type === "strict_object"
       ? [[name, table.wrapped.entries]]
@@ -358,17 +358,17 @@ export async function loadConfig(directory: string): Promise<Config> {
   try {
     bytes = await readFile(configFile);
   } catch (error) {
-    refuseUnreadable(configFile, error);
+    throwUnlessMissing(configFile, error);
     throw new ConfigError(
       "CONFIG_MISSING",
       `no config at ${configFile}; create one with: smalti init --home ${directory}, or select another home with --home`,
     );
   }
-  return parseConfig(savedText(bytes, configFile), configFile, process.env);
+  return parseConfig(decodeTextFile(bytes, configFile), configFile, process.env);
 }
 
 /** Throws CONFIG_UNREADABLE unless the file is missing. Replacing an existing but unreadable file would do harm. */
-export function refuseUnreadable(path: string, error: unknown): void {
+export function throwUnlessMissing(path: string, error: unknown): void {
   const { code } = error as NodeJS.ErrnoException;
   if (code !== "ENOENT" && code !== "ENOTDIR")
     throw new ConfigError(
@@ -378,7 +378,7 @@ export function refuseUnreadable(path: string, error: unknown): void {
 }
 
 /** Validates a `host:port` that was passed in a command-line flag. Throws USAGE. */
-export function checkedEndpoint(text: string, flag: string): string {
+export function parseEndpointFlag(text: string, flag: string): string {
   const parsed = v.safeParse(endpoint, text);
   if (!parsed.success)
     throw new ConfigError("USAGE", `${flag} ${text}: ${issueText(parsed.issues)}`);
@@ -386,7 +386,7 @@ export function checkedEndpoint(text: string, flag: string): string {
 }
 
 /** Whether `host` is the wildcard address, which a server can listen on but a client cannot connect to. */
-export function isAnyAddress(host: string): boolean {
+export function isWildcardAddress(host: string): boolean {
   return /^\[?(0\.0\.0\.0|[0:]+)\]?$/.test(host);
 }
 

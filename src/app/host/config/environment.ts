@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { ConfigError } from "../../shared/genesis/index.ts";
 
 /** Maps each table of the config to the schemas of its settings. */
-export type Tables = ReadonlyMap<string, Readonly<Record<string, v.GenericSchema>>>;
+export type ConfigTables = ReadonlyMap<string, Readonly<Record<string, v.GenericSchema>>>;
 
 /**
  * Parses a value as TOML. Falls back to the plain text if it is not TOML, or if the setting accepts only the text: a
@@ -30,7 +30,10 @@ function isKubernetesVariable(key: string, value: string): boolean {
 /** Overrides settings with environment variables `SMALTI_<TABLE>_<KEY>`, e.g. SMALTI_HTTP_LISTEN. */
 export function withEnvironment(
   input: Record<string, unknown>,
-  { environment, tables }: { readonly environment: NodeJS.ProcessEnv; readonly tables: Tables },
+  {
+    environment,
+    tables,
+  }: { readonly environment: NodeJS.ProcessEnv; readonly tables: ConfigTables },
 ): Record<string, unknown> {
   const merged = structuredClone(input);
   for (const [name, text] of Object.entries(environment)) {

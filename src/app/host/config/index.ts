@@ -8,21 +8,21 @@
 export {
   type Config,
   type ConfigInput,
-  checkedEndpoint,
   formatConfig,
   type Home,
   homeOf,
-  isAnyAddress,
+  isWildcardAddress,
   type LieKind,
   lieKinds,
   loadConfig,
+  parseEndpointFlag,
   splitEndpoint,
 } from "./config.ts";
 export { loadGenesis } from "./load-genesis.ts";
 export {
   configurationFault,
+  genesisRoundTripFault,
   memberFault,
   refuseUnreadableGenesis,
-  unreadablePart,
 } from "./readable-genesis.ts";
 export { version } from "./version.ts";

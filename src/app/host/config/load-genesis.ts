@@ -1,7 +1,7 @@
 import { readFile } from "node:fs/promises";
-import { savedText } from "../../../core/base/index.ts";
+import { decodeTextFile } from "../../../core/base/index.ts";
 import { ConfigError, type LoadedNetwork, parseGenesis } from "../../shared/genesis/index.ts";
-import { refuseUnreadable } from "./config.ts";
+import { throwUnlessMissing } from "./config.ts";
 import { refuseUnreadableGenesis } from "./readable-genesis.ts";
 
 /** Loads a genesis file with {@link parseGenesis}. */
@@ -10,13 +10,13 @@ export async function loadGenesis(path: string): Promise<LoadedNetwork> {
   try {
     bytes = await readFile(path);
   } catch (error) {
-    refuseUnreadable(path, error);
+    throwUnlessMissing(path, error);
     throw new ConfigError(
       "GENESIS_MISSING",
       `no genesis at ${path}; copy the network's genesis.json there, or pass its path with --genesis`,
     );
   }
-  const network = parseGenesis(savedText(bytes, path), path);
+  const network = parseGenesis(decodeTextFile(bytes, path), path);
   refuseUnreadableGenesis(network, { source: path, isFounding: false });
   return network;
 }

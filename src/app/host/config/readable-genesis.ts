@@ -56,7 +56,7 @@ export function memberFault(member: Member): string | undefined {
  * Checks the values that hosts derive from a genesis and must decode again at a restart or at the end of an epoch.
  * Returns a description of the first one that does not round-trip; `undefined` if all do.
  */
-export function unreadablePart(network: Network): string | undefined {
+export function genesisRoundTripFault(network: Network): string | undefined {
   const [{ genesis, configuration, consensus, group } = network] = lineageOf(network);
   const { administrators, publishers, timeMs, protocol } = genesis;
   const policy = { version: 0, administrators, publishers };
@@ -89,7 +89,7 @@ export function refuseUnreadableGenesis(
   // A later version may have other limits.
   if (protocol > protocolVersions.newest) return;
   if (protocol === protocolVersions.oldest && !isFounding) return;
-  const fault = unreadablePart(network);
+  const fault = genesisRoundTripFault(network);
   if (fault === undefined) return;
   throw new ConfigError(
     "GENESIS_UNREADABLE",

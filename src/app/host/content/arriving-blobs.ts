@@ -5,16 +5,16 @@ import { chunksDigest } from "../../../core/mirror/index.ts";
 import { BlobError, type BlobStore } from "../../../io/ports/index.ts";
 import { ChunkSums } from "../../client/trees/index.ts";
 import {
-  askBytes,
-  askPieces,
-  free,
-  leastBytesPerMs,
-  type Reach,
+  defaultTimeoutMs,
+  freeBuffer,
+  getBytes,
+  getPieces,
+  minBytesPerMs,
   ServerError,
-  stallMs,
+  type SsrfGuard,
 } from "../../shared/http/index.ts";
-import { type Part, type Parted, partsOf } from "./pieces.ts";
-import { isOwnFault, type Patience, paceOf } from "./wanted.ts";
+import { type BlobPart, type ChunkedBlob, partsOf } from "./pieces.ts";
+import { isLocalFault, minimumRateFor, type SourceTimeouts } from "./wanted.ts";
 
 const chunkBytes = limits.blobChunkBytes;
 /** Owner name of the partial files that are written part by part. Sequential downloads use separate partial files. */
@@ -38,13 +38,13 @@ const publisher = "";
 export type PartReader = (buffer: Buffer) => AsyncGenerator<Uint8Array>;
 
 /** Identifies a blob together with the publisher's claims about it, so that a false claim cannot affect a true one. */
-const claimKey = ({ digest, size, chunks }: Parted): string => `${digest} ${size} ${chunks}`;
+const claimKey = ({ digest, size, chunks }: ChunkedBlob): string => `${digest} ${size} ${chunks}`;
 
 /** Tracks which chunks of a blob have arrived and are verified. */
 class Download {
   readonly list: Uint8Array;
   /** The blob as its publisher described it. */
-  readonly blob: Parted;
+  readonly blob: ChunkedBlob;
   readonly claim: string;
   /** Resolves when the latest attempt to store the whole blob has ended. */
   storing: Promise<unknown> | undefined;
@@ -52,7 +52,7 @@ class Download {
   readonly failed = new Set<string>();
   readonly #hasChunk: boolean[];
 
-  constructor(list: Uint8Array, blob: Parted) {
+  constructor(list: Uint8Array, blob: ChunkedBlob) {
     this.list = list;
     this.claim = claimKey(blob);
     this.blob = blob;
@@ -109,9 +109,9 @@ class Download {
  * Fetches large blobs in parts, from several sources at once and in any order. Each part is verified against the chunk
  * list (the SHA-256 of each chunk), and served to other hosts before the rest has arrived.
  */
-export class ArrivingBlobs {
+export class ChunkedDownloads {
   readonly #blobs: BlobStore;
-  readonly #ssrfGuard: Reach | undefined;
+  readonly #ssrfGuard: SsrfGuard | undefined;
   /** Claim → the download that is being set up. Bound: the large blobs whose download is starting. */
   readonly #opening = new Map<string, Promise<Download>>();
   /** Bound: `progressCache`, 2 million chunks in total at 32 bytes each; an entry is removed after ten idle minutes. */
@@ -125,13 +125,13 @@ export class ArrivingBlobs {
   /** Claim → the sources whose chunk list was not the one that the publisher named; a few for each blob. */
   readonly #mismatches = new BoundedMap<string, ReadonlySet<string>>(mismatchesMax, "oldest");
 
-  constructor(blobs: BlobStore, ssrfGuard?: Reach) {
+  constructor(blobs: BlobStore, ssrfGuard?: SsrfGuard) {
     this.#blobs = blobs;
     this.#ssrfGuard = ssrfGuard;
   }
 
   /** Whether a blob can be fetched in parts. If its chunk list is wrong, it can be fetched only as a whole. */
-  isParted(blob: Parted): boolean {
+  canFetchInParts(blob: ChunkedBlob): boolean {
     const mismatching = this.#mismatches.get(claimKey(blob));
     return (
       mismatching === undefined ||
@@ -184,7 +184,7 @@ export class ArrivingBlobs {
   }
 
   /** Returns the chunk list of an incomplete blob. The list may be false, so it is never returned for a stored blob. */
-  listOf(digest: Digest): Uint8Array | undefined {
+  chunkList(digest: Digest): Uint8Array | undefined {
     return this.#blobs.has(digest) ? undefined : this.#downloads.get(digest)?.list;
   }
 
@@ -192,10 +192,10 @@ export class ArrivingBlobs {
    * Fetches the missing chunks of a part from a source. Returns the number of bytes fetched. Throws {@link BlobError}
    * if they do not match the chunk list.
    */
-  async bring(
+  async fetchPart(
     source: string,
-    { blob, start, end }: Part,
-    { base, ...timeouts }: { readonly base: Digest | undefined } & Patience,
+    { blob, start, end }: BlobPart,
+    { base, ...timeouts }: { readonly base: Digest | undefined } & SourceTimeouts,
   ): Promise<number> {
     const download = await this.#open(source, blob, { base, ...timeouts });
     const missing = download?.missingRange(start, end);
@@ -203,14 +203,14 @@ export class ArrivingBlobs {
     const [from, to] = missing;
     const { digest } = blob;
     const url = `${source}/.smalti/v1/blobs/${digest}/part?bytes=${from}-${to}`;
-    const deadlineMs = timeouts.timeoutMs + stallMs + (to - from) / leastBytesPerMs;
+    const deadlineMs = timeouts.timeoutMs + defaultTimeoutMs + (to - from) / minBytesPerMs;
     const options = {
       ...timeouts,
       deadlineMs,
-      pace: paceOf(timeouts, "short"),
-      reach: this.#ssrfGuard,
+      minimumRate: minimumRateFor(timeouts, "short"),
+      ssrfGuard: this.#ssrfGuard,
     };
-    const pieces = await askPieces(url, to - from, options);
+    const pieces = await getPieces(url, to - from, options);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
     if (bytes !== to - from || !download.matches(from, ...pieces))
       throw new BlobError(
@@ -219,7 +219,7 @@ export class ArrivingBlobs {
         `${source} sent corrupt chunks of blob ${digest}`,
       );
     await this.#blobs.putPart({ digest, by: partialOwner, offset: from }, pieces);
-    for (const piece of pieces) free(piece);
+    for (const piece of pieces) freeBuffer(piece);
     download.markArrived(from, bytes);
     return bytes;
   }
@@ -230,8 +230,8 @@ export class ArrivingBlobs {
    */
   async complete(
     source: string,
-    { digest, size }: Pick<Parted, "digest" | "size">,
-    { onBytes, ...timeouts }: { readonly onBytes: (bytes: number) => void } & Patience,
+    { digest, size }: Pick<ChunkedBlob, "digest" | "size">,
+    { onBytes, ...timeouts }: { readonly onBytes: (bytes: number) => void } & SourceTimeouts,
   ): Promise<void> {
     const download = this.#downloads.get(digest);
     if (download?.blob.size !== size || !download.hasStarted || download.failed.has(source)) return;
@@ -239,9 +239,9 @@ export class ArrivingBlobs {
       // Another call may complete the blob meanwhile.
       for (const part of partsOf(download.blob))
         if (!this.#blobs.has(digest))
-          onBytes(await this.bring(source, part, { ...timeouts, base: undefined }));
+          onBytes(await this.fetchPart(source, part, { ...timeouts, base: undefined }));
     } catch (error) {
-      if (isOwnFault(error) || timeouts.signal?.aborted === true) throw error;
+      if (isLocalFault(error) || timeouts.signal?.aborted === true) throw error;
       if (!(error instanceof ServerError)) download.failed.add(source);
       return;
     }
@@ -251,7 +251,7 @@ export class ArrivingBlobs {
   /**
    * Verifies a blob as a whole and stores it, once all its parts have arrived. Returns false if that did not succeed.
    */
-  async finish(blob: Parted): Promise<boolean> {
+  async finish(blob: ChunkedBlob): Promise<boolean> {
     const { digest, size } = blob;
     if (this.#blobs.has(digest)) return this.#blobs.size(digest) === size;
     const download = this.#downloads.get(digest);
@@ -281,8 +281,8 @@ export class ArrivingBlobs {
    */
   async #open(
     source: string,
-    blob: Parted,
-    { base, ...timeouts }: { readonly base: Digest | undefined } & Patience,
+    blob: ChunkedBlob,
+    { base, ...timeouts }: { readonly base: Digest | undefined } & SourceTimeouts,
   ): Promise<Download | undefined> {
     const existing = this.#findDownload(blob);
     if (existing !== undefined) return existing;
@@ -296,7 +296,7 @@ export class ArrivingBlobs {
     return opening;
   }
 
-  #findDownload(blob: Parted): Download | Promise<Download> | undefined {
+  #findDownload(blob: ChunkedBlob): Download | Promise<Download> | undefined {
     const download = this.#downloads.get(blob.digest);
     return download?.claim === claimKey(blob) ? download : this.#opening.get(claimKey(blob));
   }
@@ -304,22 +304,22 @@ export class ArrivingBlobs {
   /** Returns the chunk list that the publisher named; `undefined` if the source has a different one. */
   async #fetchChunkList(
     source: string,
-    blob: Parted,
-    timeouts: Patience,
+    blob: ChunkedBlob,
+    timeouts: SourceTimeouts,
   ): Promise<Uint8Array | undefined> {
     const { digest, size, chunks } = blob;
     if (this.#mismatches.get(claimKey(blob))?.has(source) === true) return undefined;
     const bytes = 32 * Math.ceil(size / chunkBytes);
     const url = `${source}/.smalti/v1/blobs/${digest}/chunks`;
     const list = new Uint8Array(
-      await askBytes(url, bytes, { ...timeouts, reach: this.#ssrfGuard }),
+      await getBytes(url, bytes, { ...timeouts, ssrfGuard: this.#ssrfGuard }),
     );
     if (list.length === bytes && chunksDigest(list) === chunks) return list;
     this.#recordMismatch(claimKey(blob), source);
     return undefined;
   }
 
-  async #begin(blob: Parted, list: Uint8Array, base: Digest | undefined): Promise<Download> {
+  async #begin(blob: ChunkedBlob, list: Uint8Array, base: Digest | undefined): Promise<Download> {
     const { digest, size } = blob;
     const download = new Download(list, blob);
     await this.#recoverPartial(digest, size, download);

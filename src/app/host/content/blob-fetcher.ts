@@ -3,34 +3,34 @@ import { Backoff, type Digest, limits, Prng } from "../../../core/base/index.ts"
 import { BlobError, type BlobStore, StorageError } from "../../../io/ports/index.ts";
 import { forEachConcurrent, runInSlices } from "../../shared/async/index.ts";
 import {
-  Avoided,
+  defaultTimeoutMs,
   isTooSlow,
+  linkedAbort,
+  PeerBackoff,
   ServerError,
-  slowLine,
-  stallMs,
-  stopWith,
+  slowLink,
 } from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { ArrivingBlobs } from "./arriving-blobs.ts";
+import { ChunkedDownloads } from "./arriving-blobs.ts";
 import { type ContentSources, ContentSwarm } from "./content-swarm.ts";
 import { LargeContent } from "./large-content.ts";
 import { missingBlobs } from "./missing-blobs.ts";
-import { Turns } from "./slow-source-budget.ts";
+import { SlowSourceBudget } from "./slow-source-budget.ts";
 import { SmallContent } from "./small-content.ts";
 import {
   type Bases,
+  type BlobFetchOptions,
   checkSize,
-  fruitlessMax,
-  givingUp,
-  isOwnFault,
-  isWorthIt,
+  dropUnneeded,
+  failedRoundsMax,
+  isLocalFault,
+  isWorthFetching,
   noBases,
-  type Patience,
-  type Wanted,
+  type SourceTimeouts,
 } from "./wanted.ts";
 
 /** What to fetch from a source. */
-interface SourceFetch extends Patience {
+interface SourceFetch extends SourceTimeouts {
   readonly missing: Map<Digest, number>;
   readonly bases: Bases;
 }
@@ -54,14 +54,14 @@ const retryMs = { firstMs: 200, maxMs: 5000 };
 const concurrentLargeBlobs = 2;
 
 /** Where blobs come from, and where they go. */
-export interface FetcherParts {
+export interface FetcherDeps {
   readonly blobs: BlobStore;
   readonly sources: () => readonly string[];
   readonly intake?: Pick<BlobStore, "putLarge">;
   readonly log: Log;
   readonly onBytes: (source: string, bytes: number) => void;
   /** The swarm: hosts that fetch the same content. `undefined` to fetch from the sources only. */
-  readonly together?: ContentSources | undefined;
+  readonly swarm?: ContentSources | undefined;
 }
 
 /** Fetches blobs by digest from any source. It stores only bytes that match their digest. */
@@ -73,28 +73,28 @@ export class BlobFetcher {
   readonly #small: SmallContent;
   readonly #large: LargeContent;
   /** Sources that were unresponsive, slow or faulty. They are tried only after the others. */
-  readonly #unresponsive = new Avoided(unresponsiveBackoff);
+  readonly #unresponsive = new PeerBackoff(unresponsiveBackoff);
   /** Sources that sent too slowly. */
-  readonly #tooSlow = new Avoided({ firstMs: slowLine.ms, longestMs: slowLine.ms });
+  readonly #tooSlow = new PeerBackoff({ firstMs: slowLink.ms, longestMs: slowLink.ms });
   readonly #stop = new AbortController();
   readonly #onBytes: (source: string, bytes: number) => void;
 
   readonly #swarm: ContentSwarm | undefined;
   /** Large blobs that are being fetched in parts. Other hosts can already fetch the parts that have arrived. */
-  readonly arriving: ArrivingBlobs;
+  readonly chunked: ChunkedDownloads;
 
-  constructor(options: FetcherParts) {
+  constructor(options: FetcherDeps) {
     // Each transfer and each pause adds a listener.
     setMaxListeners(0, this.#stop.signal);
     this.#blobs = options.blobs;
     this.#sources = options.sources;
     this.#log = options.log;
     this.#onBytes = options.onBytes;
-    const ssrfGuard = options.together?.reach;
-    this.arriving = new ArrivingBlobs(options.blobs, ssrfGuard);
-    this.#swarm = options.together && new ContentSwarm(options.together, this.arriving);
-    this.#small = new SmallContent({ ...options, reach: ssrfGuard });
-    this.#large = new LargeContent({ ...options, reach: ssrfGuard, signal: this.#stop.signal });
+    const ssrfGuard = options.swarm?.ssrfGuard;
+    this.chunked = new ChunkedDownloads(options.blobs, ssrfGuard);
+    this.#swarm = options.swarm && new ContentSwarm(options.swarm, this.chunked);
+    this.#small = new SmallContent({ ...options, ssrfGuard });
+    this.#large = new LargeContent({ ...options, ssrfGuard, signal: this.#stop.signal });
   }
 
   stop(): void {
@@ -107,19 +107,19 @@ export class BlobFetcher {
 
   /** Whether to drop slow sources. False once several were slow, because our own link is then the likely cause. */
   get #dropsSlowSources(): boolean {
-    return this.#tooSlow.count < slowLine.sources;
+    return this.#tooSlow.count < slowLink.sources;
   }
 
   /**
    * Makes one attempt to fetch a large blob of an update that is not ordered yet. Returns whether the blob is stored.
    */
-  async early(
+  async fetchEarly(
     source: string,
     blob: { readonly digest: Digest; readonly size: number; readonly by: string },
   ): Promise<boolean> {
     try {
       if (blob.size > limits.packedBlobBytesMax)
-        await this.#large.early(source, blob, swarmTimeoutMs);
+        await this.#large.fetchEarly(source, blob, swarmTimeoutMs);
     } catch (error) {
       if (error instanceof StorageError) throw error;
       // The fault may be the publisher's rather than the source's.
@@ -131,17 +131,24 @@ export class BlobFetcher {
   /** Fetches all of `wanted`: from the hinted source first, then from the others in random order. */
   async fetch(
     wanted: Iterable<readonly [Digest, number]>,
-    { hint, update, bases = noBases, needOf = () => "yes", isWanted = () => true }: Wanted,
+    {
+      hint,
+      update,
+      bases = noBases,
+      needOf = () => "yes",
+      isWanted = () => true,
+    }: BlobFetchOptions,
   ): Promise<void> {
     let [failedRounds, lowProgressRounds] = [0, 0];
     const backoff = new Backoff(retryMs);
     // The shortest delay is only for rounds that made progress.
     backoff.next();
     // Only a hinted source has content that the others are about to get, so only then is it worth polling them.
-    const budget = hint === undefined ? undefined : new Turns(this.#blobs, this.#sources);
+    const budget =
+      hint === undefined ? undefined : new SlowSourceBudget(this.#blobs, this.#sources);
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
-      await runInSlices(givingUp(missing, (digest) => needOf(digest) === "no"));
+      await runInSlices(dropUnneeded(missing, (digest) => needOf(digest) === "no"));
       await this.#fetchFromSwarm(update, { missing, bases, isWanted });
     }
     while (missing.size > 0 && !this.isStopped && isWanted()) {
@@ -175,14 +182,16 @@ export class BlobFetcher {
     }: {
       readonly sources: readonly string[];
       readonly bases: Bases;
-      readonly needOf: NonNullable<Wanted["needOf"]>;
+      readonly needOf: NonNullable<BlobFetchOptions["needOf"]>;
       readonly failedRounds: number;
-      readonly budget: Turns | undefined;
+      readonly budget: SlowSourceBudget | undefined;
     },
   ): Promise<number> {
-    await runInSlices(givingUp(missing, (digest) => !isWorthIt(needOf(digest), failedRounds)));
+    await runInSlices(
+      dropUnneeded(missing, (digest) => !isWorthFetching(needOf(digest), failedRounds)),
+    );
     const before = missing.size;
-    const usableBases = failedRounds < fruitlessMax ? bases : noBases;
+    const usableBases = failedRounds < failedRoundsMax ? bases : noBases;
     const coversAllSources = this.#sources().every((source) => sources.includes(source));
     const { unresponsive, allResponded } = await this.#fetchWithShortTimeout(sources, {
       missing,
@@ -200,13 +209,13 @@ export class BlobFetcher {
     if (!ranToEnd) return failedRounds;
     // No source has the rest, so give up the blobs that are needed only if available.
     if (allResponded && coversAllSources)
-      await runInSlices(givingUp(missing, (digest) => needOf(digest) !== "yes"));
+      await runInSlices(dropUnneeded(missing, (digest) => needOf(digest) !== "yes"));
     return failedRounds + 1;
   }
 
   /** Fetches as much as possible from the swarm of hosts that want the same update. */
   async #fetchFromSwarm(
-    { changes, pieces }: NonNullable<Wanted["update"]>,
+    { changes, pieces }: NonNullable<BlobFetchOptions["update"]>,
     options: {
       readonly missing: Map<Digest, number>;
       readonly bases: Bases;
@@ -217,7 +226,7 @@ export class BlobFetcher {
     const deltaAttempts = new Map<Digest, Promise<void>>();
     // A source that has failed is used again only when the others offer little, so dropping it again would not help.
     const failed = new Set<string>();
-    const timeoutsFor = (source: string, signal: AbortSignal): Patience => ({
+    const timeoutsFor = (source: string, signal: AbortSignal): SourceTimeouts => ({
       timeoutMs: swarmTimeoutMs,
       signal,
       isStrict: this.#dropsSlowSources && !failed.has(source),
@@ -246,7 +255,7 @@ export class BlobFetcher {
         const deltaAttempt =
           deltaAttempts.get(digest) ??
           this.#large
-            .fetchIfClose(source, { digest, size, base }, timeoutsFor(source, signal))
+            .fetchIfSmallDelta(source, { digest, size, base }, timeoutsFor(source, signal))
             .catch(onFailure);
         deltaAttempts.set(digest, deltaAttempt);
         await deltaAttempt;
@@ -255,7 +264,7 @@ export class BlobFetcher {
           return true;
         }
         const request = { base, ...timeoutsFor(source, signal) };
-        const bytes = await this.arriving.bring(source, part, request).catch(onFailure);
+        const bytes = await this.chunked.fetchPart(source, part, request).catch(onFailure);
         if (bytes !== undefined) this.#onBytes(source, bytes);
         return bytes !== undefined;
       },
@@ -292,15 +301,16 @@ export class BlobFetcher {
   async #fetchFromSlowSources(
     sources: readonly string[],
     { missing, bases }: Pick<SourceFetch, "missing" | "bases">,
-    budget: Turns | undefined,
+    budget: SlowSourceBudget | undefined,
   ): Promise<boolean> {
     for (const source of budget?.order(sources) ?? sources) {
       if (missing.size === 0 || this.isStopped) break;
-      const { signal, abort, end } = stopWith(this.#stop.signal);
+      const { signal, abort, end } = linkedAbort(this.#stop.signal);
       setMaxListeners(0, signal);
-      if (this.#dropsSlowSources) budget?.untilOver(source, missing, signal).then(abort, abort);
+      if (this.#dropsSlowSources)
+        budget?.untilExhausted(source, missing, signal).then(abort, abort);
       try {
-        await this.#fetchFrom(source, { missing, bases, timeoutMs: stallMs, signal });
+        await this.#fetchFrom(source, { missing, bases, timeoutMs: defaultTimeoutMs, signal });
         if (signal.aborted) return false;
       } finally {
         abort();
@@ -312,13 +322,13 @@ export class BlobFetcher {
 
   async #missing(wanted: Iterable<readonly [Digest, number]>): Promise<Map<Digest, number>> {
     const { missing, mismatch } = await runInSlices(missingBlobs(this.#blobs, wanted));
-    if (mismatch !== undefined) checkSize(mismatch.digest, mismatch.stored, mismatch.said);
+    if (mismatch !== undefined) checkSize(mismatch.digest, mismatch.stored, mismatch.claimed);
     return missing;
   }
 
   /** The sources to try, in order. The first rounds use only neighbours, to spare the sources that every host knows. */
   #order(hint: string | undefined, lowProgressRounds: number): readonly string[] {
-    const neighbours = this.#swarm?.near ?? [];
+    const neighbours = this.#swarm?.neighbours ?? [];
     const useOnlyNeighbours = neighbours.length > 0 && lowProgressRounds < lowProgress.rounds;
     const others = useOnlyNeighbours ? [] : this.#random.shuffled(this.#sources());
     return [...new Set([...(hint === undefined ? [] : [hint]), ...neighbours, ...others])];
@@ -350,7 +360,7 @@ export class BlobFetcher {
       await forEachConcurrent(large, concurrentLargeBlobs, async ([digest, size]) => {
         const blob = { digest, size, base: bases.get(digest) };
         const onBytes = (bytes: number): void => this.#onBytes(source, bytes);
-        await this.arriving.complete(source, blob, {
+        await this.chunked.complete(source, blob, {
           signal: this.#stop.signal,
           ...timeouts,
           onBytes,
@@ -358,7 +368,7 @@ export class BlobFetcher {
         await this.#large.fetch(source, blob, timeouts);
         if (this.#blobs.size(digest) === size) missing.delete(digest);
       });
-      this.#unresponsive.delivered(source);
+      this.#unresponsive.recordSuccess(source);
       return true;
     } catch (error) {
       this.#onFailure(source, error, missing.size);
@@ -368,9 +378,9 @@ export class BlobFetcher {
 
   /** Records a source's failure. Rethrows errors that are not the source's fault. */
   #onFailure(source: string, error: unknown, missing: number): undefined {
-    if (isOwnFault(error)) throw error;
-    if (!(error instanceof ServerError)) this.#unresponsive.failed(source);
-    if (isTooSlow(error)) this.#tooSlow.failed(source);
+    if (isLocalFault(error)) throw error;
+    if (!(error instanceof ServerError)) this.#unresponsive.recordFailure(source);
+    if (isTooSlow(error)) this.#tooSlow.recordFailure(source);
     if (error instanceof BlobError)
       this.#log.warn({ source, reason: error.message }, "content: a source sent corrupt data");
     this.#log.debug({ source, missing, reason: String(error) }, "content: source failed");

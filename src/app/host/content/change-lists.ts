@@ -36,11 +36,11 @@ export class ChangeLists {
   async read(digest: Digest): Promise<EncodedChanges> {
     const cached = this.get(digest);
     if (cached !== undefined) return cached;
-    return this.keep(digest, new EncodedChanges(await this.#blobs.read(digest)));
+    return this.add(digest, new EncodedChanges(await this.#blobs.read(digest)));
   }
 
   /** Caches a list that is in the blob store now. Returns the cached one, which may have been decoded already. */
-  keep(digest: Digest, list: EncodedChanges): EncodedChanges {
+  add(digest: Digest, list: EncodedChanges): EncodedChanges {
     const cached = this.get(digest);
     if (cached !== undefined) return cached;
     if (list.memoryBytes >= large.memoryBytes) this.#evictIdleLargeLists();

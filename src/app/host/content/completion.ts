@@ -3,20 +3,20 @@ import { stateKeys } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { ContentFetcher } from "./content.ts";
-import type { Before, Need } from "./wanted.ts";
+import type { Need, PreviousDigest } from "./wanted.ts";
 
 interface CompletionDeps {
   readonly state: StateStore;
   readonly archive: Archive;
   readonly fetcher: ContentFetcher;
   readonly retainer: { needAt(height: number): Need | undefined };
-  readonly before: (trees: Digest | undefined) => Before;
+  readonly fileLookup: (trees: Digest | undefined) => PreviousDigest;
   /** Retries work with exponential backoff until it succeeds. */
-  readonly untilDone: (description: string, work: () => Promise<void>) => Promise<void>;
+  readonly retry: (description: string, work: () => Promise<void>) => Promise<void>;
   /** Fetches all content of the trees at a height. Returns the number of files that no source has. */
-  readonly wholeTrees: (height: number) => Promise<number>;
+  readonly fetchTrees: (height: number) => Promise<number>;
   /** For an update released from an embargo, resolves once its content is decrypted, so that it need not be fetched. */
-  readonly unsealed: (update: Digest) => Promise<void>;
+  readonly whenDecrypted: (update: Digest) => Promise<void>;
   /** The newest executed height. */
   readonly newest: () => number;
   /** Called when a height is complete. `changes` is the change list that led to it, if there is one. */
@@ -43,7 +43,7 @@ export class Completion {
   /** Starts to fetch the content of new heights, unless that is in progress. */
   advance(): void {
     this.#running ??= this.#deps
-      .untilDone("complete a height", () => this.#run())
+      .retry("complete a height", () => this.#run())
       .finally(() => {
         this.#running = undefined;
       });
@@ -55,8 +55,8 @@ export class Completion {
    * Rejects with INCOMPLETE if some file is at no source.
    */
   async #completeAfterSnapshot(): Promise<void> {
-    const { state, fetcher, archive, newest, wholeTrees: fetchTrees } = this.#deps;
-    const stored = state.get(stateKeys.begun);
+    const { state, fetcher, archive, newest, fetchTrees } = this.#deps;
+    const stored = state.get(stateKeys.firstHeight);
     const snapshotHeight = stored === undefined ? 0 : readBigEndian(stored);
     if (snapshotHeight <= this.#height) return;
     // The height executed last may not be written yet.
@@ -82,9 +82,9 @@ export class Completion {
       if (record === undefined) return;
       if (record.changes !== undefined) {
         const ref = { digest: record.changes, bytes: record.changesBytes };
-        const before = this.#deps.before(archive.height(this.#height)?.trees);
+        const before = this.#deps.fileLookup(archive.height(this.#height)?.trees);
         const need = retainer.needAt(record.height);
-        await this.#deps.unsealed(record.by);
+        await this.#deps.whenDecrypted(record.by);
         if (!(await fetcher.complete(ref, { before, need }))) return;
       }
       this.#markComplete(record.height, record.changes);

@@ -1,11 +1,19 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type Digest, Prng } from "../../../core/base/index.ts";
-import { type Holder, rarestFirst } from "../../../core/broadcast/index.ts";
-import { Avoided, askBytes, type Reach } from "../../shared/http/index.ts";
-import type { ArrivingBlobs } from "./arriving-blobs.ts";
-import { hasBit, type Part, type Parted, type Piece, setBit, shareOf, weightOf } from "./pieces.ts";
-import { sideBySide } from "./side-by-side.ts";
+import { type PieceSource, rarestFirst } from "../../../core/broadcast/index.ts";
+import { getBytes, PeerBackoff, type SsrfGuard } from "../../shared/http/index.ts";
+import type { ChunkedDownloads } from "./arriving-blobs.ts";
+import {
+  type BlobPart,
+  type ChunkedBlob,
+  hasBit,
+  type Piece,
+  setBit,
+  shareOf,
+  weightOf,
+} from "./pieces.ts";
+import { runTransfers } from "./side-by-side.ts";
 
 /** The number of sources asked for offers in one round. Each round picks them anew. */
 const sourcesPerRound = 4;
@@ -33,14 +41,14 @@ function progressTimeoutMs(wanted: readonly MissingPiece[]): number {
 /** The hosts from which content is fetched. */
 export interface ContentSources {
   /** The host that this one follows, then other neighbours. */
-  near(): readonly string[];
+  neighbours(): readonly string[];
   /** The sources that every host knows: the writers. */
-  anchors(): readonly string[];
-  readonly reach?: Reach | undefined;
+  writers(): readonly string[];
+  readonly ssrfGuard?: SsrfGuard | undefined;
 }
 
 /** What to fetch of an update, and how. */
-export interface Together {
+export interface SwarmJob {
   readonly pieces: readonly Piece[];
   /** Missing blobs. A blob that arrives is removed. */
   readonly missing: Map<Digest, number>;
@@ -51,7 +59,7 @@ export interface Together {
     signal: AbortSignal,
   ) => Promise<boolean>;
   /** Fetches a part of a large blob. Returns false if the source failed. */
-  readonly fetchPart: (source: string, part: Part, signal: AbortSignal) => Promise<boolean>;
+  readonly fetchPart: (source: string, part: BlobPart, signal: AbortSignal) => Promise<boolean>;
   readonly isOver: () => boolean;
   /** Aborts all transfers. */
   readonly signal?: AbortSignal;
@@ -68,25 +76,25 @@ interface MissingPiece {
  */
 export class ContentSwarm {
   readonly #sources: ContentSources;
-  readonly #chunked: ArrivingBlobs;
+  readonly #chunked: ChunkedDownloads;
   readonly #random = new Prng(randomBytes(4).readUInt32LE());
-  readonly #backoff = new Avoided(sourceBackoff);
+  readonly #backoff = new PeerBackoff(sourceBackoff);
   /** Identifies this host to sources, which remember what they offered it. */
   readonly #name = randomBytes(8).toString("hex");
 
-  constructor(sources: ContentSources, chunked: ArrivingBlobs) {
+  constructor(sources: ContentSources, chunked: ChunkedDownloads) {
     this.#sources = sources;
     this.#chunked = chunked;
   }
 
   /** Hosts to try first: the one that this host follows, then other neighbours in random order. */
-  get near(): readonly string[] {
-    const [first, ...others] = this.#sources.near();
+  get neighbours(): readonly string[] {
+    const [first, ...others] = this.#sources.neighbours();
     return first === undefined ? [] : [first, ...this.#random.shuffled(others)];
   }
 
   /** Fetches until nothing is missing, or until there was no progress for a while. */
-  async run(changes: Digest, job: Together): Promise<void> {
+  async run(changes: Digest, job: SwarmJob): Promise<void> {
     const { missing, isOver } = job;
     const retry = new Backoff(retryMs);
     let lastProgressMs = performance.now();
@@ -109,7 +117,7 @@ export class ContentSwarm {
         outpaced.has(source) ||
         round - (failedInRound.get(source) ?? Number.NEGATIVE_INFINITY) <= suspectRounds;
       const holders = await this.#collectOffers(changes, wanted, { share, isSuspect });
-      const plan = rarestFirst(wanted, holders, { random: this.#random, room: bytesPerSource });
+      const plan = rarestFirst(wanted, holders, { random: this.#random, bytesPerSource });
       for (const source of plan.keys()) failedInRound.set(source, round);
       for (const source of await this.#fetchAll(plan, job, outpaced)) failedInRound.delete(source);
     }
@@ -122,7 +130,7 @@ export class ContentSwarm {
    */
   async #fetchAll(
     plan: Iterable<readonly [source: string, pieces: readonly number[]]>,
-    job: Together,
+    job: SwarmJob,
     outpaced: Set<string>,
   ): Promise<readonly string[]> {
     const delivered: string[] = [];
@@ -136,18 +144,18 @@ export class ContentSwarm {
       };
       return {
         weight: pieces.reduce((sum, piece) => sum + weightOf(piece), 0),
-        isSpared: outpaced.has(source),
+        isExempt: outpaced.has(source),
         run,
       };
     });
-    await sideBySide(transfers, job.signal);
+    await runTransfers(transfers, job.signal);
     return delivered;
   }
 
   /** Returns the missing pieces, and completes large blobs of which all parts have arrived. */
-  async #missingPieces({ pieces, missing }: Together): Promise<readonly MissingPiece[]> {
+  async #missingPieces({ pieces, missing }: SwarmJob): Promise<readonly MissingPiece[]> {
     const wanted: MissingPiece[] = [];
-    const chunkedBlobs = new Map<Digest, Parted>();
+    const chunkedBlobs = new Map<Digest, ChunkedBlob>();
     const incomplete = new Set<Digest>();
     for (const [piece, entry] of pieces.entries()) {
       const { digest, part } = entry;
@@ -163,15 +171,15 @@ export class ContentSwarm {
   }
 
   /** Whether a part needs no fetching. That includes parts of blobs that can be fetched only as a whole. */
-  #canSkip({ blob, start, end }: Part): boolean {
-    return !this.#chunked.isParted(blob) || this.#chunked.has(blob.digest, start, end);
+  #canSkip({ blob, start, end }: BlobPart): boolean {
+    return !this.#chunked.canFetchInParts(blob) || this.#chunked.has(blob.digest, start, end);
   }
 
   /** Returns whether the source delivered all pieces. */
   async #fetchFrom(
     source: string,
     pieces: readonly Piece[],
-    { fetch, fetchPart, signal }: Required<Together>,
+    { fetch, fetchPart, signal }: Required<SwarmJob>,
   ): Promise<boolean> {
     const wholeBlobs = pieces.filter(({ part }) => part === undefined);
     const wanted = new Map(wholeBlobs.map(({ digest, size }) => [digest, size]));
@@ -179,8 +187,8 @@ export class ContentSwarm {
       wholeBlobs.length === 0 || ((await fetch(source, wanted, signal)) && wanted.size === 0);
     for (const { part } of pieces)
       if (succeeded && part !== undefined) succeeded = await fetchPart(source, part, signal);
-    if (succeeded) this.#backoff.delivered(source);
-    else this.#backoff.failed(source);
+    if (succeeded) this.#backoff.recordSuccess(source);
+    else this.#backoff.recordFailure(source);
     return succeeded;
   }
 
@@ -196,10 +204,10 @@ export class ContentSwarm {
       share,
       isSuspect,
     }: { readonly share: number; readonly isSuspect: (source: string) => boolean },
-  ): Promise<readonly Holder[]> {
+  ): Promise<readonly PieceSource[]> {
     const isAvailable = (source: string): boolean => !this.#backoff.has(source);
-    const neighbours = this.#random.shuffled(this.#sources.near().filter(isAvailable));
-    const writers = this.#random.shuffled(this.#sources.anchors().filter(isAvailable));
+    const neighbours = this.#random.shuffled(this.#sources.neighbours().filter(isAvailable));
+    const writers = this.#random.shuffled(this.#sources.writers().filter(isAvailable));
     const candidates = [...new Set([...writers.slice(0, 1), ...neighbours, ...writers])].slice(
       0,
       sourcesPerRound,
@@ -208,7 +216,7 @@ export class ContentSwarm {
       .shuffled(candidates)
       .toSorted((a, b) => Number(isSuspect(a)) - Number(isSuspect(b)));
     let remaining = wanted;
-    const holders: Holder[] = [];
+    const holders: PieceSource[] = [];
     let hasShare = false;
     for (const source of ordered) {
       if (remaining.length === 0 || (hasShare && isSuspect(source))) break;
@@ -232,14 +240,14 @@ export class ContentSwarm {
     const last = wanted.at(-1)?.piece ?? 0;
     const bits = new Uint8Array(1 + (last >> 3));
     for (const { piece } of wanted) setBit(bits, piece);
-    return askBytes(`${source}/.smalti/v1/offers/${changes}?by=${this.#name}`, bitsMax, {
+    return getBytes(`${source}/.smalti/v1/offers/${changes}?by=${this.#name}`, bitsMax, {
       method: "POST",
       headers: { "content-type": "application/octet-stream" },
       body: bits,
       timeoutMs,
-      reach: this.#sources.reach,
+      ssrfGuard: this.#sources.ssrfGuard,
     }).catch(() => {
-      this.#backoff.failed(source);
+      this.#backoff.recordFailure(source);
       return undefined;
     });
   }

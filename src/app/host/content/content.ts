@@ -7,12 +7,18 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
-import type { ArrivingBlobs } from "./arriving-blobs.ts";
-import { BlobFetcher, type FetcherParts } from "./blob-fetcher.ts";
+import type { ChunkedDownloads } from "./arriving-blobs.ts";
+import { BlobFetcher, type FetcherDeps } from "./blob-fetcher.ts";
 import { ChangeLists } from "./change-lists.ts";
 import { offeredListBytesMax } from "./offers.ts";
 import { piecesOf } from "./pieces.ts";
-import { basesOf, needsOf, noBases, type Origin, type Wanted } from "./wanted.ts";
+import {
+  type BlobFetchOptions,
+  type FetchHints,
+  findBases,
+  needsByDigest,
+  noBases,
+} from "./wanted.ts";
 
 const always = (): boolean => true;
 
@@ -30,13 +36,13 @@ export class ContentFetcher {
   readonly #complete = new BoundedSet<Digest>(completeMax, "oldest");
   readonly lists: ChangeLists;
   /** Large blobs that are being fetched in parts. Other hosts can already fetch the parts that have arrived. */
-  readonly arriving: ArrivingBlobs;
+  readonly chunked: ChunkedDownloads;
 
-  constructor(deps: FetcherParts) {
+  constructor(deps: FetcherDeps) {
     this.#blobs = deps.blobs;
     this.#fetcher = new BlobFetcher(deps);
     this.lists = new ChangeLists(deps.blobs);
-    this.arriving = this.#fetcher.arriving;
+    this.chunked = this.#fetcher.chunked;
   }
 
   stop(): void {
@@ -58,7 +64,7 @@ export class ContentFetcher {
    * Ensures that a change list and every needed blob that it names are stored. Returns false if the fetcher was stopped
    * first.
    */
-  async complete(ref: ChangesRef, hints: Origin): Promise<boolean> {
+  async complete(ref: ChangesRef, hints: FetchHints): Promise<boolean> {
     return this.#complete.has(ref.digest) || (await this.ensure(ref, hints)) !== undefined;
   }
 
@@ -66,7 +72,7 @@ export class ContentFetcher {
    * Returns a change list once it and every needed blob that it names are durable; `undefined` if it was stopped, or
    * the content is not wanted any more.
    */
-  async ensure(ref: ChangesRef, hints: Origin = {}): Promise<EncodedChanges | undefined> {
+  async ensure(ref: ChangesRef, hints: FetchHints = {}): Promise<EncodedChanges | undefined> {
     const { isWanted = always } = hints;
     while (isWanted() && !this.isStopped) {
       let running = this.#running.get(ref.digest);
@@ -84,7 +90,7 @@ export class ContentFetcher {
 
   async #ensure(
     ref: ChangesRef,
-    { hint, before, need, isWanted = always }: Origin,
+    { hint, before, need, isWanted = always }: FetchHints,
   ): Promise<EncodedChanges | undefined> {
     await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint, isWanted });
     if (!isWanted()) return undefined;
@@ -95,9 +101,9 @@ export class ContentFetcher {
     const changes = await runInSlices(list.read());
     // A malformed list names no blobs. Execution rejects it on every host alike.
     if (changes.ok) {
-      const bases = before === undefined ? noBases : basesOf(changes.value, before);
+      const bases = before === undefined ? noBases : findBases(changes.value, before);
       const needOf =
-        need === undefined ? undefined : await runInSlices(needsOf(changes.value, need));
+        need === undefined ? undefined : await runInSlices(needsByDigest(changes.value, need));
       const options = { hint, bases, needOf, isWanted, update: swarmUpdate(ref, changes.value) };
       await this.#fetcher.fetch(blobsOf(changes.value), options);
       if (!isWanted()) return undefined;
@@ -110,9 +116,9 @@ export class ContentFetcher {
    * Prefetches the content of an update before it is published, as far as the sources have it. Returns the change list
    * if it is stored afterwards. Anything still missing is fetched once it is needed.
    */
-  async ahead(
+  async prefetch(
     ref: ChangesRef,
-    { before, isWanted, need }: Required<Pick<Origin, "before" | "isWanted" | "need">>,
+    { before, isWanted, need }: Required<Pick<FetchHints, "before" | "isWanted" | "need">>,
   ): Promise<EncodedChanges | undefined> {
     const ifAvailable = (): "if-there" => "if-there";
     await this.#fetcher.fetch([[ref.digest, ref.bytes]], { needOf: ifAvailable, isWanted });
@@ -120,9 +126,9 @@ export class ContentFetcher {
     const list = await this.lists.read(ref.digest);
     const changes = await runInSlices(list.read());
     if (!changes.ok) return list;
-    const bases = before === undefined ? noBases : basesOf(changes.value, before);
+    const bases = before === undefined ? noBases : findBases(changes.value, before);
     const actualNeed =
-      need === undefined ? ifAvailable : await runInSlices(needsOf(changes.value, need));
+      need === undefined ? ifAvailable : await runInSlices(needsByDigest(changes.value, need));
     const needOf = (digest: Digest) => (actualNeed(digest) === "no" ? "no" : "if-there");
     const options = { bases, needOf, isWanted, update: swarmUpdate(ref, changes.value) };
     await this.#fetcher.fetch(blobsOf(changes.value), options);
@@ -135,23 +141,23 @@ export class ContentFetcher {
   }
 
   /** Fetches those blobs that some source has. Returns how many are still missing. */
-  async ifThere(wanted: ReadonlyMap<Digest, number>): Promise<number> {
+  async fetchAvailable(wanted: ReadonlyMap<Digest, number>): Promise<number> {
     await this.#fetcher.fetch(wanted, { needOf: () => "if-there" });
     return [...wanted.keys()].filter((digest) => !this.#blobs.has(digest)).length;
   }
 
   /** Fetches blobs until all are stored, or until it is stopped. */
-  async all(wanted: ReadonlyMap<Digest, number>): Promise<void> {
+  async fetchAll(wanted: ReadonlyMap<Digest, number>): Promise<void> {
     await this.#fetcher.fetch(wanted, {});
   }
 
   /** See {@link BlobFetcher.fetchEarly}. */
-  early(...args: Parameters<BlobFetcher["early"]>): Promise<boolean> {
-    return this.#fetcher.early(...args);
+  fetchEarly(...args: Parameters<BlobFetcher["fetchEarly"]>): Promise<boolean> {
+    return this.#fetcher.fetchEarly(...args);
   }
 
   /** Fetches a missing blob that a client requested. */
-  async one(digest: Digest, size: number, isWanted: () => boolean): Promise<void> {
+  async fetchOne(digest: Digest, size: number, isWanted: () => boolean): Promise<void> {
     await this.#fetcher.fetch([[digest, size]], { isWanted });
   }
 }
@@ -159,6 +165,9 @@ export class ContentFetcher {
 /**
  * Describes an update for the swarm. Returns `undefined` if its change list is too long for any host to offer pieces.
  */
-function swarmUpdate({ digest, bytes }: ChangesRef, changes: ChangeList): Wanted["update"] {
+function swarmUpdate(
+  { digest, bytes }: ChangesRef,
+  changes: ChangeList,
+): BlobFetchOptions["update"] {
   return bytes <= offeredListBytesMax ? { changes: digest, pieces: piecesOf(changes) } : undefined;
 }

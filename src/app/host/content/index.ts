@@ -19,6 +19,6 @@ export { LostBlobs } from "./lost-blobs.ts";
 export { missingBlobs } from "./missing-blobs.ts";
 export { Offers } from "./offers.ts";
 export { partBytes } from "./pieces.ts";
-export { Errands } from "./retrying-tasks.ts";
+export { RetryingTasks } from "./retrying-tasks.ts";
 export { putSpliced } from "./splice-blob.ts";
-export type { Before, Need } from "./wanted.ts";
+export type { Need, PreviousDigest } from "./wanted.ts";

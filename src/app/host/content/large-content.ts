@@ -2,11 +2,22 @@ import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { CodedError, type Digest } from "../../../core/base/index.ts";
 import { BlobError, type BlobStore } from "../../../io/ports/index.ts";
-import { askSums, overlapOf, type ReadLocal, statedOverlap } from "../../client/trees/index.ts";
-import { ask, lent, type Reach, ServerError, steadily } from "../../shared/http/index.ts";
+import {
+  claimedOverlap,
+  fetchBlobSums,
+  findOverlap,
+  type ReadLocal,
+} from "../../client/trees/index.ts";
+import {
+  borrowPieces,
+  enforceMinimumRate,
+  ServerError,
+  type SsrfGuard,
+  sendRequest,
+} from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { putSpliced } from "./splice-blob.ts";
-import { type Patience, paceOf } from "./wanted.ts";
+import { minimumRateFor, type SourceTimeouts } from "./wanted.ts";
 
 /** A larger delta is worth fetching from several sources at once. */
 const smallDeltaBytesMax = 4 * 1024 * 1024;
@@ -23,7 +34,7 @@ interface LargeBlob {
 }
 
 /** Bytes of a blob from `start` to `end`, exclusive. */
-interface RangeRequest extends Patience {
+interface RangeRequest extends SourceTimeouts {
   readonly start: number;
   readonly end: number;
 }
@@ -38,7 +49,7 @@ export class LargeContent {
   readonly #log: Log;
   readonly #onBytes: (source: string, bytes: number) => void;
   readonly #signal: AbortSignal;
-  readonly #ssrfGuard: Reach | undefined;
+  readonly #ssrfGuard: SsrfGuard | undefined;
   /** Transfers in progress. Bound: two per update that is being fetched; an entry is removed when its transfer ends. */
   readonly #inFlight = new Map<Digest, Promise<void>>();
   /**
@@ -54,9 +65,9 @@ export class LargeContent {
     readonly log: Log;
     readonly onBytes: (source: string, bytes: number) => void;
     readonly signal: AbortSignal;
-    readonly reach?: Reach | undefined;
+    readonly ssrfGuard?: SsrfGuard | undefined;
   }) {
-    this.#ssrfGuard = options.reach;
+    this.#ssrfGuard = options.ssrfGuard;
     this.#blobs = options.blobs;
     this.#intake = options.intake ?? options.blobs;
     this.#log = options.log;
@@ -65,7 +76,7 @@ export class LargeContent {
   }
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
-  async fetch(source: string, blob: LargeBlob, timeouts: Patience): Promise<void> {
+  async fetch(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
     await this.#earlyTransfers.get(transferKey(source, blob))?.catch((error: unknown) => {
       // A second attempt at a trickling source would take just as long.
       if (error instanceof CodedError && error.code === "TOO_SLOW") throw error;
@@ -77,7 +88,7 @@ export class LargeContent {
    * Fetches a blob before its update is ordered. The source may be dishonest, so no transfer from another source waits
    * for this one or resumes its partial file.
    */
-  async early(
+  async fetchEarly(
     source: string,
     blob: Omit<LargeBlob, "base"> & { readonly by: string },
     timeoutMs: number,
@@ -101,7 +112,7 @@ export class LargeContent {
   }
 
   /** Fetches a blob as a delta, only if the source has all of it and it differs little from its base. */
-  fetchIfClose(source: string, blob: LargeBlob, timeouts: Patience): Promise<void> {
+  fetchIfSmallDelta(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
     const { digest, base } = blob;
     if (base === undefined) return Promise.resolve();
     return this.#runExclusive(digest, async () => {
@@ -120,7 +131,7 @@ export class LargeContent {
     await transfer;
   }
 
-  async #download(source: string, blob: LargeBlob, timeouts: Patience): Promise<void> {
+  async #download(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
     const { base, ...whole } = blob;
     const { digest, size, by } = whole;
     const offset = await this.#blobs.partialSize(digest, by);
@@ -133,7 +144,10 @@ export class LargeContent {
     const range = { ...timeouts, start: offset, end: size };
     const { body, from } = await this.#requestRange(source, blob, range);
     await this.#intake
-      .putLarge({ ...whole, offset: from }, steadily(lent(body), paceOf(timeouts, "large")))
+      .putLarge(
+        { ...whole, offset: from },
+        enforceMinimumRate(borrowPieces(body), minimumRateFor(timeouts, "large")),
+      )
       .finally(() => body.destroy());
     this.#onBytes(source, size - from);
   }
@@ -150,14 +164,14 @@ export class LargeContent {
       base,
       changedMax = size - 1,
       ...timeouts
-    }: { readonly base: Digest; readonly changedMax?: number } & Patience,
+    }: { readonly base: Digest; readonly changedMax?: number } & SourceTimeouts,
   ): Promise<boolean> {
-    const options = { signal: this.#signal, ...timeouts, reach: this.#ssrfGuard };
-    const [sums, baseSize] = [await askSums(source, digest, options), this.#blobs.size(base)];
+    const options = { signal: this.#signal, ...timeouts, ssrfGuard: this.#ssrfGuard };
+    const [sums, baseSize] = [await fetchBlobSums(source, digest, options), this.#blobs.size(base)];
     if (sums?.size !== size || baseSize === undefined) return false;
     const { prefix, suffix } =
-      statedOverlap(sums, { digest: base, size: baseSize }) ??
-      (await overlapOf(sums, { size: baseSize, read: reusingReader(this.#blobs, base) }));
+      claimedOverlap(sums, { digest: base, size: baseSize }) ??
+      (await findOverlap(sums, { size: baseSize, read: reusingReader(this.#blobs, base) }));
     if (prefix + suffix === 0 || size - prefix - suffix > changedMax) return false;
     const end = size - suffix;
     const middle =
@@ -170,7 +184,7 @@ export class LargeContent {
       await putSpliced(
         this.#blobs,
         { digest, size, offset: 0, splice },
-        steadily(middle, paceOf(timeouts, "large")),
+        enforceMinimumRate(middle, minimumRateFor(timeouts, "large")),
       );
       this.#onBytes(source, end - prefix);
       return true;
@@ -194,11 +208,11 @@ export class LargeContent {
   ): Promise<{ readonly body: IncomingMessage; readonly from: number }> {
     const isRange = (start > 0 && start < size) || end < size;
     const headers: Record<string, string> = isRange ? { range: `bytes=${start}-${end - 1}` } : {};
-    const { body, statusCode } = await ask(`${source}/.smalti/blob/sha256/${digest}`, {
+    const { body, statusCode } = await sendRequest(`${source}/.smalti/blob/sha256/${digest}`, {
       headers,
       timeoutMs,
       signal,
-      reach: this.#ssrfGuard,
+      ssrfGuard: this.#ssrfGuard,
     });
     return { body, from: isRange && statusCode === 206 ? start : 0 };
   }

@@ -47,7 +47,7 @@ export class LargeIntake {
   }
 
   /** Returns the SHA-256 of each chunk of a recently stored blob. */
-  listOf(digest: Digest): Uint8Array | undefined {
+  chunkList(digest: Digest): Uint8Array | undefined {
     return this.#lists.get(digest);
   }
 }

@@ -21,7 +21,7 @@ export class LostBlobs {
   }
 
   /** Starts to fetch a blob. Returns false if that is in progress, or if too many are; the next request tries again. */
-  want(blob: LostBlob): boolean {
+  startFetch(blob: LostBlob): boolean {
     const { digest } = blob;
     if (this.#fetching.has(digest) || this.#fetching.size >= fetchingMax) return false;
     this.#fetching.add(digest);

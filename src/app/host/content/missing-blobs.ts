@@ -7,7 +7,7 @@ export interface MissingBlobs {
   readonly missing: Map<Digest, number>;
   /** A stored blob whose size differs from the update's claim. No host can ever complete such an update. */
   readonly mismatch:
-    | { readonly digest: Digest; readonly said: number; readonly stored: number }
+    | { readonly digest: Digest; readonly claimed: number; readonly stored: number }
     | undefined;
   /** Number of blobs before the first missing one. A later call may skip them. */
   readonly completeUntil: number;
@@ -34,7 +34,7 @@ export function* missingBlobs(
     const stored = store.size(digest);
     if (stored === undefined) missing.set(digest, claimed);
     else if (stored !== claimed)
-      return { missing, mismatch: { digest, said: claimed, stored }, completeUntil };
+      return { missing, mismatch: { digest, claimed, stored }, completeUntil };
     else if (missing.size === 0) completeUntil = position;
   }
   return { missing, mismatch: undefined, completeUntil };

@@ -1,9 +1,9 @@
 import { randomBytes } from "node:crypto";
 import { BoundedMap, type Digest, Prng } from "../../../core/base/index.ts";
-import { Ration } from "../../../core/broadcast/index.ts";
+import { SuperSeeder } from "../../../core/broadcast/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
-import type { ArrivingBlobs } from "./arriving-blobs.ts";
+import type { ChunkedDownloads } from "./arriving-blobs.ts";
 import type { ChangeLists } from "./change-lists.ts";
 import { hasBit, type Piece, piecesOf, setBit, shareOf, weightOf } from "./pieces.ts";
 
@@ -21,7 +21,7 @@ const bytesPerMs = 1000;
 
 interface OfferState {
   readonly pieces: readonly Piece[];
-  readonly ration: Ration;
+  readonly ration: SuperSeeder;
   /** Set once this host has had all pieces. From then on it does not ration them. */
   isUnlimited: boolean;
 }
@@ -30,7 +30,7 @@ interface OfferState {
 export class Offers {
   readonly #blobs: Pick<BlobStore, "size">;
   readonly #lists: Pick<ChangeLists, "read">;
-  readonly #chunked: Pick<ArrivingBlobs, "has">;
+  readonly #chunked: Pick<ChunkedDownloads, "has">;
   readonly #copies: number;
   readonly #unlimitedWhenComplete: boolean;
   readonly #states = new BoundedMap<Digest, Promise<OfferState | undefined>>(
@@ -47,14 +47,14 @@ export class Offers {
   constructor(
     blobs: Pick<BlobStore, "size">,
     {
-      arriving: chunked,
+      chunked,
       copies,
-      liftsWhenWhole: unlimitedWhenComplete = false,
+      unlimitedWhenComplete = false,
       lists,
     }: {
-      readonly arriving: Pick<ArrivingBlobs, "has">;
+      readonly chunked: Pick<ChunkedDownloads, "has">;
       readonly copies: number;
-      readonly liftsWhenWhole?: boolean;
+      readonly unlimitedWhenComplete?: boolean;
       readonly lists: Pick<ChangeLists, "read">;
     },
   ) {
@@ -70,9 +70,9 @@ export class Offers {
    * change list, lowest bit first. `wanted` is the bitmap of the pieces that it lacks. Returns `undefined` if the
    * change list is not stored, is longer than {@link offeredListBytesMax} or is malformed.
    */
-  async of(
+  async offer(
     changes: Digest,
-    requester: Parameters<Ration["offer"]>[0],
+    requester: Parameters<SuperSeeder["offer"]>[0],
     wanted: Uint8Array,
   ): Promise<Uint8Array | undefined> {
     const state = await this.#find(changes);
@@ -110,6 +110,6 @@ export class Offers {
     const moreMs = forwardMs + bytes / bytesPerMs;
     const random = new Prng(randomBytes(4).readUInt32LE());
     const options = { copies: this.#copies, moreMs, random, bytesAtOnce: shareOf(pieces) };
-    return { pieces, ration: new Ration(pieces.map(weightOf), options), isUnlimited: false };
+    return { pieces, ration: new SuperSeeder(pieces.map(weightOf), options), isUnlimited: false };
   }
 }

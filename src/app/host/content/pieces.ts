@@ -15,18 +15,18 @@ const piecesMax = 65_536;
 export interface Piece {
   readonly digest: Digest;
   readonly size: number;
-  readonly part?: Part;
+  readonly part?: BlobPart;
 }
 
 /** Bytes `start` to `end` (exclusive) of a large blob. Its chunks can be checked one by one. */
-export interface Part {
-  readonly blob: Parted;
+export interface BlobPart {
+  readonly blob: ChunkedBlob;
   readonly start: number;
   readonly end: number;
 }
 
 /** A large blob that can be fetched in parts. */
-export interface Parted {
+export interface ChunkedBlob {
   readonly digest: Digest;
   readonly size: number;
   /** Digest of its chunk list, as the publisher of the update claims. */
@@ -50,7 +50,7 @@ export function piecesOf({ changes }: ChangeList): readonly Piece[] {
   return pieces;
 }
 
-export function* partsOf(blob: Parted): Generator<Part> {
+export function* partsOf(blob: ChunkedBlob): Generator<BlobPart> {
   for (let start = 0; start < blob.size; start += partBytes)
     yield { blob, start, end: Math.min(blob.size, start + partBytes) };
 }

@@ -1,6 +1,6 @@
 import { Backoff } from "../../../core/base/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
-import type { Signal } from "../../shared/async/index.ts";
+import type { Notifier } from "../../shared/async/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { WrongSizeError } from "./wanted.ts";
 
@@ -8,7 +8,7 @@ import { WrongSizeError } from "./wanted.ts";
 const retryMs = { firstMs: 500, maxMs: 30_000 };
 
 interface RetryingTasksDeps {
-  readonly news: Signal;
+  readonly notifier: Notifier;
   readonly log: Log;
   /** Shuts the host down. */
   readonly fatal: (error: unknown) => void;
@@ -18,7 +18,7 @@ interface RetryingTasksDeps {
  * Runs background tasks that may fail for a while, such as a fetch that no host can serve yet, and retries them with
  * exponential backoff.
  */
-export class Errands {
+export class RetryingTasks {
   readonly #deps: RetryingTasksDeps;
 
   constructor(deps: RetryingTasksDeps) {
@@ -31,7 +31,7 @@ export class Errands {
    * network has some in every round.
    */
   async run(description: string, work: () => Promise<void>): Promise<void> {
-    const { news: notifier, log, fatal } = this.#deps;
+    const { notifier, log, fatal } = this.#deps;
     const backoff = new Backoff(retryMs);
     while (!notifier.isClosed) {
       try {

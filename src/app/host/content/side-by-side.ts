@@ -1,6 +1,6 @@
 import { setMaxListeners } from "node:events";
 import { CodedError } from "../../../core/base/index.ts";
-import { stopWith } from "../../shared/http/index.ts";
+import { linkedAbort } from "../../shared/http/index.ts";
 
 /** A transfer may take `times` as long as the fastest one would need for its bytes, plus `leadMs` milliseconds. */
 const tolerance = { times: 8, leadMs: 3000 };
@@ -10,7 +10,7 @@ export interface Transfer {
   /** The bytes that it fetches; more than 0. */
   readonly weight: number;
   /** If true, it is never aborted for being slower than others. */
-  readonly isSpared: boolean;
+  readonly isExempt: boolean;
   /** Returns whether the source delivered. It must end soon after `signal` aborts. */
   run(signal: AbortSignal): Promise<boolean>;
 }
@@ -19,16 +19,16 @@ export interface Transfer {
  * Runs transfers concurrently, and aborts those that are far slower than one that has succeeded, which shows that our
  * own link is not the cause. Otherwise a source could delay the round by sending just above the minimum rate.
  */
-export async function sideBySide(
+export async function runTransfers(
   transfers: readonly Transfer[],
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const startedMs = performance.now();
-  const abortable = transfers.map((transfer) => ({ ...transfer, stop: stopWith(signal) }));
+  const abortable = transfers.map((transfer) => ({ ...transfer, stop: linkedAbort(signal) }));
   const timers: NodeJS.Timeout[] = [];
   const setDeadlines = (finished: Transfer): void => {
     const elapsedMs = performance.now() - startedMs;
-    for (const { weight, stop } of abortable.filter(({ isSpared: isExempt }) => !isExempt)) {
+    for (const { weight, stop } of abortable.filter(({ isExempt }) => !isExempt)) {
       // A smaller transfer gets no less time, because a part of that time is the round trip.
       const deadlineMs =
         tolerance.leadMs + tolerance.times * elapsedMs * Math.max(1, weight / finished.weight);

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { ask, drop } from "../../shared/http/index.ts";
+import { discardBody, sendRequest } from "../../shared/http/index.ts";
 
 /** Interval at which the other sources are polled, and the timeout of each poll, milliseconds. */
 const pollMs = 1000;
@@ -11,7 +11,7 @@ const firstBudgetMs = 1000;
  * Limits the time that a slow source gets for the content of one update while other sources claim to have it. Either
  * side may be dishonest. So the budget doubles each time it runs out, and an honest source soon gets enough time.
  */
-export class Turns {
+export class SlowSourceBudget {
   readonly #blobs: Pick<BlobStore, "has">;
   readonly #sources: () => readonly string[];
   /**
@@ -35,7 +35,7 @@ export class Turns {
    * Resolves once the first of the missing blobs is stored locally, or once `source` has used up its budget and another
    * source claims to have that blob. Rejects when `signal` aborts.
    */
-  async untilOver(
+  async untilExhausted(
     source: string,
     missing: ReadonlyMap<Digest, number>,
     signal: AbortSignal,
@@ -60,7 +60,7 @@ function anySourceHas(
 ): Promise<boolean> {
   const options = { method: "HEAD", timeoutMs: pollMs, signal } as const;
   const claims = sources.map(async (source) => {
-    drop((await ask(`${source}/.smalti/blob/sha256/${digest}`, options)).body);
+    discardBody((await sendRequest(`${source}/.smalti/blob/sha256/${digest}`, options)).body);
     return true;
   });
   return Promise.any(claims).catch(() => false);

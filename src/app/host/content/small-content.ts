@@ -1,14 +1,14 @@
 import type { Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
-import { askBulk, groupsOf, type Reach } from "../../shared/http/index.ts";
-import { checkSize, isOwnFault, type Patience, paceOf } from "./wanted.ts";
+import { getBulk, groupsOf, type SsrfGuard } from "../../shared/http/index.ts";
+import { checkSize, isLocalFault, minimumRateFor, type SourceTimeouts } from "./wanted.ts";
 
 const blobsPerRequest = 512;
 const concurrentRequests = 3;
 const storeBatchBytes = 4 * 1024 * 1024;
 
-interface SmallFetch extends Patience {
+interface SmallFetch extends SourceTimeouts {
   readonly missing: Map<Digest, number>;
 }
 
@@ -16,14 +16,14 @@ interface SmallFetch extends Patience {
 export class SmallContent {
   readonly #blobs: BlobStore;
   readonly #onBytes: (source: string, bytes: number) => void;
-  readonly #ssrfGuard: Reach | undefined;
+  readonly #ssrfGuard: SsrfGuard | undefined;
 
   constructor(options: {
     readonly blobs: BlobStore;
     readonly onBytes: (source: string, bytes: number) => void;
-    readonly reach: Reach | undefined;
+    readonly ssrfGuard: SsrfGuard | undefined;
   }) {
-    this.#ssrfGuard = options.reach;
+    this.#ssrfGuard = options.ssrfGuard;
     this.#blobs = options.blobs;
     this.#onBytes = options.onBytes;
   }
@@ -41,7 +41,7 @@ export class SmallContent {
       );
     } catch (first) {
       // A local fault, such as a storage error, must not be hidden by an earlier failure of the source.
-      throw failures.find(isOwnFault) ?? first;
+      throw failures.find(isLocalFault) ?? first;
     }
   }
 
@@ -61,9 +61,13 @@ export class SmallContent {
         missing.delete(digest);
       }
     };
-    const options = { ...timeouts, pace: paceOf(timeouts, "short"), reach: this.#ssrfGuard };
+    const options = {
+      ...timeouts,
+      minimumRate: minimumRateFor(timeouts, "short"),
+      ssrfGuard: this.#ssrfGuard,
+    };
     try {
-      for await (const item of askBulk(source, "blobs", digests, options)) {
+      for await (const item of getBulk(source, "blobs", digests, options)) {
         batch.push(item);
         bytes += item.bytes.length;
         this.#onBytes(source, item.bytes.length);

@@ -1,14 +1,14 @@
 import { type Digest, limits, type Steps } from "../../../core/base/index.ts";
 import type { ChangeList } from "../../../core/mirror/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
-import { leastBytesPerMs, type Pace, stallMs } from "../../shared/http/index.ts";
+import { defaultTimeoutMs, type MinimumRate, minBytesPerMs } from "../../shared/http/index.ts";
 import type { Piece } from "./pieces.ts";
 
 /** Digest of a blob → digest of a stored one that probably shares most of its bytes. */
 export type Bases = ReadonlyMap<Digest, Digest>;
 
 /** Returns the digest of the file at a path before an update, if there was one. */
-export type Before = (tree: string, path: string) => Digest | undefined;
+export type PreviousDigest = (tree: string, path: string) => Digest | undefined;
 
 /**
  * Whether this host needs the content that an update put at a path: always, only if some source has it, or no longer.
@@ -18,16 +18,16 @@ export type Need = (tree: string, path: string, digest: Digest) => "yes" | "if-t
 /**
  * Hints for fetching the content of an update: a source that certainly has it, earlier versions, and what is needed.
  */
-export interface Origin {
+export interface FetchHints {
   readonly hint?: string | undefined;
-  readonly before?: Before | undefined;
+  readonly before?: PreviousDigest | undefined;
   readonly need?: Need | undefined;
   /** Returns false once the content is not needed any more. Fetching stops then. */
   readonly isWanted?: (() => boolean) | undefined;
 }
 
 /** Which blobs to fetch, and how. */
-export interface Wanted {
+export interface BlobFetchOptions {
   readonly isWanted?: (() => boolean) | undefined;
   readonly hint?: string | undefined;
   /** The change list that names all these blobs, and its pieces. If set, they are fetched from the swarm first. */
@@ -40,7 +40,7 @@ export interface Wanted {
  * After this many rounds without progress, `if-there` blobs are given up, and the others are requested as a whole
  * instead of as deltas.
  */
-export const fruitlessMax = 3;
+export const failedRoundsMax = 3;
 
 /** Bound: always empty. */
 export const noBases: Bases = new Map();
@@ -58,7 +58,7 @@ export function checkSize(digest: Digest, actual: number, claimed: number): void
 /**
  * Removes the blobs that are not worth fetching. It works in steps, because each decision may need a lookup in a tree.
  */
-export function* givingUp(
+export function* dropUnneeded(
   missing: Map<Digest, number>,
   isUnneeded: (digest: Digest) => boolean,
 ): Steps<void> {
@@ -68,12 +68,12 @@ export function* givingUp(
   }
 }
 
-export function isWorthIt(need: ReturnType<Need>, failedRounds: number): boolean {
-  return need === "yes" || (need === "if-there" && failedRounds < fruitlessMax);
+export function isWorthFetching(need: ReturnType<Need>, failedRounds: number): boolean {
+  return need === "yes" || (need === "if-there" && failedRounds < failedRoundsMax);
 }
 
 /** Returns a function that gives the need for each blob. If a blob is at several paths, the strongest need counts. */
-export function* needsOf(
+export function* needsByDigest(
   changes: ChangeList,
   need: Need,
 ): Steps<(digest: Digest) => ReturnType<Need>> {
@@ -92,7 +92,7 @@ export function* needsOf(
 }
 
 /** Returns the earlier version of each large file of an update: most of its bytes may be the same. */
-export function basesOf(changes: ChangeList, before: Before): Bases {
+export function findBases(changes: ChangeList, before: PreviousDigest): Bases {
   const bases = new Map<Digest, Digest>();
   for (const { path, leaf } of changes.changes) {
     if (leaf?.kind !== "file" || leaf.size <= limits.packedBlobBytesMax) continue;
@@ -103,7 +103,7 @@ export function basesOf(changes: ChangeList, before: Before): Bases {
 }
 
 /** How long to wait for a source. */
-export interface Patience {
+export interface SourceTimeouts {
   /** Idle timeout, milliseconds. */
   readonly timeoutMs: number;
   /**
@@ -118,15 +118,18 @@ export interface Patience {
 const shortBytesPerMs = 1;
 
 /** Returns the minimum transfer rate that a source must sustain. */
-export function paceOf({ timeoutMs, isStrict = false }: Patience, kind: "large" | "short"): Pace {
-  if (isStrict) return { bytesPerMs: leastBytesPerMs, lagMs: timeoutMs };
+export function minimumRateFor(
+  { timeoutMs, isStrict = false }: SourceTimeouts,
+  kind: "large" | "short",
+): MinimumRate {
+  if (isStrict) return { bytesPerMs: minBytesPerMs, lagMs: timeoutMs };
   return {
-    bytesPerMs: kind === "large" ? leastBytesPerMs : shortBytesPerMs,
-    lagMs: stallMs,
+    bytesPerMs: kind === "large" ? minBytesPerMs : shortBytesPerMs,
+    lagMs: defaultTimeoutMs,
   };
 }
 
 /** Whether a transfer failed through no fault of its source, so that another source would not help. */
-export function isOwnFault(error: unknown): boolean {
+export function isLocalFault(error: unknown): boolean {
   return error instanceof StorageError || error instanceof WrongSizeError;
 }

@@ -3,12 +3,12 @@ import { type Digest, isDigest, limits, type Result } from "../../../core/base/i
 import type { PartReader } from "../content/index.ts";
 import { partBytes } from "../content/index.ts";
 import {
-  answer,
   bodyOf,
   isLoopback,
   type NeighbourReport,
   originOf,
   refuseCode,
+  sendResult,
   sendThroughBuffer,
 } from "../gateway/index.ts";
 
@@ -21,18 +21,18 @@ const bitsMax = 65_536;
 /** What the hosts of a network exchange outside consensus. */
 export interface NeighbourHost {
   /** Responds to a gossip message. Faults: MALFORMED_*, BAD_SIGNATURE. */
-  answer(message: Uint8Array): Result<Uint8Array>;
+  respond(message: Uint8Array): Result<Uint8Array>;
   /**
    * Whether the follower with this name has a follower slot, or gets one now. `origin` is where its requests come from.
    */
-  takes(name: string, origin: string): boolean;
+  admitFollower(name: string, origin: string): boolean;
   /**
    * Returns a bitmap of the pieces of an update that the requester can fetch from this host now, in the order of the
    * change list. `undefined` if that list is not stored.
    */
   offers(
     changes: Digest,
-    requester: { readonly asker: string; readonly origin: string },
+    requester: { readonly requester: string; readonly origin: string },
     wanted: Uint8Array,
   ): Promise<Uint8Array | undefined>;
   /**
@@ -49,8 +49,8 @@ export interface NeighbourHost {
 export function neighbourRoutes(server: FastifyInstance, currentHost: () => NeighbourHost): void {
   const options = { bodyLimit: exchangeBytesMax };
   server.post("/.smalti/v1/exchange", options, (request, reply): FastifyReply => {
-    const response = currentHost().answer(bodyOf(request));
-    if (!response.ok) return answer(reply, response);
+    const response = currentHost().respond(bodyOf(request));
+    if (!response.ok) return sendResult(reply, response);
     return reply
       .header("cache-control", "no-store")
       .type("application/cbor")
@@ -63,7 +63,7 @@ export function neighbourRoutes(server: FastifyInstance, currentHost: () => Neig
     // All hosts of a test network share the loopback address, so each name counts as an origin.
     const origin = isLoopback(request) ? requester : originOf(request.ip);
     const offered = isDigest(changes)
-      ? await currentHost().offers(changes, { asker: requester, origin }, bodyOf(request))
+      ? await currentHost().offers(changes, { requester, origin }, bodyOf(request))
       : undefined;
     if (offered === undefined)
       return refuseCode(reply, "NOT_FOUND", "this host does not have that change list");

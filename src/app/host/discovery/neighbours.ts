@@ -1,23 +1,23 @@
 import { randomBytes } from "node:crypto";
 import { Prng, type Result } from "../../../core/base/index.ts";
 import {
-  type Encounter,
+  FollowerSlots,
   Gossip,
   type GossipHost,
+  type GossipRequest,
   isCurrent,
   type MirrorRecord,
-  nextMadeS,
+  nextRecordTimeS,
   noProgress,
-  Places,
   type Progress,
   type SignedRecord,
   signRecord,
 } from "../../../core/broadcast/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Signer, Verifier } from "../../../core/crypto/index.ts";
-import { AuditRoll } from "../../../core/durability/index.ts";
-import { Holding } from "../../../core/mirror/index.ts";
-import { askBytes, hostOf, isPrivateAddress, type Reach } from "../../shared/http/index.ts";
+import { AuditSchedule } from "../../../core/durability/index.ts";
+import { MirroredSet } from "../../../core/mirror/index.ts";
+import { getBytes, hostOf, isPrivateAddress, type SsrfGuard } from "../../shared/http/index.ts";
 import type { NeighbourReport } from "../gateway/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
@@ -36,7 +36,7 @@ export interface MirrorOffer {
 }
 
 /** What gossip needs from the host in its current epoch. */
-export interface Neighbourly {
+export interface GossipEpoch {
   readonly network: Network;
   progress(): Progress;
   /**
@@ -53,11 +53,11 @@ export class Neighbours {
    * Name under which sources reserve a follower slot for this host. A new name in each epoch would take another slot.
    */
   readonly followerName: string = randomBytes(8).toString("hex");
-  readonly places: Places;
+  readonly followerSlots: FollowerSlots;
   /** The mirrors that this host audits, if it is a writer. */
-  readonly roll: AuditRoll | undefined;
+  readonly roll: AuditSchedule | undefined;
   /** Spare capacity for trees that too few other hosts mirror, bytes. */
-  room = 0;
+  spareBytes = 0;
   readonly #signer: Signer;
   readonly #group: Network["group"];
   readonly #log: Log;
@@ -70,7 +70,7 @@ export class Neighbours {
   #isPrivateNetwork = false;
   #url: string | undefined;
   #record: { readonly signed: SignedRecord; readonly untilMs: number } | undefined;
-  #epoch: Omit<Neighbourly, "network"> = {
+  #epoch: Omit<GossipEpoch, "network"> = {
     progress: () => noProgress,
     holds: () => ({ height: 0, from: 1, trees: [] }),
     heard: () => undefined,
@@ -92,8 +92,8 @@ export class Neighbours {
     this.#group = network.group;
     this.#log = deps.log;
     this.#offer = deps.offer;
-    this.places = new Places(deps.offer.places);
-    this.roll = deps.auditEveryS === undefined ? undefined : new AuditRoll(deps.auditEveryS);
+    this.followerSlots = new FollowerSlots(deps.offer.places);
+    this.roll = deps.auditEveryS === undefined ? undefined : new AuditSchedule(deps.auditEveryS);
     this.#gossip = new Gossip({
       group: network.group,
       key: signer.publicKey,
@@ -102,10 +102,10 @@ export class Neighbours {
       secret: randomBytes(32),
       anchors: () => this.#otherWriters,
       isAnchor: () => this.#member !== undefined,
-      own: () => this.#ownRecord(),
+      ownRecord: () => this.#ownRecord(),
       progress: () => this.#epoch.progress(),
-      heard: (url, progress) => this.#epoch.heard(url, progress),
-      mayAsk: (url) => this.#mayContact(url),
+      onClaim: (url, progress) => this.#epoch.heard(url, progress),
+      mayContact: (url) => this.#mayContact(url),
       roll: this.roll,
     });
   }
@@ -116,10 +116,10 @@ export class Neighbours {
   }
 
   /** Returns the base URLs of neighbours that hold a path of a tree. */
-  holding(tree: string, path: string): readonly string[] {
+  urlsHolding(tree: string, path: string): readonly string[] {
     const reachable = new Set(this.urls);
     return this.#gossip.view.neighbours
-      .filter(({ url, trees }) => reachable.has(url) && new Holding(trees).has(tree, path))
+      .filter(({ url, trees }) => reachable.has(url) && new MirroredSet(trees).has(tree, path))
       .map(({ url }) => url);
   }
 
@@ -129,8 +129,8 @@ export class Neighbours {
       url: this.#ownRecord()?.url ?? null,
       writers: this.#otherWriters.map(({ url }) => url),
       follows,
-      followers: this.places.taken,
-      places: this.places.capacity,
+      followers: this.followerSlots.taken,
+      places: this.followerSlots.capacity,
       neighbours: this.#gossip.view.neighbours.map(
         ({ url, key, height, labels, madeS: saidS }) => ({
           url,
@@ -138,14 +138,14 @@ export class Neighbours {
           height,
           labels,
           saidS,
-          isMet: this.#gossip.hasMet(key),
+          isMet: this.#gossip.isConfirmed(key),
         }),
       ),
     };
   }
 
   /** Switches to the host's next epoch. */
-  serve(epoch: Neighbourly): void {
+  enterEpoch(epoch: GossipEpoch): void {
     this.#epoch = epoch;
     const { writers } = epoch.network;
     this.#isPrivateNetwork = writers.every(({ http }) => isPrivateAddress(hostOf(http)));
@@ -173,8 +173,8 @@ export class Neighbours {
   }
 
   /** Responds to another host's gossip message. Faults: MALFORMED_*, BAD_SIGNATURE. */
-  answer(message: Uint8Array): Result<Uint8Array> {
-    return this.#gossip.asked(message, Date.now());
+  respond(message: Uint8Array): Result<Uint8Array> {
+    return this.#gossip.onRequest(message, Date.now());
   }
 
   #poll(): void {
@@ -185,22 +185,22 @@ export class Neighbours {
     this.#timer = setTimeout(() => this.#poll(), delayMs).unref();
   }
 
-  async #gossipWith(encounter: Encounter): Promise<void> {
+  async #gossipWith(encounter: GossipRequest): Promise<void> {
     const response = await this.#send(encounter).catch((error: unknown) => {
       this.#log.debug({ url: encounter.url, reason: String(error) }, "a neighbour did not respond");
       return undefined;
     });
-    if (!this.#stop.signal.aborted) this.#gossip.answered(encounter, response, Date.now());
+    if (!this.#stop.signal.aborted) this.#gossip.onResponse(encounter, response, Date.now());
   }
 
-  #send({ url, message }: Encounter): Promise<Uint8Array> {
-    return askBytes(`${url}/.smalti/v1/exchange`, responseBytesMax, {
+  #send({ url, message }: GossipRequest): Promise<Uint8Array> {
+    return getBytes(`${url}/.smalti/v1/exchange`, responseBytesMax, {
       method: "POST",
       headers: { "content-type": "application/octet-stream" },
       body: message,
       timeoutMs,
       signal: this.#stop.signal,
-      reach: this.reach,
+      ssrfGuard: this.ssrfGuard,
     });
   }
 
@@ -215,7 +215,7 @@ export class Neighbours {
    * The SSRF guard for all requests to hosts that were learnt through gossip. Only writers may be in a private network:
    * their addresses are in the genesis or signed by administrators, so no untrusted party chose them.
    */
-  readonly reach: Reach = (url) =>
+  readonly ssrfGuard: SsrfGuard = (url) =>
     this.#isPrivateNetwork || this.#otherWriters.some((writer) => url.startsWith(`${writer.url}/`));
 
   // ── this host's mirror record ──
@@ -229,12 +229,19 @@ export class Neighbours {
     const isUnchanged =
       signed?.url === url && signed.trees === mirrored.trees && isCurrent(signed, nowS);
     if (!isUnchanged || performance.now() > untilMs) {
-      const { places, labels } = this.#offer;
-      const madeS = nextMadeS(signed, nowS);
-      const fields = { url, ...mirrored, room: this.room, places, labels, madeS };
+      const { places: followerSlots, labels } = this.#offer;
+      const madeS = nextRecordTimeS(signed, nowS);
+      const fields = {
+        url,
+        ...mirrored,
+        spareBytes: this.spareBytes,
+        followerSlots,
+        labels,
+        madeS,
+      };
       const record = signRecord(this.#group, fields, this.#signer);
       this.#record = { signed: record, untilMs: performance.now() + renewMs };
-      this.roll?.hear(record, madeS);
+      this.roll?.add(record, madeS);
     }
     return this.#record?.signed;
   }

@@ -1,17 +1,17 @@
 import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
 import {
-  contentKeyOf,
   decodeSeal,
+  decryptUpdateIds,
+  deriveContentKey,
   leavesOf,
   lookup,
   type MirrorEvent,
   type MirrorState,
-  openedUpdateIds,
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import { BlobError, type BlobStore, type StateStore } from "../../../io/ports/index.ts";
-import { type Content, SealedReader } from "../../shared/embargo-cipher/index.ts";
-import type { Errands } from "../content/index.ts";
+import { DecryptingReader, type EmbargoBlob } from "../../shared/embargo-cipher/index.ts";
+import type { RetryingTasks } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
@@ -24,12 +24,12 @@ interface DecryptorDeps {
   readonly blobs: BlobStore;
   readonly state: Pick<StateStore, "get">;
   readonly archive: Pick<Archive, "directories">;
-  readonly errands: Errands;
+  readonly tasks: RetryingTasks;
   readonly log: Log;
 }
 
 /** Decrypts the content of ended embargoes from the local ciphertext, so that none of it crosses the network again. */
-export class Unsealer {
+export class EmbargoDecryptor {
   readonly #deps: DecryptorDeps;
   /**
    * Released update → its decryption in progress. Bound: `embargoesMax` × 4; an entry is removed when its decryption
@@ -43,7 +43,7 @@ export class Unsealer {
   }
 
   /** Resolves once the content of an update is decrypted, and at once if no embargo released the update. */
-  contentOf(update: Digest): Promise<void> {
+  whenDecrypted(update: Digest): Promise<void> {
     return this.#running.get(update) ?? Promise.resolve();
   }
 
@@ -53,7 +53,12 @@ export class Unsealer {
       const stored = phase === "open" ? this.#deps.state.get(stateKeys.seal(id)) : undefined;
       const { key, body } = stored === undefined ? {} : decodeSeal(stored);
       if (key === undefined || body === undefined) continue;
-      this.open({ tree, trees, key: contentKeyOf(key), updates: openedUpdateIds(key, body) });
+      this.decrypt({
+        tree,
+        trees,
+        key: deriveContentKey(key),
+        updates: decryptUpdateIds(key, body),
+      });
     }
   }
 
@@ -61,8 +66,8 @@ export class Unsealer {
    * Decrypts a sealed tree if all its ciphertext is stored locally. Otherwise the plaintext is fetched from other
    * hosts.
    */
-  open(embargo: EndedEmbargo): void {
-    const { errands, log } = this.#deps;
+  decrypt(embargo: EndedEmbargo): void {
+    const { tasks, log } = this.#deps;
     const { tree, updates } = embargo;
     const decrypt = async (): Promise<void> => {
       try {
@@ -75,7 +80,7 @@ export class Unsealer {
       }
     };
     this.#queue = this.#queue
-      .then(() => errands.run("decrypt an embargo", decrypt))
+      .then(() => tasks.run("decrypt an embargo", decrypt))
       .finally(() => {
         for (const update of updates) this.#running.delete(update);
       });
@@ -83,7 +88,7 @@ export class Unsealer {
   }
 
   async #decrypt({ tree, trees, key }: EndedEmbargo): Promise<number> {
-    const reader = new SealedReader(key, this.#ciphertext(tree, trees));
+    const reader = new DecryptingReader(key, this.#ciphertext(tree, trees));
     try {
       return await this.#storeBlobs(reader);
     } finally {
@@ -91,17 +96,17 @@ export class Unsealer {
     }
   }
 
-  async #storeBlobs(reader: SealedReader): Promise<number> {
+  async #storeBlobs(reader: DecryptingReader): Promise<number> {
     const { blobs } = this.#deps;
     let batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
     let [batchBytes, totalBytes] = [0, 0];
-    for await (const { digest, size } of reader.contents(limits.changesMax + 2)) {
+    for await (const { digest, size } of reader.blobs(limits.changesMax + 2)) {
       totalBytes += size;
       if (size > limits.packedBlobBytesMax) {
         await this.#storeLarge(reader, { digest, size });
         continue;
       }
-      batch.push({ digest, bytes: await reader.whole(size) });
+      batch.push({ digest, bytes: await reader.readBytes(size) });
       batchBytes += size;
       if (batchBytes < batchMax.bytes && batch.length < batchMax.contents) continue;
       await blobs.putSmall(batch);
@@ -111,9 +116,9 @@ export class Unsealer {
     return totalBytes;
   }
 
-  async #storeLarge(reader: SealedReader, { digest, size }: Content): Promise<void> {
+  async #storeLarge(reader: DecryptingReader, { digest, size }: EmbargoBlob): Promise<void> {
     const { blobs } = this.#deps;
-    const content = reader.next(size);
+    const content = reader.readStream(size);
     if (!blobs.has(digest))
       await blobs.putLarge({ digest, size, offset: 0, by: "embargo" }, content);
     // The blob is already stored, but the reader must still advance past it.

@@ -7,6 +7,6 @@
  * shareholders that have left the committee.
  */
 
-export { Unsealer } from "./embargo-decryptor.ts";
+export { EmbargoDecryptor } from "./embargo-decryptor.ts";
 export { ShareKeeper } from "./share-keeper.ts";
-export { ShareDesk, shareRoutes } from "./share-service.ts";
+export { ShareService, shareRoutes } from "./share-service.ts";

@@ -12,8 +12,9 @@ import {
  */
 export function isReleaseReady(embargo: Embargo, state: MirrorState, quorum: number): boolean {
   const { policy, pending, tsMs } = state;
-  const { phase, awaited } = embargo;
-  const release = phase === "open" && awaited !== undefined ? pending.get(awaited) : undefined;
+  const { phase, releasedUpdate } = embargo;
+  const release =
+    phase === "open" && releasedUpdate !== undefined ? pending.get(releasedUpdate) : undefined;
   if (release === undefined || release.heldBy.size < quorum) return false;
   // A release that waits for signatures needs no extra batch: signature shares are ordered messages, and the signer
   // orders a message when their timeout expires.
@@ -27,7 +28,7 @@ export function isReleaseReady(embargo: Embargo, state: MirrorState, quorum: num
  * another batch will not either.
  */
 export function isSameForReleases(a: MirrorState, b: MirrorState): boolean {
-  const fields = ["height", "policy", "taken", "embargoes", "signings"] as const;
+  const fields = ["height", "policy", "quotaUsage", "embargoes", "signings"] as const;
   return (
     fields.every((field) => a[field] === b[field]) &&
     a.pending.size === b.pending.size &&

@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import { type Digest, hasRule } from "../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import {
+  announcedRecipients,
   announceShareKeys,
   decodeSeal,
   type Embargo,
@@ -11,19 +12,18 @@ import {
   mayWrite,
   messageKinds,
   RegistryWait,
-  recipientsIn,
-  resharedIn,
-  signDealt,
-  signShown,
+  resharingsTo,
+  signResharing,
+  signReveal,
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import type { Signal } from "../../shared/async/index.ts";
+import type { Notifier } from "../../shared/async/index.ts";
 import { RecentActions, type Service } from "../../shared/async/index.ts";
 import {
-  blockKeyAmong,
   eraseUnneededKeys,
+  findBlockKey,
   hasCertified,
   MessageRelay,
   OrderClock,
@@ -45,7 +45,7 @@ interface ShareKeeperDeps {
   readonly newest: Network;
   readonly role: Role;
   readonly store: { readonly state: StateStore };
-  readonly news: Signal;
+  readonly notifier: Notifier;
   readonly heads: Pick<Heads, "newest">;
   readonly nodeKey: LoadedKey;
   readonly keysDirectory: string;
@@ -79,18 +79,18 @@ export class ShareKeeper implements Service {
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    const { news, role } = this.#deps;
-    while (!signal.aborted && !news.isClosed) {
-      const { embargoes, jointKeys, shareKeys } = role.state;
+    const { notifier, role } = this.#deps;
+    while (!signal.aborted && !notifier.isClosed) {
+      const { embargoes, thresholdKeys, shareKeys } = role.state;
       await this.#poll(signal);
       const hasChanged = (): boolean => {
         // The clock must observe each advance of order time.
         this.#clock.read(role.state.tsMs);
         const { state } = role;
-        const areKeysSame = state.jointKeys === jointKeys && state.shareKeys === shareKeys;
+        const areKeysSame = state.thresholdKeys === thresholdKeys && state.shareKeys === shareKeys;
         return !areKeysSame || state.embargoes !== embargoes;
       };
-      await news.until(hasChanged, { ms: this.#pollDelayMs(), signal });
+      await notifier.until(hasChanged, { ms: this.#pollDelayMs(), signal });
     }
   }
 
@@ -140,7 +140,7 @@ export class ShareKeeper implements Service {
     if (role.state.shareKeys.has(blockKey)) return;
     this.#hasPendingMessage = true;
     if (this.#recent.begin("announce") !== "new") return;
-    const key = await blockKeyAmong(keysDirectory, [blockKey]);
+    const key = await findBlockKey(keysDirectory, [blockKey]);
     if (key !== undefined)
       this.#relay.submitLocally(
         "announce",
@@ -165,36 +165,46 @@ export class ShareKeeper implements Service {
     signal: AbortSignal,
   ): Promise<void> {
     const { network, keysDirectory, store } = this.#deps;
-    const { phase, epoch, about } = embargo;
+    const { phase, epoch, context } = embargo;
     if (phase !== "sealed" && phase !== "due") return;
     const stored = store.state.get(stateKeys.seal(id));
     const seal = stored && decodeSeal(stored);
-    const key = seal && (await blockKeyAmong(keysDirectory, seal.holders.keys));
+    const key = seal && (await findBlockKey(keysDirectory, seal.holders.keys));
     if (seal === undefined || key === undefined) return;
     const shareIndex = 1 + seal.holders.keys.indexOf(key.publicKey);
     const share = seal.shares[shareIndex - 1];
     // Execution ignores a convicted shareholder, however often it submits.
-    if (share === undefined || seal.liars.has(shareIndex) || !hasShare(seal, shareIndex)) return;
+    if (share === undefined || seal.faulty.has(shareIndex) || !hasShare(seal, shareIndex)) return;
     const hasShareKey = seal.recipients !== undefined;
-    const ownShare = { group: network.group, about, epoch, number: shareIndex, share, hasShareKey };
-    if (phase === "due" && !seal.shown.has(shareIndex))
-      await this.#send(`show ${id} ${epoch}`, () => signShown(ownShare, key, randomBytes), signal);
+    const ownShare = {
+      group: network.group,
+      context,
+      epoch,
+      index: shareIndex,
+      share,
+      hasShareKey,
+    };
+    if (phase === "due" && !seal.revealed.has(shareIndex))
+      await this.#send(`show ${id} ${epoch}`, () => signReveal(ownShare, key, randomBytes), signal);
     const target = this.#resharingTarget(embargo);
-    if (!target || resharedIn(seal, network.epoch, target.recipients).has(shareIndex)) return;
+    if (!target || resharingsTo(seal, network.epoch, target.recipients).has(shareIndex)) return;
     const name = `deal ${id} ${network.epoch} ${target.recipients}`;
-    await this.#send(name, () => signDealt(ownShare, key, target), signal);
+    await this.#send(name, () => signResharing(ownShare, key, target), signal);
   }
 
   /**
    * The recipients of a resharing; `undefined` if the current writers have the shares already, or must announce their
    * share keys first.
    */
-  #resharingTarget({ epoch }: Embargo): Parameters<typeof signDealt>[2] | undefined {
+  #resharingTarget({ epoch }: Embargo): Parameters<typeof signResharing>[2] | undefined {
     const { state } = this.#deps.role;
     const { configuration } = this.#deps.network;
     if (epoch === configuration.epoch) return undefined;
     if (!hasRule("shareKeys", state)) return { to: configuration, random: randomBytes };
-    const recipients = recipientsIn({ shareKeys: state.shareKeys, configuration }, "embargo");
+    const recipients = announcedRecipients(
+      { shareKeys: state.shareKeys, configuration },
+      "embargo",
+    );
     const isWaiting = this.#registry.isWaiting({ state, configuration }, performance.now());
     this.#hasPendingMessage ||= isWaiting;
     return recipients && !isWaiting

@@ -3,19 +3,19 @@ import { type Digest, limits, type Result, toBase64 } from "../../../core/base/i
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
+  checkShareMessage,
   decodeSeal,
   type Embargo,
   encodeShareKeys,
   type MirrorState,
   mayWrite,
   messageKinds,
-  pendingShare,
-  readShareWord,
+  readShareMessage,
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { MessageRelay, type RelayChannel } from "../committee/index.ts";
-import { answer, bodyOf } from "../gateway/index.ts";
+import { bodyOf, sendResult } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 
 /** Messages about the shares of embargoes. Each embargo has its own quota. */
@@ -53,7 +53,7 @@ interface EmbargoRow extends Pick<Embargo, "tree" | "publisher" | "untilMs" | "p
 }
 
 /** Lists the embargoes, and accepts share messages that writers of earlier epochs forward. */
-export class ShareDesk {
+export class ShareService {
   readonly #deps: ShareServiceDeps;
   readonly #exposures: Exposures;
   readonly #relay: MessageRelay;
@@ -86,11 +86,11 @@ export class ShareDesk {
     return [...role.state.embargoes].flatMap(([id, { tree, publisher, untilMs, phase, epoch }]) => {
       const stored = store.state.get(stateKeys.seal(id));
       if (stored === undefined) return [];
-      const { shown, holders } = decodeSeal(stored);
+      const { revealed, holders } = decodeSeal(stored);
       const { policy, tsMs } = role.state;
       const mayAppear = mayWrite(policy, { tree, publisher }, tsMs);
       const row = { id, tree, publisher, untilMs, phase, epoch, mayAppear };
-      return [{ ...row, shown: shown.size, needs: holders.needs }];
+      return [{ ...row, shown: revealed.size, needs: holders.threshold }];
     });
   }
 
@@ -107,22 +107,22 @@ export class ShareDesk {
    * Verifies a forwarded share message and submits it. Faults: those of the message; NOT_A_WRITER, STOPPED,
    * NOT_SIGNING, BUSY.
    */
-  take(wire: Uint8Array): Result<{ readonly ok: true }> {
+  accept(wire: Uint8Array): Result<{ readonly ok: true }> {
     const { network, verifier, role, store } = this.#deps;
-    const message = readShareWord(wire);
+    const message = readShareMessage(wire);
     if (!message.ok) return message;
     const get = (key: string): Uint8Array | undefined => store.state.get(key);
     const { configuration, group } = network;
     const context = { state: role.state, get, configuration, verifier, group };
-    const verified = pendingShare(message.value, context);
+    const verified = checkShareMessage(message.value, context);
     if (!verified.ok) return verified;
-    const { about, epoch, number, says } = message.value;
-    return this.#relay.accept(wire, { name: `${epoch} ${number} ${says.kind}`, quota: about });
+    const { context: about, epoch, index, body } = message.value;
+    return this.#relay.accept(wire, { name: `${epoch} ${index} ${body.kind}`, quota: about });
   }
 }
 
 /** Serves the embargoes and the share keys, and accepts share messages. */
-export function shareRoutes(server: FastifyInstance, current: () => ShareDesk): void {
+export function shareRoutes(server: FastifyInstance, current: () => ShareService): void {
   server.get("/.smalti/v1/embargoes", (_, reply) =>
     reply.header("cache-control", "no-store").send({ embargoes: current().rows() }),
   );
@@ -131,6 +131,6 @@ export function shareRoutes(server: FastifyInstance, current: () => ShareDesk): 
   );
   const small = { bodyLimit: limits.messageBytesMax };
   server.post(shareChannel.path, small, (request, reply) =>
-    answer(reply, current().take(bodyOf(request))),
+    sendResult(reply, current().accept(bodyOf(request))),
   );
 }

@@ -9,7 +9,7 @@ import {
 import type { StateStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { ChangeLists } from "../content/index.ts";
-import type { FilePlace, NamedFile } from "../gateway/index.ts";
+import type { FileLocation, NamedFile } from "../gateway/index.ts";
 import type { Archive } from "../store/index.ts";
 
 type Entries = [string, Uint8Array | undefined][];
@@ -141,8 +141,8 @@ export class FileIndex {
   }
 
   /** Returns the locations of the file with this digest: current ones, then past ones, each newest first. */
-  find(digest: Digest): readonly FilePlace[] {
-    const found: FilePlace[] = [];
+  find(digest: Digest): readonly FileLocation[] {
+    const found: FileLocation[] = [];
     const start = stateKeys.fileAt(digest, 0, "");
     const range = { start, end: `${stateKeys.fileAt(digest, 2 ** 47, "")}`, reverse: true };
     for (const [key, value] of this.#state.range({ ...range, limit: scannedMax })) {
@@ -151,17 +151,17 @@ export class FileIndex {
       const path = Buffer.from(value).toString();
       const file = this.#fileAt(path, indexedHeight);
       if (file?.digest !== digest) continue;
-      const { from = indexedHeight, until } = this.#archive.lifeOf(path, indexedHeight);
+      const { from = indexedHeight, until } = this.#archive.unchangedRange(path, indexedHeight);
       if (found.every((location) => location.path !== path || location.from !== from))
         found.push({ path, size: file.size, from, until: until ?? null });
     }
-    const isCurrent = ({ until }: FilePlace): boolean => until === null;
+    const isCurrent = ({ until }: FileLocation): boolean => until === null;
     const past = found.filter((location) => !isCurrent(location));
     return [...found.filter(isCurrent), ...past].slice(0, resultsMax);
   }
 
   /** Returns the files of the newest height that have this name, in any directory. */
-  named(name: string): readonly NamedFile[] {
+  findByName(name: string): readonly NamedFile[] {
     return this.#scanNames(stateKeys.fileNamed(name, ""), () => true);
   }
 

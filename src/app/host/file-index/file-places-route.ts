@@ -7,7 +7,7 @@ import type { FileIndex } from "./file-index.ts";
 const [lookupWaitMs, sampleWaitMs] = [20_000, 2000];
 
 /** Serves the locations of published files, by digest and by name. */
-export function filePlacesRoute(server: FastifyInstance, currentIndex: () => FileIndex): void {
+export function fileLocationsRoute(server: FastifyInstance, currentIndex: () => FileIndex): void {
   server.get("/.smalti/v1/places", async (request, reply) => {
     const { sha256, name } = request.query as { sha256?: unknown; name?: unknown };
     if (sha256 !== undefined && !isDigest(sha256))
@@ -30,7 +30,7 @@ function lookUp(
 ): object {
   return {
     places: sha256 === undefined ? [] : files.find(sha256),
-    named: typeof name === "string" && name !== "" ? files.named(name) : [],
+    named: typeof name === "string" && name !== "" ? files.findByName(name) : [],
     small: files.small ?? null,
   };
 }

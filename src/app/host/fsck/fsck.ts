@@ -3,17 +3,23 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { type Digest, equalBytes, limits, readBigEndian } from "../../../core/base/index.ts";
 import { append, emptyFrontier, rootOf } from "../../../core/crypto/index.ts";
-import { type Holding, stateKeys } from "../../../core/mirror/index.ts";
+import { type MirroredSet, stateKeys } from "../../../core/mirror/index.ts";
 import { loadKeyFile, lockIdentity } from "../../../io/files/index.ts";
 import { type BlobStore, BucketError, StorageError } from "../../../io/ports/index.ts";
 import { type BlobStoreOptions, openBlobStore } from "../../../io/storage/index.ts";
 import { ContentClient } from "../../client/trees/index.ts";
-import { stallMs } from "../../shared/http/index.ts";
+import { defaultTimeoutMs } from "../../shared/http/index.ts";
 import { type Home, homeOf, loadConfig } from "../config/index.ts";
 import { LargeContent } from "../content/index.ts";
-import { blobsOf, outside } from "../node/index.ts";
-import { decodeKept, Holdings, isKept, type Kept, walkTrees } from "../retention/index.ts";
-import { Archive, formatOf, type PinnedTrees, stageIn } from "../store/index.ts";
+import { blobStoreOptions, defaultPorts } from "../node/index.ts";
+import {
+  decodeRetained,
+  isHeightRetained,
+  MirroredTrees,
+  type RetainedHeights,
+  walkTrees,
+} from "../retention/index.ts";
+import { Archive, type PinnedTrees, readDataFormat, readGroupEpoch } from "../store/index.ts";
 import { openLog } from "../telemetry/index.ts";
 
 /** Data that do not match the certified transparency log. */
@@ -54,7 +60,7 @@ export async function fsck(
   const { publicKey } = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
   const lock = await lockIdentity(publicKey);
   try {
-    const blobs = await blobsOf(config, home, publicKey);
+    const blobs = await blobStoreOptions(config, home, publicKey);
     return await checkDataDirectory(home, {
       ...options,
       blobs,
@@ -74,7 +80,7 @@ async function checkDataDirectory(
     readonly blobs: BlobStoreOptions;
   },
 ): Promise<FsckReport> {
-  if ((await formatOf(home.dataDirectory)) === 0)
+  if ((await readDataFormat(home.dataDirectory)) === 0)
     throw new StorageError(
       "STORAGE_OLD_FORMAT",
       `${home.dataDirectory} was written by an earlier release: start the host once, which migrates it, then stop it and check again`,
@@ -82,7 +88,7 @@ async function checkDataDirectory(
   const names = await readdir(home.dataDirectory).catch((): string[] => []);
   const hasRun = names.includes("log");
   if (hasRun && !names.includes("state")) throw missingStateError(home);
-  const state = await outside.openState(join(home.dataDirectory, "state"));
+  const state = await defaultPorts.openState(join(home.dataDirectory, "state"));
   const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, options.blobs).catch(
     async (error: unknown) => {
       await state.close();
@@ -90,16 +96,16 @@ async function checkDataDirectory(
     },
   );
   try {
-    if (hasRun && stageIn(state) === undefined) throw missingStateError(home);
+    if (hasRun && readGroupEpoch(state) === undefined) throw missingStateError(home);
     const archive = new Archive(state);
     const problems: FsckProblem[] = [];
     const report: ReportProblem = (problem) => problems.push({ ...problem, isRepaired: false });
     const completeHeight = readBigEndian(state.get(stateKeys.complete) ?? new Uint8Array(0));
     const leaves = checkLog(archive, report);
-    const retained = decodeKept(state.get(stateKeys.kept));
-    const { served: holding } = new Holdings(options.trees, state, {
+    const retained = decodeRetained(state.get(stateKeys.retainedHeights));
+    const { served: holding } = new MirroredTrees(options.trees, state, {
       isNew: false,
-      hasRoom: options.hasAdoptionQuota,
+      hasAdoptionQuota: options.hasAdoptionQuota,
     });
     const contents = checkTrees(archive, { completeHeight, retained, holding }, report);
     const damaged = await checkFiles(blobs, contents.files, options.onFile);
@@ -165,7 +171,11 @@ function checkTrees(
     completeHeight,
     retained,
     holding,
-  }: { readonly completeHeight: number; readonly retained: Kept; readonly holding: Holding },
+  }: {
+    readonly completeHeight: number;
+    readonly retained: RetainedHeights;
+    readonly holding: MirroredSet;
+  },
   report: ReportProblem,
 ): TreeContents {
   const check = new TreeCheck(archive, holding);
@@ -173,7 +183,7 @@ function checkTrees(
     const record = archive.height(height);
     if (record === undefined)
       report({ kind: "height", what: String(height), detail: "its record is missing" });
-    else check.visit(record, isKept(retained, height));
+    else check.visit(record, isHeightRetained(retained, height));
   }
   for (const [what, height] of check.damaged)
     report({ kind: "directory", what, detail: `missing or damaged, first at height ${height}` });
@@ -194,9 +204,9 @@ class TreeCheck {
    */
   readonly damaged = new Map<Digest, number>();
 
-  readonly #holding: Holding;
+  readonly #holding: MirroredSet;
 
-  constructor(archive: Archive, holding: Holding) {
+  constructor(archive: Archive, holding: MirroredSet) {
     this.#archive = archive;
     this.#holding = holding;
   }
@@ -297,7 +307,7 @@ async function fetchLarge(
   for (const server of servers) {
     // If this server fails, the next one may have the blob.
     await content
-      .fetch(server, { ...blob, base: undefined }, { timeoutMs: stallMs })
+      .fetch(server, { ...blob, base: undefined }, { timeoutMs: defaultTimeoutMs })
       .catch(() => undefined);
     if (blobs.has(blob.digest)) return true;
   }

@@ -35,7 +35,7 @@ export function refuseCode(reply: FastifyReply, code: string, message: string): 
 }
 
 /** Responds with the value of a result, or with its fault as an error. */
-export function answer<T>(reply: FastifyReply, result: Result<T>): FastifyReply {
+export function sendResult<T>(reply: FastifyReply, result: Result<T>): FastifyReply {
   if (!result.ok) return refuseCode(reply, result.error.code, result.error.detail);
   return reply.header("cache-control", "no-store").send(result.value);
 }
@@ -48,7 +48,7 @@ export function bodyOf({ body }: FastifyRequest): Uint8Array {
 }
 
 /** Parses a natural number in a URL. */
-export function natural(text: string | undefined): number | undefined {
+export function parseNatural(text: string | undefined): number | undefined {
   return text !== undefined && /^\d{1,15}$/.test(text) ? Number(text) : undefined;
 }
 
@@ -59,7 +59,7 @@ export function isLoopback(request: FastifyRequest): boolean {
 
 /** Responds with CBOR, without a copy. */
 export function sendBytes(reply: FastifyReply, bytes: Result<Uint8Array>): FastifyReply {
-  if (!bytes.ok) return answer(reply, bytes);
+  if (!bytes.ok) return sendResult(reply, bytes);
   const { buffer, byteOffset, byteLength } = bytes.value;
   return reply
     .header("cache-control", "no-store")

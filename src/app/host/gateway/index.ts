@@ -8,7 +8,7 @@
  * - `limits/`: bounds on the time, memory and long polls that clients can use (`docs/protocol/outsiders.md`).
  */
 
-export { answer, bodyOf, isLoopback, natural, refuseCode } from "./answers.ts";
+export { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "./answers.ts";
 export type {
   ConvictionRow,
   EvidenceRow,
@@ -21,14 +21,14 @@ export type { EpochReport, ProtocolStatus } from "./api/epoch-report.ts";
 export { eventsRoute } from "./api/events-route.ts";
 export type {
   AppendedRecord,
-  FilePlace,
-  FollowedSoFar,
+  FileLocation,
+  FollowerPosition,
   GatewayHost,
   HostStatus,
   NamedFile,
   NeighbourReport,
   PendingReport,
-  PossessionQuestion,
+  PossessionChallenge,
   RegisterReport,
   UnapprovedRow,
   WitnessReport,
@@ -38,7 +38,7 @@ export { logRoutes } from "./api/log-routes.ts";
 export { messageRoutes } from "./api/message-routes.ts";
 export { skipRoute } from "./api/skip-route.ts";
 export type { PlanRow, SplitsReport } from "./api/split-report.ts";
-export { signAnswer } from "./files/answer-receipt.ts";
+export { signResponse } from "./files/answer-receipt.ts";
 export { heightAt, snapshotsTree } from "./files/pinned.ts";
 export { sendThroughBuffer } from "./files/stream-response.ts";
 export type { TreeHost } from "./files/tree-host.ts";
@@ -48,5 +48,5 @@ export { outflow } from "./limits/outflow.ts";
 export { originOf, Waiters } from "./limits/waiters.ts";
 export { listenOn } from "./listen.ts";
 export { consolePage } from "./pages/console-page.ts";
-export { mirrorPages, traceOf } from "./pages/mirror-pages.ts";
+export { mirrorPages, traceFile } from "./pages/mirror-pages.ts";
 export { configureServer, withoutSchemas } from "./server.ts";

@@ -1,11 +1,14 @@
 import type { FastifyRequest } from "fastify";
 import type { TreeHost } from "./files/tree-host.ts";
 
-type ExternalAddress = Pick<TreeHost, "external">;
+type ExternalAddress = Pick<TreeHost, "externalUrl">;
 
 /** Returns the configured external URL, or else the one that the client used. */
-export function baseOf({ external }: ExternalAddress, request: FastifyRequest): string | undefined {
-  if (external !== undefined) return external;
+export function baseUrlFor(
+  { externalUrl }: ExternalAddress,
+  request: FastifyRequest,
+): string | undefined {
+  if (externalUrl !== undefined) return externalUrl;
   // Behind a trusted proxy, this is the forwarded host, if the proxy names one.
   const { host } = request;
   return /^[\w.-]+(:\d{1,5})?$|^\[[0-9a-fA-F:]+\](:\d{1,5})?$/.test(host)
@@ -22,7 +25,7 @@ export function referenceTo(
   path: string,
   { from, host }: { from: string; host: ExternalAddress },
 ): string {
-  if (host.external === undefined || new URL(host.external).pathname === "/") return path;
+  if (host.externalUrl === undefined || new URL(host.externalUrl).pathname === "/") return path;
   const up = "../".repeat(from.split("/").length - 2);
   return `${up === "" ? "./" : up}${path.slice(1)}`;
 }

@@ -18,7 +18,7 @@ function resolveDotSegments(path: string): string | undefined {
  * dot segments (RFC 3986 §5.2.4) and merges repeated slashes. A path that leads above the root stays as it is and is
  * refused later. Node's parser refuses bytes that should have been escaped.
  */
-export function normalTarget(target: string): string {
+export function normaliseTarget(target: string): string {
   const [, origin = ""] = /^(https?:\/\/[^/?#]*)/i.exec(target) ?? [];
   const [, path = "", query = ""] = /^([^?#]*)(\?[^#]*)?/.exec(target.slice(origin.length)) ?? [];
   const absolute = path.startsWith("/") ? path : `/${path}`;

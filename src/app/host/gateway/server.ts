@@ -3,10 +3,10 @@ import Fastify, { type FastifyInstance, type FastifyServerOptions } from "fastif
 import { InvariantError, limits } from "../../../core/base/index.ts";
 import { BusyError } from "../../shared/async/index.ts";
 import { shareFairly } from "./limits/fair-share.ts";
-import { boundLongAnswers } from "./limits/large-answers.ts";
-import { boundPipelines, mayAnswerError } from "./limits/pipelines.ts";
+import { boundLargeResponses } from "./limits/large-answers.ts";
+import { boundPipelines, maySendError } from "./limits/pipelines.ts";
 import { refuse } from "./refuse.ts";
-import { normalTarget } from "./request-target.ts";
+import { normaliseTarget } from "./request-target.ts";
 
 /** Error codes by HTTP status, for errors that no handler caught. Bound: six constant entries. */
 const codes: ReadonlyMap<number, string> = new Map([
@@ -29,7 +29,7 @@ const clientErrors: readonly (readonly [end: string, status: string, code: strin
 
 /** Responds, if possible, to a request that is malformed or timed out, and closes the connection. */
 function clientErrorHandler(error: Error & { code?: string }, socket: Socket): void {
-  if (!socket.writable || error.code === "ECONNRESET" || !mayAnswerError(socket))
+  if (!socket.writable || error.code === "ECONNRESET" || !maySendError(socket))
     return void socket.destroy();
   const match = clientErrors.find(([suffix]) => error.code?.endsWith(suffix));
   const [, status, code] = match ?? ["", "400 Bad Request", "BAD_REQUEST"];
@@ -57,7 +57,7 @@ export function configureServer(proxies: readonly string[] = []): FastifyInstanc
   const server = Fastify({
     ...withoutSchemas,
     trustProxy: proxies.length > 0 && [...proxies],
-    rewriteUrl: ({ url = "/" }) => normalTarget(url),
+    rewriteUrl: ({ url = "/" }) => normaliseTarget(url),
     clientErrorHandler,
     // The framework's own refusals have the same form as ours.
     frameworkErrors: (error, _, reply) =>
@@ -77,7 +77,7 @@ export function configureServer(proxies: readonly string[] = []): FastifyInstanc
   server.server.maxConnections = limits.httpConnectionsMax;
   server.server.maxRequestsPerSocket = 100_000;
   boundPipelines(server);
-  boundLongAnswers(server);
+  boundLargeResponses(server);
   // Everything served is public, and clients verify it. So pages of other origins may read it too.
   server.addHook("onRequest", async (request, reply) => {
     reply.header("access-control-allow-origin", "*").header("x-content-type-options", "nosniff");

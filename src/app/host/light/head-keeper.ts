@@ -13,7 +13,7 @@ const usableMs = 15_000;
 const pinnedMax = 256;
 
 /** Keeps the newest verified state up to date while there are requests, and caches past states that were requested. */
-export class HeadKeeper {
+export class HeadCache {
   readonly #client: MirrorClient;
   readonly #maxAgeS: number;
   readonly #clock: Pick<WritersClock, "nowMs">;
@@ -53,7 +53,7 @@ export class HeadKeeper {
       checkAge(head, {
         maxAgeS: this.#maxAgeS,
         seenS: 0,
-        why: reason,
+        hint: reason,
         nowMs: await this.#clock.nowMs(),
       });
     return head;

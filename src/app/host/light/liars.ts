@@ -2,11 +2,11 @@ import { mkdir, readFile, rename, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import type { Digest } from "../../../core/base/index.ts";
-import { askSigned, checkReceipt, type Lie, type Trust } from "../../client/trees/index.ts";
-import { ask, drop } from "../../shared/http/index.ts";
+import { checkReceipt, type Lie, requestSigned, type Trust } from "../../client/trees/index.ts";
+import { discardBody, sendRequest } from "../../shared/http/index.ts";
 
 /** The record of a server whose response failed verification. */
-export interface LiarRow {
+export interface DishonestServerRow {
   readonly server: string;
   readonly code: string;
   readonly detail: string;
@@ -34,13 +34,13 @@ const retentionMs = 7 * 86_400_000;
 const proofIntervalMs = 10_000;
 
 /** Remembers servers that sent false responses, across restarts. If a server signs one, that becomes evidence. */
-export class Liars {
+export class DishonestServers {
   readonly #file: string;
   readonly #trust: Trust;
   /** Bound: the configured servers, which never change. */
   readonly #servers: readonly string[];
   /** Bound: one row per configured server, and the rows in the file from the last 7 days. */
-  readonly #rows = new Map<string, LiarRow>();
+  readonly #rows = new Map<string, DishonestServerRow>();
   /** Bound: one timestamp per configured server. */
   readonly #lastProofAttemptMs = new Map<string, number>();
   #saving: Promise<void> = Promise.resolve();
@@ -57,7 +57,7 @@ export class Liars {
   }
 
   /** Loads the records of earlier runs. Ignores a file that cannot be read. */
-  async load(): Promise<readonly LiarRow[]> {
+  async load(): Promise<readonly DishonestServerRow[]> {
     try {
       const rows = v.parse(rowsSchema, JSON.parse(await readFile(this.#file, "utf8")));
       for (const row of rows)
@@ -68,7 +68,7 @@ export class Liars {
     return this.rows;
   }
 
-  get rows(): readonly LiarRow[] {
+  get rows(): readonly DishonestServerRow[] {
     return [...this.#rows.values()];
   }
 
@@ -88,7 +88,7 @@ export class Liars {
     const now = Date.now();
     if (now < (this.#lastProofAttemptMs.get(server) ?? 0) + proofIntervalMs) return;
     this.#lastProofAttemptMs.set(server, now);
-    const response = await askSigned(this.#trust, `${server}${url}`);
+    const response = await requestSigned(this.#trust, `${server}${url}`);
     if (response.receipt === undefined) return;
     const writers = this.#trust.network.writers.map(({ http }) => http);
     const others = [...new Set([...this.#servers, ...writers])].filter((other) => other !== server);
@@ -98,12 +98,12 @@ export class Liars {
     const headers = { "content-type": "application/octet-stream" };
     const submissions = await Promise.allSettled(
       others.map(async (other) => {
-        const { body: responseBody } = await ask(`${other}/.smalti/v1/evidence`, {
+        const { body: responseBody } = await sendRequest(`${other}/.smalti/v1/evidence`, {
           method: "POST",
           headers,
           body,
         });
-        drop(responseBody);
+        discardBody(responseBody);
       }),
     );
     const row = this.#rows.get(server);

@@ -4,7 +4,7 @@ import { descend, type Leaf, lookup, type MissingNodeError } from "../../../core
 import type { MirrorClient, VerifiedHead } from "../../client/trees/index.ts";
 import type { TreeHost } from "../gateway/index.ts";
 import type { PinnedTrees } from "../store/index.ts";
-import type { HeadKeeper } from "./head-keeper.ts";
+import type { HeadCache } from "./head-keeper.ts";
 import { verifiedBytes } from "./verified-bytes.ts";
 
 type File = Extract<Leaf, { kind: "file" }>;
@@ -34,7 +34,7 @@ interface FirstSeen {
 export class LightHost implements TreeHost {
   readonly archive: TreeHost["archive"];
   readonly #client: MirrorClient;
-  readonly #heads: HeadKeeper;
+  readonly #heads: HeadCache;
   readonly #spool: string;
   readonly #files = new BoundedMap<Digest, { readonly file: File; readonly url: string }>(
     pathsMax,
@@ -50,7 +50,7 @@ export class LightHost implements TreeHost {
 
   constructor(options: {
     readonly client: MirrorClient;
-    readonly heads: HeadKeeper;
+    readonly heads: HeadCache;
     /** Directory for large files that cannot be verified in parts. */
     readonly spool: string;
   }) {
@@ -139,11 +139,11 @@ export class LightHost implements TreeHost {
     return this.#client.heightAt(tsMs, last);
   }
 
-  wantBlob(): void {
+  refetchBlob(): void {
     // Every request fetches its content itself.
   }
 
-  refusal(error: unknown): { readonly status: number; readonly code: string } {
+  mapError(error: unknown): { readonly status: number; readonly code: string } {
     const { code } = error as { code?: unknown };
     return { status: 502, code: typeof code === "string" ? code : "NO_SERVER" };
   }
@@ -158,7 +158,7 @@ export class LightHost implements TreeHost {
    * The first call for a request fetches all nodes along its path at once. After that, only a directory listing can
    * lack nodes.
    */
-  async bring({ root }: MissingNodeError, request: FastifyRequest): Promise<void> {
+  async fetchNode({ root }: MissingNodeError, request: FastifyRequest): Promise<void> {
     const isFirst = !this.#pathFetched.has(request);
     this.#pathFetched.add(request);
     const location = isFirst ? parseLocation(request.raw.url ?? "/", this.servedHeight) : undefined;

@@ -8,8 +8,8 @@ import {
   WritersClock,
 } from "../../client/trees/index.ts";
 import { configureServer, listenOn, treeRoutes } from "../gateway/index.ts";
-import { HeadKeeper } from "./head-keeper.ts";
-import { type LiarRow, Liars } from "./liars.ts";
+import { HeadCache } from "./head-keeper.ts";
+import { type DishonestServerRow, DishonestServers } from "./liars.ts";
 import { LightHost } from "./light-host.ts";
 
 /** After this long without a response, another server is tried, milliseconds. */
@@ -39,7 +39,7 @@ export interface LightStatus {
   /** When a quorum last confirmed that height, POSIX seconds. */
   readonly leaseS: number;
   readonly servers: readonly { readonly url: string; readonly isAvoided: boolean }[];
-  readonly liars: readonly LiarRow[];
+  readonly liars: readonly DishonestServerRow[];
   /** Why there is no newer state. */
   readonly problem: string | undefined;
 }
@@ -50,7 +50,7 @@ export interface LightStatus {
  */
 export async function openLight(options: LightOptions): Promise<RunningLight> {
   const { trust, servers, stateDirectory, maxAgeS, onLie } = options;
-  const dishonest = new Liars({ directory: stateDirectory, trust, servers });
+  const dishonest = new DishonestServers({ directory: stateDirectory, trust, servers });
   const recorded = await dishonest.load();
   const client: MirrorClient = new MirrorClient({
     trust,
@@ -68,7 +68,7 @@ export async function openLight(options: LightOptions): Promise<RunningLight> {
     },
   });
   client.distrust(recorded.map(({ server }) => server));
-  const heads = new HeadKeeper(client, maxAgeS, new WritersClock(trust, {}));
+  const heads = new HeadCache(client, maxAgeS, new WritersClock(trust, {}));
   const host = new LightHost({ client, heads, spool: tmpdir() });
   const server = configureServer();
   server.get("/.smalti/light.json", (_, reply) =>
@@ -103,7 +103,7 @@ function refreshBeforeRequests(server: FastifyInstance, host: LightHost): void {
     try {
       await host.prepare();
     } catch (error) {
-      const { status, code } = host.refusal(error);
+      const { status, code } = host.mapError(error);
       const message = error instanceof Error ? error.message : String(error);
       return reply.code(status).header("cache-control", "no-store").send({ code, message });
     }
@@ -113,8 +113,8 @@ function refreshBeforeRequests(server: FastifyInstance, host: LightHost): void {
 function buildStatus(deps: {
   readonly trust: Trust;
   readonly client: MirrorClient;
-  readonly heads: HeadKeeper;
-  readonly dishonest: Liars;
+  readonly heads: HeadCache;
+  readonly dishonest: DishonestServers;
 }): LightStatus {
   const { last, problem } = deps.heads;
   return {

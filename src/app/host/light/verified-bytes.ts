@@ -16,7 +16,7 @@ type File = Extract<Leaf, { kind: "file" }>;
 /** The number of chunks in one request. */
 const chunksPerRequest = 4;
 
-export interface Wanted {
+export interface FileRange {
   readonly file: File;
   /** `/@HEIGHT/TREE/path`. With a fixed height, a server that has advanced to another one does not appear dishonest. */
   readonly url: string;
@@ -32,7 +32,7 @@ export interface Wanted {
  */
 export async function* verifiedBytes(
   client: MirrorClient,
-  range: Wanted,
+  range: FileRange,
   spool: string,
 ): AsyncGenerator<Uint8Array> {
   const { file, start, end } = range;
@@ -75,7 +75,7 @@ async function fetchChunkList(
 /** Fetches the next chunks while the current ones are being sent. */
 async function* streamChunks(
   client: MirrorClient,
-  { file, start, end }: Wanted & { readonly file: ChunkedFile },
+  { file, start, end }: FileRange & { readonly file: ChunkedFile },
   list: Uint8Array,
 ): AsyncGenerator<Uint8Array> {
   const chunkBytes = limits.blobChunkBytes;
@@ -111,7 +111,7 @@ async function* streamChunks(
 
 async function* streamViaDisk(
   client: MirrorClient,
-  { file, start, end }: Wanted,
+  { file, start, end }: FileRange,
   spool: string,
 ): AsyncGenerator<Uint8Array> {
   const directory = await mkdtemp(join(spool, "smalti-light-"));

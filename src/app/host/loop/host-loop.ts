@@ -45,7 +45,7 @@ export interface LoopHost<Input extends LoopInput, Effect extends HostEffect> {
 type LoopEffect = "wake" | "violation";
 
 /** Effects that the loop leaves to its `perform` callback. */
-export type LaterEffect<Effect extends HostEffect = WriterEffect> = Exclude<
+export type DelegatedEffect<Effect extends HostEffect = WriterEffect> = Exclude<
   Effect,
   { type: LoopEffect }
 >;
@@ -66,7 +66,7 @@ export class HostLoop<
   readonly #host: LoopHost<Input, Effect>;
   readonly #store: HostStore;
   readonly #clock: LoopClock;
-  readonly #perform: (effect: LaterEffect<Effect>) => void;
+  readonly #perform: (effect: DelegatedEffect<Effect>) => void;
   readonly #onStep: (input: Input) => void;
   readonly #onSync: (seconds: number) => void;
   readonly #onFatal: (error: unknown) => Promise<void>;
@@ -91,7 +91,7 @@ export class HostLoop<
     readonly store: HostStore;
     readonly clock: LoopClock;
     /** Performs an effect. An exception stops the host. */
-    readonly perform: (effect: LaterEffect<Effect>) => void;
+    readonly perform: (effect: DelegatedEffect<Effect>) => void;
     /** Called after each input that the state machine processed. */
     readonly stepped?: (input: Input) => void;
     readonly synced?: (seconds: number) => void;
@@ -138,12 +138,12 @@ export class HostLoop<
   }
 
   /** Bytes of a peer's queued frames, with the overhead of each frame. */
-  waiting(peer: Author): number {
-    return this.#inbox.waiting(peer);
+  queuedBytes(peer: Author): number {
+    return this.#inbox.queuedBytes(peer);
   }
 
   /** Removes and returns the inputs that were still queued when the loop stopped. */
-  unstepped(): readonly Input[] {
+  takeUnprocessed(): readonly Input[] {
     const inputs: Input[] = [];
     while (!this.#inbox.isEmpty) inputs.push(...this.#inbox.take());
     return inputs;
@@ -217,7 +217,7 @@ export class HostLoop<
     if (effect.type === "wake") return this.#wake(effect.atMs);
     if (effect.type === "violation")
       throw new CodedError("SAFETY_VIOLATION", `safety violation: ${effect.detail}`);
-    this.#perform(effect as LaterEffect<Effect>);
+    this.#perform(effect as DelegatedEffect<Effect>);
   }
 
   /**

@@ -72,7 +72,7 @@ export class Inbox<Input extends LoopInput> {
   }
 
   /** Bytes of a peer's queued frames, with the overhead of each frame. */
-  waiting(peer: Author): number {
+  queuedBytes(peer: Author): number {
     return this.#peers.get(peer)?.bytes ?? 0;
   }
 

@@ -5,5 +5,5 @@
  * `Role`, `WriterRole` and `ReaderRole`.
  */
 
-export { HostLoop, type LaterEffect, type LoopClock } from "./host-loop.ts";
+export { type DelegatedEffect, HostLoop, type LoopClock } from "./host-loop.ts";
 export type { ReaderRole, Role, WriterRole } from "./role.ts";

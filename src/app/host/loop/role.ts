@@ -10,7 +10,7 @@ export interface Role {
   /** The state after the last executed batch. */
   readonly state: MirrorState;
   /** Why this host cannot submit messages to consensus now: NOT_A_WRITER, STOPPED, NOT_SIGNING or BUSY. */
-  readonly whyNot: Fault | undefined;
+  readonly submitFault: Fault | undefined;
   /** Submits a signed record to consensus as a message of the given kind. Faults: those of {@link submitFault}. */
   order(kind: number, record: Uint8Array): Result<void>;
 }
@@ -19,7 +19,7 @@ export interface Role {
 export interface WriterRole extends Role {
   readonly vitals: WriterHost["vitals"];
   /** Proofs of misbehaviour that are not ordered yet. */
-  readonly found: readonly Verdict[];
+  readonly pendingEvidence: readonly Verdict[];
   readonly plans: readonly PlanView[];
   /**
    * Whether this host has signed to join a group that is splitting off. If so, it signs nothing more for this group.

@@ -6,11 +6,11 @@ import { fail, fromBase64, isDigest, limits, type Result } from "../../../core/b
 import { leaseOf } from "../../../core/crypto/index.ts";
 import { opinions } from "../../../core/opinion/index.ts";
 import type { BlobsReport } from "../../../io/ports/index.ts";
-import type { SplitDesk } from "../committee/index.ts";
+import type { SplitService } from "../committee/index.ts";
 import { splitEndpoint, version } from "../config/index.ts";
 import { listenOn, withoutSchemas } from "../gateway/index.ts";
 import type { HostStore } from "../store/index.ts";
-import type { Base } from "./base.ts";
+import type { HostContext } from "./base.ts";
 import type { Epoch } from "./epoch.ts";
 import {
   accountabilityFeature,
@@ -30,7 +30,7 @@ function sendResult(reply: FastifyReply, result: Result<unknown>): FastifyReply 
 
 /** Opens the admin port: health, readiness, metrics and the operator's requests. It must never be public. */
 export async function openAdmin(
-  { config, metrics }: Pick<Base, "config" | "metrics">,
+  { config, metrics }: Pick<HostContext, "config" | "metrics">,
   current: () => Epoch,
 ): Promise<{ readonly server: FastifyInstance; readonly port: number }> {
   const { host: address, port } = splitEndpoint(config.admin.listen);
@@ -40,7 +40,7 @@ export async function openAdmin(
     forceCloseConnections: true,
   });
   server.addHook("onRequest", async (request, reply) => {
-    const reason = foreign(request, [...config.admin.hosts, address]);
+    const reason = browserRequestFault(request, [...config.admin.hosts, address]);
     return reason === undefined
       ? undefined
       : sendResult(reply.code(403), fail("FOREIGN_PAGE", reason));
@@ -54,10 +54,10 @@ export async function openAdmin(
       .send(reason === undefined ? { ok: true } : { ok: false, why: reason });
   });
   server.get("/version", (_, reply) => reply.send({ version }));
-  server.get("/status.json", (_, reply) => reply.send(current().served.status()));
+  server.get("/status.json", (_, reply) => reply.send(current().gateway.status()));
   server.get("/metrics", async (_, reply) => {
     updateMetrics(current());
-    metrics.convicted.set(current().served.use(accountabilityFeature).evidence.convicted().length);
+    metrics.convicted.set(current().gateway.use(accountabilityFeature).evidence.convicted().length);
     await updateDiskMetrics(current());
     return reply.type(metrics.registry.contentType).send(await metrics.registry.metrics());
   });
@@ -71,12 +71,12 @@ export async function openAdmin(
       });
     return sendResult(
       reply,
-      current().served.use(accountabilityFeature).evidence.say(about, validOpinion),
+      current().gateway.use(accountabilityFeature).evidence.setOpinion(about, validOpinion),
     );
   });
   server.post("/gc", (request) =>
     current()
-      .served.use(retentionFeature)
+      .gateway.use(retentionFeature)
       .collector.run({ isDry: (request.body as { dry?: unknown } | null)?.dry === true }),
   );
   blobRoutes(server, () => current().storage.store);
@@ -86,10 +86,10 @@ export async function openAdmin(
 
 /** Routes for the operator's decisions on a refounding or a split. */
 function decisionRoutes(server: FastifyInstance, current: () => Epoch): void {
-  const splits = (): SplitDesk => current().served.use(splitsFeature);
+  const splits = (): SplitService => current().gateway.use(splitsFeature);
   server.post("/epoch/resume", async (_, reply) => {
-    const { served, storage } = current();
-    const resumed = await served.use(epochsFeature).refounding.resume();
+    const { gateway, storage } = current();
+    const resumed = await gateway.use(epochsFeature).refounding.resume();
     await storage.store.state.flushed();
     return sendResult(reply, resumed);
   });
@@ -145,7 +145,7 @@ function blobRoutes(server: FastifyInstance, current: () => HostStore): void {
  * So a read request without `Accept-Language` may use any name: scrapers and health checks send none. A command needs
  * a known name regardless, so that a browser that omitted the header would let a page read metrics, but not act.
  */
-export function foreign(
+export function browserRequestFault(
   { method, headers }: { readonly method: string; readonly headers: IncomingHttpHeaders },
   names: readonly string[],
 ): string | undefined {
@@ -177,8 +177,8 @@ function notReadyReason({ storage: { network }, role, writer, reader }: Epoch): 
     return reader.upstream === undefined
       ? (reader.problem ?? "no source has responded yet")
       : undefined;
-  const { whyNot } = writer ?? {};
-  if (whyNot !== undefined) return whyNot.detail;
+  const { submitFault } = writer ?? {};
+  if (submitFault !== undefined) return submitFault.detail;
   const links = writer?.vitals.peers.length ?? 0;
   if (links < network.quorum - 1)
     return `links with ${links} of the ${network.quorum - 1} writers needed`;

@@ -3,10 +3,15 @@ import { join } from "node:path";
 import { CodedError } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
-import { type LoadedKey, loadKeyFile, lockIdentity, readSaved } from "../../../io/files/index.ts";
+import {
+  type LoadedKey,
+  loadKeyFile,
+  lockIdentity,
+  readUserText,
+} from "../../../io/files/index.ts";
 import { SodiumVerifier } from "../../../io/signatures/index.ts";
 import { ConfigError, parseGenesis } from "../../shared/genesis/index.ts";
-import { lastMark } from "../committee/index.ts";
+import { lastEpochMarker } from "../committee/index.ts";
 import {
   type Config,
   type Home,
@@ -15,30 +20,30 @@ import {
   refuseUnreadableGenesis,
 } from "../config/index.ts";
 import { Neighbours } from "../discovery/index.ts";
-import { OwnRegisters } from "../register-service/index.ts";
+import { RegisterService } from "../register-service/index.ts";
 import {
   dataFormat,
-  diskWith,
+  type EpochPosition,
+  type GroupEpoch,
   type HostStore,
   installSnapshot,
+  localStorageBackend,
   migrateData,
   openHostStore,
   rebuildState,
   reopenHostStore,
+  resolveEpochPosition,
   rewind,
-  type Stage,
-  type StoredStage,
-  stageOf,
   unfinishedTransfer,
 } from "../store/index.ts";
 import { Tickets } from "../sync/index.ts";
 import { createMetrics, type Log, type Metrics, openLog } from "../telemetry/index.ts";
-import { blobsOf } from "./bucket.ts";
-import type { Outside } from "./outside.ts";
+import { blobStoreOptions } from "./bucket.ts";
+import type { HostPorts } from "./outside.ts";
 import { checkRole, isFounding } from "./stage.ts";
 
 /** What a host keeps from its start to its stop, across all epochs. */
-export interface Base {
+export interface HostContext {
   readonly config: Config;
   readonly home: Home;
   readonly genesisText: string;
@@ -49,9 +54,9 @@ export interface Base {
   readonly tickets: Tickets;
   /** Whether this host has requested to join the committee. */
   readonly isJoining: boolean;
-  readonly registers: OwnRegisters;
+  readonly registers: RegisterService;
   readonly neighbours: Neighbours;
-  readonly openState: Outside["openState"];
+  readonly openState: HostPorts["openState"];
   release(): Promise<void>;
 }
 
@@ -59,10 +64,10 @@ export interface Base {
  * Reads the configuration, genesis and node key from a home directory, and locks the identity. Throws CONFIG_*,
  * GENESIS_*, KEY_*, IDENTITY_IN_USE.
  */
-export async function openBase(
+export async function openHostContext(
   directory: string,
-  { openState }: Pick<Outside, "openState">,
-): Promise<Base> {
+  { openState }: Pick<HostPorts, "openState">,
+): Promise<HostContext> {
   const config = await loadConfig(directory);
   const home = homeOf(directory, config);
   const genesisText = await readGenesis(home.genesisFile);
@@ -99,13 +104,13 @@ export async function openBase(
     }),
     tickets: new Tickets(),
     isJoining,
-    registers: new OwnRegisters(openState),
+    registers: new RegisterService(openState),
     release: () => lock.release(),
   };
 }
 
 async function readGenesis(path: string): Promise<string> {
-  return readSaved(path).catch((error: unknown) => {
+  return readUserText(path).catch((error: unknown) => {
     if (error instanceof CodedError) throw error;
     throw new ConfigError(
       "GENESIS_MISSING",
@@ -115,16 +120,16 @@ async function readGenesis(path: string): Promise<string> {
 }
 
 /** The open store, and the stage (group and epoch) in which the host continues. */
-export interface Opened {
+export interface OpenedStage {
   readonly store: HostStore;
   readonly isGuardWhole: boolean;
-  readonly stage: Stage;
+  readonly stage: EpochPosition;
 }
 
 /** Hands the store from one stage to the next. */
-export interface Stores {
+export interface StoreTransition {
   /** The store of the previous stage; `undefined` when the host starts. */
-  readonly before: HostStore | undefined;
+  readonly previous: HostStore | undefined;
   /**
    * Receives each store as soon as it is open, since it must be closed whatever fails later; `undefined` once it is
    * closed.
@@ -133,7 +138,10 @@ export interface Stores {
 }
 
 /** Opens the store for the next stage, or reopens `previous`. Throws STORAGE_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
-export async function openStage(host: Base, { before, onStore }: Stores): Promise<Opened> {
+export async function openStage(
+  host: HostContext,
+  { previous, onStore }: StoreTransition,
+): Promise<OpenedStage> {
   const { config, home, genesisText, nodeKey, verifier, isJoining } = host;
   const genesisNetwork = parseGenesis(genesisText, home.genesisFile);
   const stageInputs = {
@@ -142,9 +150,9 @@ export async function openStage(host: Base, { before, onStore }: Stores): Promis
     role: config.role,
     nodeKey: nodeKey.publicKey,
   };
-  let stage: Stage | undefined;
+  let stage: EpochPosition | undefined;
   const guardName = (state: HostStore["state"]): string => {
-    stage = stageOf({ ...stageInputs, state });
+    stage = resolveEpochPosition({ ...stageInputs, state });
     return guardFileName(stage.network);
   };
   const onTrouble = (reason: string): void =>
@@ -154,45 +162,47 @@ export async function openStage(host: Base, { before, onStore }: Stores): Promis
       {},
       "looking for content of this host in the bucket; the host starts once the bucket responds",
     );
-  const blobs = before === undefined ? await blobsOf(config, home, nodeKey.publicKey) : {};
-  if (before === undefined) await migrate(host, genesisNetwork);
+  const blobs =
+    previous === undefined ? await blobStoreOptions(config, home, nodeKey.publicKey) : {};
+  if (previous === undefined) await migrate(host, genesisNetwork);
   const opened =
-    before === undefined
+    previous === undefined
       ? await openHostStore(
           home.dataDirectory,
           {
-            ...diskWith({ ...blobs, onTrouble, onRecovery }),
+            ...localStorageBackend({ ...blobs, onTrouble, onRecovery }),
             openState: host.openState,
             keysDirectory: home.keysDirectory,
           },
           guardName,
         )
-      : await reopenHostStore(before, guardName);
+      : await reopenHostStore(previous, guardName);
   if (stage === undefined) throw new CodedError("INTERNAL", "the stage is chosen with the store");
   const { store } = opened;
   onStore(store);
-  if (before === undefined) await store.skips.restore();
+  if (previous === undefined) await store.skips.restore();
   if (await rebuild(host, store, genesisNetwork))
-    return openStage(host, { before: store, onStore });
+    return openStage(host, { previous: store, onStore });
   checkRole({ ...stageInputs, state: store.state }, { isJoining });
   const { newest } = stage;
   const snapshot = unfinishedTransfer(store.state);
   if (snapshot !== undefined) {
     host.log.info({ epoch: snapshot.epoch }, "beginning with a snapshot of the state");
-    await installSnapshot(store, { named: snapshot, newest });
+    await installSnapshot(store, { snapshot, newest });
   } else if (!(await rewind(store, { newest, verifier }))) return { ...opened, stage };
-  return openStage(host, { before: store, onStore });
+  return openStage(host, { previous: store, onStore });
 }
 
 /** Rebuilds a state that was lost after the first epoch, and logs the result. Returns whether it rebuilt the state. */
-async function rebuild(host: Base, store: HostStore, network: Network): Promise<boolean> {
+async function rebuild(host: HostContext, store: HostStore, network: Network): Promise<boolean> {
   const { verifier, log, config, home } = host;
   if (store.stage !== undefined) return false;
   const rebuilt = await rebuildState(store, {
     network,
     verifier,
     directory: home.dataDirectory,
-    signed: config.role === "writer" ? await lastMark(home.keysDirectory, network) : undefined,
+    signed:
+      config.role === "writer" ? await lastEpochMarker(home.keysDirectory, network) : undefined,
     onBegin: (epoch) => log.info({ epoch }, "the state is missing: rebuilding it"),
   });
   if (rebuilt?.ok === false)
@@ -204,7 +214,7 @@ async function rebuild(host: Base, store: HostStore, network: Network): Promise<
 }
 
 /** Migrates the data directory of an earlier release. */
-async function migrate({ home, log }: Base, genesisNetwork: Network): Promise<void> {
+async function migrate({ home, log }: HostContext, genesisNetwork: Network): Promise<void> {
   const isFromSplit = genesisNetwork.parent !== undefined;
   const foundFormat = await migrateData(home.dataDirectory, { isFromSplit });
   if (foundFormat < dataFormat)
@@ -215,8 +225,8 @@ async function migrate({ home, log }: Base, genesisNetwork: Network): Promise<vo
 }
 
 /** Name of the guard file (the last-signed record). Each epoch of each group has its own, because positions restart. */
-function guardFileName(network: Stage["network"]): string {
-  const { group, epoch, parent }: StoredStage & Pick<Stage["network"], "parent"> = network;
+function guardFileName(network: EpochPosition["network"]): string {
+  const { group, epoch, parent }: GroupEpoch & Pick<EpochPosition["network"], "parent"> = network;
   if (epoch > 0) return `guard-${group.slice(0, 16)}-${epoch}`;
   return parent === undefined ? "guard" : `guard-${group.slice(0, 16)}`;
 }

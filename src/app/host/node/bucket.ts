@@ -3,7 +3,11 @@ import { join } from "node:path";
 import * as v from "valibot";
 import type { PublicKey } from "../../../core/base/index.ts";
 import { readSecret } from "../../../io/files/index.ts";
-import { type BlobStoreOptions, openS3Bucket, type S3Keys } from "../../../io/storage/index.ts";
+import {
+  type BlobStoreOptions,
+  openS3Bucket,
+  type S3Credentials,
+} from "../../../io/storage/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 import type { Config, Home } from "../config/index.ts";
 
@@ -17,14 +21,14 @@ const keysFile = v.object({
  * Returns where the configuration stores a host's content: on disk, or in an S3 bucket with a cache on disk. Throws
  * CONFIG_MALFORMED, KEY_UNSAFE.
  */
-export async function blobsOf(
+export async function blobStoreOptions(
   { blobs }: Config,
   home: Home,
   nodeKey: PublicKey,
 ): Promise<BlobStoreOptions> {
   const { s3, cache: cacheBytes, recipes: hasRecipes } = blobs;
   if (s3 === undefined) return { hasRecipes };
-  const keys = (): Promise<S3Keys> => loadCredentials(home);
+  const keys = (): Promise<S3Credentials> => loadCredentials(home);
   // Reports missing credentials at startup.
   await keys();
   const { prefix = `${nodeKey.slice(0, 16)}/` } = s3;
@@ -35,7 +39,7 @@ export async function blobsOf(
  * Reads the bucket's credentials from the usual environment variables, or else from a file of the host. Another program
  * may replace the file when temporary credentials expire.
  */
-async function loadCredentials({ keysDirectory }: Home): Promise<S3Keys> {
+async function loadCredentials({ keysDirectory }: Home): Promise<S3Credentials> {
   const { AWS_ACCESS_KEY_ID: accessKey, AWS_SECRET_ACCESS_KEY: secretKey } = process.env;
   if (accessKey && secretKey)
     return { accessKey, secretKey, sessionToken: process.env["AWS_SESSION_TOKEN"] || undefined };

@@ -5,14 +5,14 @@ import type { MirrorEvent } from "../../../core/mirror/index.ts";
 import { opinions, reasonText } from "../../../core/opinion/index.ts";
 import type { OpinionView, SharedEffect } from "../../../core/replica/index.ts";
 import { countConvictions, Offences } from "../accountability/index.ts";
-import type { Here } from "./here.ts";
+import type { EpochStorage } from "./here.ts";
 
 type EffectOfType<Type extends SharedEffect["type"]> = Extract<SharedEffect, { type: Type }>;
 
 /** The effects that writers and readers handle differently. */
 interface RoleCallbacks {
   /** Continues execution after a pause, or once the change list that it waited for is stored. */
-  changesHere(): void;
+  resumeExecution(): void;
   /** Handles an accepted update. Writers fetch its content and order `held`. */
   onAccepted(event: Extract<MirrorEvent, { type: "accepted" }>): void;
   /** An update was published or refused. */
@@ -26,11 +26,11 @@ interface RoleCallbacks {
 
 /** Performs the effects that the state machines of writers and readers have in common. */
 export class SharedEffects {
-  readonly #storage: Here;
+  readonly #storage: EpochStorage;
   readonly #role: RoleCallbacks;
   readonly #offences: Offences;
 
-  constructor(storage: Here, role: RoleCallbacks) {
+  constructor(storage: EpochStorage, role: RoleCallbacks) {
     this.#storage = storage;
     this.#role = role;
     this.#offences = new Offences(storage);
@@ -38,7 +38,7 @@ export class SharedEffects {
   }
 
   perform(effect: SharedEffect): void {
-    const { archive, content, feed, heads, metrics, news, store } = this.#storage;
+    const { archive, content, feed, heads, metrics, notifier, store } = this.#storage;
     switch (effect.type) {
       case "state":
         return;
@@ -46,26 +46,26 @@ export class SharedEffects {
         return feed.accepted(effect.batch);
       case "executed":
         this.#onExecuted(effect);
-        return news.notify();
+        return notifier.notify();
       case "mirror":
         return this.#onMirror(effect.event);
       case "execution-paused":
-        return void setImmediate(() => this.#role.changesHere());
+        return void setImmediate(() => this.#role.resumeExecution());
       case "changes-needed":
         return void this.#fetchChanges(effect);
       case "certified":
-        archive.keepCheckpoint(effect.due.size, effect.note);
-        heads.certified({ due: effect.due, note: effect.note });
+        archive.storeCheckpoint(effect.due.size, effect.note);
+        heads.onCertified({ due: effect.due, note: effect.note });
         this.#storage.skips.onCertified(effect.due.size);
         content.advance();
-        news.notify();
+        notifier.notify();
         // Deferred until all effects of this loop iteration are performed.
         return queueMicrotask(() => this.#role.onEpoch());
       case "certificate":
-        store.batches.keepCertificate(effect.certificate);
-        return news.notify();
+        store.batches.addCertificate(effect.certificate);
+        return notifier.notify();
       case "evidence":
-        return this.#offences.tell(effect.verdict);
+        return this.#offences.record(effect.verdict);
       case "opinion":
         return this.#onOpinion(effect.view);
       case "dropped":
@@ -83,10 +83,10 @@ export class SharedEffects {
 
   /** Fetches the change list that execution waits for. The state may not name its update yet. */
   async #fetchChanges({ changes }: EffectOfType<"changes-needed">): Promise<void> {
-    const { errands, fetcher } = this.#storage;
-    await errands.run("fetch a change list", async () => {
+    const { tasks, fetcher } = this.#storage;
+    await tasks.run("fetch a change list", async () => {
       await fetcher.changes(changes);
-      this.#role.changesHere();
+      this.#role.resumeExecution();
     });
   }
 
@@ -113,7 +113,7 @@ export class SharedEffects {
   }
 
   #onMirror(event: MirrorEvent): void {
-    const { network, content, news, metrics, log } = this.#storage;
+    const { network, content, notifier, metrics, log } = this.#storage;
     switch (event.type) {
       case "accepted":
         return this.#role.onAccepted(event);
@@ -123,18 +123,21 @@ export class SharedEffects {
           "update finished",
         );
         this.#role.onFinished(event.id);
-        return news.notify();
+        return notifier.notify();
       case "height":
         return content.advance();
       case "unsealed":
-        return this.#storage.unsealer.open(event);
+        return this.#storage.decryptor.decrypt(event);
       case "ignored":
         return metrics.dropped.inc({ code: event.code });
       case "skipped":
         return this.#onSkipped(event);
       case "convicted": {
         const { conviction } = event;
-        return this.#offences.tell({ ...conviction, kind: kindName(network, conviction.of) });
+        return this.#offences.record({
+          ...conviction,
+          kind: kindName(network, conviction.misbehaviourCode),
+        });
       }
       case "pardoned":
         return log.warn({ host: event.culprit }, "an administrator pardoned a convicted host");

@@ -2,28 +2,39 @@ import { type Author, type PublicKey, unsupportedProtocol } from "../../../core/
 import type { Network } from "../../../core/committee/index.ts";
 import type { HostRecovery } from "../../../core/replica/index.ts";
 import { type Service, Supervisor } from "../../shared/async/index.ts";
-import { eraseUnneededKeys, hasEntered, hasMovedOn, writersMet } from "../committee/index.ts";
+import {
+  eraseUnneededKeys,
+  hasEntered,
+  hasEnteredLaterEpoch,
+  lastKnownWriters,
+} from "../committee/index.ts";
 import { certificateCopier } from "../retention/index.ts";
-import { contestIn, isAt, isPassed, stageIn } from "../store/index.ts";
-import { type Base, type Opened, openStage, type Stores } from "./base.ts";
+import { isEpochFinished, isSameGroupEpoch, readContest, readGroupEpoch } from "../store/index.ts";
+import { type HostContext, type OpenedStage, openStage, type StoreTransition } from "./base.ts";
 import { openFeatures } from "./feature.ts";
 import { features } from "./features.ts";
-import { type Here, leave, openHere } from "./here.ts";
-import type { Served } from "./http.ts";
-import type { Outside } from "./outside.ts";
-import { type Basis, type EpochHost, type OpenRole, playReader, playWriter } from "./roles.ts";
-import { servedBy } from "./served.ts";
+import { type EpochStorage, leaveEpoch, openEpochStorage } from "./here.ts";
+import type { GatewayContext } from "./http.ts";
+import type { HostPorts } from "./outside.ts";
+import {
+  type EpochContext,
+  type EpochHost,
+  type OpenRole,
+  openReader,
+  openWriter,
+} from "./roles.ts";
+import { createGatewayContext } from "./served.ts";
 import { discardDivergedState } from "./upgrade-repair.ts";
 
 /** An open epoch: its context, its features and its services. */
-export type Epoch = Basis & {
-  readonly served: Served;
+export type Epoch = EpochContext & {
+  readonly gateway: GatewayContext;
   /** All services of this epoch. Once they have stopped, everything that was acknowledged is durable. */
-  readonly running: Supervisor;
+  readonly supervisor: Supervisor;
 };
 
 /** The stage (group and epoch) in which a host continues, and what it recovered for it. */
-interface RecoveredStage extends Pick<Opened, "store" | "stage"> {
+interface RecoveredStage extends Pick<OpenedStage, "store" | "stage"> {
   readonly recovery: HostRecovery;
   /** This host's index among the writers, if it takes part. */
   readonly self: Author | undefined;
@@ -32,19 +43,19 @@ interface RecoveredStage extends Pick<Opened, "store" | "stage"> {
 
 /** Opens and recovers the store. `mayRepair`: the host is starting, and has not discarded a diverged state yet. */
 async function recoverStage(
-  host: Base,
-  transition: Stores,
+  host: HostContext,
+  transition: StoreTransition,
   mayRepair: boolean,
 ): Promise<RecoveredStage> {
   const { store, isGuardWhole, stage } = await openStage(host, transition);
   const { network } = stage;
-  const contested = contestIn(store.state)?.signers;
+  const contested = readContest(store.state)?.signers;
   const { keysDirectory, genesisFile } = host.home;
   // While a refounding is contested, two networks claim one name, and this host signs for neither.
-  const maySign = contested === undefined && !(await hasMovedOn(keysDirectory, stage));
+  const maySign = contested === undefined && !(await hasEnteredLaterEpoch(keysDirectory, stage));
   const self = maySign ? stage.self : undefined;
-  const storedStage = stageIn(store.state);
-  const isNewStage = storedStage === undefined || !isAt(storedStage, network);
+  const storedStage = readGroupEpoch(store.state);
+  const isNewStage = storedStage === undefined || !isSameGroupEpoch(storedStage, network);
   const hasSignedElsewhere =
     self !== undefined &&
     network.epoch > 0 &&
@@ -57,8 +68,8 @@ async function recoverStage(
   if (mayRepair && (await discardDivergedState(host, { store, network }, onClosing)))
     return recoverStage(host, transition, false);
   // An epoch that was lost before it certified anything has nothing to follow.
-  if (isPassed(store.state, stage))
-    return recoverStage(host, { ...transition, before: store }, false);
+  if (isEpochFinished(store.state, stage))
+    return recoverStage(host, { ...transition, previous: store }, false);
   // The store has entered the epoch as a writer regardless, so that a later release can sign in it at once.
   const isSupported = unsupportedProtocol(recovery.state) === undefined;
   return { store, stage, recovery, contested, self: isSupported ? self : undefined };
@@ -67,12 +78,12 @@ async function recoverStage(
 /** Opens the epoch that the host's data have reached. Throws STORAGE_*, KEY_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
 export async function openEpoch(
   host: EpochHost,
-  ports: Outside,
-  transition: Stores,
+  ports: HostPorts,
+  transition: StoreTransition,
 ): Promise<Epoch> {
   const { config, nodeKey, neighbours, registers, verifier, fatal } = host;
   const { keysDirectory, dataDirectory } = host.home;
-  const isStarting = transition.before === undefined;
+  const isStarting = transition.previous === undefined;
   const { store, stage, recovery, self, contested } = await recoverStage(
     host,
     transition,
@@ -80,7 +91,7 @@ export async function openEpoch(
   );
   const { network, newest, until } = stage;
   const sources = await listSources(host, newest);
-  const storage: Here = openHere(host, {
+  const storage: EpochStorage = openEpochStorage(host, {
     network,
     newest,
     store,
@@ -88,51 +99,54 @@ export async function openEpoch(
     fatal,
     messages: recovery.state.messages,
     // Readers fetch content from one another as a swarm. Writers need it first, before they can order `held`.
-    isTogether: self === undefined && config.sync.from.length === 0,
-    present: () => context.role,
+    usesSwarm: self === undefined && config.sync.from.length === 0,
+    currentRole: () => context.role,
   });
   // While this host was down, the network may have skipped something that no longer throws in this release.
-  if (isStarting) await storage.skips.learn();
+  if (isStarting) await storage.skips.fetch();
   // This host has left the committee, or is not in it yet. Its earlier signing keys would only serve an attacker.
   if (stage.self === undefined && config.role === "writer" && network === newest)
     await eraseUnneededKeys({ network, nodeKey, keysDirectory, store, role: recovery });
-  const { context, services, heard }: OpenRole =
+  const { context, services, onPeerProgress }: OpenRole =
     self === undefined
-      ? playReader({ host, storage }, { recovery, until, contested, broadcast: ports.broadcast })
-      : await playWriter({ host, storage }, { self, recovery, openLinks: ports.openLinks });
+      ? openReader({ host, storage }, { recovery, until, contested, broadcast: ports.broadcast })
+      : await openWriter({ host, storage }, { self, recovery, openLinks: ports.openLinks });
   const { role, reader } = context;
   const { content, heads, follow } = storage;
-  neighbours.serve({
+  neighbours.enterEpoch({
     network: newest,
     progress: () => reader?.progress ?? follow.progress,
     holds: () => ({
       height: heads.servedHeight,
-      from: content.retainer.firstKept,
-      trees: content.retainer.holdings.served.patterns,
+      from: content.retainer.firstRetained,
+      trees: content.retainer.mirroredTrees.served.patterns,
     }),
-    heard,
+    heard: onPeerProgress,
   });
   await registers.enter(
     { ...storage, nodeKey, verifier, fatal, keysDirectory, dataDirectory, role },
-    { self, isWhole: recovery.maySign },
+    { self, isIntact: recovery.maySign },
   );
   return assembleEpoch({ host, storage, ...context }, services);
 }
 
 /** Opens the features, and puts all services of the epoch in the order in which they start. */
-function assembleEpoch(epoch: Basis, roleServices: readonly Service[]): Epoch {
+function assembleEpoch(epoch: EpochContext, roleServices: readonly Service[]): Epoch {
   const { storage } = epoch;
   const { use, services } = openFeatures(features, epoch);
-  const running = new Supervisor();
-  running.add(
-    { start: (signal) => signal.addEventListener("abort", () => leave(storage), { once: true }) },
+  const supervisor = new Supervisor();
+  supervisor.add(
+    {
+      start: (signal) =>
+        signal.addEventListener("abort", () => leaveEpoch(storage), { once: true }),
+    },
     certificateCopier(storage),
     storage.skips,
     ...roleServices,
     { start: () => storage.content.advance() },
     ...services,
   );
-  return { ...epoch, served: servedBy(epoch, use), running };
+  return { ...epoch, gateway: createGatewayContext(epoch, use), supervisor };
 }
 
 /**
@@ -141,13 +155,13 @@ function assembleEpoch(epoch: Basis, roleServices: readonly Service[]): Epoch {
  * knew.
  */
 async function listSources(
-  { config, nodeKey, home }: Base,
+  { config, nodeKey, home }: HostContext,
   network: Network,
 ): Promise<readonly string[]> {
   const configured = config.sync.from.map((url) => url.replace(/\/+$/, ""));
   const isWriter = config.role === "writer";
   if (!isWriter && configured.length > 0) return configured;
   const currentWriters = network.writers.filter((writer) => writer.nodeKey !== nodeKey.publicKey);
-  const lastKnown = isWriter ? await writersMet(home.keysDirectory, network) : [];
+  const lastKnown = isWriter ? await lastKnownWriters(home.keysDirectory, network) : [];
   return [...new Set([...configured, ...currentWriters.map(({ http }) => http), ...lastKnown])];
 }

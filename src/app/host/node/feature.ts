@@ -1,6 +1,6 @@
 import type { FastifyInstance } from "fastify";
 import type { Service } from "../../shared/async/index.ts";
-import type { Basis } from "./roles.ts";
+import type { EpochContext } from "./roles.ts";
 
 /** Returns a feature's instance in one epoch. */
 export type FeatureLookup = <T>(feature: Feature<T>) => T;
@@ -11,9 +11,9 @@ export interface Feature<T> {
    * Creates the instance for one epoch. `use` returns the instance of another feature. If two features need each other,
    * one of them must call `use` only later, from a callback.
    */
-  open(epoch: Basis, use: FeatureLookup): T;
+  open(epoch: EpochContext, use: FeatureLookup): T;
   /** The services that run during the epoch, in the order in which they start. */
-  services?(instance: T, epoch: Basis): readonly Service[];
+  services?(instance: T, epoch: EpochContext): readonly Service[];
   /** Registers routes, once for all epochs. A handler calls `current` first, and again after every wait. */
   routes?(server: FastifyInstance, current: () => T): void;
 }
@@ -21,7 +21,7 @@ export interface Feature<T> {
 /** Opens features for one epoch. Returns their instances, and their services in the order of the list. */
 export function openFeatures(
   features: readonly Feature<unknown>[],
-  epoch: Basis,
+  epoch: EpochContext,
 ): { readonly use: FeatureLookup; readonly services: readonly Service[] } {
   const instances = new Map<Feature<unknown>, unknown>();
   const use = <T>(feature: Feature<T>): T => {

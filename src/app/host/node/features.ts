@@ -3,52 +3,60 @@ import type { Network } from "../../../core/committee/index.ts";
 import {
   AuditReports,
   accountabilityRoutes,
-  EvidenceDesk,
+  EvidenceService,
   ExposureScan,
   MirrorList,
-  PossessionDesk,
+  PossessionService,
 } from "../accountability/index.ts";
 import {
-  ChangeDesk,
   ClockWatch,
   epochRoutes,
+  MembershipService,
   ProtocolAnnouncer,
-  RefoundingDesk,
-  SnapshotDesk,
-  SplitDesk,
+  RefoundingService,
+  RoughtimeService,
+  SnapshotService,
+  SplitService,
   splitRoutes,
-  TimeDesk,
   timeRoute,
 } from "../committee/index.ts";
 import type { NeighbourHost } from "../discovery/index.ts";
-import { ShareDesk, ShareKeeper, shareRoutes } from "../embargo/index.ts";
+import { ShareKeeper, ShareService, shareRoutes } from "../embargo/index.ts";
 import {
-  ApprovalDesk,
-  FetchDesk,
+  ApprovalService,
+  PrefetchService,
   type PublishingServices,
   publishRoutes,
-  WaitingDesk,
-  Ways,
+  TimelineService,
+  WaitingService,
 } from "../publishing/index.ts";
-import { GarbageCollector, Scrubber, Upkeep } from "../retention/index.ts";
-import { JointKeyDesk, JointSigner, jointKeyRoutes } from "../signing/index.ts";
+import { ContentRepair, GarbageCollector, Scrubber } from "../retention/index.ts";
+import { ThresholdKeyService, ThresholdSigner, thresholdKeyRoutes } from "../signing/index.ts";
 import type { Feature } from "./feature.ts";
-import type { Basis } from "./roles.ts";
+import type { EpochContext } from "./roles.ts";
 
 /** Opinions, evidence of misbehaviour, proofs of possession, audit reports and the list of mirrors. */
 export const accountabilityFeature: Feature<{
-  readonly evidence: EvidenceDesk;
-  readonly possession: PossessionDesk;
+  readonly evidence: EvidenceService;
+  readonly possession: PossessionService;
   readonly audits: AuditReports;
   readonly mirrors: MirrorList;
   readonly neighbours: Pick<NeighbourHost, "report">;
 }> = {
   open({ host, storage, role, writer, reader }, use) {
     const { config, neighbours, nodeKey, verifier } = host;
-    const onMissing = (): void => use(retentionFeature).upkeep.miss();
+    const onMissing = (): void => use(retentionFeature).upkeep.reportMissing();
     return {
-      evidence: new EvidenceDesk({ ...storage, config, nodeKey, verifier, role, writer, reader }),
-      possession: new PossessionDesk({ ...storage, nodeKey, role, onMissing }),
+      evidence: new EvidenceService({
+        ...storage,
+        config,
+        nodeKey,
+        verifier,
+        role,
+        writer,
+        reader,
+      }),
+      possession: new PossessionService({ ...storage, nodeKey, role, onMissing }),
       audits: new AuditReports({ ...storage, neighbours, nodeKey, verifier }),
       mirrors: new MirrorList({ ...storage, config, neighbours, nodeKey, role, writer }),
       neighbours: { report: () => neighbours.report(reader?.followed ?? []) },
@@ -61,21 +69,21 @@ export const accountabilityFeature: Feature<{
 /** Changes of the committee, protocol upgrades, state snapshots and refounding. */
 export const epochsFeature: Feature<{
   readonly network: Network;
-  readonly changes: ChangeDesk;
+  readonly changes: MembershipService;
   readonly protocols: ProtocolAnnouncer;
-  readonly snapshots: SnapshotDesk;
-  readonly refounding: RefoundingDesk;
+  readonly snapshots: SnapshotService;
+  readonly refounding: RefoundingService;
 }> = {
   open({ host, storage, role, writer, reader }) {
-    const { config, nodeKey, registers, verifier, fatal, moveOn } = host;
+    const { config, nodeKey, registers, verifier, fatal, advanceEpoch } = host;
     const { network } = storage;
-    const deps = { ...storage, config, verifier, fatal, moveOn, writer };
+    const deps = { ...storage, config, verifier, fatal, advanceEpoch, writer };
     return {
       network,
-      changes: new ChangeDesk({ ...deps, role }),
+      changes: new MembershipService({ ...deps, role }),
       protocols: new ProtocolAnnouncer({ network, nodeKey }),
-      snapshots: new SnapshotDesk({ ...deps, nodeKey, registers, reader }),
-      refounding: new RefoundingDesk(deps),
+      snapshots: new SnapshotService({ ...deps, nodeKey, registers, reader }),
+      refounding: new RefoundingService(deps),
     };
   },
   services: ({ snapshots, refounding }) => [snapshots, refounding],
@@ -83,11 +91,11 @@ export const epochsFeature: Feature<{
 };
 
 /** Plans to split the network, and the groups that have split off. */
-export const splitsFeature: Feature<SplitDesk> = {
+export const splitsFeature: Feature<SplitService> = {
   open({ host, storage, role, writer }) {
     const { config, nodeKey, verifier } = host;
     const { dataDirectory } = host.home;
-    return new SplitDesk({ ...storage, config, nodeKey, verifier, dataDirectory, role, writer });
+    return new SplitService({ ...storage, config, nodeKey, verifier, dataDirectory, role, writer });
   },
   routes: splitRoutes,
 };
@@ -95,24 +103,25 @@ export const splitsFeature: Feature<SplitDesk> = {
 /** Garbage collection, fetching of missing content, and scrubbing. */
 export const retentionFeature: Feature<{
   readonly collector: GarbageCollector;
-  readonly upkeep: Upkeep;
+  readonly upkeep: ContentRepair;
   readonly scrubber: Scrubber;
 }> = {
   open({ host, storage, role, writer }, use) {
-    const { config, neighbours, nodeKey, verifier, desk } = host;
-    const { store, content, end } = storage;
+    const { config, neighbours, nodeKey, verifier, uploads } = host;
+    const { store, content, terminate } = storage;
     const { audits } = use(accountabilityFeature);
     const { signer } = use(signingFeature);
-    const reserves = (digest: Digest): boolean => signer.reserves(digest) || desk.reserves(digest);
+    const reserves = (digest: Digest): boolean =>
+      signer.reserves(digest) || uploads.reserves(digest);
     const deps = { ...storage, config, verifier };
     return {
       collector: new GarbageCollector({ ...deps, role }, writer && { reserves }),
-      upkeep: new Upkeep({ ...deps, neighbours, nodeKey, reports: () => audits.all() }),
+      upkeep: new ContentRepair({ ...deps, neighbours, nodeKey, reports: () => audits.all() }),
       scrubber: new Scrubber(
         {
           blobs: store.blobs,
           state: store.state,
-          fail: end,
+          fail: terminate,
           wantBlob: (blob) => content.wantBlob(blob),
         },
         config.durability.scrub_days,
@@ -123,14 +132,15 @@ export const retentionFeature: Feature<{
 };
 
 /** A later protocol version may have other rules for shares, so a host that does not support it sends none. */
-const maySendShares = ({ role }: Basis): boolean => unsupportedProtocol(role.state) === undefined;
+const maySendShares = ({ role }: EpochContext): boolean =>
+  unsupportedProtocol(role.state) === undefined;
 
-const embargoFeature: Feature<{ readonly shares: ShareDesk; readonly keeper: ShareKeeper }> = {
+const embargoFeature: Feature<{ readonly shares: ShareService; readonly keeper: ShareKeeper }> = {
   open({ host, storage, role }, use) {
     const { nodeKey, verifier } = host;
     const { keysDirectory } = host.home;
     return {
-      shares: new ShareDesk({ ...storage, verifier, role }, use(exposureFeature)),
+      shares: new ShareService({ ...storage, verifier, role }, use(exposureFeature)),
       keeper: new ShareKeeper({ ...storage, nodeKey, keysDirectory, role }),
     };
   },
@@ -138,17 +148,20 @@ const embargoFeature: Feature<{ readonly shares: ShareDesk; readonly keeper: Sha
   routes: (server, current) => shareRoutes(server, () => current().shares),
 };
 
-const signingFeature: Feature<{ readonly keys: JointKeyDesk; readonly signer: JointSigner }> = {
+const signingFeature: Feature<{
+  readonly keys: ThresholdKeyService;
+  readonly signer: ThresholdSigner;
+}> = {
   open({ host, storage, role, writer }, use) {
     const { nodeKey, verifier } = host;
     const { keysDirectory } = host.home;
     return {
-      keys: new JointKeyDesk({ ...storage, verifier, role }, use(exposureFeature)),
-      signer: new JointSigner({ ...storage, nodeKey, keysDirectory, role, writer }),
+      keys: new ThresholdKeyService({ ...storage, verifier, role }, use(exposureFeature)),
+      signer: new ThresholdSigner({ ...storage, nodeKey, keysDirectory, role, writer }),
     };
   },
   services: ({ signer }, epoch) => (maySendShares(epoch) ? [signer] : []),
-  routes: (server, current) => jointKeyRoutes(server, () => current().keys),
+  routes: (server, current) => thresholdKeyRoutes(server, () => current().keys),
 };
 
 const exposureFeature: Feature<ExposureScan> = {
@@ -159,12 +172,12 @@ const exposureFeature: Feature<ExposureScan> = {
 
 /** Roughtime, and the comparison of the writers' clocks. */
 export const timeFeature: Feature<{
-  readonly roughtime: TimeDesk;
+  readonly roughtime: RoughtimeService;
   /** Only writers have one: order time does not depend on the clocks of readers. */
   readonly clocks: ClockWatch | undefined;
 }> = {
   open: ({ host: { nodeKey, verifier }, storage, writer }) => ({
-    roughtime: new TimeDesk({ nodeKey }),
+    roughtime: new RoughtimeService({ nodeKey }),
     clocks: writer && new ClockWatch({ ...storage, verifier }),
   }),
   services: ({ clocks }) => (clocks === undefined ? [] : [clocks]),
@@ -173,22 +186,22 @@ export const timeFeature: Feature<{
 
 const publishingFeature: Feature<PublishingServices> = {
   open({ host, storage, role, writer }, use) {
-    const { desk, nodeKey, verifier } = host;
+    const { uploads, nodeKey, verifier } = host;
     const { network, store, fetcher } = storage;
     const { signer } = use(signingFeature);
     return {
-      desk: writer && desk,
-      fetches: new FetchDesk({ network, fetcher, nodeKey, verifier, writer }),
-      approvals: new ApprovalDesk(role, verifier),
-      ways: new Ways(storage),
-      waiting: new WaitingDesk({
+      uploads: writer && uploads,
+      prefetch: new PrefetchService({ network, fetcher, nodeKey, verifier, writer }),
+      approvals: new ApprovalService(role, verifier),
+      timelines: new TimelineService(storage),
+      waiting: new WaitingService({
         network,
         role,
         blobs: store.blobs,
         fetcher,
         self: network.writers.find((member) => member.nodeKey === nodeKey.publicKey)?.index,
-        witnessOf: (id) => writer?.witnessOf(id),
-        whyUnsigned: (id) => signer.problemOf(id),
+        witnessReport: (id) => writer?.witnessReport(id),
+        whyUnsigned: (id) => signer.signingProblem(id),
       }),
     };
   },

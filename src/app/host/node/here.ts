@@ -2,19 +2,19 @@ import type { Digest } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { MirrorState, MirrorView } from "../../../core/mirror/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
-import { Signal } from "../../shared/async/index.ts";
-import { ContentFetcher, Errands, LargeIntake } from "../content/index.ts";
-import { Unsealer } from "../embargo/index.ts";
+import { Notifier } from "../../shared/async/index.ts";
+import { ContentFetcher, LargeIntake, RetryingTasks } from "../content/index.ts";
+import { EmbargoDecryptor } from "../embargo/index.ts";
 import { FileIndex } from "../file-index/index.ts";
-import { Content } from "../retention/index.ts";
-import { Archive, type HostStore, keepSplit } from "../store/index.ts";
-import { Follow, Heads, MessageFeed, SourceKeys, type Tickets } from "../sync/index.ts";
+import { ContentManager } from "../retention/index.ts";
+import { Archive, type HostStore, storeSplit } from "../store/index.ts";
+import { FollowService, Heads, MessageFeed, SourceKeys, type Tickets } from "../sync/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
-import type { Base } from "./base.ts";
+import type { HostContext } from "./base.ts";
 import { SkipKeeper } from "./skip-keeper.ts";
 
 /** What a host stores, fetches and serves in one epoch, whatever its role is. */
-export interface Here {
+export interface EpochStorage {
   readonly network: Network;
   /** The same group in the newest epoch that this host knows. */
   readonly newest: Network;
@@ -23,17 +23,17 @@ export interface Here {
   readonly store: HostStore;
   readonly archive: Archive;
   /** Wakes all waiters when anything changes. It closes when the host leaves the epoch. */
-  readonly news: Signal;
+  readonly notifier: Notifier;
   readonly fetcher: ContentFetcher;
   readonly intake: LargeIntake;
-  readonly errands: Errands;
-  readonly content: Content;
-  readonly unsealer: Unsealer;
+  readonly tasks: RetryingTasks;
+  readonly content: ContentManager;
+  readonly decryptor: EmbargoDecryptor;
   readonly files: FileIndex;
   /** The newest certified checkpoints, and which of them is served. */
   readonly heads: Heads;
   readonly feed: MessageFeed;
-  readonly follow: Follow;
+  readonly follow: FollowService;
   readonly skips: SkipKeeper;
   /** Clients that wait for the position of their messages in the order. They keep waiting when the epoch changes. */
   readonly tickets: Tickets;
@@ -45,7 +45,7 @@ export interface Here {
    * Terminates the host. After a storage error, a marker on the disk keeps it from signing until other writers have
    * told it what it had signed.
    */
-  readonly end: (error: unknown) => Promise<void>;
+  readonly terminate: (error: unknown) => Promise<void>;
 }
 
 /** What the storage needs from the role, once the host runs. */
@@ -57,8 +57,8 @@ interface RoleView {
   onComplete(changes: Digest): void;
 }
 
-export function openHere(
-  { config, log, metrics, tickets, neighbours, verifier }: Base,
+export function openEpochStorage(
+  { config, log, metrics, tickets, neighbours, verifier }: HostContext,
   options: {
     readonly network: Network;
     /** The same group in the newest epoch that this host knows. */
@@ -68,53 +68,54 @@ export function openHere(
     readonly messages: number;
     readonly sources: readonly string[];
     /** Whether this host also fetches content from other hosts that are fetching the same (a swarm). */
-    readonly isTogether: boolean;
-    readonly present: () => RoleView;
+    readonly usesSwarm: boolean;
+    readonly currentRole: () => RoleView;
     readonly fatal: (error: unknown) => void;
   },
-): Here {
-  const { network, store, present, fatal } = options;
+): EpochStorage {
+  const { network, store, currentRole, fatal } = options;
   const { batches, state } = store;
-  const swarmNeighbours = options.isTogether ? neighbours : undefined;
+  const swarmNeighbours = options.usesSwarm ? neighbours : undefined;
   const archive = new Archive(state, network);
-  const keys = new SourceKeys(network, swarmNeighbours?.reach);
+  const keys = new SourceKeys(network, swarmNeighbours?.ssrfGuard);
   const isTrusted = (source: string): boolean => {
     const key = keys.keyOf(source);
     return key === undefined || !archive.isConvicted(key);
   };
-  const anchors = (): readonly string[] => options.sources.filter(isTrusted);
-  const intake = new LargeIntake(store.blobs, () => neighbours.places.taken > 0);
+  const writers = (): readonly string[] => options.sources.filter(isTrusted);
+  const intake = new LargeIntake(store.blobs, () => neighbours.followerSlots.taken > 0);
   const fetcher = new ContentFetcher({
     blobs: store.blobs,
     intake,
-    sources: anchors,
+    sources: writers,
     log,
-    onBytes: (peer, bytes) => metrics.syncBytes.inc({ peer: metrics.sources.of(peer) }, bytes),
-    together: swarmNeighbours && {
-      anchors,
-      reach: swarmNeighbours.reach,
-      near: () => [...upstreamList(present()), ...swarmNeighbours.urls].filter(isTrusted),
+    onBytes: (peer, bytes) =>
+      metrics.syncBytes.inc({ peer: metrics.sources.labelFor(peer) }, bytes),
+    swarm: swarmNeighbours && {
+      writers,
+      ssrfGuard: swarmNeighbours.ssrfGuard,
+      neighbours: () => [...upstreamList(currentRole()), ...swarmNeighbours.urls].filter(isTrusted),
     },
   });
-  const news = new Signal();
-  const errands = new Errands({ news, log, fatal });
-  const unsealer = new Unsealer({ blobs: store.blobs, state, archive, errands, log });
-  const content = new Content({
-    decryptedContent: (update) => unsealer.contentOf(update),
+  const notifier = new Notifier();
+  const tasks = new RetryingTasks({ notifier, log, fatal });
+  const decryptor = new EmbargoDecryptor({ blobs: store.blobs, state, archive, tasks, log });
+  const content = new ContentManager({
+    decryptedContent: (update) => decryptor.whenDecrypted(update),
     settings: config,
     store,
     archive,
     fetcher,
-    errands,
+    errands: tasks,
     log,
     metrics,
-    newest: () => present().state.height,
+    newest: () => currentRole().state.height,
     onComplete: (height, changes) => {
-      heads.complete(height);
+      heads.onComplete(height);
       metrics.height.set(heads.servedHeight);
-      void errands.run("index the files", () => files.advance());
-      if (changes !== undefined) present().onComplete(changes);
-      news.notify();
+      void tasks.run("index the files", () => files.advance());
+      if (changes !== undefined) currentRole().onComplete(changes);
+      notifier.notify();
     },
   });
   const heads = new Heads(network, archive.checkpoints(), content.height);
@@ -122,19 +123,19 @@ export function openHere(
     state,
     archive,
     lists: fetcher.lists,
-    isStopped: () => news.isClosed,
+    isStopped: () => notifier.isClosed,
     complete: () => content.height,
   });
-  const feed = new MessageFeed({ store, archive, news, next: options.messages });
-  const follow = new Follow({ network, batches, heads, news });
-  const end: Here["end"] = (error) => terminateHost(error, options);
+  const feed = new MessageFeed({ store, archive, notifier, next: options.messages });
+  const follow = new FollowService({ network, batches, heads, notifier });
+  const terminate: EpochStorage["terminate"] = (error) => terminateHost(error, options);
   const trust = { network: options.newest, verifier };
   const skips = new SkipKeeper({
     known: store.skips,
     archive,
     sources: options.sources,
     trust,
-    onError: end,
+    onError: terminate,
   });
   return {
     network,
@@ -142,12 +143,12 @@ export function openHere(
     sources: options.sources,
     store,
     archive,
-    news,
+    notifier,
     fetcher,
     intake,
-    errands,
+    tasks,
     content,
-    unsealer,
+    decryptor,
     files,
     heads,
     feed,
@@ -157,7 +158,7 @@ export function openHere(
     log,
     metrics,
     isTrusted,
-    end,
+    terminate,
   };
 }
 
@@ -175,7 +176,10 @@ const upstreamList = ({ upstream }: RoleView): readonly string[] =>
   upstream === undefined ? [] : [upstream];
 
 /** What a state machine reads during execution: the state store, and cached change lists. */
-export function viewOf({ store, fetcher }: Pick<Here, "store" | "fetcher">): MirrorView {
+export function executionView({
+  store,
+  fetcher,
+}: Pick<EpochStorage, "store" | "fetcher">): MirrorView {
   return {
     get: (key) => store.state.get(key),
     changes: (digest) => fetcher.lists.get(digest),
@@ -185,14 +189,17 @@ export function viewOf({ store, fetcher }: Pick<Here, "store" | "fetcher">): Mir
 
 /** Stores the founding document of a group, and wakes the waiters. */
 export function rememberSplit(
-  { store, news }: Pick<Here, "store" | "news">,
+  { store, notifier }: Pick<EpochStorage, "store" | "notifier">,
   wire: Uint8Array,
 ): void {
-  if (keepSplit(store.state, wire)) news.notify();
+  if (storeSplit(store.state, wire)) notifier.notify();
 }
 
 /** Cancels all waits and fetches of an epoch. Clients that wait for the position of their messages keep waiting. */
-export function leave({ fetcher, news }: Pick<Here, "fetcher" | "news">): void {
+export function leaveEpoch({
+  fetcher,
+  notifier,
+}: Pick<EpochStorage, "fetcher" | "notifier">): void {
   fetcher.stop();
-  news.close();
+  notifier.close();
 }

@@ -3,16 +3,16 @@ import type { Submission } from "../../../core/consensus/index.ts";
 import { signatureLibrary } from "../../../io/signatures/index.ts";
 import { type Service, Supervisor } from "../../shared/async/index.ts";
 import { ConfigError, splitsIn } from "../../shared/genesis/index.ts";
-import { TimePort } from "../committee/index.ts";
-import { type Config, homeOf, isAnyAddress, splitEndpoint } from "../config/index.ts";
+import { RoughtimeUdpServer } from "../committee/index.ts";
+import { type Config, homeOf, isWildcardAddress, splitEndpoint } from "../config/index.ts";
 import type { HostStatus } from "../gateway/index.ts";
-import { Desk } from "../publishing/index.ts";
+import { UploadService } from "../publishing/index.ts";
 import type { HostStore } from "../store/index.ts";
 import { openAdmin } from "./admin.ts";
-import { type Base, openBase } from "./base.ts";
+import { type HostContext, openHostContext } from "./base.ts";
 import { type Epoch, openEpoch } from "./epoch.ts";
-import { leave, rememberSplit } from "./here.ts";
-import { type Outside, outside } from "./outside.ts";
+import { leaveEpoch, rememberSplit } from "./here.ts";
+import { defaultPorts, type HostPorts } from "./outside.ts";
 import type { EpochHost } from "./roles.ts";
 
 /** A running host. */
@@ -35,12 +35,15 @@ export interface RunningNode {
  * NOT_IN_GENESIS, ROLE_MISMATCH.
  */
 export function startNode(directory: string): Promise<RunningNode> {
-  return startNodeWithin(directory, outside);
+  return startNodeWithPorts(directory, defaultPorts);
 }
 
 /** Like {@link startNode}, with replacements for the {@link HostPorts}. */
-export async function startNodeWithin(directory: string, ports: Outside): Promise<RunningNode> {
-  const context = await openBase(directory, ports);
+export async function startNodeWithPorts(
+  directory: string,
+  ports: HostPorts,
+): Promise<RunningNode> {
+  const context = await openHostContext(directory, ports);
   try {
     return await new Host(context, ports).start();
   } catch (error) {
@@ -50,11 +53,11 @@ export async function startNodeWithin(directory: string, ports: Outside): Promis
 
 /** A host across all its epochs: servers and disk stay open while the services behind them are replaced. */
 class Host {
-  readonly #context: Base;
-  readonly #ports: Outside;
+  readonly #context: HostContext;
+  readonly #ports: HostPorts;
   readonly #services = new Supervisor();
   /** Accepts uploads while this host is a writer. An upload may stay open until a later epoch. */
-  readonly #uploads: Desk;
+  readonly #uploads: UploadService;
   readonly failed: Promise<Error>;
   #reportFailure: (error: Error) => void = () => undefined;
   #epoch: Epoch | undefined;
@@ -70,10 +73,10 @@ class Host {
    */
   #starting: Promise<void> = Promise.resolve();
 
-  constructor(context: Base, ports: Outside) {
+  constructor(context: HostContext, ports: HostPorts) {
     this.#context = context;
     this.#ports = ports;
-    this.#uploads = new Desk(context.verifier, () => {
+    this.#uploads = new UploadService(context.verifier, () => {
       const { storage, writer } = this.#current;
       const { network, store, fetcher, intake } = storage;
       const { lists } = fetcher;
@@ -99,7 +102,7 @@ class Host {
     const { registers, neighbours, config, log } = this.#context;
     const { listen, proxies } = config.http;
     const gateway = serverService(() =>
-      this.#ports.openGateway(() => this.#current.served, splitEndpoint(listen), proxies),
+      this.#ports.openGateway(() => this.#current.gateway, splitEndpoint(listen), proxies),
     );
     const admin = serverService(() => openAdmin(this.#context, () => this.#current));
     const urls = (): Pick<RunningNode, "http" | "admin"> => ({
@@ -119,7 +122,7 @@ class Host {
       // Responds to the clients that still wait, before the gateway closes.
       {
         stop: () => {
-          if (this.#epoch !== undefined) leave(this.#epoch.storage);
+          if (this.#epoch !== undefined) leaveEpoch(this.#epoch.storage);
           this.#context.tickets.stop();
         },
       },
@@ -127,9 +130,12 @@ class Host {
       ...(config.time.listen === undefined
         ? []
         : [
-            new TimePort({ nodeKey: this.#context.nodeKey, at: splitEndpoint(config.time.listen) }),
+            new RoughtimeUdpServer({
+              nodeKey: this.#context.nodeKey,
+              listen: splitEndpoint(config.time.listen),
+            }),
           ]),
-      { start: () => this.#startEpoch([]), stop: () => this.#epoch?.running.stop() },
+      { start: () => this.#startEpoch([]), stop: () => this.#epoch?.supervisor.stop() },
       {
         start: () => neighbours.start(offeredUrl(config.http, urls().http)),
         stop: () => neighbours.stop(),
@@ -153,7 +159,7 @@ class Host {
     const { failed } = this;
     return {
       ...urls(),
-      status: () => this.#current.served.status(),
+      status: () => this.#current.gateway.status(),
       failed,
       stop: () => this.stop(),
     };
@@ -162,12 +168,12 @@ class Host {
   #open(): Promise<Epoch> {
     const host: EpochHost = {
       ...this.#context,
-      desk: this.#uploads,
+      uploads: this.#uploads,
       fatal: (error) => this.#fatal(error),
-      moveOn: () => this.#advance(),
+      advanceEpoch: () => this.#advance(),
     };
     return openEpoch(host, this.#ports, {
-      before: this.#store,
+      previous: this.#store,
       onStore: (store) => {
         this.#store = store;
       },
@@ -177,7 +183,7 @@ class Host {
   /** Starts the services of the current epoch. `unordered`: submissions that the previous epoch did not order. */
   async #startEpoch(unordered: readonly Submission[]): Promise<void> {
     const epoch = this.#current;
-    await epoch.running.start();
+    await epoch.supervisor.start();
     epoch.writer?.resubmit(unordered);
     for (const split of splitsIn(this.#context.genesisText)) rememberSplit(epoch.storage, split);
   }
@@ -211,7 +217,7 @@ class Host {
 
   async #changeEpoch(): Promise<void> {
     const previous = this.#current;
-    await previous.running.stop();
+    await previous.supervisor.stop();
     const unordered = previous.writer?.outstanding ?? [];
     // If this host left the epoch before its end, submissions may be ordered without its knowledge. Submitting them
     // again could order them twice.
@@ -277,7 +283,7 @@ function explainListenError(error: unknown, config: Config, configFile: string):
  */
 function offeredUrl({ listen, external }: Config["http"], listenUrl: string): string | undefined {
   if (external !== undefined) return external.replace(/\/+$/, "");
-  return isAnyAddress(splitEndpoint(listen).host) ? undefined : listenUrl;
+  return isWildcardAddress(splitEndpoint(listen).host) ? undefined : listenUrl;
 }
 
 function httpUrl(endpoint: string, port: number): string {

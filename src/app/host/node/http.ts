@@ -1,6 +1,6 @@
 import type { FastifyInstance } from "fastify";
 import { type NeighbourHost, neighbourRoutes } from "../discovery/index.ts";
-import { type FileIndex, filePlacesRoute } from "../file-index/index.ts";
+import { type FileIndex, fileLocationsRoute } from "../file-index/index.ts";
 import {
   blobRoutes,
   configureServer,
@@ -12,18 +12,18 @@ import {
   logRoutes,
   messageRoutes,
   mirrorPages,
-  signAnswer,
+  signResponse,
   skipRoute,
   treeRoutes,
 } from "../gateway/index.ts";
-import { type OwnRegisters, registerRoutes } from "../register-service/index.ts";
+import { type RegisterService, registerRoutes } from "../register-service/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { accountabilityFeature, features } from "./features.ts";
 
 /** A host in one epoch, as its public HTTP server sees it. */
-export interface Served extends GatewayHost {
+export interface GatewayContext extends GatewayHost {
   readonly use: FeatureLookup;
-  readonly registers: OwnRegisters;
+  readonly registers: RegisterService;
   readonly neighbours: NeighbourHost;
   readonly files: FileIndex;
 }
@@ -33,7 +33,7 @@ export interface Served extends GatewayHost {
  * current epoch. A handler calls it first, and again after every wait.
  */
 export async function openGateway(
-  current: () => Served,
+  current: () => GatewayContext,
   listen: { readonly host: string; readonly port: number },
   proxies: readonly string[] = [],
 ): Promise<{ readonly server: FastifyInstance; readonly port: number }> {
@@ -49,9 +49,12 @@ export async function openGateway(
   for (const feature of features) feature.routes?.(server, () => current().use(feature));
   registerRoutes(server, () => current().registers);
   neighbourRoutes(server, () => current().neighbours);
-  filePlacesRoute(server, () => current().files);
+  fileLocationsRoute(server, () => current().files);
   treeRoutes(server, current, (exchange, response) =>
-    signAnswer({ ...exchange, by: current().use(accountabilityFeature).possession }, response),
+    signResponse(
+      { ...exchange, signer: current().use(accountabilityFeature).possession },
+      response,
+    ),
   );
   return { server, port: await listenOn(server, listen) };
 }

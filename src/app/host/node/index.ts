@@ -9,10 +9,10 @@
 
 export { checkRoleKeys, SplitReachedError } from "../committee/index.ts";
 export type { CollectionReport } from "../retention/index.ts";
-export { blobsOf } from "./bucket.ts";
+export { blobStoreOptions } from "./bucket.ts";
 export type { Feature } from "./feature.ts";
 export { accountabilityFeature } from "./features.ts";
-export { type RunningNode, startNode, startNodeWithin } from "./host.ts";
-export type { Served } from "./http.ts";
-export { type Outside, outside } from "./outside.ts";
+export { type RunningNode, startNode, startNodeWithPorts } from "./host.ts";
+export type { GatewayContext } from "./http.ts";
+export { defaultPorts, type HostPorts } from "./outside.ts";
 export { checkFirstRole, isFounding } from "./stage.ts";

@@ -4,24 +4,24 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { MirrorEvent, MirrorState } from "../../../core/mirror/index.ts";
 import type { FollowerEffect, FollowerHost, FollowerInput } from "../../../core/replica/index.ts";
-import { hopsFrom } from "../../client/trees/index.ts";
-import { broughtBytesMax, FairQueue, type Service } from "../../shared/async/index.ts";
-import { type Reach, ServerError } from "../../shared/http/index.ts";
-import { groupsAt, SplitReachedError, storeHops } from "../committee/index.ts";
+import { fetchHops } from "../../client/trees/index.ts";
+import { FairQueue, fetchingBytesMax, type Service } from "../../shared/async/index.ts";
+import { ServerError, type SsrfGuard } from "../../shared/http/index.ts";
+import { fetchSplitGroups, SplitReachedError, storeHops } from "../committee/index.ts";
 import type { Need } from "../content/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 import type { OpinionRow } from "../gateway/index.ts";
-import { HostLoop, type LaterEffect, type ReaderRole } from "../loop/index.ts";
+import { type DelegatedEffect, HostLoop, type ReaderRole } from "../loop/index.ts";
 import {
-  type News,
-  NewsAsker,
-  type NewsTaker,
-  olderHead,
+  type CommitConsumer,
+  CommitPoller,
+  type FollowResponse,
+  fetchOlderHead,
   readBack,
   SourceOpinions,
 } from "../sync/index.ts";
 import { SharedEffects } from "./effects.ts";
-import { type Here, rememberSplit } from "./here.ts";
+import { type EpochStorage, rememberSplit } from "./here.ts";
 import { systemClock } from "./system-clock.ts";
 
 /** Accepted updates are prefetched while order time is at most this far behind, milliseconds. */
@@ -29,16 +29,16 @@ const prefetchLagMaxMs = 60_000;
 
 /** Runs a reader: requests new commits from its sources, verifies and executes them, and serves the result. */
 export class Reader implements ReaderRole, Service {
-  readonly #storage: Here;
+  readonly #storage: EpochStorage;
   readonly #machine: FollowerHost;
   readonly #shared: SharedEffects;
   /** Bound: the configured sources; constant. */
   readonly #sources: readonly string[];
   readonly #broadcast: Broadcast;
-  readonly #poller: NewsAsker;
+  readonly #poller: CommitPoller;
   readonly #verifier: Verifier;
   readonly #newest: Network;
-  readonly #ssrfGuard: Reach | undefined;
+  readonly #ssrfGuard: SsrfGuard | undefined;
   readonly #advanceEpoch: () => void;
   /**
    * Groups that split from the followed one → their members and identity, as text. Bound: one per founded group, at
@@ -67,10 +67,10 @@ export class Reader implements ReaderRole, Service {
   #problem: string | undefined;
   #halted: string | undefined;
   #upgradeRequired: Fault | undefined;
-  readonly #prefetchQueue = new FairQueue<PublicKey>(broughtBytesMax);
+  readonly #prefetchQueue = new FairQueue<PublicKey>(fetchingBytesMax);
 
   constructor(
-    storage: Here,
+    storage: EpochStorage,
     options: {
       readonly machine: FollowerHost;
       readonly sources: readonly string[];
@@ -80,10 +80,10 @@ export class Reader implements ReaderRole, Service {
       readonly verifier: Verifier;
       /** The network in the newest epoch that this host knows. */
       readonly newest: Network;
-      readonly moveOn: () => void;
+      readonly advanceEpoch: () => void;
     },
   ) {
-    this.#advanceEpoch = options.moveOn;
+    this.#advanceEpoch = options.advanceEpoch;
     this.#newest = options.newest;
     this.#storage = storage;
     this.#machine = options.machine;
@@ -99,23 +99,23 @@ export class Reader implements ReaderRole, Service {
       synced: (seconds) => storage.metrics.syncSeconds.observe(seconds),
       onFatal: async (error) => {
         this.#poller.abort();
-        await storage.end(error);
+        await storage.terminate(error);
       },
     });
     const { neighbours } = options;
-    this.#ssrfGuard = neighbours?.reach;
+    this.#ssrfGuard = neighbours?.ssrfGuard;
     this.#broadcast = options.broadcast({
       anchors: options.sources,
       neighbours: () => neighbours?.urls ?? [],
       isTrusted: storage.isTrusted,
-      onMisled: () => neighbours?.renew(),
+      onWithheld: () => neighbours?.renew(),
       random: new Prng(Math.floor(Math.random() * 2 ** 32)),
       // One more than may be faulty, so that at least one of them responds.
-      atOnce: storage.network.faults.f + 1,
+      followedMax: storage.network.faults.f + 1,
     });
-    this.#poller = new NewsAsker({
+    this.#poller = new CommitPoller({
       broadcast: this.#broadcast,
-      taker: this.#responseHandler,
+      consumer: this.#responseHandler,
       log: storage.log,
       neighbours,
     });
@@ -127,10 +127,10 @@ export class Reader implements ReaderRole, Service {
   }
 
   /** Handles a host's report of its progress. It is ignored if the operator configured the sources. */
-  heard(url: string, progress: Progress): void {
+  onPeerProgress(url: string, progress: Progress): void {
     if (this.#ssrfGuard === undefined) return;
-    this.#broadcast.heard(url, progress, Date.now());
-    this.#poller.look();
+    this.#broadcast.onClaim(url, progress, Date.now());
+    this.#poller.poll();
   }
 
   get state(): MirrorState {
@@ -173,13 +173,13 @@ export class Reader implements ReaderRole, Service {
     return this.#withoutHistory.size >= needed;
   }
 
-  changesHere(): void {
+  resumeExecution(): void {
     this.#loop.push({ type: "changes-here" });
   }
 
   /** Prefetches the content of an accepted update while the writers fetch it. A reader orders nothing itself. */
   onAccepted({ update, author }: Extract<MirrorEvent, { type: "accepted" }>): void {
-    const { content, errands, fetcher } = this.#storage;
+    const { content, tasks, fetcher } = this.#storage;
     const { id, record } = update;
     // An embargo released the update, so its content is already stored.
     if (author === undefined) return;
@@ -187,11 +187,11 @@ export class Reader implements ReaderRole, Service {
     if (Date.now() > this.state.tsMs + prefetchLagMaxMs) return;
     const isWanted = (): boolean => this.state.pending.has(id);
     void this.#prefetchQueue.run(record.publisher, record.changes.bytes + 1, () =>
-      errands.run("prefetch an update", async () => {
-        const before = content.before(this.state.trees);
+      tasks.run("prefetch an update", async () => {
+        const before = content.fileLookup(this.state.trees);
         const { holding } = content.retainer;
         const need: Need = (tree, path) => (holding.has(tree, path) ? "yes" : "no");
-        if (isWanted()) await fetcher.ahead(record.changes, { before, isWanted, need });
+        if (isWanted()) await fetcher.prefetch(record.changes, { before, isWanted, need });
       }),
     );
   }
@@ -200,13 +200,13 @@ export class Reader implements ReaderRole, Service {
     // Nothing to undo. Prefetching itself notices that the update is no longer pending.
   }
 
-  get whyNot(): Fault {
+  get submitFault(): Fault {
     const reason = this.#upgradeRequired === undefined ? "is a reader" : "needs an upgrade";
     return { code: "NOT_A_WRITER", detail: `this host ${reason}; ask a writer` };
   }
 
   order(): Result<never> {
-    return { ok: false, error: this.whyNot };
+    return { ok: false, error: this.submitFault };
   }
 
   async append(): Promise<Result<never>> {
@@ -236,10 +236,10 @@ export class Reader implements ReaderRole, Service {
   }
 
   start(): void {
-    this.#storage.unsealer.resume(this.state);
+    this.#storage.decryptor.resume(this.state);
     this.#loop.push({ type: "start" });
     this.#isStarted = true;
-    this.#poller.look();
+    this.#poller.poll();
   }
 
   async stop(): Promise<void> {
@@ -249,7 +249,7 @@ export class Reader implements ReaderRole, Service {
     await this.#loop.stop();
   }
 
-  #perform(effect: LaterEffect<FollowerEffect>): void {
+  #perform(effect: DelegatedEffect<FollowerEffect>): void {
     switch (effect.type) {
       case "batches-needed":
         return this.#readBack(effect);
@@ -286,7 +286,7 @@ export class Reader implements ReaderRole, Service {
     return { epoch: network.epoch, commit: lastCommit.index, size, leaseS };
   }
 
-  get #responseHandler(): NewsTaker {
+  get #responseHandler(): CommitConsumer {
     const reader = this;
     return {
       protocol: this.#storage.network.consensus,
@@ -296,7 +296,7 @@ export class Reader implements ReaderRole, Service {
       get stage() {
         return reader.#stageQuery;
       },
-      get mayAsk() {
+      get mayRequest() {
         return reader.#isStarted && !reader.isPaused && reader.#halted === undefined;
       },
       get isReady() {
@@ -305,16 +305,19 @@ export class Reader implements ReaderRole, Service {
       get isBehind() {
         return reader.#machine.isBehind;
       },
-      take: (source, news) => this.#process(source, news),
-      onNothing: (source) => this.#onUpToDate(source),
-      onSilence: async (source, error) => {
-        this.#opinions.silent(source, error);
+      apply: (source, news) => this.#process(source, news),
+      onNoCommits: (source) => this.#onUpToDate(source),
+      onNoResponse: async (source, error) => {
+        this.#opinions.recordNoResponse(source, error);
         if (!(error instanceof ServerError)) return;
-        await this.#onRefusal(source, error.code).catch((reason) => this.#storage.end(reason));
+        await this.#onRefusal(source, error.code).catch((reason) =>
+          this.#storage.terminate(reason),
+        );
       },
-      onFalse: (source, fault) => this.#onInvalidResponse(source, fault),
-      onNobody: () => {
-        if (this.#opinions.isForsaken && !this.isPaused) this.#problem ??= "no source responds";
+      onInvalid: (source, fault) => this.#onInvalidResponse(source, fault),
+      onIdle: () => {
+        if (this.#opinions.hasNoHealthySource && !this.isPaused)
+          this.#problem ??= "no source responds";
         this.#problem = this.#splitNote ?? this.#problem;
       },
     };
@@ -330,7 +333,9 @@ export class Reader implements ReaderRole, Service {
   async #fetchHops(source: string): Promise<void> {
     const trust = { network: this.#newest, verifier: this.#verifier };
     const { signal } = this.#poller;
-    const hops = await hopsFrom(source, trust, { signal, reach: this.#ssrfGuard }).catch(() => []);
+    const hops = await fetchHops(source, trust, { signal, ssrfGuard: this.#ssrfGuard }).catch(
+      () => [],
+    );
     if (signal.aborted) return;
     if (storeHops(hops, { ...this.#storage, verifier: this.#verifier })) this.#advance();
   }
@@ -341,7 +346,7 @@ export class Reader implements ReaderRole, Service {
   async #fetchSplits(source: string): Promise<void> {
     const { network } = this.#storage;
     const [verifier, reach, { signal }] = [this.#verifier, this.#ssrfGuard, this.#poller];
-    for (const split of await groupsAt(source, { network, verifier, reach, signal })) {
+    for (const split of await fetchSplitGroups(source, { network, verifier, reach, signal })) {
       const { group, members, wire } = split;
       rememberSplit(this.#storage, wire);
       const names = members.map((author) => network.writers[author]?.name);
@@ -370,20 +375,23 @@ export class Reader implements ReaderRole, Service {
   #serveOlderCheckpoint(): void {
     const source = this.#upstream;
     if (source === undefined) return;
-    const { archive, heads, end } = this.#storage;
-    void olderHead(this.#storage, source, { verifier: this.#verifier, reach: this.#ssrfGuard })
+    const { archive, heads, terminate } = this.#storage;
+    void fetchOlderHead(this.#storage, source, {
+      verifier: this.#verifier,
+      ssrfGuard: this.#ssrfGuard,
+    })
       .catch(() => undefined)
       .then((older) => {
         if (older === undefined) return;
-        archive.keepCheckpoint(older.due.size, older.note);
-        heads.older(older);
+        archive.storeCheckpoint(older.due.size, older.note);
+        heads.onOlderHead(older);
       })
-      .catch(end);
+      .catch(terminate);
   }
 
   /** Processes a response. Resolves once its records are durable and its effects performed. */
-  async #process(source: string, { range, note }: News): Promise<Result<void>> {
-    await this.#storage.skips.beforeNews();
+  async #process(source: string, { range, note }: FollowResponse): Promise<Result<void>> {
+    await this.#storage.skips.beforeCommits();
     if (this.#poller.signal.aborted) return ok(undefined);
     const processed = new Promise<Result<void>>((resolve) => this.#processing.set(source, resolve));
     this.#loop.push({ type: "news", source, range, note: note ?? undefined });
@@ -394,9 +402,9 @@ export class Reader implements ReaderRole, Service {
     if (fault === undefined) {
       this.#withoutHistory.clear();
       this.#upstream = source;
-      this.#opinions.think(source, "ok", "its responses verify");
+      this.#opinions.record(source, "ok", "its responses verify");
       this.#problem = undefined;
-      this.#broadcast.advanced(this.progress);
+      this.#broadcast.onProgress(this.progress);
     }
     this.#processing.get(source)?.(
       fault === undefined ? ok(undefined) : { ok: false, error: fault },
@@ -410,7 +418,7 @@ export class Reader implements ReaderRole, Service {
     const isSplit = !this.#isOver && this.#newest.group !== this.#storage.network.group;
     if (!isSplit) return this.#advance();
     this.#poller.abort();
-    void this.#storage.end(new SplitReachedError());
+    void this.#storage.terminate(new SplitReachedError());
   }
 
   /** Counts the sources that have nothing newer. With f+1 of them one is honest, and the reader is ready. */
@@ -421,18 +429,18 @@ export class Reader implements ReaderRole, Service {
     const needed = Math.min(this.#sources.length, this.#storage.network.faults.f + 1);
     if (this.#withoutNewCommits.size < needed) return;
     this.#upstream ??= source;
-    this.#opinions.think(source, "ok", "it has nothing newer");
+    this.#opinions.record(source, "ok", "it has nothing newer");
     this.#problem = this.#splitNote;
   }
 
   #onInvalidResponse(source: string, fault: Fault): void {
     const { metrics } = this.#storage;
-    metrics.verifyFailures.inc({ peer: metrics.sources.of(source), kind: fault.code });
+    metrics.verifyFailures.inc({ peer: metrics.sources.labelFor(source), kind: fault.code });
     this.#storage.log.warn(
       { source, code: fault.code, detail: fault.detail },
       "follow: the source's response does not verify",
     );
-    this.#opinions.think(source, "suspected", `its response does not verify: ${fault.detail}`);
+    this.#opinions.record(source, "suspected", `its response does not verify: ${fault.detail}`);
     this.#problem = `${source} sent a response that does not verify: ${fault.detail}`;
   }
 }

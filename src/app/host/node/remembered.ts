@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
  * Caches a list for `forMs`. A recomputed list that is equal stays the same object, so cached responses that contain it
  * stay valid.
  */
-export function remembered(
+export function cachedList(
   forMs: number,
   compute: () => readonly string[],
 ): () => readonly string[] {

@@ -12,72 +12,72 @@ import { sodiumSigner } from "../../../io/signatures/index.ts";
 import type { Service } from "../../shared/async/index.ts";
 import { Auditor, Challenger } from "../accountability/index.ts";
 import {
+  contestMessage,
   EpochEnd,
   Joining,
-  keysNamedBy,
+  loadRoleKeys,
   markEntered,
   type RoleKeys,
   restoreConsents,
   SplitFollower,
-  whyContested,
 } from "../committee/index.ts";
 import { type Config, splitEndpoint, version } from "../config/index.ts";
-import { type Desk, Witness } from "../publishing/index.ts";
-import type { Base } from "./base.ts";
-import { type Here, viewOf } from "./here.ts";
-import type { Outside } from "./outside.ts";
+import { type UploadService, Witness } from "../publishing/index.ts";
+import type { HostContext } from "./base.ts";
+import { type EpochStorage, executionView } from "./here.ts";
+import type { HostPorts } from "./outside.ts";
 import { Reader } from "./reader.ts";
 import { Writer } from "./writer.ts";
 
 /** What a running host offers to each of its epochs. */
-export interface EpochHost extends Base {
+export interface EpochHost extends HostContext {
   /** Accepts uploads while this host is a writer. An upload may stay open until a later epoch. */
-  readonly desk: Desk;
+  readonly uploads: UploadService;
   /** Terminates the host. */
   readonly fatal: (error: unknown) => void;
   /**
    * Moves the host to the next epoch, or towards it, without a restart: this epoch is over, or a later one is known.
    */
-  readonly moveOn: () => void;
+  readonly advanceEpoch: () => void;
 }
 
 /** The role of a host in one epoch. `writer` or `reader` is the same object as `role`, and the other is `undefined`. */
-export type Play =
+export type RoleContext =
   | { readonly role: Writer; readonly writer: Writer; readonly reader: undefined }
   | { readonly role: Reader; readonly writer: undefined; readonly reader: Reader };
 
 /** The parts of an epoch that exist before the host has a role. */
 interface RoleDeps {
   readonly host: EpochHost;
-  readonly storage: Here;
+  readonly storage: EpochStorage;
 }
 
 /** A host in one epoch: `host` outlives the epoch, `storage` and `role` are created for it. */
-export type Basis = RoleDeps & Play;
+export type EpochContext = RoleDeps & RoleContext;
 
 /** A role, and the services that only this role has. */
 export interface OpenRole {
-  readonly context: Play;
+  readonly context: RoleContext;
   readonly services: readonly Service[];
   /** Handles another host's report of its progress. */
-  readonly heard: (url: string, progress: Progress) => void;
+  readonly onPeerProgress: (url: string, progress: Progress) => void;
 }
 
 /** Assembles a writer with its keys. Throws KEY_*. */
-export async function playWriter(
+export async function openWriter(
   { host, storage }: RoleDeps,
   options: {
     readonly self: Author;
-    readonly openLinks: Outside["openLinks"];
+    readonly openLinks: HostPorts["openLinks"];
     readonly recovery: HostRecovery;
   },
 ): Promise<OpenRole> {
-  const { config, genesisText, neighbours, nodeKey, verifier, fatal, moveOn } = host;
+  const { config, genesisText, neighbours, nodeKey, verifier, fatal, advanceEpoch } = host;
   const { keysDirectory, dataDirectory, genesisFile } = host.home;
   const { network, store, log } = storage;
   const { self, recovery, openLinks } = options;
   const member = defined(network.configuration.members[self], "a writer is a member");
-  const keys = await keysNamedBy(member, keysDirectory);
+  const keys = await loadRoleKeys(member, keysDirectory);
   if (!recovery.maySign)
     log.warn(
       {},
@@ -92,17 +92,18 @@ export async function playWriter(
   });
   const deps = { ...storage, config, neighbours, nodeKey, verifier, writer };
   const splits = new SplitFollower({ ...deps, genesisFile, genesisText, fatal });
-  const epochEnd = new EpochEnd({ ...deps, keysDirectory, moveOn });
+  const epochEnd = new EpochEnd({ ...deps, keysDirectory, advanceEpoch });
   const auditor = new Auditor({ ...deps, challenger: new Challenger(deps) });
   writer.events
     .on("split", (wire, isMine) => void splits.follow(wire, isMine))
-    .on("epoch", () => epochEnd.look())
+    .on("epoch", () => epochEnd.poll())
     .on(
       "otherEpoch",
-      (peer) => void epochEnd.seekAt(defined(network.writers[peer], "a peer is a writer").http),
+      (peer) => void epochEnd.fetchHops(defined(network.writers[peer], "a peer is a writer").http),
     )
-    .on("complete", (changes) => void auditor.published(changes));
-  const heard: OpenRole["heard"] = (url, { epoch }) => epochEnd.heard(url, epoch);
+    .on("complete", (changes) => void auditor.onPublished(changes));
+  const onPeerProgress: OpenRole["onPeerProgress"] = (url, { epoch }) =>
+    epochEnd.onEpochClaim(url, epoch);
   // A marker beside the keys records that this host signs in this epoch. It must be durable before the first signature.
   const marker: Service = {
     start: async () => {
@@ -121,7 +122,7 @@ export async function playWriter(
   return {
     context: { role: writer, writer, reader: undefined },
     services: [marker, writer, consents, splits, epochEnd, auditor],
-    heard,
+    onPeerProgress,
   };
 }
 
@@ -139,7 +140,7 @@ function writerMachine(
     blockSigner: sodiumSigner(keys.block),
     cosignSigner: sodiumSigner(keys.cosign),
     hostSigner: nodeKey.signer,
-    view: viewOf(storage),
+    view: executionView(storage),
     detector: detectorChoice(config),
     isPublishing: config.opinion.publish,
     pacing: {
@@ -147,7 +148,7 @@ function writerMachine(
       minRoundMs: config.consensus.min_round_ms,
     },
     leaseEveryMs: config.consensus.lease_every_s * 1000,
-    spreading: { way: config.consensus.broadcast },
+    spreading: { mode: config.consensus.broadcast },
     seed: Math.floor(Math.random() * 2 ** 32),
   });
 }
@@ -168,7 +169,7 @@ function linkOptions(
   { host: { config, nodeKey }, storage: { network, log, metrics } }: RoleDeps,
   self: Author,
   writer: Writer,
-): Parameters<Outside["openLinks"]>[0] {
+): Parameters<HostPorts["openLinks"]>[0] {
   const others = network.writers.filter((peer) => peer.index !== self);
   return {
     identity: nodeKey,
@@ -201,12 +202,12 @@ function linkOptions(
 }
 
 /** Assembles a reader. */
-export function playReader(
+export function openReader(
   { host, storage }: RoleDeps,
   options: {
     readonly recovery: HostRecovery;
     readonly until: NetworkParent["at"] | undefined;
-    readonly broadcast: Outside["broadcast"];
+    readonly broadcast: HostPorts["broadcast"];
     /**
      * Administrators who refounded the network while its committee was alive. The host then serves what it has and
      * follows no source.
@@ -214,7 +215,7 @@ export function playReader(
     readonly contested: readonly PublicKey[] | undefined;
   },
 ): OpenRole {
-  const { config, neighbours, nodeKey, verifier, moveOn } = host;
+  const { config, neighbours, nodeKey, verifier, advanceEpoch } = host;
   const { network, newest, sources } = storage;
   const { recovery, until, broadcast, contested } = options;
   const unsupported = unsupportedProtocol(recovery.state);
@@ -223,7 +224,7 @@ export function playReader(
     verifier,
     // After a downgrade, the log may have batches that only the later release can execute. They stay there for it.
     recovery: unsupported === undefined ? recovery : { ...recovery, records: [] },
-    view: viewOf(storage),
+    view: executionView(storage),
     ...(until === undefined ? {} : { until }),
   });
   const usesNeighbours = config.sync.from.length === 0;
@@ -232,18 +233,19 @@ export function playReader(
     verifier,
     broadcast,
     newest,
-    moveOn,
+    advanceEpoch,
     sources,
     neighbours: usesNeighbours ? neighbours : undefined,
   });
-  if (contested !== undefined) reader.halt(whyContested(contested));
+  if (contested !== undefined) reader.halt(contestMessage(contested));
   if (unsupported !== undefined) reader.requireUpgrade(unsupported);
   const mayJoin = config.role === "writer" && unsupported === undefined;
   const joining = mayJoin ? [new Joining({ ...storage, nodeKey, role: reader })] : [];
-  const heard: OpenRole["heard"] = (url, progress) => reader.heard(url, progress);
+  const onPeerProgress: OpenRole["onPeerProgress"] = (url, progress) =>
+    reader.onPeerProgress(url, progress);
   return {
     context: { role: reader, writer: undefined, reader },
     services: [reader, ...joining],
-    heard,
+    onPeerProgress,
   };
 }

@@ -7,22 +7,22 @@ import {
 import { BucketError } from "../../../io/ports/index.ts";
 import { Offers } from "../content/index.ts";
 import type { NeighbourHost } from "../discovery/index.ts";
-import { type GatewayHost, heightAt, type PendingReport, traceOf } from "../gateway/index.ts";
-import { signedCheckpointOf } from "../signing/index.ts";
+import { type GatewayHost, heightAt, type PendingReport, traceFile } from "../gateway/index.ts";
+import { newestSignedCheckpoint } from "../signing/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { accountabilityFeature } from "./features.ts";
-import type { Served } from "./http.ts";
-import { remembered } from "./remembered.ts";
-import type { Basis } from "./roles.ts";
-import { statusOf } from "./status.ts";
+import type { GatewayContext } from "./http.ts";
+import { cachedList } from "./remembered.ts";
+import type { EpochContext } from "./roles.ts";
+import { hostStatus } from "./status.ts";
 
 /** Creates the view that the HTTP server has of a host in one epoch. */
-export function servedBy(epoch: Basis, use: FeatureLookup): Served {
+export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): GatewayContext {
   const { storage, role, writer } = epoch;
   const { config, genesisText, registers } = epoch.host;
-  const { network, archive, store, heads, feed, files, follow, news } = storage;
+  const { network, archive, store, heads, feed, files, follow, notifier } = storage;
   const { evidence, mirrors } = use(accountabilityFeature);
-  const context: Served = {
+  const context: GatewayContext = {
     network,
     archive,
     genesisText,
@@ -46,15 +46,15 @@ export function servedBy(epoch: Basis, use: FeatureLookup): Served {
     get policy() {
       return role.state.policy;
     },
-    signedCheckpoint: () => signedCheckpointOf({ network, archive, role, state: store.state }),
+    signedCheckpoint: () => newestSignedCheckpoint({ network, archive, role, state: store.state }),
     ...treeAccess(epoch),
-    duplicates: remembered(duplicatesCacheMs, () => {
+    healthyMirrors: cachedList(duplicatesCacheMs, () => {
       // The result is used for later requests.
-      void mirrors.ask();
+      void mirrors.refresh();
       const healthy = mirrors.rows().filter(({ problem }) => problem === undefined);
       return healthy.map(({ url }) => url);
     }),
-    status: () => statusOf(epoch, use),
+    status: () => hostStatus(epoch, use),
     pending: (id) => pendingReport(epoch, id),
     follow: (after, wait) => follow.after(after, wait),
     outline: (after) => follow.outline(after, writer?.newest()),
@@ -66,16 +66,16 @@ export function servedBy(epoch: Basis, use: FeatureLookup): Served {
         const outcome = archive.outcome(id);
         return outcome !== undefined && outcome.leaf < (heads.newest?.due.size ?? 0);
       };
-      await news.until(isCertified, wait);
+      await notifier.until(isCertified, wait);
     },
     nextHead: async (height, wait) => {
-      await news.until(() => (heads.served?.due.height ?? 0) > height, wait);
+      await notifier.until(() => (heads.served?.due.height ?? 0) > height, wait);
     },
     append: (segment) => role.append(segment),
     appendOnce: (wire) => role.appendOnce(wire),
     appended: (client, sequence) => feed.recordAt(client, sequence),
     tail: (from, signal) => feed.tail(from, signal),
-    trace: () => traceOf(context),
+    trace: () => traceFile(context),
   };
   return context;
 }
@@ -84,10 +84,16 @@ export function servedBy(epoch: Basis, use: FeatureLookup): Served {
 function treeAccess({
   host: { config, neighbours, registers },
   storage: { network, archive, content, heads },
-}: Basis): Required<
+}: EpochContext): Required<
   Pick<
     GatewayHost,
-    "heightAt" | "named" | "external" | "keeps" | "elsewhere" | "refusal" | "wantBlob"
+    | "heightAt"
+    | "registerHeight"
+    | "externalUrl"
+    | "keeps"
+    | "mirrorsHolding"
+    | "mapError"
+    | "refetchBlob"
   >
 > {
   const { retainer } = content;
@@ -95,41 +101,41 @@ function treeAccess({
     heightAt: (tsMs) =>
       heightAt(tsMs, heads.servedHeight, (height) => archive.height(height)?.tsMs ?? 0),
     // The names in `[http] names` are registers that hold a height.
-    named: async (name) =>
+    registerHeight: async (name) =>
       config.http.names.includes(name) ? registers.heightOf(name, heads.servedHeight) : undefined,
-    external: config.http.external?.replace(/\/+$/, ""),
+    externalUrl: config.http.external?.replace(/\/+$/, ""),
     keeps: (height) => retainer.keeps(height),
     // Neighbours that hold a tree, or else the writers, which hold all.
-    elsewhere: (tree, path) => {
-      if (retainer.holdings.served.has(tree, path)) return undefined;
-      const holders = neighbours.holding(tree, path);
+    mirrorsHolding: (tree, path) => {
+      if (retainer.mirroredTrees.served.has(tree, path)) return undefined;
+      const holders = neighbours.urlsHolding(tree, path);
       return holders.length > 0 ? holders : network.writers.map(({ http }) => http);
     },
-    refusal: (error) =>
+    mapError: (error) =>
       error instanceof BucketError ? { status: 503, code: error.code } : undefined,
-    wantBlob: (blob) => content.wantBlob(blob),
+    refetchBlob: (blob) => content.wantBlob(blob),
   };
 }
 
 /** Number of hosts that are offered the same content at once. A reader offers it to more, to relieve the writers. */
 const copies = { writer: 2, reader: 4 };
 
-function neighbourHost({ host: { neighbours }, storage, reader }: Basis): NeighbourHost {
+function neighbourHost({ host: { neighbours }, storage, reader }: EpochContext): NeighbourHost {
   const { store, fetcher, intake } = storage;
-  const { arriving, lists } = fetcher;
+  const { chunked, lists } = fetcher;
   const offers = new Offers(store.blobs, {
-    arriving,
+    chunked,
     lists,
     copies: reader === undefined ? copies.writer : copies.reader,
     // Few hosts know a reader, but all know the writers.
-    liftsWhenWhole: reader !== undefined,
+    unlimitedWhenComplete: reader !== undefined,
   });
   return {
-    part: (digest, start, end) => arriving.read(digest, start, end),
-    chunksOf: (digest) => intake.listOf(digest) ?? arriving.listOf(digest),
-    offers: (changes, requester, wanted) => offers.of(changes, requester, wanted),
-    answer: (message) => neighbours.answer(message),
-    takes: (name, origin) => neighbours.places.take(name, origin, performance.now()),
+    part: (digest, start, end) => chunked.read(digest, start, end),
+    chunksOf: (digest) => intake.chunkList(digest) ?? chunked.chunkList(digest),
+    offers: (changes, requester, wanted) => offers.offer(changes, requester, wanted),
+    respond: (message) => neighbours.respond(message),
+    admitFollower: (name, origin) => neighbours.followerSlots.take(name, origin, performance.now()),
     report: () => neighbours.report(reader?.followed ?? []),
   };
 }
@@ -138,13 +144,13 @@ function neighbourHost({ host: { neighbours }, storage, reader }: Basis): Neighb
 const duplicatesCacheMs = 5000;
 
 function pendingReport(
-  { storage: { network }, role, writer }: Basis,
+  { storage: { network }, role, writer }: EpochContext,
   id: Digest,
 ): PendingReport | undefined {
   const pending = role.state.pending.get(id);
   if (pending === undefined) return undefined;
   const heldBy = [...pending.heldBy].map((author) => network.writers[author]?.name ?? "");
-  const witness = writer?.witnessOf(id);
+  const witness = writer?.witnessReport(id);
   const missing = countMissingApprovals(role.state, pending);
   return { heldBy, missingApprovals: missing, ...(witness === undefined ? {} : { witness }) };
 }

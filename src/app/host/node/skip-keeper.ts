@@ -42,7 +42,7 @@ export class SkipKeeper implements Service {
   }
 
   /** Fetches from the sources the skips beyond this host's certified log. Throws storage errors. */
-  async learn(): Promise<void> {
+  async fetch(): Promise<void> {
     const { known, archive, sources, trust } = this.#options;
     const responses = await fetchSkips(sources, {
       trust: new EpochTrust(trust),
@@ -58,10 +58,10 @@ export class SkipKeeper implements Service {
    * A reader calls this before it executes new commits. It queries the sources only after an absence, or if none has
    * responded.
    */
-  async beforeNews(): Promise<void> {
+  async beforeCommits(): Promise<void> {
     if (performance.now() >= this.#dueMs) {
       this.#dueMs = Number.POSITIVE_INFINITY;
-      this.#fetching = this.learn()
+      this.#fetching = this.fetch()
         .catch(this.#options.onError)
         .then(() => {
           this.#dueMs = performance.now() + (this.#hasResponse ? absenceMs : retryMs);

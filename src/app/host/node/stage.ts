@@ -4,14 +4,21 @@ import type { PublicKey } from "../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 import type { Home } from "../config/index.ts";
-import { newestKnown, type StageOf, trailName } from "../store/index.ts";
+import {
+  type EpochPositionInputs,
+  newestKnownNetwork,
+  trailDirectoryName,
+} from "../store/index.ts";
 
 /**
  * Checks the configured role: a writer must be, have been or have requested to become a member of the committee, and a
  * reader must not be one now. Throws NOT_IN_GENESIS, ROLE_MISMATCH.
  */
-export function checkRole(inputs: StageOf, options: { readonly isJoining: boolean }): void {
-  checkRoleIn(newestKnown(inputs), { ...inputs, ...options });
+export function checkRole(
+  inputs: EpochPositionInputs,
+  options: { readonly isJoining: boolean },
+): void {
+  checkRoleIn(newestKnownNetwork(inputs), { ...inputs, ...options });
 }
 
 /**
@@ -20,20 +27,25 @@ export function checkRole(inputs: StageOf, options: { readonly isJoining: boolea
  */
 export async function checkFirstRole(
   { dataDirectory, joinFile }: Home,
-  inputs: Pick<StageOf, "role" | "nodeKey"> & { readonly network: Network },
+  inputs: Pick<EpochPositionInputs, "role" | "nodeKey"> & { readonly network: Network },
 ): Promise<void> {
   const exists = (path: string): Promise<boolean> =>
     access(path).then(
       () => true,
       () => false,
     );
-  for (const name of ["state", trailName]) if (await exists(join(dataDirectory, name))) return;
+  for (const name of ["state", trailDirectoryName])
+    if (await exists(join(dataDirectory, name))) return;
   checkRoleIn(inputs.network, { ...inputs, isJoining: await exists(joinFile) });
 }
 
 function checkRoleIn(
   newest: Network,
-  { role, nodeKey, isJoining }: Pick<StageOf, "role" | "nodeKey"> & { readonly isJoining: boolean },
+  {
+    role,
+    nodeKey,
+    isJoining,
+  }: Pick<EpochPositionInputs, "role" | "nodeKey"> & { readonly isJoining: boolean },
 ): void {
   const isMember = ({ writers }: Pick<typeof newest, "writers">): boolean =>
     writers.some((writer) => writer.nodeKey === nodeKey);

@@ -7,10 +7,10 @@ import { version } from "../config/index.ts";
 import type { HostStatus } from "../gateway/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { epochsFeature, timeFeature } from "./features.ts";
-import type { Basis } from "./roles.ts";
+import type { EpochContext } from "./roles.ts";
 
 /** Returns the content of a host's `status.json`. */
-export function statusOf(epoch: Basis, use: FeatureLookup): HostStatus {
+export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus {
   const { role, writer, reader } = epoch;
   const { config, nodeKey } = epoch.host;
   const { network, archive, heads } = epoch.storage;
@@ -48,7 +48,7 @@ export function statusOf(epoch: Basis, use: FeatureLookup): HostStatus {
 }
 
 /** Why a writer does not sign, or what a host waits for. */
-function statusNote(epoch: Basis, use: FeatureLookup): string | undefined {
+function statusNote(epoch: EpochContext, use: FeatureLookup): string | undefined {
   const { writer, reader } = epoch;
   if (writer?.hasLeft === true)
     return "joined a group that splits off, and waits until all its members have signed; see: smalti split show";
@@ -57,19 +57,19 @@ function statusNote(epoch: Basis, use: FeatureLookup): string | undefined {
     return `following until it is safe to sign: ${returning.answers} of ${returning.needed} answers`;
   const { progress } = use(epochsFeature).snapshots;
   if (progress !== undefined)
-    return `fetching a snapshot of the state: ${progress.pieces} of ${progress.of} pieces`;
+    return `fetching a snapshot of the state: ${progress.pieces} of ${progress.total} pieces`;
   const { clocks } = use(timeFeature);
   return reader?.problem ?? registersNote(epoch) ?? startingNote(epoch) ?? clocks?.note;
 }
 
 /** Progress of a new writer that already orders, but still lacks registers. */
-function registersNote({ host }: Basis): string | undefined {
+function registersNote({ host }: EpochContext): string | undefined {
   const { progress } = host.registers;
-  return progress && `fetching registers from earlier writers: ${progress.taken} so far`;
+  return progress && `fetching registers from earlier writers: ${progress.transferred} so far`;
 }
 
 /** The note of a host that has just started: a writer without links to a quorum yet, or a reader without a source. */
-function startingNote({ storage: { network }, writer, reader }: Basis): string | undefined {
+function startingNote({ storage: { network }, writer, reader }: EpochContext): string | undefined {
   if (writer === undefined)
     return reader?.upstream === undefined ? "starting: no source has responded yet" : undefined;
   const { peers, opinions } = writer.vitals;

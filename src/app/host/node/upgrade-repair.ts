@@ -1,7 +1,7 @@
 import type { Network } from "../../../core/committee/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { type HostStore, hasMissedUpgrade, removeState } from "../store/index.ts";
-import type { Base } from "./base.ts";
+import type { HostContext } from "./base.ts";
 
 /**
  * Discards a state in which a release before 0.3.0 ignored an upgrade. The write-ahead log, guard, registers and
@@ -9,7 +9,7 @@ import type { Base } from "./base.ts";
  * is called before the store is closed. Throws STORAGE_BEFORE_SPLIT.
  */
 export async function discardDivergedState(
-  { home, log, verifier }: Base,
+  { home, log, verifier }: HostContext,
   { store, network }: { readonly store: HostStore; readonly network: Network },
   onClosing: () => void,
 ): Promise<boolean> {

@@ -24,13 +24,13 @@ import type { SplitPlan } from "../../../core/split/index.ts";
 import type { Links } from "../../../io/transport/index.ts";
 import type { Service } from "../../shared/async/index.ts";
 import type { AppendedRecord, WitnessReport } from "../gateway/index.ts";
-import { HostLoop, type LaterEffect, type WriterRole } from "../loop/index.ts";
-import { type DeskWriter, HeldUpdates, type Witness } from "../publishing/index.ts";
-import type { Question } from "../store/index.ts";
-import { Answers, readBack } from "../sync/index.ts";
+import { type DelegatedEffect, HostLoop, type WriterRole } from "../loop/index.ts";
+import { HeldUpdates, type UploadWriter, type Witness } from "../publishing/index.ts";
+import type { LogRequest } from "../store/index.ts";
+import { PeerRequestQueue, readBack } from "../sync/index.ts";
 import { Bans } from "./bans.ts";
 import { SharedEffects } from "./effects.ts";
-import type { Here } from "./here.ts";
+import type { EpochStorage } from "./here.ts";
 import { systemClock } from "./system-clock.ts";
 
 /** Delay before a peer in another epoch is dialled again, milliseconds. */
@@ -49,8 +49,8 @@ interface WriterEvents {
 }
 
 /** Runs a writer: its event loop, its links, and the fetching of updates for which it orders `held`. */
-export class Writer implements WriterRole, DeskWriter, Service {
-  readonly #storage: Here;
+export class Writer implements WriterRole, UploadWriter, Service {
+  readonly #storage: EpochStorage;
   readonly #machine: WriterHost;
   readonly #loop: HostLoop;
   readonly #verifier: Verifier;
@@ -60,8 +60,8 @@ export class Writer implements WriterRole, DeskWriter, Service {
   readonly #shared: SharedEffects;
   readonly #bans = new Bans();
   readonly #responders = {
-    "serve-records": new Answers((request) => this.#serve(request)),
-    "serve-range": new Answers((request) => this.#serve(request)),
+    "serve-records": new PeerRequestQueue((request) => this.#serve(request)),
+    "serve-range": new PeerRequestQueue((request) => this.#serve(request)),
   } as const;
   readonly #updates: HeldUpdates;
   readonly #witness: Witness;
@@ -78,7 +78,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
   readonly events: EventEmitter<WriterEvents> = new EventEmitter();
 
   constructor(
-    storage: Here,
+    storage: EpochStorage,
     options: {
       readonly machine: WriterHost;
       readonly self: Author;
@@ -102,7 +102,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
       self,
       witness,
       state: () => this.state,
-      say: (id) => this.push({ type: "held", updates: [id] }),
+      submitHeld: (id) => this.push({ type: "held", updates: [id] }),
     });
     this.#loop = new HostLoop({
       host: machine,
@@ -113,14 +113,14 @@ export class Writer implements WriterRole, DeskWriter, Service {
         if (input.type === "message") this.#drain(input.peer);
       },
       synced: (seconds) => storage.metrics.syncSeconds.observe(seconds),
-      onFatal: storage.end,
+      onFatal: storage.terminate,
     });
   }
 
   async start(): Promise<void> {
     this.#links = await this.#connect(this);
     this.push({ type: "start" });
-    this.#storage.unsealer.resume(this.state);
+    this.#storage.decryptor.resume(this.state);
     this.#updates.resume();
   }
 
@@ -141,8 +141,8 @@ export class Writer implements WriterRole, DeskWriter, Service {
     return this.#machine.vitals;
   }
 
-  get found(): readonly Verdict[] {
-    return this.#machine.accountability?.proofs.found ?? [];
+  get pendingEvidence(): readonly Verdict[] {
+    return this.#machine.accountability?.proofs.verdicts ?? [];
   }
 
   get hasLeft(): boolean {
@@ -180,7 +180,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
   }
 
   /** What this host found when it checked the source of an update. */
-  witnessOf(id: Digest): WitnessReport | undefined {
+  witnessReport(id: Digest): WitnessReport | undefined {
     return this.#witness.reportOf(id);
   }
 
@@ -199,14 +199,14 @@ export class Writer implements WriterRole, DeskWriter, Service {
   /** Queues a frame of a peer. Returns the bytes that this peer has queued, with an overhead for each frame. */
   pushFrame(peer: Author, frame: Buffer): number {
     this.push({ type: "message", peer, frame });
-    return this.#loop.waiting(peer);
+    return this.#loop.queuedBytes(peer);
   }
 
   #drain(peer: Author): void {
-    if (this.#loop.waiting(peer) < limits.peerInboxBytesMax / 2) this.#links?.drained(peer);
+    if (this.#loop.queuedBytes(peer) < limits.peerInboxBytesMax / 2) this.#links?.drained(peer);
   }
 
-  #perform(effect: LaterEffect): void {
+  #perform(effect: DelegatedEffect): void {
     switch (effect.type) {
       case "send":
         return this.#links?.send(effect.link, effect.frame);
@@ -214,7 +214,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
         return this.#links?.broadcast(effect.links, effect.frame);
       case "serve-records":
       case "serve-range":
-        if (!this.#responders[effect.type].ask(effect))
+        if (!this.#responders[effect.type].enqueue(effect))
           this.#storage.metrics.dropped.inc({ code: "BUSY" });
         return;
       case "batches-needed":
@@ -237,7 +237,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
   /**
    * Responds to a peer from the write-ahead log. An unreadable record is no reason to stop: other writers can serve it.
    */
-  async #serve(effect: Question): Promise<void> {
+  async #serve(effect: LogRequest): Promise<void> {
     const { store, metrics, log } = this.#storage;
     try {
       const response = await store.answer(effect, (name) => this.#machine.recent(name));
@@ -267,7 +267,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
 
   // ── callbacks from execution ──
 
-  changesHere(): void {
+  resumeExecution(): void {
     this.push({ type: "changes-here" });
   }
 
@@ -276,7 +276,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
   }
 
   onFinished(id: Digest): void {
-    this.#updates.finished(id);
+    this.#updates.onFinished(id);
   }
 
   onEpoch(): void {
@@ -289,7 +289,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
 
   // ── what this writer orders itself ──
 
-  get whyNot(): Fault | undefined {
+  get submitFault(): Fault | undefined {
     if (this.#loop.isStopped) return { code: "STOPPED", detail: "the host is stopping" };
     if (this.hasLeft)
       return {
@@ -326,8 +326,8 @@ export class Writer implements WriterRole, DeskWriter, Service {
   }
 
   order(kind: number, record: Uint8Array): Result<void> {
-    const { whyNot } = this;
-    if (whyNot !== undefined) return { ok: false, error: whyNot };
+    const { submitFault } = this;
+    if (submitFault !== undefined) return { ok: false, error: submitFault };
     this.submit(kind, Uint8Array.from(record));
     return ok(undefined);
   }
@@ -344,7 +344,7 @@ export class Writer implements WriterRole, DeskWriter, Service {
     const { freshKeys, erased, timeUp } = messageKinds;
     const epochKinds: readonly number[] = [freshKeys, erased, timeUp];
     const unstepped = this.#loop
-      .unstepped()
+      .takeUnprocessed()
       .flatMap((input) => (input.type === "submit" ? [input] : []));
     return [...this.#machine.outstanding, ...unstepped].filter(
       ({ segment }) => !epochKinds.includes(segment.kind),
@@ -372,10 +372,10 @@ export class Writer implements WriterRole, DeskWriter, Service {
   }
 
   async append(segment: Segment): Promise<Result<{ index: number; count: number }>> {
-    const { whyNot } = this;
-    if (whyNot !== undefined) return { ok: false, error: whyNot };
-    const { ticket, place } = this.#storage.tickets.take();
+    const { submitFault } = this;
+    if (submitFault !== undefined) return { ok: false, error: submitFault };
+    const { ticket, position } = this.#storage.tickets.issue();
     this.#submit(segment, ticket);
-    return place;
+    return position;
   }
 }

@@ -21,7 +21,7 @@ const rowsMax = 1000;
  * Lists updates that need the approval of further publishers, and accepts approvals. Such updates are ordered, but stay
  * pending until enough publishers have signed.
  */
-export class ApprovalDesk {
+export class ApprovalService {
   readonly #role: Role;
   readonly #verifier: Verifier;
   readonly #recent = new RecentActions(resubmitAfterMs, approvalsMax);
@@ -55,19 +55,19 @@ export class ApprovalDesk {
   approve(wire: Uint8Array): Result<{ readonly update: Digest }> {
     const approval = readApproval(wire, this.#verifier);
     if (!approval.ok) return approval;
-    const { update, by } = approval.value;
-    const { state, whyNot } = this.#role;
+    const { update, approver } = approval.value;
+    const { state, submitFault } = this.#role;
     const { pending, policy, tsMs } = state;
     const waiting = pending.get(update);
     if (waiting === undefined) return fail("NOT_FOUND", "no pending update has this id");
-    if (!mayApprove(policy, { publisher: waiting.publisher, by }, tsMs))
+    if (!mayApprove(policy, { publisher: waiting.publisher, approver }, tsMs))
       return fail(
         "NOT_PERMITTED",
-        `the key ${by.slice(0, 16)}… does not publish together with the publisher of this update`,
+        `the key ${approver.slice(0, 16)}… does not publish together with the publisher of this update`,
       );
-    if (waiting.approvedBy.has(by)) return ok({ update });
-    if (whyNot !== undefined) return { ok: false, error: whyNot };
-    const status = this.#recent.begin(update, by);
+    if (waiting.approvedBy.has(approver)) return ok({ update });
+    if (submitFault !== undefined) return { ok: false, error: submitFault };
+    const status = this.#recent.begin(update, approver);
     if (status === "full")
       return fail("BUSY", "too many approvals are pending; retry in a few seconds");
     if (status === "new") this.#role.order(messageKinds.approval, wire);

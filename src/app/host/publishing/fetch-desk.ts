@@ -2,7 +2,7 @@ import { fail, ok, type PublicKey, type Result } from "../../../core/base/index.
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { readFetchRequest } from "../../../core/mirror/index.ts";
-import { SharedRoom } from "../../shared/async/index.ts";
+import { Quota } from "../../shared/async/index.ts";
 import type { ContentFetcher } from "../content/index.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
 
@@ -16,13 +16,13 @@ interface PrefetchDeps {
   readonly verifier: Verifier;
   readonly nodeKey: { readonly publicKey: PublicKey };
   readonly writer: RefusingWriter | undefined;
-  readonly fetcher: Pick<ContentFetcher, "early">;
+  readonly fetcher: Pick<ContentFetcher, "fetchEarly">;
 }
 
 /** Prefetches large files from another writer while their publisher is still uploading further files to it. */
-export class FetchDesk {
+export class PrefetchService {
   readonly #deps: PrefetchDeps;
-  readonly #quota = new SharedRoom<PublicKey>(fetchesMax);
+  readonly #quota = new Quota<PublicKey>(fetchesMax);
   /** Name of this writer, which a publisher passes to the other writers as the source. */
   readonly name: string | undefined;
 
@@ -48,13 +48,13 @@ export class FetchDesk {
     const source = network.writers.find(({ name }) => name === from && name !== this.name);
     if (source === undefined || writer.state.convicted.has(source.index))
       return fail("BAD_REQUEST", "the source must be another writer that is not convicted");
-    if (!this.#quota.take(publisher, 1))
+    if (!this.#quota.reserve(publisher, 1))
       return fail("BUSY", "this writer is fetching too many files; retry later");
     try {
       const by = `${publisher.slice(0, 32)}from${source.nodeKey.slice(0, 16)}`;
-      return ok({ complete: await fetcher.early(source.http, { digest, size, by }) });
+      return ok({ complete: await fetcher.fetchEarly(source.http, { digest, size, by }) });
     } finally {
-      this.#quota.give(publisher, 1);
+      this.#quota.release(publisher, 1);
     }
   }
 }

@@ -2,8 +2,8 @@ import type { Author, Digest, PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { type MirrorState, readUpdate, type SignedUpdate } from "../../../core/mirror/index.ts";
-import { broughtBytesMax, FairQueue } from "../../shared/async/index.ts";
-import type { Before, ContentFetcher, Errands } from "../content/index.ts";
+import { FairQueue, fetchingBytesMax } from "../../shared/async/index.ts";
+import type { ContentFetcher, PreviousDigest, RetryingTasks } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Witness } from "./witness.ts";
 
@@ -11,16 +11,16 @@ interface HeldUpdatesDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly archive: Pick<Archive, "outcome">;
-  readonly content: { before(trees: Digest | undefined): Before };
-  readonly unsealer: { contentOf(update: Digest): Promise<void> };
+  readonly content: { fileLookup(trees: Digest | undefined): PreviousDigest };
+  readonly decryptor: { whenDecrypted(update: Digest): Promise<void> };
   readonly fetcher: Pick<ContentFetcher, "ensure">;
-  readonly errands: Errands;
+  readonly tasks: RetryingTasks;
   readonly witness: Witness;
   /** This writer. */
   readonly self: Author;
   readonly state: () => MirrorState;
   /** Orders `held`, the availability vote that this writer has the whole update. */
-  readonly say: (id: Digest) => void;
+  readonly submitHeld: (id: Digest) => void;
 }
 
 /** Fetches the content of accepted updates, so that this writer can order `held`, its availability vote. */
@@ -30,7 +30,7 @@ export class HeldUpdates {
   readonly #held = new Set<Digest>();
   /** Updates whose content is being fetched. Bound: one per pending update; removed when it is held or finished. */
   readonly #fetching = new Set<Digest>();
-  readonly #queue = new FairQueue<PublicKey>(broughtBytesMax);
+  readonly #queue = new FairQueue<PublicKey>(fetchingBytesMax);
 
   constructor(deps: HeldUpdatesDeps) {
     this.#deps = deps;
@@ -46,7 +46,7 @@ export class HeldUpdates {
   }
 
   /** Forgets an update that was published or refused. */
-  finished(id: Digest): void {
+  onFinished(id: Digest): void {
     this.#held.delete(id);
   }
 
@@ -64,24 +64,25 @@ export class HeldUpdates {
 
   /** Fetches the content, then orders `held`. Gives up once the update is published or refused. */
   async #fetchAndVote(update: SignedUpdate, author: Author | undefined): Promise<void> {
-    const { archive, content, errands, fetcher, network, self, state, witness, say } = this.#deps;
+    const { archive, content, tasks, fetcher, network, self, state, witness, submitHeld } =
+      this.#deps;
     const { id, record } = update;
     const hasOutcome = (): boolean => archive.outcome(id) !== undefined;
     const isRemote = author !== undefined && author !== self;
     const hint = isRemote ? network.writers[author]?.http : undefined;
-    await this.#deps.unsealer.contentOf(id);
-    await errands.run("hold an update", async () => {
-      const before = content.before(state().trees);
+    await this.#deps.decryptor.whenDecrypted(id);
+    await tasks.run("hold an update", async () => {
+      const before = content.fileLookup(state().trees);
       const options = { hint, before, isWanted: () => !hasOutcome() };
       const changes = await fetcher.ensure(record.changes, options);
       if (changes === undefined) return;
       // For an update that names a source, `held` also says that this host saw the content there.
       const isWitnessed =
-        record.source === undefined || (await witness.see(update, changes, hasOutcome));
+        record.source === undefined || (await witness.verify(update, changes, hasOutcome));
       // The update may have finished meanwhile, or another call may have been faster.
       if (!isWitnessed || this.#held.has(id) || hasOutcome()) return;
       this.#held.add(id);
-      say(id);
+      submitHeld(id);
     });
   }
 }

@@ -7,11 +7,11 @@
  * update is not published yet (`/.smalti/v1/waiting`), and `TimelineService` how a finished one went through the order.
  */
 
-export { ApprovalDesk } from "./approval-desk.ts";
-export { FetchDesk } from "./fetch-desk.ts";
+export { ApprovalService } from "./approval-desk.ts";
+export { PrefetchService } from "./fetch-desk.ts";
 export { HeldUpdates } from "./held-updates.ts";
-export { Desk, type DeskWriter } from "./publish-desk.ts";
+export { UploadService, type UploadWriter } from "./publish-desk.ts";
 export { type PublishingServices, publishRoutes } from "./publish-routes.ts";
-export { WaitingDesk } from "./waiting.ts";
-export { Ways } from "./ways.ts";
+export { WaitingService } from "./waiting.ts";
+export { TimelineService } from "./ways.ts";
 export { Witness } from "./witness.ts";

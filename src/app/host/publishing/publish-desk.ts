@@ -7,7 +7,7 @@ import {
   type PublicKey,
   type Result,
 } from "../../../core/base/index.ts";
-import { knowsEmbargoes, type Network } from "../../../core/committee/index.ts";
+import { type Network, supportsEmbargoes } from "../../../core/committee/index.ts";
 import { sha256, type Verifier } from "../../../core/crypto/index.ts";
 import {
   blobsOf,
@@ -22,10 +22,10 @@ import {
 } from "../../../core/mirror/index.ts";
 import { groupsOf } from "../../../core/split/index.ts";
 import { BlobError, type BlobStore, type Splice, StorageError } from "../../../io/ports/index.ts";
-import { runInSlices, SharedRoom } from "../../shared/async/index.ts";
+import { Quota, runInSlices } from "../../shared/async/index.ts";
 import { readAll, readBulk, ServerError } from "../../shared/http/index.ts";
 import { type ChangeLists, missingBlobs, putSpliced } from "../content/index.ts";
-import { makeRoom, type Open } from "./publish-room.ts";
+import { freeUploadSlot, type OpenUpload } from "./publish-room.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
 
 /** Bytes of change lists that are being received concurrently: per publisher, and in all. */
@@ -33,7 +33,7 @@ const receivedMax = { own: limits.changeListBytesMax, all: 4 * limits.changeList
 const storeBatchBytes = 4 * 1024 * 1024;
 
 /** What the upload service needs from its writer. */
-export interface DeskWriter extends RefusingWriter {
+export interface UploadWriter extends RefusingWriter {
   /** Whether the update was published or refused. */
   hasOutcome(id: Digest): boolean;
   /**
@@ -45,12 +45,12 @@ export interface DeskWriter extends RefusingWriter {
 }
 
 /** The dependencies of the upload service. They may change with the epoch; the service outlives it. */
-export interface DeskParts {
+export interface UploadDeps {
   readonly network: Network;
   readonly blobs: BlobStore;
   /** Stores large blobs that are uploaded whole. */
   readonly intake: Pick<BlobStore, "putLarge">;
-  readonly writer: DeskWriter;
+  readonly writer: UploadWriter;
   readonly lists: ChangeLists;
 }
 
@@ -58,23 +58,23 @@ export interface DeskParts {
  * Accepts updates from publishers. Checks an update's record before it accepts any content, and submits only complete
  * updates.
  */
-export class Desk {
+export class UploadService {
   readonly #verifier: Verifier;
-  readonly #currentDeps: () => DeskParts;
+  readonly #currentDeps: () => UploadDeps;
   /**
    * Bound: `slotsMax` (256) slots together with `#submitted`, where an update takes one more slot per 16 384 blobs; the
    * publisher with the most slots loses an upload.
    */
-  readonly #open = new Map<Digest, Open>();
-  readonly #listQuota = new SharedRoom<PublicKey>(receivedMax);
+  readonly #open = new Map<Digest, OpenUpload>();
+  readonly #listQuota = new Quota<PublicKey>(receivedMax);
   /**
    * Submitted updates that are not ordered yet. Bound: `slotsMax` slots together with `#open`; removed once ordered. If
    * they fill all slots, further uploads get 503.
    */
-  readonly #submitted = new Map<Digest, Open>();
+  readonly #submitted = new Map<Digest, OpenUpload>();
 
   /** `currentDeps` returns the dependencies in the current epoch. */
-  constructor(verifier: Verifier, currentDeps: () => DeskParts) {
+  constructor(verifier: Verifier, currentDeps: () => UploadDeps) {
     this.#verifier = verifier;
     this.#currentDeps = currentDeps;
   }
@@ -87,7 +87,7 @@ export class Desk {
     return this.#currentDeps().blobs;
   }
 
-  get #writer(): DeskWriter {
+  get #writer(): UploadWriter {
     return this.#currentDeps().writer;
   }
 
@@ -112,14 +112,14 @@ export class Desk {
     const refusal = this.#writer.state.pending.has(id) ? undefined : this.#refusal(record);
     if (refusal !== undefined) return refusal;
     this.#forgetOrdered();
-    if (!this.#open.has(id) && !makeRoom(this.#open, this.#submitted))
+    if (!this.#open.has(id) && !freeUploadSlot(this.#open, this.#submitted))
       return fail("BUSY", "too many updates are waiting to be ordered on this writer; retry later");
     const blobs = this.#open.get(id)?.blobs ?? this.#sharedBlobs(digest);
-    const upload: Open = { update: update.value, blobs, hereUntil: 0 };
+    const upload: OpenUpload = { update: update.value, blobs, completeUntil: 0 };
     this.#open.set(id, upload);
     if (this.#blobs.has(digest)) {
       upload.blobs ??= await this.#blobsOfStoredList(digest);
-      makeRoom(this.#open, this.#submitted);
+      freeUploadSlot(this.#open, this.#submitted);
     }
     return ok({ id, state: upload.blobs === undefined ? "needs-changes" : "open" });
   }
@@ -140,7 +140,7 @@ export class Desk {
     if (record.embargo === undefined) return undefined;
     const { state } = this.#writer;
     const tsMs = Math.max(state.tsMs, Date.now());
-    if (!knowsEmbargoes(this.#network, { ...state, tsMs }))
+    if (!supportsEmbargoes(this.#network, { ...state, tsMs }))
       return [
         "TOO_EARLY",
         `this network runs protocol version 1, which takes embargoes only from ${new Date(flagDays.embargoesMs).toISOString()} on; to use them now, ask its administrators to run: smalti epoch upgrade`,
@@ -168,7 +168,7 @@ export class Desk {
   }
 
   /** Returns an open upload, and marks it as the most recently used. */
-  #find(id: Digest): Result<Open> {
+  #find(id: Digest): Result<OpenUpload> {
     const upload = this.#open.get(id);
     if (upload === undefined)
       return fail("NOT_OPEN", "no such update is open on this writer; send its record first");
@@ -184,16 +184,16 @@ export class Desk {
     const upload = this.#find(id);
     if (!upload.ok) return upload;
     const { publisher, changes } = upload.value.update.record;
-    if (!this.#listQuota.take(publisher, changes.bytes))
+    if (!this.#listQuota.reserve(publisher, changes.bytes))
       return fail("BUSY", "this writer is receiving too many change lists; retry later");
     try {
       const list = await receiveChanges(upload.value, content, this.#blobs);
       if (!list.ok) return list;
-      this.#lists.keep(changes.digest, list.value);
+      this.#lists.add(changes.digest, list.value);
     } finally {
-      this.#listQuota.give(publisher, changes.bytes);
+      this.#listQuota.release(publisher, changes.bytes);
     }
-    makeRoom(this.#open, this.#submitted);
+    freeUploadSlot(this.#open, this.#submitted);
     return ok({ blobs: upload.value.blobs?.size ?? 0 });
   }
 
@@ -203,10 +203,10 @@ export class Desk {
   ): Promise<Result<readonly { readonly digest: Digest; readonly size: number }[]>> {
     const upload = this.#find(id);
     if (!upload.ok) return upload;
-    const { blobs = [], hereUntil } = upload.value;
+    const { blobs = [], completeUntil: hereUntil } = upload.value;
     const options = { from: hereUntil, limit };
     const { missing, completeUntil } = await runInSlices(missingBlobs(this.#blobs, blobs, options));
-    upload.value.hereUntil = completeUntil;
+    upload.value.completeUntil = completeUntil;
     return ok(Array.from(missing, ([digest, size]) => ({ digest, size })));
   }
 
@@ -255,13 +255,13 @@ export class Desk {
     if (!upload.ok) return upload;
     const fault = await this.#checkComplete(upload.value);
     if (fault !== undefined) {
-      upload.value.hereUntil = 0;
+      upload.value.completeUntil = 0;
       return fault;
     }
     // Meanwhile the update may have been finished, or the epoch may have ended: then the writer would drop it.
     if (this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
-    const { whyNot } = this.#writer;
-    if (whyNot !== undefined) return { ok: false, error: whyNot };
+    const { submitFault } = this.#writer;
+    if (submitFault !== undefined) return { ok: false, error: submitFault };
     this.#writer.publish(upload.value.update);
     this.#open.delete(id);
     this.#forgetOrdered();
@@ -270,13 +270,13 @@ export class Desk {
   }
 
   /** Returns what an update still lacks, if anything. */
-  async #checkComplete({ blobs }: Open): Promise<Result<never> | undefined> {
+  async #checkComplete({ blobs }: OpenUpload): Promise<Result<never> | undefined> {
     if (blobs === undefined) return fail("INCOMPLETE", "the change list has not been uploaded");
     const { missing, mismatch } = await runInSlices(missingBlobs(this.#blobs, blobs, { limit: 1 }));
     const [first] = missing.keys();
     if (first !== undefined) return fail("INCOMPLETE", `blob ${first} has not been uploaded`);
     if (mismatch === undefined) return undefined;
-    const { digest, said: claimed, stored } = mismatch;
+    const { digest, claimed, stored } = mismatch;
     return fail("WRONG_SIZE", `blob ${digest} has ${stored} bytes, not ${claimed}`);
   }
 
@@ -296,7 +296,7 @@ export class Desk {
     return false;
   }
 
-  async policy(wire: Uint8Array): Promise<Result<{ readonly id: Digest }>> {
+  async submitPolicy(wire: Uint8Array): Promise<Result<{ readonly id: Digest }>> {
     const change = readPolicy(wire, this.#network.group, this.#verifier);
     if (!change.ok) return change;
     if (this.#writer.hasOutcome(change.value.id)) return ok({ id: change.value.id });
@@ -335,7 +335,7 @@ async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Promise<Res
 }
 
 async function receiveChanges(
-  upload: Open,
+  upload: OpenUpload,
   content: AsyncIterable<Uint8Array>,
   blobs: BlobStore,
 ): Promise<Result<EncodedChanges>> {
@@ -360,7 +360,7 @@ async function receiveChanges(
 }
 
 /** Returns the owner of partial blobs. Each belongs to one publisher, so no publisher depends on another's upload. */
-function ownerOf({ update }: Open): string {
+function ownerOf({ update }: OpenUpload): string {
   return update.record.publisher.slice(0, 32);
 }
 
@@ -376,7 +376,7 @@ async function storeBlob(
 }
 
 async function receiveBlobs(
-  upload: Open,
+  upload: OpenUpload,
   content: AsyncIterable<Uint8Array>,
   blobs: BlobStore,
 ): Promise<Result<{ readonly stored: number }>> {

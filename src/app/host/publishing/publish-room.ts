@@ -2,7 +2,7 @@ import type { Digest, PublicKey } from "../../../core/base/index.ts";
 import type { SignedUpdate } from "../../../core/mirror/index.ts";
 
 /** An update that its publisher is uploading. */
-export interface Open {
+export interface OpenUpload {
   readonly update: SignedUpdate;
   /** Digest → size of its blobs. Known once the change list is stored. */
   blobs: ReadonlyMap<Digest, number> | undefined;
@@ -10,7 +10,7 @@ export interface Open {
    * Number of blobs before the first missing one. The publisher requests the missing blobs repeatedly, and the next
    * search starts at this index.
    */
-  hereUntil: number;
+  completeUntil: number;
 }
 
 /** Slots for updates that are being uploaded or wait to be ordered. */
@@ -19,7 +19,7 @@ const slotsMax = 256;
 /** An update takes one more slot for every so many blobs. */
 const blobsPerSlot = 16_384;
 
-type SlotUser = Pick<Open, "update"> & { readonly blobs?: Open["blobs"] };
+type SlotUser = Pick<OpenUpload, "update"> & { readonly blobs?: OpenUpload["blobs"] };
 
 function slotCount({ blobs }: SlotUser): number {
   return 1 + Math.floor((blobs?.size ?? 0) / blobsPerSlot);
@@ -29,7 +29,7 @@ function slotCount({ blobs }: SlotUser): number {
  * Frees a slot for an update. The publisher with the most slots loses its open uploads, least recently used first.
  * Returns false if all slots belong to updates that wait to be ordered.
  */
-export function makeRoom(
+export function freeUploadSlot(
   open: Map<Digest, SlotUser>,
   ordered: ReadonlyMap<Digest, SlotUser>,
 ): boolean {

@@ -2,18 +2,18 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { type Digest, isDigest, limits, ok } from "../../../core/base/index.ts";
 import type { Splice } from "../../../io/ports/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
-import { lent } from "../../shared/http/index.ts";
-import { answer, bodyOf, refuseCode, runFairly } from "../gateway/index.ts";
-import type { ApprovalDesk } from "./approval-desk.ts";
-import type { FetchDesk } from "./fetch-desk.ts";
-import type { Desk } from "./publish-desk.ts";
-import type { WaitingDesk } from "./waiting.ts";
-import type { Ways } from "./ways.ts";
+import { borrowPieces } from "../../shared/http/index.ts";
+import { bodyOf, refuseCode, runFairly, sendResult } from "../gateway/index.ts";
+import type { ApprovalService } from "./approval-desk.ts";
+import type { PrefetchService } from "./fetch-desk.ts";
+import type { UploadService } from "./publish-desk.ts";
+import type { WaitingService } from "./waiting.ts";
+import type { TimelineService } from "./ways.ts";
 
 type Handler = (request: FastifyRequest, reply: FastifyReply) => Promise<FastifyReply>;
 /** A handler that receives the upload service, and the digests in the URL. */
 type UploadHandler = (
-  target: { readonly desk: Desk; readonly id: Digest; readonly digest: Digest },
+  target: { readonly uploads: UploadService; readonly id: Digest; readonly digest: Digest },
   request: FastifyRequest,
   reply: FastifyReply,
 ) => Promise<FastifyReply>;
@@ -23,47 +23,47 @@ const base = "/.smalti/v1/updates";
 /** The services behind the routes for publishers. */
 export interface PublishingServices {
   /** Only writers have one. */
-  readonly desk: Desk | undefined;
-  readonly fetches: FetchDesk;
-  readonly approvals: ApprovalDesk;
-  readonly waiting: WaitingDesk;
-  readonly ways: Ways;
+  readonly uploads: UploadService | undefined;
+  readonly prefetch: PrefetchService;
+  readonly approvals: ApprovalService;
+  readonly waiting: WaitingService;
+  readonly timelines: TimelineService;
 }
 
 /** Serves publishers. Hosts that are not writers respond with NOT_A_WRITER. */
 export function publishRoutes(server: FastifyInstance, current: () => PublishingServices): void {
   const withUploads = (handle: UploadHandler): Handler =>
-    requireWriter(() => current().desk, handle);
+    requireWriter(() => current().uploads, handle);
   const recordOptions = { bodyLimit: limits.messageBytesMax };
   server.post(
     base,
     recordOptions,
-    withUploads(async ({ desk }, request, reply) => {
-      const opened = await desk.open(bodyOf(request));
-      const writer = current().fetches.name;
-      return answer(reply, opened.ok ? ok({ ...opened.value, writer }) : opened);
+    withUploads(async ({ uploads }, request, reply) => {
+      const opened = await uploads.open(bodyOf(request));
+      const writer = current().prefetch.name;
+      return sendResult(reply, opened.ok ? ok({ ...opened.value, writer }) : opened);
     }),
   );
   server.post("/.smalti/v1/fetches", recordOptions, async (request, reply) =>
-    answer(reply, await current().fetches.fetch(bodyOf(request))),
+    sendResult(reply, await current().prefetch.fetch(bodyOf(request))),
   );
   server.post(
     "/.smalti/v1/policy",
     recordOptions,
     withUploads(async (target, request, reply) =>
-      answer(reply, await target.desk.policy(bodyOf(request))),
+      sendResult(reply, await target.uploads.submitPolicy(bodyOf(request))),
     ),
   );
   server.get(
     `${base}/:id/missing`,
-    withUploads(async ({ desk, id }, _, reply) => {
-      const missing = await desk.missing(id, limits.bulkDigestsMax);
-      return missing.ok ? reply.send({ missing: missing.value }) : answer(reply, missing);
+    withUploads(async ({ uploads, id }, _, reply) => {
+      const missing = await uploads.missing(id, limits.bulkDigestsMax);
+      return missing.ok ? reply.send({ missing: missing.value }) : sendResult(reply, missing);
     }),
   );
   server.post(
     `${base}/:id/submit`,
-    withUploads(async ({ desk, id }, _, reply) => answer(reply, await desk.submit(id))),
+    withUploads(async ({ uploads, id }, _, reply) => sendResult(reply, await uploads.submit(id))),
   );
   server.get("/.smalti/v1/pending", (_, reply) =>
     reply.header("cache-control", "no-store").send({ pending: current().approvals.rows() }),
@@ -71,20 +71,20 @@ export function publishRoutes(server: FastifyInstance, current: () => Publishing
   server.get("/.smalti/v1/waiting", async (_, reply) =>
     reply.header("cache-control", "no-store").send(await current().waiting.report()),
   );
-  timelineRoute(server, () => current().ways);
+  timelineRoute(server, () => current().timelines);
   server.post("/.smalti/v1/approvals", recordOptions, (request, reply) =>
-    answer(reply, current().approvals.approve(bodyOf(request))),
+    sendResult(reply, current().approvals.approve(bodyOf(request))),
   );
   contentRoutes(server, withUploads);
 }
 
-function timelineRoute(server: FastifyInstance, current: () => Ways): void {
+function timelineRoute(server: FastifyInstance, current: () => TimelineService): void {
   // Each request reads many batches.
   const searches = new FairLimiter(1);
   server.get(`${base}/:id/way`, async (request, reply) => {
     const { id } = request.params as { id: string };
     if (!isDigest(id)) return refuseCode(reply, "BAD_REQUEST", "an id must be 64 hex digits");
-    return answer(reply, await runFairly(request, searches, () => current().of(id)));
+    return sendResult(reply, await runFairly(request, searches, () => current().timeline(id)));
   });
 }
 
@@ -94,26 +94,26 @@ function contentRoutes(
 ): void {
   server.put(
     `${base}/:id/changes`,
-    withUploads(async ({ desk, id }, request, reply) =>
-      answer(reply, await desk.putChanges(id, request.raw)),
+    withUploads(async ({ uploads, id }, request, reply) =>
+      sendResult(reply, await uploads.putChanges(id, request.raw)),
     ),
   );
   server.post(
     `${base}/:id/blobs`,
-    withUploads(async ({ desk, id }, request, reply) =>
-      answer(reply, await desk.putBlobs(id, request.raw)),
+    withUploads(async ({ uploads, id }, request, reply) =>
+      sendResult(reply, await uploads.putBlobs(id, request.raw)),
     ),
   );
   server.get(
     `${base}/:id/blobs/:digest`,
-    withUploads(async ({ desk, id, digest }, _, reply) => {
-      const offset = await desk.offset(id, digest);
-      return offset.ok ? reply.send({ offset: offset.value }) : answer(reply, offset);
+    withUploads(async ({ uploads, id, digest }, _, reply) => {
+      const offset = await uploads.offset(id, digest);
+      return offset.ok ? reply.send({ offset: offset.value }) : sendResult(reply, offset);
     }),
   );
   server.put(
     `${base}/:id/blobs/:digest`,
-    withUploads(async ({ desk, id, digest }, request, reply) => {
+    withUploads(async ({ uploads, id, digest }, request, reply) => {
       const offset = Number((request.query as { offset?: string }).offset ?? 0);
       if (!Number.isSafeInteger(offset) || offset < 0) {
         return refuseCode(reply, "BAD_REQUEST", "offset must be a number of bytes");
@@ -126,7 +126,7 @@ function contentRoutes(
           "base must be a digest, prefix and suffix numbers of bytes",
         );
       const blob = { digest, offset, ...(base === undefined ? {} : { base }) };
-      return answer(reply, await desk.putLarge(id, blob, lent(request.raw)));
+      return sendResult(reply, await uploads.putLarge(id, blob, borrowPieces(request.raw)));
     }),
   );
 }
@@ -144,10 +144,10 @@ function parseSplice({
     : "bad";
 }
 
-function requireWriter(current: () => Desk | undefined, handle: UploadHandler): Handler {
+function requireWriter(current: () => UploadService | undefined, handle: UploadHandler): Handler {
   return async (request, reply) => {
-    const desk = current();
-    if (desk === undefined) {
+    const uploads = current();
+    if (uploads === undefined) {
       return refuseCode(reply, "NOT_A_WRITER", "this host is a reader; publish to a writer");
     }
     const { id = "", digest = "" } = request.params as { id?: string; digest?: string };
@@ -155,6 +155,6 @@ function requireWriter(current: () => Desk | undefined, handle: UploadHandler): 
     if (isBad(id) || isBad(digest)) {
       return refuseCode(reply, "BAD_REQUEST", "ids and digests must be 64 hex digits");
     }
-    return handle({ desk, id: id as Digest, digest: digest as Digest }, request, reply);
+    return handle({ uploads, id: id as Digest, digest: digest as Digest }, request, reply);
   };
 }

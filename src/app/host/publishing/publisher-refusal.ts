@@ -5,15 +5,15 @@ import { hourMs, hourOf, type MirrorState, mayWrite, quotaOf } from "../../../co
 export interface RefusingWriter {
   readonly state: MirrorState;
   /** Why it accepts no submissions now. */
-  readonly whyNot: Fault | undefined;
+  readonly submitFault: Fault | undefined;
 }
 
 /** Returns why a writer refuses a publisher's content for a tree now; `undefined` if it accepts it. */
 export function publisherRefusal(
-  { whyNot, state }: RefusingWriter,
+  { submitFault, state }: RefusingWriter,
   record: Parameters<typeof mayWrite>[1],
 ): Result<never> | undefined {
-  if (whyNot !== undefined) return { ok: false, error: whyNot };
+  if (submitFault !== undefined) return { ok: false, error: submitFault };
   if (!mayWrite(state.policy, record, Math.max(state.tsMs, Date.now()))) {
     const key = record.publisher.slice(0, 16);
     return fail("NOT_PERMITTED", `the key ${key}… may not write the tree "${record.tree}"`);
@@ -22,7 +22,7 @@ export function publisherRefusal(
   if (isOverQuota(state, record.publisher, quota))
     return fail(
       "OVER_QUOTA",
-      `this publisher has used up its ${quota} updates for the hour that began at ${new Date(state.taken.hour * hourMs).toISOString()}; try again in the next hour, or ask an administrator for more: smalti publisher grant --per-hour`,
+      `this publisher has used up its ${quota} updates for the hour that began at ${new Date(state.quotaUsage.hour * hourMs).toISOString()}; try again in the next hour, or ask an administrator for more: smalti publisher grant --per-hour`,
     );
   return undefined;
 }
@@ -31,7 +31,11 @@ export function publisherRefusal(
  * Whether a publisher has used up its updates for this hour. Order time stands still while nothing is ordered, so this
  * host's clock counts too.
  */
-function isOverQuota({ taken, tsMs }: MirrorState, publisher: PublicKey, quota: number): boolean {
+function isOverQuota(
+  { quotaUsage, tsMs }: MirrorState,
+  publisher: PublicKey,
+  quota: number,
+): boolean {
   const hour = hourOf(Math.max(tsMs, Date.now()));
-  return taken.hour === hour && (taken.updates.get(publisher) ?? 0) >= quota;
+  return quotaUsage.hour === hour && (quotaUsage.updates.get(publisher) ?? 0) >= quota;
 }

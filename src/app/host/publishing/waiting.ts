@@ -74,12 +74,12 @@ interface WaitingDeps {
   readonly role: Role;
   /** This host, if it is a writer. */
   readonly self: Author | undefined;
-  readonly witnessOf: (id: Digest) => WitnessReport | undefined;
+  readonly witnessReport: (id: Digest) => WitnessReport | undefined;
   readonly whyUnsigned: (id: Digest) => string | undefined;
 }
 
 /** Reports why pending updates are not published yet. */
-export class WaitingDesk {
+export class WaitingService {
   readonly #deps: WaitingDeps;
   readonly #limiter = new Limiter(1);
   #next: Promise<WaitingReport> | undefined;
@@ -132,11 +132,11 @@ export class WaitingDesk {
     isSmall: boolean,
   ): Promise<WaitingUpdate> {
     const { tree, changes } = record;
-    const { network, role, self, witnessOf } = this.#deps;
+    const { network, role, self, witnessReport } = this.#deps;
     const { id, publisher, acceptedMs, heldBy } = update;
     const isHeld = self === undefined || heldBy.has(self);
     const lacks = isSmall && !isHeld ? await this.#firstMissing(changes) : undefined;
-    const witness = witnessOf(id);
+    const witness = witnessReport(id);
     return {
       id,
       tree,
@@ -158,7 +158,7 @@ export class WaitingDesk {
     isSmall: boolean,
   ): Promise<Pick<WaitingUpdate, "embargo" | "forbidden">> {
     const { embargoes, policy, tsMs } = this.#deps.role.state;
-    const [embargo] = [...embargoes].find(([, { awaited }]) => awaited === id) ?? [];
+    const [embargo] = [...embargoes].find(([, { releasedUpdate }]) => releasedUpdate === id) ?? [];
     if (embargo === undefined) return {};
     if (!mayWrite(policy, record, tsMs)) return { embargo, forbidden: record.tree };
     const changes = isSmall ? await this.#readChanges(record.changes) : undefined;

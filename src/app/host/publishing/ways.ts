@@ -36,7 +36,7 @@ interface TimelineDeps {
 }
 
 /** Reconstructs the timeline of a finished update from the stored batches. */
-export class Ways {
+export class TimelineService {
   readonly #deps: TimelineDeps;
 
   constructor(deps: TimelineDeps) {
@@ -44,7 +44,7 @@ export class Ways {
   }
 
   /** Faults: NOT_FOUND for an update that has not finished, or finished too long ago. */
-  async of(id: Digest): Promise<Result<Timeline>> {
+  async timeline(id: Digest): Promise<Result<Timeline>> {
     const { archive, store } = this.#deps;
     const outcome = archive.outcome(id);
     if (outcome === undefined) return fail("NOT_FOUND", "no update with this id has finished");

@@ -70,7 +70,7 @@ export class Witness {
    * Resolves with true once the source has the content of the update. Resolves with false if the update finishes first,
    * if this host's configuration does not name the source, or when the host stops.
    */
-  async see(
+  async verify(
     update: SignedUpdate,
     changes: EncodedChanges,
     hasOutcome: () => boolean,

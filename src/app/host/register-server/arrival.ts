@@ -3,9 +3,9 @@ import { CodedError, compareText } from "../../../core/base/index.ts";
 import { epochOf, lineageOf, type Network } from "../../../core/committee/index.ts";
 import { registerKeys, type TransferTrust } from "../../../core/register/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { pause, type RegisterWay } from "../../client/registers/index.ts";
+import { pause, type RegisterTransport } from "../../client/registers/index.ts";
 import { Offers } from "./offers.ts";
-import { Walk } from "./walk.ts";
+import { InventoryScan } from "./walk.ts";
 
 /** Interval between two checks whether the transfer is complete, milliseconds. */
 const pollMs = 20;
@@ -15,9 +15,9 @@ const idleTimeoutMs = 30_000;
 const reachableForMs = 5000;
 
 /** Progress of a state transfer to a new register server. */
-export interface ArrivalProgress {
+export interface RegisterTransferProgress {
   /** Number of records and proposals transferred so far. */
-  readonly taken: number;
+  readonly transferred: number;
   /** Everything up to this key has been transferred. */
   readonly until: string;
 }
@@ -25,7 +25,7 @@ export interface ArrivalProgress {
 /** Members of one committee. `needed` of them must have delivered everything. */
 interface SourceCommittee {
   readonly needed: number;
-  readonly walks: readonly Walk[];
+  readonly scans: readonly InventoryScan[];
 }
 
 /**
@@ -33,11 +33,11 @@ interface SourceCommittee {
  * more in that epoch, and any quorum of them includes an honest member that knows each acknowledged write. Names become
  * ready in key order.
  */
-export class Arrival {
+export class RegisterTransfer {
   readonly #trust: TransferTrust;
   readonly #self: string;
   readonly #store: StateStore;
-  readonly #transport: RegisterWay;
+  readonly #transport: RegisterTransport;
   readonly #nowMs: () => number;
   readonly #stop = new AbortController();
   /** Bound: two, the previous committee and the current one. */
@@ -53,22 +53,22 @@ export class Arrival {
    */
   constructor(options: {
     readonly trust: TransferTrust;
-    readonly of: number;
-    readonly hasOwn: boolean;
+    readonly sourceEpoch: number;
+    readonly wasMember: boolean;
     /** Node key of this host. */
     readonly self: string;
     readonly store: StateStore;
-    readonly way: RegisterWay;
+    readonly transport: RegisterTransport;
     readonly nowMs: () => number;
   }) {
-    const { trust, of: sourceEpoch, hasOwn: wasMember } = options;
+    const { trust, sourceEpoch, wasMember } = options;
     const committee = epochOf(trust.network, sourceEpoch);
     if (committee === undefined)
       throw new CodedError("INTERNAL", `epoch ${sourceEpoch} is unknown to this host`);
     this.#trust = trust;
     this.#self = options.self;
     this.#store = options.store;
-    this.#transport = options.way;
+    this.#transport = options.transport;
     this.#nowMs = options.nowMs;
     this.#lastProgressMs = options.nowMs();
     this.#wasCommitteeLost = lineageOf(trust.network).some(
@@ -82,13 +82,13 @@ export class Arrival {
     if (sourceEpoch < trust.network.epoch) this.#fetchFromCurrent();
   }
 
-  get progress(): ArrivalProgress {
-    const reached = this.#sources.map(({ needed, walks: scans }) => {
+  get progress(): RegisterTransferProgress {
+    const reached = this.#sources.map(({ needed, scans }) => {
       if (needed === 0) return registerKeys.end;
       const furthest = scans.map((scan) => scan.reached).sort((a, b) => compareText(b, a));
       return furthest[needed - 1] ?? "";
     });
-    return { taken: this.#transferred, until: reached.sort(compareText).at(-1) ?? "" };
+    return { transferred: this.#transferred, until: reached.sort(compareText).at(-1) ?? "" };
   }
 
   stop(): void {
@@ -113,9 +113,9 @@ export class Arrival {
 
   /** Whether too few current members respond. An idle transfer then does not mean that they have nothing more. */
   get #isCutOff(): boolean {
-    const { needed = 0, walks: scans = [] } = this.#sources.at(-1) ?? {};
-    const isReachable = ({ reached, heardMs }: Walk): boolean =>
-      reached === registerKeys.end || this.#nowMs() - heardMs < reachableForMs;
+    const { needed = 0, scans = [] } = this.#sources.at(-1) ?? {};
+    const isReachable = ({ reached, lastResponseMs }: InventoryScan): boolean =>
+      reached === registerKeys.end || this.#nowMs() - lastResponseMs < reachableForMs;
     return scans.filter(isReachable).length < Math.min(needed, scans.length);
   }
 
@@ -125,18 +125,18 @@ export class Arrival {
       committee,
       trust: this.#trust,
       store: this.#store,
-      way: this.#transport,
+      transport: this.#transport,
       signal,
       nowMs: this.#nowMs,
       offers: new Offers(this.#store, committee.faults.f),
-      onTaken: (): void => {
+      onTransferred: (): void => {
         this.#transferred++;
         this.#lastProgressMs = this.#nowMs();
       },
     };
     const others = committee.writers.filter(({ nodeKey }) => nodeKey !== this.#self);
-    const scans = others.map(({ index }) => new Walk(context, Number(index)));
-    this.#sources.push({ needed, walks: scans });
+    const scans = others.map(({ index }) => new InventoryScan(context, Number(index)));
+    this.#sources.push({ needed, scans });
     for (const scan of scans) void scan.run();
   }
 

@@ -1,5 +1,5 @@
 /** Long polls that wait until a register changes. */
-export class Changes {
+export class ChangeWaiters {
   /** Bound: one per waiting request; the gateway's `Waiters` limit their number. */
   readonly #waiting = new Map<string, Set<() => void>>();
 

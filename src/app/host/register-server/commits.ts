@@ -4,7 +4,7 @@ import type { StateStore } from "../../../io/ports/index.ts";
  * Group commit: makes writes to a store durable. Writes that arrive during a sync share the next one. Once a sync has
  * failed, all later ones fail too.
  */
-export class Commits {
+export class GroupCommit {
   readonly #store: Pick<StateStore, "flushed">;
   #running: Promise<void> = Promise.resolve();
   #next: Promise<void> | undefined;

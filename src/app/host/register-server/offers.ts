@@ -1,14 +1,14 @@
 import { type Digest, limits } from "../../../core/base/index.ts";
-import { hasAsLate, type InventoryEntry, registerKeys } from "../../../core/register/index.ts";
+import { hasSameOrLater, type InventoryEntry, registerKeys } from "../../../core/register/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 
 /** A value that members of a committee offer under a key. Members with exactly the same value share one offer. */
-export interface Offer extends InventoryEntry {
-  readonly by: Set<number>;
+export interface InventoryOffer extends InventoryEntry {
+  readonly members: Set<number>;
   /** Whether this value or a later one is stored locally. */
-  isHere: boolean;
+  isStored: boolean;
   /** Set while a scan is fetching the value. Resolves when the fetch ends or takes too long. */
-  coming: Promise<void> | undefined;
+  inFlight: Promise<void> | undefined;
 }
 
 /**
@@ -22,9 +22,9 @@ export class Offers {
   readonly #store: StateStore;
   readonly #f: number;
   /** Bound: `offersPerGeneration` (16 384) offers; then they become `#old`. */
-  #young = new Map<string, Offer>();
+  #young = new Map<string, InventoryOffer>();
   /** Bound: the previous generation of `#young`, which the next one replaces. */
-  #old = new Map<string, Offer>();
+  #old = new Map<string, InventoryOffer>();
 
   /** `f`: number of members that may be Byzantine. */
   constructor(store: StateStore, f: number) {
@@ -32,34 +32,35 @@ export class Offers {
     this.#f = f;
   }
 
-  take(member: number, entry: InventoryEntry): Offer {
+  add(member: number, entry: InventoryEntry): InventoryOffer {
     const id = offerKey(entry);
     const existing = this.#young.get(id) ?? this.#old.get(id);
     if (existing !== undefined) {
-      existing.by.add(member);
+      existing.members.add(member);
       return existing;
     }
     if (this.#young.size >= offersPerGeneration) {
       this.#old = this.#young;
       this.#young = new Map();
     }
-    const isHere = hasAsLate(this.#store, entry);
-    const offer = { ...entry, by: new Set([member]), isHere, coming: undefined };
+    const isStored = hasSameOrLater(this.#store, entry);
+    const offer = { ...entry, members: new Set([member]), isStored, inFlight: undefined };
     this.#young.set(id, offer);
     return offer;
   }
 
   /** Whether more than f members have exactly this value, so that an honest one does. */
-  isVouched(key: string, sum: Digest): boolean {
-    const id = offerKey({ key, sum });
+  isVouched(key: string, checksum: Digest): boolean {
+    const id = offerKey({ key, checksum });
     const offer = this.#young.get(id) ?? this.#old.get(id);
-    return offer !== undefined && offer.by.size > this.#f;
+    return offer !== undefined && offer.members.size > this.#f;
   }
 }
 
-const offerKey = ({ key, sum }: Pick<InventoryEntry, "key" | "sum">): string => `${key} ${sum}`;
+const offerKey = ({ key, checksum }: Pick<InventoryEntry, "key" | "checksum">): string =>
+  `${key} ${checksum}`;
 
 /** Whether a key holds a past record. The member may have dropped it meanwhile, so no scan waits for it. */
-export function isHistory({ key }: Pick<InventoryEntry, "key">): boolean {
+export function isPastRecord({ key }: Pick<InventoryEntry, "key">): boolean {
   return key.startsWith(registerKeys.from("")) && key.includes("!o");
 }

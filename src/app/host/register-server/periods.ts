@@ -4,10 +4,10 @@ import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 
 /** Consecutive epochs in which this host is a writer. Later writers fetch the registers of that time from it. */
-export interface Period {
+export interface WriterPeriod {
   readonly since: number;
   /** The epoch whose committee has what this host lacks: the previous one, or its own if it lost its disk. */
-  readonly of: number;
+  readonly sourceEpoch: number;
   /** Whether this host has all registers of that time. */
   readonly isReady: boolean;
 }
@@ -16,8 +16,8 @@ interface StoredPeriods {
   /** The newest epoch that the host has entered, or -1. */
   readonly entered: number;
   /** Whether the local registers are being removed, because later writers have them. */
-  readonly isGivingUp: boolean;
-  readonly periods: readonly Period[];
+  readonly isRemoving: boolean;
+  readonly periods: readonly WriterPeriod[];
 }
 
 const periodsKey = "m/periods";
@@ -25,11 +25,11 @@ const completeBeforeKey = "m/whole";
 /** Periods that are kept. The oldest ones are dropped. */
 const periodsMax = 64;
 
-const periodShape: Shape<Period> = (value, what) => {
+const periodShape: Shape<WriterPeriod> = (value, what) => {
   const [since, sourceEpoch, isReady] = fields(3)(value, what);
   return {
     since: natural(limits.epochsMax)(since, `${what}.since`),
-    of: natural(limits.epochsMax)(sourceEpoch, `${what}.of`),
+    sourceEpoch: natural(limits.epochsMax)(sourceEpoch, `${what}.of`),
     isReady: isReady === true,
   };
 };
@@ -38,7 +38,7 @@ const storedPeriodsShape: Shape<StoredPeriods> = (value, what) => {
   const [epochs, isGivingUp, periods] = fields(3)(value, what);
   return {
     entered: natural(limits.epochsMax)(epochs, `${what}.epochs`) - 1,
-    isGivingUp: isGivingUp === true,
+    isRemoving: isGivingUp === true,
     periods: list(periodShape, periodsMax)(periods, what),
   };
 };
@@ -63,14 +63,10 @@ export class Periods {
     this.#state = decoded?.ok === true ? decoded.value : undefined;
   }
 
-  #save({ entered, isGivingUp, periods }: StoredPeriods): void {
-    const values = periods.map(({ since, of: sourceEpoch, isReady }) => [
-      since,
-      sourceEpoch,
-      isReady,
-    ]);
-    this.#store.write([[periodsKey, encode([entered + 1, isGivingUp, values])]]);
-    this.#state = { entered, isGivingUp, periods };
+  #save({ entered, isRemoving, periods }: StoredPeriods): void {
+    const values = periods.map(({ since, sourceEpoch, isReady }) => [since, sourceEpoch, isReady]);
+    this.#store.write([[periodsKey, encode([entered + 1, isRemoving, values])]]);
+    this.#state = { entered, isRemoving, periods };
   }
 
   /** Whether the host has entered an epoch with this store before. */
@@ -78,11 +74,11 @@ export class Periods {
     return this.#state !== undefined;
   }
 
-  get isGivingUp(): boolean {
-    return this.#state?.isGivingUp === true;
+  get isRemoving(): boolean {
+    return this.#state?.isRemoving === true;
   }
 
-  get all(): readonly Period[] {
+  get all(): readonly WriterPeriod[] {
     return this.#state?.periods ?? [];
   }
 
@@ -90,7 +86,7 @@ export class Periods {
    * The host has every write from before this epoch. A writer that stays in the committee may have missed a write that
    * others stored, until it has fetched from them.
    */
-  get whole(): number {
+  get completeBefore(): number {
     const stored = this.#store.get(completeBeforeKey);
     // Earlier releases did not store this number, and counted every writer that stayed as complete.
     return stored === undefined ? (this.#state?.entered ?? 0) : readBigEndian(stored);
@@ -102,15 +98,15 @@ export class Periods {
 
   /** Records that the host has every write from before an epoch. */
   completeUntil(epoch: number): void {
-    if (epoch > this.whole) this.#saveCompleteBefore(epoch);
+    if (epoch > this.completeBefore) this.#saveCompleteBefore(epoch);
   }
 
   /**
    * The epoch whose committee may have writes that this host missed while it stayed a writer: the last epoch whose
    * successor gained a new writer. `undefined` if none joined since {@link completeBefore}.
    */
-  missedIn(network: Network): number | undefined {
-    for (let next = network; next.epoch > this.whole; ) {
+  missedEpoch(network: Network): number | undefined {
+    for (let next = network; next.epoch > this.completeBefore; ) {
       const previous = next.parent?.network;
       if (previous?.group !== network.group) return undefined;
       const old = new Set(previous.writers.map(({ nodeKey }) => nodeKey));
@@ -129,7 +125,7 @@ export class Periods {
     const { epoch } = network;
     const isMember = this.#runs.at(-1)?.until === epoch;
     if (isMember && this.#store.get(completeBeforeKey) === undefined)
-      this.#saveCompleteBefore(Math.max(0, this.whole));
+      this.#saveCompleteBefore(Math.max(0, this.completeBefore));
     const previous = (isIntact ? this.#state : undefined) ?? {
       entered: isIntact ? -1 : epoch - 1,
       periods: [],
@@ -137,17 +133,17 @@ export class Periods {
     const newRuns = this.#runs.filter(
       ({ since, until }) => until > previous.entered && previous.periods.at(-1)?.since !== since,
     );
-    const periods = newRuns.map(({ since }): Period => {
-      if (!isIntact) return { since, of: epoch, isReady: false };
+    const periods = newRuns.map(({ since }): WriterPeriod => {
+      if (!isIntact) return { since, sourceEpoch: epoch, isReady: false };
       // The first writers of the network start without registers.
-      return { since, of: Math.max(0, since - 1), isReady: since === 0 };
+      return { since, sourceEpoch: Math.max(0, since - 1), isReady: since === 0 };
     });
     const all = [...previous.periods, ...periods].slice(-periodsMax);
-    this.#save({ entered: epoch, isGivingUp: false, periods: all });
+    this.#save({ entered: epoch, isRemoving: false, periods: all });
   }
 
   /** Records that the host has all registers of a period. */
-  complete({ since, of: sourceEpoch }: Period): void {
+  complete({ since, sourceEpoch }: WriterPeriod): void {
     const state = this.#state;
     if (state === undefined) return;
     this.completeUntil(Math.max(since, sourceEpoch));
@@ -158,15 +154,15 @@ export class Periods {
   }
 
   /** Returns the period that includes an epoch, if the host was a writer then and knows of it. */
-  covering(epoch: number): Period | undefined {
+  covering(epoch: number): WriterPeriod | undefined {
     const run = this.#runs.find(({ since, until }) => since <= epoch && epoch <= until);
     return this.all.find(({ since }) => since === run?.since);
   }
 
   /** Records that no writer needs this host's registers any more. `isDone`: all of them have been removed. */
-  giveUp(isDone: boolean): void {
+  markRemoval(isDone: boolean): void {
     const { entered = -1 } = this.#state ?? {};
-    this.#save({ entered, isGivingUp: !isDone, periods: [] });
+    this.#save({ entered, isRemoving: !isDone, periods: [] });
     this.#store.write([[completeBeforeKey, undefined]]);
   }
 }

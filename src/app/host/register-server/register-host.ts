@@ -2,24 +2,24 @@ import { type Digest, defined, fail, limits, ok, type Result } from "../../../co
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import type { Signer, Verifier } from "../../../core/crypto/index.ts";
 import {
-  answerTransfer,
   decodeRequest,
-  idIn,
   type RegisterRequest,
   RegisterServer,
   registerKeys,
+  respondToTransfer,
+  storedId,
   type TransferTrust,
-  type Unsigned,
+  type UnsignedReply,
 } from "../../../core/register/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import type { RegisterWay } from "../../client/registers/index.ts";
-import { Arrival, type ArrivalProgress } from "./arrival.ts";
-import { Changes } from "./changes.ts";
-import { Commits } from "./commits.ts";
+import type { RegisterTransport } from "../../client/registers/index.ts";
+import { RegisterTransfer, type RegisterTransferProgress } from "./arrival.ts";
+import { ChangeWaiters } from "./changes.ts";
+import { GroupCommit } from "./commits.ts";
 import { Periods } from "./periods.ts";
 
 /** Index and key of a writer in its epoch. */
-export interface RegisterSeat {
+export interface RegisterWriterIdentity {
   readonly author: number;
   /** Its key of this epoch, with which it also cosigns checkpoints. */
   readonly signer: Signer;
@@ -32,23 +32,23 @@ const epochOver = fail("OTHER_EPOCH", "the epoch has ended meanwhile");
 type LowPriorityRunner = <T>(work: () => Promise<T>) => Promise<T>;
 
 /** The registers of a host in all epochs. A writer serves them to clients, and later to the writers that succeed it. */
-export class RegisterDesk {
+export class RegisterReplica {
   readonly #store: StateStore;
   readonly #verifier: Verifier;
   readonly #node: Signer;
-  readonly #transport: RegisterWay;
+  readonly #transport: RegisterTransport;
   readonly #nowMs: () => number;
   readonly #mayWrite: TransferTrust["mayWrite"];
-  readonly #groupCommit: Commits;
+  readonly #groupCommit: GroupCommit;
   readonly #periods: Periods;
-  readonly #changeWaiters = new Changes();
+  readonly #changeWaiters = new ChangeWaiters();
   readonly #runLowPriority: LowPriorityRunner;
   #network: Network | undefined;
   #server: RegisterServer | undefined;
   /** Fetches registers that this host needs before it can serve them. */
-  #transfer: Arrival | undefined;
+  #transfer: RegisterTransfer | undefined;
   /** Fetches the writes that this host missed while it stayed a writer. */
-  #backfill: Arrival | undefined;
+  #backfill: RegisterTransfer | undefined;
   #transferring: Promise<void> = Promise.resolve();
   #removing: Promise<void> = Promise.resolve();
 
@@ -57,21 +57,21 @@ export class RegisterDesk {
     readonly verifier: Verifier;
     /** The host's node key. It signs the responses of a state transfer. */
     readonly node: Signer;
-    readonly way: RegisterWay;
+    readonly transport: RegisterTransport;
     readonly nowMs: () => number;
     /** Whether the current policy permits a write. */
     readonly mayWrite: TransferTrust["mayWrite"];
     /** Runs long work, such as a listing, at low priority. By default it runs at once. */
-    readonly aside?: LowPriorityRunner;
+    readonly runLowPriority?: LowPriorityRunner;
   }) {
     this.#store = options.store;
     this.#verifier = options.verifier;
     this.#node = options.node;
-    this.#transport = options.way;
+    this.#transport = options.transport;
     this.#nowMs = options.nowMs;
     this.#mayWrite = options.mayWrite;
-    this.#runLowPriority = options.aside ?? ((work) => work());
-    this.#groupCommit = new Commits(options.store);
+    this.#runLowPriority = options.runLowPriority ?? ((work) => work());
+    this.#groupCommit = new GroupCommit(options.store);
     this.#periods = new Periods(options.store, options.node.publicKey);
   }
 
@@ -86,12 +86,12 @@ export class RegisterDesk {
   }
 
   /** Whether the host also has the writes that it missed before this epoch. If so, new writers may rely on it. */
-  get isWhole(): boolean {
-    return this.isReady && this.#periods.whole >= (this.#network?.epoch ?? 0);
+  get isComplete(): boolean {
+    return this.isReady && this.#periods.completeBefore >= (this.#network?.epoch ?? 0);
   }
 
   /** Progress of the transfer from earlier writers, while there is one. */
-  get progress(): ArrivalProgress | undefined {
+  get progress(): RegisterTransferProgress | undefined {
     return this.#transfer?.progress;
   }
 
@@ -101,18 +101,21 @@ export class RegisterDesk {
    */
   async enter(
     network: Network,
-    { seat, isWhole }: { readonly seat?: RegisterSeat | undefined; readonly isWhole: boolean },
+    {
+      writer,
+      isIntact,
+    }: { readonly writer?: RegisterWriterIdentity | undefined; readonly isIntact: boolean },
   ): Promise<void> {
     this.#server = undefined;
     await this.#stopTransfers();
     await this.#removing;
-    if (this.#periods.isGivingUp) await this.#remove();
+    if (this.#periods.isRemoving) await this.#remove();
     this.#network = network;
-    this.#periods.enter(network, isWhole);
+    this.#periods.enter(network, isIntact);
     await this.#groupCommit.sync();
-    if (seat !== undefined) {
+    if (writer !== undefined) {
       const deps = { view: this.#store, verifier: this.#verifier, mayWrite: this.#mayWrite };
-      this.#server = new RegisterServer({ network, ...seat, ...deps });
+      this.#server = new RegisterServer({ network, ...writer, ...deps });
     }
     // A disk error stops the host anyway.
     this.#transferring = this.#fetchMissing(network).catch(() => undefined);
@@ -127,19 +130,33 @@ export class RegisterDesk {
   async #fetchMissing(network: Network): Promise<void> {
     const trust = { network, verifier: this.#verifier, mayWrite: this.#mayWrite };
     const self = this.#node.publicKey;
-    const options = { trust, self, store: this.#store, way: this.#transport, nowMs: this.#nowMs };
+    const options = {
+      trust,
+      self,
+      store: this.#store,
+      transport: this.#transport,
+      nowMs: this.#nowMs,
+    };
     for (const period of this.#periods.all) {
       if (period.isReady) continue;
-      this.#transfer = new Arrival({ ...options, of: period.of, hasOwn: false });
+      this.#transfer = new RegisterTransfer({
+        ...options,
+        sourceEpoch: period.sourceEpoch,
+        wasMember: false,
+      });
       if (!(await this.#transfer.run())) return;
       this.#transfer = undefined;
       this.#periods.complete(period);
       await this.#groupCommit.sync();
     }
     if (this.#server === undefined) return;
-    const missedEpoch = this.#periods.missedIn(network);
+    const missedEpoch = this.#periods.missedEpoch(network);
     if (missedEpoch !== undefined) {
-      this.#backfill = new Arrival({ ...options, of: missedEpoch, hasOwn: true });
+      this.#backfill = new RegisterTransfer({
+        ...options,
+        sourceEpoch: missedEpoch,
+        wasMember: true,
+      });
       if (!(await this.#backfill.run())) return;
     }
     this.#periods.completeUntil(network.epoch);
@@ -167,7 +184,7 @@ export class RegisterDesk {
    * Responds to a request. With `wait`, first waits until the register holds a record other than `known`. Faults:
    * MALFORMED_*, NOT_A_WRITER, NOT_READY, OTHER_EPOCH, BEHIND, and those of {@link RegisterServer.handle}.
    */
-  async answer(
+  async respond(
     wire: Uint8Array,
     wait?: { readonly ms: number; readonly signal?: AbortSignal; readonly known?: Digest },
   ): Promise<Result<Uint8Array>> {
@@ -192,10 +209,10 @@ export class RegisterDesk {
   }
 
   /** Responds to a batch of requests, with one batch signature. */
-  async answerMany(wires: readonly Uint8Array[]): Promise<readonly Result<Uint8Array>[]> {
+  async respondToBatch(wires: readonly Uint8Array[]): Promise<readonly Result<Uint8Array>[]> {
     const server = this.#server;
     const results = await Promise.all(
-      wires.map(async (wire): Promise<Result<Unsigned>> => {
+      wires.map(async (wire): Promise<Result<UnsignedReply>> => {
         const decoded = decodeRequest(wire);
         if (!decoded.ok) return decoded;
         const request = decoded.value;
@@ -236,19 +253,19 @@ export class RegisterDesk {
 
   #currentRecordId(name: string): Digest | undefined {
     const stored = this.#store.get(registerKeys.newest(name));
-    return stored && idIn(stored);
+    return stored && storedId(stored);
   }
 
   async #handle(
     server: RegisterServer,
     request: RegisterRequest,
     name: string | undefined,
-  ): Promise<Result<Unsigned>> {
+  ): Promise<Result<UnsignedReply>> {
     // A request that waited for a change may have outlived its epoch.
     if (server !== this.#server) return epochOver;
     const handled = server.handle(request);
     if (!handled.ok) return handled;
-    const { writes, said: response } = handled.value;
+    const { writes, reply: response } = handled.value;
     if (name !== undefined && writes.size > 0) {
       this.#store.write(writes);
       await this.#groupCommit.syncFor(name);
@@ -264,7 +281,7 @@ export class RegisterDesk {
     request: Extract<RegisterRequest, { kind: "inventory" | "fetch" }>,
   ): Result<Uint8Array> {
     const network = this.#network;
-    const { epoch, of: sourceEpoch } = request;
+    const { epoch, sourceEpoch } = request;
     const isSelf = ({ nodeKey }: { nodeKey: string }): boolean => nodeKey === this.#node.publicKey;
     const author = network && epochOf(network, sourceEpoch)?.writers.find(isSelf)?.index;
     const period = this.#periods.covering(sourceEpoch);
@@ -279,20 +296,20 @@ export class RegisterDesk {
     // misses.
     if (network.epoch < epoch)
       return fail("BEHIND", `this host is still in epoch ${network.epoch}`);
-    if (!period.isReady || (sourceEpoch === network.epoch && !this.isWhole))
+    if (!period.isReady || (sourceEpoch === network.epoch && !this.isComplete))
       return fail("NOT_READY", "this host is still fetching registers itself");
     const { group } = network;
-    return ok(answerTransfer(this.#store, request, { group, author, signer: this.#node }));
+    return ok(respondToTransfer(this.#store, request, { group, author, signer: this.#node }));
   }
 
   // ── removal ──
 
   /** Removes all registers. The host is no longer a writer, and later writers have them. */
-  async giveUp(): Promise<void> {
+  async removeAll(): Promise<void> {
     if (this.#server !== undefined || this.#periods.all.length === 0) return;
     await this.#stopTransfers();
     // From now on no host can fetch a part and mistake it for the whole, even if the removal is interrupted.
-    this.#periods.giveUp(false);
+    this.#periods.markRemoval(false);
     this.#removing = this.#remove();
     await this.#removing;
   }
@@ -307,7 +324,7 @@ export class RegisterDesk {
         this.#store.write(entries.map(([key]) => [key, undefined]));
         await this.#store.flushed();
       }
-    this.#periods.giveUp(true);
+    this.#periods.markRemoval(true);
     await this.#store.flushed();
   }
 

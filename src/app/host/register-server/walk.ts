@@ -2,24 +2,24 @@ import { CodedError, limits } from "../../../core/base/index.ts";
 import { read } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import {
-  admit,
+  admitTransferred,
   decodeReply,
   encodeRequest,
   fetchedShape,
   type InventoryEntry,
-  isAnswerTo,
+  inventoryEntryShape,
   isLater,
+  isResponseTo,
   type Page,
   pageShape,
   type RegisterRequest,
   registerKeys,
-  stockShape,
-  sumOf,
+  storedChecksum,
   type TransferTrust,
 } from "../../../core/register/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { pause, type RegisterWay } from "../../client/registers/index.ts";
-import { isHistory, type Offer, type Offers } from "./offers.ts";
+import { pause, type RegisterTransport } from "../../client/registers/index.ts";
+import { type InventoryOffer, isPastRecord, type Offers } from "./offers.ts";
 
 /** Timeout of one response, milliseconds. */
 const timeoutMs = 20_000;
@@ -34,14 +34,14 @@ type TransferQuery =
   | Omit<Extract<RegisterRequest, { kind: "fetch" }>, "epoch" | "nonce">;
 
 /** What the scans of all members of one committee share. */
-export interface Trail {
+export interface ScanContext {
   readonly committee: Network;
   readonly trust: TransferTrust;
   readonly store: StateStore;
-  readonly way: RegisterWay;
+  readonly transport: RegisterTransport;
   readonly offers: Offers;
   readonly signal: AbortSignal;
-  readonly onTaken: () => void;
+  readonly onTransferred: () => void;
   readonly nowMs: () => number;
 }
 
@@ -52,27 +52,27 @@ const refusalCodes: readonly unknown[] = ["NOT_READY", "NOT_FOUND", "BEHIND", "B
  * Scans one member's inventory, page by page. It continues only once all values of a page are stored locally, whichever
  * scan fetched them. So a member that offers values and does not deliver them delays only its own scan.
  */
-export class Walk {
-  readonly #context: Trail;
+export class InventoryScan {
+  readonly #context: ScanContext;
   readonly #member: number;
   #isSlow = false;
   /** Everything that the member has up to this key is durably stored on this host. */
   reached = "";
   /** When the member last responded or refused, milliseconds. */
-  heardMs: number = Number.NEGATIVE_INFINITY;
+  lastResponseMs: number = Number.NEGATIVE_INFINITY;
 
-  constructor(context: Trail, member: number) {
+  constructor(context: ScanContext, member: number) {
     this.#context = context;
     this.#member = member;
   }
 
   async run(): Promise<void> {
-    const { way, signal, store } = this.#context;
+    const { transport, signal, store } = this.#context;
     while (!signal.aborted && this.reached !== registerKeys.end) {
       try {
         const { items, until } = await this.#inventory();
-        this.heardMs = this.#context.nowMs();
-        const offers = items.map((entry) => this.#context.offers.take(this.#member, entry));
+        this.lastResponseMs = this.#context.nowMs();
+        const offers = items.map((entry) => this.#context.offers.add(this.#member, entry));
         if (await this.#fetchMissing(offers)) {
           await store.flushed();
           this.reached = until ?? registerKeys.end;
@@ -81,34 +81,38 @@ export class Walk {
       } catch (error) {
         // The member is not ready, keeps nothing of that epoch any more, or is faulty. The scan retries.
         if (refusalCodes.includes((error as { code?: unknown }).code))
-          this.heardMs = this.#context.nowMs();
+          this.lastResponseMs = this.#context.nowMs();
       }
-      await pause(way, retryMs, signal);
+      await pause(transport, retryMs, signal);
     }
   }
 
   async #request(query: TransferQuery, signal: AbortSignal): Promise<Uint8Array> {
-    const { committee, trust, way } = this.#context;
+    const { committee, trust, transport } = this.#context;
     const server = committee.writers[this.#member];
     if (server === undefined)
       throw new CodedError("INTERNAL", `there is no writer ${this.#member}`);
     const { group, epoch } = trust.network;
-    const binding = { group, epoch, nonce: way.nonce() };
+    const binding = { group, epoch, nonce: transport.nonce() };
     const request = encodeRequest({ ...binding, ...query });
-    const reply = decodeReply(await way.ask(server, request, { signal, isLong: true }));
+    const reply = decodeReply(await transport.ask(server, request, { signal, isLong: true }));
     const signedBy = { key: server.nodeKey, verifier: trust.verifier };
-    if (!reply.ok || reply.value.body === undefined || !isAnswerTo(binding, reply.value, signedBy))
+    if (
+      !reply.ok ||
+      reply.value.body === undefined ||
+      !isResponseTo(binding, reply.value, signedBy)
+    )
       throw new CodedError("WRONG_ANSWER", `${server.name} sent a response that does not verify`);
     return reply.value.body;
   }
 
   /** Runs `work`, and aborts it after {@link timeoutMs} or when the transfer ends. */
   async #withTimeout<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const { way, signal } = this.#context;
+    const { transport, signal } = this.#context;
     const stop = new AbortController();
     const abort = (): void => stop.abort();
     signal.addEventListener("abort", abort, { signal: stop.signal });
-    const cancelTimer = way.later(timeoutMs, abort);
+    const cancelTimer = transport.later(timeoutMs, abort);
     try {
       return await work(stop.signal);
     } finally {
@@ -120,9 +124,9 @@ export class Walk {
   async #inventory(): Promise<Page<InventoryEntry>> {
     const [sourceEpoch, after] = [this.#context.committee.epoch, this.reached];
     const body = await this.#withTimeout((signal) =>
-      this.#request({ kind: "inventory", of: sourceEpoch, after }, signal),
+      this.#request({ kind: "inventory", sourceEpoch, after }, signal),
     );
-    const page = read(body, pageShape(stockShape), "inventory");
+    const page = read(body, pageShape(inventoryEntryShape), "inventory");
     if (!page.ok || !isValidPage(page.value, after))
       throw new CodedError("WRONG_ANSWER", "the inventory is malformed");
     return page.value;
@@ -132,36 +136,36 @@ export class Walk {
    * Fetches the missing values from this member, and waits for those that another scan is fetching. Returns whether all
    * of them are stored.
    */
-  async #fetchMissing(offers: readonly Offer[]): Promise<boolean> {
-    const requested = new Set<Offer>();
-    const isMissing = (offer: Offer): boolean => !offer.isHere && !requested.has(offer);
+  async #fetchMissing(offers: readonly InventoryOffer[]): Promise<boolean> {
+    const requested = new Set<InventoryOffer>();
+    const isMissing = (offer: InventoryOffer): boolean => !offer.isStored && !requested.has(offer);
     for (let missing = offers; !this.#context.signal.aborted; ) {
       missing = missing.filter(isMissing);
       if (missing.length === 0) break;
-      const share = this.#ownShare(missing.filter(({ coming }) => coming === undefined));
+      const share = this.#ownShare(missing.filter(({ inFlight }) => inFlight === undefined));
       for (const offer of share) requested.add(offer);
       if (share.length > 0) await this.#fetch(share);
-      else await Promise.race(new Set(missing.map(({ coming }) => coming)));
+      else await Promise.race(new Set(missing.map(({ inFlight }) => inFlight)));
     }
-    return offers.every(({ isHere }) => isHere);
+    return offers.every(({ isStored }) => isStored);
   }
 
   /** Each scan starts at a different offset, so that the members share the work. */
-  #ownShare(unclaimed: readonly Offer[]): readonly Offer[] {
+  #ownShare(unclaimed: readonly InventoryOffer[]): readonly InventoryOffer[] {
     const from = Math.floor(
       (unclaimed.length * this.#member) / this.#context.committee.writers.length,
     );
     return unclaimed.slice(from, from + limits.registersFetchedMax);
   }
 
-  async #fetch(offers: readonly Offer[]): Promise<void> {
-    const { way } = this.#context;
+  async #fetch(offers: readonly InventoryOffer[]): Promise<void> {
+    const { transport } = this.#context;
     const finished = new AbortController();
-    const claim = pause(way, hedgeMs, finished.signal).then(() => {
+    const claim = pause(transport, hedgeMs, finished.signal).then(() => {
       this.#isSlow ||= !finished.signal.aborted;
-      for (const offer of offers) if (offer.coming === claim) offer.coming = undefined;
+      for (const offer of offers) if (offer.inFlight === claim) offer.inFlight = undefined;
     });
-    if (!this.#isSlow) for (const offer of offers) offer.coming = claim;
+    if (!this.#isSlow) for (const offer of offers) offer.inFlight = claim;
     try {
       await this.#withTimeout((signal) => this.#fetchAll(offers, signal));
     } finally {
@@ -170,38 +174,38 @@ export class Walk {
     }
   }
 
-  async #fetchAll(offers: readonly Offer[], signal: AbortSignal): Promise<void> {
+  async #fetchAll(offers: readonly InventoryOffer[], signal: AbortSignal): Promise<void> {
     const sourceEpoch = this.#context.committee.epoch;
     const remaining = new Map(offers.map((offer) => [offer.key, offer]));
     while (remaining.size > 0) {
-      const query: TransferQuery = { kind: "fetch", of: sourceEpoch, keys: [...remaining.keys()] };
+      const query: TransferQuery = { kind: "fetch", sourceEpoch, keys: [...remaining.keys()] };
       const fetched = read(await this.#request(query, signal), fetchedShape, "registers");
       const before = remaining.size;
       if (fetched.ok) await this.#store(fetched.value, remaining);
       // Stop if a response has none of the requested values.
       if (remaining.size === before) break;
     }
-    for (const offer of remaining.values()) offer.isHere ||= isHistory(offer);
+    for (const offer of remaining.values()) offer.isStored ||= isPastRecord(offer);
   }
 
   async #store(
     values: readonly (readonly [string, Uint8Array])[],
-    remaining: Map<string, Offer>,
+    remaining: Map<string, InventoryOffer>,
   ): Promise<void> {
-    const { store, trust, way, offers, signal, onTaken } = this.#context;
+    const { store, trust, transport, offers, signal, onTransferred } = this.#context;
     let verified = 0;
     for (const [key, stored] of values) {
       const offer = remaining.get(key);
       if (offer === undefined || !remaining.delete(key)) continue;
-      const isVouched = offers.isVouched(key, sumOf(stored));
-      const admitted = admit(store, { key, stored, isVouched }, trust);
+      const isVouched = offers.isVouched(key, storedChecksum(stored));
+      const admitted = admitTransferred(store, { key, stored, isVouched }, trust);
       if (admitted !== undefined) {
         store.write(admitted.writes);
         // The member may have delivered an older value than it offered.
-        offer.isHere ||= !isLater(offer.at, admitted.at);
-        if (admitted.writes.size > 0) onTaken();
+        offer.isStored ||= !isLater(offer.at, admitted.at);
+        if (admitted.writes.size > 0) onTransferred();
       }
-      if (!isVouched && ++verified % verificationsPerYield === 0) await pause(way, 0, signal);
+      if (!isVouched && ++verified % verificationsPerYield === 0) await pause(transport, 0, signal);
     }
   }
 }

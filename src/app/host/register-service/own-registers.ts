@@ -19,18 +19,22 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import { sodiumSigner } from "../../../io/signatures/index.ts";
 import {
   decodeRequests,
-  encodeAnswers,
-  HttpWay,
+  encodeResponses,
+  HttpRegisterTransport,
   RegisterClient,
 } from "../../client/registers/index.ts";
 import { EpochTrust } from "../../client/trees/index.ts";
 import type { Wait } from "../../shared/async/index.ts";
-import { Aside, type Service } from "../../shared/async/index.ts";
-import { keysNamedBy } from "../committee/index.ts";
+import { type Service, YieldingQueue } from "../../shared/async/index.ts";
+import { loadRoleKeys } from "../committee/index.ts";
 import type { RegisterReport } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
-import { type ArrivalProgress, RegisterDesk, type RegisterSeat } from "../register-server/index.ts";
-import type { HostStoreParts } from "../store/index.ts";
+import {
+  RegisterReplica,
+  type RegisterTransferProgress,
+  type RegisterWriterIdentity,
+} from "../register-server/index.ts";
+import type { StorageBackend } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { FollowedNames } from "./followed-names.ts";
 
@@ -54,30 +58,30 @@ interface RegisterDeps {
 }
 
 /** The registers of a host, kept from the first epoch in which it is a writer until later writers have them. */
-export class OwnRegisters implements Service {
-  readonly #openState: HostStoreParts["openState"];
-  readonly #lowPriority = new Aside();
+export class RegisterService implements Service {
+  readonly #openState: StorageBackend["openState"];
+  readonly #lowPriority = new YieldingQueue();
   #deps: RegisterDeps | undefined;
   #store: StateStore | undefined;
-  #host: RegisterDesk | undefined;
-  #transport: HttpWay | undefined;
+  #host: RegisterReplica | undefined;
+  #transport: HttpRegisterTransport | undefined;
   #client: RegisterClient | undefined;
   #timer: NodeJS.Timeout | undefined;
   readonly #followedNames = new FollowedNames(
     async (name) => (await this.#currentClient.read(name)).record,
   );
 
-  constructor(openState: HostStoreParts["openState"]) {
+  constructor(openState: StorageBackend["openState"]) {
     this.#openState = openState;
   }
 
   /** Whether all registers of earlier epochs have been fetched. */
-  get isWhole(): boolean {
-    return this.#host?.isWhole ?? true;
+  get isComplete(): boolean {
+    return this.#host?.isComplete ?? true;
   }
 
   /** Progress of the state transfer from earlier writers. */
-  get progress(): ArrivalProgress | undefined {
+  get progress(): RegisterTransferProgress | undefined {
     return this.#host?.progress;
   }
 
@@ -87,13 +91,13 @@ export class OwnRegisters implements Service {
    */
   async enter(
     deps: RegisterDeps,
-    { self, isWhole }: { readonly self: Author | undefined; readonly isWhole: boolean },
+    { self, isIntact }: { readonly self: Author | undefined; readonly isIntact: boolean },
   ): Promise<void> {
     const { network, newest, verifier, keysDirectory, dataDirectory, nodeKey } = deps;
     // A group that split from another one has registers of its own.
     if (this.#deps !== undefined && this.#deps.network.group !== network.group) await this.#close();
     this.#deps = deps;
-    this.#transport = new HttpWay(new EpochTrust({ network: newest, verifier }));
+    this.#transport = new HttpRegisterTransport(new EpochTrust({ network: newest, verifier }));
     this.#client = new RegisterClient({ way: this.#transport, verifier });
     const directory = join(dataDirectory, "registers", network.group.slice(0, 16));
     // The marker is outside that directory. If an operator removes a damaged directory, it shows that there was one.
@@ -104,23 +108,24 @@ export class OwnRegisters implements Service {
     const isLost = !this.#host.isKnown && (await isFile(marker));
     const seat =
       self === undefined ? undefined : await loadWriterIdentity(network, self, keysDirectory);
-    await this.#host.enter(network, { seat, isWhole: isWhole && !isLost });
+    await this.#host.enter(network, { writer: seat, isIntact: isIntact && !isLost });
     if (!(await isFile(marker))) await replaceFile(marker, "");
   }
 
-  async #open({ verifier, nodeKey }: RegisterDeps, directory: string): Promise<RegisterDesk> {
+  async #open({ verifier, nodeKey }: RegisterDeps, directory: string): Promise<RegisterReplica> {
     const deps = (): RegisterDeps => defined(this.#deps, "the host is in an epoch");
     const store = await this.#openState(directory);
     this.#store = store;
     this.#timer = setInterval(() => this.#removeIfTransferred(), removalCheckEveryMs);
     this.#timer.unref();
     // Outgoing requests always use the transport of the current epoch.
-    const transport = (): HttpWay => defined(this.#transport, "the host is in an epoch");
-    return new RegisterDesk({
+    const transport = (): HttpRegisterTransport =>
+      defined(this.#transport, "the host is in an epoch");
+    return new RegisterReplica({
       store: withFatalErrors(store, (error) => deps().fatal(error)),
       verifier,
       node: nodeKey.signer,
-      way: {
+      transport: {
         get network(): Network {
           return transport().network;
         },
@@ -131,7 +136,7 @@ export class OwnRegisters implements Service {
         below: (n) => transport().below(n),
       },
       nowMs: () => performance.now(),
-      aside: (work) => this.#lowPriority.run(work),
+      runLowPriority: (work) => this.#lowPriority.run(work),
       mayWrite: (publisher, name) => {
         const { policy, tsMs } = deps().role.state;
         // Order time stands still while nothing is ordered, but grants must still expire.
@@ -149,7 +154,7 @@ export class OwnRegisters implements Service {
     const isMember = network.writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
     const { transferred } = role.state.membership;
     if (isMember || transferred.size < network.quorum) return;
-    void this.#host?.giveUp().catch((error: unknown) => {
+    void this.#host?.removeAll().catch((error: unknown) => {
       log.error({ reason: String(error) }, "cannot remove registers that later writers have");
     });
   }
@@ -168,7 +173,7 @@ export class OwnRegisters implements Service {
 
   // ── requests ──
 
-  async answer(
+  async respond(
     request: Uint8Array,
     wait: Wait & { readonly known?: Digest },
   ): Promise<Result<Uint8Array>> {
@@ -182,16 +187,16 @@ export class OwnRegisters implements Service {
             "this host is not a writer of the network; send the request to a writer",
           );
     }
-    return this.#host.answer(request, wait.ms === 0 ? undefined : wait);
+    return this.#host.respond(request, wait.ms === 0 ? undefined : wait);
   }
 
-  async answerMany(requests: Uint8Array): Promise<Result<Uint8Array>> {
+  async respondToBatch(requests: Uint8Array): Promise<Result<Uint8Array>> {
     const batch = decodeRequests(requests);
     if (!batch.ok) return batch;
-    const responses = await this.#host?.answerMany(batch.value);
-    if (responses === undefined) return this.answer(batch.value[0] ?? requests, { ms: 0 });
+    const responses = await this.#host?.respondToBatch(batch.value);
+    if (responses === undefined) return this.respond(batch.value[0] ?? requests, { ms: 0 });
     return ok(
-      encodeAnswers(
+      encodeResponses(
         responses.map((response) =>
           response.ok
             ? response.value
@@ -243,9 +248,9 @@ async function loadWriterIdentity(
   { configuration }: Network,
   self: Author,
   keysDirectory: string,
-): Promise<RegisterSeat> {
+): Promise<RegisterWriterIdentity> {
   const member = defined(configuration.members[self], "a writer is a member");
-  const { cosign } = await keysNamedBy(member, keysDirectory);
+  const { cosign } = await loadRoleKeys(member, keysDirectory);
   return { author: self, signer: sodiumSigner(cosign) };
 }
 

@@ -1,8 +1,8 @@
 import type { FastifyInstance, FastifyReply } from "fastify";
 import { type Digest, isDigest, isRegisterName, limits } from "../../../core/base/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
-import { answer, bodyOf, clientOf, refuseCode, Waiters } from "../gateway/index.ts";
-import type { OwnRegisters } from "./own-registers.ts";
+import { bodyOf, clientOf, refuseCode, sendResult, Waiters } from "../gateway/index.ts";
+import type { RegisterService } from "./own-registers.ts";
 
 /** Requests that this host relays to a quorum concurrently. Others are queued. */
 const concurrentRelaysMax = 32;
@@ -11,18 +11,18 @@ const concurrentRelaysMax = 32;
 const concurrentListsMax = 1;
 
 /** Serves registers: requests to this writer, and those that any host relays to a quorum. */
-export function registerRoutes(server: FastifyInstance, service: () => OwnRegisters): void {
+export function registerRoutes(server: FastifyInstance, service: () => RegisterService): void {
   const waiters = new Waiters();
-  const routeOptions = { bodyLimit: limits.registerAnswerBytesMax };
+  const routeOptions = { bodyLimit: limits.registerResponseBytesMax };
   server.post("/.smalti/v1/registers", routeOptions, (request, reply) =>
     waiters.run(request, reply, async (wait) => {
       const { known, many } = request.query as { known?: string; many?: string };
       const longPoll = isDigest(known) ? { ...wait, known } : wait;
       const body = bodyOf(request);
       const response = await (many === undefined
-        ? service().answer(body, longPoll)
-        : service().answerMany(body));
-      if (!response.ok) return answer(reply, response);
+        ? service().respond(body, longPoll)
+        : service().respondToBatch(body));
+      if (!response.ok) return sendResult(reply, response);
       const { buffer, byteOffset, byteLength } = response.value;
       return reply
         .header("cache-control", "no-store")

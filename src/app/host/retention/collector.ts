@@ -11,8 +11,13 @@ import type { Role } from "../loop/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
-import type { Content } from "./content.ts";
-import { type Heights, isKept, type Kept, keptHeights } from "./retention.ts";
+import type { ContentManager } from "./content.ts";
+import {
+  type HeightTimeline,
+  isHeightRetained,
+  type RetainedHeights,
+  selectRetainedHeights,
+} from "./retention.ts";
 import { walkTrees } from "./walk-trees.ts";
 
 /** Result of a collection, or of a dry run. */
@@ -34,7 +39,7 @@ const stepsPerYield = 2000;
 const removeBatchSize = 2000;
 
 /** Content that publishers are uploading, and that no height references yet. */
-export interface Reserved {
+export interface BlobReservations {
   /** Whether an unfinished update that was submitted to this host references this blob. */
   reserves(digest: Digest): boolean;
 }
@@ -45,7 +50,7 @@ interface CollectorDeps {
   readonly store: { readonly blobs: BlobStore; readonly recoveredUntil: number };
   readonly archive: Archive;
   readonly heads: Heads;
-  readonly content: Content;
+  readonly content: ContentManager;
   readonly fetcher: ContentFetcher;
   readonly role: Pick<Role, "state">;
   readonly log: Log;
@@ -59,11 +64,11 @@ interface CollectorDeps {
  */
 export class GarbageCollector implements Service {
   readonly #deps: CollectorDeps;
-  readonly #reservations: Reserved | undefined;
+  readonly #reservations: BlobReservations | undefined;
   readonly #stop = new AbortController();
   #running: { readonly isDry: boolean; readonly report: Promise<CollectionReport> } | undefined;
 
-  constructor(deps: CollectorDeps, reservations: Reserved | undefined) {
+  constructor(deps: CollectorDeps, reservations: BlobReservations | undefined) {
     this.#deps = deps;
     this.#reservations = reservations;
   }
@@ -103,7 +108,7 @@ export class GarbageCollector implements Service {
     return this.#running.report;
   }
 
-  get #heights(): Heights {
+  get #heights(): HeightTimeline {
     const { archive, heads } = this.#deps;
     const newest = heads.servedHeight;
     const timeOf = (height: number): number => archive.height(height)?.tsMs ?? 0;
@@ -125,13 +130,17 @@ export class GarbageCollector implements Service {
         "INCOMPLETE",
         "this host is still replaying its write-ahead log, which may reference any content; try again later",
       );
-    const retained = keptHeights(config.retain, heights, await this.#namedHeights(heights.newest));
-    if (!isDry) content.retainer.keep(retained);
+    const retained = selectRetainedHeights(
+      config.retain,
+      heights,
+      await this.#namedHeights(heights.newest),
+    );
+    if (!isDry) content.retainer.setRetained(retained);
     const live = new LiveSet(this.#deps, { retained, signal: this.#stop.signal });
     await live.walk();
     // A height may have been named after its content was removed.
     const missing = live.missing.size;
-    const unavailable = isDry ? missing : await fetcher.ifThere(live.missing);
+    const unavailable = isDry ? missing : await fetcher.fetchAvailable(live.missing);
     const { blobs, removed, removedBytes } = await this.#remove(live, isDry);
     const freedBytes = isDry ? 0 : await store.blobs.compact();
     const seconds = (performance.now() - startedAt) / 1000;
@@ -218,7 +227,7 @@ const prefixDigits = 13;
 /** The mark phase: the set of blobs that are needed. It grows while the host runs. */
 class LiveSet {
   readonly #deps: CollectorDeps;
-  readonly #retained: Kept;
+  readonly #retained: RetainedHeights;
   readonly #signal: AbortSignal;
   /** Bound: one per directory node of the retained heights, for one collection; a `Set` holds 16.7 million. */
   readonly #seen = new Set<Digest>();
@@ -236,7 +245,7 @@ class LiveSet {
 
   constructor(
     deps: CollectorDeps,
-    { retained, signal }: { readonly retained: Kept; readonly signal: AbortSignal },
+    { retained, signal }: { readonly retained: RetainedHeights; readonly signal: AbortSignal },
   ) {
     this.#deps = deps;
     this.#retained = retained;
@@ -278,7 +287,8 @@ class LiveSet {
     const { archive, content } = this.#deps;
     for (let next = archive.height(this.#walkedHeight + 1); next !== undefined; ) {
       // Incomplete heights are needed even if they are not retained.
-      const isNeeded = isKept(this.#retained, next.height) || next.height > content.height;
+      const isNeeded =
+        isHeightRetained(this.#retained, next.height) || next.height > content.height;
       if (isNeeded) await this.#walkTrees(next.trees);
       this.#walkedHeight = next.height;
       next = archive.height(this.#walkedHeight + 1);

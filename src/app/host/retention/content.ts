@@ -3,21 +3,21 @@ import { lookup, MissingNodeError, stateKeys } from "../../../core/mirror/index.
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type { Config } from "../config/index.ts";
 import {
-  type Before,
   Completion,
   type ContentFetcher,
-  type Errands,
   LostBlobs,
+  type PreviousDigest,
+  type RetryingTasks,
 } from "../content/index.ts";
 import type { Archive, HostStore } from "../store/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
-import { Holdings } from "./holdings.ts";
-import { bringKept } from "./kept-content.ts";
-import { bringTrees } from "./past-content.ts";
+import { MirroredTrees } from "./holdings.ts";
+import { fetchRetainedContent } from "./kept-content.ts";
+import { backfillTrees } from "./past-content.ts";
 import { Retainer } from "./retainer.ts";
 
 /** Finds the file at a path in the trees under `trees`. The result is a hint: an unreadable node counts as no file. */
-function fileLookup({ directories }: Pick<Archive, "directories">, trees?: Digest): Before {
+function fileLookup({ directories }: Pick<Archive, "directories">, trees?: Digest): PreviousDigest {
   return (tree, path) => {
     try {
       const entry = lookup(directories, trees, [tree, ...path.split("/")]);
@@ -34,7 +34,7 @@ interface ContentManagerDeps {
   readonly store: Pick<HostStore, "state" | "past"> & { readonly blobs: BlobStore };
   readonly archive: Archive;
   readonly fetcher: ContentFetcher;
-  readonly errands: Errands;
+  readonly errands: RetryingTasks;
   readonly log: Log;
   readonly metrics: Metrics;
   /** Decrypts the content of a released embargo. */
@@ -48,7 +48,7 @@ interface ContentManagerDeps {
 }
 
 /** Manages a host's content: fetches what is missing, and tracks up to which height it is complete. */
-export class Content {
+export class ContentManager {
   readonly retainer: Retainer;
   readonly #deps: ContentManagerDeps;
   readonly #completion: Completion;
@@ -60,30 +60,30 @@ export class Content {
     const { state } = store;
     const isNew = state.get(stateKeys.complete) === undefined;
     const hasAdoptionQuota = settings.durability.room > 0;
-    const findFilesIn = (trees: Digest | undefined): Before => this.before(trees);
+    const findFilesIn = (trees: Digest | undefined): PreviousDigest => this.fileLookup(trees);
     this.retainer = new Retainer({
       retain: settings.retain,
-      holdings: new Holdings(settings.mirror.trees, state, { isNew, hasRoom: hasAdoptionQuota }),
+      holdings: new MirroredTrees(settings.mirror.trees, state, { isNew, hasAdoptionQuota }),
       state,
       archive,
       newest,
-      before: findFilesIn,
+      fileLookup: findFilesIn,
     });
     this.#completion = new Completion({
       state,
       archive,
       fetcher,
       newest,
-      before: findFilesIn,
-      unsealed: deps.decryptedContent,
+      fileLookup: findFilesIn,
+      whenDecrypted: deps.decryptedContent,
       retainer: this.retainer,
-      untilDone: (name, work) => errands.run(name, work),
-      wholeTrees: (height) =>
-        bringTrees({ ...this.#backfillDeps, holding: this.retainer.holding }, height),
+      retry: (name, work) => errands.run(name, work),
+      fetchTrees: (height) =>
+        backfillTrees({ ...this.#backfillDeps, holding: this.retainer.holding }, height),
       onComplete: deps.onComplete,
     });
     this.#lostBlobs = new LostBlobs((blob, isWanted) =>
-      errands.run("fetch a lost blob", () => fetcher.one(blob.digest, blob.size, isWanted)),
+      errands.run("fetch a lost blob", () => fetcher.fetchOne(blob.digest, blob.size, isWanted)),
     );
   }
 
@@ -103,9 +103,10 @@ export class Content {
    * Whether all content of the retained heights is stored locally. A host that started from a snapshot must also have
    * fetched the history that it retains, as far as other hosts have it.
    */
-  get isWhole(): boolean {
+  get isComplete(): boolean {
     const { store, newest } = this.#deps;
-    const isBackfilled = store.state.get(stateKeys.begun) === undefined && !store.past.isComing;
+    const isBackfilled =
+      store.state.get(stateKeys.firstHeight) === undefined && !store.past.isBackfilling;
     return isBackfilled && this.height >= newest();
   }
 
@@ -115,13 +116,13 @@ export class Content {
   }
 
   /** Returns a function that finds the file at a path in the trees under `trees`. */
-  before(trees: Digest | undefined): Before {
+  fileLookup(trees: Digest | undefined): PreviousDigest {
     return fileLookup(this.#deps.archive, trees);
   }
 
   /** Fetches a missing or damaged blob from other hosts. */
   wantBlob(blob: { readonly digest: Digest; readonly size: number }): void {
-    if (this.#deps.store.blobs.has(blob.digest) || !this.#lostBlobs.want(blob)) return;
+    if (this.#deps.store.blobs.has(blob.digest) || !this.#lostBlobs.startFetch(blob)) return;
     this.#deps.log.warn({ digest: blob.digest }, "a blob is missing or damaged; fetching it again");
     this.#deps.metrics.dropped.inc({ code: "BLOB_LOST" });
   }
@@ -130,7 +131,7 @@ export class Content {
    * Fetches all missing content of the retained heights, as far as other hosts have it. Returns how many files of the
    * newest complete height no host had.
    */
-  bringKept(): Promise<number> {
-    return bringKept({ ...this.#backfillDeps, retainer: this.retainer }, this.height);
+  fetchRetained(): Promise<number> {
+    return fetchRetainedContent({ ...this.#backfillDeps, retainer: this.retainer }, this.height);
   }
 }

@@ -1,6 +1,6 @@
 import { limits } from "../../../core/base/index.ts";
 import { encode, fields, list, read, type Shape, text } from "../../../core/codec/index.ts";
-import { Holding, stateKeys } from "../../../core/mirror/index.ts";
+import { MirroredSet, stateKeys } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 
 interface StoredTrees {
@@ -11,7 +11,7 @@ interface StoredTrees {
 
 const storedShape: Shape<StoredTrees> = (value, what) => {
   const [complete, adopted] = fields(2)(value, what);
-  const patternsMax = limits.mirroredTreesMax + limits.treesTakenOnMax;
+  const patternsMax = limits.mirroredTreesMax + limits.adoptedTreesMax;
   const patterns = list(text(limits.grantBytesMax), patternsMax);
   return {
     complete: patterns(complete, `${what}.complete`),
@@ -23,12 +23,12 @@ const storedShape: Shape<StoredTrees> = (value, what) => {
  * Tracks which trees a host mirrors: those in its settings, and those that it adopted because they have too few copies.
  * A new tree is served once its content is complete locally.
  */
-export class Holdings {
+export class MirroredTrees {
   readonly #configured: readonly string[];
   readonly #state: StateStore;
   #adopted: readonly string[];
-  #wanted: Holding;
-  #complete: Holding;
+  #wanted: MirroredSet;
+  #complete: MirroredSet;
 
   /**
    * `isNew`: this host knows of no publication yet. `hasAdoptionQuota`: it may adopt trees that have too few copies.
@@ -36,7 +36,7 @@ export class Holdings {
   constructor(
     configured: readonly string[],
     state: StateStore,
-    { isNew, hasRoom: hasAdoptionQuota }: { readonly isNew: boolean; readonly hasRoom: boolean },
+    { isNew, hasAdoptionQuota }: { readonly isNew: boolean; readonly hasAdoptionQuota: boolean },
   ) {
     this.#configured = configured;
     this.#state = state;
@@ -46,32 +46,32 @@ export class Holdings {
     // A mirror of all trees has the adopted ones anyway.
     this.#adopted = configured.length === 0 || !hasAdoptionQuota ? [] : adopted;
     this.#wanted = this.#computeWanted();
-    this.#complete = new Holding(complete);
+    this.#complete = new MirroredSet(complete);
     const isSame = String(this.#wanted.patterns) === String(this.#complete.patterns);
     // Garbage collection may remove trees that are no longer wanted, so they stop counting as complete.
-    if (isNew || (this.isWhole && !isSame)) this.arrived();
+    if (isNew || (this.isComplete && !isSame)) this.markComplete();
   }
 
-  #computeWanted(): Holding {
-    return new Holding([...this.#configured, ...this.#adopted]);
+  #computeWanted(): MirroredSet {
+    return new MirroredSet([...this.#configured, ...this.#adopted]);
   }
 
   /** Trees that this host must mirror. */
-  get wanted(): Holding {
+  get wanted(): MirroredSet {
     return this.#wanted;
   }
 
   /** Trees that this host serves, because their content has been complete. */
-  get served(): Holding {
-    return this.isWhole ? this.#wanted : this.#complete;
+  get served(): MirroredSet {
+    return this.isComplete ? this.#wanted : this.#complete;
   }
 
-  get takenOn(): readonly string[] {
+  get adopted(): readonly string[] {
     return this.#adopted;
   }
 
   /** Whether all wanted trees have been complete. False while the content of a new one is being fetched. */
-  get isWhole(): boolean {
+  get isComplete(): boolean {
     if (this.#complete.isAll) return true;
     const completePatterns = new Set(this.#complete.patterns);
     return (
@@ -80,15 +80,15 @@ export class Holdings {
   }
 
   /** Adopts more trees, up to `treesTakenOnMax` in total. */
-  takeOn(trees: readonly string[]): void {
+  adopt(trees: readonly string[]): void {
     const all = [...new Set([...this.#adopted, ...trees])];
-    this.#adopted = all.slice(0, limits.treesTakenOnMax);
+    this.#adopted = all.slice(0, limits.adoptedTreesMax);
     this.#wanted = this.#computeWanted();
     this.#save();
   }
 
   /** Records that the content of all wanted trees is stored. */
-  arrived(): void {
+  markComplete(): void {
     this.#complete = this.#wanted;
     this.#save();
   }

@@ -10,10 +10,10 @@
 export { certificateCopier } from "./certificate-copier.ts";
 export type { CollectionReport } from "./collector.ts";
 export { GarbageCollector } from "./collector.ts";
-export { Content } from "./content.ts";
-export { Holdings } from "./holdings.ts";
-export { bringLists } from "./past-content.ts";
-export { decodeKept, isKept, type Kept } from "./retention.ts";
+export { ContentManager } from "./content.ts";
+export { MirroredTrees } from "./holdings.ts";
+export { backfillChangeLists } from "./past-content.ts";
+export { decodeRetained, isHeightRetained, type RetainedHeights } from "./retention.ts";
 export { Scrubber } from "./scrubber.ts";
-export { Upkeep } from "./upkeep.ts";
+export { ContentRepair } from "./upkeep.ts";
 export { walkTrees } from "./walk-trees.ts";

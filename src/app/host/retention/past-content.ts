@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
-import { decodeLeaf, type Holding, readUpdate } from "../../../core/mirror/index.ts";
+import { decodeLeaf, type MirroredSet, readUpdate } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type { ContentFetcher } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
@@ -16,8 +16,8 @@ type Verifier = Parameters<typeof readUpdate>[2];
 interface BackfillDeps {
   readonly archive: Archive;
   readonly blobs: Pick<BlobStore, "has">;
-  readonly fetcher: Pick<ContentFetcher, "ifThere" | "isStopped">;
-  readonly holding: Holding;
+  readonly fetcher: Pick<ContentFetcher, "fetchAvailable" | "isStopped">;
+  readonly holding: MirroredSet;
 }
 
 /**
@@ -25,7 +25,7 @@ interface BackfillDeps {
  * had. Skips the directories in `seen` and adds the others to it, so that a walk through many heights examines only
  * what changed. Rejects if a directory cannot be read.
  */
-export async function bringTrees(
+export async function backfillTrees(
   { archive, blobs, fetcher, holding }: BackfillDeps,
   height: number,
   /** Bound: the directories of one height; the default set lives for one call. */
@@ -42,17 +42,17 @@ export async function bringTrees(
     if (item.kind === "file" && !blobs.has(item.digest)) missing.set(item.digest, item.size);
     if (++steps % stepsPerYield === 0) await setImmediate();
     if (missing.size < fetchBatchSize) continue;
-    unavailable += await fetcher.ifThere(missing);
+    unavailable += await fetcher.fetchAvailable(missing);
     missing = new Map();
   }
-  return unavailable + (await fetcher.ifThere(missing));
+  return unavailable + (await fetcher.fetchAvailable(missing));
 }
 
 /**
  * Fetches the missing change lists that the first `size` leaves of the transparency log reference, as far as other
  * hosts have them. Followers need them to execute past batches.
  */
-export async function bringLists(
+export async function backfillChangeLists(
   { archive, blobs, fetcher }: Omit<BackfillDeps, "holding">,
   size: number,
   verifier: Verifier,
@@ -63,10 +63,10 @@ export async function bringLists(
     if (list !== undefined && !blobs.has(list.digest)) missing.set(list.digest, list.bytes);
     if (index % stepsPerYield === stepsPerYield - 1) await setImmediate();
     if (missing.size < limits.fetchRefsMax) continue;
-    await fetcher.ifThere(missing);
+    await fetcher.fetchAvailable(missing);
     missing = new Map();
   }
-  await fetcher.ifThere(missing);
+  await fetcher.fetchAvailable(missing);
 }
 
 function changeListAt(

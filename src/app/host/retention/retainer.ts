@@ -1,61 +1,67 @@
 import type { Digest } from "../../../core/base/index.ts";
-import { type Holding, stateKeys } from "../../../core/mirror/index.ts";
+import { type MirroredSet, stateKeys } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { Config } from "../config/index.ts";
-import type { Before, Need } from "../content/index.ts";
+import type { Need, PreviousDigest } from "../content/index.ts";
 import { heightAt } from "../gateway/index.ts";
 import type { Archive } from "../store/index.ts";
-import type { Holdings } from "./holdings.ts";
-import { decodeKept, encodeKept, isKept, type Kept, keptFrom } from "./retention.ts";
+import type { MirroredTrees } from "./holdings.ts";
+import {
+  decodeRetained,
+  encodeRetained,
+  firstRetainedHeight,
+  isHeightRetained,
+  type RetainedHeights,
+} from "./retention.ts";
 
 /** Decides which past content a host keeps, and which it still has to fetch. */
 export class Retainer {
   readonly #retain: Config["retain"];
   /** Trees whose content this host mirrors. For all other trees it has only the directories. */
-  readonly holdings: Holdings;
+  readonly mirroredTrees: MirroredTrees;
   readonly #state: StateStore;
   readonly #archive: Archive;
   readonly #newest: () => number;
-  readonly #fileLookup: (trees: Digest | undefined) => Before;
+  readonly #fileLookup: (trees: Digest | undefined) => PreviousDigest;
   /**
    * Bound: one height per configured day and month, and one per name in the tree `snapshots`; each garbage collection
    * replaces it.
    */
-  #retained: Kept;
+  #retained: RetainedHeights;
 
   constructor(options: {
     readonly retain: Config["retain"];
-    readonly holdings: Holdings;
+    readonly holdings: MirroredTrees;
     readonly state: StateStore;
     readonly archive: Archive;
     /** Returns the newest executed height. */
     readonly newest: () => number;
-    readonly before: (trees: Digest | undefined) => Before;
+    readonly fileLookup: (trees: Digest | undefined) => PreviousDigest;
   }) {
     this.#retain = options.retain;
-    this.holdings = options.holdings;
+    this.mirroredTrees = options.holdings;
     this.#state = options.state;
     this.#archive = options.archive;
     this.#newest = options.newest;
-    this.#fileLookup = options.before;
-    this.#retained = decodeKept(options.state.get(stateKeys.kept));
+    this.#fileLookup = options.fileLookup;
+    this.#retained = decodeRetained(options.state.get(stateKeys.retainedHeights));
   }
 
   /** Trees whose content this host must mirror. */
-  get holding(): Holding {
-    return this.holdings.wanted;
+  get holding(): MirroredSet {
+    return this.mirroredTrees.wanted;
   }
 
   /** Whether this host guarantees the content of a height, as of the last garbage collection. */
   keeps(height: number): boolean {
-    return isKept(this.#retained, height);
+    return isHeightRetained(this.#retained, height);
   }
 
   /** First height from which all heights are retained, by the current settings and time. */
-  get firstKept(): number {
+  get firstRetained(): number {
     const newest = this.#newest();
     const at = (tsMs: number): number => heightAt(tsMs, newest, (height) => this.#timeOf(height));
-    return keptFrom(this.#retain, { newest, nowMs: Date.now(), at });
+    return firstRetainedHeight(this.#retain, { newest, nowMs: Date.now(), at });
   }
 
   #timeOf(height: number): number {
@@ -63,9 +69,9 @@ export class Retainer {
   }
 
   /** Replaces the retained heights. From now on, the content of all others may be removed. */
-  keep(retained: Kept): void {
+  setRetained(retained: RetainedHeights): void {
     this.#retained = retained;
-    this.#state.write([[stateKeys.kept, encodeKept(retained)]]);
+    this.#state.write([[stateKeys.retainedHeights, encodeRetained(retained)]]);
   }
 
   /**
@@ -87,7 +93,7 @@ export class Retainer {
   }
 
   #needAt(height: number, newest: number): Need {
-    const retained = Math.max(height, this.firstKept);
+    const retained = Math.max(height, this.firstRetained);
     // A height still has everything that it published itself.
     if (retained === newest && height === newest) return () => "yes";
     const hasAt = (otherHeight: number): ((...file: Parameters<Need>) => boolean) => {

@@ -2,22 +2,22 @@ import { encode, fields, list, natural, read, type Shape } from "../../../core/c
 import type { Config } from "../config/index.ts";
 
 /** The heights whose content a host retains. It keeps the directories of all heights. */
-export interface Kept {
+export interface RetainedHeights {
   /** All heights from this one on are retained. */
   readonly from: number;
   /** Individual heights before `from` that are retained too. */
   readonly more: ReadonlySet<number>;
 }
 
-export const keepsAll: Kept = { from: 1, more: new Set() };
+export const retainAll: RetainedHeights = { from: 1, more: new Set() };
 
 /** Whether the content of a height is retained. */
-export function isKept({ from, more }: Kept, height: number): boolean {
+export function isHeightRetained({ from, more }: RetainedHeights, height: number): boolean {
   return height >= from || more.has(height);
 }
 
 /** The published heights and their times, to which the retention settings are applied. */
-export interface Heights {
+export interface HeightTimeline {
   readonly newest: number;
   readonly nowMs: number;
   /** Returns the newest height at or before a time, or 0. */
@@ -31,7 +31,10 @@ const dayMs = 86_400_000;
  * Returns the first height from which all heights are retained. If the setting is a duration, that is the height which
  * was the newest that long ago.
  */
-export function keptFrom({ heights }: Config["retain"], { newest, nowMs, at }: Heights): number {
+export function firstRetainedHeight(
+  { heights }: Config["retain"],
+  { newest, nowMs, at }: HeightTimeline,
+): number {
   const [, count = "", unit] = /^(\d+)([smhd])?$/.exec(heights) ?? [];
   if (count === "") return 1;
   const from =
@@ -42,12 +45,12 @@ export function keptFrom({ heights }: Config["retain"], { newest, nowMs, at }: H
 }
 
 /** Returns the retained heights: all recent ones, the last one of each recent day and month, and those with a name. */
-export function keptHeights(
+export function selectRetainedHeights(
   retain: Config["retain"],
-  heights: Heights,
+  heights: HeightTimeline,
   named: Iterable<number>,
-): Kept {
-  const from = keptFrom(retain, heights);
+): RetainedHeights {
+  const from = firstRetainedHeight(retain, heights);
   const more = new Set<number>();
   const add = (height: number): void => {
     if (height >= 1 && height < from) more.add(height);
@@ -61,11 +64,11 @@ export function keptHeights(
   return { from, more };
 }
 
-export function encodeKept({ from, more }: Kept): Uint8Array {
+export function encodeRetained({ from, more }: RetainedHeights): Uint8Array {
   return encode([from, [...more].sort((a, b) => a - b)]);
 }
 
-const retainedShape: Shape<Kept> = (value, what) => {
+const retainedShape: Shape<RetainedHeights> = (value, what) => {
   const [from, more] = fields(2)(value, what);
   return {
     from: natural()(from, `${what}.from`),
@@ -74,7 +77,7 @@ const retainedShape: Shape<Kept> = (value, what) => {
 };
 
 /** Decodes what {@link encodeRetained} wrote. Without a valid value, all heights are retained. */
-export function decodeKept(stored: Uint8Array | undefined): Kept {
+export function decodeRetained(stored: Uint8Array | undefined): RetainedHeights {
   const decoded = stored === undefined ? undefined : read(stored, retainedShape, "kept heights");
-  return decoded?.ok === true ? decoded.value : keepsAll;
+  return decoded?.ok === true ? decoded.value : retainAll;
 }

@@ -8,7 +8,7 @@ const pauseMs = { min: 5, max: 60_000 };
 /** Progress is stored after this many blobs. */
 const saveProgressEvery = 256;
 
-export interface ScrubberParts {
+export interface ScrubberDeps {
   readonly blobs: Pick<BlobStore, "all" | "lend" | "cold">;
   readonly state: StateStore;
   /** Fetches a damaged blob again. */
@@ -28,12 +28,12 @@ function digestFraction(digest: Digest): number {
  * bucket, because the storage service protects against damage.
  */
 export class Scrubber {
-  readonly #deps: ScrubberParts;
+  readonly #deps: ScrubberDeps;
   readonly #periodMs: number;
   readonly #stop = new AbortController();
   #running: Promise<void> = Promise.resolve();
 
-  constructor(deps: ScrubberParts, days: number) {
+  constructor(deps: ScrubberDeps, days: number) {
     this.#deps = deps;
     this.#periodMs = days * 86_400_000;
   }

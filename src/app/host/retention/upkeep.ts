@@ -6,18 +6,18 @@ import {
   type AuditedMirror,
   type AuditReport,
   auditedMirrors,
-  treesToTakeOn,
+  treesToAdopt,
 } from "../../../core/durability/index.ts";
-import { Holding } from "../../../core/mirror/index.ts";
+import { MirroredSet } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
-import type { ContentFetcher, Errands } from "../content/index.ts";
+import type { ContentFetcher, RetryingTasks } from "../content/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import type { Content } from "./content.ts";
+import type { ContentManager } from "./content.ts";
 import { walkTrees } from "./walk-trees.ts";
 
 /** Minimum interval in milliseconds between a scan for missing content and one that a report triggers. */
@@ -32,9 +32,9 @@ interface ContentRepairDeps {
   readonly config: Pick<Config, "durability">;
   readonly archive: Archive;
   readonly heads: Heads;
-  readonly content: Content;
+  readonly content: ContentManager;
   readonly fetcher: ContentFetcher;
-  readonly errands: Errands;
+  readonly tasks: RetryingTasks;
   readonly neighbours: Neighbours;
   /** Returns the writers' audit reports that are available. */
   readonly reports: () => Promise<readonly AuditReport[]>;
@@ -45,7 +45,7 @@ interface ContentRepairDeps {
  * Protects content against loss. Fetches content that this host should have but lacks, and adopts trees that have too
  * few copies, if the operator configured a quota for them.
  */
-export class Upkeep implements Service {
+export class ContentRepair implements Service {
   readonly #deps: ContentRepairDeps;
   #running: Promise<void> | undefined;
   #lastScanMs = Number.NEGATIVE_INFINITY;
@@ -58,9 +58,9 @@ export class Upkeep implements Service {
 
   start(signal: AbortSignal): void {
     const { content, config } = this.#deps;
-    const { holding, holdings } = content.retainer;
+    const { holding, mirroredTrees } = content.retainer;
     const { copies, room, audit_every_s: everyS } = config.durability;
-    if (!holdings.isWhole) this.#startScan();
+    if (!mirroredTrees.isComplete) this.#startScan();
     if (copies === 0 || room === 0 || holding.isAll) return;
     void every(everyS * 1000, signal, () =>
       this.#adoptTrees().catch((error: unknown) =>
@@ -77,7 +77,7 @@ export class Upkeep implements Service {
   }
 
   /** Reports that some content is missing locally. More may be missing, so this starts a full scan. */
-  miss(): void {
+  reportMissing(): void {
     if (performance.now() < this.#lastScanMs + scanIntervalMs) return;
     this.#deps.log.warn({}, "some content is missing; scanning for other missing files");
     this.#startScan();
@@ -91,21 +91,22 @@ export class Upkeep implements Service {
   }
 
   async #fetchMissing(): Promise<void> {
-    const { content, errands, fetcher, log } = this.#deps;
-    const { holdings } = content.retainer;
-    await errands.run("fetch missing content", async () => {
-      const { wanted } = holdings;
-      const unavailable = await content.bringKept();
+    const { content, tasks, fetcher, log } = this.#deps;
+    const { mirroredTrees } = content.retainer;
+    await tasks.run("fetch missing content", async () => {
+      const { wanted } = mirroredTrees;
+      const unavailable = await content.fetchRetained();
       if (fetcher.isStopped) return;
       if (unavailable > 0)
         throw new CodedError(
           "INCOMPLETE",
           `${unavailable} missing files are not available from any host`,
         );
-      if (wanted !== holdings.wanted)
+      if (wanted !== mirroredTrees.wanted)
         throw new CodedError("INCOMPLETE", "more trees were added during the scan");
-      if (!holdings.isWhole) log.info({ trees: wanted.patterns }, "now mirroring these trees");
-      holdings.arrived();
+      if (!mirroredTrees.isComplete)
+        log.info({ trees: wanted.patterns }, "now mirroring these trees");
+      mirroredTrees.markComplete();
     });
   }
 
@@ -114,25 +115,25 @@ export class Upkeep implements Service {
   /** Returns the unused bytes of the quota for adopted trees. */
   async #remainingQuota(): Promise<number> {
     const { content, config } = this.#deps;
-    const sizes = content.retainer.holdings.takenOn.map((tree) => this.#measureTree(tree));
+    const sizes = content.retainer.mirroredTrees.adopted.map((tree) => this.#measureTree(tree));
     const used = (await Promise.all(sizes)).reduce((sum, bytes) => sum + bytes, 0);
     return Math.max(0, config.durability.room - used);
   }
 
   async #adoptTrees(): Promise<void> {
     const { archive, content, heads, config, nodeKey, neighbours, log } = this.#deps;
-    const { holdings } = content.retainer;
-    if (this.#running !== undefined || !holdings.isWhole) return;
+    const { mirroredTrees } = content.retainer;
+    if (this.#running !== undefined || !mirroredTrees.isComplete) return;
     const quotaBytes = await this.#remainingQuota();
-    neighbours.room = quotaBytes;
+    neighbours.spareBytes = quotaBytes;
     const mirrors = await this.#mirrors();
     if (mirrors === undefined) return;
     const { copies } = config.durability;
     const names = archive.directories.list(archive.height(heads.servedHeight)?.trees);
-    const options = { mirrors, copies, room: quotaBytes };
-    const self = { key: nodeKey.publicKey, holding: holdings.wanted };
+    const options = { mirrors, copies, freeBytes: quotaBytes };
+    const self = { key: nodeKey.publicKey, holding: mirroredTrees.wanted };
     // The first pass ignores sizes: few trees lack copies, and only those have to be measured.
-    const underReplicated = treesToTakeOn(
+    const underReplicated = treesToAdopt(
       names.map(({ name }) => ({ tree: name, bytes: 0 })),
       { ...options, self },
     );
@@ -141,13 +142,13 @@ export class Upkeep implements Service {
     // Mirrors come and go, so a tree is adopted only if it also lacked copies at the previous check.
     const previous = this.#underReplicated;
     this.#underReplicated = new Set(underReplicated);
-    const adopted = treesToTakeOn(
+    const adopted = treesToAdopt(
       trees.filter(({ tree }) => previous.has(tree)),
       { ...options, self },
     );
     if (adopted.length === 0) return;
     log.info({ trees: adopted, copies }, "these trees have too few copies; adopting them");
-    holdings.takeOn(adopted);
+    mirroredTrees.adopt(adopted);
     this.#startScan();
   }
 
@@ -166,7 +167,7 @@ export class Upkeep implements Service {
   /** Bytes of a tree's files at the newest served height. A file counts once for each of its paths. */
   async #measureTree(tree: string): Promise<number> {
     const { archive, heads } = this.#deps;
-    const holding = new Holding([tree]);
+    const holding = new MirroredSet([tree]);
     const trees = archive.height(heads.servedHeight)?.trees;
     let [bytes, steps] = [0, 0];
     for (const item of walkTrees(archive.nodes, trees, { seen: new Set(), holding })) {

@@ -1,14 +1,14 @@
 import type { Digest } from "../../../core/base/index.ts";
 import {
   type DirectoryNode,
-  type Holding,
+  type MirroredSet,
   type NodeReader,
   nodeDigest,
   readNode,
 } from "../../../core/mirror/index.ts";
 
 /** What a walk finds: a file, a directory, or a directory that cannot be read. */
-export type Met =
+export type TreeWalkItem =
   | { readonly kind: "file"; readonly digest: Digest; readonly size: number }
   | { readonly kind: "directory" }
   | { readonly kind: "damaged"; readonly root: Digest };
@@ -26,8 +26,8 @@ interface PendingDirectory {
 export function* walkTrees(
   nodes: NodeReader,
   root: Digest | undefined,
-  { seen, holding }: { readonly seen: Set<Digest>; readonly holding: Holding },
-): Generator<Met> {
+  { seen, holding }: { readonly seen: Set<Digest>; readonly holding: MirroredSet },
+): Generator<TreeWalkItem> {
   const stack: PendingDirectory[] = [];
   if (root !== undefined) stack.push({ root, names: holding.isAll ? undefined : [] });
   for (let next = stack.pop(); next !== undefined; next = stack.pop()) {
@@ -53,17 +53,17 @@ function readVerifiedNode(nodes: NodeReader, root: Digest): DirectoryNode | unde
 function coverageAt(
   { names }: PendingDirectory,
   name: string,
-  holding: Holding,
-): ReturnType<Holding["at"]> {
+  holding: MirroredSet,
+): ReturnType<MirroredSet["coverage"]> {
   if (names === undefined) return "all";
   const [tree = "", ...path] = [...names, name];
-  return holding.at(tree, path.join("/"));
+  return holding.coverage(tree, path.join("/"));
 }
 
 function mirroredDirectories(
   node: DirectoryNode,
   directory: PendingDirectory,
-  holding: Holding,
+  holding: MirroredSet,
 ): PendingDirectory[] {
   const { names } = directory;
   if (node.kind === "inner")
@@ -78,8 +78,8 @@ function mirroredDirectories(
 function* mirroredFiles(
   node: DirectoryNode,
   directory: PendingDirectory,
-  holding: Holding,
-): Generator<Met> {
+  holding: MirroredSet,
+): Generator<TreeWalkItem> {
   for (const { name, entry } of node.kind === "inner" ? [] : node.entries)
     if (entry.kind === "file" && coverageAt(directory, name, holding) === "all")
       yield { kind: "file", digest: entry.digest, size: entry.size };

@@ -1,13 +1,17 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
-import { bundleBytesMax, type Decision, Participant } from "../../../core/agreement/index.ts";
+import {
+  bundleBytesMax,
+  type CeremonyDecision,
+  CeremonyParticipant,
+} from "../../../core/agreement/index.ts";
 import { CodedError, type Digest, type PublicKey } from "../../../core/base/index.ts";
 import { type Signer, sha256, type Verifier } from "../../../core/crypto/index.ts";
-import { askBytes, askFields, readAll, ServerError } from "../../shared/http/index.ts";
+import { getBytes, getJsonObject, readAll, ServerError } from "../../shared/http/index.ts";
 
 /** Another participant: its key, and the URL at which it takes part. */
-export interface Other {
+export interface CeremonyPeer {
   readonly key: PublicKey;
   readonly http: string;
 }
@@ -18,7 +22,7 @@ export interface CeremonyOptions {
   readonly plan: Readonly<Record<string, unknown>>;
   readonly signer: Signer;
   readonly verifier: Verifier;
-  readonly others: readonly Other[];
+  readonly others: readonly CeremonyPeer[];
   readonly listen: { readonly host: string; readonly port: number };
   /**
    * Name of this phase, if the same participants run several agreements in sequence. It keeps the messages of faster
@@ -35,8 +39,8 @@ export interface CeremonyOptions {
 }
 
 /** The result, which is the same for all honest participants. */
-export interface Agreed {
-  readonly decisions: ReadonlyMap<PublicKey, Decision>;
+export interface CeremonyResult {
+  readonly decisions: ReadonlyMap<PublicKey, CeremonyDecision>;
   readonly rounds: number;
   /** SHA-256 of the plan, which all signatures of the ceremony cover. */
   readonly ceremony: Digest;
@@ -50,7 +54,7 @@ const timeoutMs = 2000;
  * Takes part in a genesis ceremony over HTTP. Until the start time it waits for the other participants, and compares
  * their plans and clocks with its own. Throws OTHER_PLAN, CLOCK_WRONG, NO_SERVER.
  */
-export async function holdCeremony(options: CeremonyOptions): Promise<Agreed> {
+export async function runCeremony(options: CeremonyOptions): Promise<CeremonyResult> {
   const { signer, verifier, startMs, roundMs } = options;
   const keys = [signer.publicKey, ...options.others.map(({ key }) => key)].sort();
   const plan = { ...options.plan, startMs, roundMs, participants: keys };
@@ -59,7 +63,7 @@ export async function holdCeremony(options: CeremonyOptions): Promise<Agreed> {
   const path = options.part === undefined ? basePath : `${basePath}/${options.part}`;
   const value = options.value(id);
   const others = options.others.map(({ key, http }) => ({ key, http: `${http}${path}` }));
-  const participant = new Participant({ id, keys, faults }, { signer, verifier, value });
+  const participant = new CeremonyParticipant({ id, keys, faults }, { signer, verifier, value });
   const server = createServer({ connectionsCheckingInterval: 500 }, (request, response) => {
     handleRequest(request, response, { plan, participant, path }).catch(() => response.destroy());
   });
@@ -100,28 +104,32 @@ async function close(server: Server): Promise<void> {
 async function handleRequest(
   request: IncomingMessage,
   response: ServerResponse,
-  { plan, participant, path }: { readonly plan: object; participant: Participant; path: string },
+  {
+    plan,
+    participant,
+    path,
+  }: { readonly plan: object; participant: CeremonyParticipant; path: string },
 ): Promise<void> {
   const respond = (status: number, body: object): void => {
     response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
   };
   if (request.url !== path) return respond(404, { code: "NOT_FOUND", message: `see ${path}` });
   if (request.method !== "POST") return respond(200, { plan, nowMs: Date.now() });
-  const received = participant.hear(await readAll(request, bundleBytesMax + 128, path));
+  const received = participant.receive(await readAll(request, bundleBytesMax + 128, path));
   if (received.ok) return respond(200, {});
   respond(400, { code: received.error.code, message: received.error.detail });
 }
 
 /** Waits until another participant responds, and compares its plan and clock. */
 async function awaitPeer(
-  { http }: Other,
+  { http }: CeremonyPeer,
   { plan, startMs, roundMs }: Pick<CeremonyOptions, "plan" | "startMs" | "roundMs">,
 ): Promise<void> {
   for (;;) {
     const sentMs = Date.now();
     const remainingMs = Math.min(timeoutMs, Math.max(100, startMs - sentMs));
     const options = { timeoutMs: remainingMs, deadlineMs: remainingMs };
-    const response = await askFields(http, options).catch(() => undefined);
+    const response = await getJsonObject(http, options).catch(() => undefined);
     if (response !== undefined) return checkPlanAndClock(http, { response, sentMs, plan, roundMs });
     if (Date.now() > startMs)
       throw new CodedError(
@@ -161,14 +169,14 @@ function checkPlanAndClock(
 
 /** Runs rounds until every participant's value is decided. */
 async function runRounds(
-  participant: Participant,
+  participant: CeremonyParticipant,
   {
     keys,
     startMs,
     roundMs,
     others,
   }: Pick<CeremonyOptions, "startMs" | "roundMs" | "others"> & { keys: readonly PublicKey[] },
-): Promise<Omit<Agreed, "ceremony">> {
+): Promise<Omit<CeremonyResult, "ceremony">> {
   // The monotonic clock keeps a change of the wall clock from disturbing the rounds.
   const beginMs = startMs - Date.now() + performance.now();
   const sleepUntil = (ms: number): Promise<unknown> => sleep(Math.max(0, ms - performance.now()));
@@ -181,7 +189,7 @@ async function runRounds(
   for (let endMs = beginMs + roundMs; ; endMs += roundMs) {
     void broadcast(endMs - roundMs / 2);
     await sleepUntil(endMs);
-    participant.end();
+    participant.endRound();
     if (participant.isCutOff)
       throw new CodedError(
         "NO_QUORUM",
@@ -206,7 +214,7 @@ async function send(
 ): Promise<void> {
   for (; performance.now() < untilMs; await sleep(100)) {
     const options = { method: "POST", body, timeoutMs, deadlineMs: timeoutMs } as const;
-    const isDone = await askBytes(http, 10_000, options).then(
+    const isDone = await getBytes(http, 10_000, options).then(
       () => true,
       (error: unknown) => error instanceof ServerError && error.status === 400,
     );

@@ -5,11 +5,16 @@
  * by the protocol of `core/agreement`.
  */
 
-export { type Agreed, type CeremonyOptions, holdCeremony, type Other } from "./ceremony.ts";
 export {
-  checkedGenesis,
+  type CeremonyOptions,
+  type CeremonyPeer,
+  type CeremonyResult,
+  runCeremony,
+} from "./ceremony.ts";
+export {
   createHome,
   createTestnet,
+  formatValidGenesis,
   genesisWriter,
   initialRules,
   type Lie,

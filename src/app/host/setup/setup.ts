@@ -131,7 +131,7 @@ export async function createTestnet(options: TestnetOptions): Promise<Testnet> {
     publisher: publisher.publicKey,
     administrator: administrator.publicKey,
   });
-  const text = checkedGenesis(genesis);
+  const text = formatValidGenesis(genesis);
   const genesisFile = join(directory, "genesis.json");
   await writeFile(genesisFile, text);
   for (const host of hosts) await writeFile(homeOf(host.home).genesisFile, text);
@@ -157,7 +157,7 @@ function checkByzantineHosts({ liars, writers, readers }: TestnetOptions): void 
 }
 
 /** Returns the JSON text of a genesis after checking that a network can start from it. Throws GENESIS_*, RULE_*. */
-export function checkedGenesis(genesis: Genesis): string {
+export function formatValidGenesis(genesis: Genesis): string {
   const network = networkOf(genesis, algorithms);
   if (!network.ok) throw new ConfigError(network.error.code, network.error.detail);
   refuseUnreadableGenesis(network.value, { source: "the new genesis", isFounding: true });

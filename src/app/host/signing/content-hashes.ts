@@ -1,7 +1,7 @@
 import { createHash, type Hash } from "node:crypto";
 import { BoundedMap, type Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { GoneError } from "./signing.ts";
+import { CancelledError } from "./signing.ts";
 
 const cachedMax = 256;
 
@@ -17,12 +17,12 @@ export class ContentHashes {
   /**
    * Hashes a blob followed by the bytes `after`. Rejects with a {@link CancelledError} once `isCancelled()` is true.
    */
-  async of(
+  async hash(
     content: { readonly digest: Digest; readonly size: number },
     options: {
       readonly algorithm: string;
       readonly after: Uint8Array;
-      readonly isGone: () => boolean;
+      readonly isCancelled: () => boolean;
     },
   ): Promise<Uint8Array> {
     const cacheKey = `${options.algorithm} ${content.digest}`;
@@ -34,21 +34,19 @@ export class ContentHashes {
     } catch (error) {
       if (this.#states.get(cacheKey) === state) this.#states.delete(cacheKey);
       // The caller that started this hash has cancelled it, so start again.
-      if (error instanceof GoneError && !options.isGone()) return this.of(content, options);
+      if (error instanceof CancelledError && !options.isCancelled())
+        return this.hash(content, options);
       throw error;
     }
   }
 
   async #read(
     { digest, size }: { readonly digest: Digest; readonly size: number },
-    {
-      algorithm,
-      isGone: isCancelled,
-    }: { readonly algorithm: string; readonly isGone: () => boolean },
+    { algorithm, isCancelled }: { readonly algorithm: string; readonly isCancelled: () => boolean },
   ): Promise<Hash> {
     const state = createHash(algorithm);
     for await (const chunk of this.#blobs.lend(digest, { start: 0, end: size })) {
-      if (isCancelled()) throw new GoneError("hashing was cancelled");
+      if (isCancelled()) throw new CancelledError("hashing was cancelled");
       state.update(chunk);
     }
     return state;

@@ -1,5 +1,5 @@
 import { readFile } from "node:fs/promises";
-import { type Change, type KeyRule, rulesOn } from "../../../core/mirror/index.ts";
+import { type Change, type KeyRule, rulesForPath } from "../../../core/mirror/index.ts";
 import { signFiles } from "./signed-files.ts";
 import { isUnsignable } from "./signing.ts";
 
@@ -24,14 +24,14 @@ export async function whyUnsignable(
   try {
     await signFiles(changes, {
       keys,
-      rulesOn: (path) => rulesOn(rules, path),
-      timeOf: () => timeS,
+      rulesOn: (path) => rulesForPath(rules, path),
+      signatureTimeS: () => timeS,
       leafAt: () => undefined,
       blobs: { read: (digest) => readFile(files.get(digest) ?? digest) },
-      hashes: { of: () => Promise.resolve(placeholder) },
+      hashes: { hash: () => Promise.resolve(placeholder) },
       sign: (_, messages) => Promise.resolve(messages.map(() => placeholder)),
-      work: (step) => step(),
-      isGone: () => false,
+      schedule: (step) => step(),
+      isCancelled: () => false,
     });
     return undefined;
   } catch (error) {

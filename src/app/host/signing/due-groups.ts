@@ -17,21 +17,21 @@ export class DueGroups<Due> {
     this.#max = max;
   }
 
-  static nameOf(path: string): string {
+  static groupOf(path: string): string {
     return sha256(Buffer.from(path)).slice(0, 3);
   }
 
-  get to(): string {
+  get lastGroup(): string {
     return this.#lastGroup;
   }
 
-  takes(path: string): boolean {
-    return DueGroups.nameOf(path) <= this.#lastGroup;
+  accepts(path: string): boolean {
+    return DueGroups.groupOf(path) <= this.#lastGroup;
   }
 
   add(path: string, due: readonly Due[]): void {
     if (due.length === 0) return;
-    const name = DueGroups.nameOf(path);
+    const name = DueGroups.groupOf(path);
     const group = this.groups.get(name) ?? [];
     this.groups.set(name, group);
     group.push(...due);

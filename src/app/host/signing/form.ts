@@ -23,19 +23,19 @@ export interface Signatory {
 }
 
 /** The files that signing produces, by path. `undefined` marks a file that must not exist. */
-export type MadeFiles = ReadonlyMap<string, Uint8Array | undefined>;
+export type GeneratedFiles = ReadonlyMap<string, Uint8Array | undefined>;
 
 /**
  * Produces the files of one signature format. The generator yields the messages to sign, and is resumed with their
  * signatures.
  */
-export type Form = (
+export type SignatureFormat = (
   file: SignedFile,
   signatory: Signatory,
-) => AsyncGenerator<readonly Uint8Array[], MadeFiles, readonly Uint8Array[]>;
+) => AsyncGenerator<readonly Uint8Array[], GeneratedFiles, readonly Uint8Array[]>;
 
 /** Returns the signature of the single message that was yielded. */
-export function only([signature]: readonly Uint8Array[]): Uint8Array {
+export function singleSignature([signature]: readonly Uint8Array[]): Uint8Array {
   if (signature === undefined) throw new CodedError("INTERNAL", "each message gets a signature");
   return signature;
 }
@@ -48,7 +48,7 @@ const hashBytes = 64;
  * signs: otherwise its publisher could obtain a signature for another file, for an update, or for the transparency log.
  * Throws UNSIGNABLE.
  */
-export async function plainText(file: SignedFile): Promise<Uint8Array> {
+export async function readPlainText(file: SignedFile): Promise<Uint8Array> {
   const content = await file.text();
   const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
   const isText = (): boolean => {

@@ -10,7 +10,13 @@ import {
 } from "../../../core/base/index.ts";
 import { Ed25519Verifier } from "../../../core/crypto/index.ts";
 import { type SignatureForm, unsignedNarinfo } from "../../../core/mirror/index.ts";
-import { type Form, only, plainText, type Signatory, UnsignableError } from "./form.ts";
+import {
+  readPlainText,
+  type Signatory,
+  type SignatureFormat,
+  singleSignature,
+  UnsignableError,
+} from "./form.ts";
 import { fingerprintOf, openpgp } from "./openpgp.ts";
 
 type Key = Pick<Signatory, "name" | "publicKey" | "number">;
@@ -35,16 +41,16 @@ function signifyKey(key: Key): string {
   return `untrusted comment: ${key.name}\n${encodeSignify("Ed", key, key.publicKey)}\n`;
 }
 
-const signify: Form = async function* (file, key) {
-  const value = encodeSignify("Ed", key, only(yield [await plainText(file)]));
+const signify: SignatureFormat = async function* (file, key) {
+  const value = encodeSignify("Ed", key, singleSignature(yield [await readPlainText(file)]));
   const text = `untrusted comment: verify with ${key.name}.pub\n${value}\n`;
   return new Map([[`${file.path}.sig`, utf8(text)]]);
 };
 
-const minisign: Form = async function* (file, key) {
-  const signature = only(yield [await file.hash("blake2b512")]);
+const minisign: SignatureFormat = async function* (file, key) {
+  const signature = singleSignature(yield [await file.hash("blake2b512")]);
   const comment = `timestamp:${key.timeS}\tfile:${file.path.replace(/^.*\//, "")}\thashed`;
-  const globalSignature = only(yield [concatBytes([signature, utf8(comment)])]);
+  const globalSignature = singleSignature(yield [concatBytes([signature, utf8(comment)])]);
   const lines = [
     `untrusted comment: signature by ${key.name}`,
     encodeSignify("ED", key, signature),
@@ -69,10 +75,10 @@ function sshKey(key: Key): string {
   return `${key.name} namespaces="file" ssh-ed25519 ${toBase64(sshBlob(key))}\n`;
 }
 
-const ssh: Form = async function* (file, key) {
+const ssh: SignatureFormat = async function* (file, key) {
   const [magic, header] = [utf8("SSHSIG"), [sshString("file"), sshString(""), sshString("sha512")]];
   const digest = await file.hash("sha512");
-  const signature = only(yield [concatBytes([magic, ...header, sshString(digest)])]);
+  const signature = singleSignature(yield [concatBytes([magic, ...header, sshString(digest)])]);
   const value = concatBytes([sshString("ssh-ed25519"), sshString(signature)]);
   const blob = [magic, bigEndian(1, 4), sshString(sshBlob(key)), ...header, sshString(value)];
   const lines = toBase64(concatBytes(blob)).match(/.{1,70}/g) ?? [];
@@ -105,7 +111,7 @@ function nixMessage(text: string): Uint8Array | undefined {
   return utf8(`1;${path};${hash};${size};${referenceList}`);
 }
 
-const nix: Form = async function* (file, key) {
+const nix: SignatureFormat = async function* (file, key) {
   const text = unsignedNarinfo(new TextDecoder().decode(await file.text()), key.name);
   const message = nixMessage(text);
   if (message === undefined)
@@ -113,7 +119,7 @@ const nix: Form = async function* (file, key) {
       file.path,
       "it lacks StorePath, NarHash or NarSize in the format that nix writes",
     );
-  const signature = only(yield [message]);
+  const signature = singleSignature(yield [message]);
   return new Map([[file.path, utf8(`${text}Sig: ${key.name}:${toBase64(signature)}\n`)]]);
 };
 
@@ -133,16 +139,16 @@ export function noteLine(key: Key, signature: Uint8Array): string {
   return `— ${key.name} ${toBase64(concatBytes([noteId(key), signature]))}\n`;
 }
 
-const note: Form = async function* (file, key) {
-  const text = await plainText(file);
-  const signature = only(yield [text]);
+const note: SignatureFormat = async function* (file, key) {
+  const text = await readPlainText(file);
+  const signature = singleSignature(yield [text]);
   return new Map([
     [`${file.path}.note`, concatBytes([text, utf8(`\n${noteLine(key, signature)}`)])],
   ]);
 };
 
 /** The implementation of each signature format. */
-export const forms: Readonly<Record<SignatureForm, Form>> = {
+export const signatureFormats: Readonly<Record<SignatureForm, SignatureFormat>> = {
   openpgp,
   ssh,
   minisign,
@@ -196,7 +202,9 @@ export function isSignedBy(form: SignatureForm, content: Uint8Array, key: DatedK
 }
 
 /** Formats a public key for other programs. OpenPGP is missing, because its keys need a self-signature. */
-export const keyTexts: Readonly<Record<Exclude<SignatureForm, "openpgp">, (key: Key) => string>> = {
+export const publicKeyFormatters: Readonly<
+  Record<Exclude<SignatureForm, "openpgp">, (key: Key) => string>
+> = {
   ssh: sshKey,
   minisign: signifyKey,
   signify: signifyKey,

@@ -10,18 +10,18 @@ import {
 import { type EpochConfiguration, epochOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
-  decodeCustody,
   decodeLeaf,
+  decodeSharing,
   messageKinds,
-  readJointWord,
+  openSessions,
+  readSharings,
+  readThresholdMessage,
   senderFault,
-  sessionsOf,
-  sharingsOf,
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { MessageRelay, type RelayChannel } from "../committee/index.ts";
-import { answer, bodyOf } from "../gateway/index.ts";
+import { bodyOf, sendResult } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 import type { Archive } from "../store/index.ts";
 
@@ -47,7 +47,7 @@ interface Exposures {
 }
 
 /** A threshold key in the response of `/.smalti/v1/joint-keys`. */
-export interface JointKeyRow {
+export interface ThresholdKeyRow {
   readonly name: string;
   /** Absent until the DKG has finished. */
   readonly publicKey?: PublicKey;
@@ -73,7 +73,7 @@ export interface JointKeyRow {
 }
 
 /** Lists the threshold keys, and accepts resharing messages that writers of earlier epochs forward. */
-export class JointKeyDesk {
+export class ThresholdKeyService {
   readonly #deps: ThresholdKeyServiceDeps;
   readonly #exposures: Exposures;
   readonly #relay: MessageRelay;
@@ -84,18 +84,18 @@ export class JointKeyDesk {
     this.#relay = new MessageRelay(deps, thresholdKeyChannel);
   }
 
-  rows(): readonly JointKeyRow[] {
-    const { jointKeys, signings } = this.#deps.role.state;
+  rows(): readonly ThresholdKeyRow[] {
+    const { thresholdKeys, signings } = this.#deps.role.state;
     const currentEpoch = this.#deps.network.epoch;
-    return [...jointKeys].map(
-      ([name, { by, publicKey, createdS, epoch, certificate, number }]) => ({
+    return [...thresholdKeys].map(
+      ([name, { changeId, publicKey, createdS, epoch, certificate, keyNumber }]) => ({
         name,
         createdS,
         epoch,
-        exposure: this.#exposures.exposureOf(by),
-        ...(publicKey === undefined ? { requestedMs: this.#orderedMs(by) } : { publicKey }),
+        exposure: this.#exposures.exposureOf(changeId),
+        ...(publicKey === undefined ? { requestedMs: this.#orderedMs(changeId) } : { publicKey }),
         ...(certificate === undefined ? {} : { certificate: toBase64(certificate) }),
-        ...(number === undefined ? {} : { number: toBase64(number) }),
+        ...(keyNumber === undefined ? {} : { number: toBase64(keyNumber) }),
         open: [...signings.values()].filter(({ key, isDone }) => key === name && !isDone).length,
         ...(publicKey !== undefined && epoch === currentEpoch
           ? this.#unconfirmed(name)
@@ -131,21 +131,22 @@ export class JointKeyDesk {
     const { configuration } = this.#deps.network;
     const { state } = this.#deps.role;
     const view = { state, configuration, get: (key: string) => this.#get(key) };
-    const [session] = sessionsOf(name, sharingsOf(name, view), view);
-    const responded = session && (session.enoughMs > 0 ? session.agreed : session.dealings);
+    const [session] = openSessions(name, readSharings(name, view), view);
+    const responded =
+      session && (session.completeSinceMs > 0 ? session.confirmed : session.dealings);
     return configuration.members.flatMap((member, i) =>
       (responded?.has(i + 1) ?? state.shareKeys.has(member.blockKey)) ? [] : [member.name],
     );
   }
 
-  #unconfirmed(name: string): Pick<JointKeyRow, "unconfirmed" | "fallbackEpochs"> {
-    const stored = this.#get(stateKeys.jointNow(name));
-    const current = stored && decodeCustody(stored);
+  #unconfirmed(name: string): Pick<ThresholdKeyRow, "unconfirmed" | "fallbackEpochs"> {
+    const stored = this.#get(stateKeys.currentSharing(name));
+    const current = stored && decodeSharing(stored);
     const unconfirmed = this.#deps.network.writers.filter(
-      (_, i) => current?.agreed.has(i + 1) === false,
+      (_, i) => current?.confirmed.has(i + 1) === false,
     );
     if (unconfirmed.length === 0) return {};
-    const { fallbacks } = sharingsOf(name, { get: (key) => this.#get(key) });
+    const { fallbacks } = readSharings(name, { get: (key) => this.#get(key) });
     const fallbackEpochs = fallbacks.map(({ epoch }) => epoch);
     return { unconfirmed: unconfirmed.map((writer) => writer.name), fallbackEpochs };
   }
@@ -154,9 +155,9 @@ export class JointKeyDesk {
    * Verifies a forwarded message and submits it. Faults: those of the message; NOT_A_WRITER, STOPPED, NOT_SIGNING,
    * BUSY.
    */
-  take(wire: Uint8Array): Result<{ readonly ok: true }> {
+  accept(wire: Uint8Array): Result<{ readonly ok: true }> {
     const { network, verifier, role, store } = this.#deps;
-    const message = readJointWord(wire);
+    const message = readThresholdMessage(wire);
     if (!message.ok) return message;
     const get = (key: string): Uint8Array | undefined => store.state.get(key);
     const { configuration, group } = network;
@@ -169,19 +170,22 @@ export class JointKeyDesk {
         faultCode,
         "the message is not from a shareholder of this key, or its round is over",
       );
-    const { key, epoch, place, round, says } = message.value;
-    const quota = `${key} ${epoch} ${place}`;
-    return this.#relay.accept(wire, { name: `${round} ${says.kind}`, quota });
+    const { key, epoch, index, round, body } = message.value;
+    const quota = `${key} ${epoch} ${index}`;
+    return this.#relay.accept(wire, { name: `${round} ${body.kind}`, quota });
   }
 }
 
 /** Serves the list of threshold keys, and accepts messages from their shareholders. */
-export function jointKeyRoutes(server: FastifyInstance, current: () => JointKeyDesk): void {
+export function thresholdKeyRoutes(
+  server: FastifyInstance,
+  current: () => ThresholdKeyService,
+): void {
   const { path } = thresholdKeyChannel;
   server.get(path, (_, reply) =>
     reply.header("cache-control", "no-store").send({ keys: current().rows() }),
   );
   server.post(path, { bodyLimit: limits.messageBytesMax }, (request, reply) =>
-    answer(reply, current().take(bodyOf(request))),
+    sendResult(reply, current().accept(bodyOf(request))),
   );
 }

@@ -1,6 +1,12 @@
 import { createHash } from "node:crypto";
 import { bigEndian, concatBytes, toBase64, utf8 } from "../../../core/base/index.ts";
-import { type Form, only, type Signatory, type SignedFile, UnsignableError } from "./form.ts";
+import {
+  type Signatory,
+  type SignatureFormat,
+  type SignedFile,
+  singleSignature,
+  UnsignableError,
+} from "./form.ts";
 
 /**
  * Signatures that gpgv and sqv check, for apt (RFC 9580, packets of version 4; the key and its signatures use algorithm 22,
@@ -256,7 +262,7 @@ function withValidity(text: string, days: number, timeS: number): string {
  * Signs a `Release` file as apt expects, and any other file with a detached signature. If the signature is valid for
  * some days only, `InRelease` carries `Valid-Until`, and `Release.gpg`, which could not, is removed.
  */
-export const openpgp: Form = async function* (file, signatory) {
+export const openpgp: SignatureFormat = async function* (file, signatory) {
   const { path } = file;
   const isRelease = /(^|\/)Release$/.test(path);
   const pending = new Map<string, PendingSignature>();
@@ -275,7 +281,8 @@ export const openpgp: Form = async function* (file, signatory) {
     pending.set(`${path}${isRelease ? ".gpg" : ".asc"}`, await detachedSignature(file, signatory));
   const signatures = yield [...pending.values()].map(({ digest }) => digest);
   const files = [...pending].map(
-    ([outputPath, { finish }], i) => [outputPath, finish(only(signatures.slice(i)))] as const,
+    ([outputPath, { finish }], i) =>
+      [outputPath, finish(singleSignature(signatures.slice(i)))] as const,
   );
   return new Map<string, Uint8Array | undefined>([
     ...files,

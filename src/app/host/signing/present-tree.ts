@@ -6,14 +6,14 @@ import {
   lookup,
   stateKeys,
 } from "../../../core/mirror/index.ts";
-import type { SignerParts } from "./signing.ts";
+import type { SignerDeps } from "./signing.ts";
 
 /** Paths that are watched for one update. Each costs a lookup whenever the trees change. */
 const watchedMax = 1000;
 
 /** A live view of a tree: each call reads the newest state. */
-export class PresentTree {
-  readonly #deps: Pick<SignerParts, "archive" | "role" | "store">;
+export class LiveTree {
+  readonly #deps: Pick<SignerDeps, "archive" | "role" | "store">;
   readonly #name: string;
   /**
    * Path → fingerprint of the expected file; `undefined` if there must be none. Bound: `watchedMax` (1000) paths, for
@@ -23,7 +23,7 @@ export class PresentTree {
   #isUnchanged = true;
   #trees: Digest | undefined;
 
-  constructor(deps: Pick<SignerParts, "archive" | "role" | "store">, name: string) {
+  constructor(deps: Pick<SignerDeps, "archive" | "role" | "store">, name: string) {
     this.#deps = deps;
     this.#name = name;
   }
@@ -37,7 +37,7 @@ export class PresentTree {
   /**
    * Like {@link leafAt}, and watches the path: {@link isUnchanged} tells whether it still has the same file, or none.
    */
-  seenAt(path: string): Leaf | undefined {
+  watch(path: string): Leaf | undefined {
     const leaf = this.leafAt(path);
     if (this.#watched.size < watchedMax) this.expect(path, leaf);
     return leaf;
@@ -48,7 +48,7 @@ export class PresentTree {
     this.#watched.set(path, leaf && fingerprint(leaf));
   }
 
-  get isAsSeen(): boolean {
+  get isUnchanged(): boolean {
     const { trees } = this.#deps.role.state;
     if (this.#isUnchanged && trees !== this.#trees)
       this.#isUnchanged = [...this.#watched].every(([path, expected]) => {

@@ -13,7 +13,7 @@ import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
 import type { SignedChanges } from "./signed-files.ts";
-import type { SignerParts, Signing } from "./signing.ts";
+import type { SignerDeps, Signing } from "./signing.ts";
 
 /** Small files that are stored with one write. */
 const smallAtOnce = 256;
@@ -25,16 +25,16 @@ export interface Publication {
   readonly nonce: string;
   readonly source?: UpdateSource;
   readonly signed: SignedChanges;
-  readonly by: PublicKey;
-  readonly isGone: () => boolean;
+  readonly publisherKey: PublicKey;
+  readonly isCancelled: () => boolean;
   /** Called once all new files are stored. */
   readonly onStored?: () => void;
 }
 
 /** The components that sign files and publish them. */
-export interface FileSigning {
+export interface FileSigningDeps {
   readonly signing: Signing;
-  readonly publisher: Publisher;
+  readonly publisher: ThresholdPublisher;
   readonly hashes: ContentHashes;
 }
 
@@ -42,8 +42,8 @@ export interface FileSigning {
  * Publishes the writers' own updates. A threshold key signs each one, and it is published when its last signature share
  * is ordered.
  */
-export class Publisher {
-  readonly #deps: Pick<SignerParts, "network" | "store" | "fetcher">;
+export class ThresholdPublisher {
+  readonly #deps: Pick<SignerDeps, "network" | "store" | "fetcher">;
   readonly #signing: Signing;
   /**
    * Reference counts of new blobs that no ordered update names yet. Bound: the files of the updates that are being
@@ -51,7 +51,7 @@ export class Publisher {
    */
   readonly #reserved = new Map<Digest, number>();
 
-  constructor(deps: Pick<SignerParts, "network" | "store" | "fetcher">, signing: Signing) {
+  constructor(deps: Pick<SignerDeps, "network" | "store" | "fetcher">, signing: Signing) {
     this.#deps = deps;
     this.#signing = signing;
   }
@@ -63,7 +63,8 @@ export class Publisher {
   /** Stores an update's files and signs the update. The last signature share publishes it. */
   async publish(publication: Publication): Promise<void> {
     const { store, fetcher, network } = this.#deps;
-    const { tree, baseHeight, nonce, source, signed, by, isGone, onStored } = publication;
+    const { tree, baseHeight, nonce, source, signed, publisherKey, isCancelled, onStored } =
+      publication;
     const list = { tree, baseHeight, changes: signed.changes };
     const bytes = await runInSlices(encodingChanges(list));
     const digest = sha256(bytes);
@@ -72,19 +73,19 @@ export class Publisher {
     try {
       await storeBlobs(store.blobs, blobs);
       onStored?.();
-      fetcher.lists.keep(digest, new EncodedChanges(bytes));
+      fetcher.lists.add(digest, new EncodedChanges(bytes));
       const bodyWith = (nonce: string): Uint8Array =>
         updateBody({
           group: network.group,
-          publisher: by,
+          publisher: publisherKey,
           tree,
           nonce,
           changes: { digest, bytes: bytes.length },
           ...(source === undefined ? {} : { source }),
         });
       const body = bodyWith(source === undefined ? nonce : this.#unusedNonce(nonce, bodyWith));
-      const { name } = defined(this.#signing.keys.get(by), "a key that signs");
-      await this.#signing.sign({ key: name, wanted: { kind: "update", body } }, isGone);
+      const { name } = defined(this.#signing.keys.get(publisherKey), "a key that signs");
+      await this.#signing.sign({ key: name, payload: { kind: "update", body } }, isCancelled);
     } finally {
       this.#reserve(blobs, -1);
     }

@@ -7,8 +7,8 @@ import {
   type Leaf,
   leavesOf,
   lookup,
-  madeBeside,
-  rulesOn,
+  rulesForPath,
+  signatureFilePaths,
   signingRules,
   writeRule,
 } from "../../../core/mirror/index.ts";
@@ -16,10 +16,10 @@ import { Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
 import { DueGroups } from "./due-groups.ts";
 import { isSignedBy } from "./forms.ts";
-import { PresentTree } from "./present-tree.ts";
-import type { FileSigning, Publisher } from "./publisher.ts";
+import { LiveTree } from "./present-tree.ts";
+import type { FileSigningDeps, ThresholdPublisher } from "./publisher.ts";
 import { signFiles } from "./signed-files.ts";
-import { GoneError, type SignerParts, type Signing } from "./signing.ts";
+import { CancelledError, type SignerDeps, type Signing } from "./signing.ts";
 
 const dayMs = 86_400_000;
 /** First and longest delay before unsigned files are retried, and the timeout for signing one group; milliseconds. */
@@ -43,9 +43,9 @@ interface CoveredFile {
 
 /** A file that lacks the signature that a rule requires. */
 interface UnsignedFile extends Pick<CoveredFile, "path" | "leaf"> {
-  readonly by: KeyRule;
+  readonly keyRule: KeyRule;
   /** The current entries at the paths of its signatures. */
-  readonly before: ReadonlyMap<string, Leaf | undefined>;
+  readonly signatureFiles: ReadonlyMap<string, Leaf | undefined>;
 }
 
 /** One attempt to sign the files of a tree. */
@@ -53,15 +53,15 @@ interface Attempt {
   /** The day in order time, counted from the Unix epoch. */
   readonly day: number;
   /** Whether the day or the rules have changed, or the attempt has failed. */
-  readonly isOver: () => boolean;
+  readonly isObsolete: () => boolean;
   /** Files that cannot be signed, each with the format. */
   readonly skipped: Set<string>;
 }
 
 /** The rules and the day for which a tree was scanned (`inputs`), and when to scan it again. */
 interface TreeScan {
-  readonly now: string;
-  readonly againMs: number;
+  readonly inputs: string;
+  readonly retryAtMs: number;
   /** Consecutive attempts that left files unsigned. */
   readonly failures: number;
 }
@@ -74,22 +74,22 @@ interface TreeScan {
  * in groups derived from their paths, and a file that changes disturbs only its own group.
  */
 export class Renewals {
-  readonly #deps: SignerParts;
+  readonly #deps: SignerDeps;
   readonly #signing: Signing;
-  readonly #publisher: Publisher;
+  readonly #publisher: ThresholdPublisher;
   readonly #hashes: ContentHashes;
   /** Bound: one per tree with signing rules. */
   readonly #scans = new Map<string, TreeScan>();
   readonly #treeLimiter = new Limiter(1, Number.POSITIVE_INFINITY);
 
-  constructor(deps: SignerParts, { signing, publisher, hashes }: FileSigning) {
+  constructor(deps: SignerDeps, { signing, publisher, hashes }: FileSigningDeps) {
     this.#deps = deps;
     this.#hashes = hashes;
     this.#signing = signing;
     this.#publisher = publisher;
   }
 
-  look(): void {
+  poll(): void {
     const day = Math.floor(this.#signing.nowMs / dayMs);
     const all = signingRules(this.#deps.role.state.policy);
     const rules = all.filter(({ key }) => this.#signing.keys.has(key));
@@ -110,24 +110,24 @@ export class Renewals {
   #pollTree(
     tree: string,
     rules: readonly KeyRule[],
-    { day, now }: { readonly day: number; readonly now: string },
+    { day, now: inputs }: { readonly day: number; readonly now: string },
   ): void {
     const previous = this.#scans.get(tree);
-    const isNew = previous?.now !== now;
-    if (!isNew && performance.now() < previous.againMs) return;
+    const isNew = previous?.inputs !== inputs;
+    if (!isNew && performance.now() < previous.retryAtMs) return;
     const failures = isNew ? 0 : previous.failures;
     const scheduleRetry = (retryAtMs: number, newFailures = 0): void => {
-      if (this.#scans.get(tree)?.now === now)
-        this.#scans.set(tree, { now, againMs: retryAtMs, failures: failures + newFailures });
+      if (this.#scans.get(tree)?.inputs === inputs)
+        this.#scans.set(tree, { inputs, retryAtMs, failures: failures + newFailures });
     };
-    this.#scans.set(tree, { now, againMs: Number.POSITIVE_INFINITY, failures });
+    this.#scans.set(tree, { inputs, retryAtMs: Number.POSITIVE_INFINITY, failures });
     const attempt = {
       day,
       skipped: new Set<string>(),
       // The next attempt takes over the remaining work of a failed one.
-      isOver: () => {
+      isObsolete: () => {
         const scan = this.#scans.get(tree);
-        return scan?.now !== now || scan.failures !== failures;
+        return scan?.inputs !== inputs || scan.failures !== failures;
       },
     };
     this.#treeLimiter
@@ -144,22 +144,22 @@ export class Renewals {
   }
 
   async #signTree(tree: string, rules: readonly KeyRule[], attempt: Attempt): Promise<void> {
-    for (let [pass, lastSignedGroup] = [0, ""]; pass < passesMax && !attempt.isOver(); ) {
-      const { groups, to } = await this.#findUnsigned(tree, rules, attempt);
+    for (let [pass, lastSignedGroup] = [0, ""]; pass < passesMax && !attempt.isObsolete(); ) {
+      const { groups, lastGroup } = await this.#findUnsigned(tree, rules, attempt);
       const names = [...groups.keys()].sort();
       const [first] = names;
-      if (first === undefined || attempt.isOver()) return;
+      if (first === undefined || attempt.isObsolete()) return;
       // A group that was signed and is due again has changed meanwhile.
       if (first <= lastSignedGroup) pass++;
-      lastSignedGroup = to;
+      lastSignedGroup = lastGroup;
       const limiter = new Limiter(updatesAtOnce, Number.POSITIVE_INFINITY);
       const signing = names.map((name) =>
         limiter.run(() => this.#sign(tree, groups.get(name) ?? [], attempt)),
       );
       await Promise.all(signing);
     }
-    if (!attempt.isOver())
-      throw new GoneError(`files of ${tree} keep changing while they are signed`);
+    if (!attempt.isObsolete())
+      throw new CancelledError(`files of ${tree} keep changing while they are signed`);
   }
 
   /**
@@ -177,9 +177,9 @@ export class Renewals {
     const leaves = leavesOf(archive.directories, root.root);
     for (;;) {
       const covered = await runInSlices(nextCovered(leaves, rules));
-      if (covered.length === 0 || attempt.isOver()) return due;
+      if (covered.length === 0 || attempt.isObsolete()) return due;
       for (const file of covered)
-        if (due.takes(file.path))
+        if (due.accepts(file.path))
           due.add(file.path, await this.#missingSignatures(tree, file, attempt));
     }
   }
@@ -189,16 +189,16 @@ export class Renewals {
     { path, leaf, rules }: CoveredFile,
     attempt: Attempt,
   ): Promise<readonly UnsignedFile[]> {
-    const liveTree = new PresentTree(this.#deps, tree);
-    const all = rules.flatMap((by): readonly UnsignedFile[] => {
-      if (attempt.skipped.has(skipKey({ path, leaf, by }))) return [];
-      const before = new Map(
-        signaturePaths(path, by).map((signaturePath) => [
+    const liveTree = new LiveTree(this.#deps, tree);
+    const all = rules.flatMap((keyRule): readonly UnsignedFile[] => {
+      if (attempt.skipped.has(skipKey({ path, leaf, keyRule }))) return [];
+      const signatureFiles = new Map(
+        signaturePaths(path, keyRule).map((signaturePath) => [
           signaturePath,
           liveTree.leafAt(signaturePath),
         ]),
       );
-      return [{ path, leaf, by, before }];
+      return [{ path, leaf, keyRule, signatureFiles }];
     });
     const due: UnsignedFile[] = [];
     for (const file of all)
@@ -208,16 +208,16 @@ export class Renewals {
         this.#deps.log.warn({ tree, path, reason: String(error) }, "cannot read a signature");
       }
     // Under a rule with a timeout, the file itself is republished, so all its signatures must be renewed.
-    return due.some(({ by }) => by.rule.patienceS !== undefined) ? all : due;
+    return due.some(({ keyRule }) => keyRule.rule.timeoutS !== undefined) ? all : due;
   }
 
   async #isSigned(
-    liveTree: PresentTree,
-    { path, by, before }: UnsignedFile,
+    liveTree: LiveTree,
+    { path, keyRule, signatureFiles }: UnsignedFile,
     day: number,
   ): Promise<boolean> {
-    const { key, rule } = by;
-    const [[signaturePath, leaf] = [], ...others] = before;
+    const { key, rule } = keyRule;
+    const [[signaturePath, leaf] = [], ...others] = signatureFiles;
     const thresholdKey = this.#signing.keys.get(key);
     if (thresholdKey === undefined || signaturePath === undefined) return true;
     if (leaf?.kind !== "file") return false;
@@ -254,25 +254,25 @@ export class Renewals {
 
   /** Signs a group of files with one update. */
   async #sign(tree: string, due: readonly UnsignedFile[], attempt: Attempt): Promise<void> {
-    if (attempt.isOver()) return;
-    const [[signaturePath = ""] = []] = due[0]?.before ?? [];
-    const liveTree = new PresentTree(this.#deps, tree);
+    if (attempt.isObsolete()) return;
+    const [[signaturePath = ""] = []] = due[0]?.signatureFiles ?? [];
+    const liveTree = new LiveTree(this.#deps, tree);
     const beforeMs = liveTree.changedMs(signaturePath);
     for (const { path, leaf } of due) liveTree.expect(path, leaf);
     let deadlineMs = Number.POSITIVE_INFINITY;
     const isTimedOut = (): boolean => performance.now() > deadlineMs;
     const isCancelled = (): boolean =>
       liveTree.changedMs(signaturePath) !== beforeMs ||
-      !liveTree.isAsSeen ||
-      attempt.isOver() ||
+      !liveTree.isUnchanged ||
+      attempt.isObsolete() ||
       isTimedOut();
     // The timeout starts only once the files are hashed.
     const onHashed = (): void => {
       deadlineMs = performance.now() + timeoutMs;
     };
-    await this.#publish(tree, due, { day: attempt.day, isGone: isCancelled, onHashed }).catch(
+    await this.#publish(tree, due, { day: attempt.day, isCancelled, onHashed }).catch(
       (error: unknown) => {
-        if (!(error instanceof GoneError))
+        if (!(error instanceof CancelledError))
           return this.#signSeparately(error, { tree, due, run: attempt });
         if (isTimedOut()) throw error;
         return undefined;
@@ -303,48 +303,48 @@ export class Renewals {
     due: readonly UnsignedFile[],
     {
       day,
-      isGone: isCancelled,
+      isCancelled,
       onHashed,
-    }: { readonly day: number; readonly isGone: () => boolean; readonly onHashed: () => void },
+    }: { readonly day: number; readonly isCancelled: () => boolean; readonly onHashed: () => void },
   ): Promise<void> {
     const files = new Map<string, UnsignedFile[]>();
     for (const file of due) files.set(file.path, [...(files.get(file.path) ?? []), file]);
-    const liveTree = new PresentTree(this.#deps, tree);
+    const liveTree = new LiveTree(this.#deps, tree);
     const signed = await signFiles(
       [...files].map(([path, [file]]) => ({ path, leaf: file?.leaf, expect: "anything" })),
       {
-        rulesOn: (path) => files.get(path)?.map(({ by }) => by) ?? [],
+        rulesOn: (path) => files.get(path)?.map(({ keyRule }) => keyRule) ?? [],
         keys: this.#signing.keys,
-        timeOf: (path) => {
-          const isDated = files.get(path)?.some(({ by }) => by.rule.days !== undefined);
+        signatureTimeS: (path) => {
+          const isDated = files.get(path)?.some(({ keyRule }) => keyRule.rule.days !== undefined);
           return this.#signatureTimeS(liveTree.changedMs(path), isDated ? day : 0);
         },
         leafAt: (path) => liveTree.leafAt(path),
-        isGone: isCancelled,
+        isCancelled,
         blobs: this.#deps.store.blobs,
         hashes: this.#hashes,
-        work: (step) => step(),
+        schedule: (step) => step(),
         sign: (name, messages) => {
           onHashed();
           return this.#signing.signMany(name, messages, isCancelled);
         },
       },
     );
-    const before = new Map(due.flatMap((file) => [...file.before]));
+    const before = new Map(due.flatMap((file) => [...file.signatureFiles]));
     const changes = signed.changes.flatMap((change): readonly Change[] => {
       const fileEntries = files.get(change.path);
       const [source] = fileEntries ?? [];
       // A file can change without its signature only under a rule that lets updates be published unsigned.
       if (source !== undefined && change.leaf === source.leaf)
-        return fileEntries?.every(({ by }) => by.rule.patienceS === undefined)
+        return fileEntries?.every(({ keyRule }) => keyRule.rule.timeoutS === undefined)
           ? []
           : [{ ...change, expect: fingerprint(source.leaf) }];
       const existing = before.get(change.path);
       if (existing === undefined && change.leaf === undefined) return [];
       return [{ ...change, expect: existing === undefined ? "absent" : fingerprint(existing) }];
     });
-    const [by] = due.map((file): PublicKey => file.by.key);
-    if (changes.length === 0 || by === undefined) return;
+    const [publisherKey] = due.map((file): PublicKey => file.keyRule.key);
+    if (changes.length === 0 || publisherKey === undefined) return;
     // The same signatures may have been published and removed before, so the nonce includes the time of the last
     // change.
     const names = changes.map(({ path, leaf }) =>
@@ -356,8 +356,8 @@ export class Renewals {
       baseHeight: 0,
       nonce,
       signed: { ...signed, changes },
-      by,
-      isGone: isCancelled,
+      publisherKey,
+      isCancelled,
     };
     await this.#publisher.publish(publication);
   }
@@ -372,12 +372,12 @@ export class Renewals {
   }
 }
 
-const skipKey = ({ path, leaf, by }: Omit<UnsignedFile, "before">): string =>
-  `${by.rule.form} ${fingerprint(leaf)} ${path}`;
+const skipKey = ({ path, leaf, keyRule }: Omit<UnsignedFile, "signatureFiles">): string =>
+  `${keyRule.rule.form} ${fingerprint(leaf)} ${path}`;
 
 /** The paths that hold a file's signatures: files beside it, or the file itself. */
 function signaturePaths(path: string, { rule }: KeyRule): readonly string[] {
-  const beside = madeBeside(rule.form, path);
+  const beside = signatureFilePaths(rule.form, path);
   return beside.length === 0 ? [path] : beside;
 }
 
@@ -391,7 +391,7 @@ function* nextCovered(
   for (let next = leaves.next(); next.done !== true; next = leaves.next()) {
     const { path, leaf } = next.value;
     if (++count % filesPerStep === 0) yield filesPerStep;
-    const matching = leaf.kind === "file" ? rulesOn(rules, path) : [];
+    const matching = leaf.kind === "file" ? rulesForPath(rules, path) : [];
     if (matching.length > 0) files.push({ path, leaf, rules: matching });
     if (files.length === coveredAtOnce) break;
   }

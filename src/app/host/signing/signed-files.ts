@@ -13,15 +13,15 @@ import {
   fingerprint,
   type KeyRule,
   type Leaf,
-  madeBeside,
   parsePath,
   type SignatureForm,
+  signatureFilePaths,
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
-import { type MadeFiles, type SignedFile, UnsignableError } from "./form.ts";
-import { forms } from "./forms.ts";
+import { type GeneratedFiles, type SignedFile, UnsignableError } from "./form.ts";
+import { signatureFormats } from "./forms.ts";
 import type { Signing } from "./signing.ts";
 
 /** Largest file that a format may read into memory or rewrite, bytes. */
@@ -51,27 +51,27 @@ interface SigningContext {
   readonly rulesOn: (path: string) => readonly KeyRule[];
   readonly keys: Signing["keys"];
   /** The signature time of a file, POSIX seconds. */
-  readonly timeOf: (path: string) => number;
+  readonly signatureTimeS: (path: string) => number;
   /** The current entry at a path. */
   readonly leafAt: (path: string) => Leaf | undefined;
   readonly blobs: Pick<BlobStore, "read">;
-  readonly hashes: Pick<ContentHashes, "of">;
+  readonly hashes: Pick<ContentHashes, "hash">;
   readonly sign: (key: string, messages: readonly Uint8Array[]) => Promise<readonly Uint8Array[]>;
   /** Runs work that uses CPU and disk, once the caller's limiter admits it. */
-  readonly work: (step: () => Promise<void>) => Promise<void>;
+  readonly schedule: (step: () => Promise<void>) => Promise<void>;
   /** Whether the signatures are no longer needed. */
-  readonly isGone: () => boolean;
+  readonly isCancelled: () => boolean;
 }
 
 /** A file, and the rule by which it must be signed. */
 interface FileToSign {
   readonly path: string;
   readonly leaf: FileLeaf;
-  readonly by: KeyRule;
+  readonly keyRule: KeyRule;
 }
 
 /** Nix writes its signature into the file itself. Other formats must sign the result. */
-const isEmbedded = ({ by }: FileToSign): boolean => by.rule.form === "nix";
+const isEmbedded = ({ keyRule }: FileToSign): boolean => keyRule.rule.form === "nix";
 
 /** Gives a format access to a file. `rewritten` is its content if Nix has already added a signature. */
 function openFile(
@@ -79,7 +79,7 @@ function openFile(
   context: SigningContext,
   rewritten: Uint8Array | undefined,
 ): SignedFile {
-  const { blobs, hashes, isGone } = context;
+  const { blobs, hashes, isCancelled } = context;
   const empty = new Uint8Array(0);
   return {
     path,
@@ -90,7 +90,7 @@ function openFile(
     },
     hash: async (algorithm, after = empty) =>
       rewritten === undefined
-        ? hashes.of(leaf, { algorithm, after, isGone })
+        ? hashes.hash(leaf, { algorithm, after, isCancelled })
         : createHash(algorithm).update(rewritten).update(after).digest(),
   };
 }
@@ -99,7 +99,7 @@ function openFile(
 interface SigningJob {
   readonly path: string;
   readonly key: string;
-  readonly maker: AsyncGenerator<readonly Uint8Array[], MadeFiles, readonly Uint8Array[]>;
+  readonly generator: AsyncGenerator<readonly Uint8Array[], GeneratedFiles, readonly Uint8Array[]>;
 }
 
 /** A change list with the signature files added, and their content. */
@@ -152,14 +152,14 @@ class FilesToSign {
   }
 
   add(file: FileToSign): void {
-    const { path, by } = file;
-    const signaturePaths = madeBeside(by.rule.form, path);
+    const { path, keyRule } = file;
+    const signaturePaths = signatureFilePaths(keyRule.rule.form, path);
     if (!signaturePaths.every((signaturePath) => parsePath(signaturePath).ok))
       throw new UnsignableError(path, "the name of its signature would be too long");
     (isEmbedded(file) ? this.#embedded : this.#detached).push(file);
     const [signaturePath] = signaturePaths;
     if (signaturePath !== undefined && !this.#changedPaths.has(signaturePath)) this.#count++;
-    this.#bytes += signatureBytesMin[by.rule.form];
+    this.#bytes += signatureBytesMin[keyRule.rule.form];
     if (this.#count > limits.changesMax) throw tooManyError();
     if (this.#bytes > generatedBytesMax) throw tooLargeError(path);
   }
@@ -182,17 +182,17 @@ function* listFilesToSign(
   for (const [i, { path, leaf }] of changes.entries()) {
     if (i % pathsPerStep === pathsPerStep - 1) yield pathsPerStep;
     const rules = context.rulesOn(path).filter(({ key }) => context.keys.has(key));
-    if (leaf?.kind === "file") for (const by of rules) files.add({ path, leaf, by });
+    if (leaf?.kind === "file") for (const keyRule of rules) files.add({ path, leaf, keyRule });
     else
-      for (const signaturePath of rules.flatMap(({ rule }) => madeBeside(rule.form, path)))
+      for (const signaturePath of rules.flatMap(({ rule }) => signatureFilePaths(rule.form, path)))
         generated.set(signaturePath, undefined);
   }
   return files.all;
 }
 
 /** Bytes of a file that are held in memory; 0 if its format needs only a hash. */
-function textBytes({ path, leaf, by }: FileToSign): number {
-  const { form } = by.rule;
+function textBytes({ path, leaf, keyRule }: FileToSign): number {
+  const { form } = keyRule.rule;
   const isText = form === "openpgp" ? /(^|\/)Release$/.test(path) : !/^(ssh|minisign)$/.test(form);
   return isText ? leaf.size : 0;
 }
@@ -214,36 +214,47 @@ function* inBatches(files: readonly FileToSign[]): Generator<readonly FileToSign
   if (batch.length > 0) yield batch;
 }
 
-function startJob(file: FileToSign, context: SigningContext, generated: MadeFiles): SigningJob {
-  const { path, by } = file;
-  const { name, createdS, number } = defined(context.keys.get(by.key), "a key that signs");
-  const { form, days } = by.rule;
-  const publicKey = fromHex(by.key);
-  const signatory = { name, createdS, number, publicKey, timeS: context.timeOf(path), days };
+function startJob(
+  file: FileToSign,
+  context: SigningContext,
+  generated: GeneratedFiles,
+): SigningJob {
+  const { path, keyRule } = file;
+  const { name, createdS, number } = defined(context.keys.get(keyRule.key), "a key that signs");
+  const { form, days } = keyRule.rule;
+  const publicKey = fromHex(keyRule.key);
+  const signatory = {
+    name,
+    createdS,
+    number,
+    publicKey,
+    timeS: context.signatureTimeS(path),
+    days,
+  };
   const isRewritten =
     !isEmbedded(file) && context.rulesOn(path).some(({ rule }) => rule.form === "nix");
   const content = openFile(file, context, isRewritten ? generated.get(path) : undefined);
-  return { path, key: name, maker: forms[form](content, signatory) };
+  return { path, key: name, generator: signatureFormats[form](content, signatory) };
 }
 
 /** Advances all files in lockstep, so that their messages are signed together. */
 async function signBatch(
   files: readonly FileToSign[],
   context: SigningContext,
-  generated: MadeFiles,
-): Promise<readonly MadeFiles[]> {
-  const done: MadeFiles[] = [];
+  generated: GeneratedFiles,
+): Promise<readonly GeneratedFiles[]> {
+  const done: GeneratedFiles[] = [];
   let jobs = files.map((file) => ({
     ...startJob(file, context, generated),
     signatures: [] as readonly Uint8Array[],
   }));
   while (jobs.length > 0) {
     const steps: (SigningJob & { readonly messages: readonly Uint8Array[] })[] = [];
-    await context.work(async () => {
-      for (const { path, key, maker, signatures } of jobs) {
-        const step = await maker.next(signatures);
+    await context.schedule(async () => {
+      for (const { path, key, generator, signatures } of jobs) {
+        const step = await generator.next(signatures);
         if (step.done === true) done.push(step.value);
-        else steps.push({ path, key, maker, messages: withinLimit(path, step.value) });
+        else steps.push({ path, key, generator, messages: withinLimit(path, step.value) });
       }
     });
     const signed = new Map<string, Uint8Array[]>();
@@ -251,10 +262,10 @@ async function signBatch(
       const messages = steps.filter((step) => step.key === key).flatMap((step) => step.messages);
       signed.set(key, [...(await context.sign(key, messages))]);
     }
-    jobs = steps.map(({ path, key, maker, messages }) => ({
+    jobs = steps.map(({ path, key, generator, messages }) => ({
       path,
       key,
-      maker,
+      generator,
       signatures: signed.get(key)?.splice(0, messages.length) ?? [],
     }));
   }
@@ -272,7 +283,7 @@ function withinLimit(path: string, messages: readonly Uint8Array[]): readonly Ui
 
 function* addGenerated(
   changes: readonly Change[],
-  generated: MadeFiles,
+  generated: GeneratedFiles,
   { leafAt }: SigningContext,
 ): Steps<SignedChanges> {
   const blobs: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];

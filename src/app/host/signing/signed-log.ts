@@ -12,7 +12,7 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { noteLine } from "./forms.ts";
-import type { SignerParts, Signing } from "./signing.ts";
+import type { SignerDeps, Signing } from "./signing.ts";
 
 /**
  * A request for a checkpoint is stale if a newer height had existed for this long, milliseconds. An honest writer
@@ -25,7 +25,7 @@ const staleMs = 60_000;
  * require a signature by the log's own key.
  */
 export class SignedLog {
-  readonly #deps: SignerParts;
+  readonly #deps: SignerDeps;
   readonly #signing: Signing;
   /**
    * Key name → the log size that is being signed. Bound: one per threshold key, `jointKeysMax`; removed once its
@@ -33,12 +33,12 @@ export class SignedLog {
    */
   readonly #inProgress = new Map<string, number>();
 
-  constructor(deps: SignerParts, signing: Signing) {
+  constructor(deps: SignerDeps, signing: Signing) {
     this.#deps = deps;
     this.#signing = signing;
   }
 
-  look(): void {
+  poll(): void {
     for (const { key, trees } of this.#deps.role.state.policy.publishers) {
       const name = trees.includes(logRule) ? this.#signing.keys.get(key)?.name : undefined;
       if (name !== undefined && !this.#inProgress.has(name)) this.#sign(name);
@@ -54,14 +54,14 @@ export class SignedLog {
     const { size, root } = due;
     const { origin, epoch } = network;
     const message = utf8(writeNote({ origin, epoch, size, root }, [], []).slice(0, -1));
-    const wanted = { kind: "checkpoint", size, message } as const;
+    const payload = { kind: "checkpoint", size, message } as const;
     this.#inProgress.set(name, size);
     // If writers started with different sizes, all continue with the one that was ordered first.
     const isCancelled = (): boolean =>
-      role.state.jointKeys.get(name)?.epoch !== epoch ||
+      role.state.thresholdKeys.get(name)?.epoch !== epoch ||
       (this.#startedCheckpoint(name, signedSize)?.size ?? size) !== size;
     this.#signing
-      .sign({ key: name, wanted }, isCancelled)
+      .sign({ key: name, payload }, isCancelled)
       .catch(() => undefined)
       .finally(() => this.#inProgress.delete(name));
   }
@@ -83,7 +83,7 @@ export class SignedLog {
   #requestedCheckpoint(id: Digest): DueRecord | undefined {
     const { state } = this.#deps.store;
     const stored = state.get(stateKeys.signing(id));
-    const wanted = stored && decodeSigning(stored).wanted;
+    const wanted = stored && decodeSigning(stored).payload;
     const storedDue =
       wanted?.kind === "checkpoint" ? state.get(stateKeys.due(wanted.size)) : undefined;
     const due = storedDue && decodeDue(storedDue);
@@ -109,12 +109,12 @@ export class SignedLog {
 }
 
 /** Returns the newest signed checkpoint as a note, with the cosignatures of the writers. */
-export function signedCheckpointOf({
+export function newestSignedCheckpoint({
   network,
   archive,
   role,
   state,
-}: Pick<SignerParts, "network" | "archive" | "role"> & {
+}: Pick<SignerDeps, "network" | "archive" | "role"> & {
   readonly state: Pick<StateStore, "get">;
 }): string | undefined {
   for (const { key, name, trees } of role.state.policy.publishers) {

@@ -8,22 +8,22 @@ import {
 import {
   type Change,
   type KeyRule,
-  madeBeside,
   type PendingUpdate,
   type Policy,
-  rulesFor,
-  rulesOn,
+  rulesForChanges,
+  rulesForPath,
+  signatureFilePaths,
   signedSource,
   signingRules,
   updateOf,
 } from "../../../core/mirror/index.ts";
 import { FairQueue, Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
-import { PresentTree } from "./present-tree.ts";
-import type { FileSigning, Publisher } from "./publisher.ts";
+import { LiveTree } from "./present-tree.ts";
+import type { FileSigningDeps, ThresholdPublisher } from "./publisher.ts";
 import { signFiles } from "./signed-files.ts";
-import { GoneError, isUnsignable, type SignerParts, type Signing } from "./signing.ts";
-import { turnsOf } from "./turns.ts";
+import { CancelledError, isUnsignable, type SignerDeps, type Signing } from "./signing.ts";
+import { scheduleSigning } from "./turns.ts";
 
 /**
  * An update keeps its change list and signatures in memory, so its weight grows by one for every so many bytes of its
@@ -42,15 +42,15 @@ const pathsPerStep = 1000;
 
 /** An update's weight while it is signed, and how often signing it timed out. */
 type SchedulingInfo = Pick<
-  Parameters<typeof turnsOf>[0][number],
+  Parameters<typeof scheduleSigning>[0][number],
   "publisher" | "size" | "failures"
 >;
 
 /** Signs the files of pending updates, and publishes each update together with its signatures. */
 export class SignedUpdates {
-  readonly #deps: SignerParts;
+  readonly #deps: SignerDeps;
   readonly #signing: Signing;
-  readonly #publisher: Publisher;
+  readonly #publisher: ThresholdPublisher;
   readonly #hashes: ContentHashes;
   /** This host's index among the writers. */
   readonly #self: number;
@@ -68,7 +68,7 @@ export class SignedUpdates {
    */
   readonly #problems = new Map<Digest, { readonly why: string; readonly finalBy?: Policy }>();
 
-  constructor(deps: SignerParts, { signing, publisher, hashes }: FileSigning) {
+  constructor(deps: SignerDeps, { signing, publisher, hashes }: FileSigningDeps) {
     this.#deps = deps;
     this.#hashes = hashes;
     const { network, nodeKey } = deps;
@@ -77,12 +77,12 @@ export class SignedUpdates {
     this.#publisher = publisher;
   }
 
-  problemOf(id: Digest): string | undefined {
+  signingProblem(id: Digest): string | undefined {
     return this.#problems.get(id)?.why;
   }
 
   /** Starts signing the scheduled updates that wait for signatures. */
-  look(): void {
+  poll(): void {
     const { pending, policy } = this.#deps.role.state;
     for (const id of this.#problems.keys()) if (!pending.has(id)) this.#problems.delete(id);
     for (const id of this.#schedulingInfo.keys())
@@ -90,7 +90,9 @@ export class SignedUpdates {
     const due = [...pending.values()].filter(
       (update) => this.#problems.get(update.id)?.finalBy !== policy && this.#isDue(update),
     );
-    this.#scheduled = turnsOf(due.map((update) => ({ ...this.#infoFor(update), id: update.id })));
+    this.#scheduled = scheduleSigning(
+      due.map((update) => ({ ...this.#infoFor(update), id: update.id })),
+    );
     for (const update of due)
       if (this.#scheduled.has(update.id) && !this.#inProgress.has(update.id))
         void this.#start(update);
@@ -117,12 +119,12 @@ export class SignedUpdates {
     try {
       await this.#signUpdate(update);
     } catch (error) {
-      wasCancelled = error instanceof GoneError;
+      wasCancelled = error instanceof CancelledError;
       if (!wasCancelled) this.#recordFailure(update.id, error, policy);
     } finally {
       this.#inProgress.delete(update.id);
       // The update may restart at once, or another one may be scheduled.
-      if (wasCancelled) this.#signing.lookAgain();
+      if (wasCancelled) this.#signing.pollAgain();
     }
   }
 
@@ -158,10 +160,10 @@ export class SignedUpdates {
     const treeRules = signingRules(policy).filter(
       ({ key, rule }) => rule.tree === tree && keys.has(key),
     );
-    const rules = await runInSlices(rulesFor(treeRules, changes));
+    const rules = await runInSlices(rulesForChanges(treeRules, changes));
     const [first] = rules;
     if (first === undefined) return;
-    const liveTree = new PresentTree(this.#deps, tree);
+    const liveTree = new LiveTree(this.#deps, tree);
     const releases = await runInSlices(releasesIn(changes, rules));
     const lastSignedMs = new Map(
       releases.map((path) => [path, liveTree.changedMs(inRelease(path))]),
@@ -179,14 +181,14 @@ export class SignedUpdates {
         role.state.policy !== policy ||
         !this.#scheduled.has(id) ||
         // The other writers must find the same signatures to remove.
-        !liveTree.isAsSeen ||
+        !liveTree.isUnchanged ||
         [...lastSignedMs].some(([path, ms]) => liveTree.changedMs(inRelease(path)) !== ms);
       return wasCancelled;
     };
     const createdTimes = rules.flatMap(({ key }) => keys.get(key)?.createdS ?? []);
     // Verifiers reject a signature that is older than its key, and apt ignores a state that is older than the one it
     // has.
-    const timeOf = (path: string): number =>
+    const signatureTimeS = (path: string): number =>
       Math.max(
         Math.ceil(Math.max(acceptedMs, lastSignedMs.get(path) ?? 0) / 1000),
         ...createdTimes,
@@ -196,13 +198,13 @@ export class SignedUpdates {
     };
     const signed = await signFiles(changes, {
       keys,
-      timeOf,
-      isGone: isCancelled,
+      signatureTimeS,
+      isCancelled,
       blobs: store.blobs,
       hashes: this.#hashes,
-      rulesOn: (path) => rulesOn(rules, path),
-      leafAt: (path) => liveTree.seenAt(path),
-      work: async (step) => {
+      rulesOn: (path) => rulesForPath(rules, path),
+      leafAt: (path) => liveTree.watch(path),
+      schedule: async (step) => {
         deadlineMs = Number.POSITIVE_INFINITY;
         await this.#workQueue.run(publisher, 1, () => this.#workLimiter.run(step));
         resetDeadline();
@@ -216,15 +218,15 @@ export class SignedUpdates {
       baseHeight,
       nonce: id.slice(0, 32),
       signed,
-      by: first.key,
-      isGone: isCancelled,
+      publisherKey: first.key,
+      isCancelled,
       source: { kind: signedSource, url: id, observers: 0 },
       onStored: resetDeadline,
     });
   }
 }
 
-const inRelease = (path: string): string => madeBeside("openpgp", path)[0] ?? path;
+const inRelease = (path: string): string => signatureFilePaths("openpgp", path)[0] ?? path;
 
 /** The first `releasesMax` changed `Release` files that get an `InRelease`. */
 function* releasesIn(
@@ -235,7 +237,7 @@ function* releasesIn(
   for (const [i, { path, leaf }] of changes.entries()) {
     if (i % pathsPerStep === pathsPerStep - 1) yield pathsPerStep;
     if (leaf?.kind !== "file" || !/(^|\/)Release$/.test(path)) continue;
-    if (rulesOn(rules, path).some(({ rule }) => rule.form === "openpgp")) paths.push(path);
+    if (rulesForPath(rules, path).some(({ rule }) => rule.form === "openpgp")) paths.push(path);
     if (paths.length === releasesMax) break;
   }
   return paths;

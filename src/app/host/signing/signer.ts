@@ -3,24 +3,24 @@ import { CodedError, type Digest, limits, type PublicKey } from "../../../core/b
 import { epochOf } from "../../../core/committee/index.ts";
 import {
   encodeTimeUp,
-  JointHolder,
   messageKinds,
-  messagesAtOnce,
+  messagesPerRequestMax,
+  Shareholder,
+  type SigningRequest,
   signaturesFor,
-  signersOf,
-  type Want,
+  thresholdKeyHolders,
 } from "../../../core/mirror/index.ts";
 import { Limiter, RecentActions, type Service } from "../../shared/async/index.ts";
-import { blockKeysIn, MessageRelay, OrderClock, savedShares } from "../committee/index.ts";
+import { loadBlockKeys, loadSavedShares, MessageRelay, OrderClock } from "../committee/index.ts";
 import { ContentHashes } from "./content-hashes.ts";
 import { thresholdKeyChannel } from "./joint-key-desk.ts";
 import { certificateMessage } from "./openpgp.ts";
-import { Publisher } from "./publisher.ts";
+import { ThresholdPublisher } from "./publisher.ts";
 import { Renewals } from "./renewals.ts";
 import { ResendSchedule } from "./resend-schedule.ts";
 import { SignedLog } from "./signed-log.ts";
 import { SignedUpdates } from "./signed-updates.ts";
-import { GoneError, type NamedKey, type SignerParts, type Signing } from "./signing.ts";
+import { CancelledError, type NamedKey, type SignerDeps, type Signing } from "./signing.ts";
 
 /** Delay before an unordered message is resubmitted, and the longest polling interval; milliseconds. */
 const [resubmitMs, pollMaxMs] = [2000, 60_000];
@@ -31,18 +31,18 @@ const requestsAtOnce = 4;
 
 /** A signing request of this host, and the callbacks of the caller that waits for it. */
 interface PendingRequest {
-  readonly want: Want;
-  readonly done: (signatures: readonly Uint8Array[]) => void;
-  readonly isGone: () => boolean;
-  readonly give: (reason: Error) => void;
+  readonly request: SigningRequest;
+  readonly resolve: (signatures: readonly Uint8Array[]) => void;
+  readonly isCancelled: () => boolean;
+  readonly reject: (reason: Error) => void;
 }
 
 /**
  * Runs a writer's side of the threshold-key protocols: distributed key generation (DKG), resharing to the next
  * committee, and threshold signing (FROST). A host that has left the committee still reshares its share.
  */
-export class JointSigner implements Service, Signing {
-  readonly #deps: SignerParts;
+export class ThresholdSigner implements Service, Signing {
+  readonly #deps: SignerDeps;
   readonly #clock: OrderClock;
   readonly #recent = new RecentActions(resubmitMs, 1);
   readonly #relay: MessageRelay;
@@ -56,19 +56,19 @@ export class JointSigner implements Service, Signing {
   #requestsChanged = false;
   /** Keys whose self-signature is in progress. Bound: one per threshold key of this epoch. */
   readonly #certifying = new Set<PublicKey>();
-  readonly #publisher: Publisher;
+  readonly #publisher: ThresholdPublisher;
   readonly #updates: SignedUpdates;
   readonly #renewals: Renewals;
   readonly #signedLog: SignedLog;
-  #holder: JointHolder | undefined;
+  #holder: Shareholder | undefined;
   /** The overdue DKG sessions for which this host has ordered a batch. Bound: one per threshold key. */
   #flushedSessions: readonly string[] = [];
 
-  constructor(deps: SignerParts) {
+  constructor(deps: SignerDeps) {
     this.#deps = deps;
     this.#relay = new MessageRelay(deps, thresholdKeyChannel);
     this.#clock = new OrderClock(deps.role.state.tsMs);
-    this.#publisher = new Publisher(deps, this);
+    this.#publisher = new ThresholdPublisher(deps, this);
     const hashes = new ContentHashes(deps.store.blobs);
     const fileSigning = { signing: this, publisher: this.#publisher, hashes };
     this.#updates = new SignedUpdates(deps, fileSigning);
@@ -81,8 +81,8 @@ export class JointSigner implements Service, Signing {
   }
 
   /** Why the files of an update cannot be signed, as far as this host knows. */
-  problemOf(id: Digest): string | undefined {
-    return this.#updates.problemOf(id);
+  signingProblem(id: Digest): string | undefined {
+    return this.#updates.signingProblem(id);
   }
 
   /** Whether a blob belongs to an update that is being signed. Garbage collection must keep it. */
@@ -95,13 +95,13 @@ export class JointSigner implements Service, Signing {
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    const { network, newest, news, role, log } = this.#deps;
+    const { network, newest, notifier, role, log } = this.#deps;
     // Anything left open in an earlier epoch is settled in a later one.
     if (network !== newest) return;
-    while (!signal.aborted && !news.isClosed) {
-      const { jointKeys, signings, pending, shareKeys } = role.state;
+    while (!signal.aborted && !notifier.isClosed) {
+      const { thresholdKeys, signings, pending, shareKeys } = role.state;
       let pauseMs = pollMaxMs;
-      if (jointKeys.size > 0)
+      if (thresholdKeys.size > 0)
         pauseMs = await this.#poll(signal).catch((error: unknown) => {
           log.error(
             { reason: String(error) },
@@ -112,13 +112,13 @@ export class JointSigner implements Service, Signing {
       const hasChanged = (): boolean => {
         const { state } = role;
         this.#clock.read(state.tsMs);
-        const isSame = state.jointKeys === jointKeys && state.signings === signings;
+        const isSame = state.thresholdKeys === thresholdKeys && state.signings === signings;
         if (this.#requestsChanged || state.shareKeys !== shareKeys) return true;
-        return !isSame || (jointKeys.size > 0 && state.pending !== pending);
+        return !isSame || (thresholdKeys.size > 0 && state.pending !== pending);
       };
-      await news.until(hasChanged, { ms: pauseMs, signal });
+      await notifier.until(hasChanged, { ms: pauseMs, signal });
     }
-    for (const { give } of this.#requests) give(new GoneError("the epoch has ended"));
+    for (const { reject } of this.#requests) reject(new CancelledError("the epoch has ended"));
   }
 
   /** Submits the pending DKG, resharing and signing messages. Returns the delay until the next poll, milliseconds. */
@@ -130,8 +130,8 @@ export class JointSigner implements Service, Signing {
     this.#settle();
     const get = (key: string): Uint8Array | undefined => store.state.get(key);
     const { configuration, epoch } = network;
-    const wants = [...this.#requests].map(({ want }) => want);
-    const messages = this.#holder.look(
+    const wants = [...this.#requests].map(({ request }) => request);
+    const messages = this.#holder.poll(
       { state: role.state, get, configuration },
       wants,
       performance.now(),
@@ -142,7 +142,7 @@ export class JointSigner implements Service, Signing {
     if (needsBatch && this.#recent.begin("time") === "new")
       this.#relay.submitLocally("time", messageKinds.timeUp, encodeTimeUp(epoch));
     this.#finishOverdue(this.#holder.overdue);
-    if (this.#holder.isPatient) return pollMinMs;
+    if (this.#holder.hasDeferredWork) return pollMinMs;
     const pauseMs =
       messages.size > 0 || needsBatch || this.#requests.size > 0 ? resubmitMs / 2 : pollMaxMs;
     return Math.min(pauseMs, Math.max(pollMinMs, this.#untilDeadlineMs()));
@@ -159,25 +159,25 @@ export class JointSigner implements Service, Signing {
   /** Creates the signing requests that are due. */
   #requestDueSignatures(): void {
     this.#certify();
-    this.#updates.look();
-    this.#renewals.look();
-    this.#signedLog.look();
+    this.#updates.poll();
+    this.#renewals.poll();
+    this.#signedLog.poll();
   }
 
-  async #createHolder(): Promise<JointHolder> {
+  async #createHolder(): Promise<Shareholder> {
     const { network, keysDirectory, nodeKey, log } = this.#deps;
     // In this order: a share is saved before its block key is erased.
-    const keys = await blockKeysIn(keysDirectory);
-    const saved = await savedShares(keysDirectory);
-    return new JointHolder({
+    const keys = await loadBlockKeys(keysDirectory);
+    const saved = await loadSavedShares(keysDirectory);
+    return new Shareholder({
       group: network.group,
       random: randomBytes,
       nodeKey: nodeKey.signer,
-      keyWith: (key) => keys.get(key),
+      findBlockKey: (key) => keys.get(key),
       savedShare: (sharing) => saved.get(sharing),
-      onCheated: (key, { epoch, place }) =>
+      onInvalidShare: (key, { epoch, index }) =>
         log.error(
-          { key, dealer: epochOf(network, epoch)?.writers[place - 1]?.name ?? "its owner" },
+          { key, dealer: epochOf(network, epoch)?.writers[index - 1]?.name ?? "its owner" },
           "a dealer sent this writer a wrong share, and a complaint would leak other shares; the key may now depend on that dealer: run smalti epoch upgrade, and end the epoch",
         ),
     });
@@ -197,48 +197,51 @@ export class JointSigner implements Service, Signing {
   /** The threshold keys whose DKG has finished, by public key. */
   get keys(): ReadonlyMap<PublicKey, NamedKey> {
     return new Map(
-      [...this.#deps.role.state.jointKeys].flatMap(([name, { publicKey, createdS, number }]) =>
-        publicKey === undefined ? [] : [[publicKey, { name, publicKey, createdS, number }]],
+      [...this.#deps.role.state.thresholdKeys].flatMap(
+        ([name, { publicKey, createdS, keyNumber }]) =>
+          publicKey === undefined
+            ? []
+            : [[publicKey, { name, publicKey, createdS, number: keyNumber }]],
       ),
     );
   }
 
   /** Resolves with the signatures, or rejects once the request is cancelled. */
-  sign(want: Want, isCancelled: () => boolean): Promise<readonly Uint8Array[]> {
-    return new Promise((done, give) => {
-      this.#requests.add({ want, done, isGone: isCancelled, give });
+  sign(request: SigningRequest, isCancelled: () => boolean): Promise<readonly Uint8Array[]> {
+    return new Promise((resolve, reject) => {
+      this.#requests.add({ request, resolve, isCancelled, reject });
       this.#wake();
     });
   }
 
-  lookAgain(): void {
+  pollAgain(): void {
     // Deferred, so that the caller of a settled request runs first.
     setImmediate(() => this.#wake());
   }
 
   #wake(): void {
     this.#requestsChanged = true;
-    this.#deps.news.notify();
+    this.#deps.notifier.notify();
   }
 
   /** Resolves the requests that are signed, and rejects those that are cancelled. */
   #settle(): void {
     const get = (key: string): Uint8Array | undefined => this.#deps.store.state.get(key);
     for (const pending of this.#requests) {
-      const { want, done, isGone: isCancelled, give } = pending;
-      const signatures = signaturesFor(want, { get, state: this.#deps.role.state });
+      const { request, resolve, isCancelled, reject } = pending;
+      const signatures = signaturesFor(request, { get, state: this.#deps.role.state });
       if (signatures === undefined && !isCancelled()) continue;
       this.#requests.delete(pending);
-      this.lookAgain();
-      if (signatures === undefined) give(new GoneError("the signing request was cancelled"));
-      else done(signatures);
+      this.pollAgain();
+      if (signatures === undefined) reject(new CancelledError("the signing request was cancelled"));
+      else resolve(signatures);
     }
   }
 
   /** Requests the OpenPGP self-signature of each key that lacks one. */
   #certify(): void {
-    const { jointKeys } = this.#deps.role.state;
-    for (const [name, { publicKey, certificate, createdS }] of jointKeys) {
+    const { thresholdKeys } = this.#deps.role.state;
+    for (const [name, { publicKey, certificate, createdS }] of thresholdKeys) {
       if (publicKey === undefined || certificate !== undefined) continue;
       if (this.#certifying.has(publicKey)) continue;
       this.#certifying.add(publicKey);
@@ -247,9 +250,9 @@ export class JointSigner implements Service, Signing {
         publicKey: Buffer.from(publicKey, "hex"),
         createdS,
       });
-      const want = { key: name, wanted: { kind: "certificate", message } } as const;
+      const want = { key: name, payload: { kind: "certificate", message } } as const;
       const isCancelled = (): boolean => {
-        const current = this.#deps.role.state.jointKeys.get(name);
+        const current = this.#deps.role.state.thresholdKeys.get(name);
         return current?.publicKey !== publicKey || current.certificate !== undefined;
       };
       this.sign(want, isCancelled)
@@ -263,13 +266,13 @@ export class JointSigner implements Service, Signing {
     messages: readonly Uint8Array[],
     isCancelled: () => boolean,
   ): Promise<readonly Uint8Array[]> {
-    const { needs } = signersOf(this.#deps.network.configuration);
+    const { threshold } = thresholdKeyHolders(this.#deps.network.configuration);
     const limiter = new Limiter(requestsAtOnce, Number.POSITIVE_INFINITY);
-    const parts = splitIntoRequests(messages, messagesAtOnce(needs));
+    const parts = splitIntoRequests(messages, messagesPerRequestMax(threshold));
     const signed = await Promise.all(
       parts.map((batch) =>
         limiter.run(() =>
-          this.sign({ key, wanted: { kind: "messages", messages: batch } }, isCancelled),
+          this.sign({ key, payload: { kind: "messages", messages: batch } }, isCancelled),
         ),
       ),
     );

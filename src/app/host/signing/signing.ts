@@ -1,9 +1,9 @@
 import { CodedError, type PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Signer } from "../../../core/crypto/index.ts";
-import type { Want } from "../../../core/mirror/index.ts";
+import type { SigningRequest } from "../../../core/mirror/index.ts";
 import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
-import type { Signal } from "../../shared/async/index.ts";
+import type { Notifier } from "../../shared/async/index.ts";
 import type { ChangeLists } from "../content/index.ts";
 import type { Role, WriterRole } from "../loop/index.ts";
 import type { Archive } from "../store/index.ts";
@@ -18,7 +18,7 @@ export interface NamedKey {
 }
 
 /** What signing needs from its host. */
-export interface SignerParts {
+export interface SignerDeps {
   readonly network: Network;
   readonly nodeKey: { readonly publicKey: PublicKey; readonly signer: Signer };
   /** The same group in the newest epoch that this host knows. */
@@ -29,13 +29,13 @@ export interface SignerParts {
   readonly store: { readonly state: StateStore; readonly blobs: BlobStore };
   readonly archive: Archive;
   readonly fetcher: { readonly lists: ChangeLists };
-  readonly news: Signal;
+  readonly notifier: Notifier;
   readonly keysDirectory: string;
   readonly log: Log;
 }
 
 /** A signature is no longer needed. */
-export class GoneError extends Error {}
+export class CancelledError extends Error {}
 
 /** Whether an error says that a file cannot be signed in the format that a rule requires. */
 export const isUnsignable = (error: unknown): boolean =>
@@ -48,9 +48,9 @@ export interface Signing {
   /** The estimated current order time, POSIX milliseconds. */
   readonly nowMs: number;
   /** Schedules another poll, because a caller that cancelled a request may now need a different one. */
-  lookAgain(): void;
+  pollAgain(): void;
   /** Resolves with the signatures, or rejects with a {@link CancelledError} once `isCancelled()` is true. */
-  sign(request: Want, isCancelled: () => boolean): Promise<readonly Uint8Array[]>;
+  sign(request: SigningRequest, isCancelled: () => boolean): Promise<readonly Uint8Array[]>;
   /** Signs any number of messages, in as many requests as they need. Throws UNSIGNABLE. */
   signMany(
     key: string,

@@ -19,7 +19,7 @@ const weightMax = { all: 32, perPublisher: 8 };
  * served round-robin, and an update that timed out lets others go first. A large update is never signed beside another
  * one of its publisher, nor beside another large one. So no publisher can block the rest.
  */
-export function turnsOf(waiting: readonly UnsignedUpdate[]): ReadonlySet<Digest> {
+export function scheduleSigning(waiting: readonly UnsignedUpdate[]): ReadonlySet<Digest> {
   const counts = new Map<PublicKey, number>();
   const ranked = waiting.map((update) => {
     const position = counts.get(update.publisher) ?? 0;

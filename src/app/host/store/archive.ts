@@ -22,21 +22,21 @@ import {
   descend,
   type Entry,
   encodeStateBody,
+  findAppended,
   type HeightRecord,
   hashedPath,
   lookup,
   type NodeReader,
   type OutcomeRecord,
-  placeIn,
   policyDigest,
   type SkipLeaf,
   stateDigest,
   stateKeys,
 } from "../../../core/mirror/index.ts";
-import { nodesOnTheWay, type PathProof, type Refounding } from "../../../core/proof/index.ts";
+import { nodesAlongPath, type PathProof, type Refounding } from "../../../core/proof/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { skipIn } from "./known-skips.ts";
-import { stateIn } from "./stored-state.ts";
+import { decodeSkip } from "./known-skips.ts";
+import { readMirrorState } from "./stored-state.ts";
 
 /** A certified checkpoint of this host's own transparency log. */
 export interface CertifiedHead {
@@ -110,7 +110,7 @@ export class Archive {
     return undefined;
   }
 
-  keepCheckpoint(size: number, note: string): void {
+  storeCheckpoint(size: number, note: string): void {
     this.#state.write([[stateKeys.checkpoint(size), Buffer.from(note)]]);
   }
 
@@ -160,7 +160,7 @@ export class Archive {
       yield [key.slice(2) as Digest, value];
   }
 
-  proofOfMisdeed(id: Digest): Uint8Array | undefined {
+  evidenceById(id: Digest): Uint8Array | undefined {
     return this.#state.get(stateKeys.evidence(id));
   }
 
@@ -174,7 +174,7 @@ export class Archive {
     const range = { start: stateKeys.skip(from), end: stateKeys.skip(to), limit };
     return Array.from(this.#state.range(range), ([key, value]) => [
       Number.parseInt(key.slice(2), 16),
-      skipIn(value),
+      decodeSkip(value),
     ]);
   }
 
@@ -244,7 +244,7 @@ export class Archive {
       leafIndex,
       hashes: inclusionProof(leafIndex, head.due.size, this.hashes),
       body: encodeStateBody({ height, trees, policy, configuration }),
-      nodes: nodesOnTheWay(this.nodes, trees, path.split("/")),
+      nodes: nodesAlongPath(this.nodes, trees, path.split("/")),
       note: head.note,
     };
   }
@@ -290,7 +290,7 @@ export class Archive {
     const record = this.height(height);
     if (record !== undefined) yield record.policy;
     // Earlier releases did not store the latest policy of a height.
-    const certified = stateIn(this.#state, stateKeys.certifiedState);
+    const certified = readMirrorState(this.#state, stateKeys.certifiedState);
     if (certified !== undefined) yield policyDigest(certified.policy);
   }
 
@@ -343,7 +343,10 @@ export class Archive {
    * Returns the first and the last height at which `TREE/path` had the value that it has at `height`. `from` is missing
    * if the value predates this host's data. `until` is missing if the value has not changed since.
    */
-  lifeOf(path: string, height: number): { readonly from?: number; readonly until?: number } {
+  unchangedRange(
+    path: string,
+    height: number,
+  ): { readonly from?: number; readonly until?: number } {
     const [tree = ""] = path.split("/");
     const hashed = hashedPath(tree, path.slice(tree.length + 1));
     const heightInKey = ([key]: readonly [string, Uint8Array]): number =>
@@ -366,8 +369,8 @@ export class Archive {
   }
 
   /** Returns the position of a client's numbered record in the total order, while its sequence number is remembered. */
-  placeOf(client: PublicKey, sequence: number): ReturnType<typeof placeIn> {
-    return placeIn(this.#state.get(stateKeys.appender(client)), sequence);
+  recordPosition(client: PublicKey, sequence: number): ReturnType<typeof findAppended> {
+    return findAppended(this.#state.get(stateKeys.appender(client)), sequence);
   }
 
   /** Returns the commit that contains application message `index`, and the index of the first message in it. */

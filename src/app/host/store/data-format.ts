@@ -5,7 +5,7 @@ import { stateKeys } from "../../../core/mirror/index.ts";
 import { replaceFile } from "../../../io/files/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { openStateStore } from "../../../io/storage/index.ts";
-import { storageErrorOf } from "./open-store.ts";
+import { toStorageError } from "./open-store.ts";
 
 /**
  * Format version of the data directories that this program writes. `docs/reference/formats.md` says what each version
@@ -41,7 +41,7 @@ export async function migrateData(
 ): Promise<number> {
   try {
     await mkdir(directory, { recursive: true, mode: 0o700 });
-    const version = await formatOf(directory);
+    const version = await readDataFormat(directory);
     if (version === 0 && isFromSplit)
       throw new StorageError(
         "STORAGE_OLD_FORMAT",
@@ -53,12 +53,12 @@ export async function migrateData(
       await replaceFile(formatFile, `${dataFormat}\n`);
     return version;
   } catch (error) {
-    throw storageErrorOf(error, directory);
+    throw toStorageError(error, directory);
   }
 }
 
 /** Returns the version of a data directory. Throws STORAGE_NEWER_FORMAT, STORAGE_STATE_CORRUPT. */
-export async function formatOf(directory: string): Promise<number> {
+export async function readDataFormat(directory: string): Promise<number> {
   const recorded = await readFormatFile(join(directory, formatFileName));
   if (recorded !== undefined && recorded > dataFormat)
     throw new StorageError(

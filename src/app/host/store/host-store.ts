@@ -33,25 +33,30 @@ import {
   type StateStore,
   StorageError,
 } from "../../../io/ports/index.ts";
-import { stagesOf, successorWrites } from "./epochs/epoch-end.ts";
+import { epochSpans, successorWrites } from "./epochs/epoch-end.ts";
 import type { EpochTrail } from "./epochs/epoch-trail.ts";
-import { fractionWrites } from "./epochs/fraction-writes.ts";
+import { splitWrites } from "./epochs/fraction-writes.ts";
 import { readJoin, writeJoin } from "./epochs/join-file.ts";
 import { SnapshotFiles } from "./epochs/snapshot-files.ts";
-import { type EndedState, endedState } from "./epochs/state-transfer.ts";
-import { isAt, type StoredStage, stageBytes, stageIn } from "./epochs/stored-stage.ts";
+import { type EndedState, freezeEndedState } from "./epochs/state-transfer.ts";
+import {
+  encodeGroupEpoch,
+  type GroupEpoch,
+  isSameGroupEpoch,
+  readGroupEpoch,
+} from "./epochs/stored-stage.ts";
 import { logKeys } from "./keys.ts";
 import { KnownSkips } from "./known-skips.ts";
 import { BatchArchive } from "./log/batch-archive.ts";
 import { CertificateCopies } from "./log/certificate-copies.ts";
-import { type Before, dropHistory } from "./log/drop-history.ts";
+import { dropHistory, type HistoryCutoff } from "./log/drop-history.ts";
 import { LogIndex } from "./log/log-index.ts";
 import { PastBatches } from "./log/past-batches.ts";
-import { isBefore, positionBytes, positionOf } from "./log/positions.ts";
+import { decodeLogPosition, encodeLogPosition, isBefore } from "./log/positions.ts";
 import { lastCertified, lastDue } from "./stored-state.ts";
 
 /** A peer's request that is served from the write-ahead log. */
-export type Question = Extract<HostEffect, { type: "serve-records" | "serve-range" }>;
+export type LogRequest = Extract<HostEffect, { type: "serve-records" | "serve-range" }>;
 
 /** Marker file that a storage error leaves in the data directory. */
 export const failedMarker = "STORAGE_FAILED";
@@ -63,7 +68,7 @@ export const failedMarker = "STORAGE_FAILED";
 export async function durableEnd(state: StateStore, trail: EpochTrail): Promise<Position> {
   const stored = state.get(logKeys.logEnd);
   const last = stored === undefined ? (await trail.read()).entered.at(-1) : undefined;
-  return last?.from ?? positionOf(stored);
+  return last?.from ?? decodeLogPosition(stored);
 }
 
 /**
@@ -99,7 +104,7 @@ export class HostStore {
   #hasFailureMarker: boolean;
 
   constructor(
-    resources: StoreParts & {
+    resources: StoreResources & {
       readonly guardFile: GuardFile;
       readonly guard: Guard;
       readonly hasFailureMarker: boolean;
@@ -151,7 +156,7 @@ export class HostStore {
 
   #appendLog(record: LogRecord): void {
     this.#index.add(record, this.#log.append(record.type, record.bytes));
-    this.batches.logged(record.bytes.length);
+    this.batches.countLoggedBytes(record.bytes.length);
   }
 
   #updateGuard(signed: Partial<Guard>): void {
@@ -228,8 +233,8 @@ export class HostStore {
       // Encoded when the store commits, not in every loop iteration.
       [stateKeys.mirror, () => encodeState(state)],
       [logKeys.upgradesUntil, bigEndian(executed, 6)],
-      [logKeys.replayFrom, positionBytes(from)],
-      [logKeys.logEnd, positionBytes(this.#log.end)],
+      [logKeys.replayFrom, encodeLogPosition(from)],
+      [logKeys.logEnd, encodeLogPosition(this.#log.end)],
     ]);
   }
 
@@ -237,7 +242,7 @@ export class HostStore {
 
   /** Returns the response frame for a peer's request. `recent` finds records that are still in memory. */
   async answer(
-    request: Question,
+    request: LogRequest,
     recent: (name: RecordName) => Uint8Array | undefined,
   ): Promise<Uint8Array> {
     const protocol = defined(this.#protocol, "a host recovers before it serves requests");
@@ -269,12 +274,12 @@ export class HostStore {
   }
 
   /** Drops the history before an epoch. A quorum must store the state with which that epoch began. */
-  async forget(cutoff: Before): Promise<void> {
+  async forget(cutoff: HistoryCutoff): Promise<void> {
     await dropHistory({ state: this.state, log: this.#log }, cutoff);
   }
 
   /** Returns the open resources, for the store of another epoch. This object must not be used afterwards. */
-  async release(): Promise<StoreParts> {
+  async release(): Promise<StoreResources> {
     // The next epoch reads from the end of the log, so everything before must be durable.
     await this.#log.sync();
     await this.state.flushed();
@@ -339,8 +344,8 @@ export class HostStore {
     if (joined !== undefined) await writeJoin(this.#files, this.#joinDirectories, joined);
     await this.copies.restore(network);
     this.#protocol = network.consensus;
-    this.batches.use(stagesOf(network));
-    this.#index.inEpoch(network.epoch);
+    this.batches.setEpochSpans(epochSpans(network));
+    this.#index.setEpoch(network.epoch);
     const stored = this.state.get(stateKeys.mirror);
     const decoded = stored === undefined ? undefined : decodeState(stored);
     if (decoded?.ok === false)
@@ -370,7 +375,9 @@ export class HostStore {
   async #readLog(protocol: Protocol, executed: number): Promise<readonly LogRecord[]> {
     const records: LogRecord[] = [];
     let last = executed;
-    for await (const logged of this.#log.scan(positionOf(this.state.get(logKeys.replayFrom)))) {
+    for await (const logged of this.#log.scan(
+      decodeLogPosition(this.state.get(logKeys.replayFrom)),
+    )) {
       const record = this.#unwrapRecord(protocol.readRecord(logged.type, logged.bytes));
       if (record === undefined) break;
       const { batch, ...withoutBatch } = record;
@@ -403,8 +410,8 @@ export class HostStore {
   }
 
   /** The group and epoch that the data belong to; `undefined` for an empty directory. */
-  get stage(): StoredStage | undefined {
-    return stageIn(this.state);
+  get stage(): GroupEpoch | undefined {
+    return readGroupEpoch(this.state);
   }
 
   /**
@@ -419,9 +426,9 @@ export class HostStore {
         "STORAGE_BEFORE_SPLIT",
         `${this.#directory} has no state, but this group began with a split: put the old state back, or copy the data directory of another member, without guard* and joined-split, and start again; in a group with f = 0 this host then serves, but can never sign again`,
       );
-    if (stored === undefined || isAt(stored, network)) return this.#stayIn(network);
+    if (stored === undefined || isSameGroupEpoch(stored, network)) return this.#stayIn(network);
     const parent = network.parent?.network;
-    if (parent === undefined || !isAt(stored, parent))
+    if (parent === undefined || !isSameGroupEpoch(stored, parent))
       throw new StorageError(
         "STORAGE_OTHER_NETWORK",
         `${this.#directory} has the data of a network other than the one in ${genesisFile}; use another directory ([store] dir), or the genesis of that network`,
@@ -432,7 +439,7 @@ export class HostStore {
   async #stayIn(network: Network): Promise<"stays"> {
     const { state, stage: stored } = this;
     const last = (await this.trail.read()).entered.at(-1);
-    const from = positionOf(state.get(logKeys.began));
+    const from = decodeLogPosition(state.get(logKeys.epochStart));
     const isBehind =
       last?.group === network.group && (last.epoch > network.epoch || isBefore(from, last.from));
     // An old state restored from a backup does not match the log. Continuing would void the trail that a rebuild needs.
@@ -442,24 +449,22 @@ export class HostStore {
         `${join(this.#directory, "state")} is older than the log, which has entered epoch ${last.epoch} since; move the directory away, and the host will rebuild it`,
       );
     await this.trail.enter(network, { from, state });
-    if (stored === undefined) state.write([[logKeys.group, stageBytes(network)]]);
+    if (stored === undefined) state.write([[logKeys.group, encodeGroupEpoch(network)]]);
     return "stays";
   }
 
   async #moveTo(network: Network, parent: Network): Promise<"enters" | "returns"> {
     const last = (await this.trail.read()).entered.at(-1);
-    const isReturning = last !== undefined && isAt(last, network);
+    const isReturning = last !== undefined && isSameGroupEpoch(last, network);
     const from = isReturning ? last.from : await this.#enter(network);
     const isEpochChange =
       parent.group === network.group && network.parent?.at.refounded === undefined;
-    if (isEpochChange) this.#endedState = await endedState(this.state, network);
+    if (isEpochChange) this.#endedState = await freezeEndedState(this.state, network);
     this.state.write([
-      ...(isEpochChange
-        ? successorWrites(this.state, network)
-        : fractionWrites(this.state, network)),
-      [logKeys.group, stageBytes(network)],
-      [logKeys.replayFrom, positionBytes(from)],
-      [logKeys.began, positionBytes(from)],
+      ...(isEpochChange ? successorWrites(this.state, network) : splitWrites(this.state, network)),
+      [logKeys.group, encodeGroupEpoch(network)],
+      [logKeys.replayFrom, encodeLogPosition(from)],
+      [logKeys.epochStart, encodeLogPosition(from)],
     ]);
     await this.state.flushed();
     return isReturning ? "returns" : "enters";
@@ -491,7 +496,7 @@ export class HostStore {
 }
 
 /** The open resources of a host's store. */
-export interface StoreParts {
+export interface StoreResources {
   readonly directory: string;
   readonly keysDirectory: string;
   readonly files: FileSystem;

@@ -9,46 +9,51 @@
  */
 
 export { Archive, type CertifiedHead, type HeadProof, type PinnedTrees } from "./archive.ts";
-export { dataFormat, formatOf, migrateData, removeState } from "./data-format.ts";
+export { dataFormat, migrateData, readDataFormat, removeState } from "./data-format.ts";
 export {
-  type Contest,
-  contestIn,
+  type ContestedRefounding,
   decideContest,
-  isDecided,
-  isRefused,
-  keepContest,
+  isContestDecided,
+  isRefoundingRefused,
+  readContest,
+  storeContest,
 } from "./epochs/contested.ts";
-export { hopsIn, keepHop } from "./epochs/epoch-end.ts";
-export { trailName } from "./epochs/epoch-trail.ts";
-export { keepSplit, splitsIn } from "./epochs/kept-splits.ts";
+export { readHops, storeHop } from "./epochs/epoch-end.ts";
+export { trailDirectoryName } from "./epochs/epoch-trail.ts";
+export { readSplits, storeSplit } from "./epochs/kept-splits.ts";
 export type { SnapshotFiles } from "./epochs/snapshot-files.ts";
 export {
-  isPassed,
-  newestKnown,
-  type Stage,
-  type StageOf,
-  stageFault,
-  stageOf,
+  type EpochPosition,
+  type EpochPositionInputs,
+  followerEpochFault,
+  isEpochFinished,
+  newestKnownNetwork,
+  resolveEpochPosition,
 } from "./epochs/stage.ts";
 export {
-  certifiedName,
+  certifiedSnapshotRecord,
+  createSnapshot,
+  type EpochSnapshot,
   installSnapshot,
-  keepSnapshot,
-  listOf,
-  madeSnapshot,
-  makeSnapshot,
-  type NamedSnapshot,
-  removeStrays,
+  offerSnapshot,
+  readOfferedSnapshot,
+  readPieceList,
+  readUnconfirmedSnapshot,
+  removeOrphanedPieces,
   scheduleInstall,
-  snapshotHere,
   unfinishedTransfer,
 } from "./epochs/state-transfer.ts";
-export { isAt, type StoredStage, stageIn } from "./epochs/stored-stage.ts";
-export { HostStore, type Question } from "./host-store.ts";
+export { type GroupEpoch, isSameGroupEpoch, readGroupEpoch } from "./epochs/stored-stage.ts";
+export { HostStore, type LogRequest } from "./host-store.ts";
 export type { KnownSkips } from "./known-skips.ts";
 export { BatchArchive } from "./log/batch-archive.ts";
-export { diskWith, type HostStoreParts, openHostStore, reopenHostStore } from "./open-store.ts";
+export {
+  localStorageBackend,
+  openHostStore,
+  reopenHostStore,
+  type StorageBackend,
+} from "./open-store.ts";
 export { hasMissedUpgrade } from "./recovery/missed-upgrade.ts";
 export { rebuildState } from "./recovery/rebuild.ts";
 export { rewind } from "./recovery/rewind.ts";
-export { stateIn } from "./stored-state.ts";
+export { readMirrorState } from "./stored-state.ts";

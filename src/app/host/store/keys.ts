@@ -1,7 +1,7 @@
 import { padded } from "../../../core/mirror/index.ts";
 
 /** First letters of the keys that index the write-ahead log. Those of the replicated state are in `keySpaces`. */
-export const logSpaces = { batch: "c", certificate: "v", place: "r" } as const;
+export const logSpaces = { batch: "c", certificate: "v", round: "r" } as const;
 
 /** State-store keys that are local to this host: the index of the write-ahead log, and metadata. */
 export const logKeys = {
@@ -10,23 +10,23 @@ export const logKeys = {
   /** The certificate of the batches up to an index, as the algorithm encodes it. */
   certificate: (index: number): string => `${logSpaces.certificate}/${padded(index)}`,
   /** The newest certificate. */
-  newest: "meta/newest-certificate",
+  newestCertificate: "meta/newest-certificate",
   /**
    * Log positions of the records of a round (or sequence number) that left memory. The numbering restarts in every
    * epoch.
    */
-  place: (round: number, epoch: number): string =>
-    `${logSpaces.place}/${epoch === 0 ? "" : `${padded(epoch)}/`}${padded(round)}`,
+  round: (round: number, epoch: number): string =>
+    `${logSpaces.round}/${epoch === 0 ? "" : `${padded(epoch)}/`}${padded(round)}`,
   /** Log position from which a restart reads. */
   replayFrom: "meta/replay-from",
   /** Log position up to which everything is known to have been durable. */
   logEnd: "meta/log-end",
   /** Log position at which the current epoch began on this host. */
-  began: "meta/began",
+  epochStart: "meta/began",
   /** The snapshot of the replicated state that this host offers to others. */
   snapshot: "meta/snapshot",
   /** The snapshot that this host created and that no quorum has confirmed yet. */
-  made: "meta/made-snapshot",
+  unconfirmedSnapshot: "meta/made-snapshot",
   /** The snapshot that is being installed. */
   transfer: "meta/transfer",
   /** Set while the state is being rewound to the beginning of an epoch. Until that is done, the data are unusable. */

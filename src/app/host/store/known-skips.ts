@@ -9,8 +9,8 @@ import {
   StorageError,
 } from "../../../io/ports/index.ts";
 import { openRecordLog } from "../../../io/storage/index.ts";
-import { positionOf } from "./log/positions.ts";
-import { asFarAsReadable } from "./recovery/as-far-as-readable.ts";
+import { decodeLogPosition } from "./log/positions.ts";
+import { ignoreLogCorruption } from "./recovery/as-far-as-readable.ts";
 
 const recordType = 1;
 const leavesShape = list(bytes(256), 1_000_000);
@@ -34,7 +34,7 @@ export class KnownSkips {
 
   /** The known skips of a commit. Throws STORAGE_STATE_CORRUPT. */
   at(commit: number): readonly SkipLeaf[] {
-    return this.#leavesAt(commit).map(skipIn);
+    return this.#leavesAt(commit).map(decodeSkip);
   }
 
   #leavesAt(commit: number): readonly Uint8Array[] {
@@ -77,20 +77,21 @@ export class KnownSkips {
   async restore(): Promise<void> {
     if ((await this.#files.readdir(this.#directory).catch(() => [])).length === 0) return;
     const restored = this.#withLog(async (log) => {
-      for await (const record of log.scan(positionOf(undefined))) this.#put(skipIn(record.bytes));
+      for await (const record of log.scan(decodeLogPosition(undefined)))
+        this.#put(decodeSkip(record.bytes));
     });
-    await asFarAsReadable(restored);
+    await ignoreLogCorruption(restored);
   }
 
   async #withLog(work: (log: RecordLog) => Promise<void>): Promise<void> {
     const options = { directory: this.#directory, files: this.#files, segmentBytes: 1 << 20 };
-    const log = await openRecordLog({ ...options, durable: positionOf(undefined) });
+    const log = await openRecordLog({ ...options, durable: decodeLogPosition(undefined) });
     await work(log).finally(() => log.close());
   }
 }
 
 /** Reads a stored skip leaf. Throws STORAGE_STATE_CORRUPT. */
-export function skipIn(stored: Uint8Array): SkipLeaf {
+export function decodeSkip(stored: Uint8Array): SkipLeaf {
   const leaf = decodeLeaf(stored);
   if (leaf.ok && leaf.value.kind === "skip") return leaf.value;
   throw damagedSkipError();

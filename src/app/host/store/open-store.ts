@@ -14,12 +14,12 @@ import {
   openRecordLog,
   openStateStore,
 } from "../../../io/storage/index.ts";
-import { EpochTrail, trailName } from "./epochs/epoch-trail.ts";
-import { durableEnd, failedMarker, HostStore, type StoreParts } from "./host-store.ts";
-import { copiesName } from "./log/certificate-copies.ts";
+import { EpochTrail, trailDirectoryName } from "./epochs/epoch-trail.ts";
+import { durableEnd, failedMarker, HostStore, type StoreResources } from "./host-store.ts";
+import { copiesDirectoryName } from "./log/certificate-copies.ts";
 
 /** The operations that open and remove the parts of a data directory. Tests and the simulation replace them. */
-export interface HostStoreParts {
+export interface StorageBackend {
   /** Directory of the host's keys, and of records that must outlive the data. Default: the data directory. */
   readonly keysDirectory?: string;
   readonly files: FileSystem;
@@ -28,7 +28,7 @@ export interface HostStoreParts {
   readonly removeAll: (path: string) => Promise<void>;
 }
 
-const defaultBackend: HostStoreParts = {
+const defaultBackend: StorageBackend = {
   files: nodeFiles,
   openState: openStateStore,
   openBlobs: (directory, state) => openBlobStore(directory, state),
@@ -36,7 +36,7 @@ const defaultBackend: HostStoreParts = {
 };
 
 /** Returns the backend for the local disk, with these options for the blob store. */
-export function diskWith(options: BlobStoreOptions): HostStoreParts {
+export function localStorageBackend(options: BlobStoreOptions): StorageBackend {
   return {
     ...defaultBackend,
     openBlobs: (directory, state) => openBlobStore(directory, state, options),
@@ -52,13 +52,13 @@ interface OpenedStore {
 /** Opens a host's data directory. `isGuardWhole` is false if the guard was missing, damaged or incomplete. */
 export async function openHostStore(
   directory: string,
-  backend: HostStoreParts = defaultBackend,
+  backend: StorageBackend = defaultBackend,
   guardName: (state: StateStore) => string = () => "guard",
 ): Promise<OpenedStore> {
   try {
     return await open(directory, backend, guardName);
   } catch (error) {
-    throw storageErrorOf(error, directory);
+    throw toStorageError(error, directory);
   }
 }
 
@@ -66,7 +66,7 @@ export async function openHostStore(
  * Turns an error of the operating system into an error for the operator. Anything else is a bug, and is returned as it
  * is.
  */
-export function storageErrorOf(error: unknown, directory: string): unknown {
+export function toStorageError(error: unknown, directory: string): unknown {
   // A short write counts too, though the system call itself succeeded.
   const isSystemError = (cause: Error): boolean =>
     "syscall" in cause || (cause instanceof CodedError && cause.code === "ENOSPC");
@@ -77,7 +77,7 @@ export function storageErrorOf(error: unknown, directory: string): unknown {
 
 async function open(
   directory: string,
-  backend: HostStoreParts,
+  backend: StorageBackend,
   guardName: (state: StateStore) => string,
 ): Promise<OpenedStore> {
   const { files, keysDirectory = directory } = backend;
@@ -86,7 +86,7 @@ async function open(
   // Without its write-ahead log the state proves nothing, and its positions would point to records not yet written.
   const hasLog = (await files.readdir(join(directory, "log")).catch(() => [])).length > 0;
   if (!hasLog)
-    for (const name of [trailName, copiesName, "state"])
+    for (const name of [trailDirectoryName, copiesDirectoryName, "state"])
       await backend.removeAll(join(directory, name));
   const state = await backend.openState(stateDirectory);
   const opened: { close(): Promise<void> }[] = [state];
@@ -116,7 +116,7 @@ export async function reopenHostStore(
 }
 
 /** Opens the guard, and creates the store from it and the open resources. */
-async function openWithGuard(resources: StoreParts, guardName: string): Promise<OpenedStore> {
+async function openWithGuard(resources: StoreResources, guardName: string): Promise<OpenedStore> {
   const { directory, files } = resources;
   const hasFailureMarker = (await files.readdir(directory)).includes(failedMarker);
   const { guard: guardFile, row, isWhole } = await openGuard(join(directory, guardName), files);

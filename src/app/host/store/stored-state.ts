@@ -9,7 +9,7 @@ import { certifiedPointOf, type HostRecovery } from "../../../core/replica/index
 import type { StateStore } from "../../../io/ports/index.ts";
 
 /** Returns the replicated state under a key, by default the newest one; `undefined` if it is missing or unreadable. */
-export function stateIn(
+export function readMirrorState(
   store: Pick<StateStore, "get">,
   key: string = stateKeys.mirror,
 ): MirrorState | undefined {
@@ -20,7 +20,7 @@ export function stateIn(
 
 /** Returns the checkpoint of the newest certified state. */
 export function lastCertified(store: Pick<StateStore, "get">): HostRecovery["certified"] {
-  const state = stateIn(store, stateKeys.certifiedState);
+  const state = readMirrorState(store, stateKeys.certifiedState);
   return state && certifiedPointOf(state);
 }
 

@@ -1,5 +1,5 @@
 import type { Author } from "../../../core/base/index.ts";
-import type { Question } from "../store/index.ts";
+import type { LogRequest } from "../store/index.ts";
 
 /**
  * The number of requests of one peer that may wait while another is served. Further ones are dropped; the peer retries.
@@ -7,18 +7,18 @@ import type { Question } from "../store/index.ts";
 const waitingMax = 4;
 
 /** Serves the requests of each peer one at a time, in order of arrival. */
-export class Answers {
-  readonly #respond: (request: Question) => Promise<void>;
+export class PeerRequestQueue {
+  readonly #respond: (request: LogRequest) => Promise<void>;
   /** Bound: `waitingMax` (4) requests per peer; further ones are dropped, and the peer repeats them. */
-  readonly #waiting = new Map<Author, Question[]>();
+  readonly #waiting = new Map<Author, LogRequest[]>();
 
   /** `respond` never rejects. */
-  constructor(respond: (request: Question) => Promise<void>) {
+  constructor(respond: (request: LogRequest) => Promise<void>) {
     this.#respond = respond;
   }
 
   /** Queues a request. Returns false if the peer has too many pending. */
-  ask(request: Question): boolean {
+  enqueue(request: LogRequest): boolean {
     const { peer } = request.link;
     const waiting = this.#waiting.get(peer);
     if (waiting === undefined) {
@@ -30,10 +30,10 @@ export class Answers {
     return true;
   }
 
-  async #drain(first: Question, peer: Author): Promise<void> {
-    const waiting: Question[] = [];
+  async #drain(first: LogRequest, peer: Author): Promise<void> {
+    const waiting: LogRequest[] = [];
     this.#waiting.set(peer, waiting);
-    for (let next: Question | undefined = first; next !== undefined; next = waiting.shift())
+    for (let next: LogRequest | undefined = first; next !== undefined; next = waiting.shift())
       await this.#respond(next);
     this.#waiting.delete(peer);
   }

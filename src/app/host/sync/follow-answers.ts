@@ -12,7 +12,7 @@ interface CachedResponse {
 }
 
 /** Builds and caches the responses to followers. Most followers wait at the same few positions and share a response. */
-export class FollowAnswers {
+export class FollowResponseCache {
   readonly #batches: Pick<BatchArchive, "tip" | "range" | "protocolAt">;
   /** Keyed by the follower's position and this host's. */
   readonly #cache = new BoundedMap<string, CachedResponse>(cachedMax, "least-recent");

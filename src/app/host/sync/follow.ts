@@ -2,32 +2,32 @@ import { fail, ok, type Result } from "../../../core/base/index.ts";
 import { encodeProgress, type Progress } from "../../../core/broadcast/index.ts";
 import type { Value } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
-import type { Signal, Wait } from "../../shared/async/index.ts";
-import type { FollowedSoFar } from "../gateway/index.ts";
-import { type BatchArchive, isAt, stageFault } from "../store/index.ts";
-import { FollowAnswers } from "./follow-answers.ts";
-import { isHeadNews } from "./head-news.ts";
+import type { Notifier, Wait } from "../../shared/async/index.ts";
+import type { FollowerPosition } from "../gateway/index.ts";
+import { type BatchArchive, followerEpochFault, isSameGroupEpoch } from "../store/index.ts";
+import { FollowResponseCache } from "./follow-answers.ts";
+import { isHeadNewTo } from "./head-news.ts";
 import type { Heads } from "./heads.ts";
 
 /** Serves new commits and checkpoints to the hosts that follow this one. */
-export class Follow {
+export class FollowService {
   readonly #network: Network;
   readonly #batches: BatchArchive;
   readonly #heads: Heads;
-  readonly #notifier: Signal;
-  readonly #responses: FollowAnswers;
+  readonly #notifier: Notifier;
+  readonly #responses: FollowResponseCache;
 
   constructor(deps: {
     readonly network: Network;
     readonly batches: BatchArchive;
     readonly heads: Heads;
-    readonly news: Signal;
+    readonly notifier: Notifier;
   }) {
     this.#network = deps.network;
     this.#batches = deps.batches;
     this.#heads = deps.heads;
-    this.#notifier = deps.news;
-    this.#responses = new FollowAnswers(deps.batches);
+    this.#notifier = deps.notifier;
+    this.#responses = new FollowResponseCache(deps.batches);
   }
 
   /** How far others can get by following this host. */
@@ -55,21 +55,21 @@ export class Follow {
    * returns only this host's progress. Faults: OTHER_GROUP, OTHER_EPOCH if the follower's group or epoch has ended and
    * it does not know the next one; HISTORY_GONE if the next batch is not stored locally.
    */
-  async after(after: FollowedSoFar, wait: Wait): Promise<Result<Uint8Array>> {
+  async after(after: FollowerPosition, wait: Wait): Promise<Result<Uint8Array>> {
     const { group = this.#network.group, epoch = this.#network.epoch } = after;
     const position = { group, epoch, known: after.known ?? epoch, commit: after.commit };
-    const fault = stageFault(this.#network, position);
+    const fault = followerEpochFault(this.#network, position);
     if (fault !== undefined) return fault;
     if (this.#batches.lacks(after.commit))
       return fail(
         "HISTORY_GONE",
         `this host does not keep the batches after commit ${after.commit}; start from the snapshot at /.smalti/state`,
       );
-    const isCurrentEpoch = isAt({ group, epoch }, this.#network);
+    const isCurrentEpoch = isSameGroupEpoch({ group, epoch }, this.#network);
     const head = () => this.#heads.newest;
     const certified = (): number => this.#batches.tip?.index ?? 0;
     const isNewer = (): boolean =>
-      isHeadNews({ head: head(), certified: certified(), leaseS: this.#heads.leaseS }, after);
+      isHeadNewTo({ head: head(), certified: certified(), leaseS: this.#heads.leaseS }, after);
     const canRespond = (): boolean => !isCurrentEpoch || certified() > after.commit || isNewer();
     await this.#notifier.until(canRespond, wait);
     if (after.isLazy === true) return ok(encodeProgress(this.progress));

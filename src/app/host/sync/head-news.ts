@@ -1,8 +1,8 @@
-import type { FollowedSoFar } from "../gateway/index.ts";
+import type { FollowerPosition } from "../gateway/index.ts";
 import type { CertifiedHead } from "../store/index.ts";
 
 /** What a host can offer to a follower. */
-export interface Shown {
+export interface OfferedHead {
   /** The newest certified commit; 0 if there is none. */
   readonly certified: number;
   readonly head: Pick<CertifiedHead, "due"> | undefined;
@@ -15,9 +15,9 @@ export interface Shown {
  * checkpoint is cosigned before its commit is certified. Sent alone, it would be useless, and the follower would
  * suspect this host of merely provoking requests.
  */
-export function isHeadNews(
-  { head, certified, leaseS }: Shown,
-  after: Pick<FollowedSoFar, "commit" | "size" | "leaseS">,
+export function isHeadNewTo(
+  { head, certified, leaseS }: OfferedHead,
+  after: Pick<FollowerPosition, "commit" | "size" | "leaseS">,
 ): boolean {
   const { size, commit } = head?.due ?? { size: 0, commit: 0 };
   if (commit > Math.max(after.commit, certified)) return false;

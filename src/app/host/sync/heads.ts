@@ -30,7 +30,7 @@ export class Heads {
     }
     const newest = this.#incomplete.at(-1);
     if (newest !== undefined) this.#setNewest(newest);
-    this.complete(complete);
+    this.onComplete(complete);
   }
 
   get newest(): CertifiedHead | undefined {
@@ -62,22 +62,22 @@ export class Heads {
   }
 
   /** Records a newly certified checkpoint. */
-  certified(head: CertifiedHead): void {
+  onCertified(head: CertifiedHead): void {
     this.#setNewest(head);
     // A checkpoint that is certified again, with a newer lease, replaces the earlier one.
     this.#incomplete = this.#incomplete.filter(({ due }) => due.size !== head.due.size);
     this.#incomplete.push(head);
     if (this.#incomplete.length > incompleteMax) this.#incomplete.splice(0, 1);
-    this.complete(this.#completeHeight);
+    this.onComplete(this.#completeHeight);
   }
 
   /** Records a checkpoint that is older than the newest, and whose content is complete. */
-  older(head: CertifiedHead): void {
+  onOlderHead(head: CertifiedHead): void {
     if (head.due.size > (this.#served?.due.size ?? 0)) this.#served = head;
   }
 
   /** Records that all content up to `height` is stored, and serves the newest checkpoint up to that height. */
-  complete(height: number): void {
+  onComplete(height: number): void {
     this.#completeHeight = height;
     for (let next = this.#incomplete[0]; next !== undefined; next = this.#incomplete[0]) {
       if (next.due.height > height) return;

@@ -7,15 +7,15 @@
  * - `MessageFeed` streams the ordered messages to clients, and `Tickets` tells submitters their position.
  */
 
-export { Answers } from "./answers.ts";
-export { Follow } from "./follow.ts";
+export { PeerRequestQueue } from "./answers.ts";
+export { FollowService } from "./follow.ts";
 export { Heads } from "./heads.ts";
 export { MessageFeed } from "./message-feed.ts";
-export type { News } from "./news.ts";
-export type { NewsTaker } from "./news-asker.ts";
-export { NewsAsker } from "./news-asker.ts";
-export { olderHead } from "./older-head.ts";
-export { PastFetcher } from "./past-fetcher.ts";
+export type { FollowResponse } from "./news.ts";
+export type { CommitConsumer } from "./news-asker.ts";
+export { CommitPoller } from "./news-asker.ts";
+export { fetchOlderHead } from "./older-head.ts";
+export { HistoryFetcher } from "./past-fetcher.ts";
 export { readBack } from "./read-back.ts";
 export type { TransferProgress } from "./snapshot-fetcher.ts";
 export { newestOffer, SnapshotFetcher } from "./snapshot-fetcher.ts";

@@ -14,8 +14,8 @@ import {
   segmentOf,
 } from "../../../core/consensus/index.ts";
 import { type Appended, appendIdOf, appendOf, messageKinds } from "../../../core/mirror/index.ts";
-import type { Signal } from "../../shared/async/index.ts";
-import { LeastFirst, Limiter } from "../../shared/async/index.ts";
+import type { Notifier } from "../../shared/async/index.ts";
+import { LeastServedLimiter, Limiter } from "../../shared/async/index.ts";
 import type { AppendedRecord } from "../gateway/index.ts";
 import type { Archive, HostStore } from "../store/index.ts";
 
@@ -34,7 +34,7 @@ const concurrentReads = 4;
 const heartbeatMs = 15_000;
 
 /** The position of consecutive messages in the total order. */
-export interface Place {
+export interface MessagePosition {
   readonly index: number;
   readonly count: number;
 }
@@ -58,7 +58,7 @@ interface CommitMessages {
 export class MessageFeed {
   readonly #store: Pick<HostStore, "batches" | "past">;
   readonly #archive: Archive;
-  readonly #notifier: Signal;
+  readonly #notifier: Notifier;
   /**
    * Batches that are accepted and not executed yet. Bound: the executor's queue of 256 batches or 32 MiB, plus one
    * batch; execution removes them.
@@ -72,18 +72,18 @@ export class MessageFeed {
   /** Any client may request any record, so only one batch is read at a time. */
   readonly #reading = new Limiter(1);
   /** Schedules disk reads for subscribers that are behind. */
-  readonly #diskReads = new LeastFirst(concurrentReads);
+  readonly #diskReads = new LeastServedLimiter(concurrentReads);
   #next: number;
 
   constructor(options: {
     readonly store: Pick<HostStore, "batches" | "past">;
     readonly archive: Archive;
-    readonly news: Signal;
+    readonly notifier: Notifier;
     readonly next: number;
   }) {
     this.#store = options.store;
     this.#archive = options.archive;
-    this.#notifier = options.news;
+    this.#notifier = options.notifier;
     this.#next = options.next;
   }
 
@@ -104,8 +104,8 @@ export class MessageFeed {
     commit: number,
     first: number,
     appends: readonly (Appended | undefined)[],
-  ): ReadonlyMap<number, Result<Place>> {
-    const positions = new Map<number, Result<Place>>();
+  ): ReadonlyMap<number, Result<MessagePosition>> {
+    const positions = new Map<number, Result<MessagePosition>>();
     const batch = this.#accepted.get(commit);
     this.#accepted.delete(commit);
     if (batch === undefined) return positions;
@@ -144,7 +144,7 @@ export class MessageFeed {
    * Returns the ID and the position of a client's record with this sequence number; `undefined` if none is remembered.
    */
   async recordAt(client: PublicKey, sequence: number): Promise<AppendedRecord | undefined> {
-    const position = this.#archive.placeOf(client, sequence);
+    const position = this.#archive.recordPosition(client, sequence);
     if (position === undefined) return undefined;
     const { first: index, count } = position;
     const key = `${client} ${sequence}`;
@@ -188,7 +188,7 @@ export class MessageFeed {
    * Fault: HISTORY_GONE if the first message is neither stored locally nor being fetched.
    */
   async tail(from: number, signal: AbortSignal): Promise<Result<AsyncGenerator<TailFrame>>> {
-    const isExpected = from >= this.#next || this.#store.past.isComing;
+    const isExpected = from >= this.#next || this.#store.past.isBackfilling;
     if (!isExpected && (await this.#commitContaining(from)) === undefined)
       return fail("HISTORY_GONE", `message ${from} is not stored on this host; try another host`);
     return ok(this.#stream(from, signal));
@@ -242,7 +242,7 @@ export class MessageFeed {
   }
 }
 
-function toPosition(result: Appended | undefined): Result<Place> {
+function toPosition(result: Appended | undefined): Result<MessagePosition> {
   return result === undefined
     ? fail("OLD_SEQUENCE", "this sequence number of the client is no longer remembered")
     : ok({ index: result.first, count: result.count });

@@ -1,18 +1,18 @@
 import { type Fault, limits, type Result } from "../../../core/base/index.ts";
 import {
-  type Ask,
   type Broadcast,
   isAhead,
   type Progress,
   readProgress,
-  type Told,
+  type SourceRequest,
+  type SourceResult,
 } from "../../../core/broadcast/index.ts";
 import { read } from "../../../core/codec/index.ts";
 import type { Protocol } from "../../../core/consensus/index.ts";
-import { askBytes, type Reach, ServerError } from "../../shared/http/index.ts";
+import { getBytes, ServerError, type SsrfGuard } from "../../shared/http/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { type News, newsShape } from "./news.ts";
+import { type FollowResponse, followResponseShape } from "./news.ts";
 
 /** How long a source may hold a long poll before it responds that it has no new commits, seconds. */
 const waitS = 20;
@@ -21,36 +21,36 @@ const waitS = 20;
 const pollMs = { busy: 5000, idle: 500 };
 
 /** Consumes the responses of sources. */
-export interface NewsTaker {
+export interface CommitConsumer {
   readonly protocol: Protocol;
   /** This host's progress. */
   readonly progress: Progress;
   /** Group and epoch that this host follows, as a URL query. */
   readonly stage: string;
   /** Whether requests may be made now. */
-  readonly mayAsk: boolean;
+  readonly mayRequest: boolean;
   /** Whether enough sources have responded since the start. */
   readonly isReady: boolean;
   /** Whether newer commits certainly exist. A source that has none is then of no help. */
   readonly isBehind: boolean;
   /** Applies a response. Resolves once its records are durable and its effects performed. */
-  take(source: string, response: News): Promise<Result<void>>;
+  apply(source: string, response: FollowResponse): Promise<Result<void>>;
   /** The source has nothing new for this host. */
-  onNothing(source: string): void;
-  onSilence(source: string, error: unknown): Promise<void>;
-  onFalse(source: string, fault: Fault): void;
+  onNoCommits(source: string): void;
+  onNoResponse(source: string, error: unknown): Promise<void>;
+  onInvalid(source: string, fault: Fault): void;
   /** No request is in flight, and none is due. */
-  onNobody(): void;
+  onIdle(): void;
 }
 
 /** Long-polls sources for new commits. The broadcast strategy decides which sources to poll, and how. */
-export class NewsAsker {
+export class CommitPoller {
   readonly #broadcast: Broadcast;
-  readonly #consumer: NewsTaker;
+  readonly #consumer: CommitConsumer;
   readonly #log: Log;
   /** Name under which sources reserve a follower slot for this host; `undefined` if it needs none. */
   readonly #followerName: string | undefined;
-  readonly #ssrfGuard: Reach | undefined;
+  readonly #ssrfGuard: SsrfGuard | undefined;
   readonly #stop = new AbortController();
   /**
    * Requests in flight. Bound: usually *f* + 1 and at most twice that, plus one per announcement; each has a timeout.
@@ -60,14 +60,14 @@ export class NewsAsker {
 
   constructor(deps: {
     readonly broadcast: Broadcast;
-    readonly taker: NewsTaker;
+    readonly consumer: CommitConsumer;
     readonly log: Log;
     /** Set if some sources were learnt through gossip. These serve a limited number of followers. */
-    readonly neighbours: Pick<Neighbours, "reach" | "followerName"> | undefined;
+    readonly neighbours: Pick<Neighbours, "ssrfGuard" | "followerName"> | undefined;
   }) {
-    this.#ssrfGuard = deps.neighbours?.reach;
+    this.#ssrfGuard = deps.neighbours?.ssrfGuard;
     this.#broadcast = deps.broadcast;
-    this.#consumer = deps.taker;
+    this.#consumer = deps.consumer;
     this.#log = deps.log;
     this.#followerName = deps.neighbours?.followerName;
   }
@@ -77,20 +77,20 @@ export class NewsAsker {
   }
 
   /** Sends the requests that are due. */
-  look(): void {
+  poll(): void {
     clearTimeout(this.#timer);
     if (this.#stop.signal.aborted) return;
     const now = Date.now();
-    const requests = this.#consumer.mayAsk ? this.#broadcast.due(now) : [];
+    const requests = this.#consumer.mayRequest ? this.#broadcast.due(now) : [];
     for (const request of requests) {
       const pending = this.#send(request).finally(() => this.#inFlight.delete(pending));
       this.#inFlight.add(pending);
     }
-    if (this.#inFlight.size === 0) this.#consumer.onNobody();
+    if (this.#inFlight.size === 0) this.#consumer.onIdle();
     // While requests are in flight, every event that makes another one due calls this method.
     const maxDelayMs = this.#inFlight.size > 0 ? pollMs.busy : pollMs.idle;
     const delayMs = Math.max(10, Math.min(this.#broadcast.wakeMs(now) - now, maxDelayMs));
-    this.#timer = setTimeout(() => this.look(), delayMs);
+    this.#timer = setTimeout(() => this.poll(), delayMs);
   }
 
   /** Cancels all requests in flight, and makes no more. */
@@ -104,31 +104,31 @@ export class NewsAsker {
     await Promise.all(this.#inFlight);
   }
 
-  async #send(request: Ask): Promise<void> {
+  async #send(request: SourceRequest): Promise<void> {
     const outcome = await this.#fetchAndApply(request);
     if (this.#stop.signal.aborted) return;
-    this.#broadcast.told(request, outcome, Date.now());
+    this.#broadcast.onResult(request, outcome, Date.now());
     // Responses that arrive together are all counted before the next poll.
-    queueMicrotask(() => this.look());
+    queueMicrotask(() => this.poll());
   }
 
-  async #fetchAndApply(request: Ask): Promise<Told> {
+  async #fetchAndApply(request: SourceRequest): Promise<SourceResult> {
     const { source } = request;
     try {
       const bytes = await this.#fetch(request);
-      return request.how === "lazy"
+      return request.mode === "lazy"
         ? this.#onProgress(source, bytes)
         : await this.#onCommits(source, bytes);
     } catch (error) {
       if (this.#stop.signal.aborted) return "silent";
       if (error instanceof ServerError && error.code === "NO_PLACE") return "full";
       this.#log.debug({ source, reason: String(error) }, "follow: no response from the source");
-      await this.#consumer.onSilence(source, error);
+      await this.#consumer.onNoResponse(source, error);
       return "silent";
     }
   }
 
-  #onProgress(source: string, bytes: Uint8Array): Told {
+  #onProgress(source: string, bytes: Uint8Array): SourceResult {
     const progress = readProgress(bytes);
     if (!progress.ok) return this.#onInvalid(source, progress.error);
     return isAhead(progress.value, this.#consumer.progress)
@@ -136,28 +136,28 @@ export class NewsAsker {
       : this.#onNoCommits(source);
   }
 
-  async #onCommits(source: string, bytes: Uint8Array): Promise<Told> {
+  async #onCommits(source: string, bytes: Uint8Array): Promise<SourceResult> {
     const { protocol, progress: before } = this.#consumer;
-    const response = read(bytes, newsShape(protocol), "response");
+    const response = read(bytes, followResponseShape(protocol), "response");
     if (!response.ok) return this.#onInvalid(source, response.error);
     if (protocol.isEmptyRange(response.value.range) && response.value.note === null)
       return this.#onNoCommits(source);
-    const applied = await this.#consumer.take(source, response.value);
+    const applied = await this.#consumer.apply(source, response.value);
     if (!applied.ok) return this.#onInvalid(source, applied.error);
     return isAhead(this.#consumer.progress, before) ? "news" : "nothing";
   }
 
-  #onNoCommits(source: string): Told {
-    this.#consumer.onNothing(source);
+  #onNoCommits(source: string): SourceResult {
+    this.#consumer.onNoCommits(source);
     return this.#consumer.isBehind ? "silent" : "nothing";
   }
 
-  #onInvalid(source: string, fault: Fault): Told {
-    this.#consumer.onFalse(source, fault);
+  #onInvalid(source: string, fault: Fault): SourceResult {
+    this.#consumer.onInvalid(source, fault);
     return "false";
   }
 
-  #fetch({ source, how: mode }: Ask): Promise<Uint8Array> {
+  #fetch({ source, mode }: SourceRequest): Promise<Uint8Array> {
     const { progress, stage } = this.#consumer;
     const { commit, size, leaseS } = progress;
     const after = `after=${commit}&size=${size}&lease=${leaseS}&${stage}`;
@@ -169,10 +169,10 @@ export class NewsAsker {
     const { isReady, isBehind } = this.#consumer;
     const wait = mode === "now" || !isReady || isBehind ? 0 : waitS;
     const url = `${source}/.smalti/v1/commits?${after}&wait=${wait}${progressQuery}${slotQuery}`;
-    return askBytes(url, limits.frameBytesMax, {
+    return getBytes(url, limits.frameBytesMax, {
       signal: this.#stop.signal,
       timeoutMs: (wait + 15) * 1000,
-      reach: this.#ssrfGuard,
+      ssrfGuard: this.#ssrfGuard,
     });
   }
 }

@@ -2,13 +2,13 @@ import { fields, optional, type Shape, text } from "../../../core/codec/index.ts
 import type { BatchRange, Protocol } from "../../../core/consensus/index.ts";
 
 /** A source's response to a follower: certified batches, and a checkpoint note if there is a new one. */
-export interface News {
+export interface FollowResponse {
   readonly range: BatchRange;
   readonly note: string | null;
 }
 
 /** Returns the shape that decodes a response. It verifies nothing. */
-export function newsShape(protocol: Protocol): Shape<News> {
+export function followResponseShape(protocol: Protocol): Shape<FollowResponse> {
   return (value, what) => {
     const [range, note] = fields(2)(value, what);
     return {

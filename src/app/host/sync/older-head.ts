@@ -1,7 +1,7 @@
 import { equalBytes } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { type Verifier, verifyNote } from "../../../core/crypto/index.ts";
-import { askBytes, type Reach } from "../../shared/http/index.ts";
+import { getBytes, type SsrfGuard } from "../../shared/http/index.ts";
 import type { Archive, CertifiedHead } from "../store/index.ts";
 import type { Heads } from "./heads.ts";
 
@@ -12,7 +12,7 @@ const noteBytesMax = 65_536;
  * the certified note of the newest checkpoint whose content is complete. `undefined` if that is not newer than the
  * served one.
  */
-export async function olderHead(
+export async function fetchOlderHead(
   deps: {
     readonly heads: Heads;
     readonly archive: Archive;
@@ -21,8 +21,8 @@ export async function olderHead(
   source: string,
   {
     verifier,
-    reach: ssrfGuard,
-  }: { readonly verifier: Verifier; readonly reach: Reach | undefined },
+    ssrfGuard,
+  }: { readonly verifier: Verifier; readonly ssrfGuard: SsrfGuard | undefined },
 ): Promise<CertifiedHead | undefined> {
   const { heads, archive, network } = deps;
   const { servedHeight } = heads;
@@ -31,9 +31,7 @@ export async function olderHead(
   if (due === undefined || due.height === 0 || due.size <= (heads.served?.due.size ?? 0))
     return undefined;
   const url = `${source}/.smalti/checkpoint/${due.size}`;
-  const note = (
-    await askBytes(url, noteBytesMax, { timeoutMs: 5000, reach: ssrfGuard })
-  ).toString();
+  const note = (await getBytes(url, noteBytesMax, { timeoutMs: 5000, ssrfGuard })).toString();
   const verified = verifyNote(note, { ...network, verifier });
   if (!verified.ok || !equalBytes(verified.value.checkpoint.root, due.root)) return undefined;
   return { due, note: verified.value.note };

@@ -5,10 +5,10 @@ import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { BatchPoint } from "../../../core/consensus/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
-import { askBytes, ServerError } from "../../shared/http/index.ts";
+import { getBytes, ServerError } from "../../shared/http/index.ts";
 import type { HostStore } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { newsShape } from "./news.ts";
+import { followResponseShape } from "./news.ts";
 
 /** Pause after a response without progress, milliseconds. */
 const pauseMs = 1000;
@@ -17,7 +17,7 @@ const pauseMs = 1000;
  * Backfills the batches before the state snapshot from which this host started, epoch by epoch. They are stored, not
  * executed.
  */
-export class PastFetcher {
+export class HistoryFetcher {
   readonly #store: HostStore;
   readonly #epochs: readonly Network[];
   readonly #sources: () => readonly string[];
@@ -86,7 +86,7 @@ export class PastFetcher {
   #giveUp(after: number, isPermanent: boolean): boolean {
     const subject = isPermanent ? "no source" : "no reachable source";
     this.#log.warn({ after }, `history: ${subject} still has the batches after this commit`);
-    if (isPermanent) this.#store.past.complete();
+    if (isPermanent) this.#store.past.markComplete();
     return isPermanent;
   }
 
@@ -99,7 +99,7 @@ export class PastFetcher {
     while (batches.has(after + 1)) after++;
     const epochStart = this.#epochs.at(-1)?.parent?.at.commit.index ?? 0;
     if (after < epochStart) return after;
-    past.complete();
+    past.markComplete();
     return undefined;
   }
 
@@ -128,13 +128,13 @@ export class PastFetcher {
     const known = this.#epochs.at(-1)?.epoch ?? epoch;
     const epochQuery = `group=${group}&epoch=${epoch}&known=${known}`;
     const url = `${source}/.smalti/v1/commits?after=${after}&wait=0&${epochQuery}`;
-    const bytes = await askBytes(url, limits.frameBytesMax, { signal: this.#stop.signal }).catch(
+    const bytes = await getBytes(url, limits.frameBytesMax, { signal: this.#stop.signal }).catch(
       (error: unknown) => {
         if (error instanceof ServerError && error.code === "HISTORY_GONE") this.#pruned.add(source);
         throw error;
       },
     );
-    const response = read(bytes, newsShape(consensus), "response");
+    const response = read(bytes, followResponseShape(consensus), "response");
     if (!response.ok) return false;
     const end = this.#epochs.find(({ parent }) => parent?.network === network)?.parent?.at.commit;
     const verified = consensus.verifyRange(response.value.range, point, {
@@ -144,7 +144,7 @@ export class PastFetcher {
     if (!verified.ok || verified.value.batches.length === 0) return false;
     this.#tried.clear();
     this.#pruned.clear();
-    await this.#store.past.keep(verified.value.batches, verified.value.certificate);
+    await this.#store.past.store(verified.value.batches, verified.value.certificate);
     return true;
   }
 }

@@ -3,9 +3,9 @@ import { limits, Prng } from "../../../core/base/index.ts";
 import type { SnapshotRef } from "../../../core/committee/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { type Trust, verifyOffer } from "../../../core/proof/index.ts";
-import { mostOf } from "../../client/trees/index.ts";
-import { Avoided, askBytes } from "../../shared/http/index.ts";
-import { listOf, type NamedSnapshot, type SnapshotFiles } from "../store/index.ts";
+import { requestQuorum } from "../../client/trees/index.ts";
+import { getBytes, PeerBackoff } from "../../shared/http/index.ts";
+import { type EpochSnapshot, readPieceList, type SnapshotFiles } from "../store/index.ts";
 
 /** The number of pieces that are requested concurrently. */
 const concurrentPieces = 6;
@@ -20,7 +20,7 @@ const offerTimeoutMs = 4000;
 /** Progress of a transfer: `pieces` have arrived, out of `total`. */
 export interface TransferProgress {
   readonly pieces: number;
-  readonly of: number;
+  readonly total: number;
 }
 
 /**
@@ -29,17 +29,17 @@ export interface TransferProgress {
 export async function newestOffer(
   servers: readonly string[],
   trust: Trust,
-): Promise<NamedSnapshot | undefined> {
+): Promise<EpochSnapshot | undefined> {
   const fetchOffer = async (
     server: string,
     signal: AbortSignal,
-  ): Promise<readonly NamedSnapshot[]> => {
+  ): Promise<readonly EpochSnapshot[]> => {
     const options = { timeoutMs: offerTimeoutMs, signal };
-    const wire = await askBytes(`${server}/.smalti/state`, 2 * limits.noteBytesMax, options);
+    const wire = await getBytes(`${server}/.smalti/state`, 2 * limits.noteBytesMax, options);
     const offer = verifyOffer(trust, wire);
     return offer.ok ? [offer.value] : [];
   };
-  const offers = (await mostOf(servers, fetchOffer)).flat();
+  const offers = (await requestQuorum(servers, fetchOffer)).flat();
   return offers.sort((a, b) => b.epoch - a.epoch)[0];
 }
 
@@ -49,20 +49,20 @@ export async function newestOffer(
  * the transfer.
  */
 export class SnapshotFetcher {
-  readonly #offer: NamedSnapshot;
+  readonly #offer: EpochSnapshot;
   readonly #servers: () => readonly string[];
   readonly #files: SnapshotFiles;
   readonly #signal: AbortSignal;
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
-  readonly #backoff = new Avoided({ firstMs: backoffMs, longestMs: backoffMs });
+  readonly #backoff = new PeerBackoff({ firstMs: backoffMs, longestMs: backoffMs });
   /** Servers that sent bytes which do not match the requested digest. Bound: one entry per server, for one transfer. */
   readonly #faulty = new Set<string>();
   /** When the last piece arrived or was found on the disk. */
   #lastProgressMs = 0;
-  progress: TransferProgress = { pieces: 0, of: 0 };
+  progress: TransferProgress = { pieces: 0, total: 0 };
 
   constructor(
-    offer: NamedSnapshot,
+    offer: EpochSnapshot,
     deps: {
       readonly servers: () => readonly string[];
       readonly files: SnapshotFiles;
@@ -79,11 +79,11 @@ export class SnapshotFetcher {
   async run(): Promise<boolean> {
     this.#lastProgressMs = performance.now();
     if (!(await this.#fetch(this.#offer))) return false;
-    const list = await listOf(this.#files, this.#offer);
+    const list = await readPieceList(this.#files, this.#offer);
     // A retry would not help: a quorum confirmed this list, and this host cannot decode it.
     if (!list.ok || list.value.epoch !== this.#offer.epoch) return false;
     const missing = [...list.value.pieces];
-    this.progress = { pieces: 0, of: missing.length };
+    this.progress = { pieces: 0, total: missing.length };
     const work = async (): Promise<void> => {
       for (let next = missing.pop(); next !== undefined; next = missing.pop()) {
         if (!(await this.#fetch(next))) return;
@@ -91,7 +91,7 @@ export class SnapshotFetcher {
       }
     };
     await Promise.all(Array.from({ length: concurrentPieces }, work));
-    return this.progress.pieces === this.progress.of;
+    return this.progress.pieces === this.progress.total;
   }
 
   async #fetch(ref: SnapshotRef): Promise<boolean> {
@@ -126,10 +126,10 @@ export class SnapshotFetcher {
     { digest, bytes }: SnapshotRef,
   ): Promise<Uint8Array | undefined> {
     const url = `${server}/.smalti/state/${digest}?bytes=${bytes}`;
-    const response = await askBytes(url, bytes, { timeoutMs: 5000, signal: this.#signal }).catch(
+    const response = await getBytes(url, bytes, { timeoutMs: 5000, signal: this.#signal }).catch(
       () => undefined,
     );
-    if (response === undefined) this.#backoff.failed(server);
+    if (response === undefined) this.#backoff.recordFailure(server);
     else if (sha256(response) === digest) return response;
     else this.#faulty.add(server);
     return undefined;

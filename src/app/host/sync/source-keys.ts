@@ -1,7 +1,7 @@
 import { BoundedMap, isPublicKey, type PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
-import { askFields, type Reach } from "../../shared/http/index.ts";
+import { getJsonObject, type SsrfGuard } from "../../shared/http/index.ts";
 
 /** Time after which a source whose key is still unknown is asked again, milliseconds. */
 const lookupRetryMs = 10_000;
@@ -11,7 +11,7 @@ const sourcesMax = 1024;
 /** Maps the URL of a source to the key of its host. */
 export class SourceKeys {
   readonly #network: Network;
-  readonly #ssrfGuard: Reach | undefined;
+  readonly #ssrfGuard: SsrfGuard | undefined;
   /**
    * Keys that sources outside the committee claim. A source that lies about its key gains no more than an unknown host
    * has.
@@ -20,7 +20,7 @@ export class SourceKeys {
   readonly #recentLookups = new RecentActions(lookupRetryMs, sourcesMax);
 
   /** `ssrfGuard` decides which sources may be in a private network: untrusted hosts chose most of the addresses. */
-  constructor(network: Network, ssrfGuard: Reach | undefined) {
+  constructor(network: Network, ssrfGuard: SsrfGuard | undefined) {
     this.#network = network;
     this.#ssrfGuard = ssrfGuard;
   }
@@ -35,8 +35,8 @@ export class SourceKeys {
 
   #lookUp(source: string): void {
     if (this.#recentLookups.begin(source) !== "new") return;
-    const options = { timeoutMs: 5000, reach: this.#ssrfGuard };
-    void askFields(`${source}/.smalti/status.json`, options).then(
+    const options = { timeoutMs: 5000, ssrfGuard: this.#ssrfGuard };
+    void getJsonObject(`${source}/.smalti/status.json`, options).then(
       ({ nodeKey }) => {
         if (isPublicKey(nodeKey)) this.#keys.set(source, nodeKey);
       },

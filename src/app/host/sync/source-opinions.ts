@@ -41,12 +41,12 @@ export class SourceOpinions {
   }
 
   /** Whether no source gave a valid response to its last request. */
-  get isForsaken(): boolean {
+  get hasNoHealthySource(): boolean {
     return this.#sources.every((source) => this.#opinions.get(source)?.opinion !== "ok");
   }
 
   /** Records an opinion on one of the sources. Other hosts are ignored: untrusted hosts can have any number of URLs. */
-  think(source: string, opinion: Opinion, reason: string): void {
+  record(source: string, opinion: Opinion, reason: string): void {
     if (!this.#sources.includes(source)) return;
     const previous = this.#opinions.get(source);
     const sinceMs = previous?.opinion === opinion ? previous.sinceMs : Date.now();
@@ -56,13 +56,13 @@ export class SourceOpinions {
   }
 
   /** Records a request without a response. The source is suspected at first, and dead if this continues. */
-  silent(source: string, error: unknown): void {
+  recordNoResponse(source: string, error: unknown): void {
     const previous = this.#opinions.get(source);
     const hasTimedOut =
       previous !== undefined &&
       previous.opinion !== "ok" &&
       Date.now() > previous.sinceMs + deadAfterMs;
     const reason = `no response (${error instanceof Error ? error.message : String(error)})`;
-    this.think(source, hasTimedOut || previous?.opinion === "dead" ? "dead" : "suspected", reason);
+    this.record(source, hasTimedOut || previous?.opinion === "dead" ? "dead" : "suspected", reason);
   }
 }

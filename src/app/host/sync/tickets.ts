@@ -12,10 +12,10 @@ export class Tickets {
   #next = 1;
 
   /** Returns a ticket to submit with the messages, and a promise of their position. */
-  take(): { readonly ticket: number; readonly place: Promise<PositionResult> } {
+  issue(): { readonly ticket: number; readonly position: Promise<PositionResult> } {
     const ticket = this.#next++;
     const position = new Promise<PositionResult>((resolve) => this.#waiting.set(ticket, resolve));
-    return { ticket, place: position };
+    return { ticket, position };
   }
 
   /** Resolves the promise of a ticket. */

@@ -1,6 +1,6 @@
 import pc from "picocolors";
 import { pino } from "pino";
-import { unseen } from "../../../core/base/index.ts";
+import { invisibleCharacter } from "../../../core/base/index.ts";
 
 /** Structured log lines on standard error. */
 export interface Log {
@@ -31,11 +31,11 @@ export function openLog({ level, format }: LogSettings, name: string): Log {
   const isText = format === "text" || (format === "auto" && stderr.isTTY);
   if (!isText) return pino({ level, base: { name } }, output);
   const hasColours = stderr.isTTY && stderr.hasColors();
-  const write = (line: string): void => void output.write(textOf(line, hasColours));
+  const write = (line: string): void => void output.write(formatLogLine(line, hasColours));
   return pino({ level, base: { name } }, { write });
 }
 
-const unprintable = new RegExp(unseen, "gu");
+const unprintable = new RegExp(invisibleCharacter, "gu");
 
 /** Some text comes from other hosts. It must not move the cursor, change colours or hide anything. */
 const sanitise = (text: string): string => text.replace(unprintable, "\ufffd");
@@ -47,7 +47,7 @@ function formatValue(value: unknown): string {
 }
 
 /** Formats a JSON log line for people: `12:04:10.123 w0 info  update finished height=7`. */
-export function textOf(line: string, hasColours: boolean): string {
+export function formatLogLine(line: string, hasColours: boolean): string {
   const { level, time, name, msg, ...extra } = JSON.parse(line) as Record<string, unknown>;
   const colours = pc.createColors(hasColours);
   const label = pino.levels.labels[Number(level)] ?? String(level);

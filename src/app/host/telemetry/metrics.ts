@@ -16,7 +16,7 @@ class SourceLabels {
   /** Bound: `labelledMax` (256) URLs; never removed, like the labels themselves. */
   readonly #labelled = new Set<string>();
 
-  of(url: string): string {
+  labelFor(url: string): string {
     if (this.#labelled.size < labelledMax) this.#labelled.add(url);
     return this.#labelled.has(url) ? url : "others";
   }

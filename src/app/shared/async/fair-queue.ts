@@ -1,9 +1,9 @@
 /** Limit on the total size of the change lists whose content is fetched concurrently for one publisher, bytes. */
-export const broughtBytesMax = 64 * 1024 * 1024;
+export const fetchingBytesMax = 64 * 1024 * 1024;
 
 interface Queue {
   size: number;
-  readonly waiting: { readonly size: number; readonly go: () => void }[];
+  readonly waiting: { readonly size: number; readonly resume: () => void }[];
 }
 
 /**
@@ -24,7 +24,7 @@ export class FairQueue<Key> {
     this.#queues.set(key, queue);
     if (queue.waiting.length > 0 || !this.#fits(queue, size))
       await new Promise<void>((resume) => {
-        queue.waiting.push({ size, go: resume });
+        queue.waiting.push({ size, resume });
       });
     else queue.size += size;
     try {
@@ -45,7 +45,7 @@ export class FairQueue<Key> {
       if (!this.#fits(queue, next.size)) return;
       queue.waiting.shift();
       queue.size += next.size;
-      next.go();
+      next.resume();
     }
   }
 }

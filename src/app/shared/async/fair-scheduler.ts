@@ -54,11 +54,11 @@ export class FairScheduler {
   /** Resolves when the client may begin new work. Rejects with {@link BusyError} if its queue is full. */
   admit(client: string): Promise<void> {
     const isFull = (this.#queues.get(client)?.length ?? 0) >= this.#waitingMax;
-    return isFull ? Promise.reject(new BusyError()) : this.turn(client);
+    return isFull ? Promise.reject(new BusyError()) : this.acquire(client);
   }
 
   /** Resolves when the client may continue work that was admitted. Never rejects. */
-  turn(client: string): Promise<void> {
+  acquire(client: string): Promise<void> {
     const queue = this.#queues.get(client) ?? [];
     this.#queues.set(client, queue);
     this.#schedule();

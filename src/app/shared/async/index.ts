@@ -7,17 +7,17 @@
  * - `Notifier` wakes long polls. `Supervisor` starts services in order, and stops them in reverse.
  */
 
-export { Aside } from "./aside.ts";
+export { YieldingQueue } from "./aside.ts";
 export { FairLimiter } from "./fair-limiter.ts";
-export { broughtBytesMax, FairQueue } from "./fair-queue.ts";
+export { FairQueue, fetchingBytesMax } from "./fair-queue.ts";
 export { FairScheduler } from "./fair-scheduler.ts";
 export { forEachConcurrent } from "./for-each-concurrent.ts";
-export { LeastFirst } from "./least-first.ts";
+export { LeastServedLimiter } from "./least-first.ts";
 export { BusyError, Limiter } from "./limiter.ts";
 export type { Wait } from "./notifier.ts";
-export { Signal } from "./notifier.ts";
+export { Notifier } from "./notifier.ts";
 export { RecentActions } from "./recent-actions.ts";
 export { runInSlices } from "./run-in-slices.ts";
-export { SharedRoom } from "./shared-room.ts";
+export { Quota } from "./shared-room.ts";
 export { every, type Service, Supervisor } from "./supervisor.ts";
 export { twoAtOnce } from "./two-at-once.ts";

@@ -1,13 +1,13 @@
 interface QueuedTask {
-  readonly had: number;
-  readonly go: () => void;
+  readonly received: number;
+  readonly resume: () => void;
 }
 
 /**
  * Runs a limited number of tasks at a time. The client that has received the least goes next, so a new client catches
  * up with hundreds of others instead of waiting behind each of them. The caller bounds the waiting tasks.
  */
-export class LeastFirst {
+export class LeastServedLimiter {
   readonly #slots: number;
   /** Bound: one task per message stream, and `httpWaitersMax` bounds the streams. */
   readonly #waiting: QueuedTask[] = [];
@@ -22,7 +22,7 @@ export class LeastFirst {
     if (this.#running < this.#slots) this.#running++;
     else
       await new Promise<void>((resume) => {
-        this.#waiting.push({ had: received, go: resume });
+        this.#waiting.push({ received, resume });
       });
     try {
       return await work();
@@ -34,10 +34,10 @@ export class LeastFirst {
   /** Hands the slot of a finished task to the next one. */
   #release(): void {
     let least = 0;
-    for (const [i, { had: received }] of this.#waiting.entries())
-      if (received < (this.#waiting[least]?.had ?? 0)) least = i;
+    for (const [i, { received }] of this.#waiting.entries())
+      if (received < (this.#waiting[least]?.received ?? 0)) least = i;
     const [next] = this.#waiting.splice(least, 1);
     if (next === undefined) this.#running--;
-    else next.go();
+    else next.resume();
   }
 }

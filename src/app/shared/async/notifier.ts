@@ -10,7 +10,7 @@ export interface Wait {
 const closedWaitMs = 20;
 
 /** A condition variable: `notify` wakes all tasks that wait for a change of state. */
-export class Signal {
+export class Notifier {
   /**
    * Bound: one per long-polling request (`httpWaitersMax` of each kind) and one per retrying task; `notify` empties it.
    */

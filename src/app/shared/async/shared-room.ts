@@ -1,5 +1,5 @@
 /** A budget that several owners share, with one limit for each owner (`own`) and one for their total (`all`). */
-export class SharedRoom<Owner> {
+export class Quota<Owner> {
   readonly #max: { readonly own: number; readonly all: number };
   /** Bound: the publishers whose change lists are being received; an entry is removed when its upload ends. */
   readonly #reserved = new Map<Owner, number>();
@@ -10,7 +10,7 @@ export class SharedRoom<Owner> {
   }
 
   /** Reserves a part of the budget, which the caller must release later. Returns false if that would exceed a limit. */
-  take(owner: Owner, amount: number): boolean {
+  reserve(owner: Owner, amount: number): boolean {
     const reserved = (this.#reserved.get(owner) ?? 0) + amount;
     if (reserved > this.#max.own || this.#total + amount > this.#max.all) return false;
     this.#reserved.set(owner, reserved);
@@ -18,7 +18,7 @@ export class SharedRoom<Owner> {
     return true;
   }
 
-  give(owner: Owner, amount: number): void {
+  release(owner: Owner, amount: number): void {
     const remaining = (this.#reserved.get(owner) ?? 0) - amount;
     if (remaining > 0) this.#reserved.set(owner, remaining);
     else this.#reserved.delete(owner);

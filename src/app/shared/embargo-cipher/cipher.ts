@@ -11,7 +11,7 @@ import {
  * One blob in the stream of an embargo. The stream is encrypted with AES-256 in counter mode. It starts with the number
  * of blobs and the digest and size of each; then the blobs follow in that order. A key encrypts only one stream.
  */
-export interface Content {
+export interface EmbargoBlob {
   readonly digest: Digest;
   /** Bytes. */
   readonly size: number;
@@ -23,15 +23,15 @@ const [countBytes, digestBytes, sizeBytes] = [4, 32, 6];
 const entryBytes = digestBytes + sizeBytes;
 
 /** Length of the stream that holds these blobs. */
-export function sealedBytes(blobs: readonly Content[]): number {
+export function ciphertextBytes(blobs: readonly EmbargoBlob[]): number {
   return blobs.reduce((sum, { size }) => sum + entryBytes + size, countBytes);
 }
 
 /** Encrypts blobs into one stream. `read` supplies the bytes of each. */
-export async function* sealing(
+export async function* encryptEmbargo(
   key: Uint8Array,
-  blobs: readonly Content[],
-  read: (blob: Content) => AsyncIterable<Uint8Array>,
+  blobs: readonly EmbargoBlob[],
+  read: (blob: EmbargoBlob) => AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {
   const cipher = createCipheriv(algorithm, key, initialCounter);
   const header = blobs.flatMap(({ digest, size }) => [
@@ -46,7 +46,7 @@ export async function* sealing(
 const decryptStepBytes = 128 * 1024;
 
 /** Decrypts the stream of an embargo. The caller verifies the digests. */
-export class SealedReader {
+export class DecryptingReader {
   readonly #pieces: AsyncIterator<Uint8Array>;
   readonly #decipher: ReturnType<typeof createDecipheriv>;
   /** The rest of the last piece: the part that is still encrypted, and the part that is decrypted but unread. */
@@ -62,10 +62,10 @@ export class SealedReader {
    * Yields the digest and size of each blob, at most `countMax`. The caller must read each blob with {@link readBytes}
    * or {@link readStream} before it takes the next. Throws MALFORMED_EMBARGO.
    */
-  async *contents(countMax: number): AsyncGenerator<Content> {
-    const count = readBigEndian(await this.whole(countBytes));
+  async *blobs(countMax: number): AsyncGenerator<EmbargoBlob> {
+    const count = readBigEndian(await this.readBytes(countBytes));
     if (count > countMax) throw malformed(`it lists too many blobs (${count})`);
-    const header = await this.whole(count * entryBytes);
+    const header = await this.readBytes(count * entryBytes);
     for (let offset = 0; offset < header.length; offset += entryBytes) {
       const digest = toHex(header.subarray(offset, offset + digestBytes)) as Digest;
       yield {
@@ -76,14 +76,14 @@ export class SealedReader {
   }
 
   /** Decrypts the next `bytes` bytes into one buffer. */
-  async whole(bytes: number): Promise<Uint8Array> {
+  async readBytes(bytes: number): Promise<Uint8Array> {
     const pieces: Uint8Array[] = [];
-    for await (const piece of this.next(bytes)) pieces.push(piece);
+    for await (const piece of this.readStream(bytes)) pieces.push(piece);
     return Buffer.concat(pieces);
   }
 
   /** Decrypts the next `bytes` bytes in pieces. The caller must consume all of them before the next call. */
-  async *next(bytes: number): AsyncGenerator<Uint8Array> {
+  async *readStream(bytes: number): AsyncGenerator<Uint8Array> {
     for (let remaining = bytes; remaining > 0; ) {
       if (this.#plaintext.length === 0) await this.#decrypt();
       const piece = this.#plaintext.subarray(0, remaining);

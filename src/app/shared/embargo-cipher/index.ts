@@ -4,4 +4,4 @@
  * their shares of the key. The secret sharing of that key is in `core/secret`.
  */
 
-export { type Content, SealedReader, sealedBytes, sealing } from "./cipher.ts";
+export { ciphertextBytes, DecryptingReader, type EmbargoBlob, encryptEmbargo } from "./cipher.ts";

@@ -1,6 +1,6 @@
 import type { Algorithm, FaultBudget } from "../../../core/consensus/index.ts";
-import { dag, dagOf, type RuleName } from "../../../core/dag/index.ts";
-import { collector, pbft, votingOf } from "../../../core/pbft/index.ts";
+import { dag, dagGenesisSettings, type RuleName } from "../../../core/dag/index.ts";
+import { collector, pbft, votingGenesisSettings } from "../../../core/pbft/index.ts";
 import { ConfigError } from "./config-error.ts";
 import type { LoadedNetwork } from "./dag-names.ts";
 import { readGenesis } from "./genesis-file.ts";
@@ -27,14 +27,14 @@ export function consensusOf(
   readonly faults: FaultBudget;
   readonly consensus: { readonly algorithm: string; readonly parameters: unknown };
 } {
-  if (consensus === dag.name) return dagOf(n, choice);
+  if (consensus === dag.name) return dagGenesisSettings(n, choice);
   if (consensus !== "pbft" && consensus !== "collector") {
     const known = algorithms.map(({ name }) => name).join(", ");
     throw new ConfigError("USAGE", `--consensus must be one of ${known}, not ${consensus}`);
   }
   if (choice.rule !== undefined)
     throw new ConfigError("USAGE", `--rule applies only to the dag; ${consensus} has one rule`);
-  return votingOf(consensus, n, choice.f);
+  return votingGenesisSettings(consensus, n, choice.f);
 }
 
 /**

@@ -3,8 +3,8 @@ import type { FaultBudget } from "../../../core/consensus/index.ts";
 import {
   type DagParameters,
   type DagSetting,
-  dagParametersOf,
   dagSettingOf,
+  parseDagParameters,
 } from "../../../core/dag/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import { ConfigError } from "./config-error.ts";
@@ -59,7 +59,7 @@ function defineGetters(target: object, getters: Readonly<Record<string, () => un
 }
 
 function parametersOf({ consensus }: Genesis): DagParameters {
-  const parameters = dagParametersOf(consensus.parameters);
+  const parameters = parseDagParameters(consensus.parameters);
   return parameters.ok ? parameters.value : throwNotDag(consensus.algorithm);
 }
 

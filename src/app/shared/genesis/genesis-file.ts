@@ -11,8 +11,8 @@ import {
 } from "../../../core/committee/index.ts";
 import type { Algorithm } from "../../../core/consensus/index.ts";
 import { Ed25519Verifier } from "../../../core/crypto/index.ts";
-import { hopTo } from "../../../core/proof/index.ts";
-import { fractionOf, readGroup } from "../../../core/split/index.ts";
+import { verifyHop } from "../../../core/proof/index.ts";
+import { networkAfterSplit, readGroup } from "../../../core/split/index.ts";
 import { ConfigError, issueText } from "./config-error.ts";
 import { type DagGenesis, type LoadedNetwork, withDagNames } from "./dag-names.ts";
 
@@ -118,7 +118,7 @@ export function readGenesis(
 function followHops(from: Network, hops: readonly Uint8Array[]): Network {
   const verifier = new Ed25519Verifier();
   return hops.reduce((network, wire) => {
-    const next = hopTo({ network, verifier }, wire);
+    const next = verifyHop({ network, verifier }, wire);
     return next.ok ? next.value : network;
   }, from);
 }
@@ -127,7 +127,7 @@ function followHops(from: Network, hops: readonly Uint8Array[]): Network {
 function followSplit(parent: Network, split: string, source: string): Network {
   const wire = fromBase64(split) ?? new Uint8Array(0);
   const group = readGroup(wire, { network: parent, verifier: new Ed25519Verifier() });
-  const fraction = group.ok ? fractionOf(parent, group.value) : group;
+  const fraction = group.ok ? networkAfterSplit(parent, group.value) : group;
   if (fraction.ok) return fraction.value;
   throw new ConfigError(
     "GENESIS_SPLIT",

@@ -2,17 +2,17 @@ import { setMaxListeners } from "node:events";
 import { CodedError } from "../../../core/base/index.ts";
 
 /** Decides which hosts a {@link fanOut} contacts, and when enough of them have responded. */
-export interface Choice<Host> {
+export interface HostSelector<Host> {
   readonly isDone: boolean;
   /** Returns the hosts to contact now. It returns each host only once. */
   next(): readonly Host[];
-  onAnswer(host: Host): void;
+  onResponse(host: Host): void;
   /** The host has not responded in time, or its response is unusable. */
-  onSilence(host: Host): void;
+  onFailure(host: Host): void;
 }
 
 /** Contacts `atOnce` hosts at first, and the next host for each one that fails, until `enough` have responded. */
-export class InOrder<Host> implements Choice<Host> {
+export class OrderedSelector<Host> implements HostSelector<Host> {
   readonly #hosts: readonly Host[];
   readonly #enough: number;
   /** Bound: one entry per contacted host, for the duration of one fan-out. */
@@ -41,26 +41,26 @@ export class InOrder<Host> implements Choice<Host> {
     return batch;
   }
 
-  onAnswer(): void {
+  onResponse(): void {
     this.#responded++;
   }
 
-  onSilence(host: Host): void {
+  onFailure(host: Host): void {
     if (!this.#failed.has(host)) this.#toContact++;
     this.#failed.add(host);
   }
 }
 
 /** A request to several untrusted hosts. */
-export interface Asking<Host, T> {
-  readonly choice: Choice<Host>;
+export interface FanOutOptions<Host, T> {
+  readonly selector: HostSelector<Host>;
   /**
    * Sends the request to one host. Rejects if the response is unusable. Calls `onTrouble` if it keeps retrying and
    * another host should be contacted as well. `signal` aborts once the response is no longer needed.
    */
-  ask(
+  request(
     host: Host,
-    context: { readonly signal: AbortSignal; readonly inTrouble: (error: unknown) => void },
+    context: { readonly signal: AbortSignal; readonly onTrouble: (error: unknown) => void },
   ): Promise<T>;
   /** Time after which hedged requests go to other hosts, milliseconds. The slow hosts may still respond. */
   readonly hedgeMs?: number | undefined;
@@ -75,15 +75,15 @@ export interface Asking<Host, T> {
   /** Called for each host that has not responded within `hedgeMs`. */
   readonly onLate?: (host: Host) => void;
   /** Schedules `run` after `ms` milliseconds. Returns the function that cancels it. */
-  readonly later?: (ms: number, run: () => void) => () => void;
+  readonly schedule?: (ms: number, run: () => void) => () => void;
   /** Cancels the whole fan-out, which then rejects with STOPPED. */
   readonly signal?: AbortSignal | undefined;
 }
 
 /** The outcome of a {@link fanOut}. */
-export interface Asked<Host, T> {
+export interface FanOutResult<Host, T> {
   readonly isEnough: boolean;
-  readonly answers: ReadonlyMap<Host, T>;
+  readonly responses: ReadonlyMap<Host, T>;
   /** The error of each host that failed. */
   readonly errors: ReadonlyMap<Host, unknown>;
   /** Hosts that had not responded by the end. */
@@ -99,13 +99,13 @@ function scheduleTimeout(ms: number, run: () => void): () => void {
 }
 
 /** Sends a request to several hosts, with hedging, until enough have responded or no host is left. */
-export function askMany<Host, T>(options: Asking<Host, T>): Promise<Asked<Host, T>> {
+export function fanOut<Host, T>(options: FanOutOptions<Host, T>): Promise<FanOutResult<Host, T>> {
   return new FanOut(options).run();
 }
 
 class FanOut<Host, T> {
-  readonly #options: Asking<Host, T>;
-  readonly #schedule: NonNullable<Asking<Host, T>["later"]>;
+  readonly #options: FanOutOptions<Host, T>;
+  readonly #schedule: NonNullable<FanOutOptions<Host, T>["schedule"]>;
   readonly #stop = new AbortController();
   /** Bound: one entry per contacted host. */
   readonly #responses = new Map<Host, T>();
@@ -116,17 +116,17 @@ class FanOut<Host, T> {
   /** Functions that cancel the pending timers. Bound: one per request in flight. */
   readonly #timers: (() => void)[] = [];
   #isOver = false;
-  #resolve: (result: Asked<Host, T>) => void = () => undefined;
+  #resolve: (result: FanOutResult<Host, T>) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
 
-  constructor(options: Asking<Host, T>) {
+  constructor(options: FanOutOptions<Host, T>) {
     this.#options = options;
-    this.#schedule = options.later ?? scheduleTimeout;
+    this.#schedule = options.schedule ?? scheduleTimeout;
     // Each request and each pause adds a listener.
     setMaxListeners(0, this.#stop.signal);
   }
 
-  run(): Promise<Asked<Host, T>> {
+  run(): Promise<FanOutResult<Host, T>> {
     const { timeoutMs, signal: callerSignal } = this.#options;
     const { signal } = this.#stop;
     return new Promise((resolve, reject) => {
@@ -147,18 +147,18 @@ class FanOut<Host, T> {
 
   #contactNext(): void {
     if (this.#isOver) return;
-    const { choice: selector } = this.#options;
+    const { selector } = this.#options;
     if (!selector.isDone) for (const host of selector.next()) this.#send(host);
     if (this.#pending.size === 0) this.#end();
   }
 
   /** Contacts another host for each one that has not responded within `hedgeMs`, as long as hosts are left. */
   #hedge(): void {
-    const { choice: selector, hedgeMs, onLate } = this.#options;
+    const { selector, hedgeMs, onLate } = this.#options;
     if (hedgeMs === undefined || selector.isDone) return;
     this.#startTimer(hedgeMs, () => {
       for (const host of this.#pending) {
-        selector.onSilence(host);
+        selector.onFailure(host);
         onLate?.(host);
       }
       this.#contactNext();
@@ -167,20 +167,20 @@ class FanOut<Host, T> {
   }
 
   #send(host: Host): void {
-    const { choice: selector, ask: request, isFinal } = this.#options;
+    const { selector, request, isFinal } = this.#options;
     this.#pending.add(host);
     const onTrouble = (error: unknown): void => {
       this.#errors.set(host, error);
-      selector.onSilence(host);
+      selector.onFailure(host);
       this.#contactNext();
     };
-    void request(host, { signal: this.#stop.signal, inTrouble: onTrouble }).then(
+    void request(host, { signal: this.#stop.signal, onTrouble }).then(
       (response) => {
         this.#pending.delete(host);
         if (this.#isOver) return;
         this.#errors.delete(host);
         this.#responses.set(host, response);
-        selector.onAnswer(host);
+        selector.onResponse(host);
         this.#onResponse();
       },
       (error: unknown) => {
@@ -193,7 +193,7 @@ class FanOut<Host, T> {
   }
 
   #onResponse(): void {
-    const { choice: selector, graceMs } = this.#options;
+    const { selector, graceMs } = this.#options;
     if (!selector.isDone) return this.#contactNext();
     const ms = this.#pending.size === 0 ? 0 : (graceMs?.(this.#responses) ?? 0);
     if (ms === 0) this.#end();
@@ -201,16 +201,16 @@ class FanOut<Host, T> {
   }
 
   #onTimeout(): void {
-    if (!this.#options.choice.isDone) this.#end();
+    if (!this.#options.selector.isDone) this.#end();
   }
 
   #end(): void {
     if (this.#isOver) return;
-    const { choice: selector, lingerMs = 0 } = this.#options;
+    const { selector, lingerMs = 0 } = this.#options;
     const isEnough = selector.isDone;
     this.#resolve({
       isEnough,
-      answers: new Map(this.#responses),
+      responses: new Map(this.#responses),
       errors: new Map(this.#errors),
       silent: [...this.#pending],
     });

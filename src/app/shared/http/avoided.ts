@@ -7,7 +7,7 @@ const hostsMax = 256;
  * Exponential backoff for each host that failed. The first delay is short, because every host is slow while many start
  * together. It doubles with each consecutive failure.
  */
-export class Avoided {
+export class PeerBackoff {
   readonly #entries = new BoundedMap<
     string,
     { readonly backoff: Backoff; readonly untilMs: number }
@@ -39,7 +39,7 @@ export class Avoided {
     return [...this.#entries.keys()].filter((host) => this.has(host)).length;
   }
 
-  failed(host: string): void {
+  recordFailure(host: string): void {
     const backoff =
       this.#entries.get(host)?.backoff ??
       new Backoff({ firstMs: this.#firstMs, maxMs: this.#longestMs });
@@ -48,7 +48,7 @@ export class Avoided {
     this.#entries.set(host, { backoff, untilMs: this.#now() + backoff.next() });
   }
 
-  delivered(host: string): void {
+  recordSuccess(host: string): void {
     this.#entries.delete(host);
   }
 }

@@ -1,18 +1,18 @@
 import { type ClientRequest, type IncomingMessage, request as plain } from "node:http";
 import type { Agent as SecureAgent } from "node:https";
 import { CodedError } from "../../../core/base/index.ts";
-import { hostOf, isPrivateAddress, outsideOnly } from "./inside.ts";
-import { loginFor } from "./logins.ts";
+import { hostOf, isPrivateAddress, publicOnlyLookup } from "./inside.ts";
+import { authHeaderFor } from "./logins.ts";
 import { OneBufferAgent, readInBulk } from "./one-buffer-agent.ts";
 
 /** A response whose headers have arrived. The caller must read its body or call {@link discardBody}. */
-export interface Answer {
+export interface HttpResponse {
   readonly statusCode: number;
   readonly headers: IncomingMessage["headers"];
   readonly body: IncomingMessage;
 }
 
-export interface Question {
+export interface HttpRequest {
   readonly method: string;
   readonly headers: Record<string, string>;
   readonly body: Uint8Array | string | AsyncIterable<Uint8Array> | undefined;
@@ -20,7 +20,7 @@ export interface Question {
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
   /** Whether the server may be in a private network. False turns on the SSRF guard. */
-  readonly mayBeInside: boolean;
+  readonly allowPrivate: boolean;
 }
 
 /**
@@ -28,7 +28,7 @@ export interface Question {
  * request may use this same timeout: Node would then leave it the short timeout of the idle connection that it reuses.
  */
 const poolOptions = { keepAlive: true, timeout: 59_999 };
-const guardedPoolOptions = { ...poolOptions, lookup: outsideOnly(privateAddressError) };
+const guardedPoolOptions = { ...poolOptions, lookup: publicOnlyLookup(privateAddressError) };
 /**
  * Requests under the SSRF guard have their own pool, so they never reuse a connection whose address was not checked.
  * Bound: Node keeps one pool of connections per server, and closes idle ones after 60 s.
@@ -50,7 +50,7 @@ function privateAddressError(target: string): CodedError {
  * Performs one HTTP exchange over persistent connections. It uses `node:http` because loading a client library took a
  * third of the run time of a short command.
  */
-export async function exchange(url: string, request: Question): Promise<Answer> {
+export async function exchange(url: string, request: HttpRequest): Promise<HttpResponse> {
   for (;;) {
     const open = await prepareRequest(url, request);
     // The caller may have aborted while `prepareRequest` ran. From here on, `awaitResponse` receives every error.
@@ -69,7 +69,7 @@ export async function exchange(url: string, request: Question): Promise<Answer> 
   }
 }
 
-function isRetryable({ method, body }: Question): boolean {
+function isRetryable({ method, body }: HttpRequest): boolean {
   return method !== "POST" && !isStream(body);
 }
 
@@ -89,7 +89,7 @@ function closeIdleConnections(url: string): void {
 const discardBytesMax = 128 * 1024;
 
 /** Discards the rest of a body so that the connection can be reused. A long body closes the connection. */
-export function drop(body: IncomingMessage): void {
+export function discardBody(body: IncomingMessage): void {
   let bytes = 0;
   body.on("error", () => undefined);
   body.on("data", (piece: Buffer) => {
@@ -99,9 +99,9 @@ export function drop(body: IncomingMessage): void {
 }
 
 /** Returns a function that opens the request. */
-async function prepareRequest(url: string, request: Question): Promise<() => ClientRequest> {
-  const { method, timeoutMs: timeout, signal, mayBeInside: allowPrivate } = request;
-  const headers = { ...loginFor(url), ...request.headers };
+async function prepareRequest(url: string, request: HttpRequest): Promise<() => ClientRequest> {
+  const { method, timeoutMs: timeout, signal, allowPrivate } = request;
+  const headers = { ...authHeaderFor(url), ...request.headers };
   const options = { method, headers, timeout, ...(signal === undefined ? {} : { signal }) };
   const pool = allowPrivate ? "any" : "guarded";
   if (!allowPrivate && isPrivateAddress(hostOf(url))) throw privateAddressError(url);
@@ -116,14 +116,17 @@ async function prepareRequest(url: string, request: Question): Promise<() => Cli
   return () => requestHttps(url, { ...options, agent });
 }
 
-function isStream(body: Question["body"]): body is AsyncIterable<Uint8Array> {
+function isStream(body: HttpRequest["body"]): body is AsyncIterable<Uint8Array> {
   return body !== undefined && typeof body !== "string" && !(body instanceof Uint8Array);
 }
 
 /** The number of interim (1xx) responses after which a request fails. */
 const interimMax = 16;
 
-function awaitResponse(outgoing: ClientRequest, { body, timeoutMs }: Question): Promise<Answer> {
+function awaitResponse(
+  outgoing: ClientRequest,
+  { body, timeoutMs }: HttpRequest,
+): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
     const onTimeout = (): void =>
       void outgoing.destroy(new CodedError("SILENT", `no response within ${timeoutMs} ms`));

@@ -9,34 +9,40 @@
  * - `ssrf-guard.ts` keeps URLs that others chose out of private networks (SSRF).
  */
 
-export { askMany, type Choice, InOrder } from "./ask-many.ts";
-export { Avoided } from "./avoided.ts";
-export { drop } from "./exchange.ts";
-export { hostOf, isPrivateAddress, outsideOnly } from "./inside.ts";
-export { free, lent } from "./lent.ts";
-export { keepLoginOf, loginFor } from "./logins.ts";
-export { isTooSlow, leastBytesPerMs, type Pace, slowLine, steadily } from "./steady.ts";
+export { fanOut, type HostSelector, OrderedSelector } from "./ask-many.ts";
+export { PeerBackoff } from "./avoided.ts";
+export { discardBody } from "./exchange.ts";
+export { hostOf, isPrivateAddress, publicOnlyLookup } from "./inside.ts";
+export { borrowPieces, freeBuffer } from "./lent.ts";
+export { authHeaderFor, extractCredentials } from "./logins.ts";
 export {
-  type Ask,
-  ask,
-  askBulk,
-  askBytes,
-  askFields,
+  enforceMinimumRate,
+  isTooSlow,
+  type MinimumRate,
+  minBytesPerMs,
+  slowLink,
+} from "./steady.ts";
+export {
   askJson,
-  askPieces,
   type BulkItem,
-  bulkHead,
-  bulkHeadBytes,
-  type Fields,
+  bulkHeader,
+  bulkHeaderBytes,
+  defaultTimeoutMs,
+  getBulk,
+  getBytes,
+  getJsonObject,
+  getPieces,
   groupsOf,
   isNatural,
-  type Reach,
+  type JsonObject,
+  linkedAbort,
+  objectsIn,
+  type RequestOptions,
   readAll,
   readBulk,
   readFrames,
-  rowsOf,
   ServerError,
-  stallMs,
-  stopWith,
-  writeBulkHead,
+  type SsrfGuard,
+  sendRequest,
+  writeBulkHeader,
 } from "./transfer.ts";

@@ -47,7 +47,7 @@ export function hostOf(url: string): string {
  * before the request would resolve the name a second time, and its owner could return another address then (DNS
  * rebinding). Connections to an IP address need no lookup: check these with {@link isPrivateAddress}.
  */
-export function outsideOnly(createError: (target: string) => Error): LookupFunction {
+export function publicOnlyLookup(createError: (target: string) => Error): LookupFunction {
   return (hostname, options, done) => {
     resolve(hostname, { ...options, all: true }, (error, addresses) => {
       if (error !== null) return done(error, []);

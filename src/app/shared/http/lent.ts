@@ -9,7 +9,7 @@ let closedPort: MessagePort | undefined;
  * Frees the memory of a piece of an HTTP body immediately. The piece is empty afterwards. Node allocates a buffer for
  * each piece, and V8 would run a full garbage collection whenever 64 MiB of them have piled up.
  */
-export function free({ buffer, byteLength }: Uint8Array): void {
+export function freeBuffer({ buffer, byteLength }: Uint8Array): void {
   if (byteLength < freeBytesMin || byteLength !== buffer.byteLength) return;
   if (closedPort === undefined) {
     closedPort = new MessageChannel().port1;
@@ -20,9 +20,9 @@ export function free({ buffer, byteLength }: Uint8Array): void {
 }
 
 /** Yields the pieces of a body as borrowed buffers: each is valid only until the next one is requested. */
-export async function* lent(body: IncomingMessage): AsyncGenerator<Uint8Array> {
+export async function* borrowPieces(body: IncomingMessage): AsyncGenerator<Uint8Array> {
   for await (const piece of body) {
     yield piece;
-    free(piece);
+    freeBuffer(piece);
   }
 }

@@ -10,7 +10,7 @@ const credentials = new Map<string, { readonly authorization: string }>();
  * Removes user name and password from a URL that the user gave, so that they appear in no message, and returns the
  * rest. From then on, this process sends them with every request at or below that URL.
  */
-export function keepLoginOf(address: string): string {
+export function extractCredentials(address: string): string {
   const url = URL.canParse(address) ? new URL(address) : undefined;
   if (url === undefined || (url.username === "" && url.password === "")) return address;
   // Users may leave a percent sign unescaped.
@@ -23,7 +23,7 @@ export function keepLoginOf(address: string): string {
 }
 
 /** Returns the `Authorization` header for a request to this URL, if it needs one. */
-export function loginFor(url: string): Readonly<Record<string, string>> {
+export function authHeaderFor(url: string): Readonly<Record<string, string>> {
   const target = `${url.split("?", 1)[0]}/`;
   const prefixes = [...credentials.keys()].filter((address) => target.startsWith(address));
   const [longest = ""] = prefixes.sort((a, b) => b.length - a.length);

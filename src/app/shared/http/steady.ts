@@ -1,13 +1,13 @@
 import { CodedError } from "../../../core/base/index.ts";
 
 /** Minimum transfer rate (64 kB/s). A slower server is replaced. */
-export const leastBytesPerMs = 64;
+export const minBytesPerMs = 64;
 
 /**
  * Detects a slow local link. A slow source is normally dropped quickly in favour of another. Once this many `sources`
  * have been slow, our own link is the likely cause, and slow sources are tolerated for `ms` milliseconds.
  */
-export const slowLine = { sources: 2, ms: 600_000 } as const;
+export const slowLink = { sources: 2, ms: 600_000 } as const;
 
 /** Whether a transfer failed because data arrived too slowly. An idle timeout has another code. */
 export function isTooSlow(error: unknown): boolean {
@@ -16,7 +16,7 @@ export function isTooSlow(error: unknown): boolean {
 }
 
 /** The lowest acceptable transfer rate. */
-export interface Pace {
+export interface MinimumRate {
   readonly bytesPerMs: number;
   /** By how many milliseconds a server may lag behind that rate. */
   readonly lagMs: number;
@@ -26,9 +26,9 @@ export interface Pace {
  * Passes a body through, and throws TOO_SLOW as soon as the server falls behind the minimum rate. Time spent in the
  * consumer does not count.
  */
-export async function* steadily(
+export async function* enforceMinimumRate(
   body: AsyncIterable<Uint8Array>,
-  { bytesPerMs, lagMs }: Pace,
+  { bytesPerMs, lagMs }: MinimumRate,
 ): AsyncGenerator<Uint8Array> {
   let [bytes, waitedMs, waitStartMs] = [0, 0, performance.now()];
   for await (const piece of body) {

@@ -1,6 +1,6 @@
 import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
-import { type Answer, exchange } from "./exchange.ts";
-import { type Pace, steadily } from "./steady.ts";
+import { exchange, type HttpResponse } from "./exchange.ts";
+import { enforceMinimumRate, type MinimumRate } from "./steady.ts";
 
 /** A server responded with an error, or with something other than what was requested. */
 export class ServerError extends Error {
@@ -18,7 +18,7 @@ export class ServerError extends Error {
 }
 
 /** The default idle timeout: a request fails after this many milliseconds without a byte. */
-export const stallMs = 15_000;
+export const defaultTimeoutMs = 15_000;
 
 type Body = Uint8Array | string | AsyncIterable<Uint8Array>;
 
@@ -26,10 +26,10 @@ type Body = Uint8Array | string | AsyncIterable<Uint8Array>;
  * Guards against server-side request forgery (SSRF): returns true if the server of this URL may be in a private
  * network. Otherwise the request fails with WITHIN_NETWORK if it resolves to a private address.
  */
-export type Reach = (url: string) => boolean;
+export type SsrfGuard = (url: string) => boolean;
 
 /** The content and the time limits of a request. */
-export interface Ask {
+export interface RequestOptions {
   readonly method?: "GET" | "POST" | "PUT" | "HEAD";
   readonly headers?: Record<string, string>;
   readonly body?: Body;
@@ -41,24 +41,27 @@ export interface Ask {
    */
   readonly deadlineMs?: number;
   /** Aborts a trickling response long before its deadline. {@link sendRequest} ignores it. */
-  readonly pace?: Pace | undefined;
+  readonly minimumRate?: MinimumRate | undefined;
   readonly signal?: AbortSignal;
   /** Required where untrusted parties choose the URL. By default, every server may be in a private network. */
-  readonly reach?: Reach | undefined;
+  readonly ssrfGuard?: SsrfGuard | undefined;
 }
 
 /** Performs one HTTP exchange. Throws {@link ServerError} with the server's message if the status is not `2xx`. */
-export async function ask(url: string, options: Ask = {}): Promise<Answer> {
+export async function sendRequest(
+  url: string,
+  options: RequestOptions = {},
+): Promise<HttpResponse> {
   const response = await exchange(url, {
     method: options.method ?? "GET",
     headers: options.headers ?? {},
     body: options.body,
-    timeoutMs: options.timeoutMs ?? stallMs,
+    timeoutMs: options.timeoutMs ?? defaultTimeoutMs,
     signal: options.signal,
-    mayBeInside: options.reach?.(url) ?? true,
+    allowPrivate: options.ssrfGuard?.(url) ?? true,
   });
   if (response.statusCode >= 200 && response.statusCode < 300) return response;
-  const text = await readErrorText(response, url, 2 * (options.timeoutMs || stallMs));
+  const text = await readErrorText(response, url, 2 * (options.timeoutMs || defaultTimeoutMs));
   const { code, message } = parseError(text);
   throw new ServerError(url, response.statusCode, code, message ?? `HTTP ${response.statusCode}`);
 }
@@ -67,7 +70,7 @@ export async function ask(url: string, options: Ask = {}): Promise<Answer> {
  * Reads the body of an error response. Returns an empty string if it stalls or takes longer than `ms`: a server could
  * trickle it for days.
  */
-async function readErrorText({ body }: Answer, url: string, ms: number): Promise<string> {
+async function readErrorText({ body }: HttpResponse, url: string, ms: number): Promise<string> {
   let hasTimedOut = false;
   const timer = setTimeout(() => {
     hasTimedOut = true;
@@ -122,21 +125,28 @@ async function readPieces(
 }
 
 /** Requests a document of at most `max` bytes. The deadline covers the whole response, however slowly it arrives. */
-export async function askBytes(url: string, max: number, options: Ask = {}): Promise<Buffer> {
-  return Buffer.concat(await askPieces(url, max, options));
+export async function getBytes(
+  url: string,
+  max: number,
+  options: RequestOptions = {},
+): Promise<Buffer> {
+  return Buffer.concat(await getPieces(url, max, options));
 }
 
 /**
  * Like {@link getBytes}, but returns the pieces as they arrived: joining a long response costs as much as hashing it.
  */
-export async function askPieces(
+export async function getPieces(
   url: string,
   max: number,
-  options: Ask = {},
+  options: RequestOptions = {},
 ): Promise<readonly Uint8Array[]> {
-  const stop = abortAfter(options.deadlineMs ?? 2 * (options.timeoutMs ?? stallMs), options.signal);
+  const stop = abortAfter(
+    options.deadlineMs ?? 2 * (options.timeoutMs ?? defaultTimeoutMs),
+    options.signal,
+  );
   try {
-    const { body } = await ask(url, { ...options, signal: stop.signal });
+    const { body } = await sendRequest(url, { ...options, signal: stop.signal });
     return await readPieces(withMinimumRate(body, options), max, url);
   } catch (error) {
     throw stop.causeOf(error);
@@ -150,7 +160,7 @@ function abortAfter(
   ms: number,
   signal: AbortSignal | undefined,
 ): { readonly signal: AbortSignal; causeOf(error: unknown): unknown; end(): void } {
-  const stop = stopWith(signal);
+  const stop = linkedAbort(signal);
   const timer = setTimeout(
     () => stop.abort(new CodedError("TOO_SLOW", `no complete response within ${ms} ms`)),
     ms,
@@ -168,16 +178,16 @@ function abortAfter(
 
 function withMinimumRate(
   body: AsyncIterable<Uint8Array>,
-  { pace: minimumRate }: Ask,
+  { minimumRate }: RequestOptions,
 ): AsyncIterable<Uint8Array> {
-  return minimumRate === undefined ? body : steadily(body, minimumRate);
+  return minimumRate === undefined ? body : enforceMinimumRate(body, minimumRate);
 }
 
 /**
  * Returns an abort controller that also aborts when `signal` does. `AbortSignal.any` with a timeout signal is no
  * alternative: nothing references that signal, and after a garbage collection it never fires (Node 20).
  */
-export function stopWith(signal: AbortSignal | undefined): {
+export function linkedAbort(signal: AbortSignal | undefined): {
   readonly signal: AbortSignal;
   abort(reason?: unknown): void;
   /** Stops listening to the parent signal. */
@@ -195,14 +205,14 @@ export function stopWith(signal: AbortSignal | undefined): {
 }
 
 /** A JSON object from another host. Each field may be missing, or of any type. */
-export type Fields = Readonly<Record<string, unknown>>;
+export type JsonObject = Readonly<Record<string, unknown>>;
 
-function isJsonObject(value: unknown): value is Fields {
+function isJsonObject(value: unknown): value is JsonObject {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 /** Parses a JSON object. Returns `undefined` for anything else. */
-function parseJsonObject(text: string): Fields | undefined {
+function parseJsonObject(text: string): JsonObject | undefined {
   try {
     const value: unknown = JSON.parse(text);
     return isJsonObject(value) ? value : undefined;
@@ -212,7 +222,7 @@ function parseJsonObject(text: string): Fields | undefined {
 }
 
 /** Returns the objects among the first `max` items of an array; none if the value is not an array. */
-export function rowsOf(value: unknown, max: number): readonly Fields[] {
+export function objectsIn(value: unknown, max: number): readonly JsonObject[] {
   return Array.isArray(value) ? value.slice(0, max).filter(isJsonObject) : [];
 }
 
@@ -222,8 +232,11 @@ export function isNatural(value: unknown): value is number {
 }
 
 /** Requests a JSON object. Throws {@link ServerError} for an error status, or if the response is not a JSON object. */
-export async function askFields(url: string, options: Ask = {}): Promise<Fields> {
-  const bytes = await askBytes(url, 4 * limits.requestBytesMax, options);
+export async function getJsonObject(
+  url: string,
+  options: RequestOptions = {},
+): Promise<JsonObject> {
+  const bytes = await getBytes(url, 4 * limits.requestBytesMax, options);
   const fields = parseJsonObject(bytes.toString());
   if (fields !== undefined) return fields;
   throw new ServerError(url, 200, "NOT_JSON", "the response is not a JSON object");
@@ -232,8 +245,8 @@ export async function askFields(url: string, options: Ask = {}): Promise<Fields>
 /**
  * Like {@link getJsonObject}, but does not check the types of the fields. Only for commands that print the response.
  */
-export async function askJson<T>(url: string, options: Ask = {}): Promise<T> {
-  return (await askFields(url, options)) as T;
+export async function askJson<T>(url: string, options: RequestOptions = {}): Promise<T> {
+  return (await getJsonObject(url, options)) as T;
 }
 
 /** One item of a bulk body: digest (32 bytes) · length u32 · bytes. */
@@ -281,7 +294,7 @@ export async function* readBulk(
   itemMax: number,
 ): AsyncGenerator<BulkItem> {
   const format = {
-    headBytes: bulkHeadBytes,
+    headBytes: bulkHeaderBytes,
     max: itemMax,
     lengthOf: (head: Buffer) => head.readUInt32BE(32),
   };
@@ -300,17 +313,17 @@ export async function* readFrames(
 }
 
 /** Length of the header before each item of a bulk body. */
-export const bulkHeadBytes = 36;
+export const bulkHeaderBytes = 36;
 
 /** Returns the header of a bulk item. */
-export function bulkHead(digest: Digest, length: number): Buffer {
-  const head = Buffer.allocUnsafe(bulkHeadBytes);
-  writeBulkHead(head, { digest, length });
+export function bulkHeader(digest: Digest, length: number): Buffer {
+  const head = Buffer.allocUnsafe(bulkHeaderBytes);
+  writeBulkHeader(head, { digest, length });
   return head;
 }
 
 /** Writes a {@link bulkHeader} into the first bytes of `target`. */
-export function writeBulkHead(
+export function writeBulkHeader(
   target: Buffer,
   { digest, length }: { readonly digest: Digest; readonly length: number },
 ): void {
@@ -338,22 +351,25 @@ export function* groupsOf<T>(items: Iterable<T>, count: number): Generator<Reado
  * misbehaviour.
  */
 // biome-ignore lint/complexity/useMaxParams: the server, the kind and the digests are all required
-export async function* askBulk(
+export async function* getBulk(
   base: string,
   kind: "blobs" | "nodes",
   digests: ReadonlySet<Digest>,
-  options: Pick<Ask, "timeoutMs" | "deadlineMs" | "pace" | "signal" | "reach"> = {},
+  options: Pick<
+    RequestOptions,
+    "timeoutMs" | "deadlineMs" | "minimumRate" | "signal" | "ssrfGuard"
+  > = {},
 ): AsyncGenerator<BulkItem> {
-  const { timeoutMs = stallMs, deadlineMs = 8 * stallMs, reach: ssrfGuard } = options;
+  const { timeoutMs = defaultTimeoutMs, deadlineMs = 8 * defaultTimeoutMs, ssrfGuard } = options;
   const url = `${base}/.smalti/v1/${kind}`;
   const stop = abortAfter(deadlineMs, options.signal);
   try {
-    const { body } = await ask(url, {
+    const { body } = await sendRequest(url, {
       method: "POST",
       headers: { "content-type": "application/json" },
       body: JSON.stringify({ digests: [...digests] }),
       timeoutMs,
-      reach: ssrfGuard,
+      ssrfGuard,
       signal: stop.signal,
     });
     yield* requestedOnly(

@@ -2,11 +2,16 @@ import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { type FileHandle, lstat, open } from "node:fs/promises";
 import { pipeline } from "node:stream/promises";
-import { type Answer, type Asked, PassingError, piecesOf } from "./requests.ts";
+import {
+  type ArchiveRequestOptions,
+  type ArchiveResponse,
+  readBody,
+  TransientError,
+} from "./requests.ts";
 import { SourceError } from "./source.ts";
 
 /** Expected properties of a download. */
-export interface Expected {
+export interface ExpectedContent {
   readonly size?: number;
   /** Maximum size in bytes, if the exact size is unknown. */
   readonly max?: number;
@@ -20,13 +25,13 @@ export interface Expected {
 }
 
 /** Hash functions by which indices name files, strongest first. */
-export const algorithms = ["sha512", "sha384", "sha256", "sha224", "sha1", "md5"] as const;
+export const hashAlgorithms = ["sha512", "sha384", "sha256", "sha224", "sha1", "md5"] as const;
 
 /** Returns the strongest hash that an index gives, with its algorithm. */
-export function hashIn(
-  expected: Expected,
+export function strongestHash(
+  expected: ExpectedContent,
 ): { readonly algorithm: string; readonly hex: string } | undefined {
-  for (const algorithm of algorithms) {
+  for (const algorithm of hashAlgorithms) {
     const hex = expected[algorithm];
     if (hex !== undefined) return { algorithm, hex: hex.toLowerCase() };
   }
@@ -34,8 +39,8 @@ export function hashIn(
 }
 
 /** Whether a local file has the size and hash that an index gives. False if it gives no hash. */
-export async function isAs(file: string, expected: Expected): Promise<boolean> {
-  const expectedHash = hashIn(expected);
+export async function fileMatches(file: string, expected: ExpectedContent): Promise<boolean> {
+  const expectedHash = strongestHash(expected);
   if (expectedHash === undefined) return false;
   const stats = await lstat(file).catch(() => undefined);
   if (stats?.isFile() !== true || stats.size !== (expected.size ?? stats.size)) return false;
@@ -46,7 +51,7 @@ export async function isAs(file: string, expected: Expected): Promise<boolean> {
 
 interface DownloadOptions {
   readonly url: string;
-  readonly expected: Expected;
+  readonly expected: ExpectedContent;
   readonly onBytes: (bytes: number) => void;
 }
 
@@ -75,27 +80,29 @@ export class Download {
   }
 
   /** Drops the entity tag, so that the next request is for the whole file. */
-  forget(): void {
+  disableResume(): void {
     this.#etag = undefined;
   }
 
   /** Options for the next request: only the remaining range, if the server can tell whether the file is unchanged. */
-  get asked(): Asked {
+  get requestOptions(): ArchiveRequestOptions {
     if (this.#etag === undefined || this.#length === 0) return {};
     return { headers: { range: `bytes=${this.#length}-`, "if-range": this.#etag } };
   }
 
   /** Writes the body of a response. Throws {@link TransientError} if it is interrupted. */
-  async take(response: Answer): Promise<void> {
+  async receive(response: ArchiveResponse): Promise<void> {
     const { statusCode, headers, body } = response;
     const etag = typeof headers["etag"] === "string" ? headers["etag"] : undefined;
     if (statusCode === 206 && !this.#continues(headers["content-range"], etag)) {
       this.#etag = undefined;
       await body.dump();
-      throw new PassingError(`${this.#options.url} returned a range other than the requested one`);
+      throw new TransientError(
+        `${this.#options.url} returned a range other than the requested one`,
+      );
     }
     if (statusCode !== 206) await this.#restart(etag, headers["content-encoding"] !== undefined);
-    for await (const piece of piecesOf(response)) await this.#append(piece);
+    for await (const piece of readBody(response)) await this.#append(piece);
   }
 
   #continues(range: string | string[] | undefined, etag: string | undefined): boolean {
@@ -126,7 +133,7 @@ export class Download {
     const { size } = this.#options.expected;
     if (size !== undefined && this.#length !== size)
       throw new SourceError(`${this.#options.url} has ${this.#length} bytes, not ${size}`);
-    const expectedHash = hashIn(this.#options.expected);
+    const expectedHash = strongestHash(this.#options.expected);
     if (expectedHash !== undefined && this.#hash.digest("hex") !== expectedHash.hex)
       throw new SourceError(
         `${this.#options.url} does not match the hash in its index; the archive may be updating`,
@@ -138,6 +145,6 @@ export class Download {
   }
 
   #newHash(): Hash {
-    return createHash(hashIn(this.#options.expected)?.algorithm ?? "sha256");
+    return createHash(strongestHash(this.#options.expected)?.algorithm ?? "sha256");
   }
 }

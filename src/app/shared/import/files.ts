@@ -5,21 +5,21 @@ import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { run, transferHoursMax } from "./command.ts";
 import {
-  literal,
-  polite,
-  remember,
-  someMissing,
-  someVanished,
-  tellAll,
+  addBounded,
+  connectionFlags,
+  escapeModuleUrl,
+  exitFilesVanished,
+  exitPartialTransfer,
+  reportPaths,
   transfer,
 } from "./rsync/rsync.ts";
-import { temporaryIn } from "./rsync/rsync-temporary.ts";
+import { findTemporaryFiles } from "./rsync/rsync-temporary.ts";
 import {
   type Claim,
-  differs,
+  contentMismatch,
+  type ImportProgress,
   type Mismatch,
-  missing,
-  type Progress,
+  missingAtSource,
   type Source,
   SourceError,
   type UpdateContent,
@@ -40,14 +40,14 @@ async function witnessFile(root: string, { path, leaf }: Claim): Promise<readonl
   const file = join(root, path);
   const stats = await lstat(file).catch(() => undefined);
   const parent = await realpath(dirname(file)).catch(() => undefined);
-  if (stats === undefined || parent !== dirname(file)) return [missing(path)];
+  if (stats === undefined || parent !== dirname(file)) return [missingAtSource(path)];
   if (leaf.kind === "link") {
     const isSame = stats.isSymbolicLink() && (await readlink(file)) === leaf.target;
-    return isSame ? [] : [differs(path)];
+    return isSame ? [] : [contentMismatch(path)];
   }
   const hasSameMetadata =
     stats.isFile() && stats.size === leaf.size && isExecutable(stats.mode) === leaf.executable;
-  return hasSameMetadata && (await sha256Of(file)) === leaf.digest ? [] : [differs(path)];
+  return hasSameMetadata && (await sha256Of(file)) === leaf.digest ? [] : [contentMismatch(path)];
 }
 
 const isExecutable = (mode: number): boolean => (mode & 0o111) !== 0;
@@ -67,12 +67,12 @@ export class DirectorySource implements Source {
     this.#directory = directory;
   }
 
-  async bring(_: string, progress: Progress): Promise<string> {
+  async fetch(_: string, progress: ImportProgress): Promise<string> {
     if (!(await stat(this.#directory).catch(() => undefined))?.isDirectory())
       throw new SourceError(`${this.#directory} is not a directory`);
     const temporary: string[] = [];
-    for await (const path of temporaryIn(this.#directory)) remember(temporary, path);
-    tellAll(
+    for await (const path of findTemporaryFiles(this.#directory)) addBounded(temporary, path);
+    reportPaths(
       progress,
       "rsync has not finished in this directory, so its temporary files are imported too",
       temporary,
@@ -93,10 +93,10 @@ export class RsyncSource implements Source {
     // Without a module, rsync would only list the modules.
     if (!/^rsync:\/\/[^/]+\/[^/]/.test(url))
       throw new SourceError(`${url} is not an rsync address; expected rsync://HOST/MODULE/`);
-    this.#url = literal(url);
+    this.#url = escapeModuleUrl(url);
   }
 
-  async bring(staging: string, progress: Progress): Promise<string> {
+  async fetch(staging: string, progress: ImportProgress): Promise<string> {
     await transfer(this.#url, staging, progress);
     return staging;
   }
@@ -106,9 +106,9 @@ export class RsyncSource implements Source {
     const directory = await mkdtemp(join(work, "rsync-"));
     try {
       const flags = ["--links", "--executability", "--files-from=-", "--from0"];
-      await run("rsync", [...polite, ...flags, "--", this.#url, directory], {
+      await run("rsync", [...connectionFlags, ...flags, "--", this.#url, directory], {
         input: claims.map(({ path }) => path).join("\0"),
-        allowedExitCodes: [someMissing, someVanished],
+        allowedExitCodes: [exitPartialTransfer, exitFilesVanished],
         hoursMax: transferHoursMax,
       });
       return await witnessFiles(directory, claims);

@@ -5,9 +5,9 @@ import { DirectorySource, RsyncSource } from "./files.ts";
 import { GitSource } from "./git/git.ts";
 import { HttpSource } from "./http/http.ts";
 import type { Login } from "./login.ts";
-import { NpmSource, readLock, selectionOf } from "./npm/npm.ts";
-import { PypiSource, projectsOf } from "./pypi/pypi.ts";
-import { Reach } from "./reach.ts";
+import { NpmSource, parsePackageSpecs, readLock } from "./npm/npm.ts";
+import { PypiSource, parseProjectSpecs } from "./pypi/pypi.ts";
+import { SourceSsrfGuard } from "./reach.ts";
 import { type Source, SourceError, type SourceKind, sourceKinds } from "./source.ts";
 
 export { type SourceKind, sourceKinds };
@@ -33,7 +33,7 @@ export interface SourceOptions extends Partial<AptOptions> {
 }
 
 /** Returns the kind with that name. Throws {@link SourceError}. */
-export function kindOf(text: string): SourceKind {
+export function parseSourceKind(text: string): SourceKind {
   const kind = sourceKinds.find((candidate) => candidate === text);
   if (kind === undefined)
     throw new SourceError(`unknown kind of source ${text}; expected ${sourceKinds.join(", ")}`);
@@ -70,17 +70,21 @@ export async function openSource(
     case "npm":
       return new NpmSource(
         createGuard({ url, login, also }),
-        [...selectionOf(packages), ...(lock === undefined ? [] : await readLock(lock))],
+        [...parsePackageSpecs(packages), ...(lock === undefined ? [] : await readLock(lock))],
         known,
       );
     case "pypi":
-      return new PypiSource(createGuard({ url, login, also }), projectsOf(packages));
+      return new PypiSource(createGuard({ url, login, also }), parseProjectSpecs(packages));
   }
 }
 
-function createGuard({ url, login, also }: ConstructorParameters<typeof Reach>[0]): Reach {
+function createGuard({
+  url,
+  login,
+  also,
+}: ConstructorParameters<typeof SourceSsrfGuard>[0]): SourceSsrfGuard {
   for (const address of [url, ...also])
     if (!/^https?:$/.test(URL.canParse(address) ? new URL(address).protocol : ""))
       throw new SourceError(`${address} is not an HTTP address`);
-  return new Reach({ url, login, also });
+  return new SourceSsrfGuard({ url, login, also });
 }

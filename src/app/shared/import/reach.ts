@@ -1,7 +1,7 @@
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { buildConnector } from "undici";
-import { isPrivateAddress, outsideOnly } from "../http/index.ts";
+import { isPrivateAddress, publicOnlyLookup } from "../http/index.ts";
 import { authorizationOf, type Login } from "./login.ts";
 import { SourceError } from "./source.ts";
 
@@ -16,7 +16,7 @@ function hostAndPort({ hostname, port, protocol }: URL | buildConnector.Options)
  * But a redirect or an index of the source must not lead into the operator's private network, because the import would
  * publish the response.
  */
-export class Reach {
+export class SourceSsrfGuard {
   readonly url: string;
   readonly #login: Login | undefined;
   /** The allowed `host:port` pairs. Bound: the URLs of one `[[import]]` setting; never modified. */
@@ -52,7 +52,7 @@ export class Reach {
    * Checks the host of a request that goes through a proxy. The proxy resolves names itself, so this catches only what
    * can be seen locally: a private address, or a name that resolves to one. Throws {@link SourceError}.
    */
-  async checkName(url: URL): Promise<void> {
+  async checkProxiedHost(url: URL): Promise<void> {
     if (this.#allowed.has(hostAndPort(url))) return;
     const host = url.hostname.replace(/^\[(.*)\]$/, "$1");
     const resolved = isIP(host) === 0 ? await lookup(host, { all: true }).catch(() => []) : [];
@@ -63,7 +63,7 @@ export class Reach {
   /** Connector for an HTTP client. It checks every connection after name resolution. */
   get connector(): buildConnector.connector {
     const unrestricted = buildConnector({});
-    const publicOnly = buildConnector({ lookup: outsideOnly(privateAddressError) });
+    const publicOnly = buildConnector({ lookup: publicOnlyLookup(privateAddressError) });
     return (options, done) => {
       if (this.#allowed.has(hostAndPort(options))) return unrestricted(options, done);
       const address = options.hostname.replace(/^\[(.*)\]$/, "$1");

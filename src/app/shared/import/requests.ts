@@ -3,14 +3,14 @@ import { createBrotliDecompress, createGunzip, createInflate } from "node:zlib";
 import { Agent, type Dispatcher, ProxyAgent, request } from "undici";
 import { authorizationOf, withoutLogin } from "./login.ts";
 import { proxyOf } from "./proxy.ts";
-import type { Reach } from "./reach.ts";
+import type { SourceSsrfGuard } from "./reach.ts";
 import { SourceError } from "./source.ts";
 
 /** Idle timeout, milliseconds. */
 const idleTimeoutMs = 60_000;
 const redirectsMax = 5;
 /** Concurrent requests to one archive, to limit the load on it. */
-export const atOnceMax = 6;
+export const concurrentRequestsMax = 6;
 
 /** Error codes of transient failures. A closed connection is one of them. */
 const transientCodes =
@@ -18,7 +18,7 @@ const transientCodes =
 const transientStatuses: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
 
 /** A failure that a retry may overcome. */
-export class PassingError extends SourceError {
+export class TransientError extends SourceError {
   /** The server's `Retry-After`, milliseconds. */
   readonly waitMs: number | undefined;
 
@@ -31,27 +31,27 @@ export class PassingError extends SourceError {
 /** A file turned out to be a directory: it redirects to its own URL with a trailing slash. */
 export class DirectoryError extends SourceError {}
 
-export interface Asked {
+export interface ArchiveRequestOptions {
   readonly method?: "GET" | "HEAD";
   /** Throw {@link DirectoryError} rather than return the listing of a directory. */
   readonly isFile?: boolean;
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-export interface Answer extends Dispatcher.ResponseData {
+export interface ArchiveResponse extends Dispatcher.ResponseData {
   /** The URL after redirects. */
   readonly url: string;
 }
 
 /** Sends requests to an archive, through the proxies of the environment, and follows redirects. */
-export class Requests {
-  readonly #guard: Reach;
+export class ArchiveTransport {
+  readonly #guard: SourceSsrfGuard;
   /**
    * Proxy → its connection pool; `""` for direct connections. Bound: one entry per proxy in the environment, plus one.
    */
   readonly #dispatchers = new Map<string, Dispatcher>();
 
-  constructor(guard: Reach) {
+  constructor(guard: SourceSsrfGuard) {
     this.#guard = guard;
   }
 
@@ -59,7 +59,7 @@ export class Requests {
    * Returns the response to one request, with any status except a redirect or a transient failure. The caller must read
    * or dump its body. Throws {@link SourceError}.
    */
-  async ask(url: string, options: Asked = {}): Promise<Answer> {
+  async request(url: string, options: ArchiveRequestOptions = {}): Promise<ArchiveResponse> {
     let currentUrl = url;
     for (let redirects = 0; redirects <= redirectsMax; redirects++) {
       const response = await this.#send(currentUrl, options);
@@ -68,7 +68,7 @@ export class Requests {
       if (isFinal) return { ...response, url: currentUrl };
       await response.body.dump();
       if (isTransient(response))
-        throw new PassingError(`${url}: HTTP ${statusCode}`, retryAfterMs(response));
+        throw new TransientError(`${url}: HTTP ${statusCode}`, retryAfterMs(response));
       currentUrl = redirectTarget(response, currentUrl);
       if (options.isFile === true && isDirectoryOf(currentUrl, url)) throw new DirectoryError(url);
     }
@@ -79,7 +79,7 @@ export class Requests {
 
   async #send(
     url: string,
-    { method = "GET", headers = {} }: Asked,
+    { method = "GET", headers = {} }: ArchiveRequestOptions,
   ): Promise<Dispatcher.ResponseData> {
     try {
       return await request(url, {
@@ -99,11 +99,11 @@ export class Requests {
 
   async #dispatcherFor(url: URL): Promise<Dispatcher> {
     const proxy = proxyOf(url);
-    if (proxy !== undefined) await this.#guard.checkName(url);
+    if (proxy !== undefined) await this.#guard.checkProxiedHost(url);
     const existing = this.#dispatchers.get(proxy ?? "");
     if (existing !== undefined) return existing;
     const options = {
-      connections: atOnceMax,
+      connections: concurrentRequestsMax,
       headersTimeout: idleTimeoutMs,
       bodyTimeout: idleTimeoutMs,
     };
@@ -150,7 +150,7 @@ function isDirectoryOf(address: string, file: string): boolean {
 
 /** Converts what the HTTP client throws, also while a body is read. */
 function toSourceError(url: string, error: unknown): SourceError {
-  if (error instanceof PassingError) return error;
+  if (error instanceof TransientError) return error;
   if (error instanceof SourceError)
     return error.message.includes(url) ? error : new SourceError(`${url}: ${error.message}`);
   const { code = "", message = String(error) } = error as { code?: string; message?: string };
@@ -159,7 +159,7 @@ function toSourceError(url: string, error: unknown): SourceError {
       `${url}: the proxy requires a password; set http_proxy=http://USER:PASSWORD@HOST:PORT`,
     );
   const detail = `${url}: ${message}${code === "" || message.includes(code) ? "" : ` (${code})`}`;
-  return transientCodes.test(code) ? new PassingError(detail) : new SourceError(detail);
+  return transientCodes.test(code) ? new TransientError(detail) : new SourceError(detail);
 }
 
 /** Time that a response may take whatever its length, milliseconds. */
@@ -175,7 +175,7 @@ const codings: readonly (readonly [RegExp, () => Transform, RegExp])[] = [
 ];
 
 /** Decodes a body that has a content coding, unless the file's extension shows that it is stored in that format. */
-function decodeBody({ url, headers, body }: Answer): Readable {
+function decodeBody({ url, headers, body }: ArchiveResponse): Readable {
   const coding = String(headers["content-encoding"] ?? "identity").toLowerCase();
   const [, createDecoder, extensions] = codings.find(([name]) => name.test(coding)) ?? [];
   if (createDecoder === undefined || extensions?.test(new URL(url).pathname) === true) return body;
@@ -183,7 +183,7 @@ function decodeBody({ url, headers, body }: Answer): Readable {
 }
 
 /** Yields the body of a response. Throws {@link SourceError} if it is interrupted or never ends. */
-export async function* piecesOf(response: Answer): AsyncGenerator<Buffer> {
+export async function* readBody(response: ArchiveResponse): AsyncGenerator<Buffer> {
   const { url } = response;
   const body = decodeBody(response);
   const startedMs = performance.now();

@@ -36,7 +36,7 @@ export interface UpdateContent {
   readonly work: string;
 }
 
-export interface Progress {
+export interface ImportProgress {
   readonly onFile?: (path: string) => void;
   readonly onBytes?: (bytes: number) => void;
   /** Reports a peculiarity of the archive that the user cannot change. */
@@ -48,19 +48,25 @@ export interface Progress {
 /** One kind of archive that a tree can follow. */
 export interface Source {
   /** Fetches the current content of the source and returns the directory to publish. `work` persists between calls. */
-  bring(work: string, progress: Progress): Promise<string>;
+  fetch(work: string, progress: ImportProgress): Promise<string>;
   /**
    * Compares the claims with the source, which this host reads itself. Returns the differences, none if the source has
    * all of it. Paths without a claim are not checked: a tree may follow a part of its source.
    */
   witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]>;
   /** Called if the result of the last {@link fetch} with this `work` was not published. */
-  unpublished?(work: string): Promise<void>;
+  onNotPublished?(work: string): Promise<void>;
 }
 
-export const differs = (path: string): Mismatch => ({ path, why: "the source has other bytes" });
-export const missing = (path: string): Mismatch => ({ path, why: "the source does not have it" });
-export const foreign = (path: string): Mismatch => ({
+export const contentMismatch = (path: string): Mismatch => ({
+  path,
+  why: "the source has other bytes",
+});
+export const missingAtSource = (path: string): Mismatch => ({
+  path,
+  why: "the source does not have it",
+});
+export const unexpectedPath = (path: string): Mismatch => ({
   path,
   why: "an import of this kind never creates this path",
 });
@@ -69,7 +75,7 @@ export const foreign = (path: string): Mismatch => ({
 const cachedResultsMax = 64;
 
 /** Memoises `load` for the most recently loaded names. */
-export function remembered<T>(load: (name: string) => Promise<T>): (name: string) => Promise<T> {
+export function memoise<T>(load: (name: string) => Promise<T>): (name: string) => Promise<T> {
   const cache = new BoundedMap<string, Promise<T>>(cachedResultsMax, "oldest");
   return (name) => {
     const result = cache.get(name) ?? load(name);
@@ -82,7 +88,7 @@ export function remembered<T>(load: (name: string) => Promise<T>): (name: string
  * Runs `work` for each item, `limit` at a time. Unlike `forEachConcurrent`, it rejects at the first error without
  * waiting for the running calls: each may download a whole project. The caller ends them by closing its client.
  */
-export async function parallel<T>(
+export async function forEachFailFast<T>(
   items: Iterable<T>,
   limit: number,
   work: (item: T) => Promise<void>,

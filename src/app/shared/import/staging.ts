@@ -90,7 +90,7 @@ export class Staging {
    * Writes a file atomically: `write` fills a temporary file, which then replaces the path. Returns false, and changes
    * nothing, if `write` returns `undefined`.
    */
-  async place(
+  async writeFile(
     path: string,
     write: (temporary: string) => Promise<Validator | undefined>,
   ): Promise<boolean> {
@@ -111,8 +111,8 @@ export class Staging {
   }
 
   /** Writes a text that the import itself generates. */
-  async placeText(path: string, text: string): Promise<void> {
-    await this.place(path, async (temporary) => {
+  async writeText(path: string, text: string): Promise<void> {
+    await this.writeFile(path, async (temporary) => {
       const handle = await open(temporary, "wx");
       await handle.writeFile(text).finally(() => handle.close());
       return { size: Buffer.byteLength(text) };

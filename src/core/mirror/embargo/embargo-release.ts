@@ -7,7 +7,7 @@ import type { PendingUpdates } from "../update/pending-updates.ts";
 import { mayWrite } from "../update/policy.ts";
 import type { SignedUpdate } from "../update/update.ts";
 import { isReleased } from "./embargo-terms.ts";
-import type { Embargoes, Released } from "./embargoes.ts";
+import type { DecryptedEmbargo, Embargoes } from "./embargoes.ts";
 
 interface EmbargoReleaseDeps {
   readonly ledger: Ledger;
@@ -28,22 +28,22 @@ export class EmbargoRelease {
   /** Releases the next update of each decrypted embargo whose previous update is no longer pending. */
   releaseNext(): void {
     const { embargoes, pending } = this.#deps;
-    for (const released of embargoes.open((id) => pending.has(id))) this.#release(released);
+    for (const released of embargoes.releasable((id) => pending.has(id))) this.#release(released);
   }
 
-  #release({ embargo, updates, approvedBy }: Released): void {
+  #release({ embargo, updates, approvedBy }: DecryptedEmbargo): void {
     const { ledger, embargoes, pending } = this.#deps;
     for (const wire of updates) {
       const update = pending.verify(wire);
       if (!update.ok || !this.#isReleasable(update.value, embargo))
-        return embargoes.spoiled(embargo);
+        return embargoes.invalidate(embargo);
       if (pending.isKnown(update.value.id)) continue;
-      embargoes.release(embargo, update.value.id);
+      embargoes.recordRelease(embargo, update.value.id);
       pending.add(update.value, { heldBy: [], approvedBy });
       ledger.events.push({ type: "accepted", update: update.value, author: undefined });
       return;
     }
-    embargoes.release(embargo, undefined);
+    embargoes.recordRelease(embargo, undefined);
   }
 
   /** An embargo may release only updates of its own publisher, for its sealed tree or for the tree that this one targets. */
@@ -61,7 +61,7 @@ export class EmbargoRelease {
     const { ledger, config, pending, publishIfReady } = this.#deps;
     for (const embargo of ledger.state.embargoes.values()) {
       const { policy, tsMs } = ledger.state;
-      const update = embargo.awaited && pending.get(embargo.awaited);
+      const update = embargo.releasedUpdate && pending.get(embargo.releasedUpdate);
       if (!update || update.heldBy.size < config.heldQuorum) continue;
       if (!mayWrite(policy, embargo, tsMs)) continue;
       yield* pending.runUnit(update, () => publishIfReady(update));
@@ -80,7 +80,7 @@ export class EmbargoRelease {
     }: { readonly approvedBy: Iterable<PublicKey>; readonly treeExists: boolean },
   ): void {
     const { embargoes, pending } = this.#deps;
-    const releasedId = embargoes.published(update, { approvedBy, isThere: treeExists });
+    const releasedId = embargoes.onPublished(update, { approvedBy, treeExists });
     const withdrawn = releasedId && pending.get(releasedId);
     if (withdrawn) pending.finish(pending.decode(withdrawn), "refused");
   }

@@ -15,7 +15,7 @@ import {
   text,
   type Value,
 } from "../../codec/index.ts";
-import { type Holders, noRecipient, type SealedShare } from "../../secret/index.ts";
+import { type EncryptedShare, type Holders, noRecipient } from "../../secret/index.ts";
 import { recipientsShape } from "../threshold/share-keys-codec.ts";
 import { shareShape, shareValue } from "./embargo-terms.ts";
 
@@ -39,21 +39,13 @@ export interface Embargo {
   readonly phase: (typeof phases)[number];
   /** The epoch whose writers hold the shares, and the PVSS context that binds the shares to this embargo. */
   readonly epoch: number;
-  readonly about: Digest;
+  readonly context: Digest;
   /** The most recently released update. It must finish before the next one is released. */
-  readonly awaited: Digest | undefined;
+  readonly releasedUpdate: Digest | undefined;
 }
 
 export function embargoValue(id: Digest, embargo: Embargo): Value {
-  const {
-    tree,
-    publisher,
-    untilMs,
-    phase,
-    epoch,
-    about: context,
-    awaited: releasedUpdate,
-  } = embargo;
+  const { tree, publisher, untilMs, phase, epoch, context, releasedUpdate } = embargo;
   const next = releasedUpdate === undefined ? null : fromHex(releasedUpdate);
   const shares = [epoch, fromHex(context)];
   return [fromHex(id), tree, fromHex(publisher), untilMs, phases.indexOf(phase), shares, next];
@@ -72,8 +64,8 @@ export const embargoShape: Shape<readonly [Digest, Embargo]> = (value, what) => 
       untilMs: natural()(untilMs, `${what}.untilMs`),
       phase,
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
-      about: digest(context, `${what}.about`),
-      awaited: optional(digest)(releasedUpdate, `${what}.awaited`) ?? undefined,
+      context: digest(context, `${what}.about`),
+      releasedUpdate: optional(digest)(releasedUpdate, `${what}.awaited`) ?? undefined,
     },
   ];
 };
@@ -89,14 +81,14 @@ export interface Seal {
   readonly holders: Holders;
   /** The keys to which `shares` are encrypted; `undefined` for the block keys. */
   readonly recipients?: readonly PublicKey[] | undefined;
-  readonly shares: readonly SealedShare[];
+  readonly shares: readonly EncryptedShare[];
   /** Indexes of the holders that signed an invalid proof. Their further messages are ignored. */
-  readonly liars: ReadonlySet<number>;
+  readonly faulty: ReadonlySet<number>;
   /** Decrypted shares, by holder index. */
-  readonly shown: ReadonlyMap<number, Uint8Array>;
+  readonly revealed: ReadonlyMap<number, Uint8Array>;
   /** A resharing in progress: the epoch of the new holders, and the shares dealt to them, by current holder index. */
-  readonly to: number;
-  readonly dealt: ReadonlyMap<number, readonly SealedShare[]>;
+  readonly nextEpoch: number;
+  readonly resharings: ReadonlyMap<number, readonly EncryptedShare[]>;
   /** The keys to which the shares in `resharings` are encrypted; `undefined` for the block keys. */
   readonly nextRecipients?: readonly PublicKey[] | undefined;
   /** The key, once it is reconstructed. */
@@ -115,10 +107,10 @@ export function encodeSeal(seal: Seal): Uint8Array {
     approvedBy,
     holders,
     shares,
-    liars: faulty,
-    shown: revealed,
-    to: nextEpoch,
-    dealt: resharings,
+    faulty,
+    revealed,
+    nextEpoch,
+    resharings,
     key,
   } = seal;
   assert(holders.keys.length === shares.length, "every holder has a share");
@@ -129,7 +121,7 @@ export function encodeSeal(seal: Seal): Uint8Array {
     fromHex(changes),
     body,
     approvedBy.map(fromHex),
-    [holders.needs, holders.keys.map(fromHex)],
+    [holders.threshold, holders.keys.map(fromHex)],
     shares.map(shareValue),
     [...faulty],
     [...revealed].map(([index, value]) => [index, value]),
@@ -160,14 +152,14 @@ const sealShape: Shape<Seal> = (value, what) => {
     body: bytes(limits.messageBytesMax)(body, `${what}.body`),
     approvedBy: list(publicKey, limits.approversMax + 1)(approvedBy, `${what}.approvedBy`),
     holders: {
-      needs: indexShape(needs, `${what}.needs`),
+      threshold: indexShape(needs, `${what}.needs`),
       keys: list(publicKey, writersMax)(keys, `${what}.keys`),
     },
     shares: sharesShape(shares, `${what}.shares`),
-    liars: new Set(list(indexShape, writersMax)(faulty, `${what}.liars`)),
-    shown: new Map(list(indexed(exactBytes(32)), writersMax)(revealed, `${what}.shown`)),
-    to: natural(limits.epochsMax)(nextEpoch, `${what}.to`),
-    dealt: new Map(list(indexed(sharesShape), writersMax)(resharings, `${what}.dealt`)),
+    faulty: new Set(list(indexShape, writersMax)(faulty, `${what}.liars`)),
+    revealed: new Map(list(indexed(exactBytes(32)), writersMax)(revealed, `${what}.shown`)),
+    nextEpoch: natural(limits.epochsMax)(nextEpoch, `${what}.to`),
+    resharings: new Map(list(indexed(sharesShape), writersMax)(resharings, `${what}.dealt`)),
     key: optional(exactBytes(32))(key, `${what}.key`) ?? undefined,
     recipients: optional(recipientsShape)(recipients, `${what}.recipients`) ?? undefined,
     nextRecipients: optional(recipientsShape)(nextRecipients, what) ?? undefined,

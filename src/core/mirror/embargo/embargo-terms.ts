@@ -24,15 +24,15 @@ import {
 import type { EpochConfiguration } from "../../committee/index.ts";
 import { sha512Half, taggedDigest } from "../../crypto/index.ts";
 import {
-  type Dealt,
-  dealtProofBytes,
+  type EncryptedShare,
   type Holders,
   keyStream,
   newSecret,
-  type SealedShare,
+  type PvssDealing,
+  pvssProofBytes,
 } from "../../secret/index.ts";
 import { recipientsShape } from "../threshold/share-keys-codec.ts";
-import { idOf } from "../update/signed.ts";
+import { recordId } from "../update/signed.ts";
 import type { UpdateRecord } from "../update/update.ts";
 
 /** The part of an update that creates or reschedules the embargo on a sealed tree. */
@@ -47,7 +47,7 @@ export interface EmbargoTerms {
 export interface SealedUpdates {
   readonly epoch: number;
   readonly body: Uint8Array;
-  readonly dealt: Dealt;
+  readonly dealing: PvssDealing;
   /** The writers' embargo keys, to which the shares are encrypted; `undefined` for their block keys. */
   readonly recipients?: readonly PublicKey[] | undefined;
 }
@@ -58,26 +58,29 @@ const bodyBytesMax = 8192;
 const updatesMax = 4;
 
 /** The encoding of an encrypted share in messages and in the store. */
-export const shareValue = ({ mask: ephemeralKey, masked: ciphertext }: SealedShare): Value => [
+export const shareValue = ({ ephemeralKey, ciphertext }: EncryptedShare): Value => [
   ephemeralKey,
   ciphertext,
 ];
 /** Reads {@link shareValue}. */
-export const shareShape: Shape<SealedShare> = (value, what) => {
+export const shareShape: Shape<EncryptedShare> = (value, what) => {
   const [ephemeralKey, ciphertext] = fields(2)(value, what);
   return {
-    mask: exactBytes(32)(ephemeralKey, `${what}.mask`),
-    masked: exactBytes(32)(ciphertext, `${what}.masked`),
+    ephemeralKey: exactBytes(32)(ephemeralKey, `${what}.mask`),
+    ciphertext: exactBytes(32)(ciphertext, `${what}.masked`),
   };
 };
 
 /** The encoding of a PVSS dealing, with its proof. */
-export const dealtValue = ({ shares, proof }: Dealt): Value => [shares.map(shareValue), proof];
+export const pvssDealingValue = ({ shares, proof }: PvssDealing): Value => [
+  shares.map(shareValue),
+  proof,
+];
 /** Reads {@link pvssDealingValue}. */
-export const dealtShape: Shape<Dealt> = (value, what) => {
+export const pvssDealingShape: Shape<PvssDealing> = (value, what) => {
   const [shares, proof] = fields(2)(value, what);
   const writersMax = limits.committeeWritersMax;
-  const proofBytesMax = dealtProofBytes({ keys: Array(writersMax).fill(""), needs: writersMax });
+  const proofBytesMax = pvssProofBytes({ keys: Array(writersMax).fill(""), threshold: writersMax });
   return {
     shares: list(shareShape, writersMax)(shares, `${what}.shares`),
     proof: bytes(proofBytesMax)(proof, `${what}.proof`),
@@ -89,14 +92,19 @@ const sealedShape: Shape<SealedUpdates> = (value, what) => {
   return {
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     body: bytes(bodyBytesMax)(body, `${what}.body`),
-    dealt: dealtShape(dealing, `${what}.dealt`),
+    dealing: pvssDealingShape(dealing, `${what}.dealt`),
     recipients: recipients === undefined ? undefined : recipientsShape(recipients, what),
   };
 };
 
 function encodeTerms({ untilMs, sealed }: EmbargoTerms): Uint8Array {
   const recipients = sealed?.recipients === undefined ? [] : [sealed.recipients.map(fromHex)];
-  const content = sealed && [sealed.epoch, sealed.body, dealtValue(sealed.dealt), ...recipients];
+  const content = sealed && [
+    sealed.epoch,
+    sealed.body,
+    pvssDealingValue(sealed.dealing),
+    ...recipients,
+  ];
   return encode([untilMs, content ?? null]);
 }
 
@@ -119,20 +127,20 @@ export function readTerms(encoded: Uint8Array): Result<EmbargoTerms> {
  * The writers of an epoch as holders of an embargo key. The threshold is f+1. If f is 0, it is two, unless crashes may
  * leave only one writer running.
  */
-export function holdersOf(
+export function embargoHolders(
   { faults: { n, f, c }, members }: Pick<EpochConfiguration, "faults" | "members">,
   recipients?: readonly PublicKey[],
 ): Holders {
   return {
     keys: recipients ?? members.map(({ blockKey }) => blockKey),
-    needs: f > 0 ? f + 1 : Math.min(2, n - c),
+    threshold: f > 0 ? f + 1 : Math.min(2, n - c),
   };
 }
 
 /** Returns the PVSS context of an embargo. It makes the shares of one embargo useless for another. */
-export function aboutSealed(
+export function embargoContext(
   { group, publisher, tree }: Pick<UpdateRecord, "group" | "publisher" | "tree">,
-  { untilMs, epoch, body }: Pick<EmbargoTerms, "untilMs"> & Omit<SealedUpdates, "dealt">,
+  { untilMs, epoch, body }: Pick<EmbargoTerms, "untilMs"> & Omit<SealedUpdates, "dealing">,
 ): Digest {
   const owner = [fromHex(group), fromHex(publisher), tree];
   return taggedDigest("embargo", encode([...owner, untilMs, epoch, body]));
@@ -145,12 +153,12 @@ function applyKeyStream(key: Uint8Array, body: Uint8Array): Uint8Array {
 }
 
 /** Derives the key that encrypts an embargo's files from the secret-shared key. */
-export function contentKeyOf(key: Uint8Array): Uint8Array {
+export function deriveContentKey(key: Uint8Array): Uint8Array {
   return sha512Half(key, utf8("content"));
 }
 
 /** The publisher's side of a new embargo. */
-export interface Sealing {
+export interface NewEmbargo {
   /** 32 bytes that encrypt the content. */
   readonly contentKey: Uint8Array;
   /**
@@ -169,29 +177,29 @@ export interface Sealing {
 }
 
 /** Generates the key of a new embargo. */
-export function newEmbargo(random: (count: number) => Uint8Array): Sealing {
+export function newEmbargo(random: (count: number) => Uint8Array): NewEmbargo {
   const { key, deal } = newSecret(random);
   return {
-    contentKey: contentKeyOf(key),
+    contentKey: deriveContentKey(key),
     terms: ({ configuration, recipients, untilMs, ...owner }, updates) => {
       const { epoch } = configuration;
       const body = applyKeyStream(key, encode([...updates]));
-      const context = fromHex(aboutSealed(owner, { untilMs, epoch, body }));
-      const dealing = deal(holdersOf(configuration, recipients), context);
-      return encodeTerms({ untilMs, sealed: { epoch, body, dealt: dealing, recipients } });
+      const context = fromHex(embargoContext(owner, { untilMs, epoch, body }));
+      const dealing = deal(embargoHolders(configuration, recipients), context);
+      return encodeTerms({ untilMs, sealed: { epoch, body, dealing, recipients } });
     },
   };
 }
 
 /** Returns terms that only change the time at which an embargo ends. */
-export function newTime(untilMs: number): Uint8Array {
+export function rescheduleTerms(untilMs: number): Uint8Array {
   return encodeTerms({ untilMs });
 }
 
 /** Decrypts an embargo and returns the ids of its updates; none if the plaintext is malformed. */
-export function openedUpdateIds(key: Uint8Array, body: Uint8Array): readonly Digest[] {
-  const updates = openedUpdates(key, body);
-  return updates.ok ? updates.value.flatMap((wire) => idOf(wire, "update") ?? []) : [];
+export function decryptUpdateIds(key: Uint8Array, body: Uint8Array): readonly Digest[] {
+  const updates = decryptUpdates(key, body);
+  return updates.ok ? updates.value.flatMap((wire) => recordId(wire, "update") ?? []) : [];
 }
 
 /**
@@ -205,7 +213,7 @@ export function isReleased({ embargo }: Pick<UpdateRecord, "embargo">): boolean 
 }
 
 /** Decrypts the updates of an embargo. Fault: MALFORMED_EMBARGO, if the plaintext is not a list of updates. */
-export function openedUpdates(key: Uint8Array, body: Uint8Array): Result<readonly Uint8Array[]> {
+export function decryptUpdates(key: Uint8Array, body: Uint8Array): Result<readonly Uint8Array[]> {
   const updates = read(
     applyKeyStream(key, body),
     list(bytes(limits.messageBytesMax), updatesMax),

@@ -13,38 +13,38 @@ import {
   type Steps,
 } from "../../base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../../committee/index.ts";
-import { isDealt, joinDealt, keyFrom } from "../../secret/index.ts";
+import { combineResharings, isPvssDealingValid, reconstructKey } from "../../secret/index.ts";
 import type { MirrorConfig, MirrorView, OrderedMessage } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
 import type { OutcomeCode } from "../leaves.ts";
 import type { Ledger } from "../ledger.ts";
 import type { MirrorState } from "../state.ts";
-import { areAnnounced, areSameRecipients, recipientsIn } from "../threshold/share-keys.ts";
+import { announcedRecipients, areAnnounced, areSameRecipients } from "../threshold/share-keys.ts";
 import type { Change } from "../tree/changes.ts";
 import { unsealedTreeName } from "../tree/path.ts";
 import { mayWrite } from "../update/policy.ts";
 import type { SignedUpdate, UpdateRecord } from "../update/update.ts";
 import { decodeSeal, type Embargo, encodeSeal, type Seal } from "./embargo-state.ts";
 import {
-  aboutSealed,
-  contentKeyOf,
+  decryptUpdateIds,
+  decryptUpdates,
+  deriveContentKey,
   type EmbargoTerms,
-  holdersOf,
+  embargoContext,
+  embargoHolders,
   isReleased,
-  openedUpdateIds,
-  openedUpdates,
   readTerms,
 } from "./embargo-terms.ts";
 import {
   isSameShare,
-  isWordSigned,
-  isWordTrue,
-  readShareWord,
-  type SignedWord,
+  isShareMessageSigned,
+  isShareProofValid,
+  readShareMessage,
+  type SignedShareMessage,
 } from "./share-message.ts";
 
 /** The decrypted updates of an ended embargo, and the publishers that signed it. */
-export interface Released {
+export interface DecryptedEmbargo {
   readonly embargo: Digest;
   readonly updates: readonly Uint8Array[];
   readonly approvedBy: Seal["approvedBy"];
@@ -64,7 +64,7 @@ function findEmbargo(
 const isEncrypted = ({ phase }: Embargo): boolean => phase === "sealed" || phase === "due";
 
 /** Returns the embargo terms of an update; `undefined` if it has none or they are malformed. */
-export function termsOf({ embargo }: UpdateRecord): EmbargoTerms | undefined {
+export function embargoTerms({ embargo }: UpdateRecord): EmbargoTerms | undefined {
   const terms = embargo && readTerms(embargo);
   return terms?.ok === true ? terms.value : undefined;
 }
@@ -79,7 +79,7 @@ export function embargoRefusal(
   { configuration }: Pick<MirrorConfig, "configuration">,
 ): OutcomeCode | undefined {
   if (record.embargo === undefined) return undefined;
-  const terms = termsOf(record);
+  const terms = embargoTerms(record);
   const isSealedTree = unsealedTreeName(record.tree) !== record.tree;
   if (terms === undefined || !isSealedTree || !areTermsValid(terms, state)) return "malformed";
   const existing = findEmbargo(state, record.tree)?.[1];
@@ -109,10 +109,14 @@ function isDealingValid(
   record: UpdateRecord,
   { configuration }: Pick<MirrorConfig, "configuration">,
 ): boolean {
-  const { untilMs = 0, sealed } = termsOf(record) ?? {};
+  const { untilMs = 0, sealed } = embargoTerms(record) ?? {};
   if (sealed === undefined) return true;
-  const context = fromHex(aboutSealed(record, { untilMs, ...sealed }));
-  return isDealt(sealed.dealt, holdersOf(configuration, sealed.recipients), context);
+  const context = fromHex(embargoContext(record, { untilMs, ...sealed }));
+  return isPvssDealingValid(
+    sealed.dealing,
+    embargoHolders(configuration, sealed.recipients),
+    context,
+  );
 }
 
 /** What an update changes, and the root of its tree before and after. */
@@ -127,7 +131,7 @@ interface Edit {
  */
 export function isEditAllowed(record: UpdateRecord, { changes, before, after }: Edit): boolean {
   if (unsealedTreeName(record.tree) === record.tree) return true;
-  const terms = termsOf(record);
+  const terms = embargoTerms(record);
   if (terms === undefined) return changes.every(({ leaf }) => leaf === undefined);
   return terms.sealed === undefined ? before === after : before === undefined;
 }
@@ -173,31 +177,26 @@ export class Embargoes {
   }
 
   /** The released updates that have not finished. They take no pending capacity, and they never expire. */
-  get released(): ReadonlySet<Digest> {
+  get releasedUpdates(): ReadonlySet<Digest> {
     const { embargoes } = this.#ledger.state;
-    return new Set(
-      [...embargoes.values()].flatMap(({ awaited: releasedUpdate }) => releasedUpdate ?? []),
-    );
+    return new Set([...embargoes.values()].flatMap(({ releasedUpdate }) => releasedUpdate ?? []));
   }
 
   /**
    * Creates or reschedules the embargo of a published update. If the update removed the sealed tree, deletes the
    * embargo and returns the update that it released last.
    */
-  published(
+  onPublished(
     { id, record }: SignedUpdate,
-    {
-      approvedBy,
-      isThere: treeExists,
-    }: { readonly approvedBy: Iterable<PublicKey>; isThere: boolean },
+    { approvedBy, treeExists }: { readonly approvedBy: Iterable<PublicKey>; treeExists: boolean },
   ): Digest | undefined {
     const existing = findEmbargo(this.#ledger.state, record.tree);
     if (existing !== undefined && !treeExists) {
       this.#setSeal(existing[0], undefined);
       this.#set(existing[0], undefined);
-      return existing[1].awaited;
+      return existing[1].releasedUpdate;
     }
-    const terms = termsOf(record);
+    const terms = embargoTerms(record);
     if (terms !== undefined && treeExists) this.#begin({ id, record }, terms, approvedBy);
     return undefined;
   }
@@ -211,22 +210,22 @@ export class Embargoes {
     const existing = findEmbargo(this.#ledger.state, tree);
     if (existing !== undefined) return this.#set(existing[0], { ...existing[1], untilMs });
     if (sealed === undefined) return;
-    const { epoch, body, dealt: dealing, recipients } = sealed;
+    const { epoch, body, dealing, recipients } = sealed;
     this.#setSeal(id, {
       body,
       changes: changes.digest,
       approvedBy: [...approvedBy],
-      holders: holdersOf(this.#config.configuration),
+      holders: embargoHolders(this.#config.configuration),
       shares: dealing.shares,
-      liars: new Set(),
-      shown: new Map(),
-      to: 0,
-      dealt: new Map(),
+      faulty: new Set(),
+      revealed: new Map(),
+      nextEpoch: 0,
+      resharings: new Map(),
       recipients,
       key: undefined,
     });
-    const context = aboutSealed(record, { untilMs, ...sealed });
-    const shares = { epoch, about: context, awaited: undefined };
+    const context = embargoContext(record, { untilMs, ...sealed });
+    const shares = { epoch, context, releasedUpdate: undefined };
     this.#set(id, { tree, publisher, untilMs, phase: "sealed", ...shares });
   }
 
@@ -234,7 +233,7 @@ export class Embargoes {
    * Marks the embargoes whose time has come as `due`, so that the writers reveal their shares. An embargo stays sealed
    * while its publisher has no permission for the tree.
    */
-  end(): void {
+  markDue(): void {
     const { embargoes, tsMs, policy } = this.#ledger.state;
     for (const [id, embargo] of embargoes) {
       const hasEnded = embargo.phase === "sealed" && embargo.untilMs <= tsMs;
@@ -244,62 +243,64 @@ export class Embargoes {
 
   /** Executes a message in which a holder reveals or reshares its share. */
   *onShare({ bytes, author }: OrderedMessage): Steps<void> {
-    const decoded = readShareWord(bytes);
+    const decoded = readShareMessage(bytes);
     const { configuration, verifier, group } = this.#config;
     const get = (key: string): Uint8Array | undefined => this.#ledger.get(key);
     const context = { state: this.#ledger.state, get, configuration, verifier, group };
-    const checked = decoded.ok ? pendingShare(decoded.value, context) : decoded;
+    const checked = decoded.ok ? checkShareMessage(decoded.value, context) : decoded;
     if (!checked.ok) return this.#ledger.ignore(checked.error.code, author);
-    const { word: message, by: holderKey, id, embargo, seal } = checked.value;
-    yield shareWork * (message.says.kind === "shown" ? 1 : configuration.members.length);
-    if (!isWordTrue(message, { by: holderKey, to: configuration })) {
-      this.#setSeal(id, { ...seal, liars: new Set([...seal.liars, message.number]) });
+    const { message, holderKey, id, embargo, seal } = checked.value;
+    yield shareWork * (message.body.kind === "shown" ? 1 : configuration.members.length);
+    if (!isShareProofValid(message, { holderKey, to: configuration })) {
+      this.#setSeal(id, { ...seal, faulty: new Set([...seal.faulty, message.index]) });
       // The signed message is the evidence, which the writers then order.
-      return void this.#ledger.events.push({ type: "false-share", word: message });
+      return void this.#ledger.events.push({ type: "false-share", message });
     }
-    if (message.says.kind === "dealt") return this.#onResharing(checked.value, message.says.shares);
-    const revealed = new Map([...seal.shown, [message.number, message.says.value]]);
-    if (revealed.size < seal.holders.needs) return this.#setSeal(id, { ...seal, shown: revealed });
-    this.#decrypt([id, embargo], { ...seal, shown: revealed });
+    if (message.body.kind === "dealt") return this.#onResharing(checked.value, message.body.shares);
+    const revealed = new Map([...seal.revealed, [message.index, message.body.value]]);
+    if (revealed.size < seal.holders.threshold) return this.#setSeal(id, { ...seal, revealed });
+    this.#decrypt([id, embargo], { ...seal, revealed });
   }
 
   /**
    * Records one resharing to this epoch's writers. With a threshold of resharings, these writers become the holders.
    */
-  #onResharing(
-    { word: message, id, embargo, seal }: CheckedShareMessage,
-    shares: Seal["shares"],
-  ): void {
+  #onResharing({ message, id, embargo, seal }: CheckedShareMessage, shares: Seal["shares"]): void {
     const { configuration } = this.#config;
     const { epoch } = configuration;
     const recipients = message.keys?.recipients;
-    const resharings = new Map([...resharedIn(seal, epoch, recipients), [message.number, shares]]);
-    if (resharings.size < seal.holders.needs)
+    const resharings = new Map([...resharingsTo(seal, epoch, recipients), [message.index, shares]]);
+    if (resharings.size < seal.holders.threshold)
       return this.#setSeal(id, {
         ...seal,
-        to: epoch,
-        dealt: resharings,
+        nextEpoch: epoch,
+        resharings,
         nextRecipients: recipients,
       });
     const reshared = {
-      shares: joinDealt(resharings),
-      holders: holdersOf(configuration),
+      shares: combineResharings(resharings),
+      holders: embargoHolders(configuration),
       recipients,
     };
-    const cleared = { liars: new Set<number>(), shown: new Map(), to: 0, dealt: new Map() };
+    const cleared = {
+      faulty: new Set<number>(),
+      revealed: new Map(),
+      nextEpoch: 0,
+      resharings: new Map(),
+    };
     this.#setSeal(id, { ...seal, ...cleared, ...reshared, nextRecipients: undefined });
     this.#set(id, { ...embargo, epoch });
   }
 
   /** Reconstructs the key from the revealed shares, and decrypts the embargo. */
   #decrypt([id, embargo]: readonly [Digest, Embargo], seal: Seal): void {
-    const key = keyFrom(new Map([...seal.shown].slice(0, seal.holders.needs)));
+    const key = reconstructKey(new Map([...seal.revealed].slice(0, seal.holders.threshold)));
     this.#setSeal(id, { ...seal, key });
-    if (!openedUpdates(key, seal.body).ok) return this.#markVoid([id, embargo], seal);
+    if (!decryptUpdates(key, seal.body).ok) return this.#markVoid([id, embargo], seal);
     this.#set(id, { ...embargo, phase: "open" });
-    const updates = openedUpdateIds(key, seal.body);
+    const updates = decryptUpdateIds(key, seal.body);
     const content = { tree: embargo.tree, trees: this.#ledger.state.trees, updates };
-    this.#ledger.events.push({ type: "unsealed", ...content, key: contentKeyOf(key) });
+    this.#ledger.events.push({ type: "unsealed", ...content, key: deriveContentKey(key) });
   }
 
   /** Logs that the decrypted data is not a valid release. Nothing more of it is published. */
@@ -312,47 +313,47 @@ export class Embargoes {
   }
 
   /** Voids an embargo because it contains an update that it may not release. */
-  spoiled(id: Digest): void {
+  invalidate(id: Digest): void {
     const embargo = this.#ledger.state.embargoes.get(id);
     if (embargo !== undefined) this.#markVoid([id, embargo], this.#readSeal(id));
   }
 
   /** Records the most recently released update; `undefined` once all have finished. */
-  release(id: Digest, releasedUpdate: Digest | undefined): void {
+  recordRelease(id: Digest, releasedUpdate: Digest | undefined): void {
     const embargo = this.#ledger.state.embargoes.get(id);
     assert(embargo?.phase === "open", "only an open embargo releases updates");
     this.#set(id, {
       ...embargo,
-      awaited: releasedUpdate,
+      releasedUpdate,
       phase: releasedUpdate === undefined ? "over" : "open",
     });
   }
 
   /** Yields the decrypted embargoes that can release an update now, because their previous one is no longer pending. */
-  *open(isPending: (update: Digest) => boolean): Generator<Released> {
-    for (const [embargo, { phase, awaited: releasedUpdate }] of this.#ledger.state.embargoes) {
+  *releasable(isPending: (update: Digest) => boolean): Generator<DecryptedEmbargo> {
+    for (const [embargo, { phase, releasedUpdate }] of this.#ledger.state.embargoes) {
       if (phase !== "open" || (releasedUpdate !== undefined && isPending(releasedUpdate))) continue;
       const { key, body, approvedBy } = this.#readSeal(embargo);
-      const updates = key === undefined ? undefined : openedUpdates(key, body);
+      const updates = key === undefined ? undefined : decryptUpdates(key, body);
       if (updates?.ok === true) yield { embargo, updates: updates.value, approvedBy };
     }
   }
 }
 
 /** The resharings to an epoch so far. Resharings can be combined only if they are encrypted to the same keys. */
-export function resharedIn(
-  { to: nextEpoch, dealt: resharings, nextRecipients }: Seal,
+export function resharingsTo(
+  { nextEpoch, resharings, nextRecipients }: Seal,
   epoch: number,
   recipients: readonly PublicKey[] | undefined,
-): Seal["dealt"] {
+): Seal["resharings"] {
   const isSame = recipients === undefined || areSameRecipients(recipients, nextRecipients);
   return nextEpoch === epoch && isSame ? resharings : new Map();
 }
 
 /** A share message with its embargo and the block key that signed it. */
 interface CheckedShareMessage {
-  readonly word: SignedWord;
-  readonly by: PublicKey;
+  readonly message: SignedShareMessage;
+  readonly holderKey: PublicKey;
   readonly id: Digest;
   readonly embargo: Embargo;
   readonly seal: Seal;
@@ -362,15 +363,15 @@ interface CheckedShareMessage {
  * Finds the embargo of a share message and checks its signature. It rejects useless messages before the costly proof is
  * verified.
  */
-export function pendingShare(
-  message: SignedWord,
+export function checkShareMessage(
+  message: SignedShareMessage,
   context: {
     readonly state: ShareMessageContext["state"];
     readonly get: MirrorView["get"];
   } & Pick<MirrorConfig, "configuration" | "verifier" | "group">,
 ): Result<CheckedShareMessage> {
   const { state, get, configuration, verifier, group } = context;
-  const found = [...state.embargoes].find(([, { about: context }]) => context === message.about);
+  const found = [...state.embargoes].find(([, { context }]) => context === message.context);
   const stored = found && get(stateKeys.seal(found[0]));
   if (found === undefined || stored === undefined)
     return fail("NOT_PENDING", "the share does not belong to a pending embargo");
@@ -379,11 +380,11 @@ export function pendingShare(
   const code = rejectionCode(message, { embargo, seal, configuration, state });
   if (code !== undefined)
     return fail(code, "the share message is a duplicate, or does not fit the state of the embargo");
-  const holderKey = seal.holders.keys[message.number - 1];
+  const holderKey = seal.holders.keys[message.index - 1];
   assert(holderKey !== undefined, "every share has a holder");
-  if (!isWordSigned(message, { by: holderKey, verifier, group }))
+  if (!isShareMessageSigned(message, { holderKey, verifier, group }))
     return fail("BAD_SIGNATURE", "the share message is not signed by the holder of the share");
-  return ok({ word: message, by: holderKey, id, embargo, seal });
+  return ok({ message, holderKey, id, embargo, seal });
 }
 
 /** The state against which a share message is checked. */
@@ -393,22 +394,25 @@ interface ShareMessageContext extends Pick<CheckedShareMessage, "embargo" | "sea
 }
 
 /** Returns an error code if a share message would have no effect. */
-function rejectionCode(message: SignedWord, context: ShareMessageContext): string | undefined {
-  const { epoch, number: index, says: body, keys } = message;
+function rejectionCode(
+  message: SignedShareMessage,
+  context: ShareMessageContext,
+): string | undefined {
+  const { epoch, index, body, keys } = message;
   const { embargo, seal, state } = context;
   // Hosts of protocol version 1 cannot decode it.
   if (keys !== undefined && !hasRule("shareKeys", state)) return "MALFORMED_SHAPE";
   if (epoch !== embargo.epoch || !isOwnShare(message, seal)) return "OTHER_SHARE";
-  if (seal.liars.has(index)) return "KNOWN_LIAR";
+  if (seal.faulty.has(index)) return "KNOWN_LIAR";
   if (!isEncrypted(embargo)) return "NOT_PENDING";
   if (body.kind === "shown" && embargo.phase !== "due") return "TOO_EARLY";
-  if (body.kind === "shown") return seal.shown.has(index) ? "KNOWN_SHARE" : undefined;
+  if (body.kind === "shown") return seal.revealed.has(index) ? "KNOWN_SHARE" : undefined;
   return resharingRejectionCode(message, body, context);
 }
 
 /** Whether a message names its sender's share, and the key to which that is encrypted. */
 function isOwnShare(
-  { number: index, share, keys }: SignedWord,
+  { index, share, keys }: SignedShareMessage,
   { shares, holders, recipients }: Seal,
 ): boolean {
   const own = shares[index - 1];
@@ -418,7 +422,7 @@ function isOwnShare(
 }
 
 function resharingRejectionCode(
-  { number: index, keys }: SignedWord,
+  { index, keys }: SignedShareMessage,
   target: { readonly epoch: number; readonly configuration: Digest },
   { embargo, seal, configuration, state }: ShareMessageContext,
 ): string | undefined {
@@ -426,8 +430,8 @@ function resharingRejectionCode(
   const isForThisCommittee =
     target.epoch === epoch && target.configuration === configurationDigest(configuration);
   if (!isForThisCommittee || epoch <= embargo.epoch) return "OTHER_EPOCH";
-  const announced = recipientsIn({ shareKeys: state.shareKeys, configuration }, "embargo");
+  const announced = announcedRecipients({ shareKeys: state.shareKeys, configuration }, "embargo");
   if (hasRule("shareKeys", state) && !areSameRecipients(keys?.recipients, announced))
     return "OTHER_SHARE";
-  return resharedIn(seal, epoch, announced).has(index) ? "KNOWN_SHARE" : undefined;
+  return resharingsTo(seal, epoch, announced).has(index) ? "KNOWN_SHARE" : undefined;
 }

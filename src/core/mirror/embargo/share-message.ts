@@ -21,32 +21,42 @@ import {
 import { configurationDigest, type EpochConfiguration } from "../../committee/index.ts";
 import { type Signer, signingBytes, taggedDigest, type Verifier } from "../../crypto/index.ts";
 import {
-  type Dealt,
-  dealShare,
+  type Decryption,
+  decryptionProofBytes,
   deriveShareKey,
+  type EncryptedShare,
   type HolderKey,
-  isShareDealt,
-  isShown,
-  type SealedShare,
-  type Shown,
-  shownProofBytes,
-  showShare,
+  isDecryptionValid,
+  isResharingValid,
+  type PvssDealing,
+  reshare,
+  revealShare,
 } from "../../secret/index.ts";
 import { recipientsShape } from "../threshold/share-keys-codec.ts";
-import { dealtShape, dealtValue, holdersOf, shareShape, shareValue } from "./embargo-terms.ts";
+import {
+  embargoHolders,
+  pvssDealingShape,
+  pvssDealingValue,
+  shareShape,
+  shareValue,
+} from "./embargo-terms.ts";
 
 /** A message in which a writer reveals or reshares its PVSS share of an embargo key. */
-export interface ShareWord {
+export interface ShareMessage {
   /** The PVSS context, which identifies the embargo. */
-  readonly about: Digest;
+  readonly context: Digest;
   /** The epoch in which the holder received its share, and its index in that committee, from 1. */
   readonly epoch: number;
-  readonly number: number;
-  readonly share: SealedShare;
-  readonly says:
-    | ({ readonly kind: "shown" } & Shown)
+  readonly index: number;
+  readonly share: EncryptedShare;
+  readonly body:
+    | ({ readonly kind: "shown" } & Decryption)
     /** Reshares the share to the writers of a later epoch, identified by the digest of its configuration. */
-    | ({ readonly kind: "dealt"; readonly epoch: number; readonly configuration: Digest } & Dealt);
+    | ({
+        readonly kind: "dealt";
+        readonly epoch: number;
+        readonly configuration: Digest;
+      } & PvssDealing);
   /** Absent if only block keys are involved, as in protocol version 1. */
   readonly keys?: EncryptionKeys;
 }
@@ -60,22 +70,15 @@ interface EncryptionKeys {
 }
 
 /** A share message, signed with the holder's block key. */
-export interface SignedWord extends ShareWord {
+export interface SignedShareMessage extends ShareMessage {
   readonly signature: Uint8Array;
 }
 
-function messageValue({
-  about: context,
-  epoch,
-  number: index,
-  share,
-  says: body,
-  keys,
-}: ShareWord): Value {
+function messageValue({ context, epoch, index, share, body, keys }: ShareMessage): Value {
   const bodyValue =
     body.kind === "shown"
       ? [0, body.value, body.proof]
-      : [1, [body.epoch, fromHex(body.configuration)], dealtValue(body)];
+      : [1, [body.epoch, fromHex(body.configuration)], pvssDealingValue(body)];
   const keyValues = keys === undefined ? [] : [[fromHex(keys.own), keys.recipients.map(fromHex)]];
   return [fromHex(context), epoch, index, shareValue(share), bodyValue, ...keyValues];
 }
@@ -86,7 +89,7 @@ function resharingContext(context: Digest, configuration: Digest): Uint8Array {
 }
 
 /** The bytes to sign. They include the group, so a message is valid in one network only. */
-function signedBytes(message: ShareWord, group: Digest): Uint8Array {
+function signedBytes(message: ShareMessage, group: Digest): Uint8Array {
   return signingBytes(
     "share",
     taggedDigest("share", encode([fromHex(group), messageValue(message)])),
@@ -94,19 +97,19 @@ function signedBytes(message: ShareWord, group: Digest): Uint8Array {
 }
 
 /** Signs and encodes a message for a network. It does not verify the message's proof. */
-export function signWord(message: ShareWord, signer: Signer, group: Digest): Uint8Array {
-  return encodeWord({ ...message, signature: signer.sign(signedBytes(message, group)) });
+export function signShareMessage(message: ShareMessage, signer: Signer, group: Digest): Uint8Array {
+  return encodeShareMessage({ ...message, signature: signer.sign(signedBytes(message, group)) });
 }
 
 /** The bytes that {@link readShareMessage} reads. */
-export function encodeWord({ signature, ...message }: SignedWord): Uint8Array {
+export function encodeShareMessage({ signature, ...message }: SignedShareMessage): Uint8Array {
   return encode([messageValue(message), signature]);
 }
 
 type Random = (count: number) => Uint8Array;
 
 /** A holder's encrypted share, and the network that it belongs to. */
-interface OwnShare extends Pick<ShareWord, "about" | "epoch" | "number" | "share"> {
+interface OwnShare extends Pick<ShareMessage, "context" | "epoch" | "index" | "share"> {
   readonly group: Digest;
   /** Whether the share is encrypted to the holder's embargo key. Otherwise it is encrypted to its block key. */
   readonly hasShareKey?: boolean;
@@ -115,15 +118,19 @@ interface OwnShare extends Pick<ShareWord, "about" | "epoch" | "number" | "share
 type BlockKey = HolderKey & { readonly signer: Signer };
 
 /** Returns the signed message that reveals a share. Call it only once the embargo has ended in order time. */
-export function signShown(
+export function signReveal(
   { group, hasShareKey, ...own }: OwnShare,
   block: BlockKey,
   random: Random,
 ): Uint8Array {
   const key = hasShareKey ? deriveShareKey(block, "embargo") : block;
-  const decryption = showShare({ about: fromHex(own.about), share: own.share }, key, random);
+  const decryption = revealShare({ context: fromHex(own.context), share: own.share }, key, random);
   const keys = hasShareKey ? { keys: { own: key.publicKey, recipients: [] } } : {};
-  return signWord({ ...own, says: { kind: "shown", ...decryption }, ...keys }, block.signer, group);
+  return signShareMessage(
+    { ...own, body: { kind: "shown", ...decryption }, ...keys },
+    block.signer,
+    group,
+  );
 }
 
 /** The committee to which a share is reshared. */
@@ -135,27 +142,30 @@ interface ResharingTarget {
 }
 
 /** Returns the signed message that reshares a share to the writers of a later epoch. */
-export function signDealt(
+export function signResharing(
   { group, hasShareKey, ...own }: OwnShare,
   block: BlockKey,
   { to: configuration, recipients, random }: ResharingTarget,
 ): Uint8Array {
   const key = hasShareKey ? deriveShareKey(block, "embargo") : block;
   const to = { epoch: configuration.epoch, configuration: configurationDigest(configuration) };
-  const held = { about: resharingContext(own.about, to.configuration), share: own.share };
-  const resharing = dealShare(held, key, { holders: holdersOf(configuration, recipients), random });
+  const held = { context: resharingContext(own.context, to.configuration), share: own.share };
+  const resharing = reshare(held, key, {
+    holders: embargoHolders(configuration, recipients),
+    random,
+  });
   const keys = recipients === undefined ? {} : { keys: { own: key.publicKey, recipients } };
   const body = { kind: "dealt", ...to, ...resharing } as const;
-  return signWord({ ...own, says: body, ...keys }, block.signer, group);
+  return signShareMessage({ ...own, body, ...keys }, block.signer, group);
 }
 
-const bodyShape: Shape<ShareWord["says"]> = (value, what) => {
+const bodyShape: Shape<ShareMessage["body"]> = (value, what) => {
   const [kind, first, second] = fields(3)(value, what);
   if (kind === 0)
     return {
       kind: "shown",
       value: exactBytes(32)(first, `${what}.value`),
-      proof: exactBytes(shownProofBytes)(second, `${what}.proof`),
+      proof: exactBytes(decryptionProofBytes)(second, `${what}.proof`),
     };
   require(kind === 1, `${what} is of a known kind`);
   const [epoch, configuration] = fields(2)(first, `${what}.to`);
@@ -163,7 +173,7 @@ const bodyShape: Shape<ShareWord["says"]> = (value, what) => {
     kind: "dealt",
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     configuration: digest(configuration, `${what}.configuration`),
-    ...dealtShape(second, `${what}.dealt`),
+    ...pvssDealingShape(second, `${what}.dealt`),
   };
 };
 
@@ -175,20 +185,20 @@ const keysShape: Shape<EncryptionKeys> = (value, what) => {
   };
 };
 
-const messageShape: Shape<ShareWord> = (value, what) => {
+const messageShape: Shape<ShareMessage> = (value, what) => {
   const [context, epoch, index, share, body, keys] = fields(5, 1)(value, what);
   return {
-    about: digest(context, `${what}.about`),
+    context: digest(context, `${what}.about`),
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
-    number: natural(limits.committeeWritersMax)(index, `${what}.number`),
+    index: natural(limits.committeeWritersMax)(index, `${what}.number`),
     share: shareShape(share, `${what}.share`),
-    says: bodyShape(body, `${what}.says`),
+    body: bodyShape(body, `${what}.says`),
     ...(keys === undefined ? {} : { keys: keysShape(keys, `${what}.keys`) }),
   };
 };
 
 /** Decodes a share message without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
-export function readShareWord(wire: Uint8Array): Result<SignedWord> {
+export function readShareMessage(wire: Uint8Array): Result<SignedShareMessage> {
   return read(
     wire,
     (value, what) => {
@@ -200,29 +210,29 @@ export function readShareWord(wire: Uint8Array): Result<SignedWord> {
 }
 
 /** Verifies the holder's signature on a message. */
-export function isWordSigned(
-  { signature, ...message }: SignedWord,
+export function isShareMessageSigned(
+  { signature, ...message }: SignedShareMessage,
   options: {
-    readonly by: Signer["publicKey"];
+    readonly holderKey: Signer["publicKey"];
     readonly verifier: Verifier;
     readonly group: Digest;
   },
 ): boolean {
-  return options.verifier.verify(options.by, signedBytes(message, options.group), signature);
+  return options.verifier.verify(options.holderKey, signedBytes(message, options.group), signature);
 }
 
 /** Verifies the proof of correct decryption or resharing. `to` is the committee that receives a resharing. */
-export function isWordTrue(
-  { about: context, share, says: body, keys }: ShareWord,
-  { by: blockKey, to }: { readonly by: PublicKey; readonly to: EpochConfiguration },
+export function isShareProofValid(
+  { context, share, body, keys }: ShareMessage,
+  { holderKey: blockKey, to }: { readonly holderKey: PublicKey; readonly to: EpochConfiguration },
 ): boolean {
   const holderKey = keys?.own ?? blockKey;
   if (body.kind === "shown")
-    return isShown(body, { about: fromHex(context), share, by: holderKey });
-  const held = { about: resharingContext(context, body.configuration), share, by: holderKey };
-  const holders = holdersOf(to, keys?.recipients);
-  return holders.keys.length === to.members.length && isShareDealt(body, held, holders);
+    return isDecryptionValid(body, { context: fromHex(context), share, holderKey });
+  const held = { context: resharingContext(context, body.configuration), share, holderKey };
+  const holders = embargoHolders(to, keys?.recipients);
+  return holders.keys.length === to.members.length && isResharingValid(body, held, holders);
 }
 
-export const isSameShare = (a: SealedShare, b: SealedShare): boolean =>
-  equalBytes(a.mask, b.mask) && equalBytes(a.masked, b.masked);
+export const isSameShare = (a: EncryptedShare, b: EncryptedShare): boolean =>
+  equalBytes(a.ephemeralKey, b.ephemeralKey) && equalBytes(a.ciphertext, b.ciphertext);

@@ -17,16 +17,16 @@ import type { Ledger } from "../ledger.ts";
 import { encodeOutcome } from "../records.ts";
 import type { MirrorState } from "../state.ts";
 import { encodeSnapshotRecord } from "../state-snapshot.ts";
-import { JointKeys } from "../threshold/dkg.ts";
+import { ThresholdKeys } from "../threshold/dkg.ts";
 import { changePolicy, withGrant } from "../update/policy.ts";
 import { messageKinds, readPolicy, type SignedPolicy } from "../update/update.ts";
 import { pardon } from "./convictions.ts";
-import { endOf, isDue } from "./ending.ts";
+import { decideEpochEnd, isEpochEndDue } from "./ending.ts";
 import {
-  agreeing,
+  countSameSnapshot,
   decide,
   type EpochView,
-  keysOf,
+  nodeKeysOf,
   onErased,
   onFreshKeys,
   onReady,
@@ -41,7 +41,7 @@ function epochView(
   { tsMs, protocol, convicted }: Pick<MirrorState, "tsMs" | "protocol" | "convicted">,
   { group, verifier, configuration, algorithms, startMs }: MirrorConfig,
 ): EpochView & { readonly tsMs: number } {
-  const keys = keysOf(convicted, configuration);
+  const keys = nodeKeysOf(convicted, configuration);
   return { group, verifier, configuration, algorithms, startMs, tsMs, protocol, convicted: keys };
 }
 
@@ -51,7 +51,10 @@ export function endsAt(
   { config, tsMs }: { readonly config: MirrorConfig; readonly tsMs: number },
 ): boolean {
   const { membership } = state;
-  return membership.next === undefined && isDue(membership, epochView({ ...state, tsMs }, config));
+  return (
+    membership.next === undefined &&
+    isEpochEndDue(membership, epochView({ ...state, tsMs }, config))
+  );
 }
 
 /** Executes administrators' decisions and the writers' messages about the next epoch, on the ledger of one batch. */
@@ -111,7 +114,8 @@ export class Administration {
     this.#ledger.writes.set(stateKeys.update(id), encodeOutcome({ ...result, wire }));
     const { outcome, height } = result;
     assert(height < 1 || outcome === "published", "a refused change creates no height");
-    if (height > 0) this.#ledger.rise({ by: id, tree: "", changes: undefined, changesBytes: 0 });
+    if (height > 0)
+      this.#ledger.raiseHeight({ by: id, tree: "", changes: undefined, changesBytes: 0 });
     assert(height < 1 || this.#ledger.state.height === height, "the new height is recorded");
     this.#ledger.events.push({ type: "finished", id, outcome, height });
   }
@@ -131,7 +135,7 @@ export class Administration {
   #nameSnapshot(membership: Membership, author: Author): void {
     const { heldQuorum, configuration } = this.#config;
     const ref = membership.transferred.get(author);
-    if (ref === undefined || agreeing(membership, author) !== heldQuorum) return;
+    if (ref === undefined || countSameSnapshot(membership, author) !== heldQuorum) return;
     const { epoch } = configuration;
     assert(epoch > 0, "the first epoch has no snapshot to begin with");
     assert(!this.#ledger.writes.has(stateKeys.snapshot(epoch)), "a quorum names one snapshot");
@@ -154,7 +158,7 @@ export class Administration {
       case messageKinds.transferred:
         return onTransferred(membership, { wire, author }, this.#view);
       case messageKinds.timeUp:
-        return membership.endingMs === undefined && !isDue(membership, this.#view)
+        return membership.endingMs === undefined && !isEpochEndDue(membership, this.#view)
           ? fail("NOT_ENDING", "the epoch is not due to end")
           : ok(membership);
       default:
@@ -171,9 +175,9 @@ export class Administration {
   endIfDue(): void {
     const { membership: before, tsMs } = this.#ledger.state;
     assert(before.next === undefined, "an epoch ends once");
-    if (isDue(before, this.#view)) this.#setMembership({ ...before, endingMs: tsMs });
+    if (isEpochEndDue(before, this.#view)) this.#setMembership({ ...before, endingMs: tsMs });
     const { membership } = this.#ledger.state;
-    const next = endOf(membership, this.#view);
+    const next = decideEpochEnd(membership, this.#view);
     if (next === undefined) return;
     if (next === "cancelled")
       return this.#setMembership({ ...membership, endingMs: undefined, keys: new Map() });
@@ -210,16 +214,16 @@ export class Administration {
     change: CommitteeChange,
   ): Result<{ readonly raisesHeight: boolean }> {
     if (change.kind === "joint-key") {
-      const started = new JointKeys(this.#ledger, this.#config).begin(id, change);
+      const started = new ThresholdKeys(this.#ledger, this.#config).begin(id, change);
       return started.ok ? ok({ raisesHeight: false }) : started;
     }
     if (change.kind === "grant") return this.#grant(change);
     if (change.kind !== "pardon") return ok({ raisesHeight: false });
-    const { court: judge } = this.#config;
+    const { evidenceVerifier: judge } = this.#config;
     const context = {
       state: this.#ledger.state,
       get: (key: string) => this.#ledger.get(key),
-      court: judge,
+      evidenceVerifier: judge,
     };
     const effect = pardon(change, this.#config, context);
     if (effect.kind === "ignored")
@@ -227,14 +231,14 @@ export class Administration {
         effect.code,
         "the proof is not the latest one against the host, or is already pardoned",
       );
-    this.#ledger.take(effect);
+    this.#ledger.applyHostEffect(effect);
     return ok({ raisesHeight: false });
   }
 
   #grant(
     change: Extract<CommitteeChange, { kind: "grant" }>,
   ): Result<{ readonly raisesHeight: boolean }> {
-    const thresholdKeys = [...this.#ledger.state.jointKeys.values()];
+    const thresholdKeys = [...this.#ledger.state.thresholdKeys.values()];
     const isThreshold = (key: PublicKey): boolean =>
       thresholdKeys.some(({ publicKey }) => publicKey === key);
     const policy = withGrant(this.#ledger.state.policy, change, isThreshold);
@@ -247,7 +251,7 @@ export class Administration {
 
   /** Deletes the threshold keys whose permissions were revoked. */
   #deleteThresholdKeys(keys: readonly PublicKey[]): void {
-    const thresholdKeys = new JointKeys(this.#ledger, this.#config);
+    const thresholdKeys = new ThresholdKeys(this.#ledger, this.#config);
     for (const key of keys) thresholdKeys.forget(key);
   }
 

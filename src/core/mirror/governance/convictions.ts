@@ -26,7 +26,7 @@ import { type PardonRecord, readPardon } from "../update/update.ts";
 export interface Conviction {
   readonly id: Digest;
   /** The code of the kind of misbehaviour, as in leaves of the transparency log. */
-  readonly of: number;
+  readonly misbehaviourCode: number;
   readonly culprit: PublicKey;
   /** The offender's index in the committee; `undefined` for a reader. */
   readonly author: Author | undefined;
@@ -56,7 +56,7 @@ export type HostEvent =
  * The effect of an ordered message about a host on the replicated state. `ignored` carries the code by which it is
  * counted.
  */
-export type AboutHost =
+export type HostEffect =
   | {
       readonly kind: "taken";
       readonly state: MirrorState;
@@ -70,17 +70,17 @@ export type AboutHost =
 interface Context {
   readonly state: MirrorState;
   readonly get: (key: string) => Uint8Array | undefined;
-  readonly court: HostJudge;
+  readonly evidenceVerifier: HostJudge;
 }
 
-const ignored = (code: string): AboutHost => ({ kind: "ignored", code });
+const ignored = (code: string): HostEffect => ({ kind: "ignored", code });
 
 /** Records an opinion that its author's own block carried, if it is newer than the author's last one on that writer. */
 export function onOpinion(
   wire: Uint8Array,
   author: Author,
-  { state, court: verifier }: Context,
-): AboutHost {
+  { state, evidenceVerifier: verifier }: Context,
+): HostEffect {
   const decoded = verifier.statement(wire);
   if (!decoded.ok) return ignored(decoded.error.code);
   const { statement } = decoded.value;
@@ -110,15 +110,15 @@ function readConviction(culprit: PublicKey, { get }: Context): ConvictionRecord 
  * Convicts a host. An offence counts once, however many writers report it, and a host is convicted up to
  * `limits.evidencePerHostMax` times. `reporter` is the writer whose block carried the proof.
  */
-export function onEvidence(wire: Uint8Array, reporter: Author, context: Context): AboutHost {
-  const { state, get, court: verifier } = context;
+export function onEvidence(wire: Uint8Array, reporter: Author, context: Context): HostEffect {
+  const { state, get, evidenceVerifier: verifier } = context;
   if (wire.length > limits.evidenceBytesMax) return ignored("EVIDENCE_TOO_LONG");
   if (get(stateKeys.evidence(verifier.idOf(wire))) !== undefined)
     return ignored("DUPLICATE_EVIDENCE");
   const judged = verifier.judge(wire, state);
   if (!judged.ok) return ignored("FALSE_EVIDENCE");
   const conviction = judged.value;
-  const { culprit, id, of: misbehaviourCode, author } = conviction;
+  const { culprit, id, misbehaviourCode, author } = conviction;
   const offence = offenceKey(conviction.offence);
   if (get(offence) !== undefined) return ignored("DUPLICATE_EVIDENCE");
   const before = readConviction(culprit, context);
@@ -137,7 +137,7 @@ export function onEvidence(wire: Uint8Array, reporter: Author, context: Context)
   const record = {
     count: (before?.count ?? 0) + 1,
     evidence: id,
-    of: misbehaviourCode,
+    misbehaviourCode,
     tsMs: state.tsMs,
     pardon: "",
   };
@@ -145,7 +145,7 @@ export function onEvidence(wire: Uint8Array, reporter: Author, context: Context)
     kind: "taken",
     state: { ...state, convicted, readerProofs: slot?.readerProofs ?? state.readerProofs },
     event: { type: "convicted", conviction },
-    leaf: { kind: "evidence", id, culprit, of: misbehaviourCode },
+    leaf: { kind: "evidence", id, culprit, misbehaviourCode },
     writes: (leaf) => [
       ...(slot?.writes ?? []),
       [stateKeys.evidence(id), wire],
@@ -189,7 +189,7 @@ export function onPardon(
   wire: Uint8Array,
   config: PardonConfig & { readonly group: Digest; readonly verifier: Verifier },
   context: Context,
-): AboutHost {
+): HostEffect {
   const decoded = readPardon(wire, config.group, config.verifier);
   if (!decoded.ok) return ignored(decoded.error.code);
   const { record } = decoded.value;
@@ -209,7 +209,7 @@ export function pardon(
   { culprit, evidence, reason }: Pick<PardonRecord, "culprit" | "evidence" | "reason">,
   config: Pick<PardonConfig, "authorOf">,
   context: Context,
-): AboutHost {
+): HostEffect {
   const { state } = context;
   const before = readConviction(culprit, context);
   if (before === undefined || before.evidence !== evidence || before.pardon !== "")
@@ -231,7 +231,10 @@ export function pardon(
 }
 
 /** Admits the other group of a split: records that publishers signed for it are then accepted by this group too. */
-export function onOrigin(wire: Uint8Array, { state, court: verifier }: Context): AboutHost {
+export function onOrigin(
+  wire: Uint8Array,
+  { state, evidenceVerifier: verifier }: Context,
+): HostEffect {
   const group = verifier.sibling(wire);
   if (!group.ok) return ignored(group.error.code);
   if (state.origins.has(group.value) || state.origins.size >= originsMax)

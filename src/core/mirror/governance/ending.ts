@@ -11,7 +11,7 @@ import type { EpochView } from "./membership.ts";
  * Whether an epoch is due to end automatically: its time is up, or the next committee can drop a convicted writer. An
  * epoch without a length ends only when administrators decide it.
  */
-export function isDue(
+export function isEpochEndDue(
   membership: Membership,
   view: EpochView & { readonly tsMs: number },
 ): boolean {
@@ -34,7 +34,7 @@ export function isDue(
  * Returns the next epoch if this one ends now, `undefined` if it continues, and `cancelled` if the planned changes have
  * become impossible.
  */
-export function endOf(
+export function decideEpochEnd(
   membership: Membership,
   view: EpochView & { readonly tsMs: number },
 ): EpochConfiguration | "cancelled" | undefined {

@@ -25,20 +25,20 @@ import {
 } from "../../codec/index.ts";
 import {
   approve,
-  areFresh,
+  areKeysUnused,
+  type ChangeContext,
   type ChangeRecord,
   type CommitteeChange,
+  changeApprovers,
   changeRecordShape,
   changeRecordValue,
-  decidersOf,
   type EpochConfiguration,
   type FreshKeys,
-  isAtOnce,
+  isImmediate,
   isJoinRequestSigned,
   joinerOf,
   type Membership,
   nextEpoch,
-  type Present,
   plan,
   type SnapshotRef,
   supportersOf,
@@ -127,7 +127,7 @@ export function readChange(wire: Uint8Array, group: Digest): Result<SignedChange
 }
 
 /** What execution knows of the current epoch. */
-export interface EpochView extends Present {
+export interface EpochView extends ChangeContext {
   readonly group: Digest;
   readonly verifier: Verifier;
   /** Order time at which the epoch began, milliseconds. */
@@ -139,7 +139,7 @@ function validSigners(
   { id, record: { change }, signatures }: SignedChange,
   { configuration, verifier }: Pick<EpochView, "configuration" | "verifier">,
 ): readonly PublicKey[] {
-  const authorised = new Set(decidersOf(configuration, change).administrators);
+  const authorised = new Set(changeApprovers(configuration, change).administrators);
   if (change.kind === "administrators")
     for (const key of change.administrators) authorised.add(key);
   const message = signingBytes("change", id);
@@ -181,7 +181,7 @@ export function decide(
   if (approved.value.kind !== "decided") return ok(approved.value);
   const { membership: after } = approved.value;
   assert(!after.proposals.has(id), "a decided change waits for no signatures");
-  if (isAtOnce(change)) return ok({ kind: "done", membership: after, change });
+  if (isImmediate(change)) return ok({ kind: "done", membership: after, change });
   const planned = change.kind === "end-epoch" ? after : plan(after, { id, change });
   // Without administrators, no other change could end the epoch.
   if (change.kind !== "end-epoch" && view.configuration.administrators.length > 0)
@@ -273,7 +273,7 @@ export function onFreshKeys(
   const others = new Map(membership.keys);
   others.delete(nodeKey);
   const { planned } = membership;
-  const isFresh = areFresh(configuration, { keys: others, planned }, { blockKey, cosignKey });
+  const isFresh = areKeysUnused(configuration, { keys: others, planned }, { blockKey, cosignKey });
   const message = signingBytes(
     "epoch-keys",
     keysDigest({ group, epoch, nodeKey }, { blockKey, cosignKey }),
@@ -393,7 +393,7 @@ export function onTransferred(
 }
 
 /** Counts the writers that named the same snapshot as this writer, including itself. */
-export function agreeing({ transferred }: Membership, author: Author): number {
+export function countSameSnapshot({ transferred }: Membership, author: Author): number {
   const own = transferred.get(author);
   assert(own !== undefined, "the writer has named its snapshot");
   return [...transferred.values()].filter(
@@ -425,7 +425,7 @@ export const epochLeafShape: Shape<EpochLeaf> = (value, what) => {
 };
 
 /** The node keys of some writers. */
-export function keysOf(
+export function nodeKeysOf(
   authors: ReadonlySet<Author>,
   { members }: Pick<EpochConfiguration, "members">,
 ): ReadonlySet<PublicKey> {

@@ -1,13 +1,13 @@
 import { BoundedMap, type Digest, defined, fromHex } from "../../base/index.ts";
 import { encode, type Value } from "../../codec/index.ts";
 import { readElement, taggedDigest } from "../../crypto/index.ts";
-import { isCommitment, Signature, shareAt } from "../../secret/index.ts";
+import { FrostSigning, isCommitment, verificationShare } from "../../secret/index.ts";
 
 /**
  * One FROST signing attempt: its signers and messages. It fixes the nonces, so a signer must use them in no other
  * attempt.
  */
-export interface Attempt {
+export interface SigningAttempt {
   readonly publicKey: Uint8Array;
   readonly messages: readonly Uint8Array[];
   /** Nonce commitments by participant index, one for each message. */
@@ -17,13 +17,16 @@ export interface Attempt {
 }
 
 /** An attempt, restricted to one of its messages. */
-export interface AttemptPart extends Pick<Attempt, "publicKey" | "coefficients"> {
+export interface MessageAttempt extends Pick<SigningAttempt, "publicKey" | "coefficients"> {
   readonly message: Uint8Array;
   readonly signers: ReadonlyMap<number, Uint8Array>;
 }
 
 /** Restricts an attempt to its message `i`. */
-export function partOf({ messages, signers, ...key }: Attempt, i: number): AttemptPart {
+export function messageAttempt(
+  { messages, signers, ...key }: SigningAttempt,
+  i: number,
+): MessageAttempt {
   const message = defined(messages[i], "a message of the attempt");
   const commitments = [...signers].map(
     ([index, signerCommitments]) =>
@@ -32,7 +35,11 @@ export function partOf({ messages, signers, ...key }: Attempt, i: number): Attem
   return { ...key, message, signers: new Map(commitments) };
 }
 
-export function attemptPartValue({ publicKey, coefficients, ...attempt }: AttemptPart): Value {
+export function messageAttemptValue({
+  publicKey,
+  coefficients,
+  ...attempt
+}: MessageAttempt): Value {
   const sorted = [...attempt.signers].sort(([a], [b]) => a - b);
   return [
     publicKey,
@@ -43,45 +50,49 @@ export function attemptPartValue({ publicKey, coefficients, ...attempt }: Attemp
 }
 
 /** The digest of an attempt for one message. */
-export const attemptPartId = (attempt: AttemptPart): Digest =>
-  taggedDigest("signing", encode(attemptPartValue(attempt)));
+export const messageAttemptId = (attempt: MessageAttempt): Digest =>
+  taggedDigest("signing", encode(messageAttemptValue(attempt)));
 
 /** An attempt's id is the digest of its per-message digests, so evidence needs to include only one of the messages. */
-export const attemptIdOf = (messageIds: readonly Digest[]): Digest =>
+export const combineAttemptIds = (messageIds: readonly Digest[]): Digest =>
   taggedDigest("signing", encode(messageIds.map(fromHex)));
 
-export const attemptId = (attempt: Attempt): Digest =>
-  attemptIdOf(attempt.messages.map((_, i) => attemptPartId(partOf(attempt, i))));
+export const attemptId = (attempt: SigningAttempt): Digest =>
+  combineAttemptIds(attempt.messages.map((_, i) => messageAttemptId(messageAttempt(attempt, i))));
 
 /** Caches the signing state of recent attempts: a signer needs it to compute its signature shares, and again to aggregate. */
-const recent = new BoundedMap<Digest, readonly Signature[]>(64, "oldest");
+const recent = new BoundedMap<Digest, readonly FrostSigning[]>(64, "oldest");
 
 /** Returns the FROST signing state for each message of an attempt. */
-export function signaturesIn(attempt: Attempt): readonly Signature[] {
+export function frostSignings(attempt: SigningAttempt): readonly FrostSigning[] {
   const id = attemptId(attempt);
   const signings = recent.get(id) ?? newSignings(attempt);
   recent.set(id, signings);
   return signings;
 }
 
-const newSignings = (attempt: Attempt): readonly Signature[] =>
-  attempt.messages.map((_, i) => newSigning(partOf(attempt, i)));
+const newSignings = (attempt: SigningAttempt): readonly FrostSigning[] =>
+  attempt.messages.map((_, i) => newSigning(messageAttempt(attempt, i)));
 
-const newSigning = ({ publicKey, message, signers }: AttemptPart): Signature =>
-  new Signature(publicKey, message, signers);
+const newSigning = ({ publicKey, message, signers }: MessageAttempt): FrostSigning =>
+  new FrostSigning(publicKey, message, signers);
 
 /** Whether all points in an untrusted attempt are valid, so that computing with it cannot throw. */
-export function isAttemptPartSound({ signers, coefficients }: AttemptPart): boolean {
+export function isMessageAttemptSound({ signers, coefficients }: MessageAttempt): boolean {
   const isElement = (bytes: Uint8Array): boolean => readElement(bytes) !== undefined;
   const isComplete = signers.size > 0 && coefficients.length > 0 && !signers.has(0);
   return isComplete && coefficients.every(isElement) && [...signers.values()].every(isCommitment);
 }
 
 /** Verifies one signer's signature share for one message. */
-export function isRightPart(
-  attempt: AttemptPart,
+export function isSignatureShareValid(
+  attempt: MessageAttempt,
   index: number,
   signatureShare: Uint8Array,
 ): boolean {
-  return newSigning(attempt).isPart(index, signatureShare, shareAt(attempt.coefficients, index));
+  return newSigning(attempt).verifyShare(
+    index,
+    signatureShare,
+    verificationShare(attempt.coefficients, index),
+  );
 }

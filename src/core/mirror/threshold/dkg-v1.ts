@@ -1,25 +1,25 @@
 import { Author, limits, type Steps } from "../../base/index.ts";
 import { configurationDigest } from "../../committee/index.ts";
 import { stateKeys } from "../keys.ts";
-import { liarIn } from "./key-evidence.ts";
+import { judgeComplaint } from "./key-evidence.ts";
 import {
+  type DkgRules,
   dealingsNeeded,
   dealingWork,
   emptySession,
-  handoverTo,
-  isShareOf,
   type KeyRecords,
-  type SharingRules,
+  resharesOwnShare,
+  sessionForEpoch,
 } from "./key-records.ts";
-import type { Custody, Handover, JointKey } from "./key-state.ts";
+import type { SessionRecord, Sharing, ThresholdKey } from "./key-state.ts";
 import {
-  encodeJointWord,
+  encodeThresholdMessage,
   isDealingSound,
   isKind,
-  jointWordId,
   type KeyMessage,
-  type SignedJointWord,
-  signersOf,
+  type SignedThresholdMessage,
+  thresholdKeyHolders,
+  thresholdMessageId,
 } from "./messages.ts";
 
 /** For this long after an epoch begins, its writers can complain about a share. Order time, milliseconds. */
@@ -27,8 +27,8 @@ const complaintWindowMs = 1_800_000;
 
 /** The order time from which a quorum of confirmations finishes a session that has all its dealings. */
 export function quorumSufficesAtMs(
-  { round }: JointKey,
-  { enoughMs: completeSinceMs }: Handover,
+  { round }: ThresholdKey,
+  { completeSinceMs }: SessionRecord,
 ): number {
   return completeSinceMs + (round === 0 ? 600_000 : 2000);
 }
@@ -38,7 +38,7 @@ export function quorumSufficesAtMs(
  * a network's history. This version treats a missing complaint as a confirmation, and its complaints leak shares.
  * `dkg-v2.ts` replaces it.
  */
-export class SharingV1 implements SharingRules {
+export class DkgV1 implements DkgRules {
   readonly #records: KeyRecords;
 
   constructor(records: KeyRecords) {
@@ -49,48 +49,48 @@ export class SharingV1 implements SharingRules {
     return this.#records.config.configuration.epoch;
   }
 
-  #currentSharing(name: string): Custody | undefined {
-    return this.#records.sharing(stateKeys.jointNow(name));
+  #currentSharing(name: string): Sharing | undefined {
+    return this.#records.sharing(stateKeys.currentSharing(name));
   }
 
-  #session(name: string): Handover {
-    return handoverTo(this.#records.ledger.get(stateKeys.jointNext(name)), this.#epoch);
+  #session(name: string): SessionRecord {
+    return sessionForEpoch(this.#records.ledger.get(stateKeys.dkgSession(name)), this.#epoch);
   }
 
-  #setSession(name: string, session: Handover): void {
-    this.#records.setSession(stateKeys.jointNext(name), session);
+  #setSession(name: string, session: SessionRecord): void {
+    this.#records.setSession(stateKeys.dkgSession(name), session);
   }
 
-  *execute(message: SignedJointWord, key: JointKey): Steps<string | undefined> {
+  *execute(message: SignedThresholdMessage, key: ThresholdKey): Steps<string | undefined> {
     if (isKind(message, "deals")) return yield* this.#onDealing(message, key);
     if (isKind(message, "agrees")) return this.#onConfirmation(message, key);
     if (isKind(message, "complains")) return yield* this.#onComplaint(message, key);
     return "UNKNOWN_MESSAGE";
   }
 
-  *#onDealing(message: KeyMessage<"deals">, key: JointKey): Steps<string | undefined> {
+  *#onDealing(message: KeyMessage<"deals">, key: ThresholdKey): Steps<string | undefined> {
     const { ledger, config } = this.#records;
-    const { key: name, place: index, says: body } = message;
+    const { key: name, index, body } = message;
     const [current, session] = [this.#currentSharing(name), this.#session(name)];
     if (key.round > 0 && key.epoch === this.#epoch) return "NOT_PENDING";
     if (body.to !== configurationDigest(config.configuration)) return "OTHER_EPOCH";
-    if (session.liars.has(index)) return "KNOWN_LIAR";
+    if (session.faulty.has(index)) return "KNOWN_LIAR";
     const needed = dealingsNeeded(current, session, config);
     if (session.dealings.size >= needed || session.dealings.has(index)) return "KNOWN_SHARE";
     yield dealingWork;
-    const faulty = new Set([...session.liars, index]);
+    const faulty = new Set([...session.faulty, index]);
     if (!isDealingSound(message, config.configuration)) {
-      this.#setSession(name, { ...session, liars: faulty });
-      ledger.events.push({ type: "false-part", word: message, about: new Uint8Array(0) });
+      this.#setSession(name, { ...session, faulty });
+      ledger.events.push({ type: "false-part", message, subject: new Uint8Array(0) });
       return undefined;
     }
-    if (current !== undefined && !isShareOf(body, current, index)) {
-      this.#setSession(name, { ...session, liars: faulty });
+    if (current !== undefined && !resharesOwnShare(body, current, index)) {
+      this.#setSession(name, { ...session, faulty });
       return "OTHER_SHARE";
     }
     const dealings = new Map([...session.dealings, [index, message]]);
     const completeSinceMs = dealings.size === needed ? ledger.state.tsMs : 0;
-    this.#setSession(name, { ...session, dealings, enoughMs: completeSinceMs });
+    this.#setSession(name, { ...session, dealings, completeSinceMs });
     this.#records.setKey(name, key);
     return undefined;
   }
@@ -98,71 +98,77 @@ export class SharingV1 implements SharingRules {
   /**
    * Whether the previous holders still have their shares, so that a complaint about the current shares can be acted on.
    */
-  #isCorrectable({ epoch }: JointKey): boolean {
+  #isCorrectable({ epoch }: ThresholdKey): boolean {
     const { ledger, config } = this.#records;
     return epoch === this.#epoch && ledger.state.tsMs <= config.startMs + complaintWindowMs;
   }
 
   #onConfirmation(
-    { key: name, round, place: index, says: body }: KeyMessage<"agrees">,
-    key: JointKey,
+    { key: name, round, index, body }: KeyMessage<"agrees">,
+    key: ThresholdKey,
   ): string | undefined {
     const isLate = round !== key.round;
     if (isLate && key.epoch !== this.#epoch) return "OTHER_EPOCH";
     const [current, session] = [this.#currentSharing(name), this.#session(name)];
     const shares = isLate ? current : session;
-    const hasAllDealings = isLate || session.enoughMs > 0;
+    const hasAllDealings = isLate || session.completeSinceMs > 0;
     if (shares === undefined || !hasAllDealings || !areDealers(shares, body.dealers))
       return "OTHER_SHARE";
-    if (shares.agreed.has(index)) return "KNOWN_SHARE";
-    const confirmed = new Set([...shares.agreed, index]);
+    if (shares.confirmed.has(index)) return "KNOWN_SHARE";
+    const confirmed = new Set([...shares.confirmed, index]);
     if (current !== undefined && isLate) {
-      this.#records.setSharing(stateKeys.jointNow(name), { ...current, agreed: confirmed });
+      this.#records.setSharing(stateKeys.currentSharing(name), { ...current, confirmed });
       // Every holder has confirmed, so no complaint can follow.
       if (confirmed.size === current.holders.keys.length)
-        this.#records.setSharing(stateKeys.jointBefore(name), undefined);
-    } else this.#setSession(name, { ...session, agreed: confirmed });
+        this.#records.setSharing(stateKeys.fallbackSharing(name), undefined);
+    } else this.#setSession(name, { ...session, confirmed });
     this.#records.setKey(name, key);
     this.#finishIfDue(name);
     return undefined;
   }
 
-  *#onComplaint(message: KeyMessage<"complains">, key: JointKey): Steps<string | undefined> {
+  *#onComplaint(message: KeyMessage<"complains">, key: ThresholdKey): Steps<string | undefined> {
     const { ledger, config } = this.#records;
-    const { key: name, says: body, round } = message;
+    const { key: name, body, round } = message;
     const isLate = round !== key.round;
     if (isLate && !this.#isCorrectable(key)) return "OTHER_EPOCH";
     const dealing = (isLate ? this.#currentSharing(name) : this.#session(name))?.dealings.get(
       body.dealer,
     );
-    if (dealing === undefined || jointWordId(dealing) !== body.dealing) return "NOT_PENDING";
+    if (dealing === undefined || thresholdMessageId(dealing) !== body.dealing) return "NOT_PENDING";
     yield dealingWork;
-    const offender = liarIn(message, dealing, config.configuration);
+    const offender = judgeComplaint(message, dealing, config.configuration);
     // Only its owner can deal an imported key, so an invalid dealing ends the import.
-    if (dealing.place === 0)
+    if (dealing.index === 0)
       return offender === message ? "NOT_PROVEN" : void this.#records.forget(name);
-    ledger.events.push({ type: "false-part", word: message, about: encodeJointWord(dealing) });
+    ledger.events.push({ type: "false-part", message, subject: encodeThresholdMessage(dealing) });
     if (offender === message) return undefined;
     return isLate ? this.#revert(name, key, body.dealer) : this.#exclude(name, key, body.dealer);
   }
 
   /** Removes a faulty dealer's dealing. Another writer deals instead. */
-  #exclude(name: string, key: JointKey, offender: number): undefined {
+  #exclude(name: string, key: ThresholdKey, offender: number): undefined {
     const session = this.#session(name);
     const dealings = new Map([...session.dealings].filter(([index]) => index !== offender));
-    const faulty = new Set([...session.liars, offender]);
-    this.#setSession(name, { ...session, dealings, liars: faulty, agreed: new Set(), enoughMs: 0 });
+    const faulty = new Set([...session.faulty, offender]);
+    this.#setSession(name, {
+      ...session,
+      dealings,
+      faulty,
+      confirmed: new Set(),
+      completeSinceMs: 0,
+    });
     this.#records.setKey(name, key);
   }
 
   /** Restores the previous sharing, whose holders then reshare again without the dealers of invalid shares. */
-  #revert(name: string, key: JointKey, offender: number): string | undefined {
-    const faulty = new Set([...(this.#currentSharing(name)?.liars ?? []), offender]);
-    const previous = this.#records.sharing(stateKeys.jointBefore(name));
+  #revert(name: string, key: ThresholdKey, offender: number): string | undefined {
+    const faulty = new Set([...(this.#currentSharing(name)?.faulty ?? []), offender]);
+    const previous = this.#records.sharing(stateKeys.fallbackSharing(name));
     if (previous === undefined) return "NOT_PENDING";
-    this.#records.setSharing(stateKeys.jointNow(name), previous);
-    this.#records.setSharing(stateKeys.jointBefore(name), undefined);
-    this.#setSession(name, { ...emptySession(this.#epoch), liars: faulty });
+    this.#records.setSharing(stateKeys.currentSharing(name), previous);
+    this.#records.setSharing(stateKeys.fallbackSharing(name), undefined);
+    this.#setSession(name, { ...emptySession(this.#epoch), faulty });
     this.#records.signings.forgetOpen(name);
     this.#records.setKey(name, { ...key, epoch: previous.epoch, round: key.round + 1 });
     return undefined;
@@ -170,16 +176,16 @@ export class SharingV1 implements SharingRules {
 
   /** Installs the new shares once all holders have confirmed them, or a quorum has and the others have timed out. */
   #finishIfDue(name: string): void {
-    const { jointKeys, tsMs, convicted, policy } = this.#records.ledger.state;
-    const key = jointKeys.get(name);
+    const { thresholdKeys, tsMs, convicted, policy } = this.#records.ledger.state;
+    const key = thresholdKeys.get(name);
     const session = this.#session(name);
-    if (key === undefined || session.enoughMs === 0) return;
-    const holders = signersOf(this.#records.config.configuration);
+    if (key === undefined || session.completeSinceMs === 0) return;
+    const holders = thresholdKeyHolders(this.#records.config.configuration);
     const isUnanimous = holders.keys.every(
-      (_, i) => session.agreed.has(i + 1) || convicted.has(Author(i)),
+      (_, i) => session.confirmed.has(i + 1) || convicted.has(Author(i)),
     );
     const isQuorumDue =
-      session.agreed.size >= holders.needs && tsMs >= quorumSufficesAtMs(key, session);
+      session.confirmed.size >= holders.threshold && tsMs >= quorumSufficesAtMs(key, session);
     const fitsPolicy = key.round > 0 || policy.publishers.length < limits.publishersMax;
     if ((!isUnanimous && !isQuorumDue) || !fitsPolicy) return;
     const current = this.#currentSharing(name);
@@ -190,8 +196,8 @@ export class SharingV1 implements SharingRules {
     );
   }
 
-  advance(name: string, key: JointKey): void {
-    const fallbackKey = stateKeys.jointBefore(name);
+  advance(name: string, key: ThresholdKey): void {
+    const fallbackKey = stateKeys.fallbackSharing(name);
     if (key.round === 0 || key.epoch !== this.#epoch) this.#finishIfDue(name);
     else if (!this.#isCorrectable(key) && this.#records.ledger.get(fallbackKey))
       this.#records.setSharing(fallbackKey, undefined);
@@ -199,6 +205,6 @@ export class SharingV1 implements SharingRules {
 }
 
 /** Whether exactly these writers dealt the shares. */
-function areDealers({ dealings }: Pick<Custody, "dealings">, dealers: readonly number[]): boolean {
+function areDealers({ dealings }: Pick<Sharing, "dealings">, dealers: readonly number[]): boolean {
   return dealings.size === dealers.length && dealers.every((index) => dealings.has(index));
 }

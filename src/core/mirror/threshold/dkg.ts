@@ -17,22 +17,22 @@ import type { MirrorConfig, OrderedMessage } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
 import type { Ledger } from "../ledger.ts";
 import { isPlainTreeName } from "../tree/path.ts";
-import { SharingV1 } from "./dkg-v1.ts";
-import { SharingV2 } from "./dkg-v2.ts";
-import { emptySession, KeyRecords, type SharingRules } from "./key-records.ts";
+import { DkgV1 } from "./dkg-v1.ts";
+import { DkgV2 } from "./dkg-v2.ts";
+import { type DkgRules, emptySession, KeyRecords } from "./key-records.ts";
 import { senderFault } from "./key-sender.ts";
-import { decodeHandover, type JointKey } from "./key-state.ts";
+import { decodeSession, type ThresholdKey } from "./key-state.ts";
 import {
   isDealingSound,
   isKind,
-  readDealtNumber,
-  readJointWord,
-  type SignedJointWord,
-  signersOf,
+  readThresholdMessage,
+  readVssDealing,
+  type SignedThresholdMessage,
   signingId,
+  thresholdKeyHolders,
 } from "./messages.ts";
 import { areAnnounced } from "./share-keys.ts";
-import { type SignedTogether, Signings } from "./signings.ts";
+import { Signings, type ThresholdSignedUpdate } from "./signings.ts";
 
 type KeyChange = Extract<CommitteeChange, { kind: "joint-key" }>;
 
@@ -43,19 +43,19 @@ const signersMax = 44;
  * Creates and deletes threshold keys on the ledger of one batch. It passes each message to the distributed key
  * generation (DKG) and resharing of the current protocol version, or to FROST signing.
  */
-export class JointKeys {
+export class ThresholdKeys {
   readonly #ledger: Ledger;
   readonly #config: MirrorConfig;
   readonly #signings: Signings;
   readonly #records: KeyRecords;
-  readonly #dkg: SharingRules;
+  readonly #dkg: DkgRules;
 
   constructor(ledger: Ledger, config: MirrorConfig) {
     this.#ledger = ledger;
     this.#config = config;
     this.#signings = new Signings(ledger, config);
     this.#records = new KeyRecords(ledger, config, this.#signings);
-    const Rules = hasRule("shareKeys", ledger.state) ? SharingV2 : SharingV1;
+    const Rules = hasRule("shareKeys", ledger.state) ? DkgV2 : DkgV1;
     this.#dkg = new Rules(this.#records);
   }
 
@@ -66,7 +66,7 @@ export class JointKeys {
   /** Starts the DKG of a new key, or the import of an existing key that its owner has dealt. Faults: BAD_CHANGE. */
   begin(changeId: Digest, change: KeyChange): Result<void> {
     const { name, brought: imported, allowsAbsent } = change;
-    const unfinished = this.#ledger.state.jointKeys.get(name);
+    const unfinished = this.#ledger.state.thresholdKeys.get(name);
     if (allowsAbsent && imported === undefined && unfinished?.round === 0)
       return ok(this.#allowAbsent(name, unfinished));
     const fault = this.#creationFault(name);
@@ -74,14 +74,14 @@ export class JointKeys {
     const { tsMs } = this.#ledger.state;
     const epoch = this.#epoch;
     const createdS = imported?.createdS ?? Math.floor(tsMs / 1000);
-    const key = { by: changeId, createdS, publicKey: undefined, epoch, round: 0, words: 0 };
+    const key = { changeId, createdS, publicKey: undefined, epoch, round: 0, revision: 0 };
     const importResult = imported && this.#import(changeId, change, imported.dealt);
     if (importResult?.ok === false) return importResult;
     const dkg = allowsAbsent === undefined ? {} : { dkg: { allowsAbsent, excluded: [], epoch } };
     this.#records.setKey(name, {
       ...key,
       certificate: undefined,
-      number: imported?.number,
+      keyNumber: imported?.number,
       ...dkg,
     });
     return ok(undefined);
@@ -103,12 +103,16 @@ export class JointKeys {
     if (this.#isPublisherKey(message))
       return fail("BAD_CHANGE", "the key already belongs to a publisher or is a threshold key");
     const dealings = new Map([[0, message]]);
-    const session = { ...emptySession(this.#epoch), dealings, enoughMs: this.#ledger.state.tsMs };
-    return ok(this.#records.setSession(stateKeys.jointNext(name), session));
+    const session = {
+      ...emptySession(this.#epoch),
+      dealings,
+      completeSinceMs: this.#ledger.state.tsMs,
+    };
+    return ok(this.#records.setSession(stateKeys.dkgSession(name), session));
   }
 
   /** Whether enough writers can decrypt their shares of an imported key for the honest ones alone to sign. */
-  #hasEnoughRecipients({ says: body }: SignedJointWord): boolean {
+  #hasEnoughRecipients({ body }: SignedThresholdMessage): boolean {
     const { faults } = this.#config.configuration;
     const recipients = body.kind === "deals" ? body.encryption?.recipients : undefined;
     const absent = recipients?.filter((key) => key === noRecipient).length ?? 0;
@@ -116,13 +120,13 @@ export class JointKeys {
   }
 
   /** Lets a key that still waits for absent writers finish without them. */
-  #allowAbsent(name: string, key: JointKey): undefined {
+  #allowAbsent(name: string, key: ThresholdKey): undefined {
     const dkg = { excluded: [], epoch: this.#epoch, ...key.dkg, allowsAbsent: true };
     this.#records.setKey(name, { ...key, dkg });
   }
 
   /** Whether an imported key already has permissions as a publisher. The import would replace them. */
-  #isPublisherKey({ says: body }: SignedJointWord): boolean {
+  #isPublisherKey({ body }: SignedThresholdMessage): boolean {
     const [constant] = body.kind === "deals" ? body.coefficients : [];
     const key = toHex(constant ?? new Uint8Array(0));
     return this.#ledger.state.policy.publishers.some((publisher) => publisher.key === key);
@@ -130,15 +134,16 @@ export class JointKeys {
 
   /** Returns the reason why a key with this name cannot be created, or `undefined`. */
   #creationFault(name: string): string | undefined {
-    const { jointKeys: thresholdKeys, policy } = this.#ledger.state;
+    const { thresholdKeys, policy } = this.#ledger.state;
     const isFull =
-      thresholdKeys.size >= limits.jointKeysMax || policy.publishers.length >= limits.publishersMax;
-    if (!this.#config.hasJointKeys(this.#ledger.state))
+      thresholdKeys.size >= limits.thresholdKeysMax ||
+      policy.publishers.length >= limits.publishersMax;
+    if (!this.#config.hasThresholdKeys(this.#ledger.state))
       return "this network does not support threshold keys yet; run: smalti epoch upgrade";
     if (!isPlainTreeName(name)) return `${JSON.stringify(name)} is not a valid key name`;
     if (thresholdKeys.has(name)) return `a threshold key named ${name} already exists`;
     if (isFull) return "the network has reached its limit of threshold keys or publishers";
-    const { needs: threshold } = signersOf(this.#config.configuration);
+    const { threshold } = thresholdKeyHolders(this.#config.configuration);
     if (threshold > signersMax && hasRule("shareKeys", this.#ledger.state))
       return `a key can have at most ${signersMax} signers, and the quorum is ${threshold}`;
     return threshold < 2
@@ -149,9 +154,13 @@ export class JointKeys {
   /**
    * Wraps the owner's dealing of an imported key as a message; `undefined` if it is invalid or for another committee.
    */
-  #ownerDealing(changeId: Digest, name: string, encoded: Uint8Array): SignedJointWord | undefined {
+  #ownerDealing(
+    changeId: Digest,
+    name: string,
+    encoded: Uint8Array,
+  ): SignedThresholdMessage | undefined {
     const { configuration } = this.#config;
-    const dealing = readDealtNumber(encoded);
+    const dealing = readVssDealing(encoded);
     if (!dealing.ok) return undefined;
     const { encryption } = dealing.value;
     // Protocol version 1 has no announced keys. Older clients encrypt to the block keys, whatever the version.
@@ -164,11 +173,11 @@ export class JointKeys {
     } as const;
     const message = {
       key: name,
-      made: changeId,
+      changeId,
       round: 0,
       epoch: this.#epoch,
-      place: 0,
-      says: body,
+      index: 0,
+      body,
     };
     return isDealingSound(message, configuration)
       ? { ...message, signature: new Uint8Array(64) }
@@ -177,7 +186,7 @@ export class JointKeys {
 
   /** Deletes a key whose permissions were revoked. It can never sign again. */
   forget(publicKey: PublicKey): void {
-    for (const [name, key] of this.#ledger.state.jointKeys)
+    for (const [name, key] of this.#ledger.state.thresholdKeys)
       if (key.publicKey === publicKey) this.#records.forget(name);
   }
 
@@ -185,15 +194,15 @@ export class JointKeys {
    * Executes a writer's DKG or signing message. Returns the signed update if the message completes the signature of
    * one.
    */
-  *onWord({ bytes, author }: OrderedMessage): Steps<SignedTogether | undefined> {
-    const decoded = readJointWord(bytes);
+  *onMessage({ bytes, author }: OrderedMessage): Steps<ThresholdSignedUpdate | undefined> {
+    const decoded = readThresholdMessage(bytes);
     if (!decoded.ok) return void this.#ledger.ignore(decoded.error.code, author);
     const message = decoded.value;
     const get = (storeKey: string): Uint8Array | undefined => this.#ledger.get(storeKey);
     const fault = senderFault(message, { ...this.#config, state: this.#ledger.state, get });
     if (fault !== undefined) return void this.#ledger.ignore(fault, author);
     const key = defined(
-      this.#ledger.state.jointKeys.get(message.key),
+      this.#ledger.state.thresholdKeys.get(message.key),
       "the key that the message names",
     );
     const result = yield* this.#execute(message, key);
@@ -203,25 +212,32 @@ export class JointKeys {
   }
 
   /** Returns an error code if the message has no effect. */
-  *#execute(message: SignedJointWord, key: JointKey): Steps<string | SignedTogether | undefined> {
+  *#execute(
+    message: SignedThresholdMessage,
+    key: ThresholdKey,
+  ): Steps<string | ThresholdSignedUpdate | undefined> {
     if (!isKind(message, "asks") && !isKind(message, "signs"))
       return yield* this.#dkg.execute(message, key);
-    const current = this.#records.sharing(stateKeys.jointNow(message.key));
+    const current = this.#records.sharing(stateKeys.currentSharing(message.key));
     if (current === undefined || key.epoch !== this.#epoch) return "NOT_PENDING";
-    const signers = { key, coefficients: current.coefficients, needs: current.holders.needs };
-    if (isKind(message, "asks")) return yield* this.#signings.onAsks(message, signers);
-    return yield* this.#signings.onSigns(message, signers);
+    const signers = {
+      key,
+      coefficients: current.coefficients,
+      threshold: current.holders.threshold,
+    };
+    if (isKind(message, "asks")) return yield* this.#signings.onRequest(message, signers);
+    return yield* this.#signings.onSignatureShares(message, signers);
   }
 
   /** Deletes the finished signing of an update, so that the writers can sign it again. */
   forgetSigned(body: Uint8Array): void {
-    for (const key of this.#ledger.state.jointKeys.values())
+    for (const key of this.#ledger.state.thresholdKeys.values())
       this.#signings.forgetOne(signingId(key, { kind: "update", body }));
   }
 
   /** Finishes sessions and expires signings whose time has come. Called after all messages of a batch. */
   advance(): void {
-    const { jointKeys: thresholdKeys, signings } = this.#ledger.state;
+    const { thresholdKeys, signings } = this.#ledger.state;
     for (const [name, key] of thresholdKeys) {
       // The owner dealt the imported key to a committee whose epoch has ended.
       const isLost = key.round === 0 && key.epoch !== this.#epoch && this.#isImport(name);
@@ -232,7 +248,7 @@ export class JointKeys {
   }
 
   #isImport(name: string): boolean {
-    const stored = this.#ledger.get(stateKeys.jointNext(name));
-    return stored !== undefined && decodeHandover(stored).dealings.has(0);
+    const stored = this.#ledger.get(stateKeys.dkgSession(name));
+    return stored !== undefined && decodeSession(stored).dealings.has(0);
   }
 }

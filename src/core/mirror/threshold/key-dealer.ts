@@ -3,36 +3,36 @@ import { configurationDigest } from "../../committee/index.ts";
 import { type Signer, sha256Text } from "../../crypto/index.ts";
 import {
   blame,
+  combineShares,
+  decryptVssShare,
   deriveShareKey,
   type HolderKey,
-  joinShares,
-  openNumber,
-  randomNumber,
+  randomScalar,
 } from "../../secret/index.ts";
 import type { MirrorState } from "../state.ts";
 import { quorumSufficesAtMs } from "./dkg-v1.ts";
 import { finishesAtMs } from "./dkg-v2.ts";
 import { dealingsNeeded } from "./key-records.ts";
 import {
-  excludedIn,
+  type DkgSession,
+  dealingRecipients,
+  excludedDealers,
   type KeyView,
-  recipientsOf,
-  type Session,
+  openSessions,
   type Sharings,
-  sessionsOf,
   sharingId,
 } from "./key-sessions.ts";
-import type { Custody, JointKey, Words } from "./key-state.ts";
+import type { MessagesByIndex, Sharing, ThresholdKey } from "./key-state.ts";
 import {
-  aboutDealing,
+  dealingContext,
   dealTo,
   isKind,
-  type JointSaying,
-  type JointWord,
-  jointWordId,
-  signersOf,
-  signJointWord,
-  transcriptOf,
+  signThresholdMessage,
+  type ThresholdMessage,
+  type ThresholdMessageBody,
+  thresholdKeyHolders,
+  thresholdMessageId,
+  transcriptDigest,
 } from "./messages.ts";
 
 /** A block key with its secret. */
@@ -40,7 +40,7 @@ export type BlockKey = HolderKey & { readonly signer: Signer };
 
 /** A writer's share of a threshold key, and its index among the holders. */
 export interface KeyShare {
-  readonly place: number;
+  readonly index: number;
   readonly share: bigint;
 }
 
@@ -50,17 +50,20 @@ export interface WriterSecrets {
   readonly random: (count: number) => Uint8Array;
   readonly nodeKey: Signer;
   /** Returns this host's block key with the given public key, if it has one. */
-  readonly keyWith: (publicKey: PublicKey) => BlockKey | undefined;
+  readonly findBlockKey: (publicKey: PublicKey) => BlockKey | undefined;
   /** Returns the share that this host saved before it erased its block key, by {@link sharingId}. */
   readonly savedShare: (sharing: Digest) => KeyShare | undefined;
   /** Called when this writer received an invalid share and cannot prove that safely. */
-  readonly onCheated?: (key: string, dealing: Pick<JointWord, "epoch" | "place">) => void;
+  readonly onInvalidShare?: (
+    key: string,
+    dealing: Pick<ThresholdMessage, "epoch" | "index">,
+  ) => void;
 }
 
 /** A threshold key as a writer finds it in the replicated state. */
 export interface KeyContext extends Sharings {
   readonly name: string;
-  readonly key: JointKey;
+  readonly key: ThresholdKey;
   readonly view: KeyView & { readonly state: Pick<MirrorState, "convicted"> };
 }
 
@@ -72,30 +75,36 @@ export type Send = (name: string, build: () => Uint8Array | undefined) => void;
 
 /** A writer's index among some holders, with its block key. */
 export interface Holder {
-  readonly place: number;
+  readonly index: number;
   readonly key: BlockKey;
 }
 
 /** Finds this host among holders that are identified by their block keys. */
-export function holderAmong(
+export function findHolder(
   keys: readonly PublicKey[],
-  { keyWith: findBlockKey }: Pick<WriterSecrets, "keyWith">,
+  { findBlockKey }: Pick<WriterSecrets, "findBlockKey">,
 ): Holder | undefined {
   for (const [i, publicKey] of keys.entries()) {
     const key = findBlockKey(publicKey);
-    if (key !== undefined) return { place: i + 1, key };
+    if (key !== undefined) return { index: i + 1, key };
   }
   return undefined;
 }
 
 /** Decrypts a holder's share of each dealing; `undefined` for an invalid one. */
-function decryptAll(dealings: Words, holder: Holder): ReadonlyMap<number, bigint | undefined> {
+function decryptAll(
+  dealings: MessagesByIndex,
+  holder: Holder,
+): ReadonlyMap<number, bigint | undefined> {
   return new Map(
     [...dealings].map(([dealer, message]) => {
       if (!isKind(message, "deals")) return [dealer, undefined];
       return [
         dealer,
-        openNumber(message.says, { ...holder, about: aboutDealing(message, message.says.to) }),
+        decryptVssShare(message.body, {
+          ...holder,
+          context: dealingContext(message, message.body.to),
+        }),
       ];
     }),
   );
@@ -106,7 +115,7 @@ function decryptAll(dealings: Words, holder: Holder): ReadonlyMap<number, bigint
  * keys.
  */
 export function decryptShare(
-  { dealings, isAgain: isResharing }: Custody,
+  { dealings, isResharing }: Sharing,
   holder: Holder,
 ): KeyShare | undefined {
   const shares = new Map<number, bigint>();
@@ -114,7 +123,7 @@ export function decryptShare(
     if (share === undefined) return undefined;
     shares.set(dealer, share);
   }
-  return { place: holder.place, share: joinShares(shares, isResharing) };
+  return { index: holder.index, share: combineShares(shares, isResharing) };
 }
 
 /** The number of decrypted shares that are cached. */
@@ -133,9 +142,9 @@ export class KeyDealer {
   }
 
   /** This writer's share in a sharing, if it has a valid one. */
-  shareIn(sharing: Custody): KeyShare | undefined {
+  shareIn(sharing: Sharing): KeyShare | undefined {
     const id = sha256Text(`${sharingId(sharing)} ${sharing.epoch}`);
-    const holder = holderAmong(sharing.holders.keys, this.#secrets);
+    const holder = findHolder(sharing.holders.keys, this.#secrets);
     if (holder === undefined) return this.#secrets.savedShare(sharingId(sharing));
     if (!this.#shares.has(id)) this.#shares.set(id, decryptShare(sharing, holder));
     return this.#shares.get(id);
@@ -147,42 +156,46 @@ export class KeyDealer {
    */
   poll(context: KeyContext, send: Send, mayDeal: boolean): number {
     const { name, key, current, view } = context;
-    const sessions = sessionsOf(name, context, view);
+    const sessions = openSessions(name, context, view);
     for (const session of sessions) {
       if (mayDeal) this.#deal(context, session, send);
-      if (session.enoughMs > 0) this.#verify(context, { ...session, round: key.round }, send);
+      if (session.completeSinceMs > 0)
+        this.#verify(context, { ...session, round: key.round }, send);
     }
     // A share that is proven invalid needs no second proof: the key is already being reshared.
     const isV2 = hasRule("shareKeys", view.state);
-    if (current?.epoch === view.configuration.epoch && !(isV2 && current.liars.size > 0))
+    if (current?.epoch === view.configuration.epoch && !(isV2 && current.faulty.size > 0))
       this.#verify(context, { ...current, round: key.round - 1 }, send);
     return Math.min(...sessions.map((session) => finishTimeMs(context, session) ?? Infinity));
   }
 
   /** Deals a random contribution to a new key, or reshares this writer's share. */
-  #deal({ name, key, view }: KeyContext, session: Session, send: Send): void {
+  #deal({ name, key, view }: KeyContext, session: DkgSession, send: Send): void {
     const { group, random, nodeKey } = this.#secrets;
     const { configuration } = view;
-    const { source, recipients, dealings, liars: faulty } = session;
+    const { source, recipients, dealings, faulty } = session;
     if (dealings.size >= dealingsNeeded(source, session, view)) return;
-    if (excludedIn(key, configuration.epoch).includes(nodeKey.publicKey)) return;
-    const holder = holderAmong((source?.holders ?? signersOf(configuration)).keys, this.#secrets);
+    if (excludedDealers(key, configuration.epoch).includes(nodeKey.publicKey)) return;
+    const holder = findHolder(
+      (source?.holders ?? thresholdKeyHolders(configuration)).keys,
+      this.#secrets,
+    );
     const own = source === undefined ? holder : this.shareIn(source);
     const signer = holder?.key.signer ?? (recipients && nodeKey);
     if (own === undefined || signer === undefined) return;
-    if (dealings.has(own.place) || faulty.has(own.place)) return;
+    if (dealings.has(own.index) || faulty.has(own.index)) return;
     const { epoch } = source ?? configuration;
-    const dealer = { key: name, made: key.by, round: key.round, epoch, place: own.place };
+    const dealer = { key: name, changeId: key.changeId, round: key.round, epoch, index: own.index };
     const inputs = [
-      key.by,
+      key.changeId,
       configurationDigest(configuration),
       source && sharingId(source),
       recipients,
     ];
     send(`deal ${name} ${key.round} ${sha256Text(inputs.join(" "))}`, () => {
-      const secret = "share" in own ? own.share : randomNumber(random);
+      const secret = "share" in own ? own.share : randomScalar(random);
       const body = dealTo(secret, dealer, { to: configuration, recipients, random });
-      return signJointWord({ ...dealer, says: body }, signer, group);
+      return signThresholdMessage({ ...dealer, body }, signer, group);
     });
   }
 
@@ -190,25 +203,25 @@ export class KeyDealer {
     { name, key, view }: KeyContext,
     {
       dealings,
-      agreed: confirmed,
+      confirmed,
       round,
-    }: Pick<Custody, "dealings" | "agreed"> & { readonly round: number },
+    }: Pick<Sharing, "dealings" | "confirmed"> & { readonly round: number },
     send: Send,
   ): void {
     const { configuration, state } = view;
-    const holder = holderAmong(signersOf(configuration).keys, this.#secrets);
-    if (holder === undefined || confirmed.has(holder.place)) return;
+    const holder = findHolder(thresholdKeyHolders(configuration).keys, this.#secrets);
+    if (holder === undefined || confirmed.has(holder.index)) return;
     const sender = {
       key: name,
-      made: key.by,
+      changeId: key.changeId,
       round,
       epoch: configuration.epoch,
-      place: holder.place,
+      index: holder.index,
     };
-    send(`verify ${name} ${round} ${transcriptOf(dealings)}`, () => {
+    send(`verify ${name} ${round} ${transcriptDigest(dealings)}`, () => {
       const body = this.#verdict(dealings, holder, hasRule("shareKeys", state));
       return (
-        body && signJointWord({ ...sender, says: body }, holder.key.signer, this.#secrets.group)
+        body && signThresholdMessage({ ...sender, body }, holder.key.signer, this.#secrets.group)
       );
     });
   }
@@ -217,26 +230,35 @@ export class KeyDealer {
    * A holder's response to a complete set of dealings; `undefined` if its share is invalid and it cannot prove that
    * safely.
    */
-  #verdict(dealings: Words, holder: Holder, isV2: boolean): JointSaying | undefined {
-    const recipient = recipientsOf({ dealings })?.[holder.place - 1];
+  #verdict(
+    dealings: MessagesByIndex,
+    holder: Holder,
+    isV2: boolean,
+  ): ThresholdMessageBody | undefined {
+    const recipient = dealingRecipients({ dealings })?.[holder.index - 1];
     if (recipient && recipient !== deriveShareKey(holder.key, "dkg").publicKey) return undefined;
     const [dealer] =
       [...decryptAll(dealings, holder)].find(([, share]) => share === undefined) ?? [];
     const invalid = dealer === undefined ? undefined : dealings.get(dealer);
     if (invalid === undefined && !isV2) return { kind: "agrees", dealers: [...dealings.keys()] };
-    if (invalid === undefined) return { kind: "confirms", transcript: transcriptOf(dealings) };
+    if (invalid === undefined) return { kind: "confirms", transcript: transcriptDigest(dealings) };
     if (!isKind(invalid, "deals")) return undefined;
-    const context = aboutDealing(invalid, invalid.says.to);
-    const proof = blame(invalid.says, { ...holder, about: context }, this.#secrets.random);
-    if (proof === undefined) this.#secrets.onCheated?.(invalid.key, invalid);
+    const context = dealingContext(invalid, invalid.body.to);
+    const proof = blame(invalid.body, { ...holder, context }, this.#secrets.random);
+    if (proof === undefined) this.#secrets.onInvalidShare?.(invalid.key, invalid);
     return (
-      proof && { kind: "blames", dealer: invalid.place, dealing: jointWordId(invalid), ...proof }
+      proof && {
+        kind: "blames",
+        dealer: invalid.index,
+        dealing: thresholdMessageId(invalid),
+        ...proof,
+      }
     );
   }
 }
 
-function finishTimeMs({ key, view }: KeyContext, session: Session): number | undefined {
+function finishTimeMs({ key, view }: KeyContext, session: DkgSession): number | undefined {
   if (hasRule("shareKeys", view.state)) return finishesAtMs(key, session, view);
-  const hasQuorum = session.agreed.size >= signersOf(view.configuration).needs;
+  const hasQuorum = session.confirmed.size >= thresholdKeyHolders(view.configuration).threshold;
   return hasQuorum ? quorumSufficesAtMs(key, session) : undefined;
 }

@@ -10,28 +10,28 @@ import {
   read,
 } from "../../codec/index.ts";
 import type { EpochConfiguration } from "../../committee/index.ts";
-import { commitmentBytes, isWronged } from "../../secret/index.ts";
+import { commitmentBytes, isComplaintValid } from "../../secret/index.ts";
 import {
-  type Attempt,
-  type AttemptPart,
-  attemptIdOf,
-  attemptPartId,
-  attemptPartValue,
-  isAttemptPartSound,
-  isRightPart,
-  partOf,
+  combineAttemptIds,
+  isMessageAttemptSound,
+  isSignatureShareValid,
+  type MessageAttempt,
+  messageAttempt,
+  messageAttemptId,
+  messageAttemptValue,
+  type SigningAttempt,
 } from "./attempt.ts";
-import { byPlace } from "./key-state.ts";
+import { byIndex } from "./key-state.ts";
 import {
-  aboutDealing,
+  dealingContext,
   isDealingSound,
-  isDkgMessage,
-  type JointSaying,
-  jointWordId,
+  isV2Message,
   type KeyMessage,
   messagesMax,
-  readJointWord,
-  type SignedJointWord,
+  readThresholdMessage,
+  type SignedThresholdMessage,
+  type ThresholdMessageBody,
+  thresholdMessageId,
 } from "./messages.ts";
 
 const writersMax = limits.committeeWritersMax;
@@ -40,17 +40,17 @@ const writersMax = limits.committeeWritersMax;
  * Encodes the evidence for an invalid signature share: the attempt for message `i`, and the digests of all its
  * messages.
  */
-export function encodeWrongPart(attempt: Attempt, i: number): Uint8Array {
+export function encodeInvalidShareEvidence(attempt: SigningAttempt, i: number): Uint8Array {
   const ids = attempt.messages.map((_, position) =>
-    fromHex(attemptPartId(partOf(attempt, position))),
+    fromHex(messageAttemptId(messageAttempt(attempt, position))),
   );
-  return encode([i, ids, attemptPartValue(partOf(attempt, i))]);
+  return encode([i, ids, messageAttemptValue(messageAttempt(attempt, i))]);
 }
 
 function readInvalidShareEvidence(encoded: Uint8Array): Result<{
   readonly i: number;
   readonly ids: readonly Digest[];
-  readonly part: AttemptPart;
+  readonly part: MessageAttempt;
 }> {
   return read(
     encoded,
@@ -64,7 +64,7 @@ function readInvalidShareEvidence(encoded: Uint8Array): Result<{
           publicKey: exactBytes(32)(key, `${what}.publicKey`),
           coefficients: list(exactBytes(32), writersMax)(coefficients, `${what}.coefficients`),
           message: bytes(limits.messageBytesMax / 4)(message, `${what}.message`),
-          signers: byPlace(exactBytes(commitmentBytes))(signers, `${what}.signers`),
+          signers: byIndex(exactBytes(commitmentBytes))(signers, `${what}.signers`),
         },
       };
     },
@@ -76,20 +76,21 @@ function readInvalidShareEvidence(encoded: Uint8Array): Result<{
  * Returns the message that proves its signer faulty, if there is one: this message, or the dealing that it accuses.
  * `subject` is the dealing or attempt to which the message refers. Anyone who knows a network's epochs can check this.
  */
-export function liarAbout(
-  message: SignedJointWord,
+export function findFaultyMessage(
+  message: SignedThresholdMessage,
   subject: Uint8Array,
   network: {
-    readonly isSigned: (message: SignedJointWord) => boolean;
+    readonly isSigned: (message: SignedThresholdMessage) => boolean;
     readonly configurationOf: (digest: Digest) => EpochConfiguration | undefined;
   },
-): SignedJointWord | undefined {
-  const { says: body } = message;
+): SignedThresholdMessage | undefined {
+  const { body } = message;
   if (body.kind === "deals") {
     const to = network.configurationOf(body.to);
     return to !== undefined && !isDealingSound(message, to) ? message : undefined;
   }
-  if (isAccusation(message)) return judgeAccusation(message, readJointWord(subject), network);
+  if (isAccusation(message))
+    return judgeAccusation(message, readThresholdMessage(subject), network);
   return body.kind === "signs" && hasInvalidSignatureShare(message, body, subject)
     ? message
     : undefined;
@@ -97,59 +98,63 @@ export function liarAbout(
 
 /** Whether the evidence proves that one of the signer's signature shares is invalid. */
 function hasInvalidSignatureShare(
-  { place: index }: SignedJointWord,
-  body: Extract<JointSaying, { kind: "signs" }>,
+  { index }: SignedThresholdMessage,
+  body: Extract<ThresholdMessageBody, { kind: "signs" }>,
   subject: Uint8Array,
 ): boolean {
   const evidence = readInvalidShareEvidence(subject);
   if (!evidence.ok) return false;
   const { i, ids, part: attempt } = evidence.value;
-  const isSameAttempt = attemptIdOf(ids) === body.attempt && attemptPartId(attempt) === ids[i];
-  const signatureShare = isSameAttempt && attempt.signers.has(index) ? body.parts[i] : undefined;
+  const isSameAttempt =
+    combineAttemptIds(ids) === body.attempt && messageAttemptId(attempt) === ids[i];
+  const signatureShare =
+    isSameAttempt && attempt.signers.has(index) ? body.signatureShares[i] : undefined;
   return (
     signatureShare !== undefined &&
-    isAttemptPartSound(attempt) &&
-    !isRightPart(attempt, index, signatureShare)
+    isMessageAttemptSound(attempt) &&
+    !isSignatureShareValid(attempt, index, signatureShare)
   );
 }
 
 type Accusation = KeyMessage<"complains" | "blames">;
 
-function isAccusation(message: SignedJointWord): message is Accusation {
-  return message.says.kind === "complains" || message.says.kind === "blames";
+function isAccusation(message: SignedThresholdMessage): message is Accusation {
+  return message.body.kind === "complains" || message.body.kind === "blames";
 }
 
 function judgeAccusation(
   complaint: Accusation,
-  dealing: ReturnType<typeof readJointWord>,
-  { isSigned, configurationOf }: Parameters<typeof liarAbout>[2],
-): SignedJointWord | undefined {
-  if (!dealing.ok || dealing.value.says.kind !== "deals") return undefined;
-  if (isDkgMessage(complaint) !== isDkgMessage(dealing.value)) return undefined;
-  const { key, place: index, says: body } = dealing.value;
+  dealing: ReturnType<typeof readThresholdMessage>,
+  { isSigned, configurationOf }: Parameters<typeof findFaultyMessage>[2],
+): SignedThresholdMessage | undefined {
+  if (!dealing.ok || dealing.value.body.kind !== "deals") return undefined;
+  if (isV2Message(complaint) !== isV2Message(dealing.value)) return undefined;
+  const { key, index, body } = dealing.value;
   const to = configurationOf(body.to);
-  const hasAccusedId = jointWordId(dealing.value) === complaint.says.dealing;
-  const isAccused = hasAccusedId && key === complaint.key && index === complaint.says.dealer;
+  const hasAccusedId = thresholdMessageId(dealing.value) === complaint.body.dealing;
+  const isAccused = hasAccusedId && key === complaint.key && index === complaint.body.dealer;
   // The accuser must be a recipient of the dealing, and only a sound dealing can be judged.
   if (!isAccused || to?.epoch !== complaint.epoch || !isSigned(dealing.value)) return undefined;
-  return isDealingSound(dealing.value, to) ? liarIn(complaint, dealing.value, to) : undefined;
+  return isDealingSound(dealing.value, to)
+    ? judgeComplaint(complaint, dealing.value, to)
+    : undefined;
 }
 
 /**
  * Decides a complaint. Returns the dealing if the share is invalid, and otherwise the complaint, which is then false.
  */
-export function liarIn(
+export function judgeComplaint(
   complaint: Accusation,
-  dealing: SignedJointWord,
+  dealing: SignedThresholdMessage,
   to: EpochConfiguration,
-): SignedJointWord {
-  const { says: body, place: index } = complaint;
-  assert(dealing.says.kind === "deals", "the accusation is about a dealing");
+): SignedThresholdMessage {
+  const { body, index } = complaint;
+  assert(dealing.body.kind === "deals", "the accusation is about a dealing");
   const holderKey =
-    dealing.says.encryption?.recipients[index - 1] ?? to.members[index - 1]?.blockKey;
+    dealing.body.encryption?.recipients[index - 1] ?? to.members[index - 1]?.blockKey;
   assert(holderKey !== undefined, "the holder is a writer");
-  const context = aboutDealing(dealing, dealing.says.to);
-  return isWronged(dealing.says, body, { place: index, by: holderKey, about: context }) === true
+  const context = dealingContext(dealing, dealing.body.to);
+  return isComplaintValid(dealing.body, body, { index, holderKey, context }) === true
     ? dealing
     : complaint;
 }

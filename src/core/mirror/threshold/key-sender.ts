@@ -1,12 +1,12 @@
 import { hasRule } from "../../base/index.ts";
 import type { MirrorConfig, MirrorView } from "../execution.ts";
 import type { MirrorState } from "../state.ts";
-import { sharingsOf } from "./key-sessions.ts";
-import type { JointKey } from "./key-state.ts";
+import { readSharings } from "./key-sessions.ts";
+import type { ThresholdKey } from "./key-state.ts";
 import {
-  isDkgMessage,
-  isJointWordSigned,
-  type SignedJointWord,
+  isThresholdMessageSigned,
+  isV2Message,
+  type SignedThresholdMessage,
   signingKeysOf,
 } from "./messages.ts";
 
@@ -14,17 +14,20 @@ import {
 interface SenderContext
   extends Pick<MirrorConfig, "configuration" | "configurationOf" | "verifier" | "group">,
     Pick<MirrorView, "get"> {
-  readonly state: Pick<MirrorState, "jointKeys" | "protocol">;
+  readonly state: Pick<MirrorState, "thresholdKeys" | "protocol">;
 }
 
 /** Returns an error code unless the message is signed by a writer that may send it now. */
-export function senderFault(message: SignedJointWord, context: SenderContext): string | undefined {
+export function senderFault(
+  message: SignedThresholdMessage,
+  context: SenderContext,
+): string | undefined {
   const { configurationOf, verifier, group, state } = context;
   // Hosts of protocol version 1 cannot decode it.
-  if (isDkgMessage(message) && !hasRule("shareKeys", state)) return "MALFORMED_SHAPE";
-  const { epoch, place: index, round } = message;
-  const key = state.jointKeys.get(message.key);
-  if (key === undefined || key.by !== message.made) return "NOT_PENDING";
+  if (isV2Message(message) && !hasRule("shareKeys", state)) return "MALFORMED_SHAPE";
+  const { epoch, index, round } = message;
+  const key = state.thresholdKeys.get(message.key);
+  if (key === undefined || key.changeId !== message.changeId) return "NOT_PENDING";
   // A recipient may respond to the dealings of a session that has just finished.
   const isLate = isFromRecipient(message) && round === key.round - 1;
   if (round !== key.round && !isLate) return "OTHER_SHARE";
@@ -32,23 +35,23 @@ export function senderFault(message: SignedJointWord, context: SenderContext): s
   const member = isCommittee ? configurationOf(epoch)?.members[index - 1] : undefined;
   if (member === undefined) return "OTHER_EPOCH";
   const isSigned = signingKeysOf(message, member).some((signingKey) =>
-    isJointWordSigned(message, { by: signingKey, verifier, group }),
+    isThresholdMessageSigned(message, { signingKey, verifier, group }),
   );
   return isSigned ? undefined : "BAD_SIGNATURE";
 }
 
-function isFromRecipient({ says: body }: SignedJointWord): boolean {
+function isFromRecipient({ body }: SignedThresholdMessage): boolean {
   return ["agrees", "complains", "confirms", "blames"].includes(body.kind);
 }
 
 /** The epochs whose writers may send a message. */
 function senderEpochs(
-  message: SignedJointWord,
-  key: JointKey,
+  message: SignedThresholdMessage,
+  key: ThresholdKey,
   context: SenderContext,
 ): readonly number[] {
   if (isFromRecipient(message) || key.round === 0) return [context.configuration.epoch];
-  const mayRepair = isDkgMessage(message) && message.epoch !== key.epoch;
-  const fallbacks = mayRepair ? sharingsOf(message.key, context).fallbacks : [];
+  const mayRepair = isV2Message(message) && message.epoch !== key.epoch;
+  const fallbacks = mayRepair ? readSharings(message.key, context).fallbacks : [];
   return [key.epoch, ...fallbacks.map(({ epoch }) => epoch)];
 }

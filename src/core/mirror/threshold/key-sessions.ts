@@ -5,9 +5,9 @@ import { taggedDigest } from "../../crypto/index.ts";
 import type { MirrorView } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
 import type { MirrorState } from "../state.ts";
-import { dealtIn, emptySession, fallbacksMax, handoverTo } from "./key-records.ts";
-import { type Custody, decodeCustody, type Handover, type JointKey } from "./key-state.ts";
-import { areSameRecipients, recipientsIn } from "./share-keys.ts";
+import { emptySession, fallbacksMax, sessionForEpoch, vssDealings } from "./key-records.ts";
+import { decodeSharing, type SessionRecord, type Sharing, type ThresholdKey } from "./key-state.ts";
+import { announcedRecipients, areSameRecipients } from "./share-keys.ts";
 
 /**
  * The state that determines which DKG sessions are open. Execution and the writers derive the sessions from it
@@ -19,10 +19,10 @@ export interface KeyView extends Pick<MirrorView, "get"> {
 }
 
 /** A DKG session that generates a key, or reshares it, for the current committee. */
-export interface Session extends Handover {
+export interface DkgSession extends SessionRecord {
   readonly storeKey: string;
   /** The sharing whose holders deal; `undefined` for a new key. */
-  readonly source: Custody | undefined;
+  readonly source: Sharing | undefined;
   /** The keys to which its shares are encrypted; `undefined` for the block keys. */
   readonly recipients: readonly PublicKey[] | undefined;
 }
@@ -30,61 +30,65 @@ export interface Session extends Handover {
 /** The sharings of a key. */
 export interface Sharings {
   /** The sharing that signs; `undefined` until the key exists. */
-  readonly current: Custody | undefined;
+  readonly current: Sharing | undefined;
   /** Earlier ones, oldest first. They are kept until enough holders of the current one have confirmed their shares. */
-  readonly fallbacks: readonly Custody[];
+  readonly fallbacks: readonly Sharing[];
 }
 
 /** Reads the sharings of a key from the store. */
-export function sharingsOf(name: string, { get }: Pick<MirrorView, "get">): Sharings {
-  const read = (storeKey: string): Custody | undefined => {
+export function readSharings(name: string, { get }: Pick<MirrorView, "get">): Sharings {
+  const read = (storeKey: string): Sharing | undefined => {
     const stored = get(storeKey);
-    return stored && decodeCustody(stored);
+    return stored && decodeSharing(stored);
   };
   const slots = Array.from({ length: fallbacksMax }, (_, slot) =>
-    stateKeys.jointBefore(name, slot),
+    stateKeys.fallbackSharing(name, slot),
   );
   return {
-    current: read(stateKeys.jointNow(name)),
+    current: read(stateKeys.currentSharing(name)),
     fallbacks: slots.flatMap((storeKey) => read(storeKey) ?? []),
   };
 }
 
 /** Identifies a sharing by its VSS commitments. */
-export function sharingId({ coefficients }: Custody): Digest {
+export function sharingId({ coefficients }: Sharing): Digest {
   return taggedDigest("sharing", encode(coefficients));
 }
 
 /** The keys to which these dealings encrypt their shares; `undefined` for the block keys, or without a dealing. */
-export function recipientsOf({
+export function dealingRecipients({
   dealings,
-}: Pick<Custody, "dealings">): readonly PublicKey[] | undefined {
-  const [first] = dealtIn(dealings).values();
+}: Pick<Sharing, "dealings">): readonly PublicKey[] | undefined {
+  const [first] = vssDealings(dealings).values();
   return first?.encryption?.recipients;
 }
 
 /** Returns the open sessions of a key. Each of its sharings has one; the first to finish wins. */
-export function sessionsOf(name: string, sharings: Sharings, view: KeyView): readonly Session[] {
+export function openSessions(
+  name: string,
+  sharings: Sharings,
+  view: KeyView,
+): readonly DkgSession[] {
   const { current, fallbacks } = sharings;
   const { state, configuration, get } = view;
   const { epoch } = configuration;
-  const storeKey = stateKeys.jointNext(name);
-  const stored = handoverTo(get(storeKey), epoch);
+  const storeKey = stateKeys.dkgSession(name);
+  const stored = sessionForEpoch(get(storeKey), epoch);
   const isImport = stored.dealings.has(0);
   if (isImport || !hasRule("shareKeys", state)) {
-    const session = { ...stored, storeKey, source: current, recipients: recipientsOf(stored) };
+    const session = { ...stored, storeKey, source: current, recipients: dealingRecipients(stored) };
     return current?.epoch === epoch ? [] : [session];
   }
-  const recipients = recipientsIn({ shareKeys: state.shareKeys, configuration }, "dkg");
+  const recipients = announcedRecipients({ shareKeys: state.shareKeys, configuration }, "dkg");
   if (recipients === undefined || (current && isIntact(current, epoch, recipients))) return [];
   // A writer that announces its keys late must get a share too, so the session starts again.
-  const validOrEmpty = (session: Handover): Handover =>
-    areSameRecipients(recipientsOf(session), recipients) ? session : emptySession(epoch);
+  const validOrEmpty = (session: SessionRecord): SessionRecord =>
+    areSameRecipients(dealingRecipients(session), recipients) ? session : emptySession(epoch);
   const main = { ...validOrEmpty(stored), storeKey, source: current, recipients };
   const repairs = fallbacks.map((source, slot) => {
-    const repairKey = stateKeys.jointRepair(name, slot);
+    const repairKey = stateKeys.repairSession(name, slot);
     return {
-      ...validOrEmpty(handoverTo(get(repairKey), epoch)),
+      ...validOrEmpty(sessionForEpoch(get(repairKey), epoch)),
       storeKey: repairKey,
       source,
       recipients,
@@ -94,12 +98,13 @@ export function sessionsOf(name: string, sharings: Sharings, view: KeyView): rea
 }
 
 /** Whether every writer with announced keys has a share, and no share was proven invalid. */
-function isIntact(sharing: Custody, epoch: number, recipients: readonly PublicKey[]): boolean {
-  const isForAll = sharing.epoch === epoch && areSameRecipients(recipientsOf(sharing), recipients);
-  return isForAll && sharing.liars.size === 0;
+function isIntact(sharing: Sharing, epoch: number, recipients: readonly PublicKey[]): boolean {
+  const isForAll =
+    sharing.epoch === epoch && areSameRecipients(dealingRecipients(sharing), recipients);
+  return isForAll && sharing.faulty.size === 0;
 }
 
 /** Node keys of the dealers that the sessions of an epoch ignore. */
-export function excludedIn({ dkg }: JointKey, epoch: number): readonly PublicKey[] {
+export function excludedDealers({ dkg }: ThresholdKey, epoch: number): readonly PublicKey[] {
   return dkg?.epoch === epoch ? dkg.excluded : [];
 }

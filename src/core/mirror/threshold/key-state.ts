@@ -16,22 +16,22 @@ import {
   type Value,
 } from "../../codec/index.ts";
 import type { Holders } from "../../secret/index.ts";
-import type { Attempt } from "./attempt.ts";
+import type { SigningAttempt } from "./attempt.ts";
 import {
   commitmentsShape,
-  encodeJointWord,
+  encodeThresholdMessage,
   messagesMax,
-  readJointWord,
-  type SignedJointWord,
-  type Wanted,
-  wantedShape,
-  wantedValue,
+  readThresholdMessage,
+  type SignedThresholdMessage,
+  type SigningPayload,
+  signingPayloadShape,
+  signingPayloadValue,
 } from "./messages.ts";
 
 /** A threshold key in the replicated state. Each writer holds a share, and no writer has the whole key. */
-export interface JointKey {
+export interface ThresholdKey {
   /** The id of the administrators' change that created the key. */
-  readonly by: Digest;
+  readonly changeId: Digest;
   /** When the key was requested, or for an imported key the time that its owner gave. POSIX seconds. */
   readonly createdS: number;
   /** `undefined` until the DKG has finished. */
@@ -40,11 +40,11 @@ export interface JointKey {
   readonly epoch: number;
   readonly round: number;
   /** Increases whenever the key or one of its sessions changes. */
-  readonly words: number;
+  readonly revision: number;
   /** The key's self-signature over its name, for programs that require one. */
   readonly certificate: Uint8Array | undefined;
   /** The 8-byte key number by which minisign and signify identify an imported key. */
-  readonly number: Uint8Array | undefined;
+  readonly keyNumber: Uint8Array | undefined;
   /** Absent in protocol version 1. */
   readonly dkg?: DkgState;
 }
@@ -70,16 +70,16 @@ const dkgShape: Shape<DkgState> = (value, what) => {
   };
 };
 
-export function jointKeyValue([name, key]: readonly [string, JointKey]): Value {
+export function thresholdKeyValue([name, key]: readonly [string, ThresholdKey]): Value {
   const {
-    by: changeId,
+    changeId,
     createdS,
     publicKey: groupKey,
     epoch,
     round,
-    words: revision,
+    revision,
     certificate,
-    number: keyNumber,
+    keyNumber,
     dkg,
   } = key;
   const groupKeyValue = groupKey === undefined ? null : fromHex(groupKey);
@@ -98,7 +98,7 @@ export function jointKeyValue([name, key]: readonly [string, JointKey]): Value {
   ];
 }
 
-export const jointKeyShape: Shape<readonly [string, JointKey]> = (value, what) => {
+export const thresholdKeyShape: Shape<readonly [string, ThresholdKey]> = (value, what) => {
   const [name, changeId, createdS, groupKey, epoch, round, revision, ...metadata] = fields(9, 1)(
     value,
     what,
@@ -107,14 +107,14 @@ export const jointKeyShape: Shape<readonly [string, JointKey]> = (value, what) =
   return [
     text(limits.treeNameBytesMax)(name, `${what}.name`),
     {
-      by: digest(changeId, `${what}.by`),
+      changeId: digest(changeId, `${what}.by`),
       createdS: natural()(createdS, `${what}.createdS`),
       publicKey: optional(publicKey)(groupKey, `${what}.publicKey`) ?? undefined,
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
       round: natural()(round, `${what}.round`),
-      words: natural()(revision, `${what}.words`),
+      revision: natural()(revision, `${what}.words`),
       certificate: optional(exactBytes(64))(certificate, `${what}.certificate`) ?? undefined,
-      number: optional(exactBytes(8))(keyNumber, `${what}.number`) ?? undefined,
+      keyNumber: optional(exactBytes(8))(keyNumber, `${what}.number`) ?? undefined,
       ...(dkg === undefined ? {} : { dkg: dkgShape(dkg, `${what}.dkg`) }),
     },
   ];
@@ -124,21 +124,21 @@ export const jointKeyShape: Shape<readonly [string, JointKey]> = (value, what) =
 export interface OpenSigning {
   readonly key: string;
   /** Index of the first writer that requested it. */
-  readonly by: number;
+  readonly requester: number;
   readonly sinceMs: number;
   readonly isDone: boolean;
   /** Increases whenever a message changes the request. */
-  readonly words: number;
+  readonly revision: number;
 }
 
 export function openSigningValue([id, signing]: readonly [Digest, OpenSigning]): Value {
   return [
     fromHex(id),
     signing.key,
-    signing.by,
+    signing.requester,
     signing.sinceMs,
     signing.isDone ? 1 : 0,
-    signing.words,
+    signing.revision,
   ];
 }
 
@@ -148,44 +148,44 @@ export const openSigningShape: Shape<readonly [Digest, OpenSigning]> = (value, w
     digest(id, `${what}.id`),
     {
       key: text(limits.treeNameBytesMax)(key, `${what}.key`),
-      by: natural(limits.committeeWritersMax)(requester, `${what}.by`),
+      requester: natural(limits.committeeWritersMax)(requester, `${what}.by`),
       sinceMs: natural()(sinceMs, `${what}.sinceMs`),
       isDone: natural(1)(isDone, `${what}.isDone`) === 1,
-      words: natural()(revision, `${what}.words`),
+      revision: natural()(revision, `${what}.words`),
     },
   ];
 };
 
 /** Signed messages by sender index. The owner of an imported key is not a writer, and has index 0. */
-export type Words = ReadonlyMap<number, SignedJointWord>;
+export type MessagesByIndex = ReadonlyMap<number, SignedThresholdMessage>;
 
 /** One sharing of a threshold key: its holders, and the dealings from which their shares result. */
-export interface Custody {
+export interface Sharing {
   /** The epoch of the holders. */
   readonly epoch: number;
   readonly holders: Holders;
-  readonly dealings: Words;
+  readonly dealings: MessagesByIndex;
   /** Whether the dealings reshare an existing key. Otherwise they add up to a new key. */
-  readonly isAgain: boolean;
+  readonly isResharing: boolean;
   /** The combined VSS commitments. The first one is the public key. */
   readonly coefficients: readonly Uint8Array[];
   /** Holders that have verified and confirmed their shares. */
-  readonly agreed: ReadonlySet<number>;
+  readonly confirmed: ReadonlySet<number>;
   /** Dealers that were proven faulty. In protocol version 2, only those whose dealings are part of this sharing. */
-  readonly liars: ReadonlySet<number>;
+  readonly faulty: ReadonlySet<number>;
 }
 
 /** The stored state of a DKG or resharing session for the writers of an epoch. */
-export interface Handover {
+export interface SessionRecord {
   readonly epoch: number;
   /** At most as many as the session needs. */
-  readonly dealings: Words;
+  readonly dealings: MessagesByIndex;
   /** Dealers that were proven faulty. Protocol version 2 keeps them in {@link DkgState}. */
-  readonly liars: ReadonlySet<number>;
+  readonly faulty: ReadonlySet<number>;
   /** Writers that have verified and confirmed their shares. */
-  readonly agreed: ReadonlySet<number>;
+  readonly confirmed: ReadonlySet<number>;
   /** The order time since which the session has enough dealings; 0 until then. */
-  readonly enoughMs: number;
+  readonly completeSinceMs: number;
 }
 
 const writersMax = limits.committeeWritersMax;
@@ -193,27 +193,20 @@ const indexShape = natural(writersMax);
 const indexSetShape: Shape<ReadonlySet<number>> = (value, what) =>
   new Set(list(indexShape, writersMax)(value, what));
 
-const messagesValue = (dealings: Words): Value => [...dealings.values()].map(encodeJointWord);
-const messagesShape: Shape<Words> = (value, what) =>
+const messagesValue = (dealings: MessagesByIndex): Value =>
+  [...dealings.values()].map(encodeThresholdMessage);
+const messagesShape: Shape<MessagesByIndex> = (value, what) =>
   new Map(
     list(bytes(limits.messageBytesMax), writersMax)(value, what).map((wire) => {
-      const message = readJointWord(wire);
+      const message = readThresholdMessage(wire);
       require(message.ok, `${what} are threshold-key messages`);
-      return [message.value.place, message.value];
+      return [message.value.index, message.value];
     }),
   );
 
-export function encodeCustody(sharing: Custody): Uint8Array {
-  const {
-    epoch,
-    holders,
-    dealings,
-    isAgain: isResharing,
-    coefficients,
-    agreed: confirmed,
-    liars: faulty,
-  } = sharing;
-  const holdersValue = [holders.needs, holders.keys.map(fromHex)];
+export function encodeSharing(sharing: Sharing): Uint8Array {
+  const { epoch, holders, dealings, isResharing, coefficients, confirmed, faulty } = sharing;
+  const holdersValue = [holders.threshold, holders.keys.map(fromHex)];
   const indexSets = [[...confirmed], [...faulty]];
   return encode([
     epoch,
@@ -226,7 +219,7 @@ export function encodeCustody(sharing: Custody): Uint8Array {
 }
 
 /** Reads a sharing from the store. */
-export function decodeCustody(stored: Uint8Array): Custody {
+export function decodeSharing(stored: Uint8Array): Sharing {
   return fromStore(stored, (value, what) => {
     const [epoch, holdersValue, dealings, isResharing, ...more] = fields(7)(value, what);
     const [coefficients, confirmed, faulty] = more;
@@ -234,38 +227,38 @@ export function decodeCustody(stored: Uint8Array): Custody {
     return {
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
       holders: {
-        needs: indexShape(threshold, `${what}.needs`),
+        threshold: indexShape(threshold, `${what}.needs`),
         keys: list(publicKey, writersMax)(keys, `${what}.keys`),
       },
       dealings: messagesShape(dealings, `${what}.dealings`),
-      isAgain: natural(1)(isResharing, `${what}.isAgain`) === 1,
+      isResharing: natural(1)(isResharing, `${what}.isAgain`) === 1,
       coefficients: list(exactBytes(32), writersMax)(coefficients, `${what}.coefficients`),
-      agreed: indexSetShape(confirmed, `${what}.agreed`),
-      liars: indexSetShape(faulty, `${what}.liars`),
+      confirmed: indexSetShape(confirmed, `${what}.agreed`),
+      faulty: indexSetShape(faulty, `${what}.liars`),
     };
   });
 }
 
-export function encodeHandover({
+export function encodeSession({
   epoch,
   dealings,
-  liars: faulty,
-  agreed: confirmed,
-  enoughMs: completeSinceMs,
-}: Handover): Uint8Array {
+  faulty,
+  confirmed,
+  completeSinceMs,
+}: SessionRecord): Uint8Array {
   return encode([epoch, messagesValue(dealings), [...faulty], [...confirmed], completeSinceMs]);
 }
 
 /** Reads a DKG session from the store. */
-export function decodeHandover(stored: Uint8Array): Handover {
+export function decodeSession(stored: Uint8Array): SessionRecord {
   return fromStore(stored, (value, what) => {
     const [epoch, dealings, faulty, confirmed, completeSinceMs] = fields(5)(value, what);
     return {
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
       dealings: messagesShape(dealings, `${what}.dealings`),
-      liars: indexSetShape(faulty, `${what}.liars`),
-      agreed: indexSetShape(confirmed, `${what}.agreed`),
-      enoughMs: natural()(completeSinceMs, `${what}.enoughMs`),
+      faulty: indexSetShape(faulty, `${what}.liars`),
+      confirmed: indexSetShape(confirmed, `${what}.agreed`),
+      completeSinceMs: natural()(completeSinceMs, `${what}.enoughMs`),
     };
   });
 }
@@ -278,27 +271,27 @@ function fromStore<T>(stored: Uint8Array, shape: Shape<T>, itemsMax?: number): T
 
 /** A signing request, as the store keeps it. */
 export interface Signing {
-  readonly wanted: Wanted;
+  readonly payload: SigningPayload;
   /** Nonce commitments that no attempt uses yet, by participant index. */
   readonly waiting: ReadonlyMap<number, readonly Uint8Array[]>;
-  readonly attempts: readonly Signers[];
+  readonly attempts: readonly AttemptRecord[];
   /** How many sets of commitments each writer has contributed. */
-  readonly turns: ReadonlyMap<number, number>;
+  readonly commitmentCounts: ReadonlyMap<number, number>;
   /** How many attempts each writer abandoned without sending its signature shares. */
-  readonly debts: ReadonlyMap<number, number>;
+  readonly abandonCounts: ReadonlyMap<number, number>;
   /** Writers that sent an invalid signature share. */
-  readonly liars: ReadonlySet<number>;
+  readonly faulty: ReadonlySet<number>;
   /** One signature for each message, once signing has finished. */
   readonly signatures: readonly Uint8Array[] | undefined;
 }
 
 /** The signers of an attempt, and the messages with the signature shares that they have sent. */
-export interface Signers extends Pick<Attempt, "signers"> {
-  readonly words: Words;
+export interface AttemptRecord extends Pick<SigningAttempt, "signers"> {
+  readonly responses: MessagesByIndex;
 }
 
 /** Reads a map that is keyed by participant index. */
-export const byPlace = <T>(shape: Shape<T>): Shape<ReadonlyMap<number, T>> => {
+export const byIndex = <T>(shape: Shape<T>): Shape<ReadonlyMap<number, T>> => {
   const entryShape: Shape<readonly [number, T]> = (value, what) => {
     const [index, entry] = fields(2)(value, what);
     return [indexShape(index, `${what}.place`), shape(entry, what)];
@@ -310,30 +303,23 @@ const pairs = (map: ReadonlyMap<number, Value>): Value =>
   [...map].map(([index, entry]) => [index, entry]);
 
 export function encodeSigning(signing: Signing): Uint8Array {
-  const {
-    wanted: payload,
-    waiting,
-    attempts,
-    turns: commitmentCounts,
-    debts: abandonCounts,
-    liars: faulty,
-    signatures,
-  } = signing;
+  const { payload, waiting, attempts, commitmentCounts, abandonCounts, faulty, signatures } =
+    signing;
   return encode([
-    wantedValue(payload),
+    signingPayloadValue(payload),
     pairs(waiting),
-    attempts.map(({ signers, words: responses }) => [pairs(signers), messagesValue(responses)]),
+    attempts.map(({ signers, responses }) => [pairs(signers), messagesValue(responses)]),
     [pairs(commitmentCounts), pairs(abandonCounts)],
     [...faulty],
     signatures ?? null,
   ]);
 }
 
-const attemptShape: Shape<Signers> = (value, what) => {
+const attemptShape: Shape<AttemptRecord> = (value, what) => {
   const [signers, responses] = fields(2)(value, what);
   return {
-    signers: byPlace(commitmentsShape)(signers, `${what}.signers`),
-    words: messagesShape(responses, `${what}.words`),
+    signers: byIndex(commitmentsShape)(signers, `${what}.signers`),
+    responses: messagesShape(responses, `${what}.words`),
   };
 };
 
@@ -343,12 +329,12 @@ export function decodeSigning(stored: Uint8Array): Signing {
     const [payload, waiting, attempts, counts, faulty, signatures] = fields(6)(value, what);
     const [commitmentCounts, abandonCounts] = fields(2)(counts, `${what}.counts`);
     return {
-      wanted: wantedShape(payload, `${what}.wanted`),
-      waiting: byPlace(commitmentsShape)(waiting, `${what}.waiting`),
+      payload: signingPayloadShape(payload, `${what}.wanted`),
+      waiting: byIndex(commitmentsShape)(waiting, `${what}.waiting`),
       attempts: list(attemptShape, 16)(attempts, `${what}.attempts`),
-      turns: byPlace(natural())(commitmentCounts, `${what}.turns`),
-      debts: byPlace(natural())(abandonCounts, `${what}.debts`),
-      liars: indexSetShape(faulty, `${what}.liars`),
+      commitmentCounts: byIndex(natural())(commitmentCounts, `${what}.turns`),
+      abandonCounts: byIndex(natural())(abandonCounts, `${what}.debts`),
+      faulty: indexSetShape(faulty, `${what}.liars`),
       signatures:
         optional(list(exactBytes(64), messagesMax))(signatures, `${what}.signatures`) ?? undefined,
     };

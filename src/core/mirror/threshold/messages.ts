@@ -36,20 +36,20 @@ import {
 } from "../../crypto/index.ts";
 import {
   commitmentBytes,
-  type DealtNumber,
-  dealNumber,
+  type Decryption,
   dealPedPop,
+  dealVss,
   type Holders,
-  isNumberDealt,
   isPedPopDealing,
-  numberProofBytes,
-  type Shown,
+  isVssDealingValid,
+  scalarProofBytes,
+  type VssDealing,
 } from "../../secret/index.ts";
 import { shareShape, shareValue } from "../embargo/embargo-terms.ts";
 import { recipientsShape } from "./share-keys-codec.ts";
 
 /** What a threshold key is requested to sign. */
-export type Wanted =
+export type SigningPayload =
   /** Messages that external programs verify: files, in some signature format. */
   | { readonly kind: "messages"; readonly messages: readonly Uint8Array[] }
   /** An update that the writers publish themselves. `body` is its encoded record. */
@@ -60,23 +60,23 @@ export type Wanted =
   | { readonly kind: "checkpoint"; readonly size: number; readonly message: Uint8Array };
 
 /** A writer's message in the DKG, the resharing or the signing protocol of a threshold key. */
-export interface JointWord {
+export interface ThresholdMessage {
   /** Name of the key. */
   readonly key: string;
   /** The id of the change that created the key. A later key may reuse the name. */
-  readonly made: Digest;
+  readonly changeId: Digest;
   /** The number of DKG and resharing sessions that have finished. */
   readonly round: number;
   /** The sender: its epoch, and its index in that committee, from 1. The owner of an imported key has index 0. */
   readonly epoch: number;
-  readonly place: number;
-  readonly says: JointSaying;
+  readonly index: number;
+  readonly body: ThresholdMessageBody;
 }
 
 /** The body of a message. The names of the kinds are hashed into the replicated state, and must not change. */
-export type JointSaying =
+export type ThresholdMessageBody =
   /** A VSS dealing to the committee with this configuration digest: a contribution to a new key, or a resharing. */
-  | ({ readonly kind: "deals"; readonly to: Digest } & DealtNumber)
+  | ({ readonly kind: "deals"; readonly to: Digest } & VssDealing)
   /** Confirms that the sender's shares from these dealers are valid. Protocol version 1 only. */
   | { readonly kind: "agrees"; readonly dealers: readonly number[] }
   /**
@@ -93,9 +93,9 @@ export type JointSaying =
   /** Requests signatures, and commits to the sender's nonces, one pair for each message (FROST round one). */
   | {
       readonly kind: "asks";
-      readonly wanted: Wanted;
+      readonly payload: SigningPayload;
       /** How many sets of commitments the sender has already contributed to this request. It prevents replays. */
-      readonly turn: number;
+      readonly sequence: number;
       /** Order time, milliseconds. It prevents a replay after the request has expired. */
       readonly atMs: number;
       readonly commitments: readonly Uint8Array[];
@@ -106,39 +106,39 @@ export type JointSaying =
       readonly signing: Digest;
       /** The id of the {@link SigningAttempt} to which the signature shares belong. */
       readonly attempt: Digest;
-      readonly parts: readonly Uint8Array[];
+      readonly signatureShares: readonly Uint8Array[];
       readonly next: readonly Uint8Array[];
     };
 
 /**
  * Identifies a dealing by its dealer's index and its digest, and reveals the ECDH secret of the accuser's share in it.
  */
-export interface Accusation extends Shown {
+export interface Accusation extends Decryption {
   readonly dealer: number;
   readonly dealing: Digest;
 }
 
 /** A signed message of one kind. */
-export type KeyMessage<Kind extends JointSaying["kind"]> = SignedJointWord & {
-  readonly says: Extract<JointSaying, { kind: Kind }>;
+export type KeyMessage<Kind extends ThresholdMessageBody["kind"]> = SignedThresholdMessage & {
+  readonly body: Extract<ThresholdMessageBody, { kind: Kind }>;
 };
 
 /** Whether a message is of this kind. */
-export function isKind<Kind extends JointSaying["kind"]>(
-  message: SignedJointWord,
+export function isKind<Kind extends ThresholdMessageBody["kind"]>(
+  message: SignedThresholdMessage,
   kind: Kind,
 ): message is KeyMessage<Kind> {
-  return message.says.kind === kind;
+  return message.body.kind === kind;
 }
 
 /** Whether a message exists only from protocol version 2 on. Hosts of version 1 cannot decode it. */
-export function isDkgMessage({ says: body }: JointWord): boolean {
+export function isV2Message({ body }: ThresholdMessage): boolean {
   if (body.kind === "deals") return body.encryption !== undefined;
   return body.kind === "confirms" || body.kind === "blames";
 }
 
 /** A message signed with the writer's block key. A dealing of protocol version 2 may be signed with its node key. */
-export interface SignedJointWord extends JointWord {
+export interface SignedThresholdMessage extends ThresholdMessage {
   readonly signature: Uint8Array;
 }
 
@@ -148,7 +148,7 @@ export const messagesMax = 64;
 const messagesShape = list(bytes(limits.messageBytesMax / 4), messagesMax);
 
 /** The encoding of a payload in messages and in the store. */
-export function wantedValue(payload: Wanted): Value {
+export function signingPayloadValue(payload: SigningPayload): Value {
   switch (payload.kind) {
     case "messages":
       return [0, payload.messages];
@@ -164,7 +164,7 @@ export function wantedValue(payload: Wanted): Value {
 const kinds = ["messages", "update", "certificate", "checkpoint"] as const;
 
 /** Reads {@link signingPayloadValue}. */
-export const wantedShape: Shape<Wanted> = (value, what) => {
+export const signingPayloadShape: Shape<SigningPayload> = (value, what) => {
   const [kindIndex, content, message = null] = fields(2, 1)(value, what);
   const kind = kinds[natural(kinds.length - 1)(kindIndex, `${what}.kind`)];
   require((kind === "checkpoint") === (message !== null), `${what} has the fields of its kind`);
@@ -177,7 +177,7 @@ export const wantedShape: Shape<Wanted> = (value, what) => {
 };
 
 /** The bytes that the key signs. */
-export function messagesOf(payload: Wanted): readonly Uint8Array[] {
+export function messagesToSign(payload: SigningPayload): readonly Uint8Array[] {
   if (payload.kind === "messages") return payload.messages;
   if (payload.kind === "update")
     return [signingBytes("update", taggedDigest("update", payload.body))];
@@ -185,51 +185,54 @@ export function messagesOf(payload: Wanted): readonly Uint8Array[] {
 }
 
 /** Identifies a signing request. Writers that request the same payload from the same key join the same request. */
-export function signingId({ by: changeId }: { readonly by: Digest }, payload: Wanted): Digest {
-  return taggedDigest("signing", encode([fromHex(changeId), wantedValue(payload)]));
+export function signingId(
+  { changeId }: { readonly changeId: Digest },
+  payload: SigningPayload,
+): Digest {
+  return taggedDigest("signing", encode([fromHex(changeId), signingPayloadValue(payload)]));
 }
 
 /** Identifies a signed message, so that others can refer to it. */
-export const jointWordId = (message: SignedJointWord): Digest =>
-  taggedDigest("joint-key", encodeJointWord(message));
+export const thresholdMessageId = (message: SignedThresholdMessage): Digest =>
+  taggedDigest("joint-key", encodeThresholdMessage(message));
 
 /** Identifies a set of dealings, so that a confirmation counts for exactly these. */
-export function transcriptOf(dealings: ReadonlyMap<number, SignedJointWord>): Digest {
-  return taggedDigest("dkg-transcript", encode([...dealings.values()].map(encodeJointWord)));
+export function transcriptDigest(dealings: ReadonlyMap<number, SignedThresholdMessage>): Digest {
+  return taggedDigest("dkg-transcript", encode([...dealings.values()].map(encodeThresholdMessage)));
 }
 
-const vssDealingValue = ({ coefficients, shares, proof, encryption }: DealtNumber): Value => [
+const vssDealingValue = ({ coefficients, shares, proof, encryption }: VssDealing): Value => [
   coefficients,
   shares.map(shareValue),
   proof,
   ...(encryption === undefined ? [] : [[encryption.recipients.map(fromHex), encryption.proofs]]),
 ];
 
-const encryptionShape: Shape<NonNullable<DealtNumber["encryption"]>> = (value, what) => {
+const encryptionShape: Shape<NonNullable<VssDealing["encryption"]>> = (value, what) => {
   const [recipients, proofs] = fields(2)(value, what);
-  const proofsShape = list(exactBytes(numberProofBytes), limits.committeeWritersMax);
+  const proofsShape = list(exactBytes(scalarProofBytes), limits.committeeWritersMax);
   return {
     recipients: recipientsShape(recipients, `${what}.recipients`),
     proofs: proofsShape(proofs, `${what}.proofs`),
   };
 };
 
-const vssDealingShape: Shape<DealtNumber> = (value, what) => {
+const vssDealingShape: Shape<VssDealing> = (value, what) => {
   const [coefficients, shares, proof, encryption] = fields(3, 1)(value, what);
   const writersMax = limits.committeeWritersMax;
   return {
     coefficients: list(exactBytes(32), writersMax)(coefficients, `${what}.coefficients`),
     shares: list(shareShape, writersMax)(shares, `${what}.shares`),
-    proof: exactBytes(numberProofBytes)(proof, `${what}.proof`),
+    proof: exactBytes(scalarProofBytes)(proof, `${what}.proof`),
     ...(encryption === undefined ? {} : { encryption: encryptionShape(encryption, what) }),
   };
 };
 
 /** Reads what {@link dealOwnedKey} returns. Faults: MALFORMED_*, NOT_CANONICAL. */
-export const readDealtNumber = (encoded: Uint8Array): Result<DealtNumber> =>
+export const readVssDealing = (encoded: Uint8Array): Result<VssDealing> =>
   read(encoded, vssDealingShape, "dealing");
 
-function bodyValue(body: JointSaying): Value {
+function bodyValue(body: ThresholdMessageBody): Value {
   switch (body.kind) {
     case "deals":
       return [0, fromHex(body.to), vssDealingValue(body)];
@@ -238,9 +241,9 @@ function bodyValue(body: JointSaying): Value {
     case "complains":
       return [2, body.dealer, fromHex(body.dealing), body.value, body.proof];
     case "asks":
-      return [3, wantedValue(body.wanted), body.turn, body.atMs, body.commitments];
+      return [3, signingPayloadValue(body.payload), body.sequence, body.atMs, body.commitments];
     case "signs":
-      return [4, fromHex(body.signing), fromHex(body.attempt), body.parts, body.next];
+      return [4, fromHex(body.signing), fromHex(body.attempt), body.signatureShares, body.next];
     case "confirms":
       return [5, fromHex(body.transcript)];
     case "blames":
@@ -262,11 +265,11 @@ const accusationShape: Shape<Accusation> = (value, what) => {
     dealer: indexShape(dealer, `${what}.dealer`),
     dealing: digest(dealing, `${what}.dealing`),
     value: exactBytes(32)(point, `${what}.value`),
-    proof: exactBytes(numberProofBytes)(proof, `${what}.proof`),
+    proof: exactBytes(scalarProofBytes)(proof, `${what}.proof`),
   };
 };
 
-const bodyShapes: readonly Shape<JointSaying>[] = [
+const bodyShapes: readonly Shape<ThresholdMessageBody>[] = [
   (value, what) => {
     const [, to, dealing] = fields(3)(value, what);
     return { kind: "deals", to: digest(to, `${what}.to`), ...vssDealingShape(dealing, what) };
@@ -281,8 +284,8 @@ const bodyShapes: readonly Shape<JointSaying>[] = [
     const [, payload, sequence, atMs, commitments] = fields(5)(value, what);
     return {
       kind: "asks",
-      wanted: wantedShape(payload, `${what}.wanted`),
-      turn: natural()(sequence, `${what}.turn`),
+      payload: signingPayloadShape(payload, `${what}.wanted`),
+      sequence: natural()(sequence, `${what}.turn`),
       atMs: natural()(atMs, `${what}.atMs`),
       commitments: commitmentsShape(commitments, `${what}.commitments`),
     };
@@ -293,7 +296,7 @@ const bodyShapes: readonly Shape<JointSaying>[] = [
       kind: "signs",
       signing: digest(signing, `${what}.signing`),
       attempt: digest(attempt, `${what}.attempt`),
-      parts: signatureSharesShape(signatureShares, `${what}.parts`),
+      signatureShares: signatureSharesShape(signatureShares, `${what}.parts`),
       next: commitmentsShape(next, `${what}.next`),
     };
   },
@@ -301,34 +304,44 @@ const bodyShapes: readonly Shape<JointSaying>[] = [
   (value, what) => ({ kind: "blames", ...accusationShape(value, what) }),
 ];
 
-const messageValue = ({
+const messageValue = ({ key, changeId, round, epoch, index, body }: ThresholdMessage): Value => [
   key,
-  made: changeId,
+  fromHex(changeId),
   round,
   epoch,
-  place: index,
-  says: body,
-}: JointWord): Value => [key, fromHex(changeId), round, epoch, index, bodyValue(body)];
+  index,
+  bodyValue(body),
+];
 
 /** The bytes to sign. They include the group, so a message is valid in one network only. */
-const signedBytes = (message: JointWord, group: Digest): Uint8Array =>
+const signedBytes = (message: ThresholdMessage, group: Digest): Uint8Array =>
   signingBytes(
     "joint-key",
     taggedDigest("joint-key", encode([fromHex(group), messageValue(message)])),
   );
 
 /** Signs and encodes a message for a network. */
-export function signJointWord(message: JointWord, signer: Signer, group: Digest): Uint8Array {
-  return encodeJointWord({ ...message, signature: signer.sign(signedBytes(message, group)) });
+export function signThresholdMessage(
+  message: ThresholdMessage,
+  signer: Signer,
+  group: Digest,
+): Uint8Array {
+  return encodeThresholdMessage({
+    ...message,
+    signature: signer.sign(signedBytes(message, group)),
+  });
 }
 
 /** The bytes that {@link readThresholdMessage} reads. */
-export function encodeJointWord({ signature, ...message }: SignedJointWord): Uint8Array {
+export function encodeThresholdMessage({
+  signature,
+  ...message
+}: SignedThresholdMessage): Uint8Array {
   return encode([messageValue(message), signature]);
 }
 
 /** Decodes a message without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
-export function readJointWord(wire: Uint8Array): Result<SignedJointWord> {
+export function readThresholdMessage(wire: Uint8Array): Result<SignedThresholdMessage> {
   return read(
     wire,
     (value, what) => {
@@ -339,11 +352,11 @@ export function readJointWord(wire: Uint8Array): Result<SignedJointWord> {
       require(shape !== undefined, `${what} is of a known kind`);
       return {
         key: text(limits.treeNameBytesMax)(key, `${what}.key`),
-        made: digest(changeId, `${what}.made`),
+        changeId: digest(changeId, `${what}.made`),
         round: natural(2 ** 32)(round, `${what}.round`),
         epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
-        place: indexShape(index, `${what}.place`),
-        says: shape(body, what),
+        index: indexShape(index, `${what}.place`),
+        body: shape(body, what),
         signature: exactBytes(64)(signature, `${what}.signature`),
       };
     },
@@ -352,13 +365,13 @@ export function readJointWord(wire: Uint8Array): Result<SignedJointWord> {
 }
 
 /** Verifies the sender's signature on a message. */
-export function isJointWordSigned(
-  { signature, ...message }: SignedJointWord,
+export function isThresholdMessageSigned(
+  { signature, ...message }: SignedThresholdMessage,
   {
-    by: signingKey,
+    signingKey,
     verifier,
     group,
-  }: { readonly by: PublicKey; readonly verifier: Verifier; readonly group: Digest },
+  }: { readonly signingKey: PublicKey; readonly verifier: Verifier; readonly group: Digest },
 ): boolean {
   return verifier.verify(signingKey, signedBytes(message, group), signature);
 }
@@ -368,25 +381,25 @@ export function isJointWordSigned(
  * epoch, and then signs with its node key.
  */
 export function signingKeysOf(
-  message: JointWord,
+  message: ThresholdMessage,
   { blockKey, nodeKey }: Member,
 ): readonly PublicKey[] {
-  return message.says.kind === "deals" && isDkgMessage(message) ? [blockKey, nodeKey] : [blockKey];
+  return message.body.kind === "deals" && isV2Message(message) ? [blockKey, nodeKey] : [blockKey];
 }
 
 /** The writers of an epoch as holders of a threshold key. The threshold is a quorum. */
-export function signersOf({
+export function thresholdKeyHolders({
   faults,
   members,
 }: Pick<EpochConfiguration, "faults" | "members">): Holders {
-  return { keys: members.map(({ blockKey }) => blockKey), needs: quorumOf(faults) };
+  return { keys: members.map(({ blockKey }) => blockKey), threshold: quorumOf(faults) };
 }
 
 /** Identifies a dealer and its key. The owner of an imported key has index 0. */
-type Dealer = Omit<JointWord, "says">;
+type Dealer = Omit<ThresholdMessage, "body">;
 
 function buildContext(
-  { key, made: changeId, round, epoch, place: index }: Dealer,
+  { key, changeId, round, epoch, index }: Dealer,
   to: Digest,
   isPedPop: boolean,
 ): Uint8Array {
@@ -399,8 +412,8 @@ function buildContext(
 }
 
 /** The context of a dealing to the committee `to`. Its shares and proofs are valid in no other one. */
-export function aboutDealing(message: JointWord, to: Digest): Uint8Array {
-  return buildContext(message, to, isDkgMessage(message));
+export function dealingContext(message: ThresholdMessage, to: Digest): Uint8Array {
+  return buildContext(message, to, isV2Message(message));
 }
 
 /** The committee that receives the shares. */
@@ -416,30 +429,34 @@ export function dealTo(
   secret: bigint,
   dealer: Dealer,
   { to: configuration, recipients, random }: DealingTarget,
-): Extract<JointSaying, { kind: "deals" }> {
+): Extract<ThresholdMessageBody, { kind: "deals" }> {
   const to = configurationDigest(configuration);
   const context = buildContext(dealer, to, recipients !== undefined);
-  const { keys, needs: threshold } = signersOf(configuration);
-  const deal = recipients === undefined ? dealNumber : dealPedPop;
-  const holders = { keys: recipients ?? keys, needs: threshold };
-  return { kind: "deals", to, ...deal(secret, { holders, about: context, random }) };
+  const { keys, threshold } = thresholdKeyHolders(configuration);
+  const deal = recipients === undefined ? dealVss : dealPedPop;
+  const holders = { keys: recipients ?? keys, threshold };
+  return { kind: "deals", to, ...deal(secret, { holders, context, random }) };
 }
 
 /**
  * Deals an existing key to the writers of an epoch, as its owner. Returns the dealing for the administrators' change.
  */
-export function dealOwnedKey(name: string, seed: Uint8Array, target: DealingTarget): Uint8Array {
-  const owner = { key: name, made: "" as Digest, round: 0, epoch: target.to.epoch, place: 0 };
+export function dealImportedKey(name: string, seed: Uint8Array, target: DealingTarget): Uint8Array {
+  const owner = { key: name, changeId: "" as Digest, round: 0, epoch: target.to.epoch, index: 0 };
   return encode(vssDealingValue(dealTo(scalarOfSeed(seed), owner, target)));
 }
 
 /** Checks everything that is public in a dealing to the writers of an epoch. */
-export function isDealingSound(message: JointWord, to: EpochConfiguration): boolean {
-  const { says: body } = message;
+export function isDealingSound(message: ThresholdMessage, to: EpochConfiguration): boolean {
+  const { body } = message;
   assert(body.kind === "deals", "the message is a dealing");
   if (body.to !== configurationDigest(to)) return false;
-  const holders = signersOf(to);
-  const context = aboutDealing(message, body.to);
-  if (body.encryption === undefined) return isNumberDealt(body, holders, context);
-  return isPedPopDealing(body, { count: holders.keys.length, needs: holders.needs }, context);
+  const holders = thresholdKeyHolders(to);
+  const context = dealingContext(message, body.to);
+  if (body.encryption === undefined) return isVssDealingValid(body, holders, context);
+  return isPedPopDealing(
+    body,
+    { count: holders.keys.length, threshold: holders.threshold },
+    context,
+  );
 }

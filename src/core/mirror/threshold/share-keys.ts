@@ -95,7 +95,7 @@ export interface Registry extends Pick<MirrorState, "shareKeys"> {
  * Returns the key to which each writer's share is encrypted; `undefined` until a quorum has announced keys. A writer
  * without an announcement gets a share that nobody can decrypt.
  */
-export function recipientsIn(
+export function announcedRecipients(
   { shareKeys, configuration }: Registry,
   purpose: SharePurpose,
 ): readonly PublicKey[] | undefined {
@@ -116,7 +116,7 @@ export function areAnnounced(
   registry: Registry,
   purpose: SharePurpose,
 ): boolean {
-  const announced = recipientsIn(registry, purpose);
+  const announced = announcedRecipients(registry, purpose);
   if (announced?.length !== recipients.length) return false;
   const isKnown = recipients.every((key, i) => key === noRecipient || key === announced[i]);
   const count = recipients.filter((key) => key !== noRecipient).length;

@@ -2,43 +2,49 @@ import { BoundedMap, type Digest, defined, toHex } from "../../base/index.ts";
 import { type Nonces, newNonces } from "../../secret/index.ts";
 import { stateKeys } from "../keys.ts";
 import type { MirrorState } from "../state.ts";
-import { type Attempt, attemptId, signaturesIn } from "./attempt.ts";
+import { attemptId, frostSignings, type SigningAttempt } from "./attempt.ts";
 import {
+  findHolder,
   type Holder,
-  holderAmong,
   type KeyContext,
   KeyDealer,
   type Send,
   type WriterSecrets,
 } from "./key-dealer.ts";
-import { type KeyView, sharingsOf } from "./key-sessions.ts";
+import { type KeyView, readSharings } from "./key-sessions.ts";
 import { decodeSigning, type Signing } from "./key-state.ts";
-import { type JointSaying, messagesOf, signingId, signJointWord, type Wanted } from "./messages.ts";
+import {
+  messagesToSign,
+  type SigningPayload,
+  signingId,
+  signThresholdMessage,
+  type ThresholdMessageBody,
+} from "./messages.ts";
 import { RegistryWait } from "./registry-wait.ts";
-import { attemptOf } from "./signings.ts";
+import { buildAttempt } from "./signings.ts";
 
 /** A payload that a threshold key should sign. */
-export interface Want {
+export interface SigningRequest {
   /** Name of the key. */
   readonly key: string;
-  readonly wanted: Wanted;
+  readonly payload: SigningPayload;
 }
 
 /** The replicated state that a shareholder reads. */
-export interface JointView extends KeyView {
+export interface ShareholderView extends KeyView {
   readonly state: KeyView["state"] &
-    Pick<MirrorState, "jointKeys" | "signings" | "tsMs" | "convicted">;
+    Pick<MirrorState, "thresholdKeys" | "signings" | "tsMs" | "convicted">;
 }
 
 /** A threshold key, with the state that signing needs. */
-type SigningContext = KeyContext & { readonly view: JointView };
+type SigningContext = KeyContext & { readonly view: ShareholderView };
 
 /** Returns a threshold key's signatures for a request, one for each message; `undefined` until signing has finished. */
 export function signaturesFor(
-  { key, wanted: payload }: Want,
-  { get, state }: Pick<JointView, "get" | "state">,
+  { key, payload }: SigningRequest,
+  { get, state }: Pick<ShareholderView, "get" | "state">,
 ): readonly Uint8Array[] | undefined {
-  const thresholdKey = state.jointKeys.get(key);
+  const thresholdKey = state.thresholdKeys.get(key);
   const stored = thresholdKey && get(stateKeys.signing(signingId(thresholdKey, payload)));
   return stored && decodeSigning(stored).signatures;
 }
@@ -55,7 +61,7 @@ interface OwnShare extends Holder {
  * writer must send from the replicated state. Nonces exist only in memory, until they are used or the host stops, so no
  * copy of a disk contains any.
  */
-export class JointHolder {
+export class Shareholder {
   readonly #secrets: WriterSecrets;
   readonly #dealer: KeyDealer;
   readonly #registry = new RegistryWait();
@@ -88,9 +94,9 @@ export class JointHolder {
    * Returns the messages that this writer must send now, by name. `requests` is everything that it wants signed.
    * `nowMs` comes from any clock; without it, no message is deferred.
    */
-  look(
-    view: JointView,
-    requests: readonly Want[],
+  poll(
+    view: ShareholderView,
+    requests: readonly SigningRequest[],
     nowMs: number = Number.POSITIVE_INFINITY,
   ): ReadonlyMap<string, Uint8Array> {
     this.#nowMs = nowMs;
@@ -110,13 +116,13 @@ export class JointHolder {
         this.#hasDeferredWork = true;
       else this.#pending.set(name, build());
     };
-    for (const [name, key] of view.state.jointKeys) {
-      const context = { name, key, view, ...sharingsOf(name, view) };
+    for (const [name, key] of view.state.thresholdKeys) {
+      const context = { name, key, view, ...readSharings(name, view) };
       // The store may be a moment behind the state.
       if (key.round > 0 && context.current?.epoch !== key.epoch) continue;
       const atMs = this.#dealer.poll(context, send, mayDeal);
       if (atMs > view.state.tsMs) this.#finishesAtMs = Math.min(this.#finishesAtMs, atMs);
-      else this.#overdue.push(`${key.by} ${key.round} ${atMs}`);
+      else this.#overdue.push(`${key.changeId} ${key.round} ${atMs}`);
       const own = requests.filter((request) => request.key === name);
       this.#sign(context, own, send);
     }
@@ -137,38 +143,41 @@ export class JointHolder {
   }
 
   /** Whether the last poll deferred a message, so that the caller must poll again soon. */
-  get isPatient(): boolean {
+  get hasDeferredWork(): boolean {
     return this.#hasDeferredWork;
   }
 
-  #signMessage({ name, key }: SigningContext, signer: OwnShare, body: JointSaying): Uint8Array {
+  #signMessage(
+    { name, key }: SigningContext,
+    signer: OwnShare,
+    body: ThresholdMessageBody,
+  ): Uint8Array {
     const message = {
       key: name,
-      made: key.by,
+      changeId: key.changeId,
       round: key.round,
       epoch: signer.epoch,
-      place: signer.place,
-      says: body,
+      index: signer.index,
+      body,
     };
-    return signJointWord(message, signer.key.signer, this.#secrets.group);
+    return signThresholdMessage(message, signer.key.signer, this.#secrets.group);
   }
 
   /** Requests signatures, and sends this holder's signature shares for the requests that it made. */
-  #sign(context: SigningContext, requests: readonly Want[], send: Send): void {
+  #sign(context: SigningContext, requests: readonly SigningRequest[], send: Send): void {
     const { key, current, view } = context;
     if (current === undefined || key.epoch !== view.configuration.epoch || requests.length === 0)
       return;
-    const own = holderAmong(current.holders.keys, this.#secrets);
+    const own = findHolder(current.holders.keys, this.#secrets);
     const share = this.#dealer.shareIn(current)?.share;
     if (own === undefined || share === undefined) return;
     const signer = { ...own, epoch: key.epoch, share, coefficients: current.coefficients };
-    for (const { wanted: payload } of requests)
-      this.#signOne(context, payload, { signer, say: send });
+    for (const { payload } of requests) this.#signOne(context, payload, { signer, say: send });
   }
 
   #signOne(
     context: SigningContext,
-    payload: Wanted,
+    payload: SigningPayload,
     { signer, say: send }: { readonly signer: OwnShare; readonly say: Send },
   ): void {
     const id = signingId(context.key, payload);
@@ -180,17 +189,17 @@ export class JointHolder {
       this.#continueAttempts(context, { id, signing, signer, say: send })
     )
       return;
-    const sequence = signing?.turns.get(signer.place) ?? 0;
+    const sequence = signing?.commitmentCounts.get(signer.index) ?? 0;
     const atMs = context.view.state.tsMs;
     // A request expires, so its name changes periodically, and a fresh one is sent.
     send(
       `ask ${id} ${context.key.round} ${sequence} ${Math.floor(atMs / requestRenewalMs)}`,
       () => {
-        const commitments = this.#commit(messagesOf(payload).length, signer.share);
+        const commitments = this.#commit(messagesToSign(payload).length, signer.share);
         return this.#signMessage(context, signer, {
           kind: "asks",
-          wanted: payload,
-          turn: sequence,
+          payload,
+          sequence,
           atMs,
           commitments,
         });
@@ -212,13 +221,13 @@ export class JointHolder {
     },
   ): boolean {
     const { id, signing, signer, say: send } = options;
-    const { place: index, coefficients } = signer;
+    const { index, coefficients } = signer;
     const waitingCommitments = signing.waiting.get(index);
     let isBusy = waitingCommitments !== undefined && this.#nonces.has(nonceKey(waitingCommitments));
-    for (const { signers, words: responses } of signing.attempts) {
+    for (const { signers, responses } of signing.attempts) {
       const commitments = signers.get(index);
       if (commitments === undefined || responses.has(index)) continue;
-      const attempt = attemptOf(signing.wanted, signers, { key: context.key, coefficients });
+      const attempt = buildAttempt(signing.payload, signers, { key: context.key, coefficients });
       const messageName = `sign ${attemptId(attempt)}`;
       if (!this.#nonces.has(nonceKey(commitments)) && !this.#previous.has(messageName)) continue;
       isBusy = true;
@@ -242,19 +251,19 @@ export class JointHolder {
   }
 
   #signShares(
-    attempt: Attempt,
+    attempt: SigningAttempt,
     commitments: readonly Uint8Array[],
-    { place: index, share }: OwnShare,
-  ): Omit<Extract<JointSaying, { kind: "signs" }>, "kind" | "signing"> {
+    { index, share }: OwnShare,
+  ): Omit<Extract<ThresholdMessageBody, { kind: "signs" }>, "kind" | "signing"> {
     const nonces = defined(this.#nonces.get(nonceKey(commitments)), "unused nonces");
     // Delete the nonces before any signature share made with them leaves this function.
     this.#nonces.delete(nonceKey(commitments));
-    const signatureShares = signaturesIn(attempt).map((signing, i) =>
-      signing.part(index, share, defined(nonces[i], "nonces for each message")),
+    const signatureShares = frostSignings(attempt).map((signing, i) =>
+      signing.signShare(index, share, defined(nonces[i], "nonces for each message")),
     );
     return {
       attempt: attemptId(attempt),
-      parts: signatureShares,
+      signatureShares,
       next: this.#commit(signatureShares.length, share),
     };
   }

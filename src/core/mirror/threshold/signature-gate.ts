@@ -6,22 +6,22 @@ import type { PendingUpdate, SignatureWait } from "../state.ts";
 import type { ChangeList } from "../tree/changes.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
 import type { Policy } from "../update/policy.ts";
-import { type SignedUpdate, signedIn, updateOf } from "../update/update.ts";
-import type { JointKeys } from "./dkg.ts";
+import { type SignedUpdate, signedUpdateId, updateOf } from "../update/update.ts";
+import type { ThresholdKeys } from "./dkg.ts";
 import {
-  isJointKey,
   isOwnConflict,
+  isThresholdKey,
   isWaitingAt,
   requiredWait,
   rulesInForce,
 } from "./signature-wait.ts";
-import type { SignedTogether } from "./signings.ts";
+import type { ThresholdSignedUpdate } from "./signings.ts";
 
 interface SignatureGateDeps {
   readonly ledger: Ledger;
   readonly config: MirrorConfig;
   readonly pending: PendingUpdates;
-  readonly keys: JointKeys;
+  readonly keys: ThresholdKeys;
   readonly publish: (update: SignedUpdate) => Executing<void>;
   /** Returns what an update changes; `undefined` if it was refused or must wait. */
   readonly allowedChanges: (update: SignedUpdate) => Executing<ChangeList | undefined>;
@@ -50,7 +50,7 @@ export class SignatureGate {
   *beginWait({ id, record }: SignedUpdate, changes: ChangeList): Executing<boolean> {
     const { ledger, pending } = this.#deps;
     const update = defined(pending.get(id), "only a pending update is published");
-    if (isJointKey(ledger.state, record.publisher) || update.signatureWait !== undefined)
+    if (isThresholdKey(ledger.state, record.publisher) || update.signatureWait !== undefined)
       return false;
     const signatureWait = yield* requiredWait(ledger.state, changes);
     if (signatureWait === undefined) return false;
@@ -61,7 +61,7 @@ export class SignatureGate {
   /** For a signature update, returns the pending update whose files it signs. */
   signedBy({ record }: SignedUpdate): SignedUpdate | undefined {
     const { ledger, pending } = this.#deps;
-    const id = isJointKey(ledger.state, record.publisher) ? signedIn(record) : undefined;
+    const id = isThresholdKey(ledger.state, record.publisher) ? signedUpdateId(record) : undefined;
     const original = id && pending.get(id);
     return original ? pending.decode(original) : undefined;
   }
@@ -81,7 +81,7 @@ export class SignatureGate {
     const requested = yield* (yield* pending.loadChanges(original)).read();
     if (
       requested.ok &&
-      (yield* isOwnConflict(conflicts, { signed: changes, asked: requested.value }))
+      (yield* isOwnConflict(conflicts, { signed: changes, requested: requested.value }))
     )
       return;
     pending.finish(original, "conflict", { conflicts });
@@ -91,19 +91,23 @@ export class SignatureGate {
   *onMessage(message: OrderedMessage): Executing<void> {
     const { ledger, config, keys } = this.#deps;
     // Releases without threshold keys ignore the message with this code.
-    if (!config.hasJointKeys(ledger.state)) return ledger.ignore("UNKNOWN_MESSAGE", message.author);
-    const signed = yield* keys.onWord(message);
+    if (!config.hasThresholdKeys(ledger.state))
+      return ledger.ignore("UNKNOWN_MESSAGE", message.author);
+    const signed = yield* keys.onMessage(message);
     if (signed !== undefined) yield* this.#publishSigned(signed, message.author);
   }
 
   /** The signers store all of the update's content, so they count as its availability votes. */
-  *#publishSigned({ body, signature, signers }: SignedTogether, author: Author): Executing<void> {
+  *#publishSigned(
+    { body, signature, signers }: ThresholdSignedUpdate,
+    author: Author,
+  ): Executing<void> {
     const { ledger, pending, keys, publish } = this.#deps;
     const update = pending.verify(encode([body, signature]));
     if (!update.ok) return ledger.ignore(update.error.code, author);
     const { id, record } = update.value;
     if (pending.isKnown(id)) return ledger.ignore("DUPLICATE_UPDATE", author);
-    const originalId = signedIn(record);
+    const originalId = signedUpdateId(record);
     // The original update may have expired meanwhile, or its publisher may have lost permission.
     if (originalId !== undefined && !(yield* this.#isStillPublishable(originalId))) {
       keys.forgetSigned(body);

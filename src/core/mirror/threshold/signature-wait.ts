@@ -1,11 +1,11 @@
 import type { PublicKey, Steps } from "../../base/index.ts";
 import type { MirrorState, SignatureWait } from "../state.ts";
 import type { Change, ChangeList } from "../tree/changes.ts";
-import { type KeyRule, rulesFor, signingRules } from "./signing-rules.ts";
+import { type KeyRule, rulesForChanges, signingRules } from "./signing-rules.ts";
 
 /** Whether a public key is one of the network's threshold keys. */
-export function isJointKey(
-  { jointKeys: thresholdKeys }: Pick<MirrorState, "jointKeys">,
+export function isThresholdKey(
+  { thresholdKeys }: Pick<MirrorState, "thresholdKeys">,
   key: PublicKey,
 ): boolean {
   return [...thresholdKeys.values()].some(({ publicKey }) => publicKey === key);
@@ -13,11 +13,11 @@ export function isJointKey(
 
 /** The signing rules of a tree whose keys still exist. A split or a refounding can lose a key. */
 export function rulesInForce(
-  state: Pick<MirrorState, "jointKeys" | "policy">,
+  state: Pick<MirrorState, "thresholdKeys" | "policy">,
   tree: string,
 ): readonly KeyRule[] {
   const rules = signingRules(state.policy).filter(({ rule }) => rule.tree === tree);
-  return rules.filter(({ key }) => isJointKey(state, key));
+  return rules.filter(({ key }) => isThresholdKey(state, key));
 }
 
 /** Whether a wait for signatures still holds its update back at an order time. */
@@ -27,12 +27,12 @@ export function isWaitingAt(wait: SignatureWait | undefined, tsMs: number): bool
 
 /** Returns the wait that the signing rules impose on a change list; `undefined` if it needs no signatures. */
 export function* requiredWait(
-  state: Pick<MirrorState, "jointKeys" | "policy" | "tsMs">,
+  state: Pick<MirrorState, "thresholdKeys" | "policy" | "tsMs">,
   { tree, changes }: Pick<ChangeList, "tree" | "changes">,
 ): Steps<SignatureWait | undefined> {
-  const rules = yield* rulesFor(rulesInForce(state, tree), changes);
+  const rules = yield* rulesForChanges(rulesInForce(state, tree), changes);
   if (rules.length === 0) return undefined;
-  const timeoutsS = rules.flatMap(({ rule }) => rule.patienceS ?? []);
+  const timeoutsS = rules.flatMap(({ rule }) => rule.timeoutS ?? []);
   if (timeoutsS.length < rules.length) return { kind: "indefinite" };
   return { kind: "deadline", untilMs: state.tsMs + 1000 * Math.max(...timeoutsS) };
 }
@@ -43,7 +43,7 @@ export function* requiredWait(
  */
 export function* isOwnConflict(
   paths: readonly string[],
-  { signed, asked: requested }: { readonly signed: ChangeList; readonly asked: ChangeList },
+  { signed, requested }: { readonly signed: ChangeList; readonly requested: ChangeList },
 ): Steps<boolean> {
   const conflicts = new Set(paths);
   const atConflicts = ({ changes }: ChangeList): ReadonlyMap<string, Change> =>

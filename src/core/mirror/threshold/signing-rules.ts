@@ -1,4 +1,4 @@
-import { type PublicKey, type Steps, withoutEnd } from "../../base/index.ts";
+import { type PublicKey, type Steps, trimEndChars } from "../../base/index.ts";
 import { isPlainTreeName } from "../tree/path.ts";
 
 /** Signature formats that external programs verify. */
@@ -17,7 +17,7 @@ export interface SigningRule {
   /** Days for which a signature is valid. It is renewed daily. */
   readonly days?: number | undefined;
   /** Seconds after which an update is published unsigned; `undefined` if it waits indefinitely. */
-  readonly patienceS?: number | undefined;
+  readonly timeoutS?: number | undefined;
 }
 
 const prefix = "sign:";
@@ -45,18 +45,12 @@ export function readRule(pattern: string): SigningRule | undefined {
     tree,
     path: names,
     days: days === undefined ? undefined : Number(days),
-    patienceS: wait === undefined ? undefined : Number(wait),
+    timeoutS: wait === undefined ? undefined : Number(wait),
   };
 }
 
 /** The pattern that {@link readRule} reads. */
-export function writeRule({
-  form: name,
-  tree,
-  path,
-  days,
-  patienceS: timeoutS,
-}: SigningRule): string {
+export function writeRule({ form: name, tree, path, days, timeoutS }: SigningRule): string {
   const validity = days === undefined ? "" : `,days=${days}`;
   const wait = timeoutS === undefined ? "" : `,wait=${timeoutS}`;
   return `${prefix}${name}${validity}${wait}:${tree}/${path.join("/")}`;
@@ -119,7 +113,7 @@ const signedFile = (path: string): string =>
     : path.slice(0, path.lastIndexOf("."));
 
 /** The rules that cover a path. A file gets one signature per format, from the key of the first such rule. */
-export function rulesOn(rules: readonly KeyRule[], path: string): readonly KeyRule[] {
+export function rulesForPath(rules: readonly KeyRule[], path: string): readonly KeyRule[] {
   const covering = rules.filter(({ rule }) => isCovered(rule, path));
   return covering.filter(
     (keyRule, i) => covering.findIndex(({ rule }) => rule.form === keyRule.rule.form) === i,
@@ -168,7 +162,7 @@ function matches(
 const pathsPerStep = 1000;
 
 /** The rules that cover at least one of the changed paths. For most change lists there are none. */
-export function* rulesFor(
+export function* rulesForChanges(
   rules: readonly KeyRule[],
   changes: readonly { readonly path: string }[],
 ): Steps<readonly KeyRule[]> {
@@ -184,7 +178,7 @@ export function* rulesFor(
 }
 
 /** The paths of the signature files that a format adds for a file. Publishers need not supply them. */
-export function madeBeside(form: SignatureForm, path: string): readonly string[] {
+export function signatureFilePaths(form: SignatureForm, path: string): readonly string[] {
   const isRelease = /(^|\/)Release$/.test(path);
   const pathsByFormat: Readonly<Record<SignatureForm, readonly string[]>> = {
     openpgp: isRelease
@@ -202,5 +196,5 @@ export function madeBeside(form: SignatureForm, path: string): readonly string[]
 /** Returns a Nix narinfo without this key's signature. */
 export function unsignedNarinfo(text: string, name: string): string {
   const lines = text.split("\n").filter((line) => !line.startsWith(`Sig: ${name}:`));
-  return `${withoutEnd(lines.join("\n"), "\n")}\n`;
+  return `${trimEndChars(lines.join("\n"), "\n")}\n`;
 }

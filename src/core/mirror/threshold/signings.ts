@@ -12,25 +12,31 @@ import type { MirrorConfig } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
 import type { Ledger } from "../ledger.ts";
 import type { MirrorState } from "../state.ts";
-import { type Attempt, attemptId, isRightPart, partOf, signaturesIn } from "./attempt.ts";
-import { encodeWrongPart } from "./key-evidence.ts";
 import {
+  attemptId,
+  frostSignings,
+  isSignatureShareValid,
+  messageAttempt,
+  type SigningAttempt,
+} from "./attempt.ts";
+import { encodeInvalidShareEvidence } from "./key-evidence.ts";
+import {
+  type AttemptRecord,
   decodeSignedCheckpoint,
   decodeSigning,
   encodeSignedCheckpoint,
   encodeSigning,
-  type JointKey,
   type OpenSigning,
-  type Signers,
   type Signing,
+  type ThresholdKey,
 } from "./key-state.ts";
 import {
   type KeyMessage,
   messagesMax,
-  messagesOf,
-  type SignedJointWord,
+  messagesToSign,
+  type SignedThresholdMessage,
+  type SigningPayload,
   signingId,
-  type Wanted,
 } from "./messages.ts";
 
 /** How long a request and its signatures are kept. Order time, milliseconds. */
@@ -45,24 +51,24 @@ const attemptsMax = 3;
 const messageWork = 20;
 
 /** An update that a threshold key signed, and the writers that took part. */
-export interface SignedTogether {
+export interface ThresholdSignedUpdate {
   readonly body: Uint8Array;
   readonly signature: Uint8Array;
   readonly signers: readonly Author[];
 }
 
 interface SigningKey {
-  readonly key: JointKey;
+  readonly key: ThresholdKey;
   readonly coefficients: readonly Uint8Array[];
-  readonly needs: number;
+  readonly threshold: number;
 }
 
-const emptySigning: Omit<Signing, "wanted"> = {
+const emptySigning: Omit<Signing, "payload"> = {
   waiting: new Map(),
   attempts: [],
-  turns: new Map(),
-  debts: new Map(),
-  liars: new Set(),
+  commitmentCounts: new Map(),
+  abandonCounts: new Map(),
+  faulty: new Set(),
   signatures: undefined,
 };
 
@@ -88,7 +94,7 @@ export class Signings {
   #save(id: Digest, open: OpenSigning, signing: Signing): void {
     this.#ledger.writes.set(stateKeys.signing(id), encodeSigning(signing));
     const isDone = signing.signatures !== undefined;
-    const updated = { ...open, isDone, words: open.words + 1 };
+    const updated = { ...open, isDone, revision: open.revision + 1 };
     this.#setAll(new Map([...this.#ledger.state.signings, [id, updated]]));
   }
 
@@ -133,9 +139,7 @@ export class Signings {
   #makeCapacity(index: number): boolean {
     const { signings } = this.#ledger.state;
     const open = [...signings.values()].filter(({ isDone }) => !isDone);
-    if (
-      open.filter(({ by: requester }) => requester === index).length >= limits.signingsPerWriterMax
-    )
+    if (open.filter(({ requester }) => requester === index).length >= limits.signingsPerWriterMax)
       return false;
     if (signings.size < limits.signingsMax) return true;
     const [oldest] = [...signings].find(([, { isDone }]) => isDone) ?? [];
@@ -143,10 +147,10 @@ export class Signings {
     return oldest !== undefined;
   }
 
-  *onAsks(message: KeyMessage<"asks">, signingKey: SigningKey): Steps<string | undefined> {
-    const { place: index, key: name, says: body } = message;
-    const { wanted: payload, commitments } = body;
-    if (!isWithinLimits(messagesOf(payload), commitments, signingKey.needs))
+  *onRequest(message: KeyMessage<"asks">, signingKey: SigningKey): Steps<string | undefined> {
+    const { index, key: name, body } = message;
+    const { payload, commitments } = body;
+    if (!isWithinLimits(messagesToSign(payload), commitments, signingKey.threshold))
       return "MALFORMED_SHAPE";
     const id = signingId(signingKey.key, payload);
     const { signings, tsMs, convicted } = this.#ledger.state;
@@ -156,11 +160,11 @@ export class Signings {
     if (known?.isDone === true) return "KNOWN_SIGNATURE";
     if (convicted.has(Author(index - 1))) return "KNOWN_LIAR";
     if (known === undefined && !this.#makeCapacity(index)) return "BUSY";
-    const before = known === undefined ? { ...emptySigning, wanted: payload } : this.#read(id);
-    if ((before.turns.get(index) ?? 0) !== body.turn) return "KNOWN_SIGNATURE";
-    const opened = { key: name, by: index, sinceMs: tsMs, isDone: false, words: 0 };
+    const before = known === undefined ? { ...emptySigning, payload } : this.#read(id);
+    if ((before.commitmentCounts.get(index) ?? 0) !== body.sequence) return "KNOWN_SIGNATURE";
+    const opened = { key: name, requester: index, sinceMs: tsMs, isDone: false, revision: 0 };
     return yield* this.#addCommitments([id, known ?? opened], before, {
-      place: index,
+      index,
       commitments,
       signingKey,
     });
@@ -173,57 +177,57 @@ export class Signings {
     [id, open]: readonly [Digest, OpenSigning],
     signing: Signing,
     options: {
-      readonly place: number;
+      readonly index: number;
       readonly commitments: readonly Uint8Array[];
       signingKey: SigningKey;
     },
   ): Steps<string | undefined> {
-    const { place: index, commitments, signingKey } = options;
-    const lacksShares = ({ signers, words: responses }: Signers): boolean =>
+    const { index, commitments, signingKey } = options;
+    const lacksShares = ({ signers, responses }: AttemptRecord): boolean =>
       signers.has(index) && !responses.has(index);
     const abandoned = signing.attempts.filter(lacksShares).length;
-    const abandonCount = (signing.debts.get(index) ?? 0) + abandoned;
-    if (signing.liars.has(index) || abandonCount > abandonsMax) return "KNOWN_LIAR";
+    const abandonCount = (signing.abandonCounts.get(index) ?? 0) + abandoned;
+    if (signing.faulty.has(index) || abandonCount > abandonsMax) return "KNOWN_LIAR";
     yield messageWork * commitments.length;
     if (!commitments.every(isCommitment)) return "MALFORMED_SHAPE";
     const waiting = new Map([...signing.waiting, [index, commitments]]);
     const commitmentCounts = new Map([
-      ...signing.turns,
-      [index, (signing.turns.get(index) ?? 0) + 1],
+      ...signing.commitmentCounts,
+      [index, (signing.commitmentCounts.get(index) ?? 0) + 1],
     ]);
-    const abandonCounts = new Map([...signing.debts, [index, abandonCount]]);
+    const abandonCounts = new Map([...signing.abandonCounts, [index, abandonCount]]);
     // The attempts that this writer abandoned can never finish.
     const attempts = signing.attempts.filter((attempt) => !lacksShares(attempt));
     this.#save(
       id,
       open,
       withAttempt(
-        { ...signing, waiting, turns: commitmentCounts, debts: abandonCounts, attempts },
-        signingKey.needs,
+        { ...signing, waiting, commitmentCounts, abandonCounts, attempts },
+        signingKey.threshold,
       ),
     );
     return undefined;
   }
 
-  *onSigns(
+  *onSignatureShares(
     message: KeyMessage<"signs">,
     signingKey: SigningKey,
-  ): Steps<string | SignedTogether | undefined> {
-    const { place: index, says: body } = message;
+  ): Steps<string | ThresholdSignedUpdate | undefined> {
+    const { index, body } = message;
     const open = this.#ledger.state.signings.get(body.signing);
     if (open === undefined || open.isDone || open.key !== message.key) return "NOT_PENDING";
     const signing = this.#read(body.signing);
-    const { wanted: payload, attempts } = signing;
+    const { payload, attempts } = signing;
     const position = attempts.findIndex(
-      ({ signers }) => attemptId(attemptOf(payload, signers, signingKey)) === body.attempt,
+      ({ signers }) => attemptId(buildAttempt(payload, signers, signingKey)) === body.attempt,
     );
     const found = attempts[position];
     if (found?.signers.has(index) !== true) return "NOT_PENDING";
-    if (found.words.has(index)) return "KNOWN_SIGNATURE";
-    const attempt = attemptOf(payload, found.signers, signingKey);
-    if (body.parts.length !== attempt.messages.length) return "MALFORMED_SHAPE";
-    const responses = new Map([...found.words, [index, message]]);
-    const after = { ...signing, attempts: attempts.with(position, { ...found, words: responses }) };
+    if (found.responses.has(index)) return "KNOWN_SIGNATURE";
+    const attempt = buildAttempt(payload, found.signers, signingKey);
+    if (body.signatureShares.length !== attempt.messages.length) return "MALFORMED_SHAPE";
+    const responses = new Map([...found.responses, [index, message]]);
+    const after = { ...signing, attempts: attempts.with(position, { ...found, responses }) };
     if (responses.size === found.signers.size) {
       yield messageWork * attempt.messages.length * responses.size;
       const signatures = aggregateSignatures(attempt, responses);
@@ -236,7 +240,7 @@ export class Signings {
       this.#blame(
         [body.signing, open],
         { ...signing, attempts: others },
-        { attempt, words: responses, signingKey },
+        { attempt, responses, signingKey },
       );
       return undefined;
     }
@@ -245,7 +249,7 @@ export class Signings {
     // Its signature shares count even if its fresh commitments are rejected.
     const updated = defined(this.#ledger.state.signings.get(body.signing), "an open request");
     yield* this.#addCommitments([body.signing, updated], after, {
-      place: index,
+      index,
       commitments: body.next,
       signingKey,
     });
@@ -254,17 +258,17 @@ export class Signings {
 
   #finish(
     [id, open]: readonly [Digest, OpenSigning],
-    { wanted: payload, signatures }: Signing,
-    { signers }: Attempt,
-  ): SignedTogether | undefined {
-    this.#save(id, open, { ...emptySigning, wanted: payload, signatures });
+    { payload, signatures }: Signing,
+    { signers }: SigningAttempt,
+  ): ThresholdSignedUpdate | undefined {
+    this.#save(id, open, { ...emptySigning, payload, signatures });
     const signature = defined(signatures?.[0], "a signature for each message");
-    const { jointKeys } = this.#ledger.state;
+    const { thresholdKeys: jointKeys } = this.#ledger.state;
     const key = defined(jointKeys.get(open.key), "the key that signed");
     if (payload.kind === "certificate") {
-      const certified = { ...key, certificate: signature, words: key.words + 1 };
+      const certified = { ...key, certificate: signature, revision: key.revision + 1 };
       const thresholdKeys = new Map([...jointKeys, [open.key, certified]]);
-      this.#ledger.state = { ...this.#ledger.state, jointKeys: thresholdKeys };
+      this.#ledger.state = { ...this.#ledger.state, thresholdKeys };
     }
     if (payload.kind === "checkpoint" && this.#isNewer(open.key, payload.size))
       this.#ledger.writes.set(
@@ -286,24 +290,24 @@ export class Signings {
     [id, open]: readonly [Digest, OpenSigning],
     signing: Signing,
     options: {
-      readonly attempt: Attempt;
-      readonly words: Signers["words"];
+      readonly attempt: SigningAttempt;
+      readonly responses: AttemptRecord["responses"];
       readonly signingKey: SigningKey;
     },
   ): void {
-    const { attempt, words: responses, signingKey } = options;
-    const faulty = new Set(signing.liars);
+    const { attempt, responses, signingKey } = options;
+    const faulty = new Set(signing.faulty);
     for (const [index, message] of responses) {
       const invalidAt = findInvalidShare(attempt, message);
       if (invalidAt < 0) continue;
       faulty.add(index);
       this.#ledger.events.push({
         type: "false-part",
-        word: message,
-        about: encodeWrongPart(attempt, invalidAt),
+        message,
+        subject: encodeInvalidShareEvidence(attempt, invalidAt),
       });
     }
-    assert(faulty.size > signing.liars.size, "valid signature shares make a valid signature");
+    assert(faulty.size > signing.faulty.size, "valid signature shares make a valid signature");
     const waiting = new Map([...signing.waiting].filter(([index]) => !faulty.has(index)));
     const attempts = signing.attempts.filter(({ signers }) =>
       [...signers.keys()].every((index) => !faulty.has(index)),
@@ -311,7 +315,7 @@ export class Signings {
     this.#save(
       id,
       open,
-      withAttempt({ ...signing, liars: faulty, waiting, attempts }, signingKey.needs),
+      withAttempt({ ...signing, faulty, waiting, attempts }, signingKey.threshold),
     );
   }
 }
@@ -323,22 +327,26 @@ function isWithinLimits(
   threshold: number,
 ): boolean {
   const bytes = messages.reduce((sum, { length }) => sum + length, 0);
-  const hasValidCount = messages.length > 0 && messages.length <= messagesAtOnce(threshold);
+  const hasValidCount = messages.length > 0 && messages.length <= messagesPerRequestMax(threshold);
   return hasValidCount && bytes <= limits.signedBytesMax && commitments.length === messages.length;
 }
 
 /** The index of the first message whose signature share is invalid; −1 if there is none. */
-function findInvalidShare(attempt: Attempt, { place: index, says: body }: SignedJointWord): number {
-  const signatureShares = body.kind === "signs" ? body.parts : [];
+function findInvalidShare(
+  attempt: SigningAttempt,
+  { index, body }: SignedThresholdMessage,
+): number {
+  const signatureShares = body.kind === "signs" ? body.signatureShares : [];
   return signatureShares.findIndex(
-    (signatureShare, i) => !isRightPart(partOf(attempt, i), index, signatureShare),
+    (signatureShare, i) =>
+      !isSignatureShareValid(messageAttempt(attempt, i), index, signatureShare),
   );
 }
 
 /**
  * The maximum number of messages in one request. It keeps a writer from computing for more than about 50 ms at a time.
  */
-export function messagesAtOnce(threshold: number): number {
+export function messagesPerRequestMax(threshold: number): number {
   return Math.min(messagesMax, Math.ceil(64 / threshold));
 }
 
@@ -347,26 +355,29 @@ function withAttempt(signing: Signing, threshold: number): Signing {
   const signers = new Map([...signing.waiting].slice(0, threshold));
   if (signers.size < threshold) return signing;
   const waiting = new Map([...signing.waiting].slice(threshold));
-  const attempts = [...signing.attempts, { signers, words: new Map() }].slice(-attemptsMax);
+  const attempts = [...signing.attempts, { signers, responses: new Map() }].slice(-attemptsMax);
   return { ...signing, waiting, attempts };
 }
 
 /** Builds the attempt of these signers for a request. */
-export function attemptOf(
-  payload: Wanted,
-  signers: Attempt["signers"],
+export function buildAttempt(
+  payload: SigningPayload,
+  signers: SigningAttempt["signers"],
   { key, coefficients }: Pick<SigningKey, "key" | "coefficients">,
-): Attempt {
+): SigningAttempt {
   const publicKey = fromHex(defined(key.publicKey, "a key that signs"));
-  return { publicKey, messages: messagesOf(payload), signers, coefficients };
+  return { publicKey, messages: messagesToSign(payload), signers, coefficients };
 }
 
-function aggregateSignatures(attempt: Attempt, responses: Signers["words"]): readonly Uint8Array[] {
-  return signaturesIn(attempt).map((signature, i) =>
-    signature.join(
-      [...responses.values()].map(({ says: body }) =>
+function aggregateSignatures(
+  attempt: SigningAttempt,
+  responses: AttemptRecord["responses"],
+): readonly Uint8Array[] {
+  return frostSignings(attempt).map((signature, i) =>
+    signature.aggregate(
+      [...responses.values()].map(({ body }) =>
         defined(
-          body.kind === "signs" ? body.parts[i] : undefined,
+          body.kind === "signs" ? body.signatureShares[i] : undefined,
           "a signature share for each message",
         ),
       ),

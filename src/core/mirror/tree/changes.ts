@@ -17,9 +17,9 @@ import {
   bytes,
   encode,
   fields,
+  IncrementalDecoder,
   natural,
   optional,
-  Pieces,
   readValue,
   require,
   type Shape,
@@ -118,7 +118,7 @@ const blobsRead = new WeakMap<ChangeList, ReadonlyMap<Digest, number>>();
 
 /** {@link decodeChanges} in steps: a long list takes seconds. */
 export function* readingChanges(encoded: Uint8Array): Steps<Result<ChangeList>> {
-  const pieces = new Pieces(encoded, itemsPerChange);
+  const pieces = new IncrementalDecoder(encoded, itemsPerChange);
   const head = readHead(pieces, encoded.length);
   if (!head.ok) return head;
   const { tree, baseHeight, count } = head.value;
@@ -153,7 +153,7 @@ function hasOtherSize({ leaf }: Change, sizes: Map<Digest, number>): boolean {
 
 /** Reads the fields before the changes, and the number of changes. */
 function readHead(
-  pieces: Pieces,
+  pieces: IncrementalDecoder,
   listBytes: number,
 ): Result<{ readonly tree: string; readonly baseHeight: number; readonly count: number }> {
   if (listBytes > limits.changeListBytesMax)
@@ -185,7 +185,7 @@ const headShape: Shape<{ readonly tree: string; readonly baseHeight: number }> =
 };
 
 /** Reads the next change. Its path must sort after `previousPath`. */
-function readChange(pieces: Pieces, previousPath: string | undefined): Result<Change> {
+function readChange(pieces: IncrementalDecoder, previousPath: string | undefined): Result<Change> {
   const value = pieces.value();
   if (!value.ok) return value;
   const change = readValue(value.value, changeShape, "change");

@@ -7,7 +7,7 @@ import {
   type Result,
 } from "../../base/index.ts";
 import {
-  decodeWithMarks,
+  decodeKeepingBom,
   digest,
   fields,
   list,
@@ -75,7 +75,7 @@ export function nodeDigest(node: Uint8Array): Digest {
 
 /** Decodes an untrusted node. Faults: MALFORMED_*. */
 export function readNode(bytes: Uint8Array): Result<DirectoryNode> {
-  const decoded = decodeWithMarks(bytes);
+  const decoded = decodeKeepingBom(bytes);
   return decoded.ok ? readValue(decoded.value, nodeShape, "node") : decoded;
 }
 
@@ -90,7 +90,7 @@ export class MissingNodeError extends Error {
 }
 
 /** Reads and decodes a node. Throws {@link MissingNodeError}. */
-export function load(root: Digest, source: NodeSource): DirectoryNode {
+export function loadNode(root: Digest, source: NodeSource): DirectoryNode {
   const found = source(root);
   if (found !== undefined && "kind" in found) return found;
   const node = found === undefined ? undefined : readNode(found);
@@ -114,14 +114,14 @@ export interface Directories {
 
 /** The directories that these nodes make up. */
 export function directoriesIn(source: NodeSource): Directories {
-  return { get: (root, name) => entryNamed(source, root, name) };
+  return { get: (root, name) => findEntry(source, root, name) };
 }
 
 /**
  * The entry with this name, or `undefined`. Throws {@link MissingNodeError}, on which callers fetch and try again, or
  * MALFORMED_SHAPE.
  */
-export function entryNamed(
+export function findEntry(
   source: NodeSource,
   root: Digest | undefined,
   name: string,
@@ -129,7 +129,7 @@ export function entryNamed(
   const hash = sha256Text(name);
   let nodeRoot = root;
   for (let depth = 0; nodeRoot !== undefined; depth++) {
-    const node = load(nodeRoot, source);
+    const node = loadNode(nodeRoot, source);
     if (node.kind === "bucket") return node.entries.find((entry) => entry.name === name)?.entry;
     // No host writes such a trie, but a proof can hold one that was signed with the keys of an old epoch.
     if (depth === depthMax)

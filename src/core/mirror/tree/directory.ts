@@ -15,8 +15,8 @@ import {
   type Directories,
   type DirectoryNode,
   depthMax,
-  entryNamed,
-  load,
+  findEntry,
+  loadNode,
   type NodeSource,
   nibble,
   nodeBytesMax,
@@ -66,7 +66,7 @@ export class DirectoryStore implements Directories {
   remembering(): DirectoryStore {
     const cache = new BoundedMap<Digest, DirectoryNode>(cachedNodesMax, "all");
     const read: NodeSource = (root) => {
-      const node = cache.get(root) ?? load(root, this.#read);
+      const node = cache.get(root) ?? loadNode(root, this.#read);
       cache.set(root, node);
       return node;
     };
@@ -74,7 +74,7 @@ export class DirectoryStore implements Directories {
   }
 
   get(root: Digest | undefined, name: string): Entry | undefined {
-    return entryNamed(this.#read, root, name);
+    return findEntry(this.#read, root, name);
   }
 
   /** Returns the existing entries with these names. One traversal finds them all and reads each node once. */
@@ -97,7 +97,7 @@ export class DirectoryStore implements Directories {
     found: Map<string, Entry>,
   ): Steps<void> {
     assert(wanted.length > 0, "a node is read for some name");
-    const node = load(root, this.#read);
+    const node = loadNode(root, this.#read);
     yield nodeWork;
     if (node.kind === "bucket") {
       const names = new Set(wanted.map(({ name }) => name));
@@ -124,7 +124,7 @@ export class DirectoryStore implements Directories {
   }
 
   *#collecting(root: Digest, into: NamedEntry[]): Steps<void> {
-    const node = load(root, this.#read);
+    const node = loadNode(root, this.#read);
     yield nodeWork;
     if (node.kind === "bucket") into.push(...node.entries);
     else
@@ -156,7 +156,7 @@ export class DirectoryStore implements Directories {
 
   /** Number of entries of a directory. Reads only its top node. */
   count(root: Digest): number {
-    const node = load(root, this.#read);
+    const node = loadNode(root, this.#read);
     if (node.kind === "bucket") return node.entries.length;
     return node.children.reduce((sum, child) => sum + (child?.count ?? 0), 0);
   }
@@ -167,7 +167,7 @@ export class DirectoryStore implements Directories {
    */
   nth(root: Digest, index: number): NamedEntry | undefined {
     assert(Number.isInteger(index) && index >= 0, "an index is a natural number");
-    const node = load(root, this.#read);
+    const node = loadNode(root, this.#read);
     if (node.kind === "bucket") return node.entries[index];
     let before = 0;
     for (const child of node.children) {
@@ -185,7 +185,7 @@ export class DirectoryStore implements Directories {
   ): Steps<Child | undefined> {
     assert(depth <= depthMax, "the trie is no deeper than the hash");
     assert(edits.length > 0, "a node is written for some edit");
-    const node = root === undefined ? undefined : load(root, this.#read);
+    const node = root === undefined ? undefined : loadNode(root, this.#read);
     if (node?.kind !== "inner") return yield* this.#rebuild(node?.entries ?? [], edits, depth);
     const groups = groupByNibble(edits, depth);
     const children: (Child | null)[] = [];

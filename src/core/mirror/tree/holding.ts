@@ -1,17 +1,17 @@
-import { partsOf, treeCovers } from "../update/policy.ts";
+import { splitPattern, treeCovers } from "../update/policy.ts";
 
 /** How much of a path and everything below it is mirrored. */
-export type Part = "all" | "part" | "none";
+export type Coverage = "all" | "part" | "none";
 
 /** The content that a mirror stores: everything, or selected trees and paths. */
-export class Holding {
+export class MirroredSet {
   readonly patterns: readonly string[];
   readonly #parsed: readonly { readonly tree: string; readonly path: string | undefined }[];
 
   /** `patterns` are tree names, prefixes that end in `*`, or `TREE/PATH`. Without any, everything is mirrored. */
   constructor(patterns: readonly string[] = []) {
     this.patterns = patterns;
-    this.#parsed = patterns.map(partsOf);
+    this.#parsed = patterns.map(splitPattern);
   }
 
   get isAll(): boolean {
@@ -19,7 +19,7 @@ export class Holding {
   }
 
   /** How much of a path of a tree, and everything below it, is mirrored. The empty path is the whole tree. */
-  at(tree: string, path: string): Part {
+  coverage(tree: string, path: string): Coverage {
     if (this.isAll) return "all";
     const matches = this.#parsed.flatMap((pattern) => {
       if (!treeCovers(pattern.tree, tree)) return [];
@@ -36,6 +36,6 @@ export class Holding {
 
   /** Whether the file at a path of a tree is mirrored. */
   has(tree: string, path: string): boolean {
-    return this.at(tree, path) === "all";
+    return this.coverage(tree, path) === "all";
   }
 }

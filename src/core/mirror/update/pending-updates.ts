@@ -15,8 +15,8 @@ import type { Ledger } from "../ledger.ts";
 import { encodeOutcome } from "../records.ts";
 import { hourOf, type PendingUpdate } from "../state.ts";
 import type { EncodedChanges } from "../tree/encoded-changes.ts";
-import { roomFor } from "./pending.ts";
-import { makeRoomFor, missingApprovals, quotaOf } from "./policy.ts";
+import { decideAdmission } from "./pending.ts";
+import { missingApprovals, pruneQuotaUsage, quotaOf } from "./policy.ts";
 import { readUpdate, type SignedUpdate, type UpdateRecord, updateOf } from "./update.ts";
 
 interface PendingUpdatesDeps {
@@ -131,7 +131,7 @@ export class PendingUpdates {
   *accept(update: SignedUpdate, author: Author, exempt: ReadonlySet<Digest>): Executing<void> {
     const { publisher } = update.record;
     const counted = [...this.#updates.values()].filter(({ id }) => !exempt.has(id));
-    const admission = roomFor(publisher, counted);
+    const admission = decideAdmission(publisher, counted);
     if (!admission.isAdmitted) return this.finish(update, "busy");
     if (!this.#consumeQuota(update.record)) return this.finish(update, "over-quota");
     const { evicted } = admission;
@@ -164,17 +164,17 @@ export class PendingUpdates {
    */
   #consumeQuota({ publisher, embargo }: UpdateRecord): boolean {
     const { ledger } = this.#deps;
-    const { taken, policy, tsMs } = ledger.state;
+    const { quotaUsage, policy, tsMs } = ledger.state;
     const hour = hourOf(tsMs);
-    this.#quotaUsage ??= new Map(taken.hour === hour ? taken.updates : []);
+    this.#quotaUsage ??= new Map(quotaUsage.hour === hour ? quotaUsage.updates : []);
     const quota = quotaOf(policy, publisher);
     const before = this.#quotaUsage.get(publisher) ?? 0;
     const count = before + (embargo === undefined ? 1 : Math.max(1, Math.ceil(quota / 100)));
     if (count > quota) return false;
-    if (before === 0) makeRoomFor(this.#quotaUsage, policy);
+    if (before === 0) pruneQuotaUsage(this.#quotaUsage, policy);
     this.#quotaUsage.set(publisher, count);
     assert(this.#quotaUsage.size <= limits.publishersMax, "all counts fit into an encoded state");
-    ledger.state = { ...ledger.state, taken: { hour, updates: this.#quotaUsage } };
+    ledger.state = { ...ledger.state, quotaUsage: { hour, updates: this.#quotaUsage } };
     return true;
   }
 
@@ -215,7 +215,12 @@ export class PendingUpdates {
     const record = { outcome, height, leaf, conflicts, wire: update.wire };
     ledger.writes.set(stateKeys.update(update.id), encodeOutcome(record));
     if (isPublished && !sharesNextHeight)
-      ledger.rise({ by: update.id, tree, changes: changes.digest, changesBytes: changes.bytes });
+      ledger.raiseHeight({
+        by: update.id,
+        tree,
+        changes: changes.digest,
+        changesBytes: changes.bytes,
+      });
     const isRaised = ledger.state.height === height;
     assert(!isPublished || isRaised === !sharesNextHeight, "the new height is recorded");
     ledger.events.push({ type: "finished", id: update.id, outcome, height });

@@ -6,7 +6,7 @@ import type { PendingUpdate } from "../state.ts";
  * publisher has its own limit. When the total limit is reached, the publisher with the most pending updates loses its
  * newest one. So updates that no quorum will ever store harm only their own publisher.
  */
-export function roomFor(
+export function decideAdmission(
   publisher: PublicKey,
   pending: readonly PendingUpdate[],
 ): { readonly isAdmitted: boolean; readonly evicted?: PendingUpdate } {

@@ -92,7 +92,7 @@ export function quotaOf(policy: Policy, key: PublicKey): number {
  * If a map of quota counts is full, drops the publishers that are no longer in the policy. Over time there can be more
  * publishers than a policy holds at once, and the map is stored in the state, whose decoder bounds its size.
  */
-export function makeRoomFor(counted: Map<PublicKey, number>, { publishers }: Policy): void {
+export function pruneQuotaUsage(counted: Map<PublicKey, number>, { publishers }: Policy): void {
   if (counted.size < limits.publishersMax) return;
   const known = new Set(publishers.map(({ key }) => key));
   for (const key of counted.keys()) if (!known.has(key)) counted.delete(key);
@@ -103,7 +103,7 @@ const importOnly = "import:";
 const registers = "ref:";
 
 /** Splits a pattern, without `import:`, into tree and path. */
-export function partsOf(pattern: string): {
+export function splitPattern(pattern: string): {
   readonly tree: string;
   readonly path: string | undefined;
 } {
@@ -123,7 +123,7 @@ export function isTreePattern(pattern: string): boolean {
     const name = pattern.slice(registers.length);
     return name === "*" || isRegisterName(name.replace(/\/?\*$/, ""));
   }
-  const { tree, path } = partsOf(pattern);
+  const { tree, path } = splitPattern(pattern);
   if (path !== undefined) return isPlainTreeName(tree) && parsePath(path).ok;
   return tree === "*" || isPlainTreeName(tree.endsWith("*") ? tree.slice(0, -1) : tree);
 }
@@ -164,7 +164,7 @@ function permittedPaths(
   return (
     trees
       .filter((pattern) => source !== undefined || !pattern.startsWith(importOnly))
-      .map(partsOf)
+      .map(splitPattern)
       .filter((parts) => treeCovers(parts.tree, tree))
       // Only a publisher that may write the whole tree may seal content for it.
       .filter(({ path }) => path === undefined || unsealedTreeName(tree) === tree)
@@ -229,7 +229,7 @@ export function missingApprovals(
 /** Whether the signature of `approver` counts as an approval of an update of `publisher`. */
 export function mayApprove(
   policy: Policy,
-  { publisher, by: approver }: { readonly publisher: PublicKey; readonly by: PublicKey },
+  { publisher, approver }: { readonly publisher: PublicKey; readonly approver: PublicKey },
   tsMs: number,
 ): boolean {
   const isNamed = findPublisher(policy, publisher)?.approval?.of.includes(approver) === true;
@@ -243,12 +243,12 @@ export function mayApprove(
 export function withApproval(
   policy: Policy,
   update: { readonly publisher: PublicKey; readonly approvedBy: ReadonlySet<PublicKey> },
-  { by: approver, tsMs }: { readonly by: PublicKey; readonly tsMs: number },
+  { approver, tsMs }: { readonly approver: PublicKey; readonly tsMs: number },
 ): ReadonlySet<PublicKey> {
   const { publisher, approvedBy } = update;
   const isFull = approvedBy.size > limits.approversMax;
   const retained = [...approvedBy].filter(
-    (key) => key === publisher || !isFull || mayApprove(policy, { publisher, by: key }, tsMs),
+    (key) => key === publisher || !isFull || mayApprove(policy, { publisher, approver: key }, tsMs),
   );
   assert(
     retained.length <= limits.approversMax,
@@ -283,7 +283,7 @@ assert(
 );
 
 /** Adds a threshold key as a publisher. It signs nothing until administrators give it a rule. */
-export function withJointKey(
+export function withThresholdKey(
   policy: Policy,
   { name, key }: Pick<Publisher, "name" | "key">,
 ): Policy {

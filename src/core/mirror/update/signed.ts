@@ -57,7 +57,7 @@ export function readSigned<T extends { readonly group: Digest }>(
     readonly shape: Shape<T>;
     readonly groups: ReadonlySet<Digest> | undefined;
     readonly verifier: Verifier;
-    readonly by: (record: T) => PublicKey;
+    readonly signerKey: (record: T) => PublicKey;
   },
 ): Result<Signed<T>> {
   const envelope = read(wire, envelopeShape, options.kind);
@@ -69,7 +69,11 @@ export function readSigned<T extends { readonly group: Digest }>(
     return fail("WRONG_GROUP", "the record is for another network");
   const id = taggedDigest(options.kind, body);
   if (
-    !options.verifier.verify(options.by(record.value), signingBytes(options.kind, id), signature)
+    !options.verifier.verify(
+      options.signerKey(record.value),
+      signingBytes(options.kind, id),
+      signature,
+    )
   ) {
     return fail("BAD_SIGNATURE", "the record is not signed by the key it names");
   }
@@ -77,7 +81,7 @@ export function readSigned<T extends { readonly group: Digest }>(
 }
 
 /** Reads the record in an envelope. Its signature is not verified. */
-export function bodyOf<T>(wire: Uint8Array, kind: Kind, shape: Shape<T>): Result<T> {
+export function readUnverified<T>(wire: Uint8Array, kind: Kind, shape: Shape<T>): Result<T> {
   const envelope = read(wire, envelopeShape, kind);
   return envelope.ok ? read(envelope.value.body, shape, kind) : envelope;
 }
@@ -85,7 +89,7 @@ export function bodyOf<T>(wire: Uint8Array, kind: Kind, shape: Shape<T>): Result
 /**
  * Returns the id of the record in an envelope; `undefined` if the envelope is malformed. Its signature is not verified.
  */
-export function idOf(wire: Uint8Array, kind: Kind): Digest | undefined {
+export function recordId(wire: Uint8Array, kind: Kind): Digest | undefined {
   const envelope = read(wire, envelopeShape, kind);
   return envelope.ok ? taggedDigest(kind, envelope.value.body) : undefined;
 }

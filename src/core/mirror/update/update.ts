@@ -25,7 +25,7 @@ import {
   text,
 } from "../../codec/index.ts";
 import { type Signer, signingBytes, type Verifier } from "../../crypto/index.ts";
-import { bodyOf, readSigned, type Signed, signBody } from "./signed.ts";
+import { readSigned, readUnverified, type Signed, signBody } from "./signed.ts";
 
 /** Kinds of ordered messages, as segments name them. */
 export const messageKinds = {
@@ -167,7 +167,7 @@ export function readUpdate(
     shape: updateShape,
     groups,
     verifier,
-    by: (record) => record.publisher,
+    signerKey: (record) => record.publisher,
   });
 }
 
@@ -178,13 +178,13 @@ export function readUpdate(
 export const signedSource = "signs";
 
 /** For a signature update, returns the id of the update whose files it signs. */
-export function signedIn({ source }: Pick<UpdateRecord, "source">): Digest | undefined {
+export function signedUpdateId({ source }: Pick<UpdateRecord, "source">): Digest | undefined {
   return source?.kind === signedSource && isDigest(source.url) ? source.url : undefined;
 }
 
 /** Decodes an accepted update. Its signature was verified on acceptance. */
 export function updateOf(wire: Uint8Array): UpdateRecord | undefined {
-  const record = bodyOf(wire, "update", updateShape);
+  const record = readUnverified(wire, "update", updateShape);
   return record.ok ? record.value : undefined;
 }
 
@@ -245,7 +245,7 @@ export function readPolicy(
     shape: policyShape,
     groups: new Set([group]),
     verifier,
-    by: (record) => record.administrator,
+    signerKey: (record) => record.administrator,
   });
 }
 
@@ -290,7 +290,7 @@ export function readPardon(
     shape: pardonShape,
     groups: new Set([group]),
     verifier,
-    by: (record) => record.administrator,
+    signerKey: (record) => record.administrator,
   });
 }
 
@@ -314,7 +314,7 @@ export function readHeld(wire: Uint8Array): Result<readonly Digest[]> {
 /** A publisher's signature on another publisher's update. */
 export interface Approval {
   readonly update: Digest;
-  readonly by: PublicKey;
+  readonly approver: PublicKey;
 }
 
 /** Signs the update of another publisher. */
@@ -344,6 +344,6 @@ export function readApproval(wire: Uint8Array, verifier: Verifier): Result<Appro
   if (!decoded.ok) return decoded;
   const { update, by: approver, signature } = decoded.value;
   return verifier.verify(approver, signingBytes("approval", update), signature)
-    ? ok({ update, by: approver })
+    ? ok({ update, approver })
     : fail("BAD_SIGNATURE", "the approval is not signed by its key");
 }

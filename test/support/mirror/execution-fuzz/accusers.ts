@@ -3,18 +3,18 @@ import { type Evidence, encodeEvidence } from "../../../../src/core/accountabili
 import { Author, defined } from "../../../../src/core/base/index.ts";
 import { lineageOf, type Network } from "../../../../src/core/committee/index.ts";
 import {
-  encodeJointWord,
-  encodeWord,
+  encodeShareMessage,
+  encodeThresholdMessage,
   messageKinds,
   type OrderedMessage,
-  readJointWord,
-  readShareWord,
+  readShareMessage,
+  readThresholdMessage,
 } from "../../../../src/core/mirror/index.ts";
 import { type Opinion, opinions, signStatement } from "../../../../src/core/opinion/index.ts";
 import {
   encodeGroup,
   encodePlan,
-  fractionOf,
+  networkAfterSplit,
   readGroup,
   signJoin,
 } from "../../../../src/core/split/index.ts";
@@ -60,13 +60,13 @@ export function misdeed(world: FuzzWorld): OrderedMessage {
 export function falseShares(world: FuzzWorld): readonly OrderedMessage[] {
   const network = world.dice.oneOf(...lineageOf(world.network).slice(-3));
   const { epoch, writers } = network;
-  const place = 1 + world.dice.below(writers.length);
+  const index = 1 + world.dice.below(writers.length);
   const cast = castOf(world, network);
   const [share, part] = [misdeeds["false-share"](cast), misdeeds["false-part"](cast)];
   assert.ok(share.kind === "false-share" && part.kind === "false-part");
   return [
-    messageOf(world, ["share", encodeWord({ ...share.word, epoch, number: place })]),
-    messageOf(world, ["joint", encodeJointWord({ ...part.word, epoch, place })]),
+    messageOf(world, ["share", encodeShareMessage({ ...share.message, epoch, index })]),
+    messageOf(world, ["joint", encodeThresholdMessage({ ...part.message, epoch, index })]),
   ].flatMap((unsigned) => {
     const message = { ...unsigned, bytes: signAgain(unsigned, world) };
     return slander(world, message, message);
@@ -80,12 +80,12 @@ export function slander(
   other: OrderedMessage,
 ): readonly OrderedMessage[] {
   if (kind === messageKinds.share) {
-    const word = readShareWord(bytes);
-    return word.ok ? [accuse(world, { kind: "false-share", word: word.value })] : [];
+    const word = readShareMessage(bytes);
+    return word.ok ? [accuse(world, { kind: "false-share", message: word.value })] : [];
   }
-  const word = readJointWord(bytes);
+  const word = readThresholdMessage(bytes);
   const about = world.dice.oneOf(other.bytes, new Uint8Array(0));
-  return word.ok ? [accuse(world, { kind: "false-part", word: word.value, about })] : [];
+  return word.ok ? [accuse(world, { kind: "false-part", message: word.value, about })] : [];
 }
 
 function statementOf(
@@ -127,7 +127,7 @@ export function split(world: FuzzWorld): readonly OrderedMessage[] {
     return encodeGroup(plan, side, new Map(plan.sides[side].map(join)));
   });
   const read = readGroup(defined(own, "a group"), { network, verifier });
-  const fraction = read.ok ? fractionOf(network, read.value) : read;
+  const fraction = read.ok ? networkAfterSplit(network, read.value) : read;
   assert.ok(fraction.ok, fraction.ok ? "" : fraction.error.detail);
   world.continueAs(fraction.value);
   world.count("split");

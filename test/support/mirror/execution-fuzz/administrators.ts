@@ -13,11 +13,11 @@ import {
   successorOf,
 } from "../../../../src/core/committee/index.ts";
 import {
-  dealOwnedKey,
+  announcedRecipients,
+  dealImportedKey,
   decodeConviction,
   logRule,
   type OrderedMessage,
-  recipientsIn,
   signChange,
   signPardon,
   signPolicy,
@@ -86,9 +86,9 @@ const changes: Readonly<Record<CommitteeChange["kind"], (world: FuzzWorld) => Co
   "joint-key": ({ dice, state, network: { configuration } }) => {
     const name = dice.oneOf("one", "one", "two");
     if (dice.chance(0.7)) return { kind: "joint-key", name };
-    const recipients = recipientsIn({ shareKeys: state.shareKeys, configuration }, "dkg");
+    const recipients = announcedRecipients({ shareKeys: state.shareKeys, configuration }, "dkg");
     const target = { to: configuration, recipients, random: dice.bytes };
-    const brought = { createdS: 1, dealt: dealOwnedKey(name, dice.bytes(32), target) };
+    const brought = { createdS: 1, dealt: dealImportedKey(name, dice.bytes(32), target) };
     return { kind: "joint-key", name, brought };
   },
   upgrade: ({ dice, network: { group, writers } }) => {
@@ -130,11 +130,11 @@ export function jointGrant(world: FuzzWorld): OrderedMessage {
 /** Gives a threshold key a signing rule, or revokes it. Creates a key if there is none. */
 export function signingRule(world: FuzzWorld): OrderedMessage {
   const { dice, state } = world;
-  const [name, key] = dice.pick(state.jointKeys) ?? [];
+  const [name, key] = dice.pick(state.thresholdKeys) ?? [];
   if (name === undefined || key?.publicKey === undefined) return change(world, "joint-key");
   const path = ["dists", "*", "Release"];
-  const patienceS = dice.oneOf(undefined, 60);
-  const rule = writeRule({ form: "openpgp", tree: "debian", path, patienceS });
+  const timeoutS = dice.oneOf(undefined, 60);
+  const rule = writeRule({ form: "openpgp", tree: "debian", path, timeoutS });
   const trees = dice.oneOf([rule], [rule, logRule], [rule, logRule], []);
   return signed(world, { kind: "grant", publishers: [key.publicKey], needs: 1, name, trees });
 }

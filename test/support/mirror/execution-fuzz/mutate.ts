@@ -2,15 +2,15 @@ import { toHex } from "../../../../src/core/base/index.ts";
 import { decode, encode, type Value } from "../../../../src/core/codec/index.ts";
 import { epochOf } from "../../../../src/core/committee/index.ts";
 import type { Kind } from "../../../../src/core/crypto/index.ts";
-import { signWord } from "../../../../src/core/mirror/embargo/share-message.ts";
+import { signShareMessage } from "../../../../src/core/mirror/embargo/share-message.ts";
 import {
   messageKinds,
   type OrderedMessage,
-  readJointWord,
-  readShareWord,
+  readShareMessage,
+  readThresholdMessage,
   signProposed,
 } from "../../../../src/core/mirror/index.ts";
-import { signJointWord } from "../../../../src/core/mirror/threshold/messages.ts";
+import { signThresholdMessage } from "../../../../src/core/mirror/threshold/messages.ts";
 import { signBody } from "../../../../src/core/mirror/update/signed.ts";
 import type { Dice } from "./dice.ts";
 import type { FuzzWorld } from "./world.ts";
@@ -135,11 +135,19 @@ function signAsHolder(kind: number, bytes: Uint8Array, { dice, network }: FuzzWo
   const signerOf = (epoch: number, place: number) =>
     dice.signerOf(epochOf(network, epoch)?.writers[place - 1]?.blockKey);
   if (kind === messageKinds.share) {
-    const share = readShareWord(bytes);
+    const share = readShareMessage(bytes);
     if (!share.ok) return bytes;
-    return signWord(share.value, signerOf(share.value.epoch, share.value.number), network.group);
+    return signShareMessage(
+      share.value,
+      signerOf(share.value.epoch, share.value.index),
+      network.group,
+    );
   }
-  const word = readJointWord(bytes);
+  const word = readThresholdMessage(bytes);
   if (!word.ok) return bytes;
-  return signJointWord(word.value, signerOf(word.value.epoch, word.value.place), network.group);
+  return signThresholdMessage(
+    word.value,
+    signerOf(word.value.epoch, word.value.index),
+    network.group,
+  );
 }

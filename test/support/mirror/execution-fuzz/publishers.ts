@@ -1,15 +1,16 @@
 import { type Digest, defined, limits } from "../../../../src/core/base/index.ts";
 import { sha256 } from "../../../../src/core/crypto/index.ts";
 import {
+  announcedRecipients,
   type Change,
   changesDigest,
   EncodedChanges,
   encodeChanges,
   newEmbargo,
-  newTime,
   type OrderedMessage,
-  recipientsIn,
   releasedMark,
+  rescheduleTerms,
+  type SigningRequest,
   signAppend,
   signApproval,
   signedSource,
@@ -17,7 +18,6 @@ import {
   type UpdateRecord,
   updateBody,
   updateOf,
-  type Want,
 } from "../../../../src/core/mirror/index.ts";
 import type { Mutator } from "./mutate.ts";
 import type { FuzzWorld } from "./world.ts";
@@ -101,7 +101,10 @@ export class Publishers {
     ] as const;
     if (present !== undefined) {
       const { publisher, tree } = present;
-      const moved = { ...this.#record(publisher, tree, content), embargo: newTime(untilMs) };
+      const moved = {
+        ...this.#record(publisher, tree, content),
+        embargo: rescheduleTerms(untilMs),
+      };
       const record = dice.oneOf(moved, this.#record(publisher, tree, deletion));
       return messageOf(this.#world, ["update", this.#sign(record)]);
     }
@@ -111,7 +114,10 @@ export class Publishers {
       .map((one) => this.#sign({ ...one, embargo: releasedMark }))
       .map((wire) => (dice.chance(0.1) ? this.#mutator.mutate(wire) : wire));
     const { configuration } = this.#world.network;
-    const recipients = recipientsIn({ shareKeys: state.shareKeys, configuration }, "embargo");
+    const recipients = announcedRecipients(
+      { shareKeys: state.shareKeys, configuration },
+      "embargo",
+    );
     const terms = { ...record, untilMs, configuration, recipients };
     const embargo = newEmbargo(dice.bytes).terms(terms, released);
     return messageOf(this.#world, ["update", this.#sign({ ...record, embargo })]);
@@ -135,9 +141,9 @@ export class Publishers {
   }
 
   /** Something for a threshold key to sign: any message, a checkpoint, or the files of an update that waits. */
-  want(): Want | undefined {
+  want(): SigningRequest | undefined {
     const { dice, state } = this.#world;
-    const [key, { publicKey } = { publicKey: undefined }] = dice.pick(state.jointKeys) ?? [];
+    const [key, { publicKey } = { publicKey: undefined }] = dice.pick(state.thresholdKeys) ?? [];
     if (key === undefined || publicKey === undefined) return undefined;
     const waiting = [...state.pending.values()].find(
       ({ signatureWait }) => signatureWait !== undefined,
@@ -145,12 +151,12 @@ export class Publishers {
     const message = dice.bytes(8);
     if (waiting === undefined) {
       const checkpoint = { kind: "checkpoint", size: state.log.size, message } as const;
-      return { key, wanted: dice.oneOf({ kind: "messages", messages: [message] }, checkpoint) };
+      return { key, payload: dice.oneOf({ kind: "messages", messages: [message] }, checkpoint) };
     }
     const { tree } = defined(updateOf(waiting.wire), "a pending update");
     const changes = ["Release", "InRelease"].map((name) => this.#change(`dists/stable/${name}`));
     const source = { kind: signedSource, url: waiting.id, observers: 0 };
     const body = updateBody({ ...this.#record(publicKey, tree, changes), source });
-    return { key, wanted: { kind: "update", body } };
+    return { key, payload: { kind: "update", body } };
   }
 }

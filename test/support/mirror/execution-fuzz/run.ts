@@ -179,9 +179,9 @@ class Run {
 
   #reaction(event: MirrorEvent): readonly OrderedMessage[] {
     if (event.type === "false-share")
-      return [accuse(this.world, { kind: event.type, word: event.word })];
+      return [accuse(this.world, { kind: event.type, message: event.message })];
     if (event.type !== "false-part") return [];
-    return [accuse(this.world, { kind: event.type, word: event.word, about: event.about })];
+    return [accuse(this.world, { kind: event.type, message: event.message, about: event.subject })];
   }
 
   /** Hosts stop at a protocol version that they do not know. */

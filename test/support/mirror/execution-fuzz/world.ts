@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { fractionWrites } from "../../../../src/app/host/store/epochs/fraction-writes.ts";
+import { splitWrites } from "../../../../src/app/host/store/epochs/fraction-writes.ts";
 import { judgeOrdered } from "../../../../src/core/accountability/index.ts";
 import { type Digest, defined, flagDays } from "../../../../src/core/base/index.ts";
 import {
@@ -210,7 +210,7 @@ export class FuzzWorld {
   /** Continues as a refounded network or as a group that split off, with the writes of a real host. */
   continueAs(network: Network): void {
     this.host.data.set(stateKeys.certifiedState, encodeState(this.state));
-    this.host.write(new Map(fractionWrites(this.host as unknown as StateStore, network)));
+    this.host.write(new Map(splitWrites(this.host as unknown as StateStore, network)));
     const state = decodeState(defined(this.host.get(stateKeys.mirror), "the new state"));
     assert.ok(state.ok);
     this.host.state = state.value;

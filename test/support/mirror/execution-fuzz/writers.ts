@@ -3,6 +3,7 @@ import { joinerOf, lineageOf } from "../../../../src/core/committee/index.ts";
 import { sha256 } from "../../../../src/core/crypto/index.ts";
 import type { Seal } from "../../../../src/core/mirror/embargo/embargo-state.ts";
 import {
+  announcedRecipients,
   announceShareKeys,
   decodeSeal,
   type Embargo,
@@ -13,14 +14,13 @@ import {
   encodeTimeUp,
   encodeTransferred,
   hasShare,
-  JointHolder,
   messageKinds,
   type OrderedMessage,
-  recipientsIn,
-  signDealt,
-  signShown,
+  Shareholder,
+  type SigningRequest,
+  signResharing,
+  signReveal,
   stateKeys,
-  type Want,
 } from "../../../../src/core/mirror/index.ts";
 import type { FuzzWorld } from "./world.ts";
 
@@ -37,9 +37,9 @@ export function messageOf(
 export class Writers {
   readonly #world: FuzzWorld;
   /** By group and node key. */
-  readonly #holders = new Map<string, JointHolder>();
+  readonly #holders = new Map<string, Shareholder>();
   readonly #nodeKeys = new Set<PublicKey>();
-  wants: readonly Want[] = [];
+  wants: readonly SigningRequest[] = [];
 
   constructor(world: FuzzWorld) {
     this.#world = world;
@@ -92,44 +92,48 @@ export class Writers {
     }
   }
 
-  *#shares({ phase, about, epoch }: Embargo, seal: Seal): Generator<OrderedMessage> {
+  *#shares({ phase, context, epoch }: Embargo, seal: Seal): Generator<OrderedMessage> {
     const { dice, state, network } = this.#world;
     const { configuration, group } = network;
-    const recipients = recipientsIn({ shareKeys: state.shareKeys, configuration }, "embargo");
+    const recipients = announcedRecipients(
+      { shareKeys: state.shareKeys, configuration },
+      "embargo",
+    );
     const mayDeal = epoch < network.epoch && (recipients !== undefined || state.protocol === 1);
     for (const [i, share] of seal.shares.entries()) {
       const key = dice.keys.get(seal.holders.keys[i] as PublicKey);
       if (key === undefined || !hasShare(seal, i + 1) || dice.chance(0.4)) continue;
-      const own = { group, about, epoch, number: i + 1, share, hasShareKey: !!seal.recipients };
+      const own = { group, context, epoch, index: i + 1, share, hasShareKey: !!seal.recipients };
       const to = { to: configuration, recipients, random: dice.bytes };
-      if (phase === "due") yield messageOf(this.#world, ["share", signShown(own, key, dice.bytes)]);
+      if (phase === "due")
+        yield messageOf(this.#world, ["share", signReveal(own, key, dice.bytes)]);
       if (phase === "sealed" && mayDeal)
-        yield messageOf(this.#world, ["share", signDealt(own, key, to)]);
+        yield messageOf(this.#world, ["share", signResharing(own, key, to)]);
     }
   }
 
   #aboutKeys(): readonly OrderedMessage[] {
     const { state, host, network } = this.#world;
-    if (state.jointKeys.size === 0) return [];
+    if (state.thresholdKeys.size === 0) return [];
     const view = { state, get: host.get, configuration: network.configuration };
     return [...this.#nodeKeys].flatMap((nodeKey) => {
       const author = network.writers.find((one) => one.nodeKey === nodeKey)?.index;
-      const said = [...this.#holderOf(nodeKey).look(view, this.wants).values()];
+      const said = [...this.#holderOf(nodeKey).poll(view, this.wants).values()];
       return said.map((wire) => messageOf(this.#world, ["joint", wire], author));
     });
   }
 
-  #holderOf(nodeKey: PublicKey): JointHolder {
+  #holderOf(nodeKey: PublicKey): Shareholder {
     const { dice, network } = this.#world;
     const name = `${network.group} ${nodeKey}`;
     const isOwn = (key: PublicKey): boolean => ownerOf(this.#world, key) === nodeKey;
     const holder =
       this.#holders.get(name) ??
-      new JointHolder({
+      new Shareholder({
         group: network.group,
         random: dice.bytes,
         nodeKey: dice.signerOf(nodeKey),
-        keyWith: (key) => (isOwn(key) ? dice.keys.get(key) : undefined),
+        findBlockKey: (key) => (isOwn(key) ? dice.keys.get(key) : undefined),
         savedShare: () => undefined,
       });
     this.#holders.set(name, holder);

@@ -1,11 +1,11 @@
 import type { Digest } from "../../../../core/base/index.ts";
 import type { Leaf } from "../../../../core/mirror/index.ts";
 import { type Trust, type VerifiedHead, verifyHead } from "../../../../core/proof/index.ts";
-import { askFields } from "../../../shared/http/index.ts";
+import { getJsonObject } from "../../../shared/http/index.ts";
 import type { MirrorClient } from "../read/mirror-client.ts";
 import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { checkReceipt } from "../trust/proven-lie.ts";
-import { askSigned } from "./served-receipt.ts";
+import { requestSigned } from "./served-receipt.ts";
 
 /** Result of the audit of one file. */
 interface SampleResult {
@@ -74,7 +74,7 @@ async function fetchMirrorHead(
   mirror: string,
 ): Promise<{ readonly head: VerifiedHead | undefined; readonly problem: string | undefined }> {
   try {
-    const json = await askFields(`${mirror}/.smalti/head`);
+    const json = await getJsonObject(`${mirror}/.smalti/head`);
     const head = await verifyAcrossEpochs(trust, mirror, () => verifyHead(trust, json));
     return head.ok
       ? { head: head.value, problem: undefined }
@@ -116,7 +116,7 @@ async function auditFile(
 ): Promise<SampleResult> {
   const url = `${context.mirror}/${path.split("/").map(encodeURIComponent).join("/")}`;
   try {
-    const response = await askSigned(context.trust, url, file.size);
+    const response = await requestSigned(context.trust, url, file.size);
     const isCorrect = response.status === 200 && response.content === file.digest;
     if (isCorrect) return { path, outcome: "right", detail: "", evidence: undefined };
     if (response.height > head.height)

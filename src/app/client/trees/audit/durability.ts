@@ -5,7 +5,7 @@ import {
   readReport,
 } from "../../../../core/durability/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
-import { askBytes, askMany, InOrder } from "../../../shared/http/index.ts";
+import { fanOut, getBytes, OrderedSelector } from "../../../shared/http/index.ts";
 
 /** Milliseconds to wait for a server's report. */
 const timeoutMs = 5000;
@@ -20,23 +20,26 @@ export interface DurabilityReport {
 }
 
 /** Collects the signed audit report of each writer, from that writer or from any server that relays it. */
-export async function askDurability(
+export async function fetchDurabilityReport(
   { network, verifier }: Trust,
   servers: readonly string[],
 ): Promise<DurabilityReport> {
   const { group, writers } = network;
   const fetchReport = async (key: PublicKey, writerUrl: string) => {
-    const { answers } = await askMany({
-      choice: new InOrder([...(servers.includes(writerUrl) ? [writerUrl] : []), ...servers]),
-      ask: async (server, { signal }) => {
+    const { responses } = await fanOut({
+      selector: new OrderedSelector([
+        ...(servers.includes(writerUrl) ? [writerUrl] : []),
+        ...servers,
+      ]),
+      request: async (server, { signal }) => {
         const url = `${server}/.smalti/v1/audits/${key}`;
-        const wire = await askBytes(url, limits.auditReportBytesMax, { timeoutMs, signal });
+        const wire = await getBytes(url, limits.auditReportBytesMax, { timeoutMs, signal });
         const report = readReport(wire, { group, verifier });
         if (report.ok && report.value.by === key) return report.value;
         throw new CodedError("WRONG_ANSWER", "the response is not a valid report of that writer");
       },
     });
-    return [...answers.values()];
+    return [...responses.values()];
   };
   const requests = writers.map(({ nodeKey, http }) =>
     fetchReport(nodeKey, http.replace(/\/+$/, "")),

@@ -1,11 +1,11 @@
 import { randomInt } from "node:crypto";
 import type { Entry } from "../../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../../core/proof/index.ts";
-import { askBytes, ServerError } from "../../../shared/http/index.ts";
+import { getBytes, ServerError } from "../../../shared/http/index.ts";
 import type { MirrorClient } from "../read/mirror-client.ts";
 
 /** A file of a certified state, and which servers have it. */
-export interface HeldFile {
+export interface FileAvailability {
   /** Starts with the tree's name. */
   readonly path: string;
   readonly size: number;
@@ -22,11 +22,11 @@ const lossCodes: ReadonlySet<string> = new Set(["BLOB_MISSING", "BLOB_CORRUPT"])
  * Samples files of a state at random, and requests one byte of each from every server. To respond, a server must read
  * and verify that part of its disk. Servers that do not respond are in neither list.
  */
-export async function holdersOf(
+export async function sampleAvailability(
   client: MirrorClient,
   head: VerifiedHead,
   { servers, sample }: { readonly servers: readonly string[]; readonly sample: number },
-): Promise<readonly HeldFile[]> {
+): Promise<readonly FileAvailability[]> {
   const files = new Map<string, number>();
   for (let i = 0; i < sample; i++) {
     const picked = await drawFile(client, head);
@@ -81,7 +81,7 @@ async function drawFile(
 async function hasByte(url: string, size: number): Promise<boolean | undefined> {
   const offset = size === 0 ? 0 : randomInt(Math.min(size, 2 ** 47));
   const headers: Record<string, string> = size === 0 ? {} : { range: `bytes=${offset}-${offset}` };
-  return askBytes(url, 1, { headers, timeoutMs }).then(
+  return getBytes(url, 1, { headers, timeoutMs }).then(
     ({ length }) => length === Math.min(size, 1),
     // A busy or lagging server may still have the file.
     (error: unknown) =>

@@ -3,17 +3,17 @@ import { type InnerList, type Item, parseDictionary } from "structured-headers";
 import {
   isSigned,
   receiptTag,
-  refoundingIn,
+  refoundingFromTag,
   type ServedClaim,
   type ServedReceipt,
   signatureParams,
 } from "../../../../core/accountability/index.ts";
 import { Digest, isDigest, isPublicKey, toHex } from "../../../../core/base/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
-import { loginFor } from "../../../shared/http/index.ts";
+import { authHeaderFor } from "../../../shared/http/index.ts";
 
 /** An HTTP response for a file, with the host's receipt if it sent a valid one. */
-export interface SignedAnswer {
+export interface SignedResponse {
   readonly status: number;
   /** Height that the host claims. */
   readonly height: number;
@@ -28,11 +28,15 @@ export interface SignedAnswer {
  * Requests a file as any client would, and asks the host to sign its response (RFC 9421 §5). Reads at most `bytesMax`
  * of the body; the receipt does not depend on it.
  */
-export async function askSigned(trust: Trust, url: string, bytesMax = 0): Promise<SignedAnswer> {
+export async function requestSigned(
+  trust: Trust,
+  url: string,
+  bytesMax = 0,
+): Promise<SignedResponse> {
   const nonce = toHex(crypto.getRandomValues(new Uint8Array(16)));
   const accept = `smalti=();nonce="${nonce}";tag="${receiptTag}"`;
   const response = await fetch(url, {
-    headers: { ...loginFor(url), "accept-signature": accept },
+    headers: { ...authHeaderFor(url), "accept-signature": accept },
     redirect: "manual",
     signal: AbortSignal.timeout(60_000),
   });
@@ -107,7 +111,7 @@ function parseClaim(
     height: context.height,
     createdS: created,
     nonce: context.nonce,
-    ...refoundingIn(String(parameters.get("tag"))),
+    ...refoundingFromTag(String(parameters.get("tag"))),
   };
   const signatureInput = headers.get("signature-input") ?? "";
   return signatureInput === `smalti=${signatureParams(claim)}`

@@ -21,17 +21,21 @@ import {
   isTreeName,
   type Leaf,
   newEmbargo,
-  newTime,
   releasedMark,
+  rescheduleTerms,
   type SignedUpdate,
   sealedTreeName,
   signUpdate,
 } from "../../../../core/mirror/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
-import { type Content, sealedBytes, sealing } from "../../../shared/embargo-cipher/index.ts";
-import { askFields, isNatural, rowsOf } from "../../../shared/http/index.ts";
-import { mostOf } from "../read/any-server.ts";
-import { changedWhile, localFault } from "./local-error.ts";
+import {
+  ciphertextBytes,
+  type EmbargoBlob,
+  encryptEmbargo,
+} from "../../../shared/embargo-cipher/index.ts";
+import { getJsonObject, isNatural, objectsIn } from "../../../shared/http/index.ts";
+import { requestQuorum } from "../read/any-server.ts";
+import { fileChangedError, toLocalTreeError } from "./local-error.ts";
 import { type LocalLeaf, scanDirectory } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
@@ -87,8 +91,8 @@ const partName = (i: number): string => String(i).padStart(6, "0");
 interface Plaintext {
   readonly release: UpdateWithChanges;
   readonly removal: UpdateWithChanges;
-  readonly all: readonly Content[];
-  readonly read: (content: Content) => AsyncIterable<Uint8Array>;
+  readonly all: readonly EmbargoBlob[];
+  readonly read: (content: EmbargoBlob) => AsyncIterable<Uint8Array>;
 }
 
 /** Plans two updates: the release, and the later removal of its ciphertext. */
@@ -108,8 +112,8 @@ function planPlaintext(options: EmbargoOptions, sealedTree: string): Plaintext {
     const all = [...lists]
       .map(([digest, { length: size }]) => ({ digest, size }))
       .concat(fileContents);
-    const needed = Math.ceil(sealedBytes(all) / partBytes);
-    const read = ({ digest, size }: Content): AsyncIterable<Uint8Array> => {
+    const needed = Math.ceil(ciphertextBytes(all) / partBytes);
+    const read = ({ digest, size }: EmbargoBlob): AsyncIterable<Uint8Array> => {
       const list = lists.get(digest);
       return list === undefined
         ? readUnchanged(files.get(digest)?.file ?? "", { digest, size })
@@ -121,7 +125,7 @@ function planPlaintext(options: EmbargoOptions, sealedTree: string): Plaintext {
 }
 
 /** Reads a file. Throws LOCAL_CHANGED if it has changed since the directory was scanned. */
-async function* readUnchanged(file: string, expected: Content): AsyncGenerator<Uint8Array> {
+async function* readUnchanged(file: string, expected: EmbargoBlob): AsyncGenerator<Uint8Array> {
   const hash = createHash("sha256");
   let size = 0;
   try {
@@ -132,9 +136,10 @@ async function* readUnchanged(file: string, expected: Content): AsyncGenerator<U
       yield piece;
     }
   } catch (error) {
-    throw localFault(file, error);
+    throw toLocalTreeError(file, error);
   }
-  if (size !== expected.size || hash.digest("hex") !== expected.digest) throw changedWhile(file);
+  if (size !== expected.size || hash.digest("hex") !== expected.digest)
+    throw fileChangedError(file);
 }
 
 const deletion = (path: string): Change => ({ path, leaf: undefined, expect: "anything" });
@@ -162,7 +167,7 @@ async function writeParts(directory: string, stream: AsyncIterable<Uint8Array>):
 }
 
 /** A published embargo, which waits for its release time. */
-export interface Embargoed extends Published {
+export interface PublishedEmbargo extends Published {
   /** The tree that holds the ciphertext. */
   readonly sealedTree: string;
   /** The update that the embargo releases. */
@@ -173,13 +178,13 @@ export interface Embargoed extends Published {
  * Publishes changes that appear at a given time. Until then all mirrors store them encrypted, which hides the names and
  * the number of the files. Only the total size is visible.
  */
-export async function publishEmbargoed(options: EmbargoOptions): Promise<Embargoed> {
+export async function publishEmbargoed(options: EmbargoOptions): Promise<PublishedEmbargo> {
   const { trust, plan, untilMs, signer } = options;
   await refuseSecretFiles(plan.changes, options.local, options);
   const sealedTree = sealedTreeName(plan.tree, randomBytes(4).toString("hex"));
   const { release, removal, all, read } = planPlaintext(options, sealedTree);
   const embargo = newEmbargo(randomBytes);
-  await writeParts(options.directory, sealing(embargo.contentKey, all, read));
+  await writeParts(options.directory, encryptEmbargo(embargo.contentKey, all, read));
   const local = await scanDirectory(options.directory);
   const changes = [...local].map(([path, { leaf }]) => ({ path, leaf, expect: "absent" }) as const);
   for (let attempt = 1; ; attempt++) {
@@ -229,9 +234,9 @@ export async function listEmbargoes(
   { network }: Trust,
   servers: readonly string[],
 ): Promise<readonly ListedEmbargo[]> {
-  const responses = await mostOf(servers, async (server, signal) => {
-    const response = await askFields(`${server}/.smalti/v1/embargoes`, { signal });
-    return rowsOf(response["embargoes"], limits.embargoesMax).filter(isListedEmbargo);
+  const responses = await requestQuorum(servers, async (server, signal) => {
+    const response = await getJsonObject(`${server}/.smalti/v1/embargoes`, { signal });
+    return objectsIn(response["embargoes"], limits.embargoesMax).filter(isListedEmbargo);
   });
   const needed = Math.min(network.faults.f + 1, responses.length);
   const keyOf = ({ id, tree, publisher }: ListedEmbargo): string => `${id} ${tree} ${publisher}`;
@@ -283,7 +288,7 @@ export async function changeEmbargo(options: {
       ? [...leaves.keys()].map(deletion)
       : // An update needs at least one change, so rewrite a file with its current content.
         [{ path, leaf, expect: fingerprint(leaf) }];
-  const embargo = untilMs === undefined ? {} : { embargo: newTime(untilMs) };
+  const embargo = untilMs === undefined ? {} : { embargo: rescheduleTerms(untilMs) };
   return publishChanges({
     ...rest,
     plan: { tree, baseHeight, changes },

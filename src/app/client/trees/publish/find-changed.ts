@@ -1,6 +1,6 @@
 import { lstat } from "node:fs/promises";
 import { hashFile } from "./hash-file.ts";
-import { changedWhile, type LocalTreeError } from "./local-error.ts";
+import { fileChangedError, type LocalTreeError } from "./local-error.ts";
 import type { LocalLeaf } from "./local-tree.ts";
 
 /**
@@ -11,10 +11,11 @@ export async function findChanged(files: Iterable<LocalLeaf>): Promise<LocalTree
   for (const { leaf, file } of files) {
     if (leaf.kind !== "file") continue;
     const stats = await lstat(file).catch(() => undefined);
-    if (stats?.isFile() !== true || stats.size !== leaf.size) return changedWhile(file);
+    if (stats?.isFile() !== true || stats.size !== leaf.size) return fileChangedError(file);
     // A file unmodified since this process started is the one that was scanned.
     const isUnmodified = Math.max(stats.mtimeMs, stats.ctimeMs) < performance.timeOrigin;
-    if (!isUnmodified && (await hashFile(file)).digest !== leaf.digest) return changedWhile(file);
+    if (!isUnmodified && (await hashFile(file)).digest !== leaf.digest)
+      return fileChangedError(file);
   }
   return undefined;
 }

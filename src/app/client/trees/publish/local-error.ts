@@ -9,7 +9,7 @@ export class LocalTreeError extends Error {
 }
 
 /** Error for a file that vanished or changed during the command. No server is to blame. */
-export function changedWhile(file: string): LocalTreeError {
+export function fileChangedError(file: string): LocalTreeError {
   return new LocalTreeError(
     `${file} changed while it was being published; run the command again`,
     "LOCAL_CHANGED",
@@ -17,9 +17,9 @@ export function changedWhile(file: string): LocalTreeError {
 }
 
 /** Turns a system error into one that names the local file. */
-export function localFault(file: string, error: unknown): unknown {
+export function toLocalTreeError(file: string, error: unknown): unknown {
   const { code } = error as NodeJS.ErrnoException;
-  if (code === "ENOENT" || code === "ENOTDIR") return changedWhile(file);
+  if (code === "ENOENT" || code === "ENOTDIR") return fileChangedError(file);
   if (code === "EACCES" || code === "EPERM")
     return new LocalTreeError(
       `${file} cannot be read (${code}); fix its permissions, or leave it out`,

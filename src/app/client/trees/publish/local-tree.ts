@@ -6,9 +6,9 @@ import { compareText, type Digest, limits } from "../../../../core/base/index.ts
 import { sha256 } from "../../../../core/crypto/index.ts";
 import { chunksDigest, type Leaf, parsePath } from "../../../../core/mirror/index.ts";
 import { HashPool } from "./hash-pool.ts";
-import { LocalTreeError, localFault } from "./local-error.ts";
+import { LocalTreeError, toLocalTreeError } from "./local-error.ts";
 import type { ScanCache } from "./scan-cache.ts";
-import { stretchMs, walkLocal } from "./walk-local.ts";
+import { walkLocal, yieldIntervalMs } from "./walk-local.ts";
 
 /** A leaf of a local directory, and the file it describes. */
 export interface LocalLeaf {
@@ -61,7 +61,7 @@ export async function scanDirectory(
   const pool = new HashPool();
   let next = 0;
   let done = 0;
-  let yieldAtMs = performance.now() + stretchMs;
+  let yieldAtMs = performance.now() + yieldIntervalMs;
   const work = async (): Promise<void> => {
     for (let path = paths[next++]; path !== undefined; path = paths[next++]) {
       const file = `${root}/${path}`;
@@ -73,7 +73,7 @@ export async function scanDirectory(
       onFile?.(++done, paths.length);
       if (performance.now() < yieldAtMs) continue;
       await setImmediate();
-      yieldAtMs = performance.now() + stretchMs;
+      yieldAtMs = performance.now() + yieldIntervalMs;
     }
   };
   try {
@@ -106,7 +106,7 @@ interface Omitted {
 
 function scanLeaf(file: string, context: ScanContext): Promise<Leaf> | Leaf | Omitted {
   const fail = (error: unknown): never => {
-    throw localFault(file, error);
+    throw toLocalTreeError(file, error);
   };
   try {
     const result = readLeaf(file, context);

@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { CodedError, type Digest } from "../../../../core/base/index.ts";
-import { askFields } from "../../../shared/http/index.ts";
+import { getJsonObject } from "../../../shared/http/index.ts";
 
 /** One writer's report on an imported update, which waits until enough writers have verified it against its source. */
-export interface Witnessed {
+export interface WitnessStatus {
   /** The writer's URL. */
   readonly writer: string;
   /**
@@ -21,8 +21,8 @@ export interface Witnessed {
 export class NotWitnessedError extends Error {
   override readonly name = "NotWitnessedError";
   readonly code = "NOT_WITNESSED";
-  readonly rows: readonly Witnessed[];
-  constructor(rows: readonly Witnessed[], observers: number) {
+  readonly rows: readonly WitnessStatus[];
+  constructor(rows: readonly WitnessStatus[], observers: number) {
     const lines = rows.map(
       ({ writer, state, detail }) => `\n  ${writer}: ${state}${detail === "" ? "" : `: ${detail}`}`,
     );
@@ -51,9 +51,9 @@ const responseSchema = v.variant("state", [
 ]);
 
 /** Queries one writer. It counts as silent if it does not know the update, or if its response is malformed. */
-async function fetchWitnessReport(writer: string, id: Digest): Promise<Witnessed> {
+async function fetchWitnessReport(writer: string, id: Digest): Promise<WitnessStatus> {
   const url = `${writer}/.smalti/v1/updates/${id}`;
-  const json = await askFields(url, { timeoutMs: 5000 }).catch(() => undefined);
+  const json = await getJsonObject(url, { timeoutMs: 5000 }).catch(() => undefined);
   const response = v.safeParse(responseSchema, json);
   if (!response.success) return { writer, state: "silent", detail: "" };
   if (response.output.state !== "pending") return { writer, state: "done", detail: "" };
@@ -67,14 +67,14 @@ async function fetchWitnessReport(writer: string, id: Digest): Promise<Witnessed
  * NotWitnessedError} once too few writers could still confirm the content for `timeoutMs`, because the others refused
  * or are silent. Throws NO_QUORUM if fewer than `believed` writers know the update: then it was not ordered.
  */
-export async function untilWitnessed(options: {
+export async function waitForWitnesses(options: {
   readonly writers: readonly string[];
   readonly id: Digest;
   readonly observers: number;
   /** Number of writers that must agree, so that at least one of them is honest. */
   readonly believed: number;
   readonly timeoutMs: number;
-  readonly onSeen?: ((rows: readonly Witnessed[]) => void) | undefined;
+  readonly onSeen?: ((rows: readonly WitnessStatus[]) => void) | undefined;
 }): Promise<void> {
   const { writers, id, observers, believed, timeoutMs, onSeen } = options;
   const startedMs = performance.now();
@@ -82,7 +82,7 @@ export async function untilWitnessed(options: {
   for (;;) {
     const rows = await Promise.all(writers.map((writer) => fetchWitnessReport(writer, id)));
     onSeen?.(rows);
-    const count = (expected: Witnessed["state"]): number =>
+    const count = (expected: WitnessStatus["state"]): number =>
       rows.filter(({ state }) => state === expected).length;
     if (count("done") >= believed) return;
     const [looking, seen] = [count("looking"), count("seen")];

@@ -1,6 +1,12 @@
 import { crc32 } from "node:zlib";
 import { type Digest, fromBase64, limits } from "../../../../core/base/index.ts";
-import { type Ask, askFields, type Fields, isNatural, rowsOf } from "../../../shared/http/index.ts";
+import {
+  getJsonObject,
+  isNatural,
+  type JsonObject,
+  objectsIn,
+  type RequestOptions,
+} from "../../../shared/http/index.ts";
 
 /**
  * Checksums (CRC-32) of the chunks of a blob, as a server claims them. They are a hint where to look for equal bytes,
@@ -31,15 +37,15 @@ const chunkBounds = { min: 4096, max: 16 * 1024 * 1024 };
  *
  * @throws {ServerError} if the server has none; it may not have the blob yet
  */
-export async function askSums(
+export async function fetchBlobSums(
   server: string,
   digest: Digest,
-  options: Pick<Ask, "timeoutMs" | "signal" | "reach"> = {},
+  options: Pick<RequestOptions, "timeoutMs" | "signal" | "ssrfGuard"> = {},
 ): Promise<BlobSums | undefined> {
-  return parseSums(await askFields(`${server}/.smalti/v1/blobs/${digest}/sums`, options));
+  return parseSums(await getJsonObject(`${server}/.smalti/v1/blobs/${digest}/sums`, options));
 }
 
-function parseSums({ size, chunkBytes, sums, splice }: Fields): BlobSums | undefined {
+function parseSums({ size, chunkBytes, sums, splice }: JsonObject): BlobSums | undefined {
   if (!isNatural(size) || !isNatural(chunkBytes) || typeof sums !== "string") return undefined;
   if (chunkBytes < chunkBounds.min || chunkBytes > chunkBounds.max) return undefined;
   const bytes = fromBase64(sums);
@@ -50,7 +56,7 @@ function parseSums({ size, chunkBytes, sums, splice }: Fields): BlobSums | undef
 }
 
 function parseSplice(value: unknown): BlobSums["splice"] {
-  const { digest, prefix, suffix } = rowsOf([value], 1)[0] ?? {};
+  const { digest, prefix, suffix } = objectsIn([value], 1)[0] ?? {};
   const isValid = typeof digest === "string" && isNatural(prefix) && isNatural(suffix);
   return isValid ? { digest, prefix, suffix } : undefined;
 }
@@ -65,7 +71,7 @@ const uncoveredBytesMax = 2 * limits.blobChunkBytes;
  * Returns the overlap with a local blob that the server claims, if it covers nearly all of the shorter blob. A server
  * that understates it could otherwise make hosts fetch much more than has changed, and pass the claim on.
  */
-export function statedOverlap(
+export function claimedOverlap(
   { size, splice }: BlobSums,
   local: { readonly digest: Digest; readonly size: number },
 ): Overlap | undefined {
@@ -82,7 +88,7 @@ const windowBytes = 4 * 1024 * 1024;
  * Compares two blobs chunk by chunk from both ends. This finds an append, a truncation or any single change exactly.
  * Everything between the first and the last change counts as changed.
  */
-export async function overlapOf(
+export async function findOverlap(
   remote: BlobSums,
   local: { readonly size: number; readonly read: ReadLocal },
 ): Promise<Overlap> {

@@ -38,7 +38,7 @@ export interface Plan {
  * Whether the tree equals the local directory after the plan was published as `height`. This holds if the tree keeps no
  * other path and no other update came in between.
  */
-export function isLikeLocal(plan: Plan, height: number | undefined): boolean {
+export function matchesLocalAfterPublish(plan: Plan, height: number | undefined): boolean {
   return plan.kept === 0 && height === plan.baseHeight + 1;
 }
 
@@ -112,10 +112,10 @@ export function directoriesAbove(path: string): string[] {
 export function refuseMassDeletion(
   deleted: number,
   {
-    of: total,
+    total,
     where,
     share,
-  }: { readonly of: number; readonly where: string; readonly share: number },
+  }: { readonly total: number; readonly where: string; readonly share: number },
 ): void {
   if (deleted <= deletionsAlwaysAllowed || deleted <= share * total) return;
   throw new TooManyDeletionsError(

@@ -4,8 +4,8 @@ import { type Digest, isPublicKey, type PublicKey } from "../../../../core/base/
 import { lineageOf, type Network } from "../../../../core/committee/index.ts";
 import { type Policy, policyDigest } from "../../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../../core/proof/index.ts";
-import { askFields, ServerError } from "../../../shared/http/index.ts";
-import { askAny } from "../read/any-server.ts";
+import { getJsonObject, ServerError } from "../../../shared/http/index.ts";
+import { requestAny } from "../read/any-server.ts";
 import { MirrorClient } from "../read/mirror-client.ts";
 import { NoHonestServerError } from "../read/server-pool.ts";
 
@@ -55,7 +55,7 @@ export async function certifiedPolicy(
     try {
       // A server that was slow to return the state comes last.
       const ranked = client.standings.map(({ url }) => url);
-      return await policyOf(head, trust, ranked);
+      return await fetchPolicy(head, trust, ranked);
     } catch (error) {
       if (performance.now() > endMs) throw error;
     }
@@ -63,12 +63,12 @@ export async function certifiedPolicy(
 }
 
 /** Fetches the policy of a state. Rejects if no server has it, for example because the policy has changed since. */
-export async function policyOf(
+export async function fetchPolicy(
   { policy: certified }: VerifiedHead,
   { network }: Trust,
   servers: readonly string[],
 ): Promise<Policy> {
-  const { answer: response } = await askAny(servers, (server, signal) =>
+  const { response } = await requestAny(servers, (server, signal) =>
     fetchPolicyFrom(server, { certified, network }, signal),
   );
   return response;
@@ -91,7 +91,7 @@ async function fetchPolicyFrom(
   { certified, network }: { readonly certified: Digest; readonly network: Network },
   signal: AbortSignal,
 ): Promise<Policy> {
-  const json = await askFields(`${server}/.smalti/v1/policy`, { signal });
+  const json = await getJsonObject(`${server}/.smalti/v1/policy`, { signal });
   const parsed = v.safeParse(policySchema, json);
   if (parsed.success) {
     // A certified state is at most one epoch behind, and each attempt hashes the whole policy.

@@ -6,7 +6,7 @@ import { isDigest } from "../../../../core/base/index.ts";
 import { LocalTreeError } from "./local-error.ts";
 import type { LocalLeaf } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
-import { stretchMs } from "./walk-local.ts";
+import { yieldIntervalMs } from "./walk-local.ts";
 
 /** Files up to this size are searched, bytes. Every secret file of smalti is smaller, also as UTF-16. */
 const searchedBytesMax = 65_536;
@@ -111,14 +111,14 @@ export async function refuseSecretFiles(
   local: ReadonlyMap<string, LocalLeaf>,
   { allowPrivateKeys, signer }: SecretPolicy,
 ): Promise<void> {
-  let yieldAtMs = performance.now() + stretchMs;
+  let yieldAtMs = performance.now() + yieldIntervalMs;
   for (const { path, leaf } of changes) {
     const file = local.get(path)?.file;
     if (file === undefined || leaf?.kind !== "file" || leaf.size > searchedBytesMax) continue;
     refuseSecret(readOrEmpty(file), JSON.stringify(path), { allowPrivateKeys, signer, path });
     if (performance.now() < yieldAtMs) continue;
     await setImmediate();
-    yieldAtMs = performance.now() + stretchMs;
+    yieldAtMs = performance.now() + yieldIntervalMs;
   }
 }
 

@@ -11,17 +11,23 @@ import {
   type UpdateSource,
 } from "../../../../core/mirror/index.ts";
 import { type Trust, type VerifiedReceipt, verifyReceipt } from "../../../../core/proof/index.ts";
-import { askFields, askMany, InOrder, rowsOf, ServerError } from "../../../shared/http/index.ts";
-import { answeringFirst, askAny, refusalOfMost } from "../read/any-server.ts";
+import {
+  fanOut,
+  getJsonObject,
+  OrderedSelector,
+  objectsIn,
+  ServerError,
+} from "../../../shared/http/index.ts";
+import { agreedRefusal, requestAny, sortByResponsiveness } from "../read/any-server.ts";
 import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { EarlyFetches } from "./early-fetches.ts";
 import { findChanged } from "./find-changed.ts";
 import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
-import { NotWitnessedError, untilWitnessed, type Witnessed } from "./observed.ts";
+import { NotWitnessedError, type WitnessStatus, waitForWitnesses } from "./observed.ts";
 import type { Plan } from "./plan.ts";
 import { policyVersion } from "./policy-version.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
-import { type PublishProgress, settleMs, Upload } from "./upload.ts";
+import { type PublishProgress, settleTimeoutMs, Upload } from "./upload.ts";
 
 /** Another publisher changed the same paths first. Nothing of this update was applied. */
 export class ConflictError extends Error {
@@ -115,7 +121,7 @@ export async function publishChanges(options: {
   /** @deprecated Use `witnessTimeoutMs`. */
   readonly witnessPatienceMs?: number;
   /** Called with the report of every writer, each time they are polled about `source`. */
-  readonly onWitnessed?: (rows: readonly Witnessed[]) => void;
+  readonly onWitnessed?: (rows: readonly WitnessStatus[]) => void;
   readonly onProgress?: (progress: PublishProgress) => void;
   /** Called when a writer's receipt is overdue, before the update is sent to another writer too. */
   readonly onSlowWriter?: (writer: string) => void;
@@ -142,7 +148,7 @@ export async function publishChanges(options: {
     bases: plan.bases ?? new Map(),
     onProgress: options.onProgress,
   });
-  const writers = await answeringFirst(options.writers);
+  const writers = await sortByResponsiveness(options.writers);
   const { id } = update;
   const onSlowWriter = options.onSlowWriter ?? options.onLate;
   const published = await submitWithFailover(
@@ -151,7 +157,9 @@ export async function publishChanges(options: {
     async (writer, signal) => {
       const others = writers.filter((other) => other !== writer);
       const earlyFetches = new EarlyFetches({ record: update.record, plan, signer, others });
-      await upload.to(writer, { early: earlyFetches, signal }).finally(() => earlyFetches.stop());
+      await upload
+        .sendTo(writer, { early: earlyFetches, signal })
+        .finally(() => earlyFetches.stop());
       if (source !== undefined) {
         const timeoutMs = options.witnessTimeoutMs ?? options.witnessPatienceMs ?? 30_000;
         const { onWitnessed: onSeen } = options;
@@ -160,7 +168,7 @@ export async function publishChanges(options: {
           observers: source.observers,
           believed: agreementThreshold(trust, writers),
         };
-        await untilWitnessed({ writers: options.writers, ...witnessing, timeoutMs, onSeen });
+        await waitForWitnesses({ writers: options.writers, ...witnessing, timeoutMs, onSeen });
       }
     },
   ).catch(async (error: unknown) => {
@@ -192,11 +200,11 @@ export async function resubmit(options: {
 }): Promise<string> {
   const { trust, update, changes, files } = options;
   const upload = new Upload({ update, changes, files, bases: new Map(), onProgress: undefined });
-  const writers = await answeringFirst(options.writers);
+  const writers = await sortByResponsiveness(options.writers);
   const { verified } = await submitWithFailover(
     trust,
     { writers, id: update.id },
-    (writer, signal) => upload.to(writer, { signal }),
+    (writer, signal) => upload.sendTo(writer, { signal }),
   );
   return verified.outcome;
 }
@@ -219,9 +227,9 @@ async function submitWithFailover(
   submit: (writer: string, signal: AbortSignal) => Promise<void>,
 ): Promise<Settled> {
   let submissions = 0;
-  const outcome = await askMany<string, Settled>({
-    choice: new InOrder(writers),
-    ask: async (writer, { signal, inTrouble }) => {
+  const outcome = await fanOut<string, Settled>({
+    selector: new OrderedSelector(writers),
+    request: async (writer, { signal, onTrouble }) => {
       const startedMs = performance.now();
       await submit(writer, signal);
       const overdueMs = slowWriter.extraMs + slowWriter.factor * (performance.now() - startedMs);
@@ -229,7 +237,7 @@ async function submitWithFailover(
       const isLast = ++submissions > trust.network.faults.f || writer === writers.at(-1);
       const tryNext = (): void => {
         onSlowWriter?.(writer);
-        inTrouble("its receipt is late");
+        onTrouble("its receipt is late");
       };
       const timer = isLast ? undefined : setTimeout(tryNext, overdueMs);
       return awaitReceipt(trust, { writer, all: writers, signal }, id).finally(() =>
@@ -239,14 +247,14 @@ async function submitWithFailover(
     // The update is ordered already. Another writer could do no more.
     isFinal: (error) => error instanceof NotWitnessedError || error instanceof ApprovalNeededError,
   });
-  for (const response of outcome.answers.values()) return response;
+  for (const response of outcome.responses.values()) return response;
   const errors = [...outcome.errors].map(([writer, error]) =>
     error instanceof ServerError
       ? error
       : new CodedError("NO_SERVER", `${writer}: ${causeOf(error)}`),
   );
   const writerErrors = errors.filter((error) => !isNotAWriter(error));
-  const refusal = refusalOfMost(writerErrors, agreementThreshold(trust, writers));
+  const refusal = agreedRefusal(writerErrors, agreementThreshold(trust, writers));
   if (refusal) throw refusal;
   const lines = errors.map(({ message }) => `\n  ${message}`);
   throw new CodedError("NO_QUORUM", `no writer accepted the update${lines.join("")}`);
@@ -283,7 +291,7 @@ async function awaitReceipt(
   const startedMs = performance.now();
   const servers = [writer, ...all.filter((other) => other !== writer)];
   const missingByServer = new Map<string, number>();
-  for (let i = 0; performance.now() < startedMs + settleMs; i++) {
+  for (let i = 0; performance.now() < startedMs + settleTimeoutMs; i++) {
     const server = servers[i % servers.length] ?? writer;
     try {
       const settled = await pollReceipt(trust, server, { id, signal });
@@ -299,7 +307,7 @@ async function awaitReceipt(
   }
   throw new CodedError(
     "NO_QUORUM",
-    `${writer}: ${id} was not ordered within ${settleMs / 1000} s, but may still be; see smalti status, and run the same command again`,
+    `${writer}: ${id} was not ordered within ${settleTimeoutMs / 1000} s, but may still be; see smalti status, and run the same command again`,
   );
 }
 
@@ -316,7 +324,7 @@ async function pollReceipt(
   server: string,
   { id, signal }: { readonly id: Digest; readonly signal: AbortSignal },
 ): Promise<Pick<Published, "receipt" | "verified"> | number> {
-  const { state, receipt, missingApprovals } = await askFields(
+  const { state, receipt, missingApprovals } = await getJsonObject(
     `${server}/.smalti/v1/updates/${id}?wait=${waitS}`,
     { timeoutMs: (waitS + 10) * 1000, signal },
   );
@@ -336,12 +344,12 @@ async function pollReceipt(
 }
 
 /** Returns the verified receipt of an update. Any server can supply it. Throws NO_SERVER if none has one. */
-export async function receiptOf(
+export async function fetchReceipt(
   trust: Trust,
   servers: readonly string[],
   id: Digest,
 ): Promise<VerifiedReceipt> {
-  const { answer: response } = await askAny(servers, async (server, signal) => {
+  const { response } = await requestAny(servers, async (server, signal) => {
     const settled = await pollReceipt(trust, server, { id, signal });
     if (typeof settled !== "number") return settled.verified;
     throw new ServerError(server, 404, "NOT_FOUND", "it has no receipt for this update");
@@ -353,14 +361,14 @@ export async function receiptOf(
  * Returns the receipt of the newest update of a tree, and what it proves. Any server can supply it. Throws NO_SERVER if
  * none has one.
  */
-export async function newestReceipt(
+export async function fetchNewestReceipt(
   trust: Trust,
   servers: readonly string[],
   tree: string,
 ): Promise<Pick<Published, "receipt" | "verified">> {
-  const { answer: response } = await askAny(servers, async (server, signal) => {
+  const { response } = await requestAny(servers, async (server, signal) => {
     const url = `${server}/.smalti/v1/heights?limit=1&tree=${encodeURIComponent(tree)}`;
-    const [newest] = rowsOf((await askFields(url, { signal }))["heights"], 1);
+    const [newest] = objectsIn((await getJsonObject(url, { signal }))["heights"], 1);
     const id = newest?.["update"];
     const settled = isDigest(id) ? await pollReceipt(trust, server, { id, signal }) : 0;
     if (typeof settled === "number" || settled.verified.tree !== tree)
@@ -393,7 +401,7 @@ export async function changePublisher(options: {
   readonly perHour?: number | undefined;
 }): Promise<Published> {
   const { trust, signer, publisher, name, trees, perHour } = options;
-  const writers = await answeringFirst(options.writers);
+  const writers = await sortByResponsiveness(options.writers);
   const record = {
     group: trust.network.group,
     administrator: signer.publicKey,
@@ -409,7 +417,7 @@ export async function changePublisher(options: {
     { writers, id: change.id },
     async (writer, signal) => {
       const headers = { "content-type": "application/octet-stream" };
-      await askFields(`${writer}/.smalti/v1/policy`, {
+      await getJsonObject(`${writer}/.smalti/v1/policy`, {
         method: "POST",
         body: change.wire,
         headers,

@@ -7,20 +7,20 @@ import {
   type PublicKey,
 } from "../../../../core/base/index.ts";
 import {
+  announcedRecipients,
   isRegistryComplete,
   readShareKeys,
-  recipientsIn,
   type ShareKeys,
 } from "../../../../core/mirror/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
-import { askFields, isNatural, ServerError } from "../../../shared/http/index.ts";
-import { mostOf } from "../read/any-server.ts";
+import { getJsonObject, isNatural, ServerError } from "../../../shared/http/index.ts";
+import { requestQuorum } from "../read/any-server.ts";
 import { EpochTrust } from "../trust/epoch-trust.ts";
 
 /** Milliseconds to wait for the announcements of all writers, for those of a quorum, and between two requests. */
 const [completeMs, quorumMs, pollMs] = [2000, 30_000, 250];
 
-type Purpose = Parameters<typeof recipientsIn>[1];
+type Purpose = Parameters<typeof announcedRecipients>[1];
 
 /**
  * Returns the keys to which a client encrypts the writers' shares; `undefined` in protocol version 1, which uses the block
@@ -36,7 +36,7 @@ export async function shareRecipients(
   for (;;) {
     const registry = await fetchRegistry(trust, servers);
     if (registry === undefined) return undefined;
-    const recipients = recipientsIn(registry, purpose);
+    const recipients = announcedRecipients(registry, purpose);
     const waitedMs = performance.now() - startedMs;
     if (recipients && (isRegistryComplete(registry) || waitedMs >= completeMs)) return recipients;
     if (waitedMs >= quorumMs)
@@ -47,7 +47,7 @@ export async function shareRecipients(
     await sleep(pollMs);
     // The epoch may have ended, and with it the keys.
     if (trust instanceof EpochTrust)
-      await mostOf(servers, (server, signal) => trust.advance(server, { signal }));
+      await requestQuorum(servers, (server, signal) => trust.advance(server, { signal }));
   }
 }
 
@@ -55,9 +55,9 @@ export async function shareRecipients(
 async function fetchRegistry(
   trust: Trust,
   servers: readonly string[],
-): Promise<Parameters<typeof recipientsIn>[0] | undefined> {
+): Promise<Parameters<typeof announcedRecipients>[0] | undefined> {
   const { configuration, faults, genesis } = trust.network;
-  const responses = await mostOf(servers, (server, signal) =>
+  const responses = await requestQuorum(servers, (server, signal) =>
     fetchRegistryFrom(server, trust, signal),
   );
   // One of this many servers is honest. The others cannot make the client use keys that execution would reject.
@@ -79,7 +79,7 @@ async function fetchRegistryFrom(
   signal: AbortSignal,
 ): Promise<RegistryResponse> {
   try {
-    const { protocol, keys } = await askFields(`${server}/.smalti/v1/share-keys`, { signal });
+    const { protocol, keys } = await getJsonObject(`${server}/.smalti/v1/share-keys`, { signal });
     const listed: readonly unknown[] = Array.isArray(keys)
       ? keys.slice(0, limits.committeeWritersMax)
       : [];

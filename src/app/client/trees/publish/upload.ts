@@ -4,17 +4,17 @@ import { type Digest, InvariantError, isDigest, limits } from "../../../../core/
 import type { SignedUpdate } from "../../../../core/mirror/index.ts";
 import { forEachConcurrent } from "../../../shared/async/index.ts";
 import {
-  ask,
-  askFields,
-  bulkHeadBytes,
-  drop,
+  bulkHeaderBytes,
+  discardBody,
+  getJsonObject,
   isNatural,
-  rowsOf,
+  objectsIn,
   ServerError,
-  writeBulkHead,
+  sendRequest,
+  writeBulkHeader,
 } from "../../../shared/http/index.ts";
 import type { EarlyFetches } from "./early-fetches.ts";
-import { askSums, overlapOf, type ReadLocal } from "./overlap.ts";
+import { fetchBlobSums, findOverlap, type ReadLocal } from "./overlap.ts";
 
 /** Progress of publishing an update. */
 export interface PublishProgress {
@@ -33,7 +33,7 @@ const bulkBytes = 8 * 1024 * 1024;
 /** One request is in transit while the writer makes the content of the other durable. */
 const concurrentUploads = 2;
 /** Milliseconds that a writer may take to make content durable, or to get an update ordered. */
-export const settleMs = 120_000;
+export const settleTimeoutMs = 120_000;
 
 /** A writer that receives an upload, and the URL of the update there. */
 interface Target {
@@ -76,7 +76,7 @@ export class Upload {
   }
 
   /** Uploads and submits the update. `early` is notified of each large file that the writer has received. */
-  async to(
+  async sendTo(
     writer: string,
     {
       early,
@@ -85,7 +85,7 @@ export class Upload {
   ): Promise<void> {
     const base = `${writer}/.smalti/v1/updates`;
     const binary = { "content-type": "application/octet-stream" };
-    const { state, writer: name } = await askFields(base, {
+    const { state, writer: name } = await getJsonObject(base, {
       method: "POST",
       body: this.#update.wire,
       headers: binary,
@@ -95,11 +95,11 @@ export class Upload {
     const url = `${base}/${this.#update.id}`;
     const stream = { "content-type": "application/vnd.smalti.stream" };
     if (state === "needs-changes") {
-      await askFields(`${url}/changes`, {
+      await getJsonObject(`${url}/changes`, {
         method: "PUT",
         body: this.#changes,
         headers: stream,
-        timeoutMs: settleMs,
+        timeoutMs: settleTimeoutMs,
         signal,
       });
     }
@@ -108,7 +108,7 @@ export class Upload {
       if (typeof name === "string") early?.received(name, digest);
     };
     await this.#sendMissing({ url, writer, onLarge, signal });
-    await askFields(`${url}/submit`, { method: "POST", signal });
+    await getJsonObject(`${url}/submit`, { method: "POST", signal });
     this.#onProgress({
       phase: "order",
       doneBytes: this.doneBytes,
@@ -122,8 +122,8 @@ export class Upload {
     const { url, writer, signal } = target;
     const unsent = new Set(this.#files.keys());
     for (;;) {
-      const response = await askFields(`${url}/missing`, { signal });
-      const missing = rowsOf(response["missing"], limits.bulkDigestsMax).flatMap(
+      const response = await getJsonObject(`${url}/missing`, { signal });
+      const missing = objectsIn(response["missing"], limits.bulkDigestsMax).flatMap(
         ({ digest, size }) => (isDigest(digest) && isNatural(size) ? [{ digest, size }] : []),
       );
       if (missing.length === 0) return;
@@ -150,11 +150,11 @@ export class Upload {
       const buffer = this.#buffers.pop() ?? Buffer.allocUnsafeSlow(bulkBytes);
       const body = this.#encodeBulk(batch, buffer);
       const headers = { "content-type": "application/vnd.smalti.stream" };
-      await askFields(`${url}/blobs`, {
+      await getJsonObject(`${url}/blobs`, {
         method: "POST",
         body,
         headers,
-        timeoutMs: settleMs,
+        timeoutMs: settleTimeoutMs,
         signal,
       });
       // Only after a success: after a failure the buffer may still be in transit.
@@ -177,9 +177,9 @@ export class Upload {
   #encodeBulk(batch: readonly { digest: Digest; size: number }[], buffer: Buffer): Uint8Array {
     let end = 0;
     for (const { digest, size } of batch) {
-      const start = end + bulkHeadBytes;
+      const start = end + bulkHeaderBytes;
       const length = readStart(this.#file(digest), buffer.subarray(start, start + size));
-      writeBulkHead(buffer.subarray(end, start), { digest, length });
+      writeBulkHeader(buffer.subarray(end, start), { digest, length });
       end = start + length;
     }
     return buffer.subarray(0, end);
@@ -192,7 +192,7 @@ export class Upload {
     report: (bytes: number) => void,
   ): Promise<void> {
     const { digest, size } = blob;
-    const { offset } = await askFields(`${url}/blobs/${digest}`, { signal });
+    const { offset } = await getJsonObject(`${url}/blobs/${digest}`, { signal });
     const base = this.#bases.get(digest);
     if (
       offset === 0 &&
@@ -218,10 +218,12 @@ export class Upload {
     { digest, size, base }: { digest: Digest; size: number; base: Digest },
     report: (bytes: number) => void,
   ): Promise<boolean> {
-    const sums = await askSums(new URL(url).origin, base, { signal }).catch((error: unknown) => {
-      if (error instanceof ServerError) return undefined;
-      throw error;
-    });
+    const sums = await fetchBlobSums(new URL(url).origin, base, { signal }).catch(
+      (error: unknown) => {
+        if (error instanceof ServerError) return undefined;
+        throw error;
+      },
+    );
     if (sums === undefined) return false;
     const handle = await open(this.#file(digest));
     let buffer = Buffer.alloc(0);
@@ -230,7 +232,9 @@ export class Upload {
       const { bytesRead } = await handle.read(buffer, 0, end - start, start);
       return buffer.subarray(0, bytesRead);
     };
-    const { prefix, suffix } = await overlapOf(sums, { size, read }).finally(() => handle.close());
+    const { prefix, suffix } = await findOverlap(sums, { size, read }).finally(() =>
+      handle.close(),
+    );
     if (prefix + suffix === 0) return false;
     const part = { start: prefix, end: size - suffix };
     const query = `base=${base}&prefix=${prefix}&suffix=${suffix}`;
@@ -257,14 +261,14 @@ export class Upload {
   ): Promise<void> {
     const body = readRange(this.#file(digest), range, report);
     const headers = { "content-type": "application/vnd.smalti.stream" };
-    const { body: response } = await ask(url, {
+    const { body: response } = await sendRequest(url, {
       method: "PUT",
       body,
       headers,
-      timeoutMs: settleMs,
+      timeoutMs: settleTimeoutMs,
       signal,
     });
-    drop(response);
+    discardBody(response);
   }
 }
 
@@ -314,7 +318,7 @@ function* splitIntoBatches(
   let batch: { digest: Digest; size: number }[] = [];
   let bytes = 0;
   for (const blob of blobs) {
-    const size = bulkHeadBytes + blob.size;
+    const size = bulkHeaderBytes + blob.size;
     if (bytes + size > bulkBytes) {
       yield batch;
       batch = [];

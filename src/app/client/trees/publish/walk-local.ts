@@ -2,10 +2,10 @@ import { isUtf8 } from "node:buffer";
 import { type Dirent, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { localFault } from "./local-error.ts";
+import { toLocalTreeError } from "./local-error.ts";
 
 /** Contents of a directory, recursively. Paths are separated by `/`. */
-export interface Walked {
+export interface DirectoryListing {
   /** Everything except directories, whatever its kind. */
   readonly paths: string[];
   readonly emptyDirectories: string[];
@@ -16,17 +16,17 @@ export interface Walked {
 /**
  * A scan uses synchronous calls, which cost less than the thread pool. It yields to the event loop at this interval.
  */
-export const stretchMs = 100;
+export const yieldIntervalMs = 100;
 
 /** Walks a directory without following links. Throws system errors as converted by {@link toLocalTreeError}. */
-export async function walkLocal(root: string): Promise<Walked> {
-  const listing: Walked = { paths: [], emptyDirectories: [], unreadable: [] };
+export async function walkLocal(root: string): Promise<DirectoryListing> {
+  const listing: DirectoryListing = { paths: [], emptyDirectories: [], unreadable: [] };
   const pending = [""];
   let yieldAtMs = 0;
   for (let prefix = pending.pop(); prefix !== undefined; prefix = pending.pop()) {
     if (performance.now() >= yieldAtMs) {
       await setImmediate();
-      yieldAtMs = performance.now() + stretchMs;
+      yieldAtMs = performance.now() + yieldIntervalMs;
     }
     const entries = readEntries(join(root, prefix));
     if (entries.length === 0 && prefix !== "") listing.emptyDirectories.push(prefix.slice(0, -1));
@@ -38,7 +38,7 @@ export async function walkLocal(root: string): Promise<Walked> {
 type Entry = Dirent<string | Buffer>;
 
 /** Records an entry. Returns its path if it is a directory, for a later visit. */
-function recordEntry(listing: Walked, prefix: string, entry: Entry): readonly string[] {
+function recordEntry(listing: DirectoryListing, prefix: string, entry: Entry): readonly string[] {
   const { name } = entry;
   const path = `${prefix}${name.toString()}`;
   if (typeof name !== "string" && !isUtf8(name)) listing.unreadable.push(path);
@@ -58,6 +58,6 @@ function readEntries(directory: string): readonly Entry[] {
   try {
     return readdirSync(directory, { withFileTypes: true, encoding: "buffer" });
   } catch (error) {
-    throw localFault(directory, error);
+    throw toLocalTreeError(directory, error);
   }
 }

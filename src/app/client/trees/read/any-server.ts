@@ -1,5 +1,5 @@
 import { CodedError, limits } from "../../../../core/base/index.ts";
-import { askBytes, askMany, InOrder, ServerError } from "../../../shared/http/index.ts";
+import { fanOut, getBytes, OrderedSelector, ServerError } from "../../../shared/http/index.ts";
 import { quorumOf } from "./server-pool.ts";
 
 /** Milliseconds after which the request also goes to the next server. */
@@ -14,16 +14,16 @@ const pingMs = 1000;
  * silent for a second, and cancels the remaining requests at the end. Throws NO_SERVER, whose message and `cause` list
  * the errors of all servers.
  */
-export async function askAny<T>(
+export async function requestAny<T>(
   servers: readonly string[],
   request: (server: string, signal: AbortSignal) => Promise<T>,
-): Promise<{ readonly server: string; readonly answer: T }> {
-  const { answers, errors } = await askMany<string, T>({
-    choice: new InOrder(servers),
-    ask: (server, { signal }) => request(server, signal),
+): Promise<{ readonly server: string; readonly response: T }> {
+  const { responses, errors } = await fanOut<string, T>({
+    selector: new OrderedSelector(servers),
+    request: (server, { signal }) => request(server, signal),
     hedgeMs,
   });
-  for (const [server, response] of answers) return { server, answer: response };
+  for (const [server, response] of responses) return { server, response };
   const lines = [...errors].map(
     ([server, error]) =>
       `\n  ${error instanceof ServerError ? error.message : `${server}: ${String(error)}`}`,
@@ -37,9 +37,9 @@ export async function askAny<T>(
  * Returns the refusal in an error of {@link requestAny} if all servers, or at least `threshold` of them, refused the
  * request for the same reason.
  */
-export function refusalIn(error: unknown, threshold: number): CodedError | undefined {
+export function findRefusal(error: unknown, threshold: number): CodedError | undefined {
   const causes: unknown = error instanceof CodedError ? error.cause : undefined;
-  const refusal = refusalOfMost(Array.isArray(causes) ? causes : [], threshold);
+  const refusal = agreedRefusal(Array.isArray(causes) ? causes : [], threshold);
   return refusal && new CodedError(refusal.code, refusal.message, { cause: refusal });
 }
 
@@ -47,7 +47,7 @@ export function refusalIn(error: unknown, threshold: number): CodedError | undef
  * Returns the refusal on which all servers agree, or at least `threshold` of them, so that an honest one is among them.
  * A dead server thus cannot hide a refusal, and a dishonest one cannot invent one.
  */
-export function refusalOfMost(
+export function agreedRefusal(
   errors: readonly unknown[],
   threshold: number,
 ): ServerError | undefined {
@@ -67,40 +67,40 @@ function isRefusal(error: unknown): error is ServerError {
  * Sends a request to all servers, and returns the responses. It waits for a quorum, and then only briefly for the
  * others, so a hanging server causes no delay.
  */
-export async function mostOf<T>(
+export async function requestQuorum<T>(
   servers: readonly string[],
   request: (server: string, signal: AbortSignal) => Promise<T>,
   signal?: AbortSignal,
 ): Promise<readonly T[]> {
   const quorum = { atOnce: servers.length, enough: quorumOf(servers.length) };
-  const pending = askMany<string, T>({
-    choice: new InOrder(servers, quorum),
-    ask: (server, { signal: requestSignal }) => request(server, requestSignal),
+  const pending = fanOut<string, T>({
+    selector: new OrderedSelector(servers, quorum),
+    request: (server, { signal: requestSignal }) => request(server, requestSignal),
     graceMs: () => graceMs.first,
     signal,
   });
-  const { answers } = await pending.catch((error: unknown) => {
+  const { responses } = await pending.catch((error: unknown) => {
     signal?.throwIfAborted();
     throw error;
   });
-  return [...answers.values()];
+  return [...responses.values()];
 }
 
 /**
  * Moves the servers that respond promptly to a small request to the front. Waits only briefly after the first response,
  * so a hanging server causes no delay.
  */
-export async function answeringFirst(servers: readonly string[]): Promise<readonly string[]> {
+export async function sortByResponsiveness(servers: readonly string[]): Promise<readonly string[]> {
   if (servers.length < 2) return servers;
-  const { answers } = await askMany<string, void>({
-    choice: new InOrder(servers, { atOnce: servers.length }),
-    ask: (server, { signal }) => ping(server, signal),
+  const { responses } = await fanOut<string, void>({
+    selector: new OrderedSelector(servers, { atOnce: servers.length }),
+    request: (server, { signal }) => ping(server, signal),
     timeoutMs: pingMs,
     graceMs: ({ size }) => (size < quorumOf(servers.length) ? graceMs.first : graceMs.quorum),
   });
   return [
-    ...servers.filter((server) => answers.has(server)),
-    ...servers.filter((server) => !answers.has(server)),
+    ...servers.filter((server) => responses.has(server)),
+    ...servers.filter((server) => !responses.has(server)),
   ];
 }
 
@@ -108,7 +108,7 @@ export async function answeringFirst(servers: readonly string[]): Promise<readon
 async function ping(server: string, signal: AbortSignal): Promise<void> {
   const options = { timeoutMs: pingMs, signal };
   try {
-    await askBytes(`${server}/.smalti/head`, limits.requestBytesMax, options);
+    await getBytes(`${server}/.smalti/head`, limits.requestBytesMax, options);
   } catch (error) {
     if (!(error instanceof ServerError && error.status >= 400)) throw error;
   }

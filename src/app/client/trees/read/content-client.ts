@@ -6,12 +6,23 @@ import {
   type Result,
 } from "../../../../core/base/index.ts";
 import { chunksDigest, type Leaf } from "../../../../core/mirror/index.ts";
-import { askBytes, type BulkItem, ServerError, stallMs } from "../../../shared/http/index.ts";
+import {
+  type BulkItem,
+  defaultTimeoutMs,
+  getBytes,
+  ServerError,
+} from "../../../shared/http/index.ts";
 import { ChunkSums } from "./chunk-sums.ts";
 import { fetchBulk } from "./fetch-bulk.ts";
 import { isBlob } from "./is-blob.ts";
-import { type BlobSink, fill } from "./large-blob.ts";
-import { type Lie, type PoolOptions, ServerPool, smallHedgeMs, wrong } from "./server-pool.ts";
+import { type BlobSink, downloadRemainder } from "./large-blob.ts";
+import {
+  invalidResponse,
+  type Lie,
+  type PoolOptions,
+  ServerPool,
+  smallHedgeMs,
+} from "./server-pool.ts";
 
 const suspectFilesMax = 64;
 const done: Result<undefined> = { ok: true, value: undefined };
@@ -76,7 +87,7 @@ export class ContentClient {
       `the chunks of ${file.digest.slice(0, 16)}…`,
       async (server) => {
         const url = `${server}/.smalti/v1/blobs/${file.digest}/chunks`;
-        const list = new Uint8Array(await askBytes(url, bytes, { timeoutMs: this.pool.timeoutMs }));
+        const list = new Uint8Array(await getBytes(url, bytes, { timeoutMs: this.pool.timeoutMs }));
         if (list.length === bytes && chunksDigest(list) === file.chunks)
           return { ok: true, value: list };
         // The publisher chose the digest of the list. It may be wrong although the server is honest.
@@ -100,9 +111,14 @@ export class ContentClient {
       const url = `${server}/.smalti/blob/sha256/${file.digest}`;
       const headers = { range: `bytes=${start}-${end - 1}` };
       const { timeoutMs } = this.pool;
-      const pace = this.pool.firstTryOf(server);
+      const minimumRate = this.pool.firstTryOf(server);
       const deadlineMs = this.pool.msFor(end - start);
-      const bytes = await askBytes(url, end - start, { headers, timeoutMs, deadlineMs, pace });
+      const bytes = await getBytes(url, end - start, {
+        headers,
+        timeoutMs,
+        deadlineMs,
+        minimumRate,
+      });
       if (bytes.length < end - start)
         throw new ServerError(url, 200, "CUT_SHORT", `received only ${bytes.length} bytes`);
       if (matchesChunkList(bytes, list.subarray(32 * first))) return { ok: true, value: bytes };
@@ -136,13 +152,13 @@ export class ContentClient {
    */
   small(digest: Digest, url: string): Promise<Uint8Array> {
     const get = async (server: string): Promise<Result<Uint8Array>> => {
-      const bytes = await askBytes(`${server}${url}`, limits.blobChunkBytes, {
+      const bytes = await getBytes(`${server}${url}`, limits.blobChunkBytes, {
         timeoutMs: this.pool.timeoutMs,
         deadlineMs: this.pool.msFor(limits.blobChunkBytes),
       });
       return isBlob(bytes, digest)
         ? { ok: true, value: bytes }
-        : wrong(`${url} does not match the certified content`);
+        : invalidResponse(`${url} does not match the certified content`);
     };
     return this.pool.first(`blob ${digest.slice(0, 16)}…`, get, { url, hedgeMs: smallHedgeMs });
   }
@@ -164,7 +180,7 @@ export class ContentClient {
       const fault = await this.#fetchRest(server, blob, sink);
       if (fault === undefined) return done;
       await sink.reset();
-      return wrong(fault);
+      return invalidResponse(fault);
     });
   }
 
@@ -175,8 +191,11 @@ export class ContentClient {
     sink: BlobSink,
   ): Promise<string | undefined> {
     const hash = await sink.hash();
-    const pace = this.pool.firstTryOf(server) ?? { bytesPerMs: this.pool.pace, lagMs: stallMs };
-    const fault = await fill(server, blob, { sink, hash, pace });
+    const pace = this.pool.firstTryOf(server) ?? {
+      bytesPerMs: this.pool.pace,
+      lagMs: defaultTimeoutMs,
+    };
+    const fault = await downloadRemainder(server, blob, { sink, hash, pace });
     if (fault !== undefined || hash.digest("hex") === blob.digest) return fault;
     return `blob ${blob.digest.slice(0, 16)}… has the wrong content`;
   }

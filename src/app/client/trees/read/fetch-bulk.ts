@@ -1,8 +1,8 @@
 import { type Digest, limits, type Result } from "../../../../core/base/index.ts";
 import { nodeDigest, readNode } from "../../../../core/mirror/index.ts";
-import { askBulk, type BulkItem, groupsOf, ServerError } from "../../../shared/http/index.ts";
+import { type BulkItem, getBulk, groupsOf, ServerError } from "../../../shared/http/index.ts";
 import { isBlob } from "./is-blob.ts";
-import { type ServerPool, wrong } from "./server-pool.ts";
+import { invalidResponse, type ServerPool } from "./server-pool.ts";
 
 /** Items in one request. */
 const bulkCount = 1024;
@@ -58,13 +58,15 @@ async function fetchFromServer(
   const received = new Map<Digest, BulkItem>();
   let bytes = 0;
   try {
-    for await (const item of askBulk(server, kind, digests, {
+    for await (const item of getBulk(server, kind, digests, {
       timeoutMs,
       deadlineMs,
-      pace: pool.firstTryOf(server),
+      minimumRate: pool.firstTryOf(server),
     })) {
       if (!isValid(item))
-        return wrong(`one of the ${name}, ${item.digest.slice(0, 16)}…, has the wrong content`);
+        return invalidResponse(
+          `one of the ${name}, ${item.digest.slice(0, 16)}…, has the wrong content`,
+        );
       received.set(item.digest, { digest: item.digest, bytes: Buffer.from(item.bytes) });
       bytes += item.bytes.length;
     }

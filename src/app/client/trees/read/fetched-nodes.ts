@@ -26,7 +26,7 @@ export class FetchedNodes {
     this.#pool = pool;
   }
 
-  keep(digest: Digest, node: Uint8Array): void {
+  add(digest: Digest, node: Uint8Array): void {
     this.#nodes.set(digest, node);
   }
 

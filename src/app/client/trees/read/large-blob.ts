@@ -1,6 +1,11 @@
 import type { Hash } from "node:crypto";
 import type { Digest } from "../../../../core/base/index.ts";
-import { ask, type Pace, ServerError, steadily } from "../../../shared/http/index.ts";
+import {
+  enforceMinimumRate,
+  type MinimumRate,
+  ServerError,
+  sendRequest,
+} from "../../../shared/http/index.ts";
 
 /** Destination of a large blob. */
 export interface BlobSink {
@@ -18,21 +23,25 @@ export interface BlobSink {
  * Fetches the rest of a blob into `sink`. Returns how the server violated the protocol, if it did. Throws if it merely
  * failed.
  */
-export async function fill(
+export async function downloadRemainder(
   server: string,
   blob: { readonly digest: Digest; readonly size: number },
-  { sink, hash, pace }: { readonly sink: BlobSink; readonly hash: Hash; readonly pace: Pace },
+  {
+    sink,
+    hash,
+    pace,
+  }: { readonly sink: BlobSink; readonly hash: Hash; readonly pace: MinimumRate },
 ): Promise<string | undefined> {
   let offset = await sink.offset();
   if (offset >= blob.size) return undefined;
   const headers: Record<string, string> = offset > 0 ? { range: `bytes=${offset}-` } : {};
   const url = `${server}/.smalti/blob/sha256/${blob.digest}`;
-  const { body, statusCode } = await ask(url, { headers });
+  const { body, statusCode } = await sendRequest(url, { headers });
   if (offset > 0 && statusCode !== 206) {
     body.destroy();
     return "ignored the Range header";
   }
-  for await (const piece of steadily(body, pace)) {
+  for await (const piece of enforceMinimumRate(body, pace)) {
     offset += piece.length;
     if (offset > blob.size) return "sent more bytes than the file has";
     hash.update(piece);

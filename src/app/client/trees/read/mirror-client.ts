@@ -13,7 +13,7 @@ import {
 import {
   checkConsistency,
   checkPathProof,
-  entryIn,
+  lookupInNodes,
   proofText,
   readConsistency,
   readPathProof,
@@ -24,11 +24,11 @@ import {
   writePathProof,
 } from "../../../../core/proof/index.ts";
 import {
-  askBytes,
-  askFields,
-  askMany,
-  InOrder,
+  fanOut,
+  getBytes,
+  getJsonObject,
   isNatural,
+  OrderedSelector,
   ServerError,
 } from "../../../shared/http/index.ts";
 import { additionsOf, rootOfLeaves } from "../publish/local-root.ts";
@@ -38,17 +38,17 @@ import {
   compareWithMark,
   isNewer,
   type MarkStore,
-  Marks,
+  MemoryMarkStore,
   markOf,
   pastEpochError,
-  whenCaughtUp,
+  retryWhileBehind,
 } from "../trust/high-water.ts";
-import { convictedAmong } from "../trust/proven-lie.ts";
+import { findConvicted } from "../trust/proven-lie.ts";
 import { consistencyFromTiles } from "../trust/tiles.ts";
 import type { WritersClock } from "../trust/writers-clock.ts";
 import { ContentClient } from "./content-client.ts";
 import { FetchedNodes } from "./fetched-nodes.ts";
-import { type PoolOptions, quorumOf, smallHedgeMs, wrong } from "./server-pool.ts";
+import { invalidResponse, type PoolOptions, quorumOf, smallHedgeMs } from "./server-pool.ts";
 
 /** The requested tree or path provably does not exist. */
 export class AbsentError extends Error {
@@ -118,7 +118,7 @@ export class MirrorClient extends ContentClient {
     this.#nodes = new FetchedNodes(this.pool);
     const { trust } = options;
     this.#trust = trust instanceof EpochTrust ? trust : new EpochTrust(trust);
-    const { marks = new Marks() } = options;
+    const { marks = new MemoryMarkStore() } = options;
     this.#marks = marks === "none" ? undefined : marks;
     this.#maxAgeS = options.maxAgeS ?? dayS;
     this.#clock = options.clock;
@@ -147,7 +147,7 @@ export class MirrorClient extends ContentClient {
     const query = height === undefined ? "" : `?height=${height}`;
     const description = height === undefined ? "the newest state" : `the state at height ${height}`;
     return this.#requestSmall(description, async (server, options) => {
-      const json = await askFields(`${server}/.smalti/head${query}`, options);
+      const json = await getJsonObject(`${server}/.smalti/head${query}`, options);
       return verifyAcrossEpochs(this.#trust, server, () => verifyHead(this.#trust, json, height));
     });
   }
@@ -158,7 +158,7 @@ export class MirrorClient extends ContentClient {
    * NoHonestServerError}.
    */
   newestHead(): Promise<VerifiedHead> {
-    return whenCaughtUp(() => this.#tryNewestHead());
+    return retryWhileBehind(() => this.#tryNewestHead());
   }
 
   async #tryNewestHead(): Promise<VerifiedHead> {
@@ -181,7 +181,7 @@ export class MirrorClient extends ContentClient {
       heads.set(server, json);
       if (newest === undefined || isNewer(verified, newest)) newest = verified;
     }
-    for (const [server, detail] of await convictedAmong(this.#trust, heads))
+    for (const [server, detail] of await findConvicted(this.#trust, heads))
       this.pool.lie(server, "CONVICTED", detail);
     return newest;
   }
@@ -191,9 +191,9 @@ export class MirrorClient extends ContentClient {
     const { servers, pool } = this;
     const startedMs = performance.now();
     let firstMs: number | undefined;
-    const { answers, silent } = await askMany<string, ReceivedHead>({
-      choice: new InOrder(servers, { atOnce: servers.length }),
-      ask: (server, { signal }) =>
+    const { responses, silent } = await fanOut<string, ReceivedHead>({
+      selector: new OrderedSelector(servers, { atOnce: servers.length }),
+      request: (server, { signal }) =>
         this.#fetchHead(server, signal).catch((error: unknown) => {
           if (!signal.aborted) pool.rememberFailure(server, error);
           throw error;
@@ -204,7 +204,7 @@ export class MirrorClient extends ContentClient {
       },
     });
     for (const server of silent) pool.rememberLate(server);
-    return answers;
+    return responses;
   }
 
   /**
@@ -234,7 +234,7 @@ export class MirrorClient extends ContentClient {
 
   async #fetchHead(server: string, signal: AbortSignal): Promise<ReceivedHead> {
     const timeoutMs = this.pool.timeoutMs / 3;
-    const json = await askFields(`${server}/.smalti/head`, { timeoutMs, signal });
+    const json = await getJsonObject(`${server}/.smalti/head`, { timeoutMs, signal });
     const verified = await verifyAcrossEpochs(this.#trust, server, () =>
       verifyHead(this.#trust, json),
     );
@@ -253,10 +253,10 @@ export class MirrorClient extends ContentClient {
     if (newest.tsMs <= tsMs) return newest.height;
     return this.#requestSmall<number>("the height at a time", async (server, options) => {
       const url = `${server}/.smalti/v1/height-at?ms=${Math.floor(tsMs)}`;
-      const { height } = await askFields(url, options);
-      if (!isNatural(height)) return wrong("returned no height");
+      const { height } = await getJsonObject(url, options);
+      if (!isNatural(height)) return invalidResponse("returned no height");
       if (height >= newest.height || (height > 0 && (await this.head(height)).tsMs > tsMs))
-        return wrong("returned a later height");
+        return invalidResponse("returned a later height");
       if ((await this.head(height + 1)).tsMs > tsMs) return { ok: true, value: height };
       // An honest server that lags behind gives its own newest height.
       throw new ServerError(url, 404, "NOT_FOUND", "the server does not know the height yet");
@@ -269,13 +269,15 @@ export class MirrorClient extends ContentClient {
   proof(path: string, height: number): Promise<string> {
     const url = `/.smalti/proof/${height}/${path.split("/").map(encodeURIComponent).join("/")}`;
     return this.#requestSmall(`a proof of ${path}`, async (server, options) => {
-      const text = proofText(await askBytes(`${server}${url}`, limits.proofBytesMax, options));
+      const text = proofText(await getBytes(`${server}${url}`, limits.proofBytesMax, options));
       if (!text.ok) return text;
       const check = () => checkPathProof(this.#trust, text.value);
       const proven = await verifyAcrossEpochs(this.#trust, server, check);
       if (!proven.ok) return proven;
       if (proven.value.path !== path || proven.value.height !== height)
-        return wrong(`sent a proof of ${proven.value.path} at height ${proven.value.height}`);
+        return invalidResponse(
+          `sent a proof of ${proven.value.path} at height ${proven.value.height}`,
+        );
       return this.#withHops(readPathProof(text.value), writePathProof);
     });
   }
@@ -290,7 +292,7 @@ export class MirrorClient extends ContentClient {
       `a consistency proof from log size ${from}`,
       async (server, options) => {
         const url = `${server}/.smalti/consistency/${from}${query}`;
-        const text = proofText(await askBytes(url, limits.proofBytesMax, options));
+        const text = proofText(await getBytes(url, limits.proofBytesMax, options));
         if (!text.ok) return text;
         const check = () => checkConsistency(this.#trust, text.value);
         const checked = await verifyAcrossEpochs(this.#trust, server, check);
@@ -360,7 +362,7 @@ export class MirrorClient extends ContentClient {
     if (before === undefined) return additionsOf(local);
     const localNodes = new Map<Digest, Uint8Array>();
     const after = rootOfLeaves(local, localNodes);
-    for (const [digest, node] of localNodes) this.#nodes.keep(digest, node);
+    for (const [digest, node] of localNodes) this.#nodes.add(digest, node);
     await this.#nodes.load(before, true, (digest) => localNodes.has(digest));
     return [...differences(this.#nodes.store, { before, after })];
   }
@@ -384,13 +386,13 @@ export class MirrorClient extends ContentClient {
     await this.#requestSmall<undefined>(
       `the directories above ${path}`,
       async (server, options) => {
-        const bytes = await askBytes(`${server}${url}`, limits.proofBytesMax, options);
+        const bytes = await getBytes(`${server}${url}`, limits.proofBytesMax, options);
         const text = proofText(bytes);
         const parsed = text.ok ? readPathProof(text.value) : text;
         if (!parsed.ok) return parsed;
-        const entry = entryIn(parsed.value.nodes, trees, { path: path.split("/") });
+        const entry = lookupInNodes(parsed.value.nodes, trees, { path: path.split("/") });
         if (!entry.ok) return entry;
-        for (const node of parsed.value.nodes) this.#nodes.keep(nodeDigest(node), node);
+        for (const node of parsed.value.nodes) this.#nodes.add(nodeDigest(node), node);
         return { ok: true, value: undefined };
       },
     );

@@ -1,14 +1,14 @@
 import { CodedError, type Result } from "../../../../core/base/index.ts";
 import {
-  Avoided,
-  askMany,
-  InOrder,
+  defaultTimeoutMs,
+  fanOut,
   isTooSlow,
-  leastBytesPerMs,
-  type Pace,
+  type MinimumRate,
+  minBytesPerMs,
+  OrderedSelector,
+  PeerBackoff,
   ServerError,
-  slowLine,
-  stallMs,
+  slowLink,
 } from "../../../shared/http/index.ts";
 import { ForkError, StaleError } from "../trust/high-water.ts";
 
@@ -49,16 +49,16 @@ const failurePenaltyMs = 30_000;
  * Minimum transfer rates in bytes per millisecond. The next lower one applies only once every server was too slow or
  * failed: then our own link is the likely cause, and a slow transfer is better than none.
  */
-const minRates = [leastBytesPerMs, 16, 4, 1] as const;
+const minRates = [minBytesPerMs, 16, 4, 1] as const;
 /** On its first try, a server that falls this far behind the rate is dropped for another one, which may be faster. */
-const firstTryRate: Pace = { bytesPerMs: leastBytesPerMs, lagMs: 1000 };
+const firstTryRate: MinimumRate = { bytesPerMs: minBytesPerMs, lagMs: 1000 };
 /**
  * Milliseconds after which the highest minimum rate applies again. A server that was too slow is ranked low for as
  * long.
  */
 const slowLinkMs = 600_000;
 
-const fixedBackoff = (ms: number): ConstructorParameters<typeof Avoided>[0] => ({
+const fixedBackoff = (ms: number): ConstructorParameters<typeof PeerBackoff>[0] => ({
   firstMs: ms,
   longestMs: ms,
 });
@@ -85,18 +85,18 @@ export class ServerPool {
   readonly #onLie: (lie: Lie) => void;
   /** Bound: the configured servers, and those passed to `distrust`. */
   readonly #dishonest = new Set<string>();
-  readonly #failed = new Avoided(fixedBackoff(failurePenaltyMs));
-  readonly #tooSlow = new Avoided(fixedBackoff(slowLinkMs));
+  readonly #failed = new PeerBackoff(fixedBackoff(failurePenaltyMs));
+  readonly #tooSlow = new PeerBackoff(fixedBackoff(slowLinkMs));
   /** Servers that were dropped as slow on their first try. */
-  readonly #droppedOnFirstTry = new Avoided(fixedBackoff(slowLine.ms));
+  readonly #droppedOnFirstTry = new PeerBackoff(fixedBackoff(slowLink.ms));
   /** Servers that were slow with a small response, or lacked content. */
-  readonly #late = new Avoided(fixedBackoff(failurePenaltyMs));
+  readonly #late = new PeerBackoff(fixedBackoff(failurePenaltyMs));
   /** Index in {@link minRates}, and the time until which it applies. */
   #rateLevel = { step: 0, untilMs: 0 };
 
   constructor({ servers, onLie, timeoutMs, patienceMs }: PoolOptions) {
     this.servers = servers.map((server) => server.replace(/\/+$/, ""));
-    this.timeoutMs = timeoutMs ?? patienceMs ?? stallMs;
+    this.timeoutMs = timeoutMs ?? patienceMs ?? defaultTimeoutMs;
     this.#onLie = onLie ?? (() => undefined);
   }
 
@@ -128,7 +128,7 @@ export class ServerPool {
    * they may have. This does not count as a failure.
    */
   rememberLate(server: string): void {
-    this.#late.failed(server);
+    this.#late.recordFailure(server);
   }
 
   /** Ranks these servers last, for example because they sent invalid data to an earlier client. */
@@ -142,18 +142,18 @@ export class ServerPool {
 
   /** The current minimum transfer rate, bytes per millisecond. A slower transfer is aborted. */
   get pace(): number {
-    return minRates[this.#rateStep] ?? leastBytesPerMs;
+    return minRates[this.#rateStep] ?? minBytesPerMs;
   }
 
   /**
    * Returns the stricter rate limit for a server's first try, or `undefined` if switching servers is unlikely to help.
    * A server that was dropped under this limit is exempt from it for a while.
    */
-  firstTryOf(server: string): Pace | undefined {
+  firstTryOf(server: string): MinimumRate | undefined {
     const isSwitchUseful =
       this.servers.length > 1 &&
       this.#rateStep === 0 &&
-      this.#droppedOnFirstTry.count < slowLine.sources;
+      this.#droppedOnFirstTry.count < slowLink.sources;
     return isSwitchUseful && !this.#droppedOnFirstTry.has(server) ? firstTryRate : undefined;
   }
 
@@ -177,10 +177,11 @@ export class ServerPool {
     // A 4xx status is a valid response: the server does not have the content.
     if (error instanceof ServerError && error.status >= 400 && error.status < 500)
       this.rememberLate(server);
-    else if (!isTooSlow(error)) this.#failed.failed(server);
-    else if (this.firstTryOf(server) === undefined) this.#tooSlow.failed(server);
+    else if (!isTooSlow(error)) this.#failed.recordFailure(server);
+    else if (this.firstTryOf(server) === undefined) this.#tooSlow.recordFailure(server);
     // It may have stalled only once.
-    else for (const backoff of [this.#droppedOnFirstTry, this.#failed]) backoff.failed(server);
+    else
+      for (const backoff of [this.#droppedOnFirstTry, this.#failed]) backoff.recordFailure(server);
     return error instanceof ServerError ? error.message : `${server}: ${describeError(error)}`;
   }
 
@@ -225,10 +226,10 @@ export class ServerPool {
     },
   ): Promise<T> {
     const [lies, reasons]: [Lie[], string[]] = [[], []];
-    const { answers } = await askMany<string, T>({
-      choice: new InOrder(this.order),
+    const { responses } = await fanOut<string, T>({
+      selector: new OrderedSelector(this.order),
       hedgeMs: options.hedgeMs,
-      ask: async (server, { signal }) => {
+      request: async (server, { signal }) => {
         const send = async (): Promise<Result<T>> => attempt(server, signal);
         const result = await send().catch((error: unknown) => {
           // A cancelled request is not the server's fault.
@@ -244,7 +245,7 @@ export class ServerPool {
       isFinal,
       onLate: (server) => this.rememberLate(server),
     });
-    for (const value of answers.values()) return value;
+    for (const value of responses.values()) return value;
     throw new NoHonestServerError(description, lies, reasons);
   }
 }
@@ -265,7 +266,7 @@ export function quorumOf(servers: number): number {
 export const smallHedgeMs = 700;
 
 /** Returns the result for a response that failed verification. */
-export function wrong(detail: string): Result<never> {
+export function invalidResponse(detail: string): Result<never> {
   return { ok: false, error: { code: "WRONG_BYTES", detail } };
 }
 

@@ -10,7 +10,7 @@ import {
   requestTime,
   type TimeInterval,
 } from "../../../../core/time/index.ts";
-import { askBytes, askMany, InOrder } from "../../../shared/http/index.ts";
+import { fanOut, getBytes, OrderedSelector } from "../../../shared/http/index.ts";
 
 /** How far a writer's clock is ahead of this machine's. */
 export interface HostClock {
@@ -56,11 +56,11 @@ interface TimeSample {
 /**
  * Returns `agreed` of a {@link ClockReading} from the first quorum that responds, so a hanging writer causes no delay.
  */
-export async function readAgreed(trust: Trust): Promise<TimeInterval | undefined> {
+export async function readAgreedOffset(trust: Trust): Promise<TimeInterval | undefined> {
   const { writers, quorum, faults } = trust.network;
-  const { isEnough, answers } = await askMany({
-    choice: new InOrder(writers, { atOnce: writers.length, enough: quorum }),
-    ask: async (writer, { signal }): Promise<TimeInterval> => {
+  const { isEnough, responses } = await fanOut({
+    selector: new OrderedSelector(writers, { atOnce: writers.length, enough: quorum }),
+    request: async (writer, { signal }): Promise<TimeInterval> => {
       const { clock, sample } = await readWriterClock(writer, undefined, {
         ...trust,
         deadline: signal,
@@ -70,7 +70,7 @@ export async function readAgreed(trust: Trust): Promise<TimeInterval | undefined
       return sample.claimedOffset;
     },
   });
-  return isEnough ? agreedInterval([...answers.values()], faults.f) : undefined;
+  return isEnough ? agreedInterval([...responses.values()], faults.f) : undefined;
 }
 
 /**
@@ -136,7 +136,7 @@ async function readWriterClock(
 }
 
 function postTimeRequest(http: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-  return askBytes(`${http}/.smalti/v1/time`, responseBytesMax, {
+  return getBytes(`${http}/.smalti/v1/time`, responseBytesMax, {
     method: "POST",
     body,
     signal,

@@ -6,7 +6,7 @@ import type { Network } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import { type Trust, walkHops } from "../../../../core/proof/index.ts";
 import { writeDurably } from "../durable-file.ts";
-import { type FoundHop, hopsFrom } from "./epochs.ts";
+import { fetchHops, type VerifiedHop } from "./epochs.ts";
 
 /** Stores the hops (epoch-change proofs) by which a client reached the newest epoch that it knows. */
 export interface HopStore {
@@ -34,7 +34,7 @@ export class EpochTrust implements Trust {
   }
 
   /** Restores trust from the stored hops, up to the first one that does not verify. */
-  static async remembered(trust: Trust, store: HopStore): Promise<EpochTrust> {
+  static async restore(trust: Trust, store: HopStore): Promise<EpochTrust> {
     const hops = await store.read();
     const network = walkHops(trust, hops);
     const verified = hops.slice(0, network.epoch - trust.network.epoch);
@@ -58,7 +58,7 @@ export class EpochTrust implements Trust {
     options: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
   ): Promise<boolean> {
     const { epoch } = this.#network;
-    const fetched = await hopsFrom(server, this, options);
+    const fetched = await fetchHops(server, this, options);
     // Serialised: a concurrent call with fewer hops must not replace what is stored.
     const applied = this.#pendingWrites.then(() => this.#apply(fetched));
     this.#pendingWrites = applied.catch(() => undefined);
@@ -66,7 +66,7 @@ export class EpochTrust implements Trust {
     return this.#network.epoch > epoch;
   }
 
-  async #apply(fetched: readonly FoundHop[]): Promise<void> {
+  async #apply(fetched: readonly VerifiedHop[]): Promise<void> {
     const newer = fetched.filter(({ from }) => from.epoch >= this.#network.epoch);
     const newest = newer.at(-1)?.to;
     if (newest === undefined) return;

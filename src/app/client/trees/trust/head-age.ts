@@ -22,12 +22,12 @@ export function checkAge(
     maxAgeS,
     seenS,
     nowMs = Date.now(),
-    why: hint = "",
+    hint = "",
   }: {
     readonly maxAgeS: number;
     readonly seenS: number;
     readonly nowMs?: number | undefined;
-    readonly why?: string;
+    readonly hint?: string;
   },
 ): void {
   if (maxAgeS === Number.POSITIVE_INFINITY) return;

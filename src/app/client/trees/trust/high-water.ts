@@ -40,7 +40,7 @@ export interface MarkStore {
 }
 
 /** Keeps the mark in memory. */
-export class Marks implements MarkStore {
+export class MemoryMarkStore implements MarkStore {
   #mark: HighWaterMark | undefined;
 
   async read(): Promise<HighWaterMark | undefined> {
@@ -73,7 +73,7 @@ export class StaleError extends Error {
 const lagMs = 2000;
 
 /** Retries for a short time while the servers are behind what this client has seen. */
-export async function whenCaughtUp<T>(request: () => Promise<T>): Promise<T> {
+export async function retryWhileBehind<T>(request: () => Promise<T>): Promise<T> {
   const startedMs = performance.now();
   for (;;) {
     try {

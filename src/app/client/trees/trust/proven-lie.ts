@@ -1,7 +1,7 @@
 import {
   encodeEvidence,
-  filePathOf,
   judge,
+  receiptFilePath,
   type ServedReceipt,
 } from "../../../../core/accountability/index.ts";
 import {
@@ -26,7 +26,13 @@ import {
   type Trust,
   verifyHead,
 } from "../../../../core/proof/index.ts";
-import { askBulk, askBytes, askFields, askMany, InOrder } from "../../../shared/http/index.ts";
+import {
+  fanOut,
+  getBulk,
+  getBytes,
+  getJsonObject,
+  OrderedSelector,
+} from "../../../shared/http/index.ts";
 import { verifyAcrossEpochs } from "./epoch-trust.ts";
 
 /** Fetches from one server the proof of the state at a height, and the directory nodes along a path. */
@@ -35,7 +41,7 @@ async function fetchStateProof(
   trust: Trust,
   target: { readonly height: number; readonly path: readonly string[] },
 ): Promise<StateProof | undefined> {
-  const json = await askFields(`${server}/.smalti/head?height=${target.height}`);
+  const json = await getJsonObject(`${server}/.smalti/head?height=${target.height}`);
   const head = await verifyAcrossEpochs(trust, server, () =>
     verifyHead(trust, json, target.height),
   );
@@ -66,7 +72,7 @@ async function fetchPathNodes(
     const missing = missingNode(() => lookup(store, trees, path));
     if (missing === undefined) return [...nodes.values()];
     if (nodes.has(missing.root)) throw missing;
-    for await (const { bytes } of askBulk(server, "nodes", new Set([missing.root])))
+    for await (const { bytes } of getBulk(server, "nodes", new Set([missing.root])))
       if (nodeDigest(bytes) === missing.root) nodes.set(missing.root, Buffer.from(bytes));
     if (!nodes.has(missing.root)) throw missing;
   }
@@ -83,7 +89,7 @@ function missingNode(work: () => void): MissingNodeError | undefined {
 }
 
 /** Result of comparing a signed response with what the writers certified. */
-export type Checked =
+export type ReceiptCheck =
   | { readonly kind: "right" }
   /** `evidence` is the portable proof. */
   | { readonly kind: "wrong"; readonly evidence: Uint8Array; readonly detail: string }
@@ -94,20 +100,20 @@ export async function checkReceipt(
   trust: Trust,
   servers: readonly string[],
   receipt: ServedReceipt,
-): Promise<Checked> {
-  const path = filePathOf(receipt.claim.path);
+): Promise<ReceiptCheck> {
+  const path = receiptFilePath(receipt.claim.path);
   if (path === undefined)
     return { kind: "unknown", detail: "hosts sign no receipts for such requests" };
   const target = { height: receipt.claim.height, path };
-  const { answers } = await askMany({
-    choice: new InOrder(servers),
-    ask: async (server) => {
+  const { responses } = await fanOut({
+    selector: new OrderedSelector(servers),
+    request: async (server) => {
       const proof = await fetchStateProof(server, trust, target);
       if (proof !== undefined && provenEntry(proof, target, trust).ok) return proof;
       throw new CodedError("WRONG_ANSWER", "the response does not prove that state");
     },
   });
-  const [proof] = answers.values();
+  const [proof] = responses.values();
   if (proof === undefined)
     return { kind: "unknown", detail: `no server proves the state at height ${target.height}` };
   const evidence = encodeEvidence(trust.network, { kind: "wrong-answer", receipt, proof });
@@ -134,7 +140,7 @@ const evidenceTimeoutMs = 2000;
  * verified. All reporters are queried at once, for at most `withinMs`, so one that withholds its evidence does not
  * delay the others.
  */
-export async function convictedAmong(
+export async function findConvicted(
   trust: Trust,
   heads: ReadonlyMap<string, unknown>,
   withinMs = evidenceTimeoutMs,
@@ -148,7 +154,7 @@ export async function convictedAmong(
       const deadlineMs = endMs - performance.now();
       if (server === undefined || convicted.has(server) || deadlineMs <= 0) continue;
       const url = `${reporter}/.smalti/evidence/${evidence}`;
-      const wire = await askBytes(url, limits.evidenceBytesMax, { deadlineMs }).catch(
+      const wire = await getBytes(url, limits.evidenceBytesMax, { deadlineMs }).catch(
         () => undefined,
       );
       const detail = wire && provenOffence(wire, trust, key);

@@ -1,5 +1,5 @@
 import { type ProvenSkip, skipsPerPage, verifySkips } from "../../../../core/proof/index.ts";
-import { askFields, ServerError } from "../../../shared/http/index.ts";
+import { getJsonObject, ServerError } from "../../../shared/http/index.ts";
 import type { EpochTrust } from "./epoch-trust.ts";
 
 /** Time for one response, milliseconds. A source that hangs delays a start by this much. */
@@ -46,7 +46,7 @@ async function fetchPage(
 ): Promise<readonly ProvenSkip[] | undefined> {
   const options = { timeoutMs: responseTimeoutMs, ...(signal === undefined ? {} : { signal }) };
   const url = `${server}/.smalti/v1/skips?from=${from}`;
-  const page = await askFields(url, { ...options, deadlineMs: responseTimeoutMs });
+  const page = await getJsonObject(url, { ...options, deadlineMs: responseTimeoutMs });
   let proven = verifySkips(trust, page, from);
   if (!proven.ok && proven.error.code === "OTHER_EPOCH") {
     await trust.advance(server, options);

@@ -1,5 +1,5 @@
 import { consistencyProof, type HashReader, nodeHash } from "../../../../core/crypto/index.ts";
-import { type Ask, askBytes, ServerError } from "../../../shared/http/index.ts";
+import { getBytes, type RequestOptions, ServerError } from "../../../shared/http/index.ts";
 
 /** Hashes in a full tile (C2SP tlog-tiles). */
 const tileWidth = 256;
@@ -28,7 +28,7 @@ function indexPath(index: number): string {
 export async function consistencyFromTiles(
   server: string,
   { from, to }: { readonly from: number; readonly to: number },
-  options: Ask = {},
+  options: RequestOptions = {},
 ): Promise<readonly Uint8Array[]> {
   const tiles = new Map<string, Uint8Array>();
   const read: HashReader = (level, index) => {
@@ -50,7 +50,7 @@ export async function consistencyFromTiles(
     } catch (error) {
       if (!(error instanceof MissingTileError)) throw error;
       const url = `${server}/.smalti/tile/${error.path}`;
-      const tile = await askBytes(url, tileWidth * hashBytes, options);
+      const tile = await getBytes(url, tileWidth * hashBytes, options);
       const width = Number(/\.p\/(\d+)$/.exec(error.path)?.[1] ?? tileWidth);
       if (tile.length !== width * hashBytes)
         throw new ServerError(url, 200, "MALFORMED", `the tile has ${tile.length} bytes`);

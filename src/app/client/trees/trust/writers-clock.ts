@@ -2,7 +2,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { Digest } from "../../../../core/base/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
-import { readAgreed } from "./clock-reading.ts";
+import { readAgreedOffset } from "./clock-reading.ts";
 
 /** Clock offset in milliseconds up to which the local clock counts as correct. */
 const toleratedMs = 5000;
@@ -75,7 +75,7 @@ export class WritersClock {
   async #read(): Promise<number> {
     const last = this.#lastComparison ?? (await this.#loadSaved());
     if (last !== undefined && isRecent(last) && !wasSet(last)) return Date.now() + last.aheadMs;
-    const agreed = await readAgreed(this.#trust);
+    const agreed = await readAgreedOffset(this.#trust);
     const isRight =
       agreed !== undefined && agreed.fromMs < toleratedMs && agreed.toMs > -toleratedMs;
     const aheadMs = agreed === undefined || isRight ? 0 : (agreed.fromMs + agreed.toMs) / 2;

@@ -2,13 +2,13 @@ import type { Author, PublicKey } from "../../../../core/base/index.ts";
 import type { Network } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import { type LoadedKey, replaceFile } from "../../../../io/files/index.ts";
-import type { Signal } from "../../../shared/async/index.ts";
+import type { Notifier } from "../../../shared/async/index.ts";
 import { every, type Service } from "../../../shared/async/index.ts";
 import { withSplit } from "../../../shared/genesis/index.ts";
 import type { WriterRole } from "../../loop/index.ts";
-import { type HostStore, hopsIn, keepSplit } from "../../store/index.ts";
+import { type HostStore, readHops, storeSplit } from "../../store/index.ts";
 import { SplitReachedError } from "../hops.ts";
-import { groupsAt } from "./split-groups.ts";
+import { fetchSplitGroups } from "./split-groups.ts";
 
 /** Interval at which a host that joined a new group polls for the founding document of that group, milliseconds. */
 const pollEveryMs = 3000;
@@ -20,7 +20,7 @@ interface SplitFollowerDeps {
   readonly genesisFile: string;
   readonly genesisText: string;
   readonly store: HostStore;
-  readonly news: Signal;
+  readonly notifier: Notifier;
   readonly writer: Pick<WriterRole, "hasLeft">;
   readonly fatal: (error: unknown) => void;
 }
@@ -50,7 +50,7 @@ export class SplitFollower implements Service {
   async #fetchOwnGroup(http: string): Promise<Uint8Array | undefined> {
     const { network, nodeKey } = this.#deps;
     const keyOf = (author: Author): PublicKey | undefined => network.writers[author]?.nodeKey;
-    const groups = await groupsAt(http, this.#deps);
+    const groups = await fetchSplitGroups(http, this.#deps);
     return groups.find(({ members }) =>
       members.some((member) => keyOf(member) === nodeKey.publicKey),
     )?.wire;
@@ -61,11 +61,11 @@ export class SplitFollower implements Service {
    * host must restart.
    */
   async follow(wire: Uint8Array, isMine: boolean): Promise<void> {
-    const { network, store, news, genesisFile, genesisText, fatal } = this.#deps;
+    const { network, store, notifier, genesisFile, genesisText, fatal } = this.#deps;
     try {
-      if (keepSplit(store.state, wire)) news.notify();
+      if (storeSplit(store.state, wire)) notifier.notify();
       if (!isMine) return;
-      const hops = [...hopsIn(store.state, network)];
+      const hops = [...readHops(store.state, network)];
       await replaceFile(genesisFile, withSplit(genesisText, wire, hops), 0o644);
       await store.state.flushed();
       fatal(new SplitReachedError());

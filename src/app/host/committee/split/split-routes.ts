@@ -1,15 +1,15 @@
 import type { FastifyInstance } from "fastify";
 import { isDigest } from "../../../../core/base/index.ts";
-import { answer, bodyOf, refuseCode } from "../../gateway/index.ts";
-import type { SplitDesk } from "./split-service.ts";
+import { bodyOf, refuseCode, sendResult } from "../../gateway/index.ts";
+import type { SplitService } from "./split-service.ts";
 
 /** Serves what this host knows of splits. Clients need not trust it: founding documents verify by themselves. */
-export function splitRoutes(server: FastifyInstance, current: () => SplitDesk): void {
+export function splitRoutes(server: FastifyInstance, current: () => SplitService): void {
   server.get("/.smalti/splits.json", (_, reply) =>
     reply.header("cache-control", "no-store").send(current().report()),
   );
   server.post("/.smalti/v1/origins", async (request, reply) =>
-    answer(reply, current().admit(bodyOf(request))),
+    sendResult(reply, current().admit(bodyOf(request))),
   );
   server.get("/.smalti/v1/origins/:group", (request, reply) => {
     const { group } = request.params as { group: string };

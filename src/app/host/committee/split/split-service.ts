@@ -10,7 +10,7 @@ import {
 import { firstEpochOf, lineageOf, type Network } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import { messageKinds, stateKeys } from "../../../../core/mirror/index.ts";
-import { certifiedBy } from "../../../../core/proof/index.ts";
+import { verifyCertified } from "../../../../core/proof/index.ts";
 import {
   describeGroup,
   type GroupRow,
@@ -24,7 +24,7 @@ import type { StateStore } from "../../../../io/ports/index.ts";
 import type { Config } from "../../config/index.ts";
 import type { PlanRow, SplitsReport } from "../../gateway/index.ts";
 import type { Role, WriterRole } from "../../loop/index.ts";
-import { type Archive, splitsIn, stateIn } from "../../store/index.ts";
+import { type Archive, readMirrorState, readSplits } from "../../store/index.ts";
 import type { Heads } from "../../sync/index.ts";
 import { type ConsentStorage, saveConsents } from "./split-consents.ts";
 
@@ -45,7 +45,7 @@ interface SplitDeps extends ConsentStorage {
 }
 
 /** Reports the splits that a host knows of, and carries out the operator's decisions on them. */
-export class SplitDesk {
+export class SplitService {
   readonly #deps: SplitDeps;
   /** The consent in progress. Each one rewrites the same file, so they run one after the other. */
   #consenting: Promise<unknown> = Promise.resolve();
@@ -88,7 +88,7 @@ export class SplitDesk {
   #groups(): readonly GroupRow[] {
     const { store, network, verifier } = this.#deps;
     const rows: GroupRow[] = [];
-    for (const wire of splitsIn(store.state)) {
+    for (const wire of readSplits(store.state)) {
       for (const ancestor of lineageOf(network)) {
         const group = readGroup(wire, { network: ancestor, verifier });
         if (group.ok) rows.push(describeGroup(group.value, ancestor));
@@ -113,7 +113,7 @@ export class SplitDesk {
     const proofs = new Map<Author, Uint8Array>();
     for (const { index, nodeKey } of network.writers) {
       const evidence = archive.conviction(nodeKey)?.evidence;
-      const wire = evidence && archive.proofOfMisdeed(evidence);
+      const wire = evidence && archive.evidenceById(evidence);
       if (wire !== undefined) proofs.set(index, wire);
     }
     const splitAfterMs = config.opinion.split_after_s * 1000;
@@ -123,7 +123,7 @@ export class SplitDesk {
 
   #parent(): SplitParent | undefined {
     const { heads, network, store } = this.#deps;
-    const state = stateIn(store.state, stateKeys.certifiedState);
+    const state = readMirrorState(store.state, stateKeys.certifiedState);
     const head = heads.newest;
     if (state === undefined || head === undefined || head.due.size !== state.log.size)
       return undefined;
@@ -152,7 +152,7 @@ export class SplitDesk {
     if (writer === undefined || self === undefined)
       return fail("NOT_A_WRITER", "this host is a reader; only writers take part in a split");
     // Clients of the new group accept the old group's checkpoints until this lease.
-    const last = certifiedBy({ network, verifier }, plan.parent.note);
+    const last = verifyCertified({ network, verifier }, plan.parent.note);
     if (last.ok && 1000 * last.value.leaseS > Date.now() + leaseAheadMs)
       return fail(
         "BAD_REQUEST",

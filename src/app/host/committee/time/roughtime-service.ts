@@ -1,8 +1,8 @@
 import type { FastifyInstance } from "fastify";
 import type { Result } from "../../../../core/base/index.ts";
-import { answerTime, type Delegation, delegate } from "../../../../core/time/index.ts";
+import { type Delegation, delegate, respondWithTime } from "../../../../core/time/index.ts";
 import { type LoadedKey, newKey } from "../../../../io/files/index.ts";
-import { answer, bodyOf } from "../../gateway/index.ts";
+import { bodyOf, sendResult } from "../../gateway/index.ts";
 
 /** Validity of one delegated key, and how far the clock may be set back meanwhile; seconds. */
 const [delegationS, setBackS] = [86_400, 3600];
@@ -10,7 +10,7 @@ const [delegationS, setBackS] = [86_400, 3600];
 /**
  * A Roughtime server (RFC 10049): responds with the time, and a signature that clients and third parties can verify.
  */
-export class TimeDesk {
+export class RoughtimeService {
   readonly #nodeKey: LoadedKey;
   #delegation: Delegation | undefined;
 
@@ -19,7 +19,7 @@ export class TimeDesk {
   }
 
   /** Returns the response to a request. Fault: MALFORMED. */
-  answer(request: Uint8Array, nowMs = Date.now()): Result<Uint8Array> {
+  respond(request: Uint8Array, nowMs = Date.now()): Result<Uint8Array> {
     const nowS = Math.floor(nowMs / 1000);
     const { endS = 0 } = this.#delegation ?? {};
     const isValid = nowS <= endS && nowS >= endS - delegationS - setBackS;
@@ -27,13 +27,13 @@ export class TimeDesk {
       const period = { sinceS: nowS - setBackS, endS: nowS + delegationS };
       this.#delegation = delegate(this.#nodeKey.signer, newKey().signer, period);
     }
-    return answerTime(request, this.#delegation, nowMs);
+    return respondWithTime(request, this.#delegation, nowMs);
   }
 }
 
 /** Serves Roughtime over HTTP. */
-export function timeRoute(server: FastifyInstance, current: () => TimeDesk): void {
+export function timeRoute(server: FastifyInstance, current: () => RoughtimeService): void {
   server.post("/.smalti/v1/time", (request, reply) =>
-    answer(reply.header("cache-control", "no-store"), current().answer(bodyOf(request))),
+    sendResult(reply.header("cache-control", "no-store"), current().respond(bodyOf(request))),
   );
 }

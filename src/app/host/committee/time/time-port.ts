@@ -2,25 +2,25 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import type { LoadedKey } from "../../../../io/files/index.ts";
 import type { Service } from "../../../shared/async/index.ts";
-import { TimeDesk } from "./roughtime-service.ts";
+import { RoughtimeService } from "./roughtime-service.ts";
 
 /** Responses per second. Each costs at most two signatures, and forged requests cost their sender nothing. */
 const responsesPerSecondMax = 1000;
 
 /** Serves Roughtime over UDP, for standard Roughtime clients. */
-export class TimePort implements Service {
+export class RoughtimeUdpServer implements Service {
   readonly #listen: { readonly host: string; readonly port: number };
-  readonly #service: TimeDesk;
+  readonly #service: RoughtimeService;
   #socket: Socket | undefined;
   #second = 0;
   #responses = 0;
 
   constructor(options: {
     readonly nodeKey: LoadedKey;
-    readonly at: { readonly host: string; readonly port: number };
+    readonly listen: { readonly host: string; readonly port: number };
   }) {
-    this.#listen = options.at;
-    this.#service = new TimeDesk(options);
+    this.#listen = options.listen;
+    this.#service = new RoughtimeService(options);
   }
 
   get port(): number {
@@ -33,7 +33,7 @@ export class TimePort implements Service {
     socket.on("message", (request, { address, port }) => {
       // A forged packet may name port 0, to which nothing can be sent.
       if (port === 0 || !this.#mayRespond()) return;
-      const response = this.#service.answer(request);
+      const response = this.#service.respond(request);
       // No amplification: a response must not be longer than its request, whose sender may be forged.
       if (response.ok && response.value.length <= request.length)
         socket.send(response.value, port, address);

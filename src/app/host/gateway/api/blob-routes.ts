@@ -1,10 +1,10 @@
 import type { FastifyInstance, FastifyRequest } from "fastify";
 import { type Digest, isDigest, limits, toBase64 } from "../../../../core/base/index.ts";
-import { bulkHead } from "../../../shared/http/index.ts";
+import { bulkHeader } from "../../../shared/http/index.ts";
 import { refuseCode } from "../answers.ts";
 import { sendBlob } from "../files/send-blob.ts";
 import { clientOf } from "../limits/fair-share.ts";
-import { sendMany } from "../limits/large-answers.ts";
+import { sendPieces } from "../limits/large-answers.ts";
 import { ChunkLists } from "./chunk-lists.ts";
 import type { GatewayHost } from "./host-api.ts";
 
@@ -62,7 +62,7 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
         `digests must be a list of up to ${limits.bulkDigestsMax} digests`,
       );
     reply.type("application/octet-stream");
-    return sendMany(request, reply, bulkBlobs(currentHost(), digests));
+    return sendPieces(request, reply, bulkBlobs(currentHost(), digests));
   });
   server.post("/.smalti/v1/nodes", async (request, reply) => {
     const digests = parseDigests(request);
@@ -73,7 +73,7 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
         `digests must be a list of up to ${limits.bulkDigestsMax} digests`,
       );
     reply.type("application/octet-stream");
-    return sendMany(request, reply, bulkNodes(currentHost(), digests));
+    return sendPieces(request, reply, bulkNodes(currentHost(), digests));
   });
 }
 
@@ -93,7 +93,7 @@ async function findChunkList(
   const size = host.blobs.size(digest);
   const cached = host.neighbours.chunksOf(digest);
   if (size === undefined || cached !== undefined) return cached;
-  return size > limits.blobChunkBytes ? lists.of(host.blobs, { digest, size }, client) : undefined;
+  return size > limits.blobChunkBytes ? lists.get(host.blobs, { digest, size }, client) : undefined;
 }
 
 /** Yields the stored nodes among `digests`, each once, up to `bulkBytesMax`, as fast as the client reads them. */
@@ -104,7 +104,7 @@ function* bulkNodes(host: GatewayHost, digests: readonly Digest[]): Generator<Bu
     if (node === undefined) continue;
     bytes += node.length;
     if (bytes > limits.bulkBytesMax) break;
-    parts.push(bulkHead(digest, node.length), node);
+    parts.push(bulkHeader(digest, node.length), node);
     partBytes += node.length;
     if (partBytes < limits.blobChunkBytes) continue;
     yield Buffer.concat(parts);
@@ -118,7 +118,7 @@ async function* bulkBlobs(host: GatewayHost, digests: readonly Digest[]): AsyncG
   let pending: Uint8Array[] = [];
   let pendingBytes = 0;
   for await (const { digest, bytes } of host.blobs.readMany(fitBulkLimit(host, digests))) {
-    pending.push(bulkHead(digest, bytes.length), bytes);
+    pending.push(bulkHeader(digest, bytes.length), bytes);
     pendingBytes += bytes.length;
     if (pendingBytes < limits.blobChunkBytes) continue;
     yield Buffer.concat(pending);

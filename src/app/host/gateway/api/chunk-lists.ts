@@ -12,7 +12,7 @@ export class ChunkLists {
   /** Computes only two lists at a time, because each reads a whole blob. */
   readonly #limiter = new FairLimiter(2);
 
-  of(
+  get(
     blobs: Pick<BlobStore, "lend">,
     { digest, size }: { readonly digest: Digest; readonly size: number },
     client: string,

@@ -1,7 +1,7 @@
 import { Readable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FastifyInstance } from "fastify";
-import { natural } from "../answers.ts";
+import { parseNatural } from "../answers.ts";
 import { Waiters } from "../limits/waiters.ts";
 import type { GatewayHost } from "./host-api.ts";
 
@@ -26,7 +26,7 @@ export function eventsRoute(server: FastifyInstance, currentHost: () => Host): v
       stop.abort();
     });
     const { after } = request.query as { after?: string };
-    const last = natural(String(request.headers["last-event-id"] ?? after));
+    const last = parseNatural(String(request.headers["last-event-id"] ?? after));
     return reply
       .header("cache-control", "no-store")
       .type("text/event-stream")

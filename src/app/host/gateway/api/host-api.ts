@@ -53,7 +53,7 @@ export interface AppendedRecord {
 }
 
 /** Challenges a host to prove that it stores some content. */
-export interface PossessionQuestion {
+export interface PossessionChallenge {
   readonly nonce: Digest;
   /** First byte, and the one after the last. Without it, the challenge covers the whole content. */
   readonly part?: readonly [start: number, end: number] | undefined;
@@ -74,7 +74,7 @@ export interface RegisterReport {
 }
 
 /** Progress of a follower. */
-export interface FollowedSoFar {
+export interface FollowerPosition {
   readonly commit: number;
   /** Leaves of the follower's newest certified checkpoint, and when a quorum last confirmed it, in POSIX seconds. */
   readonly size: number;
@@ -144,7 +144,7 @@ export interface UnapprovedRow {
 }
 
 /** A path, `TREE/path`, that holds or held a file. */
-export interface FilePlace {
+export interface FileLocation {
   readonly path: string;
   readonly size: number;
   /** First and last height at which the path had this content. `until` is null if it still has it. */
@@ -173,14 +173,14 @@ export interface GatewayHost extends TreeHost {
   readonly mirrors: {
     rows(): readonly MirrorRow[];
     /** Requests the writers' heights, unless that was done recently. */
-    ask(): Promise<void>;
+    refresh(): Promise<void>;
   };
   readonly neighbours: {
     /**
      * Whether the follower with this name has a follower slot, or gets one now. `origin` is where its requests come
      * from.
      */
-    takes(name: string, origin: string): boolean;
+    admitFollower(name: string, origin: string): boolean;
     /**
      * Returns the SHA-256 of each chunk of a blob that is still arriving, or of a stored one if that list is cached.
      */
@@ -204,7 +204,7 @@ export interface GatewayHost extends TreeHost {
    * Long-polls until there is either. Faults: OTHER_GROUP or OTHER_EPOCH if the follower's group or epoch has ended,
    * HISTORY_GONE if this host does not keep the commits.
    */
-  follow(after: FollowedSoFar, wait: Wait): Promise<Result<Uint8Array>>;
+  follow(after: FollowerPosition, wait: Wait): Promise<Result<Uint8Array>>;
   /**
    * Returns the commits after `after` with the votes behind them, but without payload. Faults: HISTORY_GONE, NOT_FOUND.
    */

@@ -2,11 +2,11 @@ import type { FastifyInstance } from "fastify";
 import { isDigest } from "../../../../core/base/index.ts";
 import { FairLimiter } from "../../../shared/async/index.ts";
 import type { HeadProof } from "../../store/index.ts";
-import { natural, refuseCode, sendBytes } from "../answers.ts";
-import { clientOf, nextTurn, runFairly } from "../limits/fair-share.ts";
+import { parseNatural, refuseCode, sendBytes } from "../answers.ts";
+import { clientOf, runFairly, waitForFairShare } from "../limits/fair-share.ts";
 import { Waiters } from "../limits/waiters.ts";
-import type { FollowedSoFar, GatewayHost } from "./host-api.ts";
-import { receiptOf } from "./receipt.ts";
+import type { FollowerPosition, GatewayHost } from "./host-api.ts";
+import { updateStatus } from "./receipt.ts";
 
 /** Serves the genesis, the status, the head and the commits of a host, and the outcome of updates. */
 export function hostRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
@@ -26,8 +26,8 @@ export function hostRoutes(server: FastifyInstance, currentHost: () => GatewayHo
       return refuseCode(reply, "BAD_REQUEST", "an update ID must be 64 hex digits");
     return waiters.run(request, reply, async (wait) => {
       await currentHost().settled(id, wait);
-      if (wait.ms > 0) await nextTurn(request);
-      return reply.header("cache-control", "no-store").send(receiptOf(currentHost(), id));
+      if (wait.ms > 0) await waitForFairShare(request);
+      return reply.header("cache-control", "no-store").send(updateStatus(currentHost(), id));
     });
   });
 }
@@ -37,12 +37,12 @@ function headRoute(server: FastifyInstance, currentHost: () => GatewayHost): voi
   server.get("/.smalti/head", async (request, reply) => {
     const query = request.query as { height?: string; after?: string };
     return waiters.run(request, reply, async (wait) => {
-      const after = natural(query.after);
+      const after = parseNatural(query.after);
       if (after !== undefined) {
         await currentHost().nextHead(after, wait);
-        await nextTurn(request);
+        await waitForFairShare(request);
       }
-      const height = natural(query.height);
+      const height = parseNatural(query.height);
       const proof = headProof(currentHost(), height);
       if (proof === undefined)
         return refuseCode(
@@ -73,8 +73,9 @@ function followRoute(server: FastifyInstance, currentHost: () => GatewayHost): v
   const outlines = new FairLimiter(1);
   server.get("/.smalti/v1/commits", async (request, reply) => {
     const query = request.query as Readonly<Record<string, string | undefined>>;
-    const [commit, size] = [natural(query["after"]), natural(query["size"] ?? "0")];
-    const leaseS = query["lease"] === undefined ? Number.MAX_SAFE_INTEGER : natural(query["lease"]);
+    const [commit, size] = [parseNatural(query["after"]), parseNatural(query["size"] ?? "0")];
+    const leaseS =
+      query["lease"] === undefined ? Number.MAX_SAFE_INTEGER : parseNatural(query["lease"]);
     if (commit === undefined || size === undefined || leaseS === undefined)
       return refuseCode(reply, "BAD_REQUEST", "after, size and lease must be numbers");
     const { by: followerName, tell: mode } = query;
@@ -86,7 +87,7 @@ function followRoute(server: FastifyInstance, currentHost: () => GatewayHost): v
     const client = clientOf(request);
     if (
       followerName !== undefined &&
-      !currentHost().neighbours.takes(followerName.slice(0, 64), client)
+      !currentHost().neighbours.admitFollower(followerName.slice(0, 64), client)
     )
       return refuseCode(
         reply,
@@ -110,9 +111,16 @@ function parseEpochPosition({
   group,
   epoch,
   known,
-}: Readonly<Record<string, string | undefined>>): Pick<FollowedSoFar, "group" | "epoch" | "known"> {
+}: Readonly<Record<string, string | undefined>>): Pick<
+  FollowerPosition,
+  "group" | "epoch" | "known"
+> {
   const isGroup = group !== undefined && isDigest(group);
-  return { group: isGroup ? group : undefined, epoch: natural(epoch), known: natural(known) };
+  return {
+    group: isGroup ? group : undefined,
+    epoch: parseNatural(epoch),
+    known: parseNatural(known),
+  };
 }
 
 /** The number of heights that one request may scan. The response says where to continue. */
@@ -139,13 +147,13 @@ function heightsBelow(
 function historyRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/v1/heights", (request, reply) => {
     const query = request.query as { tree?: string; below?: string; limit?: string };
-    const limit = Math.min(natural(query.limit) ?? 50, 1000);
-    const below = natural(query.below) ?? currentHost().servedHeight + 1;
+    const limit = Math.min(parseNatural(query.limit) ?? 50, 1000);
+    const below = parseNatural(query.below) ?? currentHost().servedHeight + 1;
     const page = heightsBelow(currentHost(), below, { tree: query.tree, limit });
     return reply.header("cache-control", "no-store").send(page);
   });
   server.get("/.smalti/v1/height-at", async (request, reply) => {
-    const tsMs = natural((request.query as { ms?: string }).ms);
+    const tsMs = parseNatural((request.query as { ms?: string }).ms);
     if (tsMs === undefined)
       return refuseCode(reply, "BAD_REQUEST", "ms must be a time in POSIX milliseconds");
     const height = await currentHost().heightAt(tsMs);

@@ -3,7 +3,7 @@ import { bigEndian } from "../../../../core/base/index.ts";
 import { consistencyProof } from "../../../../core/crypto/index.ts";
 import { parseTreePath } from "../../../../core/mirror/index.ts";
 import { writeConsistency, writePathProof } from "../../../../core/proof/index.ts";
-import { natural, refuseCode } from "../answers.ts";
+import { parseNatural, refuseCode } from "../answers.ts";
 import type { GatewayHost } from "./host-api.ts";
 
 /** Hashes in a full tile, and entries in a full bundle (C2SP tlog-tiles). */
@@ -18,7 +18,7 @@ export function logRoutes(server: FastifyInstance, currentHost: () => GatewayHos
     return sendNote(reply, head.note, "max-age=5");
   });
   server.get("/.smalti/checkpoint/:size", (request, reply) => {
-    const size = natural((request.params as { size: string }).size);
+    const size = parseNatural((request.params as { size: string }).size);
     const note = size === undefined ? undefined : currentHost().archive.checkpoint(size);
     if (note === undefined)
       return refuseCode(reply, "NOT_FOUND", "this host has no checkpoint of that size");
@@ -95,7 +95,7 @@ function readTile(host: GatewayHost, { level, index, width }: Tile): Uint8Array[
 function proofRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/proof/:height/*", (request, reply) => {
     const { height: text, "*": path } = request.params as { height: string; "*": string };
-    const height = natural(text);
+    const height = parseNatural(text);
     const names = parseTreePath(path.replace(/\/$/, ""));
     if (!names.ok) return refuseCode(reply, names.error.code, names.error.detail);
     const { head, served, servedHeight, archive } = currentHost();
@@ -112,9 +112,9 @@ function proofRoutes(server: FastifyInstance, currentHost: () => GatewayHost): v
   });
   server.get("/.smalti/consistency/:from", (request, reply) => {
     const query = request.query as { to?: string };
-    const from = natural((request.params as { from: string }).from);
+    const from = parseNatural((request.params as { from: string }).from);
     const { head, archive } = currentHost();
-    const to = query.to === undefined ? head?.due.size : natural(query.to);
+    const to = query.to === undefined ? head?.due.size : parseNatural(query.to);
     if (from === undefined || to === undefined || from === 0 || from > to)
       return refuseCode(
         reply,

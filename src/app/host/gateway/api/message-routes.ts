@@ -9,7 +9,7 @@ import {
   segmentValue,
 } from "../../../../core/consensus/index.ts";
 import { messageKinds } from "../../../../core/mirror/index.ts";
-import { answer, bodyOf, isLoopback, natural, refuseCode } from "../answers.ts";
+import { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "../answers.ts";
 import { Waiters } from "../limits/waiters.ts";
 import type { GatewayHost } from "./host-api.ts";
 
@@ -20,24 +20,24 @@ export function messageRoutes(server: FastifyInstance, currentHost: () => Gatewa
   server.post("/.smalti/v1/log", { bodyLimit: limits.appendBytesMax }, async (request, reply) => {
     if (!mayAppend(currentHost(), request)) return refuseAppend(reply);
     const segment = read(bodyOf(request), segmentShape, "segment");
-    if (!segment.ok) return answer(reply, segment);
+    if (!segment.ok) return sendResult(reply, segment);
     if (segment.value.kind !== messageKinds.application)
       return refuseCode(reply, "BAD_REQUEST", "the log accepts only application messages");
     if (messageCount(segment.value) === 0)
       return refuseCode(reply, "BAD_REQUEST", "the segment has no message");
-    return answer(reply, await currentHost().append(segment.value));
+    return sendResult(reply, await currentHost().append(segment.value));
   });
   server.post(
     "/.smalti/v1/log/once",
     { bodyLimit: limits.messageBytesMax },
     async (request, reply) => {
       if (!mayAppend(currentHost(), request)) return refuseAppend(reply);
-      return answer(reply, await currentHost().appendOnce(bodyOf(request)));
+      return sendResult(reply, await currentHost().appendOnce(bodyOf(request)));
     },
   );
   server.get("/.smalti/v1/log", async (request, reply) => {
     const { from } = request.query as { from?: string };
-    const start = natural(from ?? "0");
+    const start = parseNatural(from ?? "0");
     if (start === undefined) return refuseCode(reply, "BAD_REQUEST", "from must be an index");
     const stop = new AbortController();
     // The stream ends if another one needs its slot. The client then resumes from its last index.
@@ -47,7 +47,7 @@ export function messageRoutes(server: FastifyInstance, currentHost: () => Gatewa
       stop.abort();
     });
     const frames = await currentHost().tail(start, stop.signal);
-    if (!frames.ok) return answer(reply, frames);
+    if (!frames.ok) return sendResult(reply, frames);
     return reply.type("application/octet-stream").send(Readable.from(encodeFrames(frames.value)));
   });
 }
@@ -56,7 +56,7 @@ export function messageRoutes(server: FastifyInstance, currentHost: () => Gatewa
 function recordPositionRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/v1/log/once/:client/:sequence", async (request, reply) => {
     const { client, sequence } = request.params as { client: string; sequence: string };
-    const number = natural(sequence);
+    const number = parseNatural(sequence);
     if (!isPublicKey(client) || number === undefined)
       return refuseCode(
         reply,

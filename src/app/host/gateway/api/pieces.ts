@@ -16,14 +16,14 @@ export interface FilePieces {
 const fileBytesMax = 1024 * limits.blobChunkBytes;
 
 /** Computes the piece hashes for metalinks, so that clients can replace a damaged part from another mirror. */
-export class Pieces {
+export class PieceHashes {
   readonly #lists = new ChunkLists();
 
   /**
    * Returns the digest of a small file, or those of a large file's chunks. `undefined` if they are unknown: the content
    * is not stored locally, the file is too large, or its leaf commits to other chunks.
    */
-  async of(
+  async get(
     blobs: TreeHost["blobs"],
     { digest, size, chunks }: Extract<Leaf, { kind: "file" }>,
     client: string,
@@ -31,7 +31,7 @@ export class Pieces {
     if (size === 0) return undefined;
     if (size <= limits.blobChunkBytes) return { length: size, sha256: [digest] };
     if (chunks === undefined || size > fileBytesMax || !blobs.has(digest)) return undefined;
-    const list = await this.#lists.of(blobs, { digest, size }, client).catch(() => undefined);
+    const list = await this.#lists.get(blobs, { digest, size }, client).catch(() => undefined);
     if (list === undefined || chunksDigest(list) !== chunks) return undefined;
     const count = list.length / 32;
     const sha256 = Array.from({ length: count }, (_, i) =>

@@ -35,7 +35,7 @@ export type UpdateStatus =
   | { readonly state: "settled"; readonly id: Digest; readonly receipt: Receipt };
 
 /** Returns the receipt of an update once its outcome is certified, and its progress before. */
-export function receiptOf(host: GatewayHost, id: Digest): UpdateStatus {
+export function updateStatus(host: GatewayHost, id: Digest): UpdateStatus {
   const outcome = host.archive.outcome(id);
   if (outcome === undefined) {
     const pending = host.pending(id);

@@ -2,13 +2,13 @@ import type { FastifyInstance } from "fastify";
 import { toBase64 } from "../../../../core/base/index.ts";
 import { encodeLeaf } from "../../../../core/mirror/index.ts";
 import { skipsPerPage } from "../../../../core/proof/index.ts";
-import { natural, refuseCode } from "../answers.ts";
+import { parseNatural, refuseCode } from "../answers.ts";
 import type { GatewayHost } from "./host-api.ts";
 
 /** Lists the parts of batches that execution skipped, each with its inclusion proof under the newest checkpoint. */
 export function skipRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/v1/skips", (request, reply) => {
-    const from = natural((request.query as { from?: string }).from ?? "0");
+    const from = parseNatural((request.query as { from?: string }).from ?? "0");
     if (from === undefined)
       return refuseCode(reply, "BAD_REQUEST", "from must be an index in the log");
     const { archive, head } = currentHost();

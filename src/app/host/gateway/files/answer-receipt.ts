@@ -1,8 +1,8 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { type InnerList, type Item, parseDictionary } from "structured-headers";
 import {
-  filePathOf,
   isNonce,
+  receiptFilePath,
   type ServedClaim,
   type ServedReceipt,
   signatureParams,
@@ -39,9 +39,9 @@ function parseAcceptSignature(request: FastifyRequest): SignatureRequest | undef
  * whole file, height and network (RFC 9421, RFC 9530). Callers sign only for files at the requested path itself, at the
  * newest height.
  */
-export async function signAnswer(
+export async function signResponse(
   exchange: {
-    readonly by: {
+    readonly signer: {
       receipt(claim: Omit<ServedClaim, "group" | "key">): ServedReceipt | Promise<ServedReceipt>;
     };
     readonly request: FastifyRequest;
@@ -53,10 +53,10 @@ export async function signAnswer(
     readonly content: Digest | undefined;
   },
 ): Promise<void> {
-  const { by: signer, request, reply } = exchange;
+  const { signer, request, reply } = exchange;
   const requested = parseAcceptSignature(request);
   const [path = ""] = (request.raw.url ?? "").split("?");
-  if (requested === undefined || filePathOf(path) === undefined) return;
+  if (requested === undefined || receiptFilePath(path) === undefined) return;
   const { content, status, height } = response;
   const { claim, signature } = await signer.receipt({
     method: request.method === "HEAD" ? "HEAD" : "GET",

@@ -4,11 +4,11 @@ import type { FastifyInstance } from "fastify";
 import { limits } from "../../../../core/base/index.ts";
 
 /** Cached responses that are ready to be written to a socket. */
-export interface ReadyAnswers {
+export interface CachedResponses {
   /** Whether a request with these header fields (names and values alternating) may get a cached response. */
-  isOrdinary(fields: readonly string[]): boolean;
+  isCacheable(fields: readonly string[]): boolean;
   /** Returns the complete response to a GET on a keep-alive connection, if one is cached. Never throws. */
-  wireOf(url: string): Buffer | undefined;
+  rawResponse(url: string): Buffer | undefined;
 }
 
 /**
@@ -26,7 +26,7 @@ const graceMs = 1000;
  * The fast path: sends cached responses on the raw socket, at half their cost in Node's HTTP server. The first request
  * of another kind hands the connection to that server permanently (`docs/decisions/54-bare-requests.md`).
  */
-export function answerBareRequests(framework: FastifyInstance, cache: ReadyAnswers): void {
+export function serveBareRequests(framework: FastifyInstance, cache: CachedResponses): void {
   const { server } = framework;
   const listeners = server.listeners("connection");
   const bare = new Set<Socket>();
@@ -47,7 +47,11 @@ export function answerBareRequests(framework: FastifyInstance, cache: ReadyAnswe
 }
 
 /** Returns the status line and headers of a cached response, with the fields that Node would add to `headers`. */
-export function headOf(server: Server, headers: readonly string[], date: string): Buffer {
+export function encodeResponseHead(
+  server: Server,
+  headers: readonly string[],
+  date: string,
+): Buffer {
   const keepAlive = `timeout=${Math.floor(server.keepAliveTimeout / 1000)}`;
   const fields = [...headers, "Date", date, "Connection", "keep-alive", "Keep-Alive", keepAlive];
   const lines = fields.map((text, i) => (i % 2 === 0 ? `${text}: ` : `${text}\r\n`));
@@ -56,7 +60,7 @@ export function headOf(server: Server, headers: readonly string[], date: string)
 
 interface ConnectionDeps {
   readonly server: Server;
-  readonly cache: ReadyAnswers;
+  readonly cache: CachedResponses;
   /** The connections that Node's server does not own. Bound: `httpConnectionsMax` open connections. */
   readonly bare: Set<Socket>;
   readonly handOver: (socket: Socket) => void;
@@ -107,7 +111,7 @@ class BareConnection {
     const { cache } = this.#deps;
     // Node's server handles backpressure from a client that does not read.
     if (this.#socket.writableLength > 0) return false;
-    const wire = cache.wireOf(url);
+    const wire = cache.rawResponse(url);
     if (wire === undefined || (fields !== this.#fields && !this.#isCacheable(fields))) return false;
     if (this.#fields === undefined) this.#keepAlive();
     this.#fields = fields;
@@ -118,7 +122,7 @@ class BareConnection {
   #isCacheable(fields: string): boolean {
     const pairs = [...fields.matchAll(/([^:]+): (.*)\r\n/g)].flatMap((line) => line.slice(1));
     const staysOpen = !/^connection: (?!keep-alive\r)/im.test(fields);
-    return staysOpen && this.#deps.cache.isOrdinary(pairs);
+    return staysOpen && this.#deps.cache.isCacheable(pairs);
   }
 
   #onTimeout(): void {

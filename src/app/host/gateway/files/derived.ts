@@ -5,8 +5,8 @@ import { sha256 } from "../../../../core/crypto/index.ts";
 import type { DirectoryStore } from "../../../../core/mirror/index.ts";
 import { FairLimiter, runInSlices } from "../../../shared/async/index.ts";
 import { readAll } from "../../../shared/http/index.ts";
-import { clientOf, nextTurn } from "../limits/fair-share.ts";
-import { baseOf } from "../references.ts";
+import { clientOf, waitForFairShare } from "../limits/fair-share.ts";
+import { baseUrlFor } from "../references.ts";
 import { isFresh } from "./preconditions.ts";
 import type { TreeHost } from "./tree-host.ts";
 
@@ -14,7 +14,7 @@ import type { TreeHost } from "./tree-host.ts";
  * Files that are rewritten for some clients, because the URLs in them must point to the server that the client used. A
  * packument is npm's document of a package's versions.
  */
-export type View = "packument" | "cargo-config";
+export type RewriteKind = "packument" | "cargo-config";
 
 const rewriteBytesMax = 64 * 1024 * 1024;
 
@@ -25,14 +25,17 @@ const packumentTypes = ["application/vnd.npm.install-v1+json", "application/json
  * Returns how a file is rewritten, or `undefined` if it is served as stored. `type` is the media type that was
  * negotiated for a directory.
  */
-export function viewOf(names: readonly string[], type: string | undefined): View | undefined {
+export function rewriteKindFor(
+  names: readonly string[],
+  type: string | undefined,
+): RewriteKind | undefined {
   if (type !== undefined && packumentTypes.includes(type)) return "packument";
   return names.at(-1) === "config.json" ? "cargo-config" : undefined;
 }
 
 /** A file that is rewritten before it is served. */
-export interface Viewed {
-  readonly view: View;
+export interface RewrittenFile {
+  readonly view: RewriteKind;
   readonly digest: Digest;
   readonly size: number;
   /** URL path of its directory, with a trailing slash. */
@@ -45,11 +48,11 @@ export interface Viewed {
  * Sends the rewritten file. Returns false if the stored file must be sent instead. The rewritten file has an ETag and a
  * digest of its own, is never signed, and shared caches must not store it, because it depends on the `Host` header.
  */
-export async function sendView(
+export async function sendRewritten(
   { host, request, reply }: { host: TreeHost; request: FastifyRequest; reply: FastifyReply },
-  file: Viewed,
+  file: RewrittenFile,
 ): Promise<boolean> {
-  const base = baseOf(host, request);
+  const base = baseUrlFor(host, request);
   // Clients that verify need the stored file, so only Cargo itself gets the rewritten `config.json`.
   const isApplicable =
     file.view === "packument" || /^cargo\b/.test(request.headers["user-agent"] ?? "");
@@ -122,15 +125,15 @@ class Packuments {
   readonly #limiter = new FairLimiter(1);
   #length = 0;
 
-  async fill(file: Viewed, directory: string, source: Source): Promise<string | undefined> {
+  async fill(file: RewrittenFile, directory: string, source: Source): Promise<string | undefined> {
     const key = `${file.digest} ${file.tarballs}`;
     const template = await (this.#templates.get(key) ?? this.#build(key, file, source));
     // All requests that waited for the template would otherwise fill it in at once.
-    await nextTurn(source.request);
+    await waitForFairShare(source.request);
     return template?.replaceAll(placeholder, () => directory);
   }
 
-  #build(key: string, { tarballs }: Viewed, source: Source): Promise<string | undefined> {
+  #build(key: string, { tarballs }: RewrittenFile, source: Source): Promise<string | undefined> {
     const template = this.#limiter.run(clientOf(source.request), async () => {
       const stored = await source.read();
       if (stored !== undefined) return rewritePackument(stored, source.directories, tarballs);
@@ -205,7 +208,7 @@ const configBytesMax = 64 * 1024;
 
 /** Makes a `dl` relative to the registry's directory absolute, because Cargo accepts nothing else. */
 async function rewriteCargoConfig(
-  { size }: Viewed,
+  { size }: RewrittenFile,
   directory: string,
   read: Source["read"],
 ): Promise<string | undefined> {

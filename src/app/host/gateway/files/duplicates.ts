@@ -1,7 +1,7 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Digest } from "../../../../core/base/index.ts";
 import type { FilePieces } from "../api/pieces.ts";
-import { baseOf, referenceTo } from "../references.ts";
+import { baseUrlFor, referenceTo } from "../references.ts";
 import type { TreeHost } from "./tree-host.ts";
 
 /** The number of mirrors in one `Link` header. */
@@ -17,7 +17,7 @@ interface MirroredFile {
 }
 
 interface RequestContext {
-  readonly host: Pick<TreeHost, "external">;
+  readonly host: Pick<TreeHost, "externalUrl">;
   readonly request: FastifyRequest;
   readonly reply: FastifyReply;
 }
@@ -49,7 +49,7 @@ function fileUrls(
   mirrors: readonly string[],
   rawPath: string,
 ): readonly string[] {
-  const ownBase = baseOf(host, request);
+  const ownBase = baseUrlFor(host, request);
   const bases = [
     ...(ownBase === undefined ? [] : [ownBase]),
     ...mirrors.filter((mirror) => mirror !== ownBase),
@@ -109,7 +109,7 @@ export function sendMirrorList(
 }
 
 /** Redirects the client to a random one of these mirrors. Returns `undefined` if there is none. */
-export function redirectAway(
+export function redirectToMirror(
   { host, reply }: Pick<RequestContext, "host" | "reply">,
   mirrors: readonly string[],
   rawPath: string,

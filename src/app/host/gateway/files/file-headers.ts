@@ -4,7 +4,7 @@ import { fromHex, toBase64 } from "../../../../core/base/index.ts";
 import type { Leaf } from "../../../../core/mirror/index.ts";
 import { referenceTo } from "../references.ts";
 import { ociTree } from "./oci.ts";
-import type { Place } from "./places.ts";
+import type { TreeLocation } from "./places.ts";
 import type { TreeHost } from "./tree-host.ts";
 
 export type File = Extract<Leaf, { kind: "file" }>;
@@ -14,8 +14,8 @@ export type File = Extract<Leaf, { kind: "file" }>;
  * The newest state gets a `Vary` header, because clients may request it for another time.
  */
 export function timeHeaders(
-  { isPinned, record, tree }: Place,
-  { path, rawPath, host }: { path: string; rawPath: string; host: Pick<TreeHost, "external"> },
+  { isPinned, record, tree }: TreeLocation,
+  { path, rawPath, host }: { path: string; rawPath: string; host: Pick<TreeHost, "externalUrl"> },
 ): Readonly<Record<string, string>> {
   if (tree === ociTree) return {};
   if (!isPinned) return { vary: "accept-datetime" };
@@ -31,8 +31,8 @@ export function urlPath(names: readonly string[]): string {
   return names.map((name) => `/${encodeURIComponent(name).replaceAll("%40", "@")}`).join("");
 }
 
-export function cacheFor(location: Place): string {
-  return location.isForEver ? "public, max-age=31536000, immutable" : "no-cache";
+export function cacheControlFor(location: TreeLocation): string {
+  return location.isImmutable ? "public, max-age=31536000, immutable" : "no-cache";
 }
 
 /** Media types that an `index.json` may have: listings for pip (PEP 691), packuments for npm. */
@@ -43,7 +43,7 @@ export const jsonTypes = [
 ];
 
 /** Returns the `Accept` header if it names JSON, else an empty string. It is part of the key of cached responses. */
-export function wishOf(request: FastifyRequest): string {
+export function jsonAccept(request: FastifyRequest): string {
   const { accept = "" } = request.headers;
   return accept.includes("json") ? accept : "";
 }
@@ -73,9 +73,9 @@ function contentTypeFor(name: string): string {
   return /^text\/(plain|markdown|csv)$/.test(type) ? `${type}; charset=utf-8` : type;
 }
 
-export function headersOf(
+export function fileHeaders(
   host: TreeHost,
-  location: Place,
+  location: TreeLocation,
   file: File,
 ): Readonly<Record<string, string>> {
   const name = location.names.at(-1) ?? "";
@@ -91,7 +91,7 @@ export function headersOf(
     etag: `"${file.digest}"`,
     "repr-digest": `sha-256=:${toBase64(fromHex(file.digest))}:`,
     "accept-ranges": "bytes",
-    "cache-control": cacheFor(location),
+    "cache-control": cacheControlFor(location),
     ...(canRunScripts(name) ? { "content-security-policy": sandboxPolicy } : {}),
     "content-type": contentTypeFor(name),
     ...lastModified,
@@ -99,6 +99,6 @@ export function headersOf(
 }
 
 /** Caps `Last-Modified` at this host's time (RFC 9110 §8.8.2.1), because order time may be ahead of it. */
-export function notAfterNow(changed: string): string {
+export function capAtNow(changed: string): string {
   return Date.parse(changed) > Date.now() ? new Date().toUTCString() : changed;
 }

@@ -2,7 +2,7 @@ import type { RequestListener, Server } from "node:http";
 import type { FastifyInstance } from "fastify";
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../../../core/base/index.ts";
-import { answerBareRequests, headOf, type ReadyAnswers } from "./bare-requests.ts";
+import { type CachedResponses, encodeResponseHead, serveBareRequests } from "./bare-requests.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
 
 /** A response as it was sent, and what it depends on. */
@@ -55,8 +55,8 @@ function isCacheable(fields: readonly string[]): boolean {
 }
 
 /** Caches the responses for small, frequently requested files, and serves them before Fastify sees the request. */
-export class HotFiles implements ReadyAnswers {
-  readonly isOrdinary = isCacheable;
+export class HotFiles implements CachedResponses {
+  readonly isCacheable = isCacheable;
   readonly #responses = new LRUCache<string, CachedResponse>({
     maxSize: bytesMax.all,
     maxEntrySize: bytesMax.each + entryBytes,
@@ -82,15 +82,19 @@ export class HotFiles implements ReadyAnswers {
         response.writeHead(200, cached.headers).end(cached.body);
       else for (const listener of listeners) listener.call(server, request, response);
     });
-    answerBareRequests(framework, this);
+    serveBareRequests(framework, this);
   }
 
-  wireOf(url: string): Buffer | undefined {
+  rawResponse(url: string): Buffer | undefined {
     const cached = this.#find(url);
     const second = Math.floor(Date.now() / 1000);
     if (cached === undefined || cached.wire?.second === second) return cached?.wire?.bytes;
     // Use a new buffer, since the old one may still be in transit to a slow client.
-    const head = headOf(this.#server, cached.headers, new Date(1000 * second).toUTCString());
+    const head = encodeResponseHead(
+      this.#server,
+      cached.headers,
+      new Date(1000 * second).toUTCString(),
+    );
     const bytes = Buffer.allocUnsafeSlow(head.length + cached.body.length);
     bytes.set(head);
     bytes.set(cached.body, head.length);
@@ -100,15 +104,15 @@ export class HotFiles implements ReadyAnswers {
   }
 
   /** Returns a callback that caches the pending response for a whole file once its bytes are read. */
-  keeper(
+  cacheWriter(
     { host, request, reply }: TreeExchange & { readonly host: TreeHost },
     digest: Digest,
   ): (body: Buffer) => void {
-    const dependencies = { height: host.servedHeight, mirrors: host.duplicates?.(), digest };
+    const dependencies = { height: host.servedHeight, mirrors: host.healthyMirrors?.(), digest };
     return (body) => {
       const { url = "", rawHeaders } = request.raw;
       // A proxy must check for a newer state on every request.
-      if (host !== this.#host || host.bring !== undefined || url.includes("?")) return;
+      if (host !== this.#host || host.fetchNode !== undefined || url.includes("?")) return;
       if (!isCacheable(rawHeaders)) return;
       const fields = Object.entries(reply.getHeaders());
       const headers = fields.flatMap(([name, value]) => [name, String(value)]);
@@ -125,7 +129,7 @@ export class HotFiles implements ReadyAnswers {
       const cached = this.#responses.get(url);
       if (cached === undefined) return undefined;
       const isCurrent =
-        cached.height === host.servedHeight && cached.mirrors === host.duplicates?.();
+        cached.height === host.servedHeight && cached.mirrors === host.healthyMirrors?.();
       if (isCurrent && host.blobs.has(cached.digest)) return cached;
       this.#responses.delete(url);
     } catch {

@@ -66,9 +66,9 @@ interface PinnedState {
   readonly record: PinnedTrees;
   readonly rest: string;
   /** Whether the pin always names the same height. */
-  readonly isForEver: boolean;
+  readonly isImmutable: boolean;
   /** Whether the pin names a register, which may change without a new height. */
-  readonly isMoving: boolean;
+  readonly isRegister: boolean;
 }
 
 /** Returns the state that a URL pins with `/@…`, or `undefined` if it asks for the newest one. */
@@ -79,7 +79,7 @@ export async function pinnedState(
   const pinned = splitPin(path);
   if (pinned === undefined) return undefined;
   const { pin, rest } = pinned;
-  const registerHeight = pin?.kind === "name" ? await host.named?.(pin.name) : undefined;
+  const registerHeight = pin?.kind === "name" ? await host.registerHeight?.(pin.name) : undefined;
   const height = registerHeight ?? (pin === undefined ? undefined : await resolvePin(host, pin));
   if (height === undefined || height === 0)
     return {
@@ -103,7 +103,7 @@ export async function pinnedState(
     };
   const isPast = pin?.kind === "time" && height < host.servedHeight;
   const isImmutable = pin?.kind === "height" || isPast;
-  return { record, rest, isForEver: isImmutable, isMoving: registerHeight !== undefined };
+  return { record, rest, isImmutable, isRegister: registerHeight !== undefined };
 }
 
 async function resolvePin(host: TreeHost, pin: Pin): Promise<number | undefined> {

@@ -7,38 +7,41 @@ import type { TreeHost } from "./tree-host.ts";
 const linkHopsMax = 8;
 
 /** The location in the trees that a URL names. */
-export interface Place {
+export interface TreeLocation {
   /** Paths whose changes affect the response: the requested one, and every symbolic link that was followed. */
   readonly via: readonly string[];
   readonly record: PinnedTrees;
   readonly isPinned: boolean;
   /** Whether the URL names a register, which may name another height at any moment. */
-  readonly isMoving: boolean;
+  readonly isRegister: boolean;
   /** Whether the response for this URL never changes. */
-  readonly isForEver: boolean;
+  readonly isImmutable: boolean;
   readonly tree: string;
   readonly names: readonly string[];
   readonly hasSlash: boolean;
 }
 
 /** Returns the location that a decoded path names. It need not exist. */
-export async function placeOf(host: TreeHost, path: string): Promise<Place | Refusal> {
+export async function parseTreeLocation(
+  host: TreeHost,
+  path: string,
+): Promise<TreeLocation | Refusal> {
   const pinned = await pinnedState(host, path);
   if (pinned !== undefined && "status" in pinned) return pinned;
   const record = pinned?.record ?? host.archive.height(host.servedHeight);
   if (record === undefined)
     return { status: 404, code: "NOTHING_PUBLISHED", message: "nothing is published yet" };
   const rest = (pinned?.rest ?? path).replace(/^\//, "");
-  const [isPinned, isImmutable] = [pinned !== undefined, pinned?.isForEver === true];
+  const [isPinned, isImmutable] = [pinned !== undefined, pinned?.isImmutable === true];
   const hasSlash = rest === "" || rest.endsWith("/");
   const trimmed = rest.replace(/\/$/, "");
-  const isRegister = pinned?.isMoving === true;
+  const isRegister = pinned?.isRegister === true;
   const base = {
     via: [],
     record,
     isPinned,
-    isForEver: isImmutable,
-    isMoving: isRegister,
+    isImmutable,
+    isRegister,
     hasSlash,
   };
   if (trimmed === "") return { ...base, tree: "", names: [] };
@@ -59,7 +62,7 @@ interface Resolved {
  * Resolves a path. Follows symbolic links to files and directories inside the tree. Refuses a link that leads out of
  * the tree, and more than {@link linkHopsMax} links.
  */
-export function resolvePath(host: TreeHost, location: Place): Resolved | Refusal {
+export function resolvePath(host: TreeHost, location: TreeLocation): Resolved | Refusal {
   let { names } = location;
   const via: string[] = [];
   for (let hops = 0; hops <= linkHopsMax; hops++) {

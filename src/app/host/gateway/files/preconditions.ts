@@ -13,7 +13,7 @@ export function arePreconditionsMet(
 ): boolean {
   const { "if-match": match, "if-unmodified-since": since } = headers;
   if (match !== undefined) return hasTag(match, current.etag);
-  const [sinceMs, changedMs] = [dateOf(since), Date.parse(current.lastModified)];
+  const [sinceMs, changedMs] = [parseHttpDate(since), Date.parse(current.lastModified)];
   return sinceMs === undefined || Number.isNaN(changedMs) || changedMs <= sinceMs;
 }
 
@@ -30,7 +30,7 @@ const forms: readonly (readonly [form: RegExp, zone: string])[] = [
 ];
 
 /** Parses an HTTP date (RFC 9110 §5.6.7) to POSIX milliseconds. Returns `undefined` for anything else. */
-export function dateOf(text: string | undefined): number | undefined {
+export function parseHttpDate(text: string | undefined): number | undefined {
   const found = text === undefined ? undefined : forms.find(([form]) => form.test(text));
   const ms = found === undefined ? Number.NaN : Date.parse(`${text}${found[1]}`);
   return Number.isNaN(ms) ? undefined : ms;
@@ -41,7 +41,7 @@ export function isFresh(
   headers: IncomingHttpHeaders,
   current: { readonly etag: string; readonly lastModified?: string },
 ): boolean {
-  const sinceMs = dateOf(headers["if-modified-since"]);
+  const sinceMs = parseHttpDate(headers["if-modified-since"]);
   const since = sinceMs === undefined ? undefined : new Date(sinceMs).toUTCString();
   const normalised = { ...headers, "if-modified-since": since };
   return fresh(normalised, { etag: current.etag, "last-modified": current.lastModified });

@@ -4,7 +4,7 @@ import { type Digest, limits } from "../../../../core/base/index.ts";
 import { enterFlow, refuseFlow } from "../limits/large-answers.ts";
 import { type Flow, outflow } from "../limits/outflow.ts";
 import { refuse } from "../refuse.ts";
-import { type Piece, sendLent } from "./stream-response.ts";
+import { type Piece, streamResponse } from "./stream-response.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
 
 /** Whether `If-Range` holds: the file is still the one of which the client has a part. */
@@ -45,7 +45,7 @@ export async function sendBlob(
   exchange: TreeExchange & {
     readonly host: TreeHost;
     /** Called with the bytes if a whole small blob is sent. */
-    readonly keep?: (body: Buffer) => void;
+    readonly onBody?: (body: Buffer) => void;
   },
   blob: { readonly digest: Digest; readonly size: number },
   height?: number,
@@ -75,7 +75,7 @@ export async function sendBlob(
     // A single piece is sent without a copy.
     const isSinglePiece = parts.length === 1 && only !== undefined;
     const body = isSinglePiece ? asBuffer(only) : Buffer.concat(parts);
-    if (range === undefined) exchange.keep?.(body);
+    if (range === undefined) exchange.onBody?.(body);
     return reply.send(body);
   } catch (error) {
     return refuseUnreadable(exchange, blob, error);
@@ -93,11 +93,15 @@ async function sendLarge(
     const pieces = openPieces(flow);
     const next = (): Promise<Piece> => pieces.next();
     // Only disk reads are queued. A slow upstream server would block the other responses.
-    const isFromDisk = exchange.host.bring === undefined;
-    const queuedNext = isFromDisk ? (): Promise<Piece> => outflow.reading(next) : next;
-    return await sendLent(reply, { next: queuedNext, leave: () => pieces.return(undefined) }, flow);
+    const isFromDisk = exchange.host.fetchNode === undefined;
+    const queuedNext = isFromDisk ? (): Promise<Piece> => outflow.queueRead(next) : next;
+    return await streamResponse(
+      reply,
+      { next: queuedNext, close: () => pieces.return(undefined) },
+      flow,
+    );
   } finally {
-    flow.leave();
+    flow.release();
   }
 }
 
@@ -115,7 +119,7 @@ function refuseMissing(
       "NOT_KEPT",
       `this host no longer keeps the content of height ${height}; try another mirror`,
     );
-  host.wantBlob(blob);
+  host.refetchBlob(blob);
   return refuse(
     reply.header("retry-after", "1"),
     503,
@@ -129,7 +133,7 @@ function refuseUnreadable(
   blob: { readonly digest: Digest; readonly size: number },
   error: unknown,
 ): FastifyReply {
-  host.wantBlob(blob);
+  host.refetchBlob(blob);
   reply
     .removeHeader("content-length")
     .removeHeader("content-range")
@@ -137,7 +141,7 @@ function refuseUnreadable(
     .removeHeader("last-modified")
     .removeHeader("repr-digest");
   const reason = error instanceof Error ? error.message : String(error);
-  const mapped = host.refusal?.(error);
+  const mapped = host.mapError?.(error);
   if (mapped !== undefined) return refuse(reply, mapped.status, mapped.code, reason);
   return refuse(
     reply,

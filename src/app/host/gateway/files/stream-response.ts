@@ -10,13 +10,10 @@ export type Piece = IteratorResult<Uint8Array>;
  * Streams borrowed buffers, and reads the next one while the kernel takes the current one. Throws if the first piece
  * cannot be read. A later error closes the connection, so that the client does not mistake a part for the whole.
  */
-export async function sendLent(
+export async function streamResponse(
   reply: FastifyReply,
-  {
-    next,
-    leave: close,
-  }: { readonly next: () => Promise<Piece>; readonly leave: () => Promise<unknown> },
-  flow: Pick<Flow, "isAhead" | "moved">,
+  { next, close }: { readonly next: () => Promise<Piece>; readonly close: () => Promise<unknown> },
+  flow: Pick<Flow, "isAhead" | "onProgress">,
 ): Promise<FastifyReply> {
   const first = await next();
   reply.hijack();
@@ -34,7 +31,7 @@ export async function sendLent(
     });
   try {
     raw.writeHead(reply.statusCode, reply.getHeaders() as OutgoingHttpHeaders);
-    for (let piece = first; piece.done !== true; flow.moved()) {
+    for (let piece = first; piece.done !== true; flow.onProgress()) {
       const sent = write(piece.value);
       if (flow.isAhead) [, piece] = await Promise.all([sent, next()]);
       else piece = await sent.then(next);
@@ -74,10 +71,10 @@ export async function sendThroughBuffer(
     (bytes === bufferBytes ? spare.pop()?.deref() : undefined) ?? Buffer.allocUnsafe(bytes);
   try {
     const pieces = readInto(buffer);
-    const source = { next: () => pieces.next(), leave: () => pieces.return(undefined) };
-    return await sendLent(reply, source, { isAhead: false, moved: flow.moved });
+    const source = { next: () => pieces.next(), close: () => pieces.return(undefined) };
+    return await streamResponse(reply, source, { isAhead: false, onProgress: flow.onProgress });
   } finally {
-    flow.leave();
+    flow.release();
     if (bytes === bufferBytes && spare.length < spareMax) spare.push(new WeakRef(buffer));
   }
 }

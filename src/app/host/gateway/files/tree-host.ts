@@ -14,29 +14,29 @@ export interface TreeHost {
   readonly blobs: Pick<BlobStore, "has" | "stream" | "lend">;
   status(): { readonly moniker: string };
   /** Fetches a blob again that a client requested and the disk lost. */
-  wantBlob(blob: { readonly digest: Digest; readonly size: number }): void;
+  refetchBlob(blob: { readonly digest: Digest; readonly size: number }): void;
   /** Fetches a missing directory node, so that the request can be retried. Absent on a host that stores all of them. */
-  readonly bring?: (missing: MissingNodeError, request: FastifyRequest) => Promise<void>;
+  readonly fetchNode?: (missing: MissingNodeError, request: FastifyRequest) => Promise<void>;
   /** Fetches the trees of a past height. Absent on a host that stores all of them. */
   readonly pin?: (height: number) => Promise<void>;
   /** Returns the newest height at or before a time in POSIX milliseconds, or 0 if there is none. */
   heightAt(tsMs: number): Promise<number> | number;
   /** Returns the height that the register of this name holds. `undefined` if it holds none, or URLs may not use it. */
-  readonly named?: (name: string) => Promise<number | undefined>;
+  readonly registerHeight?: (name: string) => Promise<number | undefined>;
   /** Returns a trace file, like those of Debian's mirrors. */
   readonly trace?: () => string;
   /** Base URL under which clients reach the host. Without it, the `Host` header of a request is used. */
-  readonly external?: string | undefined;
+  readonly externalUrl?: string | undefined;
   /** Whether this host still keeps the content of a height. Absent on a host that keeps everything. */
   readonly keeps?: (height: number) => boolean;
   /**
    * Returns base URLs of mirrors that hold a path which this host does not mirror. `undefined` if this host mirrors it.
    */
-  readonly elsewhere?: (tree: string, path: string) => readonly string[] | undefined;
+  readonly mirrorsHolding?: (tree: string, path: string) => readonly string[] | undefined;
   /** Returns the base URLs of all mirrors without a known problem. */
-  readonly duplicates?: () => readonly string[];
+  readonly healthyMirrors?: () => readonly string[];
   /** Maps a read error to the status and code for the client. Without it, the content counts as corrupt on disk. */
-  readonly refusal?: (
+  readonly mapError?: (
     error: unknown,
   ) => { readonly status: number; readonly code: string } | undefined;
 }
@@ -48,7 +48,7 @@ export interface TreeExchange {
 }
 
 /** Signs the response to a request for a file, if the client requested a signature. */
-export type AnswerSigner = (
+export type ResponseSigner = (
   exchange: TreeExchange,
   response: {
     readonly status: number;

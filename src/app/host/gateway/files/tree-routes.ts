@@ -3,42 +3,42 @@ import Negotiator from "negotiator";
 import { BoundedMap, type Digest, limits } from "../../../../core/base/index.ts";
 import { type Entry, MissingNodeError } from "../../../../core/mirror/index.ts";
 import { FairLimiter } from "../../../shared/async/index.ts";
-import { Pieces } from "../api/pieces.ts";
+import { PieceHashes } from "../api/pieces.ts";
 import { clientOf, runFairly } from "../limits/fair-share.ts";
 import { directoryPage, type ListedDirectory } from "../pages/listing.ts";
 import { pagePolicy } from "../pages/page.ts";
 import { referenceTo } from "../references.ts";
 import { type Refusal, refuse } from "../refuse.ts";
-import { sendView, type Viewed, viewOf } from "./derived.ts";
-import { linkHeader, redirectAway, sendMetalink, sendMirrorList } from "./duplicates.ts";
+import { type RewrittenFile, rewriteKindFor, sendRewritten } from "./derived.ts";
+import { linkHeader, redirectToMirror, sendMetalink, sendMirrorList } from "./duplicates.ts";
 import {
-  cacheFor,
+  cacheControlFor,
+  capAtNow,
   type File,
-  headersOf,
+  fileHeaders,
+  jsonAccept,
   jsonTypes,
-  notAfterNow,
   timeHeaders,
   urlPath,
-  wishOf,
 } from "./file-headers.ts";
 import { HotFiles } from "./hot-files.ts";
 import { type ListingPage, Listings, type PageQuery } from "./listings.ts";
 import { redirectToTime } from "./memento.ts";
 import { isManifest, manifestHeaders, ociTree, refuseOci } from "./oci.ts";
-import { type Place, placeOf, resolvePath } from "./places.ts";
+import { parseTreeLocation, resolvePath, type TreeLocation } from "./places.ts";
 import { arePreconditionsMet, isFresh } from "./preconditions.ts";
 import { sendBlob } from "./send-blob.ts";
-import type { AnswerSigner, TreeExchange, TreeHost } from "./tree-host.ts";
+import type { ResponseSigner, TreeExchange, TreeHost } from "./tree-host.ts";
 
 /** Serves trees over HTTP: `/TREE/path` is the newest state, `/@HEIGHT/TREE/path` an earlier one. */
 export function treeRoutes(
   server: FastifyInstance,
   currentHost: () => TreeHost,
-  sign?: AnswerSigner,
+  sign?: ResponseSigner,
 ): void {
   const responses = new BoundedMap<string, FileResponse>(responsesMax, "all");
   const listings = new Listings();
-  const pieces = new Pieces();
+  const pieces = new PieceHashes();
   const pages = new FairLimiter(1);
   const hot = new HotFiles(server, currentHost);
   server.route({
@@ -83,8 +83,8 @@ async function serveWithRetry(
     try {
       return await serve({ ...context, host });
     } catch (error) {
-      if (!(error instanceof MissingNodeError) || host.bring === undefined) throw error;
-      await host.bring(error, context.request);
+      if (!(error instanceof MissingNodeError) || host.fetchNode === undefined) throw error;
+      await host.fetchNode(error, context.request);
     }
   }
 }
@@ -98,12 +98,12 @@ async function serve(context: RequestContext): Promise<FastifyReply> {
   if (path === undefined)
     return refuse(reply, 400, "BAD_PATH", "the path is not valid percent-encoded UTF-8");
   // A height never changes, so its responses can be cached.
-  const key = `${host.servedHeight} ${wishOf(request)} ${path}`;
+  const key = `${host.servedHeight} ${jsonAccept(request)} ${path}`;
   const cached = responses.get(key);
   // A proxy may have evicted the URL of the file. Looking the path up again restores it.
   if (cached !== undefined && host.blobs.has(cached.file.digest))
     return sendFile(withHotCache(context, cached), cached);
-  const location = await placeOf(host, path);
+  const location = await parseTreeLocation(host, path);
   if ("code" in location) return refuse(reply, location.status, location.code, location.message);
   return serveLocation({ ...context, path, rawPath, key }, location);
 }
@@ -116,7 +116,7 @@ function decodePath(rawPath: string): string | undefined {
   }
 }
 
-async function serveLocation(context: PathContext, location: Place): Promise<FastifyReply> {
+async function serveLocation(context: PathContext, location: TreeLocation): Promise<FastifyReply> {
   const { reply, rawPath } = context;
   reply.header("smalti-height", String(location.record.height));
   reply.headers(timeHeaders(location, context));
@@ -135,7 +135,7 @@ const withSlash = ({ host, rawPath }: PathContext): string =>
 /** Serves a generated file (metalink or trace) at a path where the tree has none, or refuses the request. */
 async function serveUnresolved(
   context: PathContext,
-  location: Place,
+  location: TreeLocation,
   refusal: Refusal,
 ): Promise<FastifyReply> {
   const { reply, path, rawPath } = context;
@@ -163,7 +163,7 @@ interface FileResponse {
   readonly tree: string;
   readonly path: string;
   /** Set if the file is rewritten for some clients. */
-  readonly rewritten?: Viewed;
+  readonly rewritten?: RewrittenFile;
   readonly headers: Readonly<Record<string, string>>;
 }
 
@@ -177,11 +177,11 @@ interface RequestContext extends TreeExchange {
   readonly responses: BoundedMap<string, FileResponse>;
   readonly hot: HotFiles;
   /** Called with the bytes of a small file that is sent as a whole. */
-  readonly keep?: (body: Buffer) => void;
+  readonly onBody?: (body: Buffer) => void;
   readonly listings: Listings;
   readonly pages: FairLimiter;
-  readonly pieces: Pieces;
-  readonly sign: AnswerSigner | undefined;
+  readonly pieces: PieceHashes;
+  readonly sign: ResponseSigner | undefined;
 }
 
 interface PathContext extends RequestContext {
@@ -193,7 +193,7 @@ interface PathContext extends RequestContext {
   readonly rawPath: string;
 }
 
-async function serveTrees(context: PathContext, location: Place): Promise<FastifyReply> {
+async function serveTrees(context: PathContext, location: TreeLocation): Promise<FastifyReply> {
   const { host, listings, request } = context;
   const query = parsePageQuery(request);
   const listing = await listings.page(host.archive.directories, location.record.trees, query);
@@ -202,7 +202,7 @@ async function serveTrees(context: PathContext, location: Place): Promise<Fastif
 
 function serveEntry(
   context: PathContext,
-  location: Place,
+  location: TreeLocation,
   entry: Entry,
 ): FastifyReply | Promise<FastifyReply> {
   const { reply, path } = context;
@@ -230,7 +230,7 @@ interface IndexFile {
 /** Returns the index file of a directory: `index.html`, or `index.json` for clients that prefer it. */
 function findIndexFile(
   { host, request, reply }: PathContext,
-  location: Place,
+  location: TreeLocation,
 ): IndexFile | undefined {
   const lookUp = (name: string): IndexFile | undefined => {
     const names = [...location.names, name];
@@ -243,12 +243,12 @@ function findIndexFile(
   reply.header("vary", typeof vary === "string" ? `${vary}, accept` : "accept");
   // All clients that do not accept JSON explicitly share one cached response, so it must not depend on their other
   // types.
-  if (html !== undefined && wishOf(request) === "") return html;
+  if (html !== undefined && jsonAccept(request) === "") return html;
   const offered = html === undefined ? jsonTypes : ["text/html", ...jsonTypes];
   const [type] = new Negotiator(request).mediaTypes(offered);
   if (type === "text/html") return html;
   if (type === undefined && html !== undefined) return html;
-  const isRequested = wishOf(request) !== "";
+  const isRequested = jsonAccept(request) !== "";
   return { ...json, type: isRequested ? type : "application/json", isRequested };
 }
 
@@ -266,7 +266,7 @@ function parsePageQuery(request: FastifyRequest): Required<PageQuery> {
 
 async function serveDirectory(
   context: PathContext,
-  location: Place,
+  location: TreeLocation,
   root: Digest,
 ): Promise<FastifyReply> {
   const { host, listings, request } = context;
@@ -281,7 +281,7 @@ async function serveDirectory(
 
 async function sendListing(
   { host, request, reply, path, pages }: PathContext,
-  location: Place,
+  location: TreeLocation,
   listing: ListingPage & Pick<ListedDirectory, "find" | "changedMs">,
 ): Promise<FastifyReply> {
   const { height, tsMs } = location.record;
@@ -291,7 +291,7 @@ async function sendListing(
     directoryPage({ ...listing, names, height, tsMs, moniker }),
   );
   return reply
-    .header("cache-control", cacheFor(location))
+    .header("cache-control", cacheControlFor(location))
     .header("content-security-policy", pagePolicy)
     .type("text/html; charset=utf-8")
     .send(page);
@@ -300,7 +300,7 @@ async function sendListing(
 // biome-ignore lint/complexity/useMaxParams: what is served, where, and as what
 async function serveFile(
   context: PathContext,
-  location: Place,
+  location: TreeLocation,
   file: File,
   type?: string,
 ): Promise<FastifyReply> {
@@ -316,7 +316,7 @@ async function serveFile(
   const oci = isManifest(location.tree, location.names) ? await manifestHeaders(host, file) : {};
   const times = timeHeaders(location, context);
   const headers = {
-    ...headersOf(host, location, file),
+    ...fileHeaders(host, location, file),
     ...contentType,
     ...times,
     ...negotiated,
@@ -325,18 +325,18 @@ async function serveFile(
   const rewritten = describeRewrite(context, location, file, type);
   const fields = { file, height, isDirect, isOci, headers, tree: location.tree, path: treePath };
   const response = { ...fields, ...(rewritten === undefined ? {} : { rewritten }) };
-  if (key.length <= keyLengthMax && !location.isMoving) responses.set(key, response);
+  if (key.length <= keyLengthMax && !location.isRegister) responses.set(key, response);
   return sendFile(context, response);
 }
 
 // biome-ignore lint/complexity/useMaxParams: what is served, where, and as what
 function describeRewrite(
   { host, path }: PathContext,
-  { names, tree, record, isPinned }: Place,
+  { names, tree, record, isPinned }: TreeLocation,
   { digest, size }: File,
   type: string | undefined,
-): Viewed | undefined {
-  const view = viewOf(names, type);
+): RewrittenFile | undefined {
+  const view = rewriteKindFor(names, type);
   if (view === undefined) return undefined;
   const parentNames = names.slice(0, -1);
   const [pin = ""] = isPinned ? path.replace(/^\//, "").split("/") : [];
@@ -349,25 +349,28 @@ function describeRewrite(
 /** Serves `FILE.meta4` if FILE exists and `FILE.meta4` itself does not. Returns false if it does not exist. */
 async function trySendMetalink(
   context: RequestContext,
-  location: Place,
+  location: TreeLocation,
   rawPath: string,
 ): Promise<boolean> {
   const { host } = context;
   const name = location.names.at(-1)?.replace(/\.meta4$/, "") ?? "";
-  if (host.duplicates === undefined || name === location.names.at(-1)) return false;
+  if (host.healthyMirrors === undefined || name === location.names.at(-1)) return false;
   const file = host.archive.entry(location.record, location.tree, [
     ...location.names.slice(0, -1),
     name,
   ]);
   if (file?.kind !== "file") return false;
-  const pieces = await context.pieces.of(host.blobs, file, clientOf(context.request));
+  const pieces = await context.pieces.get(host.blobs, file, clientOf(context.request));
   const fields = { ...file, name, rawPath: rawPath.replace(/\.meta4$/, ""), pieces };
-  sendMetalink(context, host.duplicates(), fields);
+  sendMetalink(context, host.healthyMirrors(), fields);
   return true;
 }
 
 /** Serves `project/trace/HOST` in a Debian archive, where Debian's tools look for it, if the tree has no such file. */
-function trySendTrace({ host, reply }: RequestContext, location: Place): FastifyReply | undefined {
+function trySendTrace(
+  { host, reply }: RequestContext,
+  location: TreeLocation,
+): FastifyReply | undefined {
   const path = `project/trace/${host.status().moniker}`;
   if (host.trace === undefined || location.isPinned || location.names.join("/") !== path)
     return undefined;
@@ -385,14 +388,14 @@ async function sendFile(context: RequestContext, response: FileResponse): Promis
   const mirrorResponse = response.isOci ? undefined : serveMirrorQuery(context, response);
   if (mirrorResponse !== undefined) return mirrorResponse;
   if (!host.blobs.has(file.digest)) {
-    const mirrors = host.elsewhere?.(response.tree, response.path);
+    const mirrors = host.mirrorsHolding?.(response.tree, response.path);
     if (mirrors !== undefined) return redirectOrRefuse(context, mirrors);
   }
   reply.headers({ ...headers, ...linkHeaders(context, response) });
-  if (response.rewritten !== undefined && (await sendView(context, response.rewritten)))
+  if (response.rewritten !== undefined && (await sendRewritten(context, response.rewritten)))
     return reply;
   const { etag = "", "last-modified": changed = "" } = headers;
-  const lastModified = notAfterNow(changed);
+  const lastModified = capAtNow(changed);
   if (changed !== "") reply.header("last-modified", lastModified);
   if (!arePreconditionsMet(request.headers, { etag, lastModified }))
     return refuse(
@@ -417,18 +420,18 @@ function withHotCache(
   { file, headers, rewritten }: FileResponse,
 ): RequestContext {
   if (rewritten !== undefined) return context;
-  const remember = context.hot.keeper(context, file.digest);
+  const remember = context.hot.cacheWriter(context, file.digest);
   const onBody = (body: Buffer): void => {
     if (context.reply.getHeader("last-modified") === headers["last-modified"]) remember(body);
   };
-  return { ...context, keep: onBody };
+  return { ...context, onBody };
 }
 
 /** Redirects to a mirror that holds the file, because this host does not. */
 function redirectOrRefuse(context: RequestContext, mirrors: readonly string[]): FastifyReply {
   const { request, reply } = context;
   const [rawPath = ""] = (request.raw.url ?? "").split("?");
-  const sent = redirectAway(context, mirrors, rawPath);
+  const sent = redirectToMirror(context, mirrors, rawPath);
   return (
     sent ??
     refuse(
@@ -445,19 +448,19 @@ function serveMirrorQuery(
   context: RequestContext,
   { file }: FileResponse,
 ): FastifyReply | undefined {
-  const mirrors = context.host.duplicates?.();
+  const mirrors = context.host.healthyMirrors?.();
   const [rawPath = "", query] = (context.request.raw.url ?? "").split("?");
   if (mirrors === undefined) return undefined;
   if (query === "mirrorlist")
     return sendMirrorList(context, mirrors, { ...file, name: "", rawPath });
-  return query === "redirect" ? redirectAway(context, mirrors, rawPath) : undefined;
+  return query === "redirect" ? redirectToMirror(context, mirrors, rawPath) : undefined;
 }
 
 function linkHeaders(
   { host, request }: RequestContext,
   { headers, isOci }: FileResponse,
 ): Readonly<Record<string, string>> {
-  const mirrors = isOci ? undefined : host.duplicates?.();
+  const mirrors = isOci ? undefined : host.healthyMirrors?.();
   if (mirrors === undefined) return {};
   const [rawPath = ""] = (request.raw.url ?? "").split("?");
   const { link } = headers;

@@ -45,7 +45,7 @@ export function shareFairly(server: FastifyInstance): void {
   // A body arrives after the request was admitted.
   server.addHook("preHandler", (request, _, proceed) => {
     if (request.body === undefined || scheduler.tryEnter()) return proceed();
-    void nextTurn(request).then(() => proceed());
+    void waitForFairShare(request).then(() => proceed());
   });
 }
 
@@ -68,8 +68,8 @@ function admitInOrder(request: FastifyRequest, scheduler: FairScheduler): Promis
 }
 
 /** Resolves when the client of an admitted request may use the event loop again. */
-export function nextTurn(request: FastifyRequest): Promise<void> {
-  return schedulerOf(request.server).turn(clientOf(request));
+export function waitForFairShare(request: FastifyRequest): Promise<void> {
+  return schedulerOf(request.server).acquire(clientOf(request));
 }
 
 /** Runs work that waits for I/O in a slot of `limiter`, and charges it to the client. Throws as `FairLimiter.run`. */
@@ -79,7 +79,7 @@ export function runFairly<T>(
   work: () => T | Promise<T>,
 ): Promise<T> {
   return limiter.run(clientOf(request), async () => {
-    await nextTurn(request);
+    await waitForFairShare(request);
     return work();
   });
 }

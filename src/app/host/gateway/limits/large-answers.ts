@@ -17,8 +17,8 @@ export function enterFlow(
 ): Flow | undefined {
   // The response may be queued behind another one on its connection. Destroying only the response would free nothing.
   const flow = outflow.enter(request.ip, () => request.raw.socket.destroy(), bufferedBytes);
-  if (raw.destroyed) flow?.leave();
-  else raw.once("close", () => flow?.leave());
+  if (raw.destroyed) flow?.release();
+  else raw.once("close", () => flow?.release());
   return flow;
 }
 
@@ -41,7 +41,7 @@ async function* trackProgress(
 ): AsyncGenerator<Buffer> {
   for await (const piece of pieces) {
     yield piece;
-    flow.moved();
+    flow.onProgress();
   }
 }
 
@@ -67,7 +67,7 @@ async function* buildFairly(
 }
 
 /** Streams pieces as fast as the client reads them. */
-export function sendMany(
+export function sendPieces(
   request: FastifyRequest,
   reply: FastifyReply,
   pieces: Generator<Buffer> | AsyncGenerator<Buffer>,
@@ -87,7 +87,7 @@ function* splitIntoChunks(bytes: Buffer): Generator<Buffer> {
  * Bounds the memory of large responses that any route builds in one piece, such as listings. Each takes slots in the
  * {@link outflow}, and is sent as fast as the client reads it.
  */
-export function boundLongAnswers(server: FastifyInstance): void {
+export function boundLargeResponses(server: FastifyInstance): void {
   server.addHook("onSend", async (request, reply, payload) => {
     const isBuffered = typeof payload === "string" || Buffer.isBuffer(payload);
     if (!isBuffered || payload.length <= limits.packedBlobBytesMax || request.method === "HEAD")

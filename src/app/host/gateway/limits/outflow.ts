@@ -18,8 +18,8 @@ export interface Flow {
   /** Whether the next piece is read while one is sent. */
   readonly isAhead: boolean;
   /** Records that the client has read a piece. */
-  moved(): void;
-  leave(): void;
+  onProgress(): void;
+  release(): void;
 }
 
 interface ActiveResponse {
@@ -62,15 +62,15 @@ export class Outflow {
     return {
       stretchBytes: this.#slotsUsed <= thresholds.longReads ? 0 : limits.blobChunkBytes,
       isAhead: this.#slotsUsed <= thresholds.readAhead,
-      moved: () => {
+      onProgress: () => {
         response.lastProgressMs = this.#now();
       },
-      leave: () => this.#release(origin, response),
+      release: () => this.#release(origin, response),
     };
   }
 
   /** Queues a disk read. Only a few run at once, so that small responses do not wait behind all large ones. */
-  reading<T>(read: () => Promise<T>): Promise<T> {
+  queueRead<T>(read: () => Promise<T>): Promise<T> {
     return this.#reads.run(read);
   }
 

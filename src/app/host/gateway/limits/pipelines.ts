@@ -70,7 +70,7 @@ function releaseSlot(pipeline: Pipeline, socket: Socket): void {
  * Whether the client would read an error as the response to its last request. It would not while it waits for an
  * earlier response, or after the response has started.
  */
-export function mayAnswerError(socket: Socket): boolean {
+export function maySendError(socket: Socket): boolean {
   const open = [...(pipelines.get(socket)?.open ?? [])];
   return open.every(({ req, headersSent }) => !req.complete && !headersSent);
 }

@@ -8,7 +8,7 @@ import { dateText, escapeHtml, htmlPage, pagePolicy } from "./page.ts";
 /** Serves an HTML status page, and a trace file like those of Debian's mirrors. */
 export function mirrorPages(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get("/.smalti/status.html", async (_, reply) => {
-    await currentHost().mirrors.ask();
+    await currentHost().mirrors.refresh();
     return reply
       .header("cache-control", "max-age=30")
       .header("content-security-policy", pagePolicy)
@@ -22,7 +22,7 @@ export function mirrorPages(server: FastifyInstance, currentHost: () => GatewayH
     return reply
       .header("cache-control", "max-age=60")
       .type("text/plain; charset=utf-8")
-      .send(traceOf(currentHost()));
+      .send(traceFile(currentHost()));
   });
 }
 
@@ -32,7 +32,7 @@ function servedAt(host: GatewayHost): Date | undefined {
 }
 
 /** Returns a trace file, generated from the log. Its content can be checked against the height that it names. */
-export function traceOf(host: GatewayHost): string {
+export function traceFile(host: GatewayHost): string {
   const publishedAt = servedAt(host);
   const { moniker, version, upstream } = host.status();
   return [

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
-import { unseen } from "../../../../core/base/index.ts";
+import { invisibleCharacter } from "../../../../core/base/index.ts";
 
-const invisibleCharacters = new RegExp(`(?![\\n\\t])(?:${unseen})`, "gu");
+const invisibleCharacters = new RegExp(`(?![\\n\\t])(?:${invisibleCharacter})`, "gu");
 
 /** Escapes untrusted text for HTML. Invisible characters become U+FFFD. */
 export function escapeHtml(text: string): string {

@@ -18,7 +18,7 @@ import type { StateStore } from "../../../../io/ports/index.ts";
  * Proof that administrators refounded a network while its committee was still alive, so that two networks share one
  * name. This host takes part in the consensus of neither until its operator chooses one.
  */
-export interface Contest {
+export interface ContestedRefounding {
   /** Digest of the body of the administrators' document. */
   readonly document: Digest;
   /** A checkpoint certified by the committee that was declared lost. */
@@ -31,21 +31,21 @@ export interface Contest {
 const decisionsMax = 64;
 
 /** Stores a contest. From its next start on, the host only serves, and takes no part in consensus. */
-export function keepContest(
+export function storeContest(
   state: Pick<StateStore, "write">,
-  { document, note, signers }: Contest,
+  { document, note, signers }: ContestedRefounding,
 ): void {
   const wire = encode([fromHex(document), note, signers.map(fromHex)]);
   state.write([[stateKeys.contested, wire]]);
 }
 
 /** Returns the contest that awaits the operator's decision, if there is one. */
-export function contestIn(state: Pick<StateStore, "get">): Contest | undefined {
+export function readContest(state: Pick<StateStore, "get">): ContestedRefounding | undefined {
   const stored = state.get(stateKeys.contested);
   if (stored === undefined) return undefined;
   const contest = read(
     stored,
-    (value, what): Contest => {
+    (value, what): ContestedRefounding => {
       const [document, note, signers] = fields(3)(value, what);
       return {
         document: digest(document, `${what}.document`),
@@ -69,7 +69,7 @@ function readDecisions(state: Pick<StateStore, "get">): readonly Digest[] {
  * contested.
  */
 export function decideContest(state: Pick<StateStore, "get" | "write">): boolean {
-  const contest = contestIn(state);
+  const contest = readContest(state);
   if (contest === undefined) return false;
   const decided = [...readDecisions(state), contest.document].slice(-decisionsMax);
   state.write([
@@ -80,7 +80,7 @@ export function decideContest(state: Pick<StateStore, "get" | "write">): boolean
 }
 
 /** Whether the operator has decided on a document. */
-export function isDecided(state: Pick<StateStore, "get">, document: Digest): boolean {
+export function isContestDecided(state: Pick<StateStore, "get">, document: Digest): boolean {
   return readDecisions(state).includes(document);
 }
 
@@ -89,7 +89,7 @@ export function isDecided(state: Pick<StateStore, "get">, document: Digest): boo
  * network that was refounded without it, and it joins no network that its operator rejected. `note` is this host's
  * newest checkpoint.
  */
-export function isRefused(
+export function isRefoundingRefused(
   to: Network,
   {
     state,
@@ -103,5 +103,5 @@ export function isRefused(
 ): boolean {
   const document = to.parent?.at.refounded?.document;
   if (document === undefined) return false;
-  return isDecided(state, document) || isAliveAfter(to, note ?? "", verifier);
+  return isContestDecided(state, document) || isAliveAfter(to, note ?? "", verifier);
 }

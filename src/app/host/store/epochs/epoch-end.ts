@@ -6,7 +6,7 @@ import { encodeHop, type Trust, walkHops } from "../../../../core/proof/index.ts
 import { successorState } from "../../../../core/replica/index.ts";
 import { type StateStore, StorageError } from "../../../../io/ports/index.ts";
 import { logKeys, logSpaces } from "../keys.ts";
-import { stateIn } from "../stored-state.ts";
+import { readMirrorState } from "../stored-state.ts";
 
 /** The second-to-last leaf of an epoch names the next epoch. The last one is the state, as at every checkpoint. */
 const leafFromEnd = 2;
@@ -15,8 +15,11 @@ const leafFromEnd = 2;
  * Returns the hop (epoch-change proof) out of an epoch, if this host has reached the epoch's end and a quorum certified
  * it.
  */
-export function hopAtEnd(store: StateStore, { group, epoch }: Network): Uint8Array | undefined {
-  const state = stateIn(store);
+export function buildEpochEndHop(
+  store: StateStore,
+  { group, epoch }: Network,
+): Uint8Array | undefined {
+  const state = readMirrorState(store);
   const next = state?.membership.next;
   if (state === undefined || next === undefined) return undefined;
   const { size } = state.log;
@@ -35,7 +38,7 @@ export function hopAtEnd(store: StateStore, { group, epoch }: Network): Uint8Arr
 }
 
 /** Yields the stored hops of a group, oldest first. */
-export function* hopsIn(
+export function* readHops(
   store: Pick<StateStore, "range">,
   { group }: Pick<Network, "group">,
   from = 0,
@@ -45,7 +48,7 @@ export function* hopsIn(
 }
 
 /** Stores the hop out of an epoch. All later epochs are verified through it. */
-export function keepHop(
+export function storeHop(
   store: Pick<StateStore, "write">,
   { group, epoch }: Pick<Network, "group" | "epoch">,
   wire: Uint8Array,
@@ -54,16 +57,16 @@ export function keepHop(
 }
 
 /** Returns the network in the newest epoch to which the stored hops lead. */
-export function inNewestEpoch(store: Pick<StateStore, "range">, trust: Trust): Network {
-  return walkHops(trust, hopsIn(store, trust.network, trust.network.epoch));
+export function followStoredHops(store: Pick<StateStore, "range">, trust: Trust): Network {
+  return walkHops(trust, readHops(store, trust.network, trust.network.epoch));
 }
 
 /** Whether the stored state ends exactly where an epoch or group begins, so that this host can continue in it. */
-export function hasReached(store: StateStore, { parent, group }: Network): boolean {
+export function hasReachedEpoch(store: StateStore, { parent, group }: Network): boolean {
   if (parent === undefined) return false;
   const { at, network } = parent;
   const isEpochChange = network.group === group && parent.at.refounded === undefined;
-  const state = stateIn(store, isEpochChange ? stateKeys.mirror : stateKeys.certifiedState);
+  const state = readMirrorState(store, isEpochChange ? stateKeys.mirror : stateKeys.certifiedState);
   if (state === undefined || (isEpochChange && state.membership.next === undefined)) return false;
   return state.log.size === at.size && equalBytes(rootOf(state.log), at.root);
 }
@@ -76,9 +79,9 @@ export function successorWrites(
   store: StateStore,
   network: Network,
 ): (readonly [string, Uint8Array | undefined])[] {
-  const state = stateIn(store);
+  const state = readMirrorState(store);
   const at = network.parent?.at;
-  if (state === undefined || !hasReached(store, network))
+  if (state === undefined || !hasReachedEpoch(store, network))
     throw new StorageError(
       "STORAGE_BEFORE_EPOCH",
       `epoch ${network.epoch} begins at ${at?.size ?? "?"} leaves of the log, but the data of this host end at ${state?.log.size ?? 0}; remove the directories "state" and "log" to follow the network from the beginning`,
@@ -91,7 +94,7 @@ export function successorWrites(
   return [
     // Batches that the old committee ordered after its last commit are void.
     ...voidEntries,
-    [logKeys.newest, undefined],
+    [logKeys.newestCertificate, undefined],
     // If this committee never certifies anything, the network can be refounded from here.
     [stateKeys.certifiedState, startState],
     [stateKeys.mirror, startState],
@@ -102,7 +105,7 @@ export function successorWrites(
  * Returns one span for each epoch and group in a network's history: the index of its last batch, and the protocol that
  * decodes its batches.
  */
-export function stagesOf(
+export function epochSpans(
   network: Network,
 ): readonly { readonly last: number; readonly protocol: Network["consensus"] }[] {
   const lineage = lineageOf(network);
@@ -114,7 +117,7 @@ export function stagesOf(
 
 /** Returns the protocol that decodes the batch at an index. */
 export function protocolAt(
-  spans: ReturnType<typeof stagesOf>,
+  spans: ReturnType<typeof epochSpans>,
   index: number,
 ): Network["consensus"] {
   const span = spans.find(({ last }) => index <= last);

@@ -10,22 +10,27 @@ import {
   StorageError,
 } from "../../../../io/ports/index.ts";
 import { openRecordLog } from "../../../../io/storage/index.ts";
-import { batchEntryOf } from "../log/batch-entry.ts";
-import { isBefore, positionBytes, positionOf } from "../log/positions.ts";
-import { isAt, type StoredStage, stageBytes, stageOfBytes } from "./stored-stage.ts";
+import { readBatchEntry } from "../log/batch-entry.ts";
+import { decodeLogPosition, encodeLogPosition, isBefore } from "../log/positions.ts";
+import {
+  decodeGroupEpoch,
+  encodeGroupEpoch,
+  type GroupEpoch,
+  isSameGroupEpoch,
+} from "./stored-stage.ts";
 
 /** Name of the trail's directory. The trail stores positions in the write-ahead log, so both are removed together. */
-export const trailName = "epochs";
+export const trailDirectoryName = "epochs";
 
 /** An epoch that this host entered, and the position in the write-ahead log at which its records begin. */
-export interface Entered extends StoredStage {
+export interface EnteredEpoch extends GroupEpoch {
   readonly from: Position;
 }
 
 /** What a host needs, besides its write-ahead log and its snapshots, to rebuild its state after the first epoch. */
-export interface Trail {
+export interface EpochTrailData {
   /** Oldest first. The genesis epoch begins with the write-ahead log, and is not listed. */
-  readonly entered: readonly Entered[];
+  readonly entered: readonly EnteredEpoch[];
   /**
    * Entries of the state store that execution cannot reproduce: hops, a contested refounding, and decisions on those.
    */
@@ -37,9 +42,9 @@ export interface Trail {
  * and its value; an empty value removes the key. `void` cancels all records before it.
  */
 const recordTypes = { entered: 1, entry: 2, void: 3 } as const;
-const logStart = positionOf(undefined);
-const positionLength = positionBytes(logStart).length;
-const emptyTrail: Trail = { entered: [], entries: new Map() };
+const logStart = decodeLogPosition(undefined);
+const positionLength = encodeLogPosition(logStart).length;
+const emptyTrail: EpochTrailData = { entered: [], entries: new Map() };
 
 type TrailRecord = readonly [type: number, bytes: Uint8Array];
 
@@ -47,22 +52,22 @@ type TrailRecord = readonly [type: number, bytes: Uint8Array];
 export class EpochTrail {
   readonly #files: FileSystem;
   readonly #directory: string;
-  #cached: Trail | undefined;
+  #cached: EpochTrailData | undefined;
   /** How far the trail's log is known to be durable. */
   #end = logStart;
 
   constructor(files: FileSystem, dataDirectory: string) {
     this.#files = files;
-    this.#directory = join(dataDirectory, trailName);
+    this.#directory = join(dataDirectory, trailDirectoryName);
   }
 
   /** Returns the stored trail. Throws STORAGE_*. */
-  async read(): Promise<Trail> {
+  async read(): Promise<EpochTrailData> {
     this.#cached ??= await this.#load();
     return this.#cached;
   }
 
-  async #load(): Promise<Trail> {
+  async #load(): Promise<EpochTrailData> {
     const names = await this.#files.readdir(this.#directory).catch((error: unknown) => {
       if ((error as { code?: unknown }).code === "ENOENT") return [];
       throw this.#toStorageError(error);
@@ -107,12 +112,15 @@ export class EpochTrail {
   }
 }
 
-async function readTrail(log: RecordLog): Promise<Trail> {
-  let entered: Entered[] = [];
+async function readTrail(log: RecordLog): Promise<EpochTrailData> {
+  let entered: EnteredEpoch[] = [];
   const entries = new Map<string, Uint8Array>();
   for await (const { type, bytes } of log.scan(logStart)) {
     if (type === recordTypes.entered) {
-      entered.push({ ...stageOfBytes(bytes.subarray(positionLength)), from: positionOf(bytes) });
+      entered.push({
+        ...decodeGroupEpoch(bytes.subarray(positionLength)),
+        from: decodeLogPosition(bytes),
+      });
     } else if (type === recordTypes.entry) {
       const end = 1 + (bytes[0] ?? 0);
       entries.set(Buffer.from(bytes.subarray(1, end)).toString(), bytes.subarray(end));
@@ -129,31 +137,31 @@ async function readTrail(log: RecordLog): Promise<Trail> {
  * hops that lead to it.
  */
 function missingRecords(
-  trail: Trail,
+  trail: EpochTrailData,
   target: { readonly network: Network; readonly from: Position; readonly state: StateStore },
 ): readonly TrailRecord[] {
   const { network, from, state } = target;
   const lineage = lineageOf(network);
   const last = trail.entered.at(-1);
   const lastIndex =
-    last === undefined ? 0 : lineage.findIndex((candidate) => isAt(last, candidate));
+    last === undefined ? 0 : lineage.findIndex((candidate) => isSameGroupEpoch(last, candidate));
   const hasOtherStart =
     last !== undefined &&
-    isAt(last, network) &&
-    !equalBytes(positionBytes(last.from), positionBytes(from));
+    isSameGroupEpoch(last, network) &&
+    !equalBytes(encodeLogPosition(last.from), encodeLogPosition(from));
   // The host was rewound, and will log records of an earlier epoch after those of a later one.
   if (lastIndex < 0 || hasOtherStart)
     return [[recordTypes.void, new Uint8Array(0)], ...missingRecords(emptyTrail, target)];
   const entered = lineage.slice(lastIndex + 1).flatMap((epoch, i, later): TrailRecord[] => {
     const start = epoch === network ? from : firstPosition(state, epoch, later[i + 1]);
     return start
-      ? [[recordTypes.entered, concatBytes([positionBytes(start), stageBytes(epoch)])]]
+      ? [[recordTypes.entered, concatBytes([encodeLogPosition(start), encodeGroupEpoch(epoch)])]]
       : [];
   });
   return [...changedEntries(trail, state), ...entered];
 }
 
-function* changedEntries({ entries }: Trail, state: StateStore): Generator<TrailRecord> {
+function* changedEntries({ entries }: EpochTrailData, state: StateStore): Generator<TrailRecord> {
   const empty = new Uint8Array(0);
   const hops = state.range({ start: `${keySpaces.hop}/`, end: `${keySpaces.hop}0` });
   const contests = [stateKeys.contested, stateKeys.decided].map(
@@ -175,7 +183,7 @@ function firstPosition(
   );
   let first: Position | undefined;
   for (let index = start ?? 0; index < (end ?? 0); index++) {
-    const entry = batchEntryOf(state, index);
+    const entry = readBatchEntry(state, index);
     if (entry === undefined || entry.isPast === true) break;
     for (const position of [entry.record, ...entry.parts])
       if (first === undefined || isBefore(position, first)) first = position;

@@ -12,10 +12,10 @@ import {
   stateKeys,
 } from "../../../../core/mirror/index.ts";
 import { refoundedState } from "../../../../core/replica/index.ts";
-import { fractionState } from "../../../../core/split/index.ts";
+import { stateAfterSplit } from "../../../../core/split/index.ts";
 import { type StateStore, StorageError } from "../../../../io/ports/index.ts";
 import { logKeys, logSpaces } from "../keys.ts";
-import { stateIn } from "../stored-state.ts";
+import { readMirrorState } from "../stored-state.ts";
 
 type Writes = (readonly [string, Uint8Array | undefined])[];
 
@@ -24,8 +24,8 @@ type Writes = (readonly [string, Uint8Array | undefined])[];
  * network. They restore the state at the common checkpoint, add the leaf that records the event, and remove everything
  * later. Throws STORAGE_BEFORE_SPLIT if the state at the checkpoint is not stored.
  */
-export function fractionWrites(store: StateStore, network: Network): Writes {
-  const certified = stateIn(store, stateKeys.certifiedState);
+export function splitWrites(store: StateStore, network: Network): Writes {
+  const certified = readMirrorState(store, stateKeys.certifiedState);
   const at = network.parent?.at;
   const isAtCheckpoint =
     certified !== undefined &&
@@ -37,7 +37,7 @@ export function fractionWrites(store: StateStore, network: Network): Writes {
       `the group begins at ${at?.size ?? "?"} leaves of the log, but the newest certified state of this host has ${certified?.log.size ?? 0}; remove the directories "state" and "log" to follow the group from the beginning, as a reader`,
     );
   const isRefounded = at.refounded !== undefined;
-  const begin = isRefounded ? refoundedState : fractionState;
+  const begin = isRefounded ? refoundedState : stateAfterSplit;
   const { state, writes } = begin(certified, network);
   return [
     ...[...keysToRemove(store, certified, isRefounded)].map((key) => [key, undefined] as const),
@@ -45,11 +45,13 @@ export function fractionWrites(store: StateStore, network: Network): Writes {
     [stateKeys.mirror, encodeState(state)],
     // Clients get this checkpoint until the new committee has certified another one.
     [stateKeys.checkpoint(at.size), Buffer.from(at.note)],
-    [logKeys.newest, undefined],
+    [logKeys.newestCertificate, undefined],
     // New hosts of a refounded network begin with a snapshot of an earlier epoch.
     ...(isRefounded
       ? []
-      : ([[logKeys.snapshot], [logKeys.made]] as const).map(([key]) => [key, undefined] as const)),
+      : ([[logKeys.snapshot], [logKeys.unconfirmedSnapshot]] as const).map(
+          ([key]) => [key, undefined] as const,
+        )),
     ...lowerCompleteHeight(store, state.height),
   ];
 }

@@ -11,7 +11,7 @@ import {
   read,
 } from "../../../../core/codec/index.ts";
 import type { JoinRecord } from "../../../../core/replica/index.ts";
-import { writeWhole } from "../../../../io/files/index.ts";
+import { writeFully } from "../../../../io/files/index.ts";
 import { type FileSystem, StorageError } from "../../../../io/ports/index.ts";
 
 /**
@@ -53,7 +53,7 @@ async function writeToDirectory(
 async function replaceContent(files: FileSystem, path: string, content: Uint8Array): Promise<void> {
   const file = await files.open(path, constants.O_RDWR | constants.O_CREAT);
   try {
-    await file.truncate(await writeWhole(file, [content], 0));
+    await file.truncate(await writeFully(file, [content], 0));
     await file.datasync();
   } finally {
     await file.close();

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { type Digest, isDigest } from "../../../../core/base/index.ts";
 import type { SnapshotRef } from "../../../../core/committee/index.ts";
 import { sha256 } from "../../../../core/crypto/index.ts";
-import { writeWhole } from "../../../../io/files/index.ts";
+import { writeFully } from "../../../../io/files/index.ts";
 import type { FileSystem } from "../../../../io/ports/index.ts";
 
 /**
@@ -50,7 +50,7 @@ export class SnapshotFiles {
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_TRUNC;
     const file = await this.#files.open(join(this.#directory, digest), flags);
     try {
-      await writeWhole(file, [content], 0);
+      await writeFully(file, [content], 0);
       await file.datasync();
     } finally {
       await file.close();

@@ -1,13 +1,13 @@
 import { type Author, fail, type PublicKey, type Result } from "../../../../core/base/index.ts";
 import { lineageOf, type Network, type NetworkParent } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
-import { hopTo } from "../../../../core/proof/index.ts";
+import { verifyHop } from "../../../../core/proof/index.ts";
 import { type StateStore, StorageError } from "../../../../io/ports/index.ts";
-import { hasReached, hopAtEnd, inNewestEpoch, keepHop } from "./epoch-end.ts";
-import { isAt, type StoredStage, stageIn } from "./stored-stage.ts";
+import { buildEpochEndHop, followStoredHops, hasReachedEpoch, storeHop } from "./epoch-end.ts";
+import { type GroupEpoch, isSameGroupEpoch, readGroupEpoch } from "./stored-stage.ts";
 
 /** The group and epoch in which a host currently runs, and its role there. */
-export interface Stage {
+export interface EpochPosition {
   readonly network: Network;
   /** The network in the newest epoch that this host knows. */
   readonly newest: Network;
@@ -18,7 +18,7 @@ export interface Stage {
 }
 
 /** What determines a host's {@link EpochPosition}. */
-export interface StageOf {
+export interface EpochPositionInputs {
   /** The network of the genesis, after the splits that the operator followed. */
   readonly chosen: Network;
   readonly state: StateStore;
@@ -31,23 +31,23 @@ export interface StageOf {
  * Returns the network in the newest epoch that this host knows. If the stored state is at the end of an epoch, it first
  * stores the hop (epoch-change proof) into the next one.
  */
-export function newestKnown({
+export function newestKnownNetwork({
   chosen,
   state,
   verifier,
-}: Pick<StageOf, "chosen" | "state" | "verifier">): Network {
-  const newest = inNewestEpoch(state, { network: chosen, verifier });
-  const stored = stageIn(state);
-  if (stored === undefined || !isAt(stored, newest)) return newest;
-  const hop = hopAtEnd(state, newest);
+}: Pick<EpochPositionInputs, "chosen" | "state" | "verifier">): Network {
+  const newest = followStoredHops(state, { network: chosen, verifier });
+  const stored = readGroupEpoch(state);
+  if (stored === undefined || !isSameGroupEpoch(stored, newest)) return newest;
+  const hop = buildEpochEndHop(state, newest);
   if (hop === undefined) return newest;
-  const next = hopTo({ network: newest, verifier }, hop);
+  const next = verifyHop({ network: newest, verifier }, hop);
   if (!next.ok)
     throw new StorageError(
       "STORAGE_STATE_CORRUPT",
       `the stored end of epoch ${newest.epoch} does not lead into the next one: ${next.error.detail}`,
     );
-  keepHop(state, newest, hop);
+  storeHop(state, newest, hop);
   return next.value;
 }
 
@@ -55,18 +55,20 @@ export function newestKnown({
  * Determines the epoch position from a host's data. If they have reached the end of an epoch, the host continues in the
  * next one. Otherwise it first follows up to that end, whatever its role.
  */
-export function stageOf(inputs: StageOf): Stage {
+export function resolveEpochPosition(inputs: EpochPositionInputs): EpochPosition {
   const { state, role, nodeKey } = inputs;
-  const newest = newestKnown(inputs);
+  const newest = newestKnownNetwork(inputs);
   const lineage = lineageOf(newest);
-  const stored = stageIn(state);
+  const stored = readGroupEpoch(state);
   const storedIndex =
-    stored === undefined ? -1 : lineage.findIndex((candidate) => isAt(stored, candidate));
+    stored === undefined
+      ? -1
+      : lineage.findIndex((candidate) => isSameGroupEpoch(stored, candidate));
   // A writer with an empty directory, in a group that began with a split, is rejected later by `HostStore.recover`.
   const isEmptyWriter = stored === undefined && role === "writer" && newest.parent !== undefined;
   const index = isEmptyWriter && newest.epoch === 0 ? lineage.length - 1 : Math.max(0, storedIndex);
   const next = lineage[index + 1];
-  const currentIndex = next !== undefined && hasReached(state, next) ? index + 1 : index;
+  const currentIndex = next !== undefined && hasReachedEpoch(state, next) ? index + 1 : index;
   const network = lineage[currentIndex] ?? newest;
   const member = network.writers.find((writer) => writer.nodeKey === nodeKey)?.index;
   const self = network === newest && role === "writer" ? member : undefined;
@@ -74,18 +76,18 @@ export function stageOf(inputs: StageOf): Stage {
 }
 
 /** Whether the data have reached the end of this epoch, so that it has no more batches to follow. */
-export function isPassed(
+export function isEpochFinished(
   state: StateStore,
-  { network, newest }: Pick<Stage, "network" | "newest">,
+  { network, newest }: Pick<EpochPosition, "network" | "newest">,
 ): boolean {
   const lineage = lineageOf(newest);
-  const next = lineage[lineage.findIndex((candidate) => isAt(candidate, network)) + 1];
-  return next !== undefined && next !== network && hasReached(state, next);
+  const next = lineage[lineage.findIndex((candidate) => isSameGroupEpoch(candidate, network)) + 1];
+  return next !== undefined && next !== network && hasReachedEpoch(state, next);
 }
 
 /** The position of a follower: its group and epoch, the newest epoch that it knows, and its last batch. */
-export interface FollowedStage {
-  readonly group: StoredStage["group"];
+export interface FollowerEpochPosition {
+  readonly group: GroupEpoch["group"];
   readonly epoch: number;
   readonly known: number;
   readonly commit: number;
@@ -95,10 +97,13 @@ export interface FollowedStage {
  * Returns a fault if a follower must learn what happened to its group or epoch before a host of this network can serve
  * it. Faults: OTHER_GROUP, OTHER_EPOCH.
  */
-export function stageFault(network: Network, follower: FollowedStage): Result<never> | undefined {
+export function followerEpochFault(
+  network: Network,
+  follower: FollowerEpochPosition,
+): Result<never> | undefined {
   const { group, epoch, known, commit } = follower;
   const lineage = lineageOf(network);
-  const index = lineage.findIndex((candidate) => isAt(follower, candidate));
+  const index = lineage.findIndex((candidate) => isSameGroupEpoch(follower, candidate));
   const isSameGroup = group === network.group;
   if (index < 0 && isSameGroup)
     return fail("OTHER_EPOCH", `this host is in epoch ${network.epoch}, not in ${epoch}`);

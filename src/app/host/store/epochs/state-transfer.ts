@@ -36,20 +36,20 @@ import {
 import { type FrozenState, type StateStore, StorageError } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
-import { stateIn } from "../stored-state.ts";
+import { readMirrorState } from "../stored-state.ts";
 import type { SnapshotFiles } from "./snapshot-files.ts";
-import { stageBytes } from "./stored-stage.ts";
+import { encodeGroupEpoch } from "./stored-stage.ts";
 
 /** A snapshot of the state with which an epoch began. */
-export interface NamedSnapshot extends SnapshotRef {
+export interface EpochSnapshot extends SnapshotRef {
   readonly epoch: number;
 }
 
-function encodeSnapshotRef({ epoch, digest: hash, bytes }: NamedSnapshot): Uint8Array {
+function encodeSnapshotRef({ epoch, digest: hash, bytes }: EpochSnapshot): Uint8Array {
   return encode([epoch, fromHex(hash), bytes]);
 }
 
-const snapshotShape: Shape<NamedSnapshot> = (value, what) => {
+const snapshotShape: Shape<EpochSnapshot> = (value, what) => {
   const [epoch, hash, bytes] = fields(3)(value, what);
   return {
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
@@ -58,27 +58,27 @@ const snapshotShape: Shape<NamedSnapshot> = (value, what) => {
   };
 };
 
-function readSnapshotRef(state: Pick<StateStore, "get">, key: string): NamedSnapshot | undefined {
+function readSnapshotRef(state: Pick<StateStore, "get">, key: string): EpochSnapshot | undefined {
   const stored = state.get(key);
   const snapshot = stored && read(stored, snapshotShape, key);
   return snapshot?.ok ? snapshot.value : undefined;
 }
 
 /** Returns the snapshot that other hosts can fetch: a quorum confirmed it, and this host has all its pieces. */
-export function snapshotHere(state: Pick<StateStore, "get">): NamedSnapshot | undefined {
+export function readOfferedSnapshot(state: Pick<StateStore, "get">): EpochSnapshot | undefined {
   return readSnapshotRef(state, logKeys.snapshot);
 }
 
 /** Returns the newer snapshot that this host created, while it awaits confirmation by a quorum. */
-export function madeSnapshot(state: Pick<StateStore, "get">): NamedSnapshot | undefined {
-  return readSnapshotRef(state, logKeys.made);
+export function readUnconfirmedSnapshot(state: Pick<StateStore, "get">): EpochSnapshot | undefined {
+  return readSnapshotRef(state, logKeys.unconfirmedSnapshot);
 }
 
 /**
  * Returns the quorum's record of the snapshot with which an epoch began, once it is certified: its leaf is among the
  * first `size` leaves of the log. Until then a refounded network may continue without that record.
  */
-export function certifiedName(
+export function certifiedSnapshotRecord(
   state: Pick<StateStore, "get">,
   { epoch, size }: { readonly epoch: number; readonly size: number },
 ): SnapshotRecord | undefined {
@@ -108,16 +108,16 @@ export interface EndedState {
 /**
  * Freezes the state at the end of an epoch, to create a snapshot of it. Returns `undefined` if that snapshot exists.
  */
-export async function endedState(
+export async function freezeEndedState(
   state: StateStore,
   { epoch }: Pick<Network, "epoch">,
 ): Promise<EndedState | undefined> {
   const encoded = state.get(stateKeys.mirror);
-  const exists = [snapshotHere(state), madeSnapshot(state)].some(
+  const exists = [readOfferedSnapshot(state), readUnconfirmedSnapshot(state)].some(
     (snapshot) => snapshot?.epoch === epoch,
   );
   if (encoded === undefined || exists) return undefined;
-  const { protocol } = defined(stateIn(state), "the state is stored");
+  const { protocol } = defined(readMirrorState(state), "the state is stored");
   return { epoch, protocol, entries: await state.frozen(), state: Uint8Array.from(encoded) };
 }
 
@@ -125,11 +125,11 @@ export async function endedState(
  * Writes the pieces of a snapshot, and yields to other work after each one. Returns `undefined` if it was stopped, or
  * if the state needs too many pieces.
  */
-export async function makeSnapshot(
+export async function createSnapshot(
   { epoch, protocol, entries, state }: EndedState,
   { state: store, snapshots: files }: SnapshotStores,
   control: { readonly isStopped: () => boolean; readonly pause: () => Promise<void> },
-): Promise<NamedSnapshot | undefined> {
+): Promise<EpochSnapshot | undefined> {
   const pieces: SnapshotRef[] = [];
   for (const piece of cutSnapshot(entries, state)) {
     if (control.isStopped() || pieces.length >= limits.snapshotPiecesMax) return undefined;
@@ -142,7 +142,7 @@ export async function makeSnapshot(
   const snapshot = { epoch, ...snapshotRef(list) };
   await files.put(snapshot, list);
   await files.sync();
-  store.write([[logKeys.made, encodeSnapshotRef(snapshot)]]);
+  store.write([[logKeys.unconfirmedSnapshot, encodeSnapshotRef(snapshot)]]);
   return snapshot;
 }
 
@@ -150,23 +150,23 @@ export async function makeSnapshot(
  * Offers the snapshot `created` to other hosts from now on, and removes the pieces of the previous one. Passing
  * `undefined` drops the unconfirmed snapshot instead, and keeps the previous one.
  */
-export async function keepSnapshot(
+export async function offerSnapshot(
   { state, snapshots }: SnapshotStores,
-  created: NamedSnapshot | undefined,
+  created: EpochSnapshot | undefined,
 ): Promise<void> {
-  const snapshot = created ?? snapshotHere(state);
+  const snapshot = created ?? readOfferedSnapshot(state);
   state.write([
-    [logKeys.made, undefined],
+    [logKeys.unconfirmedSnapshot, undefined],
     [logKeys.snapshot, snapshot && encodeSnapshotRef(snapshot)],
   ]);
-  await removeStrays({ state, snapshots });
+  await removeOrphanedPieces({ state, snapshots });
 }
 
 /** Removes pieces of snapshots that were never completely created or fetched. */
-export async function removeStrays({ state, snapshots }: SnapshotStores): Promise<void> {
+export async function removeOrphanedPieces({ state, snapshots }: SnapshotStores): Promise<void> {
   const retained = new Set<Digest>();
-  for (const snapshot of [snapshotHere(state), madeSnapshot(state)]) {
-    const list = snapshot && (await listOf(snapshots, snapshot));
+  for (const snapshot of [readOfferedSnapshot(state), readUnconfirmedSnapshot(state)]) {
+    const list = snapshot && (await readPieceList(snapshots, snapshot));
     if (snapshot === undefined || !list?.ok) continue;
     for (const { digest: piece } of [snapshot, ...list.value.pieces]) retained.add(piece);
   }
@@ -174,7 +174,7 @@ export async function removeStrays({ state, snapshots }: SnapshotStores): Promis
 }
 
 /** Reads the list of a snapshot's pieces. Faults: NOT_FOUND, MALFORMED_*. */
-export async function listOf(
+export async function readPieceList(
   files: SnapshotFiles,
   snapshot: SnapshotRef,
 ): Promise<Result<SnapshotList>> {
@@ -190,13 +190,14 @@ async function hasAllPieces(files: SnapshotFiles, { pieces }: SnapshotList): Pro
 }
 
 /** Finds the complete snapshots up to an epoch, newest first. It reads only the files, not the state store. */
-export async function wholeSnapshots(
+export async function findCompleteSnapshots(
   files: SnapshotFiles,
   epochMax: number,
-): Promise<readonly NamedSnapshot[]> {
-  const snapshots: NamedSnapshot[] = [];
+): Promise<readonly EpochSnapshot[]> {
+  const snapshots: EpochSnapshot[] = [];
   for await (const file of files.all()) {
-    const list = file.bytes <= limits.snapshotListBytesMax ? await listOf(files, file) : undefined;
+    const list =
+      file.bytes <= limits.snapshotListBytesMax ? await readPieceList(files, file) : undefined;
     if (
       list?.ok === true &&
       list.value.epoch <= epochMax &&
@@ -211,13 +212,13 @@ export async function wholeSnapshots(
  * Returns the writes that register such snapshots again. A quorum must confirm the current epoch's snapshot once more.
  */
 export function snapshotWrites(
-  snapshots: readonly NamedSnapshot[],
+  snapshots: readonly EpochSnapshot[],
   currentEpoch: number,
 ): readonly (readonly [string, Uint8Array | undefined])[] {
   const created = snapshots.find(({ epoch }) => epoch === currentEpoch);
   const older = snapshots.find(({ epoch }) => epoch < currentEpoch);
   return [
-    [logKeys.made, created && encodeSnapshotRef(created)],
+    [logKeys.unconfirmedSnapshot, created && encodeSnapshotRef(created)],
     [logKeys.snapshot, older && encodeSnapshotRef(older)],
   ];
 }
@@ -241,39 +242,39 @@ export async function installSnapshot(
   // Batches that this host accepted but never executed may be void, so they are fetched again.
   for (const key of [logKeys.batch, logKeys.certificate])
     await removeKeys(state, { start: key(lastExecutedBatch(state) + 1), end: key(2 ** 47) });
-  const { ended, encoded, next } = await restore(stores, source);
+  const { ended, encoded, next } = await restoreSnapshot(stores, source);
   const { at, network } = next;
   state.write([
     [stateKeys.mirror, encoded],
     [stateKeys.certifiedState, undefined],
     [stateKeys.checkpoint(at.size), Buffer.from(at.note)],
-    [logKeys.group, stageBytes(network)],
-    [logKeys.snapshot, encodeSnapshotRef(source.named)],
+    [logKeys.group, encodeGroupEpoch(network)],
+    [logKeys.snapshot, encodeSnapshotRef(source.snapshot)],
     [logKeys.past, lastBeforeGap],
-    [stateKeys.begun, bigEndian(ended.height, 6)],
-    [logKeys.made, undefined],
+    [stateKeys.firstHeight, bigEndian(ended.height, 6)],
+    [logKeys.unconfirmedSnapshot, undefined],
     [logKeys.transfer, undefined],
   ]);
   await state.flushed();
 }
 
 interface RestoreSource {
-  readonly named: NamedSnapshot;
+  readonly snapshot: EpochSnapshot;
   readonly newest: Network;
 }
 
 /**
  * Replaces all replicated entries with a snapshot. Returns the state at the end of the previous epoch, and that end.
  */
-export async function restore(
+export async function restoreSnapshot(
   { state, snapshots: files }: SnapshotStores,
-  { named: snapshot, newest }: RestoreSource,
+  { snapshot, newest }: RestoreSource,
 ): Promise<{
   readonly ended: MirrorState;
   readonly encoded: Uint8Array;
   readonly next: NetworkParent;
 }> {
-  const [list, next] = [await listOf(files, snapshot), epochOf(newest, snapshot.epoch)];
+  const [list, next] = [await readPieceList(files, snapshot), epochOf(newest, snapshot.epoch)];
   if (!list.ok || next?.parent === undefined)
     throw brokenSnapshotError("its list of pieces is missing");
   const slices: Uint8Array[] = [];
@@ -304,7 +305,7 @@ export async function removeReplicated(state: StateStore): Promise<void> {
 
 /** Returns the last batch that this host executed. */
 function lastExecutedBatch(state: Pick<StateStore, "get">): number {
-  return stateIn(state)?.commit.index ?? 0;
+  return readMirrorState(state)?.commit.index ?? 0;
 }
 
 /**
@@ -313,9 +314,9 @@ function lastExecutedBatch(state: Pick<StateStore, "get">): number {
  */
 export async function scheduleInstall(
   { state, snapshots }: SnapshotStores,
-  snapshot: NamedSnapshot,
+  snapshot: EpochSnapshot,
 ): Promise<boolean> {
-  const list = await listOf(snapshots, snapshot);
+  const list = await readPieceList(snapshots, snapshot);
   if (!list.ok || !(await hasAllPieces(snapshots, list.value))) return false;
   await snapshots.sync();
   state.write([[logKeys.transfer, encodeSnapshotRef(snapshot)]]);
@@ -324,7 +325,7 @@ export async function scheduleInstall(
 }
 
 /** Returns the snapshot whose installation is scheduled but unfinished. It must finish before the data are used. */
-export function unfinishedTransfer(state: Pick<StateStore, "get">): NamedSnapshot | undefined {
+export function unfinishedTransfer(state: Pick<StateStore, "get">): EpochSnapshot | undefined {
   return readSnapshotRef(state, logKeys.transfer);
 }
 

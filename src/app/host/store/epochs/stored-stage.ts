@@ -10,29 +10,29 @@ import type { StateStore } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
 
 /** A group in one of its epochs. */
-export interface StoredStage {
+export interface GroupEpoch {
   readonly group: Digest;
   readonly epoch: number;
 }
 
 /** Returns the group and epoch that the data of a state store belong to; `undefined` for an empty store. */
-export function stageIn(state: Pick<StateStore, "get">): StoredStage | undefined {
+export function readGroupEpoch(state: Pick<StateStore, "get">): GroupEpoch | undefined {
   const bytes = state.get(logKeys.group);
-  return bytes && stageOfBytes(bytes);
+  return bytes && decodeGroupEpoch(bytes);
 }
 
 /** The inverse of {@link encodeGroupEpoch}. */
-export function stageOfBytes(bytes: Uint8Array): StoredStage {
+export function decodeGroupEpoch(bytes: Uint8Array): GroupEpoch {
   const epoch = bytes.length > 32 ? readBigEndian(bytes.subarray(32)) : 0;
   return { group: toHex(bytes.subarray(0, 32)) as Digest, epoch };
 }
 
 /** Encodes a group and epoch for the state store. */
-export function stageBytes({ group, epoch }: StoredStage): Uint8Array {
+export function encodeGroupEpoch({ group, epoch }: GroupEpoch): Uint8Array {
   return concatBytes([fromHex(group), ...(epoch === 0 ? [] : [bigEndian(epoch, 6)])]);
 }
 
 /** Whether both are the same group in the same epoch. */
-export function isAt(other: StoredStage, { group, epoch }: StoredStage): boolean {
+export function isSameGroupEpoch(other: GroupEpoch, { group, epoch }: GroupEpoch): boolean {
   return other.group === group && other.epoch === epoch;
 }

@@ -10,7 +10,7 @@ import type {
 } from "../../../../core/consensus/index.ts";
 import type { RecordLog, StateStore } from "../../../../io/ports/index.ts";
 import { logKeys } from "../keys.ts";
-import { type BatchEntry, batchEntryOf } from "./batch-entry.ts";
+import { type BatchEntry, readBatchEntry } from "./batch-entry.ts";
 import type { PastBatches } from "./past-batches.ts";
 
 /** A certificate is stored after this many batches or logged bytes, so that every requested range has one. */
@@ -27,7 +27,7 @@ type LogReader = Pick<RecordLog, "read">;
 type StoredRecord = Awaited<ReturnType<LogReader["read"]>>;
 
 /** The batches of an epoch or group, which end with `last`, and the protocol that decodes them. */
-export interface Stage {
+export interface EpochSpan {
   readonly last: number;
   readonly protocol: Protocol;
 }
@@ -46,7 +46,7 @@ export class BatchArchive {
   readonly #log: RecordLog;
   readonly #past: PastBatches;
   /** Bound: one per epoch and split in the network's history; replaced as a whole. */
-  #spans: readonly Stage[] = [];
+  #spans: readonly EpochSpan[] = [];
   #tip: Certificate | undefined;
   /** The newest certificate. The batches that it certifies may not be stored yet. */
   #newest: Certificate | undefined;
@@ -61,15 +61,15 @@ export class BatchArchive {
   }
 
   /** Sets the epochs and groups that the batches belong to, oldest first. */
-  use(spans: readonly Stage[]): void {
+  setEpochSpans(spans: readonly EpochSpan[]): void {
     this.#spans = spans;
-    const stored = this.#state.get(logKeys.newest);
+    const stored = this.#state.get(logKeys.newestCertificate);
     const newest = stored && read(stored, certificateShape, "certificate");
     this.#newest = newest?.ok ? newest.value : undefined;
     this.#tip = undefined;
   }
 
-  #spanAt(index: number): Stage {
+  #spanAt(index: number): EpochSpan {
     const span = this.#spans.find(({ last }) => index <= last);
     return defined(span, "the archive is used once the host knows its network");
   }
@@ -80,19 +80,19 @@ export class BatchArchive {
   }
 
   /** Counts bytes that were appended to the log. */
-  logged(bytes: number): void {
+  countLoggedBytes(bytes: number): void {
     this.#bytesSinceCertificate += bytes;
   }
 
   /** Accepts a certificate, and stores it if one is due. The batches that it certifies may arrive later. */
-  keepCertificate(certificate: Certificate): void {
+  addCertificate(certificate: Certificate): void {
     const { index } = certificate;
     assert(index > 0, "a certificate covers at least one batch");
     if (index > (this.#newest?.index ?? 0)) {
       this.#newest = certificate;
       // After a restart the next certificate may take a long time, and followers need the batches that are already
       // stored.
-      this.#state.write([[logKeys.newest, () => encode([index, certificate.bytes])]]);
+      this.#state.write([[logKeys.newestCertificate, () => encode([index, certificate.bytes])]]);
     }
     this.#lastStoredIndex ??= this.#newestStoredIndex();
     const batches = index - this.#lastStoredIndex;
@@ -110,7 +110,7 @@ export class BatchArchive {
       reverse: true,
       limit: 1,
     };
-    for (const [key] of this.#state.range(range)) return indexOf(key);
+    for (const [key] of this.#state.range(range)) return batchIndexInKey(key);
     return 0;
   }
 
@@ -197,14 +197,14 @@ export class BatchArchive {
       end: logKeys.certificate(until + 1),
     };
     for (const [key, bytes] of this.#state.range({ ...range, reverse, limit: 1 })) {
-      const certificate = { index: indexOf(key), bytes };
+      const certificate = { index: batchIndexInKey(key), bytes };
       if (this.#has(certificate)) return certificate;
     }
     return undefined;
   }
 
   #entry(index: number): BatchEntry | undefined {
-    return batchEntryOf(this.#state, index);
+    return readBatchEntry(this.#state, index);
   }
 
   has(index: number): boolean {
@@ -215,7 +215,7 @@ export class BatchArchive {
   nextStored(index: number): number | undefined {
     if (this.has(index)) return index;
     const range = { start: logKeys.batch(index), end: logKeys.batch(2 ** 47), limit: 1 };
-    for (const [key] of this.#state.range(range)) return indexOf(key);
+    for (const [key] of this.#state.range(range)) return batchIndexInKey(key);
     return undefined;
   }
 
@@ -282,7 +282,7 @@ export class BatchArchive {
 }
 
 /** Returns the index in a key of {@link logKeys.batch} or {@link logKeys.certificate}. */
-export function indexOf(key: string): number {
+export function batchIndexInKey(key: string): number {
   return Number.parseInt(key.slice(key.indexOf("/") + 1), 16);
 }
 

@@ -39,7 +39,7 @@ const batchEntryShape: Shape<BatchEntry> = (value, what) => {
 const positionValue = ({ segment, offset }: Position): Value => [segment, offset];
 
 /** Returns the key and value under which the state store holds the entry of a batch. */
-export function batchEntry(
+export function encodeBatchEntry(
   index: number,
   { record, parts, isPast = false }: BatchEntry,
 ): [string, Uint8Array] {
@@ -48,7 +48,7 @@ export function batchEntry(
 }
 
 /** Returns the entry of a batch, if the batch is stored. */
-export function batchEntryOf(
+export function readBatchEntry(
   state: Pick<StateStore, "get">,
   index: number,
 ): BatchEntry | undefined {

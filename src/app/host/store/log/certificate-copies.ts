@@ -15,14 +15,14 @@ import {
   StorageError,
 } from "../../../../io/ports/index.ts";
 import { openRecordLog } from "../../../../io/storage/index.ts";
-import { protocolAt, stagesOf } from "../epochs/epoch-end.ts";
+import { epochSpans, protocolAt } from "../epochs/epoch-end.ts";
 import { logKeys } from "../keys.ts";
-import { asFarAsReadable } from "../recovery/as-far-as-readable.ts";
-import { indexOf } from "./batch-archive.ts";
-import { positionOf } from "./positions.ts";
+import { ignoreLogCorruption } from "../recovery/as-far-as-readable.ts";
+import { batchIndexInKey } from "./batch-archive.ts";
+import { decodeLogPosition } from "./positions.ts";
 
 /** Name of the directory. */
-export const copiesName = "certificates";
+export const copiesDirectoryName = "certificates";
 
 /** Copies are at least this many batches apart. One response to a follower covers many more. */
 const batchesBetweenCopies = 50;
@@ -54,7 +54,7 @@ export class CertificateCopies {
   constructor(state: StateStore, files: FileSystem, dataDirectory: string) {
     this.#state = state;
     this.#files = files;
-    this.#directory = join(dataDirectory, copiesName);
+    this.#directory = join(dataDirectory, copiesDirectoryName);
   }
 
   /**
@@ -64,7 +64,7 @@ export class CertificateCopies {
     const [oldest] = this.#storedCertificates(0);
     if (oldest === undefined) return;
     try {
-      this.#open ??= await this.#openAndPrune(network, indexOf(oldest[0]));
+      this.#open ??= await this.#openAndPrune(network, batchIndexInKey(oldest[0]));
       while (this.#appendNext(this.#open, network)) await this.#open.log.sync();
     } catch (error) {
       await this.close();
@@ -88,11 +88,11 @@ export class CertificateCopies {
   /** Returns whether there was anything to append. */
   #appendNext(target: { readonly log: RecordLog; newest: number }, network: Network): boolean {
     const before = target.newest;
-    let spans: ReturnType<typeof stagesOf> | undefined;
+    let spans: ReturnType<typeof epochSpans> | undefined;
     for (const [key, bytes] of this.#storedCertificates(before + batchesBetweenCopies)) {
-      const index = indexOf(key);
+      const index = batchIndexInKey(key);
       if (index < target.newest + batchesBetweenCopies) continue;
-      spans ??= stagesOf(network);
+      spans ??= epochSpans(network);
       const chain = protocolAt(spans, index).genesisDigest;
       target.log.append(layout.type, concatBytes([fromHex(chain), bigEndian(index, 6), bytes]));
       target.newest = index;
@@ -107,7 +107,7 @@ export class CertificateCopies {
   ): Promise<{ log: RecordLog; newest: number }> {
     const log = await this.#openLog();
     try {
-      let [newest, needed] = [0, positionOf(undefined)];
+      let [newest, needed] = [0, decodeLogPosition(undefined)];
       const lastTwo = { segment: Math.max(0, log.end.segment - 1), offset: 0 };
       for await (const { index, last } of readCopies(log, network, lastTwo))
         newest = Math.min(index, last);
@@ -115,7 +115,7 @@ export class CertificateCopies {
         needed = position;
         if (index >= oldest) break;
       }
-      await log.forget(needed);
+      await log.dropBefore(needed);
       return { log, newest };
     } catch (error) {
       await log.close();
@@ -125,13 +125,13 @@ export class CertificateCopies {
 
   #openLog(): Promise<RecordLog> {
     const options = { directory: this.#directory, files: this.#files };
-    return openRecordLog({ ...options, segmentBytes, durable: positionOf(undefined) });
+    return openRecordLog({ ...options, segmentBytes, durable: decodeLogPosition(undefined) });
   }
 
   /** Writes the copies into the state store, if that was lost. Call it once the state is in the epoch of `network`. */
   async restore(network: Network): Promise<void> {
     if (this.#state.get(logKeys.restoring) === undefined) return;
-    await asFarAsReadable(this.#restore(network));
+    await ignoreLogCorruption(this.#restore(network));
     this.#state.write([[logKeys.restoring, undefined]]);
   }
 
@@ -140,7 +140,11 @@ export class CertificateCopies {
     const log = await this.#openLog();
     try {
       let count = 0;
-      for await (const { index, last, bytes } of readCopies(log, network, positionOf(undefined))) {
+      for await (const { index, last, bytes } of readCopies(
+        log,
+        network,
+        decodeLogPosition(undefined),
+      )) {
         if (index <= last) this.#state.write([[logKeys.certificate(index), bytes]]);
         if (++count % copiesPerSync === 0) await this.#state.flushed();
       }
@@ -159,7 +163,7 @@ export class CertificateCopies {
 /** Yields the copies that belong to the epochs up to `network`. */
 async function* readCopies(log: RecordLog, network: Network, from: Position): AsyncGenerator<Copy> {
   const lastBatchByChain = new Map<string, number>(
-    stagesOf(network).map(({ protocol, last }) => [protocol.genesisDigest, last]),
+    epochSpans(network).map(({ protocol, last }) => [protocol.genesisDigest, last]),
   );
   for await (const { bytes, position } of log.scan(from)) {
     const last = lastBatchByChain.get(toHex(bytes.subarray(0, layout.indexAt)));

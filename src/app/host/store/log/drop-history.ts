@@ -1,10 +1,10 @@
 import type { RecordLog, StateStore } from "../../../../io/ports/index.ts";
 import { logKeys, logSpaces } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
-import { positionOf } from "./positions.ts";
+import { decodeLogPosition } from "./positions.ts";
 
 /** The history to drop: batches up to `commit`, and records of epochs before `epoch`. */
-export interface Before {
+export interface HistoryCutoff {
   readonly commit: number;
   readonly epoch: number;
 }
@@ -16,13 +16,13 @@ export interface Before {
  */
 export async function dropHistory(
   { state, log }: { readonly state: StateStore; readonly log: RecordLog },
-  { commit, epoch }: Before,
+  { commit, epoch }: HistoryCutoff,
 ): Promise<void> {
   await removeKeys(state, { start: logKeys.batch(0), end: logKeys.batch(commit + 1) });
   await removeKeys(state, { start: logKeys.certificate(0), end: logKeys.certificate(commit + 1) });
-  const roundKeys = { start: `${logSpaces.place}/`, end: `${logSpaces.place}0` };
+  const roundKeys = { start: `${logSpaces.round}/`, end: `${logSpaces.round}0` };
   await removeKeys(state, roundKeys, (key) => epochInRoundKey(key) < epoch);
-  await log.forget(positionOf(state.get(logKeys.began)));
+  await log.dropBefore(decodeLogPosition(state.get(logKeys.epochStart)));
 }
 
 /** Returns the epoch in the key of a round. Keys of the first epoch do not contain one. */

@@ -1,9 +1,9 @@
 import { assert, limits } from "../../../../core/base/index.ts";
 import { type LogRecord, type RecordName, recordKey } from "../../../../core/consensus/index.ts";
 import { type Position, type StateStore, StorageError } from "../../../../io/ports/index.ts";
-import { batchEntry } from "./batch-entry.ts";
+import { encodeBatchEntry } from "./batch-entry.ts";
 import { isBefore } from "./positions.ts";
-import { oldPosition, placeEntry } from "./record-index.ts";
+import { encodeRoundEntry, findStoredPosition } from "./record-index.ts";
 
 /** Rounds below the horizon that stay in memory, since peers that are one batch behind request their records. */
 const servedRounds = limits.gcRounds;
@@ -38,7 +38,7 @@ export class LogIndex {
   }
 
   /** Sets the epoch that the records belong to. */
-  inEpoch(epoch: number): void {
+  setEpoch(epoch: number): void {
     this.#scope = { ...this.#scope, epoch };
   }
 
@@ -65,7 +65,7 @@ export class LogIndex {
       last !== undefined && !isBefore(last.from, from);
     while (isCovered()) this.#unexecuted.pop();
     this.#unexecuted.push({ index, from });
-    this.#entries.push(batchEntry(index, { record, parts: positions }));
+    this.#entries.push(encodeBatchEntry(index, { record, parts: positions }));
   }
 
   #positionInMemory(name: RecordName): Position | undefined {
@@ -74,7 +74,7 @@ export class LogIndex {
 
   /** Returns the log position of a record, however old it is. */
   positionOf(name: RecordName): Position | undefined {
-    return this.#positionInMemory(name) ?? oldPosition(this.#scope, name);
+    return this.#positionInMemory(name) ?? findStoredPosition(this.#scope, name);
   }
 
   /**
@@ -92,7 +92,7 @@ export class LogIndex {
     this.#entries = [];
     for (const [round, records] of this.#rounds) {
       if (round > options.horizon - servedRounds) continue;
-      if (options.isServing) entries.push(placeEntry(this.#scope, round, records.values()));
+      if (options.isServing) entries.push(encodeRoundEntry(this.#scope, round, records.values()));
       this.#rounds.delete(round);
     }
     return entries;

@@ -8,8 +8,8 @@ import {
 import type { FileSystem, Position, RecordLog, StateStore } from "../../../../io/ports/index.ts";
 import { openRecordLog } from "../../../../io/storage/index.ts";
 import { logKeys } from "../keys.ts";
-import { batchEntry } from "./batch-entry.ts";
-import { positionBytes, positionOf } from "./positions.ts";
+import { encodeBatchEntry } from "./batch-entry.ts";
+import { decodeLogPosition, encodeLogPosition } from "./positions.ts";
 
 /**
  * Stores the batches before the snapshot from which this host started. They are backfilled afterwards and never
@@ -23,7 +23,7 @@ export class PastBatches {
   #log: Promise<RecordLog> | undefined;
   #isClosed = false;
   /** Whether the backfill is paused because no source currently has the missing batches. */
-  isResting = false;
+  isBackfillPaused = false;
 
   constructor(state: StateStore, files: FileSystem, dataDirectory: string) {
     this.#state = state;
@@ -38,7 +38,7 @@ export class PastBatches {
       return Promise.reject(new CodedError("STOPPED", "this host has left the epoch"));
     this.#log ??= openRecordLog({
       directory: this.#directory,
-      durable: positionOf(this.#state.get(logKeys.pastEnd)),
+      durable: decodeLogPosition(this.#state.get(logKeys.pastEnd)),
       files: this.#files,
     }).catch((error: unknown) => {
       // The next call tries again, since the process may only have run out of file handles.
@@ -55,19 +55,19 @@ export class PastBatches {
   }
 
   /** Whether missing batches are being fetched. */
-  get isComing(): boolean {
-    return this.until !== undefined && !this.isResting;
+  get isBackfilling(): boolean {
+    return this.until !== undefined && !this.isBackfillPaused;
   }
 
   /** Records that no batch is missing, or that the missing ones are not wanted any more. */
-  complete(): void {
+  markComplete(): void {
     this.#state.write([[logKeys.past, undefined]]);
   }
 
   /**
    * Stores verified batches that follow {@link until}, and the certificate of the last one. Durable when it resolves.
    */
-  async keep(
+  async store(
     batches: readonly CertifiedBatch[],
     certificate: Certificate | undefined,
   ): Promise<void> {
@@ -80,7 +80,7 @@ export class PastBatches {
       entries.push([logKeys.certificate(certificate.index), certificate.bytes]);
     this.#state.write(entries, [
       [logKeys.past, bigEndian(last, 6)],
-      [logKeys.pastEnd, positionBytes(log.end)],
+      [logKeys.pastEnd, encodeLogPosition(log.end)],
     ]);
   }
 
@@ -100,7 +100,7 @@ function appendBatch(log: RecordLog, { batch, records }: CertifiedBatch): [strin
     if (completed === undefined) continue;
     const parts = completed.parts.flatMap((part) => positions.get(recordKey(part)) ?? []);
     assert(parts.length === completed.parts.length, "a certified batch comes with its parts");
-    return batchEntry(batch.index, { record: position, parts, isPast: true });
+    return encodeBatchEntry(batch.index, { record: position, parts, isPast: true });
   }
   throw new CodedError("INTERNAL", "a certified batch ends with the record that completes it");
 }

@@ -2,12 +2,12 @@ import { bigEndian, readBigEndian } from "../../../../core/base/index.ts";
 import type { Position } from "../../../../io/ports/index.ts";
 
 /** Encodes a log position for the state store. */
-export function positionBytes({ segment, offset }: Position): Uint8Array {
+export function encodeLogPosition({ segment, offset }: Position): Uint8Array {
   return Buffer.concat([bigEndian(segment, 4), bigEndian(offset, 6)]);
 }
 
 /** Decodes a log position. Returns the beginning of the log if none was stored. */
-export function positionOf(bytes: Uint8Array | undefined): Position {
+export function decodeLogPosition(bytes: Uint8Array | undefined): Position {
   if (bytes === undefined) return { segment: 0, offset: 0 };
   return {
     segment: readBigEndian(bytes.subarray(0, 4)),

@@ -44,7 +44,7 @@ const prefixOf = ({ digest }: Pick<RecordName, "digest">): string =>
   digest.slice(0, 2 * prefixBytes);
 
 function readRoundIndex({ state, epoch }: IndexScope, round: number): readonly IndexedRecord[] {
-  const stored = state.get(logKeys.place(round, epoch));
+  const stored = state.get(logKeys.round(round, epoch));
   const decoded =
     stored === undefined ? undefined : read(stored, list(indexedShape, recordsMax), "place");
   return decoded?.ok ? decoded.value : [];
@@ -54,7 +54,7 @@ function readRoundIndex({ state, epoch }: IndexScope, round: number): readonly I
  * Returns the index entry of a round that leaves memory, with the log positions of its records. After a restart, memory
  * may have only some records of a round whose entry was written before, so positions already stored are kept.
  */
-export function placeEntry(
+export function encodeRoundEntry(
   scope: IndexScope,
   round: number,
   records: Iterable<{ readonly name: RecordName; readonly position: Position }>,
@@ -69,7 +69,7 @@ export function placeEntry(
     segment,
     offset,
   ]);
-  return [logKeys.place(round, scope.epoch), encode(rows)];
+  return [logKeys.round(round, scope.epoch), encode(rows)];
 }
 
 /**
@@ -77,7 +77,7 @@ export function placeEntry(
  * needs from an honest host that has it: a Byzantine writer's block may reference a very old block that it sent to no
  * other host.
  */
-export function oldPosition(scope: IndexScope, name: RecordName): Position | undefined {
+export function findStoredPosition(scope: IndexScope, name: RecordName): Position | undefined {
   const prefix = prefixOf(name);
   return readRoundIndex(scope, name.place).find((record) => record.prefix === prefix)?.position;
 }

@@ -21,11 +21,11 @@ import {
   successorState,
 } from "../../../../core/replica/index.ts";
 import type { StateStore } from "../../../../io/ports/index.ts";
-import { fractionWrites } from "../epochs/fraction-writes.ts";
-import { type NamedSnapshot, removeReplicated, restore } from "../epochs/state-transfer.ts";
+import { splitWrites } from "../epochs/fraction-writes.ts";
+import { type EpochSnapshot, removeReplicated, restoreSnapshot } from "../epochs/state-transfer.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys, logSpaces } from "../keys.ts";
-import { stateIn } from "../stored-state.ts";
+import { readMirrorState } from "../stored-state.ts";
 
 /** Batches read at a time. */
 const batchesPerRead = 100;
@@ -38,19 +38,19 @@ interface ReplayPlan {
   /** Consecutive epochs. The last one ends at the target checkpoint. */
   readonly epochs: readonly Network[];
   /** The snapshot with which the first of them began; `undefined` for the initial state of the genesis. */
-  readonly named: NamedSnapshot | undefined;
+  readonly snapshot: EpochSnapshot | undefined;
 }
 
 /**
  * Returns the shortest replay for which this host has all data. A host that crashed just after an epoch began has no
  * snapshot for that epoch, but still has the one for the previous epoch.
  */
-export function wayTo(
+export function planReplay(
   store: HostStore,
   target: {
     readonly lineage: readonly Network[];
     readonly at: EpochEnd;
-    readonly snapshots: readonly (NamedSnapshot | undefined)[];
+    readonly snapshots: readonly (EpochSnapshot | undefined)[];
   },
 ): ReplayPlan | undefined {
   const { lineage, at, snapshots } = target;
@@ -61,7 +61,7 @@ export function wayTo(
     const named = snapshots.find((snapshot) => snapshot?.epoch === epoch);
     if (parent !== undefined && named === undefined) continue;
     const after = parent?.at.commit.index ?? 0;
-    return hasBatches(store, after, at) ? { epochs: lineage.slice(i), named } : undefined;
+    return hasBatches(store, after, at) ? { epochs: lineage.slice(i), snapshot: named } : undefined;
   }
   return undefined;
 }
@@ -75,11 +75,11 @@ function hasBatches({ batches }: HostStore, after: number, { commit }: EpochEnd)
  * Executes the epochs of a replay plan again, and returns the final state. After a crash it starts over, unless only
  * the last epoch is left.
  */
-export async function executeAgain(
+export async function replayEpochs(
   store: HostStore,
   {
     epochs,
-    named,
+    snapshot,
     at,
     verifier,
   }: ReplayPlan & { readonly at: EpochEnd; readonly verifier: Verifier },
@@ -88,10 +88,13 @@ export async function executeAgain(
   state.write([[logKeys.rewinding, new Uint8Array(1)]]);
   await state.flushed();
   let ended: MirrorState | undefined;
-  if (named === undefined) await removeReplicated(state);
+  if (snapshot === undefined) await removeReplicated(state);
   else
     ended = (
-      await restore(store, { named, newest: defined(epochs.at(-1), "a replay plan has an epoch") })
+      await restoreSnapshot(store, {
+        snapshot,
+        newest: defined(epochs.at(-1), "a replay plan has an epoch"),
+      })
     ).ended;
   for (const [i, network] of epochs.entries()) {
     const next = epochs[i + 1]?.parent?.at;
@@ -124,7 +127,7 @@ function epochStartWrites(
   // The epoch's batches are already stored, and are executed next.
   const isBatch = (key: string): boolean =>
     [logSpaces.batch, logSpaces.certificate].some((space) => key.startsWith(`${space}/`));
-  return fractionWrites(state, network).filter(([key]) => !isBatch(key));
+  return splitWrites(state, network).filter(([key]) => !isBatch(key));
 }
 
 /** Executes the batches of an epoch up to the checkpoint `at`. Returns the state at that checkpoint. */
@@ -139,7 +142,7 @@ async function replayEpoch(
   const { state, blobs } = store;
   const lists = new Map<string, EncodedChanges>();
   const executor = new Executor(
-    defined(stateIn(store.state), "the epoch's initial state was just written"),
+    defined(readMirrorState(store.state), "the epoch's initial state was just written"),
     mirrorConfigOf(network, verifier),
     {
       get: (key) => state.get(key),

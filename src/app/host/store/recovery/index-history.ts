@@ -1,14 +1,14 @@
 import { lineageOf, type Network } from "../../../../core/committee/index.ts";
 import { type LogRecord, type Protocol, recordKey } from "../../../../core/consensus/index.ts";
 import type { Position, RecordLog, StateStore } from "../../../../io/ports/index.ts";
-import { protocolAt, stagesOf } from "../epochs/epoch-end.ts";
-import type { Entered } from "../epochs/epoch-trail.ts";
-import { isAt } from "../epochs/stored-stage.ts";
-import { batchEntry, batchEntryOf } from "../log/batch-entry.ts";
+import { epochSpans, protocolAt } from "../epochs/epoch-end.ts";
+import type { EnteredEpoch } from "../epochs/epoch-trail.ts";
+import { isSameGroupEpoch } from "../epochs/stored-stage.ts";
+import { encodeBatchEntry, readBatchEntry } from "../log/batch-entry.ts";
 import { LogIndex } from "../log/log-index.ts";
 import type { PastBatches } from "../log/past-batches.ts";
-import { isBefore, positionOf } from "../log/positions.ts";
-import { asFarAsReadable } from "./as-far-as-readable.ts";
+import { decodeLogPosition, isBefore } from "../log/positions.ts";
+import { ignoreLogCorruption } from "./as-far-as-readable.ts";
 
 /** Batches indexed between two flushes of the state store. */
 const batchesPerFlush = 4096;
@@ -26,21 +26,25 @@ interface Logs {
 export async function indexHistory(
   logs: Logs,
   network: Network,
-  entered: readonly Entered[],
+  entered: readonly EnteredEpoch[],
 ): Promise<number | undefined> {
   const lineage = lineageOf(network);
   for (const [i, { from: until }] of entered.entries()) {
     const previous = entered[i - 1];
     const index =
-      previous === undefined ? 0 : lineage.findIndex((candidate) => isAt(previous, candidate));
+      previous === undefined
+        ? 0
+        : lineage.findIndex((candidate) => isSameGroupEpoch(previous, candidate));
     const [epoch, next] = [lineage[index], lineage[index + 1]];
     if (epoch === undefined || next === undefined) continue;
-    const from = previous?.from ?? positionOf(undefined);
-    await asFarAsReadable(indexEpoch(logs, { epoch, last: lastBatchBefore(next), from, until }));
+    const from = previous?.from ?? decodeLogPosition(undefined);
+    await ignoreLogCorruption(
+      indexEpoch(logs, { epoch, last: lastBatchBefore(next), from, until }),
+    );
   }
   const last = lastBatchBefore(network);
   if (firstGap(logs.state, 0, last) === undefined) return undefined;
-  await asFarAsReadable(indexPast(logs, network));
+  await ignoreLogCorruption(indexPast(logs, network));
   return firstGap(logs.state, 0, last);
 }
 
@@ -52,7 +56,7 @@ async function flushPeriodically(state: StateStore, index: number): Promise<void
 
 function firstGap(state: StateStore, after: number, last: number): number | undefined {
   for (let index = after; index < last; index++)
-    if (batchEntryOf(state, index + 1) === undefined) return index;
+    if (readBatchEntry(state, index + 1) === undefined) return index;
   return undefined;
 }
 
@@ -103,12 +107,12 @@ async function indexEpoch(
  * follows its parts.
  */
 async function indexPast({ state, past }: Logs, network: Network): Promise<void> {
-  const [spans, last, log] = [stagesOf(network), lastBatchBefore(network), await past.log];
+  const [spans, last, log] = [epochSpans(network), lastBatchBefore(network), await past.log];
   const parts = new Map<string, Position>();
   const missingAfter = (index: number): number => (firstGap(state, index, last) ?? last) + 1;
   let next = missingAfter(0);
   const protocol = (): Protocol => protocolAt(spans, next);
-  const logged = scanRecords(log, { from: positionOf(undefined), until: log.end, protocol });
+  const logged = scanRecords(log, { from: decodeLogPosition(undefined), until: log.end, protocol });
   for await (const { record, position } of logged) {
     const { name, batch } = record;
     if (next > last) return;
@@ -117,7 +121,7 @@ async function indexPast({ state, past }: Logs, network: Network): Promise<void>
     const positions = batch.parts.flatMap((part) => parts.get(recordKey(part)) ?? []);
     parts.clear();
     if (batch.index !== next || positions.length < batch.parts.length) continue;
-    state.write([batchEntry(next, { record: position, parts: positions, isPast: true })]);
+    state.write([encodeBatchEntry(next, { record: position, parts: positions, isPast: true })]);
     next = missingAfter(next);
     await flushPeriodically(state, next);
   }

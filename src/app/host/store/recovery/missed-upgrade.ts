@@ -3,9 +3,9 @@ import { firstEpochOf, type Network } from "../../../../core/committee/index.ts"
 import { type AcceptedBatch, messagesOf } from "../../../../core/consensus/index.ts";
 import {
   decide,
-  keysOf,
   type MirrorState,
   messageKinds,
+  nodeKeysOf,
   readChange,
   type SignedChange,
   stateKeys,
@@ -13,14 +13,14 @@ import {
 import type { Trust } from "../../../../core/proof/index.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys } from "../keys.ts";
-import { stateIn } from "../stored-state.ts";
+import { readMirrorState } from "../stored-state.ts";
 
 /**
  * Whether a release before 0.3.0 executed an upgrade change on this host. Those releases ignore it, so the state has
  * diverged from the network's and must be rebuilt. The store must already be recovered in `network`.
  */
 export async function hasMissedUpgrade(store: HostStore, trust: Trust): Promise<boolean> {
-  const state = stateIn(store.state);
+  const state = readMirrorState(store.state);
   if (state?.protocol !== protocolVersions.oldest) return false;
   for await (const batch of suspectBatches(store, state, trust.network))
     for (const signed of findUpgrades(batch, trust.network)) {
@@ -41,7 +41,7 @@ async function* suspectBatches(
   const after = Math.max(checkedUntil === undefined ? 0 : readBigEndian(checkedUntil), groupStart);
   // An effective upgrade adds a leaf to the transparency log, so this host has no certified checkpoint after a missed
   // one.
-  const sinceMs = stateIn(store.state, stateKeys.certifiedState)?.tsMs ?? 0;
+  const sinceMs = readMirrorState(store.state, stateKeys.certifiedState)?.tsMs ?? 0;
   for (let index = state.commit.index; index > after; index--) {
     const batch = await store.batches.batch(index);
     if (batch === undefined || batch.tsMs < sinceMs) return;
@@ -67,7 +67,7 @@ function hasEffect(
 ): boolean {
   const { group, configuration, algorithms, startMs } = network;
   const { membership, tsMs, protocol } = state;
-  const convicted = keysOf(state.convicted, configuration);
+  const convicted = nodeKeysOf(state.convicted, configuration);
   const view = { group, configuration, algorithms, startMs, verifier, tsMs, protocol, convicted };
   return decide(membership, signed, view).ok;
 }

@@ -9,20 +9,20 @@ import {
 } from "../../../../core/mirror/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
 import { BlobError, type StateStore, StorageError } from "../../../../io/ports/index.ts";
-import { inNewestEpoch, stagesOf } from "../epochs/epoch-end.ts";
-import { type Trail, trailName } from "../epochs/epoch-trail.ts";
+import { epochSpans, followStoredHops } from "../epochs/epoch-end.ts";
+import { type EpochTrailData, trailDirectoryName } from "../epochs/epoch-trail.ts";
 import {
-  type NamedSnapshot,
+  type EpochSnapshot,
+  findCompleteSnapshots,
   removeReplicated,
-  restore,
+  restoreSnapshot,
   snapshotWrites,
-  wholeSnapshots,
 } from "../epochs/state-transfer.ts";
-import { stageBytes } from "../epochs/stored-stage.ts";
+import { encodeGroupEpoch } from "../epochs/stored-stage.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
-import { executeAgain, wayTo } from "./execute-again.ts";
+import { planReplay, replayEpochs } from "./execute-again.ts";
 import { indexHistory } from "./index-history.ts";
 
 /** In a smaller committee, the other writers do not form a quorum. */
@@ -72,28 +72,31 @@ export async function rebuildState(
 }
 
 /** False for a host that still belongs to a committee too small to recover from. */
-function mayFollowOthers({ entered }: Trail, { signed }: RebuildOptions): boolean {
+function mayFollowOthers({ entered }: EpochTrailData, { signed }: RebuildOptions): boolean {
   if (signed?.writers === undefined || signed.writers >= writersToRecoverMin) return true;
   return (entered.at(-1)?.epoch ?? 0) > signed.epoch;
 }
 
 /** Rebuilds up to the last epoch of the trail. The first epoch needs only the write-ahead log. */
 async function rebuildFromTrail(
-  trail: Trail,
+  trail: EpochTrailData,
   store: HostStore,
   options: RebuildOptions,
 ): Promise<Result<number> | undefined> {
   const last = trail.entered.at(-1);
   const epoch = last?.group === options.network.group ? last.epoch : 0;
-  const network = epochOf(inNewestEpoch(trailAsStore(trail), options), epoch);
+  const network = epochOf(followStoredHops(trailAsStore(trail), options), epoch);
   if (network === undefined || epoch < (options.signed?.epoch ?? 0))
-    return fail("INCOMPLETE", `${join(options.directory, trailName)} is damaged, missing or old`);
+    return fail(
+      "INCOMPLETE",
+      `${join(options.directory, trailDirectoryName)} is damaged, missing or old`,
+    );
   if (epoch === 0) return undefined;
   options.onBegin?.(epoch);
   return rebuild(store, { ...options, network }, trail).catch(asFault);
 }
 
-function trailAsStore({ entries }: Trail): Pick<StateStore, "range"> {
+function trailAsStore({ entries }: EpochTrailData): Pick<StateStore, "range"> {
   const sorted = [...entries].sort(([a], [b]) => (a < b ? -1 : 1));
   return { range: ({ start, end }) => sorted.filter(([key]) => key >= start && key < end) };
 }
@@ -108,12 +111,16 @@ function asFault(error: unknown): Result<never> {
   throw error;
 }
 
-async function rebuild(store: HostStore, trust: Trust, trail: Trail): Promise<Result<number>> {
+async function rebuild(
+  store: HostStore,
+  trust: Trust,
+  trail: EpochTrailData,
+): Promise<Result<number>> {
   const { network } = trust;
   const { network: previous } = defined(network.parent, "it is not the first epoch");
-  store.batches.use(stagesOf(network));
+  store.batches.setEpochSpans(epochSpans(network));
   const gap = await indexHistory(store, network, trail.entered);
-  const snapshots = await wholeSnapshots(store.snapshots, network.epoch);
+  const snapshots = await findCompleteSnapshots(store.snapshots, network.epoch);
   const ended = await restoreEpochEnd(store, trust, snapshots);
   if (ended === undefined)
     return fail(
@@ -123,10 +130,10 @@ async function rebuild(store: HostStore, trust: Trust, trail: Trail): Promise<Re
   // No checkpoint is restored, because clients would get an old state as the newest.
   store.state.write(trail.entries, snapshotWrites(snapshots, network.epoch), [
     [stateKeys.mirror, encodeState(ended)],
-    [stateKeys.begun, bigEndian(ended.height, 6)],
+    [stateKeys.firstHeight, bigEndian(ended.height, 6)],
     [logKeys.past, gap === undefined ? undefined : bigEndian(gap, 6)],
     [logKeys.rewinding, undefined],
-    [logKeys.group, stageBytes(previous)],
+    [logKeys.group, encodeGroupEpoch(previous)],
   ]);
   await store.state.flushed();
   return ok(network.epoch);
@@ -140,14 +147,14 @@ async function rebuild(store: HostStore, trust: Trust, trail: Trail): Promise<Re
 async function restoreEpochEnd(
   store: HostStore,
   { network, verifier }: Trust,
-  snapshots: readonly NamedSnapshot[],
+  snapshots: readonly EpochSnapshot[],
 ): Promise<MirrorState | undefined> {
   const snapshot = snapshots.find(({ epoch }) => epoch === network.epoch);
   if (snapshot !== undefined)
-    return (await restore(store, { named: snapshot, newest: network })).ended;
+    return (await restoreSnapshot(store, { snapshot, newest: network })).ended;
   const { at, network: previous } = defined(network.parent, "it is not the first epoch");
-  const plan = wayTo(store, { lineage: lineageOf(previous), at, snapshots });
-  return plan && executeAgain(store, { ...plan, at, verifier });
+  const plan = planReplay(store, { lineage: lineageOf(previous), at, snapshots });
+  return plan && replayEpochs(store, { ...plan, at, verifier });
 }
 
 /** Removes what a failed rebuild wrote. The blob index stays. */

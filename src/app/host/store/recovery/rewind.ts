@@ -2,13 +2,13 @@ import { defined } from "../../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import { StorageError } from "../../../../io/ports/index.ts";
-import { hasReached, stagesOf } from "../epochs/epoch-end.ts";
-import { madeSnapshot, snapshotHere } from "../epochs/state-transfer.ts";
-import { isAt, stageIn } from "../epochs/stored-stage.ts";
+import { epochSpans, hasReachedEpoch } from "../epochs/epoch-end.ts";
+import { readOfferedSnapshot, readUnconfirmedSnapshot } from "../epochs/state-transfer.ts";
+import { isSameGroupEpoch, readGroupEpoch } from "../epochs/stored-stage.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys } from "../keys.ts";
-import { stateIn } from "../stored-state.ts";
-import { executeAgain, wayTo } from "./execute-again.ts";
+import { readMirrorState } from "../stored-state.ts";
+import { planReplay, replayEpochs } from "./execute-again.ts";
 
 /**
  * Undoes what this host executed after the checkpoint from which a refounded network continues. Hosts that outlived the
@@ -20,25 +20,31 @@ export async function rewind(
   store: HostStore,
   { newest, verifier }: { readonly newest: Network; readonly verifier: Verifier },
 ): Promise<boolean> {
-  const stored = stageIn(store.state);
+  const stored = readGroupEpoch(store.state);
   const lineage = lineageOf(newest);
   const index =
-    stored === undefined ? -1 : lineage.findIndex((candidate) => isAt(stored, candidate));
+    stored === undefined
+      ? -1
+      : lineage.findIndex((candidate) => isSameGroupEpoch(stored, candidate));
   const [network, next] = [lineage[index], lineage[index + 1]];
   const checkpoint = next?.parent?.at;
   if (network === undefined || next === undefined || checkpoint?.refounded === undefined)
     return false;
   const isRewinding = store.state.get(logKeys.rewinding) !== undefined;
   if (!isRewinding && !hasExecutedPast(store, next)) return false;
-  store.batches.use(stagesOf(network));
-  const snapshots = [madeSnapshot(store.state), snapshotHere(store.state)];
-  const plan = wayTo(store, { lineage: lineage.slice(0, index + 1), at: checkpoint, snapshots });
+  store.batches.setEpochSpans(epochSpans(network));
+  const snapshots = [readUnconfirmedSnapshot(store.state), readOfferedSnapshot(store.state)];
+  const plan = planReplay(store, {
+    lineage: lineage.slice(0, index + 1),
+    at: checkpoint,
+    snapshots,
+  });
   if (plan === undefined)
     throw new StorageError(
       "STORAGE_BEFORE_SPLIT",
       `the network continues from leaf ${checkpoint.size}, but this host has executed more and lacks the data to rewind; remove the directories "state" and "log" to follow the network from the beginning`,
     );
-  await executeAgain(store, { ...plan, at: checkpoint, verifier });
+  await replayEpochs(store, { ...plan, at: checkpoint, verifier });
   return true;
 }
 
@@ -48,7 +54,7 @@ export async function rewind(
  */
 function hasExecutedPast(store: HostStore, next: Network): boolean {
   const at = defined(next.parent, "a refounded epoch has a parent").at;
-  const state = stateIn(store.state);
+  const state = readMirrorState(store.state);
   if (state === undefined || state.log.size > at.size) return state !== undefined;
-  return state.commit.index > at.commit.index && !hasReached(store.state, next);
+  return state.commit.index > at.commit.index && !hasReachedEpoch(store.state, next);
 }

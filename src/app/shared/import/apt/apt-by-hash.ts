@@ -27,7 +27,7 @@ const historyFile = (work: string): string => join(work, "by-hash.json");
  * Keeps the `by-hash` indices of earlier imports, so that a client that read a Release file before an import still
  * finds its indices afterwards.
  */
-export async function keepEarlier(
+export async function keepEarlierIndices(
   work: string,
   current: ReadonlySet<string>,
   staging: Staging,
@@ -49,7 +49,7 @@ export async function keepEarlier(
  * Forgets the paths of the last import, because it was not published. Otherwise the next import would add them to the
  * tree, and writers that check the source might no longer find them there.
  */
-export async function forgetLast(work: string): Promise<void> {
+export async function forgetLastImport(work: string): Promise<void> {
   await write(work, { ...(await read(work)), current: [] });
 }
 

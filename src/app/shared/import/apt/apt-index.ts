@@ -2,20 +2,20 @@ import { readFile } from "node:fs/promises";
 import { promisify } from "node:util";
 import { gunzip } from "node:zlib";
 import { run } from "../command.ts";
-import type { Expected } from "../http/web.ts";
-import { hashes, isSize, pathIn, sumOf } from "./apt-release.ts";
+import type { ExpectedContent } from "../http/web.ts";
+import { hashFields, isSize, normalisePath, parseSumLine } from "./apt-release.ts";
 import { fieldOf, linesOf, type Stanza, stanzasOf } from "./deb822.ts";
 
 /** Largest index in bytes, compressed or not. */
 export const indexBytesMax = 1024 * 1024 * 1024;
 
 /** Compression suffixes of an index, the cheapest to read first. */
-export const forms = ["", ".gz", ".xz", ".zst", ".bz2", ".lzma"] as const;
+export const compressionSuffixes = ["", ".gz", ".xz", ".zst", ".bz2", ".lzma"] as const;
 
 /** Returns the text of an index, from the variant that is cheapest to decompress. */
-export async function textOf(files: readonly string[]): Promise<string> {
+export async function readIndex(files: readonly string[]): Promise<string> {
   const costOf = (name: string): number =>
-    forms.findIndex((suffix) => suffix !== "" && name.endsWith(suffix));
+    compressionSuffixes.findIndex((suffix) => suffix !== "" && name.endsWith(suffix));
   const [file = ""] = files.toSorted((a, b) => costOf(a) - costOf(b));
   return (await decompress(file, await readFile(file))).toString();
 }
@@ -29,52 +29,55 @@ async function decompress(name: string, bytes: Buffer): Promise<Buffer> {
 }
 
 /** A file of a package. */
-export interface Named {
+export interface PackageFile {
   /** Path below the archive's root. */
   readonly path: string;
   /** The path as the index spells it, which is how apt requests the file. */
   readonly spelled: string;
   /** Empty if the index has no hash that can be checked. */
-  readonly expected: Expected;
+  readonly expected: ExpectedContent;
 }
 
 /** Yields the files that an index of binary or source packages names. */
-export function* filesIn(kind: "Packages" | "Sources", text: string): Generator<Named> {
+export function* packageFilesIn(
+  kind: "Packages" | "Sources",
+  text: string,
+): Generator<PackageFile> {
   for (const stanza of stanzasOf(text)) {
     if (kind === "Sources") yield* sourcePackageFiles(stanza);
     else yield binaryPackageFile(stanza);
   }
 }
 
-function binaryPackageFile(stanza: Stanza): Named {
+function binaryPackageFile(stanza: Stanza): PackageFile {
   const spelled = fieldOf(stanza, "Filename") ?? "";
   const size = fieldOf(stanza, "Size") ?? "";
-  const validHashes = hashes.flatMap(({ field, name, digits }) => {
+  const validHashes = hashFields.flatMap(({ field, name, digits }) => {
     const hash = fieldOf(stanza, field) ?? "";
     return hash.length === digits && /^[0-9a-f]+$/i.test(hash) ? [[name, hash]] : [];
   });
-  if (validHashes.length === 0) return { path: pathIn(spelled), spelled, expected: {} };
+  if (validHashes.length === 0) return { path: normalisePath(spelled), spelled, expected: {} };
   const expected = {
     ...Object.fromEntries(validHashes),
     ...(isSize(size) ? { size: Number(size) } : {}),
   };
-  return { path: pathIn(spelled), spelled, expected };
+  return { path: normalisePath(spelled), spelled, expected };
 }
 
-function sourcePackageFiles(stanza: Stanza): readonly Named[] {
+function sourcePackageFiles(stanza: Stanza): readonly PackageFile[] {
   const directory = fieldOf(stanza, "Directory") ?? "";
-  const sums = new Map<string, Expected>();
+  const sums = new Map<string, ExpectedContent>();
   // The field `Files` has MD5 sums. It tells which files no other field names.
   for (const line of linesOf(stanza, "Files")) sums.set(line.split(/\s+/)[2] ?? "", {});
-  for (const { name: algorithm, digits } of hashes)
+  for (const { name: algorithm, digits } of hashFields)
     for (const line of linesOf(stanza, `Checksums-${algorithm}`)) {
-      const sum = sumOf(line, digits);
+      const sum = parseSumLine(line, digits);
       if (sum === undefined) continue;
       const { name, size, hash } = sum;
       sums.set(name, { ...sums.get(name), size, [algorithm]: hash });
     }
   return [...sums].map(([name, expected]) => {
     const spelled = `${directory}/${name}`;
-    return { path: pathIn(spelled), spelled, expected };
+    return { path: normalisePath(spelled), spelled, expected };
   });
 }

@@ -1,10 +1,10 @@
-import type { Expected } from "../http/web.ts";
-import { type Progress, SourceError } from "../source.ts";
+import type { ExpectedContent } from "../http/web.ts";
+import { type ImportProgress, SourceError } from "../source.ts";
 import type { AptOptions } from "./apt-options.ts";
 import { fieldOf, linesOf, type Stanza, stanzasOf, wordsOf } from "./deb822.ts";
 
 /** Fields of hashes that an import can check, strongest first, with the number of their hexadecimal digits. */
-export const hashes = [
+export const hashFields = [
   { field: "SHA512", name: "sha512", digits: 128 },
   { field: "SHA256", name: "sha256", digits: 64 },
   { field: "SHA1", name: "sha1", digits: 40 },
@@ -14,9 +14,9 @@ export const hashes = [
 const componentsMax = 1000;
 
 /** An index that a Release file names, relative to its directory. */
-export interface Index {
+export interface AptIndex {
   readonly name: string;
-  readonly expected: Expected;
+  readonly expected: ExpectedContent;
   readonly component?: string | undefined;
   /** `source` for source packages; `undefined` for indices of every architecture. */
   readonly architecture?: string | undefined;
@@ -24,7 +24,7 @@ export interface Index {
 
 /** A parsed Release file. */
 export interface Release {
-  readonly indices: readonly Index[];
+  readonly indices: readonly AptIndex[];
   readonly components: ReadonlySet<string>;
   readonly architectures: ReadonlySet<string>;
   /** Whether clients request indices by their hash. */
@@ -32,14 +32,14 @@ export interface Release {
 }
 
 /** Parses the text of a Release file. `location` names it in errors. Throws {@link SourceError}. */
-export function readRelease(text: string, location: string, progress: Progress): Release {
+export function readRelease(text: string, location: string, progress: ImportProgress): Release {
   const [release = new Map()] = stanzasOf(text);
   const declared = wordsOf(release, "Components");
   if (declared.length > componentsMax)
     throw new SourceError(`${location} has more than ${componentsMax} components`);
   const indices = indicesIn(release, declared, location);
   warnIfAptRejects(release, location, progress);
-  const packages = indices.filter(({ name }) => kindOf(name) !== undefined);
+  const packages = indices.filter(({ name }) => packageIndexKind(name) !== undefined);
   const components = new Set(packages.flatMap(({ component }) => component ?? []));
   for (const component of declared)
     if (!components.has(stripPrefix(component))) components.add(component);
@@ -53,7 +53,7 @@ function indicesIn(
   release: Stanza,
   declared: readonly string[],
   location: string,
-): readonly Index[] {
+): readonly AptIndex[] {
   const sums = sumsIn(release, location);
   if (sums.size === 0)
     throw new SourceError(
@@ -70,16 +70,16 @@ function indicesIn(
 }
 
 /** Merges the hash lists of a Release file, which may name different files. */
-function sumsIn(release: Stanza, location: string): ReadonlyMap<string, Expected> {
-  const sums = new Map<string, Expected>();
-  for (const { field, name, digits } of hashes) {
+function sumsIn(release: Stanza, location: string): ReadonlyMap<string, ExpectedContent> {
+  const sums = new Map<string, ExpectedContent>();
+  for (const { field, name, digits } of hashFields) {
     for (const line of linesOf(release, field)) {
-      const sum = sumOf(line, digits);
+      const sum = parseSumLine(line, digits);
       if (sum === undefined)
         throw new SourceError(
           `${location}: ${field} has the line ${JSON.stringify(line.slice(0, 200))}; expected a hash, a size and a name`,
         );
-      const path = pathIn(sum.name);
+      const path = normalisePath(sum.name);
       sums.set(path, { ...sums.get(path), size: sum.size, [name]: sum.hash });
     }
   }
@@ -87,7 +87,7 @@ function sumsIn(release: Stanza, location: string): ReadonlyMap<string, Expected
 }
 
 /** Parses a line of a hash list: hash, size and name. */
-export function sumOf(
+export function parseSumLine(
   line: string,
   digits: number,
 ): { readonly hash: string; readonly size: number; readonly name: string } | undefined {
@@ -106,7 +106,7 @@ export const isSize = (text: string): boolean =>
  * Normalises a path as web servers do, which merge slashes and resolve `.` and `..`. Throws {@link SourceError} if it
  * leads out of its root.
  */
-export function pathIn(path: string): string {
+export function normalisePath(path: string): string {
   const names: string[] = [];
   for (const name of path.split("/")) {
     if (name === "" || name === ".") continue;
@@ -120,7 +120,7 @@ export function pathIn(path: string): string {
 }
 
 /** Warns of reasons why apt will reject the imported suite. The importing user cannot fix them. */
-function warnIfAptRejects(release: Stanza, location: string, { onNote }: Progress): void {
+function warnIfAptRejects(release: Stanza, location: string, { onNote }: ImportProgress): void {
   const [date, until] = [fieldOf(release, "Date"), fieldOf(release, "Valid-Until")];
   if (until !== undefined && !(Date.parse(until) > Date.now()))
     onNote?.(
@@ -165,7 +165,7 @@ function architectureIn(name: string): string | undefined {
 export const stemOf = (name: string): string => name.replace(/\.(gz|xz|bz2|lzma|zst)$/, "");
 
 /** Whether an index names binary or source packages; `undefined` for other indices. */
-export function kindOf(name: string): "Packages" | "Sources" | undefined {
+export function packageIndexKind(name: string): "Packages" | "Sources" | undefined {
   const last = stemOf(name).replace(/^.*\//, "");
   return last === "Packages" || last === "Sources" ? last : undefined;
 }
@@ -173,8 +173,8 @@ export function kindOf(name: string): "Packages" | "Sources" | undefined {
 type Selection = Pick<AptOptions, "components" | "architectures">;
 
 /** Whether the user selected an index. Indices without a component or architecture are never excluded by it. */
-export function isChosen(
-  { component, architecture }: Index,
+export function isSelected(
+  { component, architecture }: AptIndex,
   { components, architectures }: Selection,
 ): boolean {
   if (component !== undefined && components.length > 0)
@@ -189,10 +189,10 @@ export function isChosen(
  * Throws {@link SourceError} if no suite knows a chosen component or architecture, and reports suites that have no
  * packages for it. apt only warns, but then a mistyped name would give an empty mirror.
  */
-export function checkChoice(
+export function checkSelection(
   releases: ReadonlyMap<string, Release>,
   { components, architectures }: Selection,
-  { onNote }: Progress,
+  { onNote }: ImportProgress,
 ): void {
   if (releases.size === 0) return;
   for (const [flag, selection, releaseField, indexField] of [
@@ -213,7 +213,7 @@ export function checkChoice(
       const emptySuites = all.filter(([, { indices }]) =>
         indices.every(
           ({ name, [indexField]: known }) =>
-            kindOf(name) === undefined || !isSame(selected, known ?? ""),
+            packageIndexKind(name) === undefined || !isSame(selected, known ?? ""),
         ),
       );
       if (emptySuites.length > 0)

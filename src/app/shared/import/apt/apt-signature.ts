@@ -4,7 +4,7 @@ import { run } from "../command.ts";
 import { SourceError } from "../source.ts";
 
 /** Files of a signed suite: one with the signature inside, or a text and its signature. */
-export type Signed =
+export type SignedRelease =
   | { readonly kind: "inline"; readonly file: string }
   | { readonly kind: "detached"; readonly file: string; readonly signature: string };
 
@@ -15,7 +15,11 @@ const signatureExitCodes = [1, 2];
  * Returns the text of a Release file after checking its signatures with gpgv, by apt's rule: one good signature by a key
  * of the keyring is enough, and no signature may be bad. Throws {@link SourceError}.
  */
-export async function verifiedText(keyring: string, signed: Signed, work: string): Promise<string> {
+export async function verifiedText(
+  keyring: string,
+  signed: SignedRelease,
+  work: string,
+): Promise<string> {
   const keys = ["--keyring", await binaryKeyring(keyring, work)];
   const files = signed.kind === "inline" ? [signed.file] : [signed.signature, signed.file];
   const status = await run("gpgv", [...keys, "--status-fd", "1", ...files], {

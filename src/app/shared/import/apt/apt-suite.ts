@@ -1,16 +1,27 @@
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { limits } from "../../../../core/base/index.ts";
-import { addressBelow, atOnceMax, type Expected, type Web } from "../http/web.ts";
-import { type Progress, parallel, SourceError } from "../source.ts";
+import {
+  type ArchiveClient,
+  concurrentRequestsMax,
+  type ExpectedContent,
+  urlBelow,
+} from "../http/web.ts";
+import { forEachFailFast, type ImportProgress, SourceError } from "../source.ts";
 import type { Staging } from "../staging.ts";
-import { filesIn, forms, indexBytesMax, type Named, textOf } from "./apt-index.ts";
+import {
+  compressionSuffixes,
+  indexBytesMax,
+  type PackageFile,
+  packageFilesIn,
+  readIndex,
+} from "./apt-index.ts";
 import type { AptOptions } from "./apt-options.ts";
 import {
-  hashes,
-  type Index,
-  isChosen,
-  kindOf,
+  type AptIndex,
+  hashFields,
+  isSelected,
+  packageIndexKind,
   type Release,
   readRelease,
   stemOf,
@@ -21,12 +32,12 @@ const releaseBytesMax = 16 * 1024 * 1024;
 const releaseNames = ["InRelease", "Release", "Release.gpg"] as const;
 
 interface SuiteContext extends AptOptions {
-  readonly web: Web;
+  readonly web: ArchiveClient;
   readonly url: string;
   readonly staging: Staging;
   /** Directory of the import, which persists between runs. */
   readonly work: string;
-  readonly progress: Progress;
+  readonly progress: ImportProgress;
 }
 
 /** Indices of content that is not imported. Clients that find them would request that content. */
@@ -53,7 +64,7 @@ export class Suite {
   }
 
   /** Fetches and parses the Release file. Returns `undefined` for a flat archive without one. */
-  async release(): Promise<Release | undefined> {
+  async fetchRelease(): Promise<Release | undefined> {
     const { url, staging, keyring, progress } = this.#context;
     for (const name of releaseNames)
       await this.#fetchFile(this.#dist + name, { max: releaseBytesMax });
@@ -67,7 +78,7 @@ export class Suite {
       keyring === undefined
         ? unverifiedText(await readFile(file, "utf8"))
         : await this.#verifyRelease(keyring, file);
-    return readRelease(text, addressBelow(url, this.#dist + found), progress);
+    return readRelease(text, urlBelow(url, this.#dist + found), progress);
   }
 
   #verifyRelease(keyring: string, file: string): Promise<string> {
@@ -83,12 +94,12 @@ export class Suite {
   }
 
   /** Imports the selected indices and the packages that they list. Returns the `by-hash` paths of the indices. */
-  async bring(release: Release | undefined): Promise<readonly string[]> {
+  async fetch(release: Release | undefined): Promise<readonly string[]> {
     const byHash: string[] = [];
     const skipped: SkippedIndices = new Map();
     const indices =
       release === undefined ? defaultFlatIndices : this.#selectIndices(release, skipped);
-    const packageFiles = new Map<string, Named>();
+    const packageFiles = new Map<string, PackageFile>();
     let count = 0;
     for (const group of groupVariants(indices)) {
       const fetched = await this.#fetchVariants(
@@ -110,42 +121,46 @@ export class Suite {
   /** Adds the files that an index lists to `packageFiles`. Returns whether it is an index of packages. */
   async #collectPackages(
     variants: readonly string[],
-    packageFiles: Map<string, Named>,
+    packageFiles: Map<string, PackageFile>,
   ): Promise<boolean> {
     const [path = ""] = variants;
-    const kind = kindOf(path);
+    const kind = packageIndexKind(path);
     if (kind === undefined) return false;
-    const text = await textOf(variants.map((variant) => this.#context.staging.file(variant)));
-    for (const file of filesIn(kind, text)) this.#addPackage(packageFiles, file, path);
+    const text = await readIndex(variants.map((variant) => this.#context.staging.file(variant)));
+    for (const file of packageFilesIn(kind, text)) this.#addPackage(packageFiles, file, path);
     return true;
   }
 
-  #fetchFile(path: string, expected?: Expected, from = path): Promise<boolean> {
+  #fetchFile(path: string, expected?: ExpectedContent, from = path): Promise<boolean> {
     const { web, url, staging } = this.#context;
-    return web.keep(addressBelow(url, from), { staging, path }, expected);
+    return web.download(urlBelow(url, from), { staging, path }, expected);
   }
 
-  async #fetchPackages(files: ReadonlyMap<string, Named>): Promise<void> {
-    await parallel(files.values(), atOnceMax, async ({ path, spelled, expected }) => {
-      if (await this.#fetchFile(path, expected)) return;
-      // Object stores do not merge slashes, so the file may exist only under the spelling that apt requests.
-      if (spelled !== path && (await this.#fetchFile(path, expected, spelled))) return;
-      this.#context.progress.onOmitted?.(path, "an index names it, but it does not exist");
-    });
+  async #fetchPackages(files: ReadonlyMap<string, PackageFile>): Promise<void> {
+    await forEachFailFast(
+      files.values(),
+      concurrentRequestsMax,
+      async ({ path, spelled, expected }) => {
+        if (await this.#fetchFile(path, expected)) return;
+        // Object stores do not merge slashes, so the file may exist only under the spelling that apt requests.
+        if (spelled !== path && (await this.#fetchFile(path, expected, spelled))) return;
+        this.#context.progress.onOmitted?.(path, "an index names it, but it does not exist");
+      },
+    );
   }
 
-  #selectIndices({ indices }: Release, skipped: SkippedIndices): readonly Index[] {
+  #selectIndices({ indices }: Release, skipped: SkippedIndices): readonly AptIndex[] {
     return indices.filter((index) => {
       // Some tools list the Release file in itself, with the hash of a half-written version.
       if (releaseNames.some((name) => name === index.name)) return false;
-      if (!isChosen(index, this.#context)) return false;
+      if (!isSelected(index, this.#context)) return false;
       const exclusion = excludedIndices.find(({ names }) => names.test(index.name));
       if (exclusion !== undefined) addSkipped(skipped, index.name, exclusion.reason);
       return exclusion === undefined;
     });
   }
 
-  #addPackage(packageFiles: Map<string, Named>, file: Named, index: string): void {
+  #addPackage(packageFiles: Map<string, PackageFile>, file: PackageFile, index: string): void {
     const { progress, url } = this.#context;
     const hasHash = Object.keys(file.expected).length > 0;
     if (file.path === "") progress.onOmitted?.(index, "it has a package without a file name");
@@ -177,7 +192,7 @@ export class Suite {
   /** Imports an index by its name or, while the archive is updating, by its hash. */
   async #fetchByNameOrHash(
     [path = "", ...names]: readonly string[],
-    expected: Expected,
+    expected: ExpectedContent,
   ): Promise<boolean> {
     try {
       return await this.#fetchFile(path, expected);
@@ -205,7 +220,7 @@ export class Suite {
     // come back.
     const existedBefore = group.some((index) => existsSync(staging.file(this.#dist + index.name)));
     const hasSelection = components.length > 0 || architectures.length > 0;
-    if ((hasSelection || existedBefore) && kindOf(name) !== undefined)
+    if ((hasSelection || existedBefore) && packageIndexKind(name) !== undefined)
       progress.onOmitted?.(this.#dist + name, reason);
     else addSkipped(skipped, name, reason);
   }
@@ -221,15 +236,15 @@ function addSkipped(skipped: SkippedIndices, name: string, reason: string): void
 }
 
 /** Possible indices of a flat archive without a Release file. */
-const defaultFlatIndices: readonly Index[] = ["Packages", "Sources"].flatMap((name) =>
-  forms.map((suffix) => ({ name: name + suffix, expected: { max: indexBytesMax } })),
+const defaultFlatIndices: readonly AptIndex[] = ["Packages", "Sources"].flatMap((name) =>
+  compressionSuffixes.map((suffix) => ({ name: name + suffix, expected: { max: indexBytesMax } })),
 );
 
 /** The variants of one index, compressed or not. */
-type IndexVariants = readonly [Index, ...Index[]];
+type IndexVariants = readonly [AptIndex, ...AptIndex[]];
 
-function groupVariants(list: readonly Index[]): Iterable<IndexVariants> {
-  const groups = new Map<string, [Index, ...Index[]]>();
+function groupVariants(list: readonly AptIndex[]): Iterable<IndexVariants> {
+  const groups = new Map<string, [AptIndex, ...AptIndex[]]>();
   for (const index of list) {
     const group = groups.get(stemOf(index.name));
     if (group === undefined) groups.set(stemOf(index.name), [index]);
@@ -239,11 +254,11 @@ function groupVariants(list: readonly Index[]): Iterable<IndexVariants> {
 }
 
 /** Paths of an index by its hashes. Clients request the strongest one in the Release file. */
-function namesByHash(path: string, expected: Expected): readonly string[] {
+function namesByHash(path: string, expected: ExpectedContent): readonly string[] {
   // Some tools list these copies in the Release file too.
   if (path.includes("/by-hash/")) return [];
   const directory = path.slice(0, path.lastIndexOf("/") + 1);
-  return hashes.flatMap(({ field, name }) => {
+  return hashFields.flatMap(({ field, name }) => {
     const hash = field === "SHA1" ? undefined : expected[name];
     return hash === undefined ? [] : [`${directory}by-hash/${field}/${hash}`];
   });

@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { run, transferHoursMax } from "../command.ts";
 import { authorizationOf, type Login } from "../login.ts";
 import { SourceError } from "../source.ts";
-import { packsOf, packsToMerge } from "./git-packs.ts";
+import { listPacks, packsToMerge } from "./git-packs.ts";
 
 /**
  * fsck errors in old objects that `git clone` accepts, and that many projects have in their history (git-fsck, "FSCK
@@ -32,7 +32,7 @@ const ignoredFsckErrors = [
 ] as const;
 
 /** Option with which `git index-pack` accepts the same objects as a fetch. */
-export const strict: string = `--strict=${ignoredFsckErrors.map((fault) => `${fault}=ignore`).join(",")}`;
+export const strictIndexOption: string = `--strict=${ignoredFsckErrors.map((fault) => `${fault}=ignore`).join(",")}`;
 
 /** Settings that a user's own configuration must not change. */
 const settings = [
@@ -86,7 +86,7 @@ export interface Origin {
 }
 
 /** What `ls-remote` reveals about a remote. */
-export interface Told {
+export interface RemoteInfo {
   /** The commit at `HEAD`, if there is one. */
   readonly head: string | undefined;
   /** Whether it speaks only the dumb protocol. Git does not check objects that it fetches this way. */
@@ -104,7 +104,7 @@ export function git(
 }
 
 /** Runs git with a connection to the source. */
-export async function ask(
+export async function gitWithRemote(
   directory: string,
   { url, login }: Origin,
   args: readonly string[],
@@ -131,13 +131,13 @@ const authorizationEnv = (url: string, login: Login): Readonly<Record<string, st
 });
 
 /** Clones a repository or updates its clone: all references, and every object that they need. */
-export async function follow(clone: string, origin: Origin): Promise<Told> {
+export async function syncClone(clone: string, origin: Origin): Promise<RemoteInfo> {
   const exists = existsSync(join(clone, "HEAD"));
   // Earlier releases copied a repository on the same disk, without the objects that it borrows from others.
   if (exists && !existsSync(join(clone, "objects/info/alternates"))) {
     const all = "+refs/*:refs/*";
     const flags = ["--prune", "--update-shallow", "--no-write-fetch-head", "--quiet"];
-    await ask(clone, origin, ["fetch", ...flags, "--", origin.url, all]);
+    await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, all]);
   } else await createClone(clone, origin);
   if (existsSync(join(clone, "shallow"))) {
     await rm(clone, { recursive: true, force: true });
@@ -161,7 +161,13 @@ async function createClone(clone: string, origin: Origin): Promise<void> {
     // A plain copy would lack the borrowed objects, skip all checks, and include everything that the source has
     // dropped.
     const flags = ["--mirror", "--no-local", "--quiet"];
-    await ask(temporary, origin, ["clone", ...flags, "--", origin.url, join(temporary, "clone")]);
+    await gitWithRemote(temporary, origin, [
+      "clone",
+      ...flags,
+      "--",
+      origin.url,
+      join(temporary, "clone"),
+    ]);
     // A concurrent check on this host may have finished first. Its clone is just as good.
     await rename(join(temporary, "clone"), clone).catch((error: unknown) => {
       if (!existsSync(join(clone, "HEAD"))) throw error;
@@ -172,15 +178,21 @@ async function createClone(clone: string, origin: Origin): Promise<void> {
 }
 
 /** Gives the clone the `HEAD` of the source. */
-async function copyHead(clone: string, origin: Origin): Promise<Told> {
-  const output = await ask(clone, origin, ["ls-remote", "--symref", "--", origin.url, "HEAD"]);
+async function copyHead(clone: string, origin: Origin): Promise<RemoteInfo> {
+  const output = await gitWithRemote(clone, origin, [
+    "ls-remote",
+    "--symref",
+    "--",
+    origin.url,
+    "HEAD",
+  ]);
   const [, branch] = /^ref: (refs\/\S+)\tHEAD$/m.exec(output) ?? [];
   const [, head] = /^([0-9a-f]+)\tHEAD$/m.exec(output) ?? [];
   if (branch !== undefined) await git(clone, ["symbolic-ref", "HEAD", branch]);
   else if (head !== undefined) {
     // The commit need not be on any branch.
     const flags = ["--no-write-fetch-head", "--quiet"];
-    await ask(clone, origin, ["fetch", ...flags, "--", origin.url, "HEAD"]);
+    await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, "HEAD"]);
     await git(clone, ["update-ref", "--no-deref", "HEAD", head]);
   }
   const isDumb = /^(https?|ftps?):/i.test(origin.url) && !existsSync(join(clone, packetTraceFile));
@@ -195,7 +207,7 @@ async function copyHead(clone: string, origin: Origin): Promise<Told> {
 export async function checkPack(clone: string, path: string): Promise<void> {
   const index = join(clone, "checked.idx");
   try {
-    await git(clone, ["index-pack", strict, "-o", index, join(clone, path)]);
+    await git(clone, ["index-pack", strictIndexOption, "-o", index, join(clone, path)]);
   } catch (error) {
     await rm(clone, { recursive: true, force: true });
     throw error;
@@ -205,7 +217,7 @@ export async function checkPack(clone: string, path: string): Promise<void> {
 
 /** Merges small packs, and packs loose objects, which a fetch by the dumb protocol leaves. */
 async function repack(clone: string): Promise<void> {
-  const packs = await packsOf(clone);
+  const packs = await listPacks(clone);
   const merged = packsToMerge(packs);
   const hasLoose = (await readdir(join(clone, "objects"))).some((name) => name.length === 2);
   if (merged.length === 0 && !hasLoose) return;

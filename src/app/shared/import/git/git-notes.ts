@@ -4,7 +4,7 @@ import { git } from "./git-clone.ts";
 const listedMax = 5;
 
 /** Returns notes on content that clients need and the repository does not contain: LFS files and submodules. */
-export async function notesOf(clone: string): Promise<readonly string[]> {
+export async function findExternalContent(clone: string): Promise<readonly string[]> {
   const notes: string[] = [];
   const attributesGlob = ":(glob)**/.gitattributes";
   // The exit code is 1 if nothing is found, and 128 if there is no commit.

@@ -15,7 +15,7 @@ interface Pack {
 }
 
 /** Returns the packs of a bare repository. */
-export async function packsOf(repository: string): Promise<readonly Pack[]> {
+export async function listPacks(repository: string): Promise<readonly Pack[]> {
   const directory = join(repository, "objects/pack");
   const files = (await readdir(directory)).filter((file) => /^pack-[0-9a-f]+\.pack$/.test(file));
   return Promise.all(
@@ -47,7 +47,7 @@ export function packsToMerge(packs: readonly Pack[]): readonly Pack[] {
  * Returns the packs that stay published: the `current` ones, and those merged recently. A client of the dumb protocol
  * reads the list of packs first, and fetches them one by one. `historyFile` records when each pack was last listed.
  */
-export async function packsToShow(
+export async function packsToPublish(
   current: readonly string[],
   historyFile: string,
   nowMs = Date.now(),

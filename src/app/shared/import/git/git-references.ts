@@ -1,5 +1,5 @@
 /** Parses lines of an object id and a reference name, as in `info/refs` (gitrepository-layout). */
-export function namesIn(text: string, separator: string): ReadonlyMap<string, string> {
+export function parseReferences(text: string, separator: string): ReadonlyMap<string, string> {
   const rows = text.split("\n").flatMap((line) => {
     const index = line.indexOf(separator);
     return index < 0 ? [] : [[line.slice(index + 1), line.slice(0, index)] as const];
@@ -8,7 +8,7 @@ export function namesIn(text: string, separator: string): ReadonlyMap<string, st
 }
 
 /** Parses `packed-refs`: lines `ID NAME`, each optionally followed by `^ID`. */
-export function packed(text: string): ReadonlyMap<string, string> {
+export function parsePackedRefs(text: string): ReadonlyMap<string, string> {
   const references = new Map<string, string>();
   let last = "";
   for (const line of text.split("\n")) {

@@ -9,20 +9,28 @@ import { sha256Of } from "../files.ts";
 import type { Login } from "../login.ts";
 import {
   type Claim,
-  differs,
-  foreign,
+  contentMismatch,
+  type ImportProgress,
   type Mismatch,
-  missing,
-  type Progress,
+  missingAtSource,
   type Source,
   SourceError,
   type UpdateContent,
+  unexpectedPath,
 } from "../source.ts";
 import { prune } from "../staging.ts";
-import { ask, checkPack, follow, git, type Origin, strict, type Told } from "./git-clone.ts";
-import { notesOf } from "./git-notes.ts";
-import { packsOf, packsToShow } from "./git-packs.ts";
-import { namesIn, packed } from "./git-references.ts";
+import {
+  checkPack,
+  git,
+  gitWithRemote,
+  type Origin,
+  type RemoteInfo,
+  strictIndexOption,
+  syncClone,
+} from "./git-clone.ts";
+import { findExternalContent } from "./git-notes.ts";
+import { listPacks, packsToPublish } from "./git-packs.ts";
+import { parsePackedRefs, parseReferences } from "./git-references.ts";
 
 const looseBytesMax = 1024 * 1024 * 1024;
 /** Maximum length of `objects/info/packs`, which has 55 bytes for each pack of SHA-1 objects. */
@@ -57,21 +65,21 @@ export class GitSource implements Source {
     this.#origin = { url: existsSync(url) ? resolve(url) : url, login };
   }
 
-  async bring(work: string, progress: Progress): Promise<string> {
+  async fetch(work: string, progress: ImportProgress): Promise<string> {
     const clone = resolve(work, "clone");
     // An import that was killed may have left an unfinished clone.
     for (const name of await readdir(work).catch(() => []))
       if (name.startsWith("git-")) await rm(join(work, name), { recursive: true, force: true });
-    const { isDumb } = await follow(clone, this.#origin);
-    for (const text of await notesOf(clone)) progress.onNote?.(text);
+    const { isDumb } = await syncClone(clone, this.#origin);
+    for (const text of await findExternalContent(clone)) progress.onNote?.(text);
     const published = join(work, "repository");
-    const packs = (await packsOf(clone)).map(({ name }) => name);
+    const packs = (await listPacks(clone)).map(({ name }) => name);
     for (const path of [...metadataFiles, ...packFiles(packs)]) {
       if (await isCopied(join(clone, path), join(published, path))) continue;
       if (isDumb && path.endsWith(".pack")) await checkPack(clone, path);
       await copy(path, { from: clone, to: published, progress });
     }
-    const kept = packFiles(await packsToShow(packs, join(work, "packs")));
+    const kept = packFiles(await packsToPublish(packs, join(work, "packs")));
     await removeSurplus(published, new Set([...metadataFiles, ...kept]));
     return published;
   }
@@ -81,7 +89,7 @@ export class GitSource implements Source {
       content.work,
       createHash("sha256").update(this.#origin.url).digest("hex"),
     );
-    const remote = await follow(clone, this.#origin);
+    const remote = await syncClone(clone, this.#origin);
     return compare(claims, content, { clone, remote, origin: this.#origin });
   }
 }
@@ -109,7 +117,7 @@ async function removeSurplus(directory: string, kept: ReadonlySet<string>): Prom
 
 async function copy(
   path: string,
-  { from, to, progress }: { from: string; to: string; progress: Progress },
+  { from, to, progress }: { from: string; to: string; progress: ImportProgress },
 ): Promise<void> {
   await mkdir(dirname(join(to, path)), { recursive: true });
   await cp(join(from, path), join(to, path));
@@ -120,7 +128,7 @@ async function copy(
 /** The repository as this host fetched it. */
 interface FetchedClone {
   readonly clone: string;
-  readonly remote: Told;
+  readonly remote: RemoteInfo;
   readonly origin: Origin;
 }
 
@@ -162,19 +170,21 @@ async function readReferences({ clone }: FetchedClone): Promise<LocalReferences>
   const listed = await git(clone, ["show-ref", "--dereference"], { allowedExitCodes: [1] });
   return {
     head: await readFile(join(clone, "HEAD"), "latin1"),
-    references: namesIn(listed.toString("latin1"), " "),
+    references: parseReferences(listed.toString("latin1"), " "),
     textBytesMax: 2 * listed.length + packListBytesMax,
   };
 }
 
 async function checkClaim(claim: Claim, context: CheckContext): Promise<readonly Mismatch[]> {
   const { path, leaf } = claim;
-  if (leaf.kind !== "file" || !publishedPaths.test(path)) return [foreign(path)];
+  if (leaf.kind !== "file" || !publishedPaths.test(path)) return [unexpectedPath(path)];
   if (path.startsWith("objects/pack/")) return checkPackClaim(claim, context);
   if (path.startsWith("objects/") && path !== "objects/info/packs")
     return checkLooseObject(path, context);
   const bytes = await context.content.bytes(path, context.local.textBytesMax);
-  return matchesClone(path, Buffer.from(bytes).toString("latin1"), context) ? [] : [differs(path)];
+  return matchesClone(path, Buffer.from(bytes).toString("latin1"), context)
+    ? []
+    : [contentMismatch(path)];
 }
 
 function matchesClone(path: string, text: string, { local, remote }: CheckContext): boolean {
@@ -185,7 +195,7 @@ function matchesClone(path: string, text: string, { local, remote }: CheckContex
       text === local.head || (remote.head === undefined && /^ref: refs\/heads\/\S+\n$/.test(text))
     );
   if (path === "objects/info/packs") return /^(P pack-[0-9a-f]{40,64}\.pack\n)*\n?$/.test(text);
-  const claimed = path === "info/refs" ? namesIn(text, "\t") : packed(text);
+  const claimed = path === "info/refs" ? parseReferences(text, "\t") : parsePackedRefs(text);
   return (
     claimed.size === references.size &&
     [...claimed].every(([name, id]) => references.get(name) === id)
@@ -207,15 +217,17 @@ async function checkPackClaim(
     }
   }
   if (path.endsWith(".idx"))
-    return leaf.kind === "file" && (await sha256Of(index)) === leaf.digest ? [] : [differs(path)];
-  return (await sourceHasPack(index, context)) ? [] : [missing(path)];
+    return leaf.kind === "file" && (await sha256Of(index)) === leaf.digest
+      ? []
+      : [contentMismatch(path)];
+  return (await sourceHasPack(index, context)) ? [] : [missingAtSource(path)];
 }
 
 async function isValidPack(index: string, context: CheckContext): Promise<boolean> {
-  if (await tryIndexPack(index, [strict], context)) return true;
+  if (await tryIndexPack(index, [strictIndexOption], context)) return true;
   // Its objects may depend on some that the source has since dropped from its branches. This fetches them.
   const isKnown = (await tryIndexPack(index, [], context)) && (await sourceHasPack(index, context));
-  return isKnown && (await tryIndexPack(index, [strict], context));
+  return isKnown && (await tryIndexPack(index, [strictIndexOption], context));
 }
 
 /** Writes the index of the pack beside it. Returns false if `git` rejects the pack. */
@@ -268,7 +280,7 @@ async function checkLooseObject(path: string, context: CheckContext): Promise<re
   const isValid = await hashInflated(file, hash).catch(() => false);
   if (!isValid || hash.digest("hex") !== id)
     return [{ path, why: "its content does not match its name" }];
-  return (await sourceHasObjects([id], context)) ? [] : [missing(path)];
+  return (await sourceHasObjects([id], context)) ? [] : [missingAtSource(path)];
 }
 
 /** Hashes an inflated stream. Returns false if it is longer than any object may be; rejects invalid data. */
@@ -297,7 +309,9 @@ async function sourceHasObjects(
   const absent = [...output.matchAll(/^(\S+) missing$/gm)].map(([, id = ""]) => id);
   if (absent.length > requestedIdsMax) return false;
   const flags = ["--no-write-fetch-head", "--no-tags", "--quiet"];
-  await ask(clone, origin, ["fetch", ...flags, "--", origin.url, ...absent]).catch(() => undefined);
+  await gitWithRemote(clone, origin, ["fetch", ...flags, "--", origin.url, ...absent]).catch(
+    () => undefined,
+  );
   return hasAll(clone, absent);
 }
 

@@ -1,17 +1,17 @@
 import { Parser } from "htmlparser2";
 import { limits } from "../../../../core/base/index.ts";
 import { nameFault, parsePath } from "../../../../core/mirror/index.ts";
-import type { Reach } from "../reach.ts";
+import type { SourceSsrfGuard } from "../reach.ts";
 import {
   type Claim,
+  forEachFailFast,
+  type ImportProgress,
   type Mismatch,
-  type Progress,
-  parallel,
   type Source,
   SourceError,
 } from "../source.ts";
 import { Staging } from "../staging.ts";
-import { addressBelow, atOnceMax, DirectoryError, Web } from "./web.ts";
+import { ArchiveClient, concurrentRequestsMax, DirectoryError, urlBelow } from "./web.ts";
 
 const pageBytesMax = 64 * 1024 * 1024;
 /** Maximum number of pages over which a server may spread the listing of one directory. */
@@ -83,7 +83,11 @@ function isSamePath(first: string, second: string): boolean {
 }
 
 /** Returns a name that fits into a tree. Others are omitted: a listing that links to itself would never end. */
-function validName(path: string, child: ChildLink, { onOmitted }: Progress): string | undefined {
+function validName(
+  path: string,
+  child: ChildLink,
+  { onOmitted }: ImportProgress,
+): string | undefined {
   if (!("name" in child)) {
     onOmitted?.(`${path}/${child.text}`, child.fault);
     return undefined;
@@ -98,7 +102,7 @@ function validName(path: string, child: ChildLink, { onOmitted }: Progress): str
 function* entryNames(
   { anchors, url }: ListingPage,
   path: string,
-  progress: Progress,
+  progress: ImportProgress,
 ): Generator<string> {
   for (const { href } of anchors) {
     const child = childLink(url, href);
@@ -109,16 +113,16 @@ function* entryNames(
 
 /** The directories of a web server, read from its listings. */
 export class HttpSource implements Source {
-  readonly #guard: Reach;
+  readonly #guard: SourceSsrfGuard;
   readonly #url: string;
 
-  constructor(guard: Reach) {
+  constructor(guard: SourceSsrfGuard) {
     this.#guard = guard;
     this.#url = `${guard.url.replace(/\/+$/, "")}/`;
   }
 
-  async bring(work: string, progress: Progress): Promise<string> {
-    const web = new Web(this.#guard, progress);
+  async fetch(work: string, progress: ImportProgress): Promise<string> {
+    const web = new ArchiveClient(this.#guard, progress);
     try {
       const staging = await Staging.open(work);
       let files = await this.#listRecursively(web, [""], progress);
@@ -127,9 +131,9 @@ export class HttpSource implements Source {
         if (count > limits.changesMax) throw this.#tooManyPathsError();
         // Some servers list directories like files.
         const directories: string[] = [];
-        await parallel(files, atOnceMax, async (path) => {
+        await forEachFailFast(files, concurrentRequestsMax, async (path) => {
           const exists = await web
-            .keep(addressBelow(this.#url, path), { staging, path })
+            .download(urlBelow(this.#url, path), { staging, path })
             .catch((error: unknown) => {
               if (!(error instanceof DirectoryError)) throw error;
               return directories.push(path) > 0;
@@ -150,9 +154,9 @@ export class HttpSource implements Source {
 
   /** Returns the files in these directories, and in those below them. */
   async #listRecursively(
-    web: Web,
+    web: ArchiveClient,
     directories: readonly string[],
-    progress: Progress,
+    progress: ImportProgress,
   ): Promise<Set<string>> {
     const files = new Set<string>();
     const queue = [...directories];
@@ -169,8 +173,12 @@ export class HttpSource implements Source {
   }
 
   /** Returns the entries of a directory. Throws if a listed one is missing: its content would be deleted. */
-  async #listDirectory(web: Web, path: string, progress: Progress): Promise<ReadonlySet<string>> {
-    const page = `${addressBelow(this.#url, path).replace(/\/+$/, "")}/`;
+  async #listDirectory(
+    web: ArchiveClient,
+    path: string,
+    progress: ImportProgress,
+  ): Promise<ReadonlySet<string>> {
+    const page = `${urlBelow(this.#url, path).replace(/\/+$/, "")}/`;
     const names = new Set<string>();
     for await (const listingPage of this.#fetchPages(web, page, path === "")) {
       for (const name of entryNames(listingPage, path, progress)) names.add(name);
@@ -184,7 +192,11 @@ export class HttpSource implements Source {
   }
 
   /** Yields the pages of a long listing, each of which links to the next. */
-  async *#fetchPages(web: Web, first: string, isRoot: boolean): AsyncGenerator<ListingPage> {
+  async *#fetchPages(
+    web: ArchiveClient,
+    first: string,
+    isRoot: boolean,
+  ): AsyncGenerator<ListingPage> {
     let page = first;
     for (let count = 0; count < pagesMax; count++) {
       const listingPage = await this.#fetchPage(web, page, isRoot);
@@ -198,8 +210,8 @@ export class HttpSource implements Source {
     throw new SourceError(`${first} has more than ${pagesMax} pages`);
   }
 
-  async #fetchPage(web: Web, page: string, isRoot: boolean): Promise<ListingPage> {
-    const document = await web.document(page, pageBytesMax);
+  async #fetchPage(web: ArchiveClient, page: string, isRoot: boolean): Promise<ListingPage> {
+    const document = await web.fetchDocument(page, pageBytesMax);
     if (document === undefined && isRoot) throw new SourceError(`${page}: not found`);
     if (document === undefined)
       throw new SourceError(`${page} is listed, but does not exist; the source may be updating`);
@@ -208,9 +220,9 @@ export class HttpSource implements Source {
   }
 
   async witness(claims: readonly Claim[]): Promise<readonly Mismatch[]> {
-    const web = new Web(this.#guard);
+    const web = new ArchiveClient(this.#guard);
     try {
-      return await web.witness(claims, (path) => addressBelow(this.#url, path));
+      return await web.witness(claims, (path) => urlBelow(this.#url, path));
     } finally {
       await web.close();
     }

@@ -3,30 +3,30 @@ import { utimes } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type Digest } from "../../../../core/base/index.ts";
 import { readAll } from "../../http/index.ts";
-import { Download, type Expected, hashIn, isAs } from "../download.ts";
-import type { Reach } from "../reach.ts";
+import { Download, type ExpectedContent, fileMatches, strongestHash } from "../download.ts";
+import type { SourceSsrfGuard } from "../reach.ts";
 import {
-  type Answer,
-  type Asked,
-  atOnceMax,
+  type ArchiveRequestOptions,
+  type ArchiveResponse,
+  ArchiveTransport,
+  concurrentRequestsMax,
   DirectoryError,
-  PassingError,
-  piecesOf,
-  Requests,
+  readBody,
+  TransientError,
 } from "../requests.ts";
 import {
   type Claim,
-  differs,
-  foreign,
+  contentMismatch,
+  forEachFailFast,
+  type ImportProgress,
   type Mismatch,
-  missing,
-  type Progress,
-  parallel,
+  missingAtSource,
   SourceError,
+  unexpectedPath,
 } from "../source.ts";
 import type { Staging, Validator } from "../staging.ts";
 
-export { atOnceMax, DirectoryError, type Expected };
+export { concurrentRequestsMax, DirectoryError, type ExpectedContent };
 
 /** Attempts after which a request fails, if none of them made progress. */
 const attemptsMax = 4;
@@ -52,22 +52,25 @@ export interface Document {
 }
 
 /** Downloads from one archive over HTTP. Retries transient failures, and decodes unrequested content encodings. */
-export class Web {
-  readonly #requests: Requests;
-  readonly #progress: Progress;
+export class ArchiveClient {
+  readonly #requests: ArchiveTransport;
+  readonly #progress: ImportProgress;
   readonly #waitMsMax: number;
   #hasReportedForbidden = false;
 
   /** `progress`: absent for a writer's check. */
-  constructor(guard: Reach, progress?: Progress) {
-    this.#requests = new Requests(guard);
+  constructor(guard: SourceSsrfGuard, progress?: ImportProgress) {
+    this.#requests = new ArchiveTransport(guard);
     this.#progress = progress ?? {};
     this.#waitMsMax = progress === undefined ? checkWaitMsMax : waitMsMax;
   }
 
   /** Returns `undefined` if the resource does not exist (404, 410). Throws {@link SourceError} for other errors. */
-  async #get(url: string, options: Asked = {}): Promise<Answer | undefined> {
-    const response = await this.#requests.ask(url, options);
+  async #get(
+    url: string,
+    options: ArchiveRequestOptions = {},
+  ): Promise<ArchiveResponse | undefined> {
+    const response = await this.#requests.request(url, options);
     const { statusCode } = response;
     if (statusCode === 200 || (statusCode === 206 && options.headers?.["range"] !== undefined))
       return response;
@@ -87,13 +90,13 @@ export class Web {
           attempt = 1;
           backoff.reset();
         }
-        if (!(error instanceof PassingError) || attempt >= attemptsMax) throw error;
+        if (!(error instanceof TransientError) || attempt >= attemptsMax) throw error;
         await this.#backOff(error, backoff.next());
       }
     }
   }
 
-  async #backOff({ message, waitMs }: PassingError, backoffMs: number): Promise<void> {
+  async #backOff({ message, waitMs }: TransientError, backoffMs: number): Promise<void> {
     const delayMs = waitMs ?? (0.5 + Math.random() / 2) * backoffMs;
     if (delayMs > this.#waitMsMax)
       throw new SourceError(
@@ -105,7 +108,7 @@ export class Web {
   }
 
   /** Fetches a document of at most `max` bytes. */
-  document(
+  fetchDocument(
     url: string,
     max: number,
     headers: Readonly<Record<string, string>> = {},
@@ -113,7 +116,7 @@ export class Web {
     return this.#withRetries(async () => {
       const response = await this.#get(url, { headers });
       if (response === undefined) return undefined;
-      const bytes = await readAll(piecesOf(response), max, url);
+      const bytes = await readAll(readBody(response), max, url);
       this.#progress.onBytes?.(bytes.length);
       const [type = ""] = String(response.headers["content-type"] ?? "").split(";", 1);
       return { bytes, type: type.trim().toLowerCase(), url: response.url };
@@ -126,21 +129,24 @@ export class Web {
    * A server that went back to an older file sends others. Throws {@link SourceError} if the content is not as
    * expected, and {@link DirectoryError} if the resource is a directory.
    */
-  async keep(
+  async download(
     url: string,
     { staging, path }: { readonly staging: Staging; readonly path: string },
-    expected: Expected = {},
+    expected: ExpectedContent = {},
   ): Promise<boolean> {
-    if (await isAs(staging.file(path), expected)) {
+    if (await fileMatches(staging.file(path), expected)) {
       staging.keep(path);
       return true;
     }
-    const stored = hashIn(expected) === undefined ? await staging.validatorOf(path) : undefined;
+    const stored =
+      strongestHash(expected) === undefined ? await staging.validatorOf(path) : undefined;
     if (stored !== undefined && (await this.#isUnchanged(url, stored))) {
       staging.keep(path);
       return true;
     }
-    const exists = await staging.place(path, (temporary) => this.#save(url, temporary, expected));
+    const exists = await staging.writeFile(path, (temporary) =>
+      this.#save(url, temporary, expected),
+    );
     if (exists) this.#progress.onFile?.(path);
     return exists;
   }
@@ -158,7 +164,11 @@ export class Web {
   }
 
   /** Writes a resource to a file, and returns its validators; `undefined` if it does not exist. */
-  async #save(url: string, temporary: string, expected: Expected): Promise<Validator | undefined> {
+  async #save(
+    url: string,
+    temporary: string,
+    expected: ExpectedContent,
+  ): Promise<Validator | undefined> {
     const onBytes = (bytes: number): void => this.#progress.onBytes?.(bytes);
     const download = await Download.open(temporary, { url, expected, onBytes });
     let bestLength = 0;
@@ -169,15 +179,15 @@ export class Web {
     };
     try {
       const finalResponse = await this.#withRetries(async () => {
-        const options = { ...download.asked, isFile: true };
+        const options = { ...download.requestOptions, isFile: true };
         const response = await this.#get(url, options).catch((error: unknown) => {
           if (this.#isMissing(url, error)) return undefined;
           if (!(error instanceof StatusError) || error.status !== 416) throw error;
           // The requested range does not exist.
-          download.forget();
-          throw new PassingError(error.message);
+          download.disableResume();
+          throw new TransientError(error.message);
         });
-        if (response !== undefined) await download.take(response);
+        if (response !== undefined) await download.receive(response);
         return response;
       }, progressed);
       if (finalResponse === undefined) return undefined;
@@ -208,7 +218,7 @@ export class Web {
   }
 
   /** Returns the SHA-256 of the resource. Stops reading soon after `max` bytes. */
-  digest(
+  fetchDigest(
     url: string,
     max: number,
   ): Promise<{ readonly digest: Digest; readonly size: number } | undefined> {
@@ -217,7 +227,7 @@ export class Web {
       if (response === undefined) return undefined;
       const hash = createHash("sha256");
       let size = 0;
-      for await (const piece of piecesOf(response)) {
+      for await (const piece of readBody(response)) {
         size += piece.length;
         hash.update(piece);
         if (size > max) break;
@@ -232,14 +242,14 @@ export class Web {
     urlOf: (path: string) => string | undefined,
   ): Promise<readonly Mismatch[]> {
     const mismatches: Mismatch[] = [];
-    await parallel(claims, atOnceMax, async ({ path, leaf }) => {
+    await forEachFailFast(claims, concurrentRequestsMax, async ({ path, leaf }) => {
       const url = urlOf(path);
       if (url === undefined || leaf.kind !== "file" || leaf.executable)
-        return void mismatches.push(foreign(path));
-      const actual = await this.digest(url, leaf.size);
-      if (actual === undefined) mismatches.push(missing(path));
+        return void mismatches.push(unexpectedPath(path));
+      const actual = await this.fetchDigest(url, leaf.size);
+      if (actual === undefined) mismatches.push(missingAtSource(path));
       else if (actual.digest !== leaf.digest || actual.size !== leaf.size)
-        mismatches.push(differs(path));
+        mismatches.push(contentMismatch(path));
     });
     return mismatches;
   }
@@ -263,7 +273,7 @@ class StatusError extends SourceError {
   }
 }
 
-function validatorsOf({ headers }: Answer): Partial<Validator> {
+function validatorsOf({ headers }: ArchiveResponse): Partial<Validator> {
   const header = (name: string): string | undefined => {
     const value = headers[name];
     return typeof value === "string" ? value : undefined;
@@ -277,6 +287,6 @@ function validatorsOf({ headers }: Answer): Partial<Validator> {
 }
 
 /** Returns the URL of a path below `base`. */
-export function addressBelow(base: string, path: string): string {
+export function urlBelow(base: string, path: string): string {
   return `${base.replace(/\/+$/, "")}/${path.split("/").map(encodeURIComponent).join("/")}`;
 }

@@ -1,13 +1,13 @@
 import { readFile } from "node:fs/promises";
 import { isDeepStrictEqual } from "node:util";
 import * as v from "valibot";
-import { savedText } from "../../../../core/base/index.ts";
+import { decodeTextFile } from "../../../../core/base/index.ts";
 import { SourceError } from "../source.ts";
 
 /**
  * A version, with the hashes that a lock file gives; or, for a package from outside the registry, its kind of origin.
  */
-export type Wanted =
+export type PackageRequest =
   | {
       readonly version: string;
       readonly integrity?: string | undefined;
@@ -17,7 +17,7 @@ export type Wanted =
   | { readonly elsewhere: string };
 
 /** Package names and their requested versions; an empty list means all versions. */
-export type Selection = Iterable<readonly [name: string, requests: readonly Wanted[]]>;
+export type Selection = Iterable<readonly [name: string, requests: readonly PackageRequest[]]>;
 
 const text = v.optional(v.string());
 const dependencies = v.optional(v.record(v.string(), v.string()), {});
@@ -46,7 +46,7 @@ export async function readLock(file: string): Promise<Selection> {
   const bytes = await readFile(file).catch(() => {
     throw new SourceError(`cannot read ${file}`);
   });
-  return parseLock(savedText(bytes, file), file);
+  return parseLock(decodeTextFile(bytes, file), file);
 }
 
 function parseLock(json: string, file: string): Selection {
@@ -63,7 +63,7 @@ function parseLock(json: string, file: string): Selection {
     );
   const { packages } = parsed.output;
   const tarballs = directTarballUrls(packages);
-  const selection = new Map<string, Wanted[]>();
+  const selection = new Map<string, PackageRequest[]>();
   for (const [installPath, installed] of Object.entries(packages)) {
     const index = installPath.lastIndexOf("node_modules/");
     const request = index < 0 ? undefined : toRequest(installed, tarballs);
@@ -86,7 +86,10 @@ function directTarballUrls(packages: Packages): ReadonlySet<string> {
   return new Set(specs.filter((spec) => /^https?:/.test(spec)));
 }
 
-function toRequest(installed: Installed, tarballs: ReadonlySet<string>): Wanted | undefined {
+function toRequest(
+  installed: Installed,
+  tarballs: ReadonlySet<string>,
+): PackageRequest | undefined {
   const { link, inBundle, resolved = "", version, integrity } = installed;
   if (link === true) return { elsewhere: "link" };
   if (inBundle === true) return { elsewhere: "bundle" };

@@ -58,7 +58,7 @@ function select<T>(
 }
 
 /** Reduces a packument to some versions. `latest` must name one of them, because clients fail without it. */
-export function partOf(upstream: Packument, versions: ReadonlySet<string>): Packument {
+export function selectVersions(upstream: Packument, versions: ReadonlySet<string>): Packument {
   const tags = select(upstream["dist-tags"], (version) => versions.has(version));
   const latest = tags["latest"] ?? newestOf(versions);
   const chosen = Object.entries(upstream.versions).filter(([version]) => versions.has(version));
@@ -82,7 +82,7 @@ function newestOf(versions: Iterable<string>): string | undefined {
 }
 
 /** Whether a published packument is a subset of the registry's: it has no other field, and no field twice. */
-export function isPart(text: string, upstream: Packument): boolean {
+export function isSubsetOfPackument(text: string, upstream: Packument): boolean {
   const subset = readPackument(text, "the published index.json");
   if (JSON.stringify(subset) !== text || subset.name !== upstream.name) return false;
   const { latest, ...tags } = subset["dist-tags"];
@@ -146,7 +146,7 @@ function withTreeName(name: string, version: string, manifest: Manifest): Manife
 }
 
 /** Returns the registry's URL for a tarball in the tree, as this or an earlier release names it. */
-export function addressOf(upstream: Packument, file: string): string | undefined {
+export function tarballUrl(upstream: Packument, file: string): string | undefined {
   const versions = Object.entries(upstream.versions);
   const [, found] =
     versions.find(

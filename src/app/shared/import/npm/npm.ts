@@ -1,31 +1,31 @@
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import ssri from "ssri";
-import { atOnceMax, Web } from "../http/web.ts";
-import type { Reach } from "../reach.ts";
+import { ArchiveClient, concurrentRequestsMax } from "../http/web.ts";
+import type { SourceSsrfGuard } from "../reach.ts";
 import {
   type Claim,
-  differs,
-  foreign,
+  contentMismatch,
+  forEachFailFast,
+  type ImportProgress,
   type Mismatch,
-  missing,
-  type Progress,
-  parallel,
-  remembered,
+  memoise,
+  missingAtSource,
   type Source,
   SourceError,
   type UpdateContent,
+  unexpectedPath,
 } from "../source.ts";
 import { Staging } from "../staging.ts";
-import type { Selection, Wanted } from "./npm-lock.ts";
+import type { PackageRequest, Selection } from "./npm-lock.ts";
 import {
-  addressOf,
   integrityOf,
-  isPart,
+  isSubsetOfPackument,
   type Packument,
-  partOf,
   readPackument,
+  selectVersions,
   tarballName,
+  tarballUrl,
 } from "./npm-packument.ts";
 
 export { readLock } from "./npm-lock.ts";
@@ -37,8 +37,8 @@ const versionBytesMax = 256;
 const listedMax = 10;
 
 /** Parses `name`, `name@version`, `name@tag` and `@scope/name@version`. */
-export function selectionOf(specs: readonly string[]): Selection {
-  const selection = new Map<string, readonly Wanted[]>();
+export function parsePackageSpecs(specs: readonly string[]): Selection {
+  const selection = new Map<string, readonly PackageRequest[]>();
   for (const spec of specs) {
     const [, name = "", version] = /^(@?[^@]+)(?:@([^/:]+))?$/.exec(spec.trim()) ?? [];
     if (!isPackageName(name))
@@ -57,36 +57,36 @@ function isPackageName(name: string): boolean {
 }
 
 interface ImportContext {
-  readonly web: Web;
+  readonly web: ArchiveClient;
   readonly staging: Staging;
-  readonly progress: Progress;
+  readonly progress: ImportProgress;
 }
 
 /** Some packages of an npm registry: packuments at `NAME/index.json`, tarballs at `NAME/-/FILE.tgz`. */
 export class NpmSource implements Source {
-  readonly #guard: Reach;
+  readonly #guard: SourceSsrfGuard;
   readonly #url: string;
   readonly #selection: Selection;
   /** The URL under which the importer knows the same registry. */
   readonly #importerUrl: string;
 
-  constructor(guard: Reach, selection: Selection, importerUrl = guard.url) {
+  constructor(guard: SourceSsrfGuard, selection: Selection, importerUrl = guard.url) {
     this.#guard = guard;
     this.#importerUrl = importerUrl.replace(/\/+$/, "");
     this.#url = guard.url.replace(/\/+$/, "");
     this.#selection = selection;
   }
 
-  async bring(work: string, progress: Progress): Promise<string> {
+  async fetch(work: string, progress: ImportProgress): Promise<string> {
     const selection = selectFromRegistry(this.#selection, progress);
     if (selection.size === 0)
       throw new SourceError(
         "no packages from the registry were selected; use --package NAME[@VERSION] …, or --lock package-lock.json",
       );
-    const web = new Web(this.#guard, progress);
+    const web = new ArchiveClient(this.#guard, progress);
     try {
       const staging = await Staging.open(work);
-      await parallel(selection, atOnceMax, async ([name, versions]) => {
+      await forEachFailFast(selection, concurrentRequestsMax, async ([name, versions]) => {
         const upstream = await this.#fetchPackument(web, name);
         if (upstream === undefined && isFromOtherRegistry(versions, this.#url))
           return progress.onNote?.(
@@ -101,9 +101,11 @@ export class NpmSource implements Source {
     }
   }
 
-  async #fetchPackument(web: Web, name: string): Promise<Packument | undefined> {
+  async #fetchPackument(web: ArchiveClient, name: string): Promise<Packument | undefined> {
     const url = `${this.#url}/${name.replace("/", "%2f")}`;
-    const document = await web.document(url, packumentBytesMax, { accept: "application/json" });
+    const document = await web.fetchDocument(url, packumentBytesMax, {
+      accept: "application/json",
+    });
     return document && readPackument(new TextDecoder().decode(document.bytes), url);
   }
 
@@ -119,25 +121,28 @@ export class NpmSource implements Source {
   }
 
   async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
-    const web = new Web(this.#guard);
+    const web = new ArchiveClient(this.#guard);
     const mismatches: Mismatch[] = [];
-    const getPackument = remembered((name) => this.#fetchPackument(web, name));
+    const getPackument = memoise((name) => this.#fetchPackument(web, name));
     try {
-      await parallel(claims, atOnceMax, async (claim) => {
+      await forEachFailFast(claims, concurrentRequestsMax, async (claim) => {
         const [, name = "", rest = ""] = /^(.+?)\/(index\.json|-\/[^/]+)$/.exec(claim.path) ?? [];
         if (claim.leaf.kind !== "file" || claim.leaf.executable || !isPackageName(name))
-          return void mismatches.push(foreign(claim.path));
+          return void mismatches.push(unexpectedPath(claim.path));
         const upstream = await getPackument(name);
-        if (upstream === undefined) return void mismatches.push(missing(claim.path));
+        if (upstream === undefined) return void mismatches.push(missingAtSource(claim.path));
         if (rest === "index.json") {
           const text = Buffer.from(
             await content.bytes(claim.path, publishedBytesMax(upstream)),
           ).toString();
-          if (!isPart(text, upstream) && !isPart(text, this.#withImporterUrls(upstream)))
-            mismatches.push(differs(claim.path));
+          if (
+            !isSubsetOfPackument(text, upstream) &&
+            !isSubsetOfPackument(text, this.#withImporterUrls(upstream))
+          )
+            mismatches.push(contentMismatch(claim.path));
           return;
         }
-        const url = addressOf(upstream, rest.slice("-/".length));
+        const url = tarballUrl(upstream, rest.slice("-/".length));
         mismatches.push(...(await web.witness([claim], () => url)));
       });
       return mismatches;
@@ -155,17 +160,17 @@ function isFromOtherRegistry(versions: readonly Version[], url: string): boolean
 
 /** Length of the longest packument that an importer may publish. */
 function publishedBytesMax(upstream: Packument): number {
-  const whole = partOf(upstream, new Set(Object.keys(upstream.versions)));
+  const whole = selectVersions(upstream, new Set(Object.keys(upstream.versions)));
   return Buffer.byteLength(JSON.stringify(whole)) + versionBytesMax;
 }
 
 /** Package name → versions with the hashes that a lock file gives; none means all versions. */
 type RegistrySelection = ReadonlyMap<string, readonly Version[]>;
-type Version = Extract<Wanted, { readonly version: string }>;
+type Version = Extract<PackageRequest, { readonly version: string }>;
 
 /** Merges the requests for the same package. */
-function mergeRequests(selection: Selection): ReadonlyMap<string, readonly Wanted[]> {
-  const merged = new Map<string, readonly Wanted[]>();
+function mergeRequests(selection: Selection): ReadonlyMap<string, readonly PackageRequest[]> {
+  const merged = new Map<string, readonly PackageRequest[]>();
   for (const [name, requests] of selection) {
     const earlier = merged.get(name);
     const isAll = requests.length === 0 || earlier?.length === 0;
@@ -175,7 +180,7 @@ function mergeRequests(selection: Selection): ReadonlyMap<string, readonly Wante
 }
 
 /** Omits what a lock file installs from outside the registry, and reports it. */
-function selectFromRegistry(selection: Selection, { onNote }: Progress): RegistrySelection {
+function selectFromRegistry(selection: Selection, { onNote }: ImportProgress): RegistrySelection {
   const selected = new Map<string, readonly Version[]>();
   const external: string[] = [];
   for (const [name, requests] of mergeRequests(selection)) {
@@ -215,7 +220,7 @@ async function fetchPackage(
       fetched.add(version);
   }
   if (fetched.size === 0) return;
-  const reduced = partOf(upstream, fetched);
+  const reduced = selectVersions(upstream, fetched);
   const [latest, upstreamLatest] = [reduced, upstream].map(
     (packument) => packument["dist-tags"]["latest"],
   );
@@ -223,7 +228,7 @@ async function fetchPackage(
     context.progress.onNote?.(
       `${name}: latest points to ${latest} in this mirror, since ${upstreamLatest ?? "none"} is left out`,
     );
-  await context.staging.placeText(`${name}/index.json`, JSON.stringify(reduced));
+  await context.staging.writeText(`${name}/index.json`, JSON.stringify(reduced));
 }
 
 /** Returns the chosen versions, with the hashes of lock files. Throws {@link SourceError} if the registry lacks one. */
@@ -269,7 +274,7 @@ async function fetchTarball(
     }
     await staging.remove(path);
   }
-  if (!(await web.keep(url, { staging, path }))) {
+  if (!(await web.download(url, { staging, path }))) {
     progress.onOmitted?.(path, `${url} does not exist`);
     return false;
   }

@@ -2,7 +2,7 @@ import { SourceError } from "../source.ts";
 import { type PageKind, type Project, type ProjectFile, readPage, writePage } from "./pypi-page.ts";
 
 /** A page as the upstream index serves it. */
-export interface Indexed extends Project {
+export interface UpstreamPage extends Project {
   readonly kind: PageKind;
 }
 
@@ -10,10 +10,10 @@ export interface Indexed extends Project {
  * Whether a published page contains only what the index contains. It must be exactly what {@link writePage} writes, so
  * that installers cannot read anything in it that this check did not.
  */
-export function isHonestPage(
+export function matchesUpstream(
   kind: PageKind,
   { name, text }: { readonly name: string; readonly text: string },
-  upstream: Indexed,
+  upstream: UpstreamPage,
 ): boolean {
   const page = tryReadPage(kind, text);
   if (page === undefined || writePage(kind, name, page) !== text) return false;

@@ -1,23 +1,23 @@
-import { algorithms } from "../download.ts";
-import { atOnceMax, type Expected, Web } from "../http/web.ts";
-import type { Reach } from "../reach.ts";
+import { hashAlgorithms } from "../download.ts";
+import { ArchiveClient, concurrentRequestsMax, type ExpectedContent } from "../http/web.ts";
+import type { SourceSsrfGuard } from "../reach.ts";
 import {
   type Claim,
-  differs,
-  foreign,
+  contentMismatch,
+  forEachFailFast,
+  type ImportProgress,
   type Mismatch,
-  missing,
-  type Progress,
-  parallel,
-  remembered,
+  memoise,
+  missingAtSource,
   type Source,
   SourceError,
   type UpdateContent,
+  unexpectedPath,
 } from "../source.ts";
 import { Staging } from "../staging.ts";
 import { type Project, type ProjectFile, pageKinds, readPage, writePage } from "./pypi-page.ts";
 import { isRelease, matches, versionOf } from "./pypi-version.ts";
-import { type Indexed, isHonestPage } from "./pypi-witness.ts";
+import { matchesUpstream, type UpstreamPage } from "./pypi-witness.ts";
 
 const pageBytesMax = 64 * 1024 * 1024;
 const acceptedTypes = [
@@ -39,7 +39,7 @@ export type Projects = ReadonlyMap<string, ReadonlySet<string>>;
 const normaliseName = (name: string): string => name.toLowerCase().replace(/[-_.]+/g, "-");
 
 /** Parses `name` and `name==version`, including such lines of a requirements file. */
-export function projectsOf(specs: readonly string[]): Projects {
+export function parseProjectSpecs(specs: readonly string[]): Projects {
   const projects = new Map<string, Set<string>>();
   for (const spec of specs) {
     const [, name = "", version] =
@@ -56,31 +56,31 @@ export function projectsOf(specs: readonly string[]): Projects {
 }
 
 interface ImportContext {
-  readonly web: Web;
+  readonly web: ArchiveClient;
   readonly staging: Staging;
-  readonly progress: Progress;
+  readonly progress: ImportProgress;
 }
 
 /** Some projects of a Python package index: pages below `simple/`, files below `files/`. */
 export class PypiSource implements Source {
-  readonly #guard: Reach;
+  readonly #guard: SourceSsrfGuard;
   readonly #url: string;
   readonly #projects: Projects;
 
   /** `guard.url` is the URL of the simple API, as for pip's `--index-url`. */
-  constructor(guard: Reach, projects: Projects) {
+  constructor(guard: SourceSsrfGuard, projects: Projects) {
     this.#guard = guard;
     this.#url = guard.url.replace(/\/+$/, "");
     this.#projects = projects;
   }
 
-  async bring(work: string, progress: Progress): Promise<string> {
+  async fetch(work: string, progress: ImportProgress): Promise<string> {
     if (this.#projects.size === 0)
       throw new SourceError("no projects were selected; use --package NAME[==VERSION] …");
-    const web = new Web(this.#guard, progress);
+    const web = new ArchiveClient(this.#guard, progress);
     try {
       const staging = await Staging.open(work);
-      await parallel(this.#projects, atOnceMax, async ([name, versions]) => {
+      await forEachFailFast(this.#projects, concurrentRequestsMax, async ([name, versions]) => {
         const upstream = await this.#fetchProjectPage(web, name);
         if (upstream === undefined) throw new SourceError(`${this.#url} has no project ${name}`);
         const selected = selectVersions(upstream, { name, versions, index: this.#url });
@@ -93,9 +93,11 @@ export class PypiSource implements Source {
   }
 
   /** Fetches the page of a project, as JSON or, from older servers, as HTML. */
-  async #fetchProjectPage(web: Web, name: string): Promise<Indexed | undefined> {
+  async #fetchProjectPage(web: ArchiveClient, name: string): Promise<UpstreamPage | undefined> {
     const url = `${this.#url}/${name}/`;
-    const document = await web.document(url, pageBytesMax, { accept: acceptedTypes.join(", ") });
+    const document = await web.fetchDocument(url, pageBytesMax, {
+      accept: acceptedTypes.join(", "),
+    });
     if (document === undefined) return undefined;
     const kind = document.type.endsWith("json") ? "json" : "html";
     const project = readPage(kind, new TextDecoder().decode(document.bytes), document.url);
@@ -112,26 +114,27 @@ export class PypiSource implements Source {
   }
 
   async witness(claims: readonly Claim[], content: UpdateContent): Promise<readonly Mismatch[]> {
-    const web = new Web(this.#guard);
+    const web = new ArchiveClient(this.#guard);
     const mismatches: Mismatch[] = [];
-    const getPage = remembered((name) => this.#fetchProjectPage(web, name));
+    const getPage = memoise((name) => this.#fetchProjectPage(web, name));
     try {
-      await parallel(claims, atOnceMax, async (claim) => {
+      await forEachFailFast(claims, concurrentRequestsMax, async (claim) => {
         const [, kind, name = "", file = ""] =
           /^(simple|files)\/([a-z0-9-]+)\/([^/]+)$/.exec(claim.path) ?? [];
         if (kind === undefined || claim.leaf.kind !== "file" || claim.leaf.executable)
-          return void mismatches.push(foreign(claim.path));
+          return void mismatches.push(unexpectedPath(claim.path));
         const upstream = await getPage(name);
-        if (upstream === undefined) return void mismatches.push(missing(claim.path));
+        if (upstream === undefined) return void mismatches.push(missingAtSource(claim.path));
         if (kind === "files")
           return void mismatches.push(
             ...(await web.witness([claim], () => upstreamUrl(upstream, file))),
           );
         const page = pageKinds.find((candidate) => file === `index.${candidate}`);
-        if (page === undefined) return void mismatches.push(foreign(claim.path));
+        if (page === undefined) return void mismatches.push(unexpectedPath(claim.path));
         const max = Buffer.byteLength(writePage(page, name, upstream)) + extraBytesMax(upstream);
         const text = Buffer.from(await content.bytes(claim.path, max)).toString();
-        if (!isHonestPage(page, { name, text }, upstream)) mismatches.push(differs(claim.path));
+        if (!matchesUpstream(page, { name, text }, upstream))
+          mismatches.push(contentMismatch(claim.path));
       });
       return mismatches;
     } finally {
@@ -141,7 +144,7 @@ export class PypiSource implements Source {
 }
 
 /** Bytes by which a page may exceed an HTML index: size, upload time and provenance of each file. */
-function extraBytesMax({ kind, files }: Indexed): number {
+function extraBytesMax({ kind, files }: UpstreamPage): number {
   return kind === "html" ? files.length * extraBytesPerFileMax : 0;
 }
 
@@ -208,7 +211,7 @@ async function fetchProject(
   const versions = files.every(({ size }) => size !== undefined) ? selected.versions : undefined;
   for (const kind of pageKinds) {
     const page = writePage(kind, name, { ...selected, versions, files });
-    await context.staging.placeText(`simple/${name}/index.${kind}`, page);
+    await context.staging.writeText(`simple/${name}/index.${kind}`, page);
   }
 }
 
@@ -219,20 +222,22 @@ async function fetchFile(
   file: ProjectFile,
 ): Promise<ProjectFile | undefined> {
   const path = `files/${name}/${file.filename}`;
-  if (!(await web.keep(file.url, { staging, path }, expectedContent(file.hashes, file.size)))) {
+  if (!(await web.download(file.url, { staging, path }, expectedContent(file.hashes, file.size)))) {
     progress.onOmitted?.(path, "the index lists it, but it does not exist");
     return undefined;
   }
   if (file.metadata === undefined) return file;
   const expected = expectedContent(file.metadata === true ? {} : file.metadata, undefined);
   const target = { staging, path: `${path}.metadata` };
-  if (await web.keep(`${file.url}.metadata`, target, expected)) return file;
+  if (await web.download(`${file.url}.metadata`, target, expected)) return file;
   progress.onNote?.(`${file.url}.metadata does not exist; installers read the whole file instead`);
   return { ...file, metadata: undefined };
 }
 
-function expectedContent(hashes: ProjectFile["hashes"], size: number | undefined): Expected {
-  const supported = algorithms.flatMap((name) => (name in hashes ? [[name, hashes[name]]] : []));
+function expectedContent(hashes: ProjectFile["hashes"], size: number | undefined): ExpectedContent {
+  const supported = hashAlgorithms.flatMap((name) =>
+    name in hashes ? [[name, hashes[name]]] : [],
+  );
   return { ...(size === undefined ? {} : { size }), ...Object.fromEntries(supported) };
 }
 

@@ -5,7 +5,7 @@ import { lstat, readdir } from "node:fs/promises";
 export const temporaryDirectories: readonly string[] = [".~tmp~", ".rsync-partial", ".rsync-tmp"];
 
 /** While rsync receives the file `NAME`, it is called `.NAME.XXXXXX`, with six random letters or digits. */
-export const temporaryForm: string = `.?*.${"[a-zA-Z0-9]".repeat(6)}`;
+export const temporaryPattern: string = `.?*.${"[a-zA-Z0-9]".repeat(6)}`;
 
 const temporaryName = /^\..+\.[a-zA-Z0-9]{6}$/;
 
@@ -25,7 +25,7 @@ export function isTemporary(name: string, isPrivate: boolean): boolean {
 }
 
 /** Yields the temporary files of an rsync that writes into a directory, or has been interrupted there. */
-export async function* temporaryIn(root: string): AsyncGenerator<string> {
+export async function* findTemporaryFiles(root: string): AsyncGenerator<string> {
   const pending = [root];
   for (let directory = pending.pop(); directory !== undefined; directory = pending.pop()) {
     // Unreadable directories are reported when the tree is published.

@@ -1,16 +1,16 @@
 import { mkdir, rm } from "node:fs/promises";
 import { resolve } from "node:path";
 import { run, transferHoursMax } from "../command.ts";
-import { type Progress, SourceError } from "../source.ts";
-import { isTemporary, temporaryDirectories, temporaryForm } from "./rsync-temporary.ts";
+import { type ImportProgress, SourceError } from "../source.ts";
+import { isTemporary, temporaryDirectories, temporaryPattern } from "./rsync-temporary.ts";
 
 /** Exit code of rsync for a partial transfer, for example because files are missing. */
-export const someMissing = 23;
+export const exitPartialTransfer = 23;
 /** Exit code of rsync if files disappeared while it read them. */
-export const someVanished = 24;
+export const exitFilesVanished = 24;
 
 /** Options for every connection: time out on a silent source, and keep its greeting out of the list of files. */
-export const polite = ["--timeout=600", "--contimeout=60", "--no-motd"] as const;
+export const connectionFlags = ["--timeout=600", "--contimeout=60", "--no-motd"] as const;
 /** Maximum number of paths that a note lists. */
 const listedMax = 5;
 /** Maximum number of paths collected in one list. */
@@ -22,20 +22,31 @@ const passesMax = 2;
  * Returns the URL of exactly this directory, with a trailing slash. A daemon treats `a[1]` as a pattern, and would send
  * the directory `a1`.
  */
-export function literal(address: string): string {
+export function escapeModuleUrl(address: string): string {
   const [, origin = "", path = ""] = /^(rsync:\/\/[^/]+\/)(.*?)\/*$/.exec(address) ?? [];
   const isEscaped = /\\[*?[]/.test(path);
   return `${origin}${isEscaped ? path : escapePattern(path)}/`;
 }
 
 /** Mirrors a module into a directory, except for files that the source itself is still receiving. */
-export async function transfer(url: string, directory: string, progress: Progress): Promise<void> {
+export async function transfer(
+  url: string,
+  directory: string,
+  progress: ImportProgress,
+): Promise<void> {
   const { temporary, others } = await listTemporaryCandidates(url);
-  tellAll(progress, "temporary files of rsync are left out", temporary);
+  reportPaths(progress, "temporary files of rsync are left out", temporary);
   await mkdir(directory, { recursive: true });
   // With a relative path, the source could send a link of that name, and rsync would remove files wherever it leads.
   const partial = `${resolve(directory)}.partial`;
-  const args = [...polite, ...transferFlags, `--partial-dir=${partial}`, "--", url, directory];
+  const args = [
+    ...connectionFlags,
+    ...transferFlags,
+    `--partial-dir=${partial}`,
+    "--",
+    url,
+    directory,
+  ];
   // A path in a rule is a pattern. Each rule ends with a zero byte.
   const input = Buffer.from(others.map((path) => `/${escapePattern(path)}\0`).join(""), "latin1");
   let vanished = await runPass(args, input, progress).catch(async (error: unknown) => {
@@ -47,7 +58,7 @@ export async function transfer(url: string, directory: string, progress: Progres
   });
   for (let passes = 1; passes < passesMax && vanished.length > 0; passes++)
     vanished = await runPass(args, input, progress);
-  tellAll(progress, "files disappeared from the source during the import", vanished);
+  reportPaths(progress, "files disappeared from the source during the import", vanished);
   await rm(partial, { recursive: true, force: true });
 }
 
@@ -55,17 +66,17 @@ export async function transfer(url: string, directory: string, progress: Progres
 async function runPass(
   args: readonly string[],
   input: Uint8Array,
-  progress: Progress,
+  progress: ImportProgress,
 ): Promise<readonly string[]> {
   const vanished: string[] = [];
   await run("rsync", args, {
     input,
-    allowedExitCodes: [someVanished],
+    allowedExitCodes: [exitFilesVanished],
     hoursMax: transferHoursMax,
     onLine: (line) => reportLine(line, progress),
     onErrorLine: (line) => {
       const [, path] = /^(?:file|directory) has vanished: "(.*)"/.exec(line) ?? [];
-      if (path !== undefined) remember(vanished, unescapePath(path));
+      if (path !== undefined) addBounded(vanished, unescapePath(path));
     },
   }).catch(rethrowWithAdvice);
   return vanished;
@@ -82,7 +93,7 @@ const transferFlags = [
   "--from0",
   "--include-from=-",
   // Hidden from the transfer only, so that such files in the target are deleted.
-  ...[temporaryForm, ...temporaryDirectories.map((name) => `${name}/`)].map(
+  ...[temporaryPattern, ...temporaryDirectories.map((name) => `${name}/`)].map(
     (pattern) => `--filter=hide ${pattern}`,
   ),
   // What happened to a path (`recv` or `del.`), its length, and the path.
@@ -96,11 +107,11 @@ async function listTemporaryCandidates(
 ): Promise<{ readonly temporary: readonly string[]; readonly others: readonly string[] }> {
   const temporary: string[] = [];
   const others: string[] = [];
-  const filters = ["--include=*/", `--include=${temporaryForm}`, "--exclude=*"];
+  const filters = ["--include=*/", `--include=${temporaryPattern}`, "--exclude=*"];
   const listing = ["--recursive", "--links", "--list-only", "--no-human-readable", ...filters];
-  await run("rsync", [...polite, ...listing, "--", url], {
+  await run("rsync", [...connectionFlags, ...listing, "--", url], {
     // The transfer itself reports what cannot be read.
-    allowedExitCodes: [someMissing, someVanished],
+    allowedExitCodes: [exitPartialTransfer, exitFilesVanished],
     hoursMax: transferHoursMax,
     onLine: (line) => {
       const [, kind, mode = "", text = ""] = /^([dl-])(\S{9}) +\d+ \S+ \S+ (.*)$/.exec(line) ?? [];
@@ -111,8 +122,8 @@ async function listTemporaryCandidates(
           ? temporaryDirectories.includes(name)
           : isTemporary(name, mode.endsWith("------"))
       )
-        remember(temporary, latin1ToUtf8(path));
-      else if (kind !== undefined && kind !== "d") remember(others, path);
+        addBounded(temporary, latin1ToUtf8(path));
+      else if (kind !== undefined && kind !== "d") addBounded(others, path);
     },
   }).catch(rethrowWithAdvice);
   if (others.length === pathsMax)
@@ -123,7 +134,7 @@ async function listTemporaryCandidates(
 }
 
 /** Adds a path, unless there are too many. */
-export function remember(paths: string[], path: string): void {
+export function addBounded(paths: string[], path: string): void {
   if (paths.length < pathsMax) paths.push(path);
 }
 
@@ -140,7 +151,7 @@ const escapePattern = (path: string): string =>
   /[*?[]/.test(path) ? path.replace(/[\\*?[]/g, "\\$&") : path;
 
 /** Reports progress from a line of rsync's output. Ignores directories, which end with a slash. */
-function reportLine(line: string, { onFile, onBytes, onOmitted }: Progress): void {
+function reportLine(line: string, { onFile, onBytes, onOmitted }: ImportProgress): void {
   const [, skipped] = /^skipping non-regular file "(.*)"$/.exec(line) ?? [];
   if (skipped !== undefined)
     return onOmitted?.(unescapePath(skipped), "it is neither a file nor a link");
@@ -151,7 +162,11 @@ function reportLine(line: string, { onFile, onBytes, onOmitted }: Progress): voi
 }
 
 /** Emits a note on what happened to some paths, and lists the first few. */
-export function tellAll({ onNote }: Progress, event: string, paths: readonly string[]): void {
+export function reportPaths(
+  { onNote }: ImportProgress,
+  event: string,
+  paths: readonly string[],
+): void {
   if (paths.length === 0) return;
   const listed = paths.slice(0, listedMax).map((path) => JSON.stringify(path));
   const more = paths.length > listedMax ? ` and ${paths.length - listedMax} more` : "";
