@@ -20,4 +20,3 @@ export { RecentActions } from "./recent-actions.ts";
 export { runInSlices } from "./run-in-slices.ts";
 export { Quota } from "./shared-room.ts";
 export { every, type Service, Supervisor } from "./supervisor.ts";
-export { twoAtOnce } from "./two-at-once.ts";
