@@ -20,7 +20,7 @@ import {
   RegisterStore,
   signProposal,
 } from "../src/core/register/index.ts";
-import { signBatch } from "../src/core/register/together.ts";
+import { signBatch } from "../src/core/register/batch-signature.ts";
 import { loadKeyFile } from "../src/io/files/index.ts";
 import { openStateStore } from "../src/io/storage/index.ts";
 import { joinerOf } from "../test/support/hosts/joiner.ts";

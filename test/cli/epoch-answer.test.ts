@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { EpochReport } from "../../src/app/host/gateway/index.ts";
-import { newestReport } from "../../src/cli/members/epoch-answer.ts";
+import { newestReport } from "../../src/cli/members/epoch-report.ts";
 
 const report = (epoch: number, nowMs: number, proposals: readonly string[] = []) =>
   ({ configuration: { epoch }, nowMs, proposals }) as unknown as EpochReport;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { VerifiedHead } from "../../src/core/proof/index.ts";
-import { summarise } from "../../src/page/console/answer.ts";
+import { summarise } from "../../src/page/console/summary.ts";
 import type { HostState, HostView, NetworkView } from "../../src/page/console/view.ts";
 
 const nowMs = 1_800_000_000_000;

@@ -119,7 +119,7 @@ test("retired words are gone from comments, messages and documents", () => {
 });
 
 test("hosts and clients check the types in JSON from other hosts", () => {
-  const [reader, index] = ["src/app/shared/http/transfer.ts", "src/app/shared/http/index.ts"];
+  const [reader, index] = ["src/app/shared/http/request.ts", "src/app/shared/http/index.ts"];
   for (const [path, text] of sources("src/app"))
     if (path !== reader && path !== index)
       assert.doesNotMatch(text, /\baskJson\b/, `${path}: ask with askFields`);

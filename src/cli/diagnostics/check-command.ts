@@ -11,7 +11,7 @@ import { pc } from "../lib/colours.ts";
 import { type CommonOptions, openClient, withOutput, withTrust } from "../lib/context.ts";
 import { printJson, printLine } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
-import { isDone } from "./before.ts";
+import { isDone } from "./causality.ts";
 import { embargoText, isNote, type SecretFinding, secretFindings } from "./secret-findings.ts";
 import type { ReportSources } from "./secret-reports.ts";
 import { skipFindings } from "./skip-findings.ts";

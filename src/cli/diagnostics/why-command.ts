@@ -16,7 +16,7 @@ import {
   fetchTimeline,
   isDone,
   type UpdateTimeline,
-} from "./before.ts";
+} from "./causality.ts";
 import { embargoText, isStillEncrypted } from "./secret-findings.ts";
 import { embargoProblems } from "./stuck-releases.ts";
 import { type Explanation, explainUpdate, fetchStableReports, type Reason } from "./waiting.ts";

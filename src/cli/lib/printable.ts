@@ -1,5 +1,5 @@
 // Bypasses the module's index.ts: see main.ts.
-import { invisibleCharacter } from "../../core/base/unseen.ts";
+import { invisibleCharacter } from "../../core/base/invisible-character.ts";
 import { pc } from "./colours.ts";
 
 const escapeSign = String.fromCharCode(27);

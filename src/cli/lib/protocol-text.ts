@@ -1,7 +1,7 @@
 import * as v from "valibot";
 import type { ProtocolStatus } from "../../app/host/gateway/index.ts";
 import { protocolVersions } from "../../core/base/index.ts";
-import { protocolSchema } from "../members/epoch-answer.ts";
+import { protocolSchema } from "../members/epoch-report.ts";
 
 /** Reads the protocol versions in a host's status. Releases before 0.3.0 report none. */
 export function readProtocolStatus({ protocol }: { readonly protocol?: unknown }): ProtocolStatus {

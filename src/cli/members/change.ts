@@ -35,7 +35,7 @@ import {
 import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { plannedUpgradeText } from "../lib/protocol-text.ts";
 import { parsePastedKey } from "../lib/public-key.ts";
-import { newestReport, readEpochReport } from "./epoch-answer.ts";
+import { newestReport, readEpochReport } from "./epoch-report.ts";
 
 /** Options of commands that administrators sign. */
 export interface SignerOptions extends CommonOptions {

@@ -41,7 +41,7 @@ import {
 } from "./change.ts";
 import { readJoinRequestFile } from "./join-request.ts";
 import { secretsLostWith } from "./refound-losses.ts";
-import { type ReportedBase, refoundInCeremony } from "./refound-together.ts";
+import { type ReportedBase, refoundInCeremony } from "./refound-ceremony.ts";
 
 interface RefoundOptions extends SignerOptions, Partial<CeremonyFlags> {
   readonly keep?: readonly string[];

@@ -22,7 +22,7 @@ import { fetchChangeList } from "../lib/change-list.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
 import { loadNewestTrust } from "./change.ts";
-import { fetchSplits, provenSplit } from "./split-answer.ts";
+import { fetchSplits, provenSplit } from "./splits-report.ts";
 
 /** `smalti split rejoin`: submits to this group what the other one published since the split. */
 export async function rejoin(options: CommonOptions & { readonly other: string }): Promise<void> {

@@ -21,7 +21,7 @@ import {
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { loadNewestTrust } from "./change.ts";
 import { rejoin } from "./rejoin.ts";
-import { fetchSplits, provenSplit, type Split, type SplitsResponse } from "./split-answer.ts";
+import { fetchSplits, provenSplit, type Split, type SplitsResponse } from "./splits-report.ts";
 
 /** Commands for the worst case: no side has a quorum any more, and each operator chooses a group to continue with. */
 export function splitCommands(program: Command): void {

@@ -40,7 +40,7 @@ import {
 } from "./key-rules.ts";
 import { showKey } from "./key-show.ts";
 import { type KeyRequest, refuseRepeat, waitingText } from "./new-key.ts";
-import { parsePrivateKey } from "./owned-key.ts";
+import { parsePrivateKey } from "./private-key-formats.ts";
 import { fetchKeyByName, fetchKeyRows, fetchPolicyKeys, type PolicyKey } from "./threshold-keys.ts";
 
 /** `smalti key`: threshold keys, of which each writer holds a share. */

@@ -6,7 +6,7 @@
  * RFC 9421), their responses to possession challenges (`possession.ts`) and their side of a split (`split-point.ts`).
  */
 
-export type { EvidenceContext } from "./court.ts";
+export type { EvidenceContext } from "./evidence-context.ts";
 export {
   decodeEvidence,
   type Evidence,

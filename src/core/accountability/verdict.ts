@@ -35,7 +35,7 @@ import {
   signingKeysOf,
 } from "../mirror/index.ts";
 import { provenEntry } from "../proof/index.ts";
-import type { EvidenceContext } from "./court.ts";
+import type { EvidenceContext } from "./evidence-context.ts";
 import {
   type CosignedRoot,
   decodeEvidence,

@@ -6,7 +6,7 @@
  * `steps.ts` is long work in time slices, and `protocol-version.ts` selects the rules of execution.
  */
 
-export { KeyedRateLimiter } from "./allowance.ts";
+export { KeyedRateLimiter } from "./keyed-rate-limiter.ts";
 export { assert, defined, InvariantError, unreachable } from "./assert.ts";
 export { Backoff } from "./backoff.ts";
 export { BoundedMap, BoundedSet } from "./bounded-map.ts";
@@ -38,7 +38,7 @@ export {
 export { CodedError } from "./coded-error.ts";
 export { flagDays } from "./flag-days.ts";
 export { limits } from "./limits.ts";
-export type { LinkId } from "./link.ts";
+export type { LinkId } from "./link-id.ts";
 export { MonotonicClock } from "./monotonic-clock.ts";
 export { KeySpaceMap, Overlay } from "./overlay.ts";
 export { Prng } from "./prng.ts";
@@ -51,7 +51,7 @@ export {
 } from "./protocol-version.ts";
 export { isRegisterName, isRegisterPrefix } from "./register-name.ts";
 export { type Fault, fail, ok, type Result } from "./result.ts";
-export { decodeTextFile, extractJsonObject } from "./saved-text.ts";
+export { decodeTextFile, extractJsonObject } from "./text-file.ts";
 export { type Step, StepBuilder } from "./step.ts";
 export { runToEnd, type Steps } from "./steps.ts";
-export { invisibleCharacter } from "./unseen.ts";
+export { invisibleCharacter } from "./invisible-character.ts";

@@ -10,7 +10,7 @@
 
 export { AntiEntropy } from "./anti-entropy.ts";
 export type { Broadcast, BroadcastOptions, SourceRequest, SourceResult } from "./contract.ts";
-export { PlumtreeBroadcast } from "./following.ts";
+export { PlumtreeBroadcast } from "./plumtree-broadcast.ts";
 export { Gossip, type GossipHost, type GossipRequest } from "./gossip.ts";
 export {
   isCurrent,
@@ -20,12 +20,12 @@ export {
   type SignedRecord,
   signRecord,
 } from "./mirror-record.ts";
-export { BlockSynchroniser } from "./missing-records.ts";
+export { BlockSynchroniser } from "./block-synchroniser.ts";
 export { networkLocation } from "./peer-view.ts";
-export { FollowerSlots } from "./places.ts";
+export { FollowerSlots } from "./follower-slots.ts";
 export { encodeProgress, isAhead, noProgress, type Progress, readProgress } from "./progress.ts";
 export { type PieceSource, rarestFirst } from "./rarest-first.ts";
-export { SuperSeeder } from "./ration.ts";
+export { SuperSeeder } from "./super-seeder.ts";
 export {
   decodeRelayMessage,
   encodeRelayMessage,
@@ -38,5 +38,5 @@ export {
   type OutgoingFrame,
   type RelayMode,
   relayModes,
-} from "./spreading.ts";
+} from "./frame-relay.ts";
 export { StateTransfer } from "./state-transfer.ts";

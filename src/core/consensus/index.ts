@@ -24,9 +24,9 @@ export type {
   ConsensusVitals,
 } from "./contract.ts";
 export { type FaultBudget, faultsTolerated, quorumOf } from "./faults.ts";
-export { StartupHandshakes } from "./first-greetings.ts";
+export { StartupHandshakes } from "./startup-handshakes.ts";
 export type { Finding, Misbehaviour, MisbehaviourKind } from "./misbehaviour.ts";
-export { judgeOnlyProtocol, verifyOnlyProtocol } from "./no-protocol.ts";
+export { judgeOnlyProtocol, verifyOnlyProtocol } from "./verify-only-protocol.ts";
 export { PayloadQueue } from "./payload-queue.ts";
 export type {
   Algorithm,
@@ -57,4 +57,4 @@ export {
   segmentShape,
   segmentValue,
 } from "./segment.ts";
-export { StallTimer } from "./stall.ts";
+export { StallTimer } from "./stall-timer.ts";

@@ -7,7 +7,7 @@ import type { Graph } from "./graph.ts";
 import type { Ordering } from "./ordering.ts";
 import type { RoundClock } from "./pacing.ts";
 import type { Tips } from "./tips.ts";
-import type { SuspendedBlocks } from "./waiting-room.ts";
+import type { SuspendedBlocks } from "./suspended-blocks.ts";
 
 interface AdmissionDeps {
   /** Number of writers in the committee. */

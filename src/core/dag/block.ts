@@ -29,7 +29,7 @@ import {
 } from "../codec/index.ts";
 import { readPayload, type Segment } from "../consensus/index.ts";
 import { sha256, signingBytes, taggedDigest, type Verifier } from "../crypto/index.ts";
-import type { CommitRule } from "./rows.ts";
+import type { CommitRule } from "./commit-rule.ts";
 
 /** The parameters of an epoch. Whether a block is valid depends on its bytes and on these alone. */
 export interface DagConfig {

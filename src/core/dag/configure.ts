@@ -18,7 +18,7 @@ import {
   defaultRule,
   type RuleName,
   splitGroupRule,
-} from "./rows.ts";
+} from "./commit-rule.ts";
 
 const dagName = "dag";
 

@@ -8,7 +8,7 @@ import {
   type SlotPosition,
   type Vertex,
 } from "./graph.ts";
-import type { CommitRule } from "./rows.ts";
+import type { CommitRule } from "./commit-rule.ts";
 
 /** The decision on one leader slot. A violation proves that more than f writers are Byzantine. */
 export type Decision<V extends Vertex = Vertex> =

@@ -59,4 +59,4 @@ export { type OutlinedCommit, outlineShape } from "./outline.ts";
 
 export { dag, dagConfigOf } from "./protocol.ts";
 export { blockOf, nameOf } from "./records.ts";
-export { type CommitRule, commitRule, mayStall, type RuleName } from "./rows.ts";
+export { type CommitRule, commitRule, mayStall, type RuleName } from "./commit-rule.ts";

@@ -3,7 +3,7 @@ import { type Ref, refKey, type VerifiedBlock } from "./block.ts";
 import type { Entry } from "./entry.ts";
 import type { Graph } from "./graph.ts";
 import type { Ordering } from "./ordering.ts";
-import type { SuspendedBlocks } from "./waiting-room.ts";
+import type { SuspendedBlocks } from "./suspended-blocks.ts";
 
 /** Queries on the blocks in memory, for peers and for this host. */
 export class KnownBlocks {

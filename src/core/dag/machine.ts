@@ -13,7 +13,7 @@ import { Ordering, type OrderingOutcome } from "./ordering.ts";
 import { LeaderWaitPolicy, RoundClock } from "./pacing.ts";
 import { Proposer } from "./proposer.ts";
 import { Tips } from "./tips.ts";
-import { SuspendedBlocks } from "./waiting-room.ts";
+import { SuspendedBlocks } from "./suspended-blocks.ts";
 
 /** Interval at which a writer that needs a round requests one, milliseconds. */
 const stuckMs = 250;

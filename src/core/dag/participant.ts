@@ -20,12 +20,12 @@ import {
   type RecordName,
   StartupHandshakes,
 } from "../consensus/index.ts";
-import { PeerRequests } from "./asking.ts";
+import { PeerRequests } from "./peer-requests.ts";
 import type { DagConfig, Ref } from "./block.ts";
 import { DagCertificate } from "./certificate.ts";
 import { CrashRecovery } from "./crash-recovery.ts";
 import type { DagEffect, DagInput } from "./effects.ts";
-import { createHello } from "./hello.ts";
+import { createHello } from "./handshake.ts";
 import { Intake, type IntakeResult, type Stream } from "./intake.ts";
 import { DagMachine } from "./machine.ts";
 import { type DagMessage, decodeDagMessage, encodeDagMessage, isDagMessage } from "./messages.ts";

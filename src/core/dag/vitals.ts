@@ -1,6 +1,6 @@
 import { limits } from "../base/index.ts";
 import type { ConsensusVitals } from "../consensus/index.ts";
-import type { PeerRequests } from "./asking.ts";
+import type { PeerRequests } from "./peer-requests.ts";
 import { indexesKept } from "./commit-votes.ts";
 import type { CrashRecovery } from "./crash-recovery.ts";
 import type { DagMachine } from "./machine.ts";

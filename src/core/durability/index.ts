@@ -6,8 +6,8 @@
  * `under-replicated.ts` lets each mirror decide alone which trees with too few copies it should adopt.
  */
 
-export { type AuditOutcome, AuditSchedule } from "./audit-roll.ts";
+export { type AuditOutcome, AuditSchedule } from "./audit-schedule.ts";
 export { type AuditedMirror, auditedMirrors, type Copies, countCopies } from "./copies.ts";
 export { type DrawnFile, drawFile } from "./draw.ts";
 export { type AuditReport, type AuditRow, readReport, signReport } from "./report.ts";
-export { treesToAdopt } from "./take-on.ts";
+export { treesToAdopt } from "./under-replicated.ts";

@@ -27,7 +27,7 @@ import { Ledger } from "./ledger.ts";
 import type { SkipSet } from "./skip-set.ts";
 import type { BatchTask } from "./skips.ts";
 import type { MirrorState, PendingUpdate } from "./state.ts";
-import { ThresholdKeys } from "./threshold/dkg.ts";
+import { ThresholdKeys } from "./threshold/threshold-keys.ts";
 import { onShareKeys } from "./threshold/share-keys.ts";
 import { SignatureGate } from "./threshold/signature-gate.ts";
 import { isThresholdKey } from "./threshold/signature-wait.ts";

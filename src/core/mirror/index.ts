@@ -74,7 +74,7 @@ export {
   signProposed,
   withSignatures,
 } from "./governance/membership.ts";
-export { executing } from "./guard.ts";
+export { executing } from "./executing.ts";
 export { hashedPath, keySpaces, padded, stateKeys } from "./keys.ts";
 export {
   decodeLeaf,
@@ -197,7 +197,7 @@ export {
   type NamedEntry,
   sameLeaf,
 } from "./tree/entry.ts";
-export { MirroredSet } from "./tree/holding.ts";
+export { MirroredSet } from "./tree/mirrored-set.ts";
 export {
   exportCollisions,
   isPlainTreeName,

@@ -27,4 +27,4 @@ export {
   statementShape,
   statementValue,
 } from "./opinion.ts";
-export { type DetectorChoice, defaultDetector, PeerMonitor } from "./watch.ts";
+export { type DetectorChoice, defaultDetector, PeerMonitor } from "./peer-monitor.ts";

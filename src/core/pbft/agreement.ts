@@ -12,12 +12,12 @@ import {
 } from "./batch.ts";
 import type { Chain } from "./chain.ts";
 import type { PbftConfig } from "./config.ts";
-import { type ProvenViewChange, ViewChanges } from "./departures.ts";
+import { type ProvenViewChange, ViewChanges } from "./view-changes.ts";
 import { isTimely, type TimeRange, timeAfter } from "./network-time.ts";
 import type { VerifiedChain } from "./range.ts";
 import { Requests } from "./requests.ts";
 import { restoreState } from "./restored.ts";
-import type { AgreementOutput } from "./saying.ts";
+import type { AgreementOutput } from "./agreement-output.ts";
 import { primaryOf, View } from "./view.ts";
 import { type NewView, verifyNewView } from "./view-change.ts";
 import {
@@ -30,7 +30,7 @@ import {
   voteBytes,
 } from "./vote.ts";
 import { VoteLog } from "./vote-log.ts";
-import { isNear, type VoteContext, VoteCounter } from "./votes-heard.ts";
+import { isNear, type VoteContext, VoteCounter } from "./vote-counter.ts";
 
 /** The dependencies and recovered state with which the agreement starts. */
 interface AgreementDeps {

@@ -25,7 +25,7 @@ import {
 import { Agreement } from "./agreement.ts";
 import type { PbftConfig } from "./config.ts";
 import { CrashRecovery, votedAheadMax } from "./crash-recovery.ts";
-import { createHello, messagesToResend, ownVoteIn } from "./hello.ts";
+import { createHello, messagesToResend, ownVoteIn } from "./handshake.ts";
 import { receiveData, receiveRange, type VerifyContext } from "./intake.ts";
 import {
   decodePbftMessage,
@@ -36,7 +36,7 @@ import {
 } from "./messages.ts";
 import { NetworkTime } from "./network-time.ts";
 import { proposedRecord, requestRecord } from "./records.ts";
-import { type AgreementOutput, createAgreementOutput } from "./saying.ts";
+import { type AgreementOutput, createAgreementOutput } from "./agreement-output.ts";
 import { verifyTip } from "./view-change.ts";
 import { ViewTimer } from "./view-timer.ts";
 import { vitalsOf } from "./vitals.ts";

@@ -3,7 +3,7 @@ import { bytes, encode, fields, list, natural, type Shape, type Value } from "..
 import { epochOf, type Network } from "../committee/index.ts";
 import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypto/index.ts";
 
-import { isSignedBy, plainSignatureBytes, signatureBytesMax } from "./together.ts";
+import { isSignedBy, plainSignatureBytes, signatureBytesMax } from "./batch-signature.ts";
 
 /**
  * What a server declares about a proposal, in a form that anybody can verify. `register-consent`, before the write: it

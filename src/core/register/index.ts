@@ -7,7 +7,7 @@
  * at once. `messages.ts` has the wire format.
  */
 
-export { isResponseTo, type UnsignedReply } from "./answer.ts";
+export { isResponseTo, type UnsignedReply } from "./response.ts";
 export {
   buildCertificate,
   type Certificate,
@@ -60,7 +60,7 @@ export {
   registerKeys,
   storedId,
   storedWire,
-} from "./shelf.ts";
+} from "./register-store.ts";
 export {
   admitTransferred,
   commonEnd,

@@ -22,7 +22,7 @@ import {
   timestampShape,
 } from "./proposal.ts";
 import { type RegisterRecord, recordShape, recordValue } from "./record.ts";
-import { signatureBytesMax } from "./together.ts";
+import { signatureBytesMax } from "./batch-signature.ts";
 
 assert(
   2 * limits.registerPageBytes <= limits.registerResponseBytesMax,

@@ -2,7 +2,7 @@ import { assert, type Digest, fail, limits, ok, type Result } from "../base/inde
 import { bytes, encode, fields, list, read, type Shape } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
-import { isResponseTo } from "./answer.ts";
+import { isResponseTo } from "./response.ts";
 import {
   type Certificate,
   certificateShape,

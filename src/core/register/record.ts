@@ -15,7 +15,7 @@ import {
   proposalShape,
   proposalValue,
 } from "./proposal.ts";
-import { signatureBytesMax } from "./together.ts";
+import { signatureBytesMax } from "./batch-signature.ts";
 
 /** Longest encoded record. Each vote takes up to 6 bytes beside its signature, and the rest less than 128. */
 const recordBytesMax = bodyBytesMax + limits.committeeWritersMax * (signatureBytesMax + 6) + 128;

@@ -11,7 +11,7 @@ import {
 import { encode } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
-import { responseTo, signReplies, type UnsignedReply } from "./answer.ts";
+import { responseTo, signReplies, type UnsignedReply } from "./response.ts";
 import { isCertified, type RegisterStatement, statementBytes } from "./certificate.ts";
 import { encodePage, encodeRegisterState, type Page, type RegisterRequest } from "./messages.ts";
 import {
@@ -30,7 +30,7 @@ import {
   type RegisterWrites,
   registerKeys,
   type StoredHeader,
-} from "./shelf.ts";
+} from "./register-store.ts";
 
 /** Outcome of a request. */
 export interface HandledRequest {

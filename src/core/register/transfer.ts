@@ -9,7 +9,7 @@ import {
 import { bytes as bytesShape, encode, fields, list, read, type Shape } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
 import { type Signer, sha256, type Verifier } from "../crypto/index.ts";
-import { responseTo, signReplies } from "./answer.ts";
+import { responseTo, signReplies } from "./response.ts";
 import {
   encodePage,
   type InventoryEntry,
@@ -26,7 +26,7 @@ import {
   registerKeys,
   storedHeader,
   storedWire,
-} from "./shelf.ts";
+} from "./register-store.ts";
 
 /**
  * State transfer of registers to the next committee. A new writer fetches from a quorum of the old committee, once

@@ -11,7 +11,7 @@ import {
 import type { SplitParent, SplitPlan } from "../split/index.ts";
 import type { HostMessage } from "./messages.ts";
 import { Opinions, type OpinionView } from "./opinions.ts";
-import { PendingEvidence } from "./proofs.ts";
+import { PendingEvidence } from "./pending-evidence.ts";
 import { proposeSplit } from "./split-plan.ts";
 import { type CertifiedPoint, type SplitEffect, Splitting } from "./splitting.ts";
 import type { WriterOptions } from "./writer-options.ts";

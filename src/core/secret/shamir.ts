@@ -8,7 +8,7 @@ import {
   type Result,
 } from "../base/index.ts";
 import { sha256, sha256Bytes } from "../crypto/index.ts";
-import { evaluate, lagrangeCoefficientsAt, weightedSum } from "./field.ts";
+import { evaluate, lagrangeCoefficientsAt, weightedSum } from "./gf256.ts";
 
 /**
  * A share of Shamir's secret sharing (1979). Each byte of the secret is the value at 0 of a random polynomial of degree

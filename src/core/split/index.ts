@@ -12,7 +12,7 @@ export {
   groupsOf,
   networkAfterSplit,
   stateAfterSplit,
-} from "./fraction.ts";
+} from "./split-network.ts";
 export {
   conflictRelation,
   encodeGroup,

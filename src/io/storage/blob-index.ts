@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import type { Digest } from "../../core/base/index.ts";
 import type { StateStore } from "../ports/index.ts";
-import { type BlobLocation, decodeBlobLocation, encodeBlobLocation } from "./blob-places.ts";
+import { type BlobLocation, decodeBlobLocation, encodeBlobLocation } from "./blob-location.ts";
 
 /** Most cached locations, about 10 MB. */
 const cachedLocationsMax = 65_536;

@@ -20,11 +20,11 @@ import {
   type PackedLocation,
   packedType,
   packName,
-} from "./blob-places.ts";
+} from "./blob-location.ts";
 import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
-import { ImmutableBlobFiles, packEndMark, packedUntil } from "./finished-blobs.ts";
+import { ImmutableBlobFiles, packEndMark, packedUntil } from "./immutable-blob-files.ts";
 import { type IndexEntry, type LargeBlobs, openLargeBlobs } from "./large-blobs.ts";
 import { largeName, rotatingBuffers } from "./large-files.ts";
 import { PackCompaction } from "./pack-compaction.ts";

@@ -3,7 +3,7 @@ import { rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { syncDirectory } from "../files/index.ts";
 import { type Bucket, BucketError, rebuildWarning } from "../ports/index.ts";
-import { isBlobObjectName } from "./blob-places.ts";
+import { isBlobObjectName } from "./blob-location.ts";
 
 /** Name of the object that identifies the owner of all other objects, and of the local file that records the claim. */
 const ownerName = "owner";

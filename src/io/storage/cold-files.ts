@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff } from "../../core/base/index.ts";
 import { syncDirectory } from "../files/index.ts";
 import { type BlobsReport, BucketError, type StateStore } from "../ports/index.ts";
-import { isBlobObjectName, packName, packNumber } from "./blob-places.ts";
+import { isBlobObjectName, packName, packNumber } from "./blob-location.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdCache, extendFile } from "./cold-cache.ts";
 import { ColdIndex } from "./cold-index.ts";

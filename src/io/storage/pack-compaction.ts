@@ -2,9 +2,9 @@ import { type Digest, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import type { BlobStore, StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
-import { type BlobLocation, packedType, packName } from "./blob-places.ts";
+import { type BlobLocation, packedType, packName } from "./blob-location.ts";
 import type { ColdFiles } from "./cold-files.ts";
-import { packEndMark, packedUntil } from "./finished-blobs.ts";
+import { packEndMark, packedUntil } from "./immutable-blob-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
 
 /** A segment is sealed early only if it has reached 1/n of its full size. */

@@ -1,6 +1,6 @@
 import { limits } from "../../core/base/index.ts";
 import type { LogRecord } from "../ports/index.ts";
-import { packedType } from "./blob-places.ts";
+import { packedType } from "./blob-location.ts";
 import { checksum, headBytes, type LogSegment, readFully } from "./record-reader.ts";
 
 const recordBytesMax = headBytes + limits.packedBlobBytesMax;

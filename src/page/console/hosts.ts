@@ -12,10 +12,10 @@ import {
   rowsIn,
   runConcurrently,
   textIn,
-} from "./ask.ts";
-import { type HostProbe, newestHead, shortUrl } from "./asked.ts";
+} from "./request.ts";
+import { type HostProbe, newestHead, shortUrl } from "./host-probe.ts";
 import { areForked } from "./fork.ts";
-import { assessHost, fetchReasons, fetchRecentContacts, withReasons } from "./meaning.ts";
+import { assessHost, fetchReasons, fetchRecentContacts, withReasons } from "./assess-host.ts";
 import { followEpochs } from "./network.ts";
 import { encodePath } from "./paths.ts";
 import type { NetworkView } from "./view.ts";

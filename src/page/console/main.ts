@@ -8,14 +8,14 @@
  */
 
 import type { Trust } from "../../core/proof/index.ts";
-import { showAgreement } from "./agree.ts";
+import { showAgreement } from "./agreement.ts";
 import { find, setText } from "./dom.ts";
-import { startFileCheck } from "./file.ts";
+import { startFileCheck } from "./file-check.ts";
 import { probeNetwork } from "./hosts.ts";
 import { loadNetwork } from "./network.ts";
 import { showOrder, startOrder } from "./order.ts";
 import type { NetworkView } from "./view.ts";
-import { HostWatcher } from "./watch.ts";
+import { HostWatcher } from "./host-watcher.ts";
 
 /** Minimum and maximum interval between two refreshes while the page is visible, milliseconds. */
 const [refreshMinMs, refreshMaxMs] = [1000, 30_000];

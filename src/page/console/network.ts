@@ -5,7 +5,7 @@ import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import { dagForJudges } from "../../core/dag/index.ts";
 import { votingForJudges } from "../../core/pbft/index.ts";
 import { type Trust, walkHops } from "../../core/proof/index.ts";
-import { collectPromptResponses, getBytes, getText } from "./ask.ts";
+import { collectPromptResponses, getBytes, getText } from "./request.ts";
 
 const algorithms = [dagForJudges, ...votingForJudges];
 const verifier = new Ed25519Verifier();

@@ -1,5 +1,5 @@
 import type { Decision, Vertex } from "../../core/dag/index.ts";
-import { countText, joinNames } from "./answer.ts";
+import { countText, joinNames } from "./summary.ts";
 import { el, find, setText, tile } from "./dom.ts";
 import { drawDetail, drawOverview, slotAt } from "./drawing.ts";
 import { signedStates } from "./signed-states.ts";

@@ -1,5 +1,5 @@
 import { type Trust, verifyCertified } from "../../core/proof/index.ts";
-import { askJson, getText, rowsIn, textIn } from "./ask.ts";
+import { askJson, getText, rowsIn, textIn } from "./request.ts";
 
 /** The number of states that are listed. */
 const statesMax = 5;

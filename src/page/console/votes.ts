@@ -18,7 +18,7 @@ import {
   votesOf,
 } from "../../core/dag/index.ts";
 import type { Trust } from "../../core/proof/index.ts";
-import { askJson, getBytes, ResponseError, rowsIn, textIn } from "./ask.ts";
+import { askJson, getBytes, ResponseError, rowsIn, textIn } from "./request.ts";
 
 /** Limits on the commits that are loaded, the rounds that are shown, and the rounds that those commits may span. */
 const [commitsMax, roundsMax, spanMax] = [256, 64, 4096];

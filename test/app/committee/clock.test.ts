@@ -21,7 +21,7 @@ import {
   RoughtimeUdpServer,
 } from "../../../src/app/host/committee/index.ts";
 import { deviationsOf } from "../../../src/app/host/committee/time/clock-watch.ts";
-import { HeadCache } from "../../../src/app/host/light/head-keeper.ts";
+import { HeadCache } from "../../../src/app/host/light/head-cache.ts";
 import { createMetrics, type Log } from "../../../src/app/host/telemetry/index.ts";
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import type { Trust } from "../../../src/core/proof/index.ts";

@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { after, before, describe, test } from "node:test";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { ChunkSums } from "../../../src/app/client/trees/index.ts";
-import { ChunkedDownloads } from "../../../src/app/host/content/arriving-blobs.ts";
+import { ChunkedDownloads } from "../../../src/app/host/content/chunked-downloads.ts";
 import { piecesOf } from "../../../src/app/host/content/pieces.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { chunksDigest } from "../../../src/core/mirror/index.ts";

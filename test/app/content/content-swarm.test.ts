@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { afterEach, describe, mock, type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { ChunkSums } from "../../../src/app/client/trees/index.ts";
-import { ChunkedDownloads } from "../../../src/app/host/content/arriving-blobs.ts";
+import { ChunkedDownloads } from "../../../src/app/host/content/chunked-downloads.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
 import { ContentSwarm } from "../../../src/app/host/content/content-swarm.ts";
 import { ChangeLists, ContentFetcher, Offers } from "../../../src/app/host/content/index.ts";

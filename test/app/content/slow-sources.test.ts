@@ -7,7 +7,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
-import { runTransfers } from "../../../src/app/host/content/side-by-side.ts";
+import { runTransfers } from "../../../src/app/host/content/run-transfers.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { bytesOf, digestOf } from "../../support/storage/blob-rules.ts";

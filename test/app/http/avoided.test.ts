@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PeerBackoff } from "../../../src/app/shared/http/avoided.ts";
+import { PeerBackoff } from "../../../src/app/shared/http/peer-backoff.ts";
 
 test("a source that fails is avoided briefly at first, and longer each time in a row", () => {
   let nowMs = 0;

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import Fastify from "fastify";
 import type { MirrorClient } from "../../../src/app/client/trees/index.ts";
 import { treeRoutes } from "../../../src/app/host/gateway/index.ts";
-import type { HeadCache } from "../../../src/app/host/light/head-keeper.ts";
+import type { HeadCache } from "../../../src/app/host/light/head-cache.ts";
 import { LightHost } from "../../../src/app/host/light/light-host.ts";
 import { type Digest, Height } from "../../../src/core/base/index.ts";
 import type { Entry } from "../../../src/core/mirror/index.ts";

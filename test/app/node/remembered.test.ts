@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { cachedList } from "../../../src/app/host/node/remembered.ts";
+import { cachedList } from "../../../src/app/host/node/cached-list.ts";
 
 test("a list of mirrors stays the same object until it changes, so hot answers stay valid", (t) => {
   let [nowMs, mirror] = [0, "a"];

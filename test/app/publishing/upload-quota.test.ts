@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { freeUploadSlot } from "../../../src/app/host/publishing/publish-room.ts";
+import { freeUploadSlot } from "../../../src/app/host/publishing/upload-quota.ts";
 import { FairQueue } from "../../../src/app/shared/async/fair-queue.ts";
 import { BusyError, Limiter } from "../../../src/app/shared/async/index.ts";
-import { Quota } from "../../../src/app/shared/async/shared-room.ts";
+import { Quota } from "../../../src/app/shared/async/quota.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import type { SignedUpdate } from "../../../src/core/mirror/index.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Scheduler, SimStateStore } from "../../../sim/index.ts";
-import { RegisterTransfer } from "../../../src/app/host/register-server/arrival.ts";
+import { RegisterTransfer } from "../../../src/app/host/register-server/register-transfer.ts";
 import { CodedError } from "../../../src/core/base/index.ts";
 
 const group = "ab".repeat(32);

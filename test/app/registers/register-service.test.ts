@@ -6,7 +6,7 @@ import { after, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { SimStateStore } from "../../../sim/kernel/stores.ts";
 import type { RegisterTransport } from "../../../src/app/client/registers/index.ts";
-import { ChangeWaiters } from "../../../src/app/host/register-server/changes.ts";
+import { ChangeWaiters } from "../../../src/app/host/register-server/change-waiters.ts";
 import { RegisterReplica } from "../../../src/app/host/register-server/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { type Network, successorOf } from "../../../src/core/committee/index.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimBlobStore } from "../../../sim/index.ts";
-import { GarbageCollector } from "../../../src/app/host/retention/collector.ts";
+import { GarbageCollector } from "../../../src/app/host/retention/garbage-collector.ts";
 import { bytesOf, digestOf } from "../../support/storage/blob-rules.ts";
 
 async function removesNothing(of: { servedHeight: number; recoveredUntil: number }): Promise<void> {

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { GarbageCollector } from "../../../src/app/host/retention/collector.ts";
+import { GarbageCollector } from "../../../src/app/host/retention/garbage-collector.ts";
 import { createMetrics } from "../../../src/app/host/telemetry/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { MirroredTrees } from "../../../src/app/host/retention/holdings.ts";
+import { MirroredTrees } from "../../../src/app/host/retention/mirrored-trees.ts";
 import { Retainer } from "../../../src/app/host/retention/retainer.ts";
 import type { Archive } from "../../../src/app/host/store/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";

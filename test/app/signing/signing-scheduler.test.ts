@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { scheduleSigning } from "../../../src/app/host/signing/turns.ts";
+import { scheduleSigning } from "../../../src/app/host/signing/signing-scheduler.ts";
 import { Digest, PublicKey } from "../../../src/core/base/index.ts";
 
 const waiting = (id: number, publisher: number, size = 1, failures = 0) => ({

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { Bans } from "../../../src/app/host/node/bans.ts";
 import type { LogRequest } from "../../../src/app/host/store/index.ts";
-import { PeerRequestQueue } from "../../../src/app/host/sync/answers.ts";
+import { PeerRequestQueue } from "../../../src/app/host/sync/peer-request-queue.ts";
 import { Author } from "../../../src/core/base/index.ts";
 
 const question = (peer: number, after: number): LogRequest => ({

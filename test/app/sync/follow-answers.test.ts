@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { planOf, World } from "../../../sim/index.ts";
-import { FollowResponseCache } from "../../../src/app/host/sync/follow-answers.ts";
+import { FollowResponseCache } from "../../../src/app/host/sync/follow-response-cache.ts";
 
 const { network } = new World(planOf(1, { n: 4 }));
 

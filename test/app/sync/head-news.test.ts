@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isHeadNewTo } from "../../../src/app/host/sync/head-news.ts";
+import { isHeadNewTo } from "../../../src/app/host/sync/offered-head.ts";
 import { Height } from "../../../src/core/base/index.ts";
 
 const root = new Uint8Array(32);

@@ -6,7 +6,7 @@ import { Readable } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { EarlyFetches } from "../../../src/app/client/trees/publish/early-fetches.ts";
-import { ContentFetcher } from "../../../src/app/host/content/content.ts";
+import { ContentFetcher } from "../../../src/app/host/content/content-fetcher.ts";
 import { LargeContent } from "../../../src/app/host/content/large-content.ts";
 import { PrefetchService } from "../../../src/app/host/publishing/index.ts";
 import { readAll } from "../../../src/app/shared/http/index.ts";

@@ -6,7 +6,7 @@ import { MirrorClient } from "../../../src/app/client/trees/index.ts";
 import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
 import { EpochTrust, verifyAcrossEpochs } from "../../../src/app/client/trees/trust/epoch-trust.ts";
 import { MemoryMarkStore } from "../../../src/app/client/trees/trust/high-water.ts";
-import { findConvicted } from "../../../src/app/client/trees/trust/proven-lie.ts";
+import { findConvicted } from "../../../src/app/client/trees/trust/evidence.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { encodeEvidence, evidenceId } from "../../../src/core/accountability/index.ts";
 import { fail, ok } from "../../../src/core/base/index.ts";

@@ -23,7 +23,7 @@ import {
 } from "../../../src/core/mirror/index.ts";
 import { type Opinion, opinionIn, signStatement } from "../../../src/core/opinion/index.ts";
 import { initialState, mirrorConfigOf } from "../../../src/core/replica/index.ts";
-import { PendingEvidence } from "../../../src/core/replica/proofs.ts";
+import { PendingEvidence } from "../../../src/core/replica/pending-evidence.ts";
 import { misdeeds } from "../../support/mirror/evidence-cases.ts";
 import {
   blockOf,

@@ -7,7 +7,7 @@ import {
   type OutgoingFrame,
   type RelayMode,
 } from "../../../src/core/broadcast/index.ts";
-import { toOwnBuffer } from "../../../src/core/broadcast/kept-frames.ts";
+import { toOwnBuffer } from "../../../src/core/broadcast/frame-cache.ts";
 import {
   encodeRelayMessage,
   type RelayMessage,

@@ -23,7 +23,7 @@ import {
   successorOf,
 } from "../../../src/core/committee/index.ts";
 import { dagGenesisSettings } from "../../../src/core/dag/index.ts";
-import { isEpochEndDue } from "../../../src/core/mirror/governance/ending.ts";
+import { isEpochEndDue } from "../../../src/core/mirror/governance/epoch-end.ts";
 import { decide, readChange, signChange } from "../../../src/core/mirror/index.ts";
 import { initialState, successorState } from "../../../src/core/replica/index.ts";
 

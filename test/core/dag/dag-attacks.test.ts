@@ -14,7 +14,7 @@ import {
   type VerifiedBlock,
   verifyBlock,
 } from "../../../src/core/dag/index.ts";
-import { SuspendedBlocks } from "../../../src/core/dag/waiting-room.ts";
+import { SuspendedBlocks } from "../../../src/core/dag/suspended-blocks.ts";
 import {
   authorsOf,
   configOf,

@@ -17,7 +17,7 @@ import {
   verifyBlock,
 } from "../../../src/core/dag/index.ts";
 import { linearize } from "../../../src/core/dag/linearize.ts";
-import { SuspendedBlocks } from "../../../src/core/dag/waiting-room.ts";
+import { SuspendedBlocks } from "../../../src/core/dag/suspended-blocks.ts";
 import type { HostInput } from "../../../src/core/replica/index.ts";
 import {
   configOf,

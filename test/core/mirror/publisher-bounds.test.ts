@@ -22,7 +22,7 @@ import {
   type MirrorState,
   type PendingUpdate,
 } from "../../../src/core/mirror/index.ts";
-import { decideAdmission } from "../../../src/core/mirror/update/pending.ts";
+import { decideAdmission } from "../../../src/core/mirror/update/admission.ts";
 import { changePolicy, withApproval } from "../../../src/core/mirror/update/policy.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 

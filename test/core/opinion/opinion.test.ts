@@ -10,7 +10,7 @@ import {
   type Opinion,
   PeerMonitor,
 } from "../../../src/core/opinion/index.ts";
-import { createDetector } from "../../../src/core/opinion/watch.ts";
+import { createDetector } from "../../../src/core/opinion/peer-monitor.ts";
 
 type Kind = DetectorChoice["detector"];
 const timed: readonly Kind[] = ["fixed", "adaptive"];

@@ -15,7 +15,7 @@ import type { PbftConfig } from "../../../src/core/pbft/config.ts";
 import { verifyChain } from "../../../src/core/pbft/range.ts";
 import { requestRecord } from "../../../src/core/pbft/records.ts";
 import { Requests } from "../../../src/core/pbft/requests.ts";
-import type { AgreementOutput } from "../../../src/core/pbft/saying.ts";
+import type { AgreementOutput } from "../../../src/core/pbft/agreement-output.ts";
 import { type NewView, viewChangeBytes } from "../../../src/core/pbft/view-change.ts";
 import {
   genesisTip,

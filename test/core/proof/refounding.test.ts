@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { SimStateStore } from "../../../sim/index.ts";
 import { signaturesOf } from "../../../sim/kernel/crypto.ts";
 import { RefoundingService } from "../../../src/app/host/committee/index.ts";
-import { splitWrites } from "../../../src/app/host/store/epochs/fraction-writes.ts";
+import { splitWrites } from "../../../src/app/host/store/epochs/split-writes.ts";
 import { readContest, readHops, storeContest } from "../../../src/app/host/store/index.ts";
 import type { PublicKey } from "../../../src/core/base/index.ts";
 import {

@@ -25,8 +25,8 @@ import {
 } from "../../../src/core/register/index.ts";
 import { encodeReply } from "../../../src/core/register/messages.ts";
 import { encodeRecord } from "../../../src/core/register/record.ts";
-import { RegisterStore } from "../../../src/core/register/shelf.ts";
-import { isSignedBy, signBatch } from "../../../src/core/register/together.ts";
+import { RegisterStore } from "../../../src/core/register/register-store.ts";
+import { isSignedBy, signBatch } from "../../../src/core/register/batch-signature.ts";
 import { RegisterServers, signer, verifier } from "../../support/registers/register-servers.ts";
 
 const all = [0, 1, 2, 3];

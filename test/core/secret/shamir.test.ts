@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import fc from "fast-check";
-import { evaluate, lagrangeCoefficientsAt, weightedSum } from "../../../src/core/secret/field.ts";
+import { evaluate, lagrangeCoefficientsAt, weightedSum } from "../../../src/core/secret/gf256.ts";
 import { restoreSecret, type SecretShare, splitSecret } from "../../../src/core/secret/index.ts";
 
 const secret = Buffer.from("the key of an administrator");

@@ -3,7 +3,7 @@ import { appendFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { startNodeWithPorts } from "../../../src/app/host/node/index.ts";
-import { defaultPorts } from "../../../src/app/host/node/outside.ts";
+import { defaultPorts } from "../../../src/app/host/node/host-ports.ts";
 import type { Broadcast, SourceRequest, SourceResult } from "../../../src/core/broadcast/index.ts";
 import { startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";

@@ -7,7 +7,7 @@ import { after, before, describe, test } from "node:test";
 import { loadGenesis } from "../../../src/app/host/config/index.ts";
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import { type Trust, verifyHead } from "../../../src/core/proof/index.ts";
-import { summarise } from "../../../src/page/console/answer.ts";
+import { summarise } from "../../../src/page/console/summary.ts";
 import { areForked } from "../../../src/page/console/fork.ts";
 import { probeNetwork } from "../../../src/page/console/hosts.ts";
 import type { NetworkView } from "../../../src/page/console/view.ts";

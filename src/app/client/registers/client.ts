@@ -36,8 +36,8 @@ import {
   type QuorumResponses,
   responseVerifier,
   statementVerifier,
-} from "./asker.ts";
-import { pause, type RegisterTransport } from "./way.ts";
+} from "./committee-client.ts";
+import { pause, type RegisterTransport } from "./transport.ts";
 
 /** The record of a register, with the signed responses that prove it. */
 export interface ReadRegister extends Reading {

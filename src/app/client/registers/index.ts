@@ -7,16 +7,16 @@
  * `receipt.ts` proves a write offline, and `poll.ts` polls mirrors, which sign nothing.
  */
 
-export { decodeRequests, encodeResponses } from "./batches.ts";
+export { decodeRequests, encodeResponses } from "./request-batcher.ts";
 export {
   type ReadRegister,
   RegisterClient,
   readAtomically,
   type WrittenRegister,
 } from "./client.ts";
-export { HttpRegisterTransport, registersOf } from "./http-way.ts";
+export { HttpRegisterTransport, registersOf } from "./http-transport.ts";
 export { pollMirrors } from "./poll.ts";
 export { checkRegisterReceipt, type ProvenRegister, writeRegisterReceipt } from "./receipt.ts";
 export { readThroughRelay } from "./relay.ts";
-export type { RegisterServerAddress, RegisterTransport } from "./way.ts";
-export { pause } from "./way.ts";
+export type { RegisterServerAddress, RegisterTransport } from "./transport.ts";
+export { pause } from "./transport.ts";

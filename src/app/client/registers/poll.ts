@@ -1,7 +1,7 @@
 import { CodedError } from "../../../core/base/index.ts";
 import { mGridSystem, type QuorumSystem, thresholdSystem } from "../../../core/quorum/index.ts";
 import { getJsonObject, isNatural } from "../../shared/http/index.ts";
-import { later } from "./http-way.ts";
+import { later } from "./http-transport.ts";
 import { callQuorum } from "./quorum-call.ts";
 
 /**

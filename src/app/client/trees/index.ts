@@ -18,7 +18,7 @@ export {
 export { ServerError } from "../../shared/http/index.ts";
 export { type AuditReport, auditMirror } from "./audit/audit.ts";
 export { type DurabilityReport, fetchDurabilityReport } from "./audit/durability.ts";
-export { type FileAvailability, sampleAvailability } from "./audit/holders.ts";
+export { type FileAvailability, sampleAvailability } from "./audit/availability.ts";
 export { requestSigned } from "./audit/served-receipt.ts";
 export {
   changeEmbargo,
@@ -29,7 +29,7 @@ export {
 } from "./publish/embargo.ts";
 export { LocalTreeError } from "./publish/local-error.ts";
 export { type LocalLeaf, scanDirectory, scanFile } from "./publish/local-tree.ts";
-export type { WitnessStatus } from "./publish/observed.ts";
+export type { WitnessStatus } from "./publish/witnesses.ts";
 export { claimedOverlap, fetchBlobSums, findOverlap, type ReadLocal } from "./publish/overlap.ts";
 export {
   directoriesAbove,
@@ -78,6 +78,6 @@ export {
   type MarkStore,
   StaleError,
 } from "./trust/high-water.ts";
-export { checkReceipt } from "./trust/proven-lie.ts";
+export { checkReceipt } from "./trust/evidence.ts";
 export { fetchSkips } from "./trust/skips.ts";
 export { ClockFile, WritersClock } from "./trust/writers-clock.ts";

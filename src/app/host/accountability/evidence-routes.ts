@@ -10,9 +10,9 @@ import {
   sendResult,
 } from "../gateway/index.ts";
 import type { AuditReports } from "./audit-reports.ts";
-import type { EvidenceService } from "./evidence-desk.ts";
+import type { EvidenceService } from "./evidence-service.ts";
 import type { MirrorList } from "./mirror-list.ts";
-import type { PossessionService } from "./possession-desk.ts";
+import type { PossessionService } from "./possession-service.ts";
 
 /** Possession proofs whose content is read and hashed at the same time. */
 const proofsAtOnce = 8;

@@ -9,9 +9,9 @@
 export { AuditReports } from "./audit-reports.ts";
 export { Auditor } from "./auditor.ts";
 export { Challenger } from "./challenger.ts";
-export { EvidenceService } from "./evidence-desk.ts";
+export { EvidenceService } from "./evidence-service.ts";
 export { accountabilityRoutes } from "./evidence-routes.ts";
 export { ExposureScan } from "./exposure-scan.ts";
 export { MirrorList } from "./mirror-list.ts";
 export { countConvictions, Offences } from "./offences.ts";
-export { PossessionService } from "./possession-desk.ts";
+export { PossessionService } from "./possession-service.ts";

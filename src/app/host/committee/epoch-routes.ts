@@ -3,10 +3,10 @@ import { isDigest, limits } from "../../../core/base/index.ts";
 import { encode } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { bodyOf, outflow, parseNatural, refuseCode, sendResult } from "../gateway/index.ts";
-import type { MembershipService } from "./change-desk.ts";
+import type { MembershipService } from "./membership-service.ts";
 import type { ProtocolAnnouncer } from "./protocol-announcer.ts";
-import type { RefoundingService } from "./refounding-desk.ts";
-import type { SnapshotService } from "./snapshot-desk.ts";
+import type { RefoundingService } from "./refounding-service.ts";
+import type { SnapshotService } from "./snapshot-service.ts";
 
 interface EpochServices {
   readonly network: Pick<Network, "group">;

@@ -9,7 +9,7 @@
  * `split/` lets a part of the committee continue as its own group. `time/` has Roughtime and the estimate of order time.
  */
 
-export { MembershipService } from "./change-desk.ts";
+export { MembershipService } from "./membership-service.ts";
 export { EpochEnd } from "./epoch-end.ts";
 export {
   checkRoleKeys,
@@ -31,9 +31,9 @@ export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
 export { MessageRelay, type RelayChannel } from "./message-relay.ts";
 export { OncePerCommit } from "./once-per-commit.ts";
 export { ProtocolAnnouncer, protocolStatus } from "./protocol-announcer.ts";
-export { contestMessage, RefoundingService } from "./refounding-desk.ts";
+export { contestMessage, RefoundingService } from "./refounding-service.ts";
 export { loadSavedShares } from "./saved-shares.ts";
-export { SnapshotService } from "./snapshot-desk.ts";
+export { SnapshotService } from "./snapshot-service.ts";
 export { restoreConsents } from "./split/split-consents.ts";
 export { SplitFollower } from "./split/split-follower.ts";
 export { fetchSplitGroups } from "./split/split-groups.ts";
@@ -42,4 +42,4 @@ export { SplitService } from "./split/split-service.ts";
 export { ClockWatch } from "./time/clock-watch.ts";
 export { OrderClock } from "./time/order-clock.ts";
 export { RoughtimeService, timeRoute } from "./time/roughtime-service.ts";
-export { RoughtimeUdpServer } from "./time/time-port.ts";
+export { RoughtimeUdpServer } from "./time/roughtime-udp-server.ts";

@@ -11,7 +11,7 @@ import {
   slowLink,
 } from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { ChunkedDownloads } from "./arriving-blobs.ts";
+import { ChunkedDownloads } from "./chunked-downloads.ts";
 import { type ContentSources, ContentSwarm } from "./content-swarm.ts";
 import { LargeContent } from "./large-content.ts";
 import { missingBlobs } from "./missing-blobs.ts";
@@ -27,7 +27,7 @@ import {
   isWorthFetching,
   noBases,
   type SourceTimeouts,
-} from "./wanted.ts";
+} from "./fetch-options.ts";
 
 /** What to fetch from a source. */
 interface SourceFetch extends SourceTimeouts {

@@ -2,8 +2,8 @@ import { bigEndian, CodedError, type Digest, readBigEndian } from "../../../core
 import { stateKeys } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { Archive } from "../store/index.ts";
-import type { ContentFetcher } from "./content.ts";
-import type { Need, PreviousDigest } from "./wanted.ts";
+import type { ContentFetcher } from "./content-fetcher.ts";
+import type { Need, PreviousDigest } from "./fetch-options.ts";
 
 interface CompletionDeps {
   readonly state: StateStore;

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type Digest, Prng } from "../../../core/base/index.ts";
 import { type PieceSource, rarestFirst } from "../../../core/broadcast/index.ts";
 import { getBytes, PeerBackoff, type SsrfGuard } from "../../shared/http/index.ts";
-import type { ChunkedDownloads } from "./arriving-blobs.ts";
+import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import {
   type BlobPart,
   type ChunkedBlob,
@@ -13,7 +13,7 @@ import {
   shareOf,
   weightOf,
 } from "./pieces.ts";
-import { runTransfers } from "./side-by-side.ts";
+import { runTransfers } from "./run-transfers.ts";
 
 /** The number of sources asked for offers in one round. Each round picks them anew. */
 const sourcesPerRound = 4;

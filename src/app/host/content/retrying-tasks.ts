@@ -2,7 +2,7 @@ import { Backoff } from "../../../core/base/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import type { Notifier } from "../../shared/async/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { WrongSizeError } from "./wanted.ts";
+import { WrongSizeError } from "./fetch-options.ts";
 
 /** Backoff before a task is retried, milliseconds. It doubles with each failure. */
 const retryMs = { firstMs: 500, maxMs: 30_000 };

@@ -2,7 +2,7 @@ import type { Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
 import { getBulk, groupsOf, type SsrfGuard } from "../../shared/http/index.ts";
-import { checkSize, isLocalFault, minimumRateFor, type SourceTimeouts } from "./wanted.ts";
+import { checkSize, isLocalFault, minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
 
 const blobsPerRequest = 512;
 const concurrentRequests = 3;

@@ -6,4 +6,4 @@
  */
 
 export { FileIndex } from "./file-index.ts";
-export { fileLocationsRoute } from "./file-places-route.ts";
+export { fileLocationsRoute } from "./file-locations-route.ts";

@@ -8,7 +8,7 @@
  * - `limits/`: bounds on the time, memory and long polls that clients can use (`docs/protocol/outsiders.md`).
  */
 
-export { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "./answers.ts";
+export { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "./responses.ts";
 export type {
   ConvictionRow,
   EvidenceRow,
@@ -38,7 +38,7 @@ export { logRoutes } from "./api/log-routes.ts";
 export { messageRoutes } from "./api/message-routes.ts";
 export { skipRoute } from "./api/skip-route.ts";
 export type { PlanRow, SplitsReport } from "./api/split-report.ts";
-export { signResponse } from "./files/answer-receipt.ts";
+export { signResponse } from "./files/sign-response.ts";
 export { heightAt, snapshotsTree } from "./files/pinned.ts";
 export { sendThroughBuffer } from "./files/stream-response.ts";
 export type { TreeHost } from "./files/tree-host.ts";

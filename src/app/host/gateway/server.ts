@@ -3,7 +3,7 @@ import Fastify, { type FastifyInstance, type FastifyServerOptions } from "fastif
 import { InvariantError, limits } from "../../../core/base/index.ts";
 import { BusyError } from "../../shared/async/index.ts";
 import { shareFairly } from "./limits/fair-share.ts";
-import { boundLargeResponses } from "./limits/large-answers.ts";
+import { boundLargeResponses } from "./limits/large-responses.ts";
 import { boundPipelines, maySendError } from "./limits/pipelines.ts";
 import { refuse } from "./refuse.ts";
 import { normaliseTarget } from "./request-target.ts";

@@ -4,7 +4,7 @@ import { descend, type Leaf, lookup, type MissingNodeError } from "../../../core
 import type { MirrorClient, VerifiedHead } from "../../client/trees/index.ts";
 import type { TreeHost } from "../gateway/index.ts";
 import type { PinnedTrees } from "../store/index.ts";
-import type { HeadCache } from "./head-keeper.ts";
+import type { HeadCache } from "./head-cache.ts";
 import { verifiedBytes } from "./verified-bytes.ts";
 
 type File = Extract<Leaf, { kind: "file" }>;

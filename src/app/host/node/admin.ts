@@ -10,7 +10,7 @@ import type { SplitService } from "../committee/index.ts";
 import { splitEndpoint, version } from "../config/index.ts";
 import { listenOn, withoutSchemas } from "../gateway/index.ts";
 import type { HostStore } from "../store/index.ts";
-import type { HostContext } from "./base.ts";
+import type { HostContext } from "./host-context.ts";
 import type { Epoch } from "./epoch.ts";
 import {
   accountabilityFeature,

@@ -5,7 +5,7 @@ import type { MirrorEvent } from "../../../core/mirror/index.ts";
 import { opinions, reasonText } from "../../../core/opinion/index.ts";
 import type { OpinionView, SharedEffect } from "../../../core/replica/index.ts";
 import { countConvictions, Offences } from "../accountability/index.ts";
-import type { EpochStorage } from "./here.ts";
+import type { EpochStorage } from "./epoch-storage.ts";
 
 type EffectOfType<Type extends SharedEffect["type"]> = Extract<SharedEffect, { type: Type }>;
 

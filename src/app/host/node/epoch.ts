@@ -10,12 +10,12 @@ import {
 } from "../committee/index.ts";
 import { certificateCopier } from "../retention/index.ts";
 import { isEpochFinished, isSameGroupEpoch, readContest, readGroupEpoch } from "../store/index.ts";
-import { type HostContext, type OpenedStage, openStage, type StoreTransition } from "./base.ts";
+import { type HostContext, type OpenedStage, openStage, type StoreTransition } from "./host-context.ts";
 import { openFeatures } from "./feature.ts";
 import { features } from "./features.ts";
-import { type EpochStorage, leaveEpoch, openEpochStorage } from "./here.ts";
+import { type EpochStorage, leaveEpoch, openEpochStorage } from "./epoch-storage.ts";
 import type { GatewayContext } from "./http.ts";
-import type { HostPorts } from "./outside.ts";
+import type { HostPorts } from "./host-ports.ts";
 import {
   type EpochContext,
   type EpochHost,
@@ -23,7 +23,7 @@ import {
   openReader,
   openWriter,
 } from "./roles.ts";
-import { createGatewayContext } from "./served.ts";
+import { createGatewayContext } from "./gateway-context.ts";
 import { discardDivergedState } from "./upgrade-repair.ts";
 
 /** An open epoch: its context, its features and its services. */

@@ -9,10 +9,10 @@ import type { HostStatus } from "../gateway/index.ts";
 import { UploadService } from "../publishing/index.ts";
 import type { HostStore } from "../store/index.ts";
 import { openAdmin } from "./admin.ts";
-import { type HostContext, openHostContext } from "./base.ts";
+import { type HostContext, openHostContext } from "./host-context.ts";
 import { type Epoch, openEpoch } from "./epoch.ts";
-import { leaveEpoch, rememberSplit } from "./here.ts";
-import { defaultPorts, type HostPorts } from "./outside.ts";
+import { leaveEpoch, rememberSplit } from "./epoch-storage.ts";
+import { defaultPorts, type HostPorts } from "./host-ports.ts";
 import type { EpochHost } from "./roles.ts";
 
 /** A running host. */

@@ -14,5 +14,5 @@ export type { Feature } from "./feature.ts";
 export { accountabilityFeature } from "./features.ts";
 export { type RunningNode, startNode, startNodeWithPorts } from "./host.ts";
 export type { GatewayContext } from "./http.ts";
-export { defaultPorts, type HostPorts } from "./outside.ts";
-export { checkFirstRole, isFounding } from "./stage.ts";
+export { defaultPorts, type HostPorts } from "./host-ports.ts";
+export { checkFirstRole, isFounding } from "./role-check.ts";

@@ -21,7 +21,7 @@ import {
   SourceOpinions,
 } from "../sync/index.ts";
 import { SharedEffects } from "./effects.ts";
-import { type EpochStorage, rememberSplit } from "./here.ts";
+import { type EpochStorage, rememberSplit } from "./epoch-storage.ts";
 import { systemClock } from "./system-clock.ts";
 
 /** Accepted updates are prefetched while order time is at most this far behind, milliseconds. */

@@ -23,9 +23,9 @@ import {
 } from "../committee/index.ts";
 import { type Config, splitEndpoint, version } from "../config/index.ts";
 import { type UploadService, Witness } from "../publishing/index.ts";
-import type { HostContext } from "./base.ts";
-import { type EpochStorage, executionView } from "./here.ts";
-import type { HostPorts } from "./outside.ts";
+import type { HostContext } from "./host-context.ts";
+import { type EpochStorage, executionView } from "./epoch-storage.ts";
+import type { HostPorts } from "./host-ports.ts";
 import { Reader } from "./reader.ts";
 import { Writer } from "./writer.ts";
 

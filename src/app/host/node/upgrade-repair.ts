@@ -1,7 +1,7 @@
 import type { Network } from "../../../core/committee/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { type HostStore, hasMissedUpgrade, removeState } from "../store/index.ts";
-import type { HostContext } from "./base.ts";
+import type { HostContext } from "./host-context.ts";
 
 /**
  * Discards a state in which a release before 0.3.0 ignored an upgrade. The write-ahead log, guard, registers and

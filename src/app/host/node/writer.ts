@@ -30,7 +30,7 @@ import type { LogRequest } from "../store/index.ts";
 import { PeerRequestQueue, readBack } from "../sync/index.ts";
 import { Bans } from "./bans.ts";
 import { SharedEffects } from "./effects.ts";
-import type { EpochStorage } from "./here.ts";
+import type { EpochStorage } from "./epoch-storage.ts";
 import { systemClock } from "./system-clock.ts";
 
 /** Delay before a peer in another epoch is dialled again, milliseconds. */

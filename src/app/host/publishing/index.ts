@@ -7,11 +7,11 @@
  * update is not published yet (`/.smalti/v1/waiting`), and `TimelineService` how a finished one went through the order.
  */
 
-export { ApprovalService } from "./approval-desk.ts";
-export { PrefetchService } from "./fetch-desk.ts";
+export { ApprovalService } from "./approval-service.ts";
+export { PrefetchService } from "./prefetch-service.ts";
 export { HeldUpdates } from "./held-updates.ts";
-export { UploadService, type UploadWriter } from "./publish-desk.ts";
+export { UploadService, type UploadWriter } from "./upload-service.ts";
 export { type PublishingServices, publishRoutes } from "./publish-routes.ts";
-export { WaitingService } from "./waiting.ts";
-export { TimelineService } from "./ways.ts";
+export { WaitingService } from "./waiting-service.ts";
+export { TimelineService } from "./timeline-service.ts";
 export { Witness } from "./witness.ts";

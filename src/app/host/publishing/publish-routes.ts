@@ -4,11 +4,11 @@ import type { Splice } from "../../../io/ports/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
 import { borrowPieces } from "../../shared/http/index.ts";
 import { bodyOf, refuseCode, runFairly, sendResult } from "../gateway/index.ts";
-import type { ApprovalService } from "./approval-desk.ts";
-import type { PrefetchService } from "./fetch-desk.ts";
-import type { UploadService } from "./publish-desk.ts";
-import type { WaitingService } from "./waiting.ts";
-import type { TimelineService } from "./ways.ts";
+import type { ApprovalService } from "./approval-service.ts";
+import type { PrefetchService } from "./prefetch-service.ts";
+import type { UploadService } from "./upload-service.ts";
+import type { WaitingService } from "./waiting-service.ts";
+import type { TimelineService } from "./timeline-service.ts";
 
 type Handler = (request: FastifyRequest, reply: FastifyReply) => Promise<FastifyReply>;
 /** A handler that receives the upload service, and the digests in the URL. */

@@ -2,7 +2,7 @@ import type { FastifyInstance, FastifyReply } from "fastify";
 import { type Digest, isDigest, isRegisterName, limits } from "../../../core/base/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
 import { bodyOf, clientOf, refuseCode, sendResult, Waiters } from "../gateway/index.ts";
-import type { RegisterService } from "./own-registers.ts";
+import type { RegisterService } from "./register-service.ts";
 
 /** Requests that this host relays to a quorum concurrently. Others are queued. */
 const concurrentRelaysMax = 32;

@@ -8,12 +8,12 @@
  */
 
 export { certificateCopier } from "./certificate-copier.ts";
-export type { CollectionReport } from "./collector.ts";
-export { GarbageCollector } from "./collector.ts";
-export { ContentManager } from "./content.ts";
-export { MirroredTrees } from "./holdings.ts";
-export { backfillChangeLists } from "./past-content.ts";
+export type { CollectionReport } from "./garbage-collector.ts";
+export { GarbageCollector } from "./garbage-collector.ts";
+export { ContentManager } from "./content-manager.ts";
+export { MirroredTrees } from "./mirrored-trees.ts";
+export { backfillChangeLists } from "./backfill.ts";
 export { decodeRetained, isHeightRetained, type RetainedHeights } from "./retention.ts";
 export { Scrubber } from "./scrubber.ts";
-export { ContentRepair } from "./upkeep.ts";
+export { ContentRepair } from "./content-repair.ts";
 export { walkTrees } from "./walk-trees.ts";

@@ -5,7 +5,7 @@ import type { Config } from "../config/index.ts";
 import type { Need, PreviousDigest } from "../content/index.ts";
 import { heightAt } from "../gateway/index.ts";
 import type { Archive } from "../store/index.ts";
-import type { MirroredTrees } from "./holdings.ts";
+import type { MirroredTrees } from "./mirrored-trees.ts";
 import {
   decodeRetained,
   encodeRetained,

@@ -6,7 +6,7 @@ import {
   type SignedFile,
   singleSignature,
   UnsignableError,
-} from "./form.ts";
+} from "./signature-format.ts";
 
 /**
  * Signatures that gpgv and sqv check, for apt (RFC 9580, packets of version 4; the key and its signatures use algorithm 22,

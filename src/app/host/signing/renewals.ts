@@ -15,9 +15,9 @@ import {
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
 import { DueGroups } from "./due-groups.ts";
-import { isSignedBy } from "./forms.ts";
-import { LiveTree } from "./present-tree.ts";
-import type { FileSigningDeps, ThresholdPublisher } from "./publisher.ts";
+import { isSignedBy } from "./signature-formats.ts";
+import { LiveTree } from "./live-tree.ts";
+import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.ts";
 import { signFiles } from "./signed-files.ts";
 import { CancelledError, type SignerDeps, type Signing } from "./signing.ts";
 

@@ -20,8 +20,8 @@ import {
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
-import { type GeneratedFiles, type SignedFile, UnsignableError } from "./form.ts";
-import { signatureFormats } from "./forms.ts";
+import { type GeneratedFiles, type SignedFile, UnsignableError } from "./signature-format.ts";
+import { signatureFormats } from "./signature-formats.ts";
 import type { Signing } from "./signing.ts";
 
 /** Largest file that a format may read into memory or rewrite, bytes. */

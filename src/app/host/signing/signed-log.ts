@@ -11,7 +11,7 @@ import {
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { noteLine } from "./forms.ts";
+import { noteLine } from "./signature-formats.ts";
 import type { SignerDeps, Signing } from "./signing.ts";
 
 /**

@@ -19,11 +19,11 @@ import {
 } from "../../../core/mirror/index.ts";
 import { FairQueue, Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
-import { LiveTree } from "./present-tree.ts";
-import type { FileSigningDeps, ThresholdPublisher } from "./publisher.ts";
+import { LiveTree } from "./live-tree.ts";
+import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.ts";
 import { signFiles } from "./signed-files.ts";
 import { CancelledError, isUnsignable, type SignerDeps, type Signing } from "./signing.ts";
-import { scheduleSigning } from "./turns.ts";
+import { scheduleSigning } from "./signing-scheduler.ts";
 
 /**
  * An update keeps its change list and signatures in memory, so its weight grows by one for every so many bytes of its

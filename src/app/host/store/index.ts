@@ -17,10 +17,10 @@ export {
   isRefoundingRefused,
   readContest,
   storeContest,
-} from "./epochs/contested.ts";
+} from "./epochs/contested-refounding.ts";
 export { readHops, storeHop } from "./epochs/epoch-end.ts";
 export { trailDirectoryName } from "./epochs/epoch-trail.ts";
-export { readSplits, storeSplit } from "./epochs/kept-splits.ts";
+export { readSplits, storeSplit } from "./epochs/known-splits.ts";
 export type { SnapshotFiles } from "./epochs/snapshot-files.ts";
 export {
   type EpochPosition,
@@ -29,7 +29,7 @@ export {
   isEpochFinished,
   newestKnownNetwork,
   resolveEpochPosition,
-} from "./epochs/stage.ts";
+} from "./epochs/epoch-position.ts";
 export {
   certifiedSnapshotRecord,
   createSnapshot,
@@ -43,7 +43,7 @@ export {
   scheduleInstall,
   unfinishedTransfer,
 } from "./epochs/state-transfer.ts";
-export { type GroupEpoch, isSameGroupEpoch, readGroupEpoch } from "./epochs/stored-stage.ts";
+export { type GroupEpoch, isSameGroupEpoch, readGroupEpoch } from "./epochs/group-epoch.ts";
 export { HostStore, type LogRequest } from "./host-store.ts";
 export type { KnownSkips } from "./known-skips.ts";
 export { BatchArchive } from "./log/batch-archive.ts";

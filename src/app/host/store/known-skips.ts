@@ -10,7 +10,7 @@ import {
 } from "../../../io/ports/index.ts";
 import { openRecordLog } from "../../../io/storage/index.ts";
 import { decodeLogPosition } from "./log/positions.ts";
-import { ignoreLogCorruption } from "./recovery/as-far-as-readable.ts";
+import { ignoreLogCorruption } from "./recovery/ignore-log-corruption.ts";
 
 const recordType = 1;
 const leavesShape = list(bytes(256), 1_000_000);

@@ -7,16 +7,16 @@
  * - `Notifier` wakes long polls. `Supervisor` starts services in order, and stops them in reverse.
  */
 
-export { YieldingQueue } from "./aside.ts";
+export { YieldingQueue } from "./yielding-queue.ts";
 export { FairLimiter } from "./fair-limiter.ts";
 export { FairQueue, fetchingBytesMax } from "./fair-queue.ts";
 export { FairScheduler } from "./fair-scheduler.ts";
 export { forEachConcurrent } from "./for-each-concurrent.ts";
-export { LeastServedLimiter } from "./least-first.ts";
+export { LeastServedLimiter } from "./least-served-limiter.ts";
 export { BusyError, Limiter } from "./limiter.ts";
 export type { Wait } from "./notifier.ts";
 export { Notifier } from "./notifier.ts";
 export { RecentActions } from "./recent-actions.ts";
 export { runInSlices } from "./run-in-slices.ts";
-export { Quota } from "./shared-room.ts";
+export { Quota } from "./quota.ts";
 export { every, type Service, Supervisor } from "./supervisor.ts";

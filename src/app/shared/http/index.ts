@@ -9,19 +9,19 @@
  * - `ssrf-guard.ts` keeps URLs that others chose out of private networks (SSRF).
  */
 
-export { fanOut, type HostSelector, OrderedSelector } from "./ask-many.ts";
-export { PeerBackoff } from "./avoided.ts";
+export { fanOut, type HostSelector, OrderedSelector } from "./fan-out.ts";
+export { PeerBackoff } from "./peer-backoff.ts";
 export { discardBody } from "./exchange.ts";
-export { hostOf, isPrivateAddress, publicOnlyLookup } from "./inside.ts";
-export { borrowPieces, freeBuffer } from "./lent.ts";
-export { authHeaderFor, extractCredentials } from "./logins.ts";
+export { hostOf, isPrivateAddress, publicOnlyLookup } from "./ssrf-guard.ts";
+export { borrowPieces, freeBuffer } from "./borrowed-buffers.ts";
+export { authHeaderFor, extractCredentials } from "./credentials.ts";
 export {
   enforceMinimumRate,
   isTooSlow,
   type MinimumRate,
   minBytesPerMs,
   slowLink,
-} from "./steady.ts";
+} from "./minimum-rate.ts";
 export {
   askJson,
   type BulkItem,
@@ -45,4 +45,4 @@ export {
   type SsrfGuard,
   sendRequest,
   writeBulkHeader,
-} from "./transfer.ts";
+} from "./request.ts";

@@ -7,7 +7,7 @@ import {
   type ArchiveResponse,
   readBody,
   TransientError,
-} from "./requests.ts";
+} from "./archive-transport.ts";
 import { SourceError } from "./source.ts";
 
 /** Expected properties of a download. */

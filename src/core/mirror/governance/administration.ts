@@ -17,11 +17,11 @@ import type { Ledger } from "../ledger.ts";
 import { encodeOutcome } from "../records.ts";
 import type { MirrorState } from "../state.ts";
 import { encodeSnapshotRecord } from "../state-snapshot.ts";
-import { ThresholdKeys } from "../threshold/dkg.ts";
+import { ThresholdKeys } from "../threshold/threshold-keys.ts";
 import { changePolicy, withGrant } from "../update/policy.ts";
 import { messageKinds, readPolicy, type SignedPolicy } from "../update/update.ts";
 import { pardon } from "./convictions.ts";
-import { decideEpochEnd, isEpochEndDue } from "./ending.ts";
+import { decideEpochEnd, isEpochEndDue } from "./epoch-end.ts";
 import {
   countSameSnapshot,
   decide,

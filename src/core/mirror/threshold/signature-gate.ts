@@ -7,7 +7,7 @@ import type { ChangeList } from "../tree/changes.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
 import type { Policy } from "../update/policy.ts";
 import { type SignedUpdate, signedUpdateId, updateOf } from "../update/update.ts";
-import type { ThresholdKeys } from "./dkg.ts";
+import type { ThresholdKeys } from "./threshold-keys.ts";
 import {
   isOwnConflict,
   isThresholdKey,

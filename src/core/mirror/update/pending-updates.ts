@@ -15,7 +15,7 @@ import type { Ledger } from "../ledger.ts";
 import { encodeOutcome } from "../records.ts";
 import { hourOf, type PendingUpdate } from "../state.ts";
 import type { EncodedChanges } from "../tree/encoded-changes.ts";
-import { decideAdmission } from "./pending.ts";
+import { decideAdmission } from "./admission.ts";
 import { missingApprovals, pruneQuotaUsage, quotaOf } from "./policy.ts";
 import { readUpdate, type SignedUpdate, type UpdateRecord, updateOf } from "./update.ts";
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { splitWrites } from "../../../../src/app/host/store/epochs/fraction-writes.ts";
+import { splitWrites } from "../../../../src/app/host/store/epochs/split-writes.ts";
 import { judgeOrdered } from "../../../../src/core/accountability/index.ts";
 import { type Digest, defined, flagDays } from "../../../../src/core/base/index.ts";
 import {

@@ -4,7 +4,7 @@ import { type Trust, type VerifiedHead, verifyHead } from "../../../../core/proo
 import { getJsonObject } from "../../../shared/http/index.ts";
 import type { MirrorClient } from "../read/mirror-client.ts";
 import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
-import { checkReceipt } from "../trust/proven-lie.ts";
+import { checkReceipt } from "../trust/evidence.ts";
 import { requestSigned } from "./served-receipt.ts";
 
 /** Result of the audit of one file. */

@@ -43,7 +43,7 @@ import {
   pastEpochError,
   retryWhileBehind,
 } from "../trust/high-water.ts";
-import { findConvicted } from "../trust/proven-lie.ts";
+import { findConvicted } from "../trust/evidence.ts";
 import { consistencyFromTiles } from "../trust/tiles.ts";
 import type { WritersClock } from "../trust/writers-clock.ts";
 import { ContentClient } from "./content-client.ts";

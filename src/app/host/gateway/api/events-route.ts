@@ -1,7 +1,7 @@
 import { Readable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FastifyInstance } from "fastify";
-import { parseNatural } from "../answers.ts";
+import { parseNatural } from "../responses.ts";
 import { Waiters } from "../limits/waiters.ts";
 import type { GatewayHost } from "./host-api.ts";
 

@@ -3,7 +3,7 @@ import { bigEndian } from "../../../../core/base/index.ts";
 import { consistencyProof } from "../../../../core/crypto/index.ts";
 import { parseTreePath } from "../../../../core/mirror/index.ts";
 import { writeConsistency, writePathProof } from "../../../../core/proof/index.ts";
-import { parseNatural, refuseCode } from "../answers.ts";
+import { parseNatural, refuseCode } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
 
 /** Hashes in a full tile, and entries in a full bundle (C2SP tlog-tiles). */

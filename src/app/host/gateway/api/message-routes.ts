@@ -9,7 +9,7 @@ import {
   segmentValue,
 } from "../../../../core/consensus/index.ts";
 import { messageKinds } from "../../../../core/mirror/index.ts";
-import { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "../answers.ts";
+import { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "../responses.ts";
 import { Waiters } from "../limits/waiters.ts";
 import type { GatewayHost } from "./host-api.ts";
 

@@ -2,7 +2,7 @@ import type { FastifyInstance } from "fastify";
 import { toBase64 } from "../../../../core/base/index.ts";
 import { encodeLeaf } from "../../../../core/mirror/index.ts";
 import { skipsPerPage } from "../../../../core/proof/index.ts";
-import { parseNatural, refuseCode } from "../answers.ts";
+import { parseNatural, refuseCode } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
 
 /** Lists the parts of batches that execution skipped, each with its inclusion proof under the newest checkpoint. */

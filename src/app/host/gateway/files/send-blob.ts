@@ -1,7 +1,7 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import rangeParser from "range-parser";
 import { type Digest, limits } from "../../../../core/base/index.ts";
-import { enterFlow, refuseFlow } from "../limits/large-answers.ts";
+import { enterFlow, refuseFlow } from "../limits/large-responses.ts";
 import { type Flow, outflow } from "../limits/outflow.ts";
 import { refuse } from "../refuse.ts";
 import { type Piece, streamResponse } from "./stream-response.ts";

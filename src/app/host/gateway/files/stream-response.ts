@@ -1,7 +1,7 @@
 import type { OutgoingHttpHeaders } from "node:http";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { CodedError, limits } from "../../../../core/base/index.ts";
-import { enterFlow, refuseFlow } from "../limits/large-answers.ts";
+import { enterFlow, refuseFlow } from "../limits/large-responses.ts";
 import type { Flow } from "../limits/outflow.ts";
 
 export type Piece = IteratorResult<Uint8Array>;

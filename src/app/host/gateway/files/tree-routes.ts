@@ -3,14 +3,14 @@ import Negotiator from "negotiator";
 import { BoundedMap, type Digest, limits } from "../../../../core/base/index.ts";
 import { type Entry, MissingNodeError } from "../../../../core/mirror/index.ts";
 import { FairLimiter } from "../../../shared/async/index.ts";
-import { PieceHashes } from "../api/pieces.ts";
+import { PieceHashes } from "../api/piece-hashes.ts";
 import { clientOf, runFairly } from "../limits/fair-share.ts";
 import { directoryPage, type ListedDirectory } from "../pages/listing.ts";
 import { pagePolicy } from "../pages/page.ts";
 import { referenceTo } from "../references.ts";
 import { type Refusal, refuse } from "../refuse.ts";
-import { type RewrittenFile, rewriteKindFor, sendRewritten } from "./derived.ts";
-import { linkHeader, redirectToMirror, sendMetalink, sendMirrorList } from "./duplicates.ts";
+import { type RewrittenFile, rewriteKindFor, sendRewritten } from "./rewritten-files.ts";
+import { linkHeader, redirectToMirror, sendMetalink, sendMirrorList } from "./mirror-links.ts";
 import {
   cacheControlFor,
   capAtNow,
@@ -25,7 +25,7 @@ import { HotFiles } from "./hot-files.ts";
 import { type ListingPage, Listings, type PageQuery } from "./listings.ts";
 import { redirectToTime } from "./memento.ts";
 import { isManifest, manifestHeaders, ociTree, refuseOci } from "./oci.ts";
-import { parseTreeLocation, resolvePath, type TreeLocation } from "./places.ts";
+import { parseTreeLocation, resolvePath, type TreeLocation } from "./tree-location.ts";
 import { arePreconditionsMet, isFresh } from "./preconditions.ts";
 import { sendBlob } from "./send-blob.ts";
 import type { ResponseSigner, TreeExchange, TreeHost } from "./tree-host.ts";

@@ -1,6 +1,6 @@
 import type { FastifyInstance } from "fastify";
 import { leaseOf } from "../../../../core/crypto/index.ts";
-import { refuseCode } from "../answers.ts";
+import { refuseCode } from "../responses.ts";
 import type { MirrorRow } from "../api/accountability-report.ts";
 import type { GatewayHost } from "../api/host-api.ts";
 import { dateText, escapeHtml, htmlPage, pagePolicy } from "./page.ts";

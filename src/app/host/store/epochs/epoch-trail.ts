@@ -17,7 +17,7 @@ import {
   encodeGroupEpoch,
   type GroupEpoch,
   isSameGroupEpoch,
-} from "./stored-stage.ts";
+} from "./group-epoch.ts";
 
 /** Name of the trail's directory. The trail stores positions in the write-ahead log, so both are removed together. */
 export const trailDirectoryName = "epochs";

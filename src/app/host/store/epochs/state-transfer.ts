@@ -38,7 +38,7 @@ import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
 import { readMirrorState } from "../stored-state.ts";
 import type { SnapshotFiles } from "./snapshot-files.ts";
-import { encodeGroupEpoch } from "./stored-stage.ts";
+import { encodeGroupEpoch } from "./group-epoch.ts";
 
 /** A snapshot of the state with which an epoch began. */
 export interface EpochSnapshot extends SnapshotRef {

@@ -17,7 +17,7 @@ import {
 import { openRecordLog } from "../../../../io/storage/index.ts";
 import { epochSpans, protocolAt } from "../epochs/epoch-end.ts";
 import { logKeys } from "../keys.ts";
-import { ignoreLogCorruption } from "../recovery/as-far-as-readable.ts";
+import { ignoreLogCorruption } from "../recovery/ignore-log-corruption.ts";
 import { batchIndexInKey } from "./batch-archive.ts";
 import { decodeLogPosition } from "./positions.ts";
 

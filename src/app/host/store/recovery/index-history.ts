@@ -3,12 +3,12 @@ import { type LogRecord, type Protocol, recordKey } from "../../../../core/conse
 import type { Position, RecordLog, StateStore } from "../../../../io/ports/index.ts";
 import { epochSpans, protocolAt } from "../epochs/epoch-end.ts";
 import type { EnteredEpoch } from "../epochs/epoch-trail.ts";
-import { isSameGroupEpoch } from "../epochs/stored-stage.ts";
+import { isSameGroupEpoch } from "../epochs/group-epoch.ts";
 import { encodeBatchEntry, readBatchEntry } from "../log/batch-entry.ts";
 import { LogIndex } from "../log/log-index.ts";
 import type { PastBatches } from "../log/past-batches.ts";
 import { decodeLogPosition, isBefore } from "../log/positions.ts";
-import { ignoreLogCorruption } from "./as-far-as-readable.ts";
+import { ignoreLogCorruption } from "./ignore-log-corruption.ts";
 
 /** Batches indexed between two flushes of the state store. */
 const batchesPerFlush = 4096;

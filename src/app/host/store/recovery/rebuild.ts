@@ -18,11 +18,11 @@ import {
   restoreSnapshot,
   snapshotWrites,
 } from "../epochs/state-transfer.ts";
-import { encodeGroupEpoch } from "../epochs/stored-stage.ts";
+import { encodeGroupEpoch } from "../epochs/group-epoch.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
-import { planReplay, replayEpochs } from "./execute-again.ts";
+import { planReplay, replayEpochs } from "./replay.ts";
 import { indexHistory } from "./index-history.ts";
 
 /** In a smaller committee, the other writers do not form a quorum. */

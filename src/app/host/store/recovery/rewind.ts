@@ -4,11 +4,11 @@ import type { Verifier } from "../../../../core/crypto/index.ts";
 import { StorageError } from "../../../../io/ports/index.ts";
 import { epochSpans, hasReachedEpoch } from "../epochs/epoch-end.ts";
 import { readOfferedSnapshot, readUnconfirmedSnapshot } from "../epochs/state-transfer.ts";
-import { isSameGroupEpoch, readGroupEpoch } from "../epochs/stored-stage.ts";
+import { isSameGroupEpoch, readGroupEpoch } from "../epochs/group-epoch.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys } from "../keys.ts";
 import { readMirrorState } from "../stored-state.ts";
-import { planReplay, replayEpochs } from "./execute-again.ts";
+import { planReplay, replayEpochs } from "./replay.ts";
 
 /**
  * Undoes what this host executed after the checkpoint from which a refounded network continues. Hosts that outlived the

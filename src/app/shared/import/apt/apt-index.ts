@@ -2,7 +2,7 @@ import { readFile } from "node:fs/promises";
 import { promisify } from "node:util";
 import { gunzip } from "node:zlib";
 import { run } from "../command.ts";
-import type { ExpectedContent } from "../http/web.ts";
+import type { ExpectedContent } from "../http/archive-client.ts";
 import { hashFields, isSize, normalisePath, parseSumLine } from "./apt-release.ts";
 import { fieldOf, linesOf, type Stanza, stanzasOf } from "./deb822.ts";
 

@@ -1,4 +1,4 @@
-import type { ExpectedContent } from "../http/web.ts";
+import type { ExpectedContent } from "../http/archive-client.ts";
 import { type ImportProgress, SourceError } from "../source.ts";
 import type { AptOptions } from "./apt-options.ts";
 import { fieldOf, linesOf, type Stanza, stanzasOf, wordsOf } from "./deb822.ts";

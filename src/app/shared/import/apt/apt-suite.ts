@@ -6,7 +6,7 @@ import {
   concurrentRequestsMax,
   type ExpectedContent,
   urlBelow,
-} from "../http/web.ts";
+} from "../http/archive-client.ts";
 import { forEachFailFast, type ImportProgress, SourceError } from "../source.ts";
 import type { Staging } from "../staging.ts";
 import {

@@ -1,5 +1,5 @@
-import { ArchiveClient, urlBelow } from "../http/web.ts";
-import type { SourceSsrfGuard } from "../reach.ts";
+import { ArchiveClient, urlBelow } from "../http/archive-client.ts";
+import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import {
   type Claim,
   type ImportProgress,

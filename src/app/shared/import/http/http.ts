@@ -1,7 +1,7 @@
 import { Parser } from "htmlparser2";
 import { limits } from "../../../../core/base/index.ts";
 import { nameFault, parsePath } from "../../../../core/mirror/index.ts";
-import type { SourceSsrfGuard } from "../reach.ts";
+import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import {
   type Claim,
   forEachFailFast,
@@ -11,7 +11,7 @@ import {
   SourceError,
 } from "../source.ts";
 import { Staging } from "../staging.ts";
-import { ArchiveClient, concurrentRequestsMax, DirectoryError, urlBelow } from "./web.ts";
+import { ArchiveClient, concurrentRequestsMax, DirectoryError, urlBelow } from "./archive-client.ts";
 
 const pageBytesMax = 64 * 1024 * 1024;
 /** Maximum number of pages over which a server may spread the listing of one directory. */

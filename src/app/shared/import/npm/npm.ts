@@ -1,8 +1,8 @@
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import ssri from "ssri";
-import { ArchiveClient, concurrentRequestsMax } from "../http/web.ts";
-import type { SourceSsrfGuard } from "../reach.ts";
+import { ArchiveClient, concurrentRequestsMax } from "../http/archive-client.ts";
+import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import {
   type Claim,
   contentMismatch,

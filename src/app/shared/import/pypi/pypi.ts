@@ -1,6 +1,6 @@
 import { hashAlgorithms } from "../download.ts";
-import { ArchiveClient, concurrentRequestsMax, type ExpectedContent } from "../http/web.ts";
-import type { SourceSsrfGuard } from "../reach.ts";
+import { ArchiveClient, concurrentRequestsMax, type ExpectedContent } from "../http/archive-client.ts";
+import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import {
   type Claim,
   contentMismatch,

@@ -1,0 +1,173 @@
+import { BoundedSet, type Digest } from "../../../core/base/index.ts";
+import {
+  blobsOf,
+  type ChangeList,
+  type ChangesRef,
+  type EncodedChanges,
+} from "../../../core/mirror/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+import { runInSlices } from "../../shared/async/index.ts";
+import type { ChunkedDownloads } from "./chunked-downloads.ts";
+import { BlobFetcher, type FetcherDeps } from "./blob-fetcher.ts";
+import { ChangeLists } from "./change-lists.ts";
+import { offeredListBytesMax } from "./offers.ts";
+import { piecesOf } from "./pieces.ts";
+import {
+  type BlobFetchOptions,
+  type FetchHints,
+  findBases,
+  needsByDigest,
+  noBases,
+} from "./fetch-options.ts";
+
+const always = (): boolean => true;
+
+const completeMax = 1024;
+/** Fetches the content of updates: their change lists, and the blobs that these name. */
+export class ContentFetcher {
+  readonly #blobs: BlobStore;
+  readonly #fetcher: BlobFetcher;
+  /**
+   * Fetches in progress. Bound: the change lists of published updates, and of pending ones up to `fetchingBytesMax` per
+   * publisher; a fetch ends when no caller needs it.
+   */
+  readonly #running = new Map<Digest, Promise<EncodedChanges | undefined>>();
+  /** Change lists whose content is known to be complete. */
+  readonly #complete = new BoundedSet<Digest>(completeMax, "oldest");
+  readonly lists: ChangeLists;
+  /** Large blobs that are being fetched in parts. Other hosts can already fetch the parts that have arrived. */
+  readonly chunked: ChunkedDownloads;
+
+  constructor(deps: FetcherDeps) {
+    this.#blobs = deps.blobs;
+    this.#fetcher = new BlobFetcher(deps);
+    this.lists = new ChangeLists(deps.blobs);
+    this.chunked = this.#fetcher.chunked;
+  }
+
+  stop(): void {
+    this.#fetcher.stop();
+  }
+
+  get isStopped(): boolean {
+    return this.#fetcher.isStopped;
+  }
+
+  /** Returns a change list, and fetches it first if it is not stored. Retries until it has the list or is stopped. */
+  async changes(ref: ChangesRef, hint?: string): Promise<EncodedChanges> {
+    if (this.lists.get(ref.digest) === undefined)
+      await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint });
+    return this.lists.read(ref.digest);
+  }
+
+  /**
+   * Ensures that a change list and every needed blob that it names are stored. Returns false if the fetcher was stopped
+   * first.
+   */
+  async complete(ref: ChangesRef, hints: FetchHints): Promise<boolean> {
+    return this.#complete.has(ref.digest) || (await this.ensure(ref, hints)) !== undefined;
+  }
+
+  /**
+   * Returns a change list once it and every needed blob that it names are durable; `undefined` if it was stopped, or
+   * the content is not wanted any more.
+   */
+  async ensure(ref: ChangesRef, hints: FetchHints = {}): Promise<EncodedChanges | undefined> {
+    const { isWanted = always } = hints;
+    while (isWanted() && !this.isStopped) {
+      let running = this.#running.get(ref.digest);
+      if (running === undefined) {
+        running = this.#ensure(ref, hints).finally(() => this.#running.delete(ref.digest));
+        this.#running.set(ref.digest, running);
+      }
+      const list = await running;
+      // `undefined` means that the caller that started the fetch no longer wants the content, so this caller restarts
+      // it.
+      if (list !== undefined) return this.isStopped ? undefined : list;
+    }
+    return undefined;
+  }
+
+  async #ensure(
+    ref: ChangesRef,
+    { hint, before, need, isWanted = always }: FetchHints,
+  ): Promise<EncodedChanges | undefined> {
+    await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint, isWanted });
+    if (!isWanted()) return undefined;
+    const list = await this.changes(ref, hint).catch((error: unknown) =>
+      this.#rethrowUnlessStopped(error),
+    );
+    if (list === undefined) return undefined;
+    const changes = await runInSlices(list.read());
+    // A malformed list names no blobs. Execution rejects it on every host alike.
+    if (changes.ok) {
+      const bases = before === undefined ? noBases : findBases(changes.value, before);
+      const needOf =
+        need === undefined ? undefined : await runInSlices(needsByDigest(changes.value, need));
+      const options = { hint, bases, needOf, isWanted, update: swarmUpdate(ref, changes.value) };
+      await this.#fetcher.fetch(blobsOf(changes.value), options);
+      if (!isWanted()) return undefined;
+    }
+    if (!this.isStopped) this.#complete.add(ref.digest);
+    return list;
+  }
+
+  /**
+   * Prefetches the content of an update before it is published, as far as the sources have it. Returns the change list
+   * if it is stored afterwards. Anything still missing is fetched once it is needed.
+   */
+  async prefetch(
+    ref: ChangesRef,
+    { before, isWanted, need }: Required<Pick<FetchHints, "before" | "isWanted" | "need">>,
+  ): Promise<EncodedChanges | undefined> {
+    const ifAvailable = (): "if-there" => "if-there";
+    await this.#fetcher.fetch([[ref.digest, ref.bytes]], { needOf: ifAvailable, isWanted });
+    if (!this.#blobs.has(ref.digest)) return undefined;
+    const list = await this.lists.read(ref.digest);
+    const changes = await runInSlices(list.read());
+    if (!changes.ok) return list;
+    const bases = before === undefined ? noBases : findBases(changes.value, before);
+    const actualNeed =
+      need === undefined ? ifAvailable : await runInSlices(needsByDigest(changes.value, need));
+    const needOf = (digest: Digest) => (actualNeed(digest) === "no" ? "no" : "if-there");
+    const options = { bases, needOf, isWanted, update: swarmUpdate(ref, changes.value) };
+    await this.#fetcher.fetch(blobsOf(changes.value), options);
+    return list;
+  }
+
+  #rethrowUnlessStopped(error: unknown): undefined {
+    if (this.isStopped) return undefined;
+    throw error;
+  }
+
+  /** Fetches those blobs that some source has. Returns how many are still missing. */
+  async fetchAvailable(wanted: ReadonlyMap<Digest, number>): Promise<number> {
+    await this.#fetcher.fetch(wanted, { needOf: () => "if-there" });
+    return [...wanted.keys()].filter((digest) => !this.#blobs.has(digest)).length;
+  }
+
+  /** Fetches blobs until all are stored, or until it is stopped. */
+  async fetchAll(wanted: ReadonlyMap<Digest, number>): Promise<void> {
+    await this.#fetcher.fetch(wanted, {});
+  }
+
+  /** See {@link BlobFetcher.fetchEarly}. */
+  fetchEarly(...args: Parameters<BlobFetcher["fetchEarly"]>): Promise<boolean> {
+    return this.#fetcher.fetchEarly(...args);
+  }
+
+  /** Fetches a missing blob that a client requested. */
+  async fetchOne(digest: Digest, size: number, isWanted: () => boolean): Promise<void> {
+    await this.#fetcher.fetch([[digest, size]], { isWanted });
+  }
+}
+
+/**
+ * Describes an update for the swarm. Returns `undefined` if its change list is too long for any host to offer pieces.
+ */
+function swarmUpdate(
+  { digest, bytes }: ChangesRef,
+  changes: ChangeList,
+): BlobFetchOptions["update"] {
+  return bytes <= offeredListBytesMax ? { changes: digest, pieces: piecesOf(changes) } : undefined;
+}

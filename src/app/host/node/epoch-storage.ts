@@ -1,0 +1,205 @@
+import type { Digest } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import type { MirrorState, MirrorView } from "../../../core/mirror/index.ts";
+import { StorageError } from "../../../io/ports/index.ts";
+import { Notifier } from "../../shared/async/index.ts";
+import { ContentFetcher, LargeIntake, RetryingTasks } from "../content/index.ts";
+import { EmbargoDecryptor } from "../embargo/index.ts";
+import { FileIndex } from "../file-index/index.ts";
+import { ContentManager } from "../retention/index.ts";
+import { Archive, type HostStore, storeSplit } from "../store/index.ts";
+import { FollowService, Heads, MessageFeed, SourceKeys, type Tickets } from "../sync/index.ts";
+import type { Log, Metrics } from "../telemetry/index.ts";
+import type { HostContext } from "./host-context.ts";
+import { SkipKeeper } from "./skip-keeper.ts";
+
+/** What a host stores, fetches and serves in one epoch, whatever its role is. */
+export interface EpochStorage {
+  readonly network: Network;
+  /** The same group in the newest epoch that this host knows. */
+  readonly newest: Network;
+  /** URLs of the hosts that this one follows. */
+  readonly sources: readonly string[];
+  readonly store: HostStore;
+  readonly archive: Archive;
+  /** Wakes all waiters when anything changes. It closes when the host leaves the epoch. */
+  readonly notifier: Notifier;
+  readonly fetcher: ContentFetcher;
+  readonly intake: LargeIntake;
+  readonly tasks: RetryingTasks;
+  readonly content: ContentManager;
+  readonly decryptor: EmbargoDecryptor;
+  readonly files: FileIndex;
+  /** The newest certified checkpoints, and which of them is served. */
+  readonly heads: Heads;
+  readonly feed: MessageFeed;
+  readonly follow: FollowService;
+  readonly skips: SkipKeeper;
+  /** Clients that wait for the position of their messages in the order. They keep waiting when the epoch changes. */
+  readonly tickets: Tickets;
+  readonly log: Log;
+  readonly metrics: Metrics;
+  /** Whether the host behind a source is not convicted. */
+  readonly isTrusted: (source: string) => boolean;
+  /**
+   * Terminates the host. After a storage error, a marker on the disk keeps it from signing until other writers have
+   * told it what it had signed.
+   */
+  readonly terminate: (error: unknown) => Promise<void>;
+}
+
+/** What the storage needs from the role, once the host runs. */
+interface RoleView {
+  readonly state: MirrorState;
+  /** The source that last sent new commits to a reader. */
+  readonly upstream?: string | undefined;
+  /** All content of a published change list is stored. */
+  onComplete(changes: Digest): void;
+}
+
+export function openEpochStorage(
+  { config, log, metrics, tickets, neighbours, verifier }: HostContext,
+  options: {
+    readonly network: Network;
+    /** The same group in the newest epoch that this host knows. */
+    readonly newest: Network;
+    readonly store: HostStore;
+    /** Number of messages ordered so far. */
+    readonly messages: number;
+    readonly sources: readonly string[];
+    /** Whether this host also fetches content from other hosts that are fetching the same (a swarm). */
+    readonly usesSwarm: boolean;
+    readonly currentRole: () => RoleView;
+    readonly fatal: (error: unknown) => void;
+  },
+): EpochStorage {
+  const { network, store, currentRole, fatal } = options;
+  const { batches, state } = store;
+  const swarmNeighbours = options.usesSwarm ? neighbours : undefined;
+  const archive = new Archive(state, network);
+  const keys = new SourceKeys(network, swarmNeighbours?.ssrfGuard);
+  const isTrusted = (source: string): boolean => {
+    const key = keys.keyOf(source);
+    return key === undefined || !archive.isConvicted(key);
+  };
+  const writers = (): readonly string[] => options.sources.filter(isTrusted);
+  const intake = new LargeIntake(store.blobs, () => neighbours.followerSlots.taken > 0);
+  const fetcher = new ContentFetcher({
+    blobs: store.blobs,
+    intake,
+    sources: writers,
+    log,
+    onBytes: (peer, bytes) =>
+      metrics.syncBytes.inc({ peer: metrics.sources.labelFor(peer) }, bytes),
+    swarm: swarmNeighbours && {
+      writers,
+      ssrfGuard: swarmNeighbours.ssrfGuard,
+      neighbours: () => [...upstreamList(currentRole()), ...swarmNeighbours.urls].filter(isTrusted),
+    },
+  });
+  const notifier = new Notifier();
+  const tasks = new RetryingTasks({ notifier, log, fatal });
+  const decryptor = new EmbargoDecryptor({ blobs: store.blobs, state, archive, tasks, log });
+  const content = new ContentManager({
+    decryptedContent: (update) => decryptor.whenDecrypted(update),
+    settings: config,
+    store,
+    archive,
+    fetcher,
+    errands: tasks,
+    log,
+    metrics,
+    newest: () => currentRole().state.height,
+    onComplete: (height, changes) => {
+      heads.onComplete(height);
+      metrics.height.set(heads.servedHeight);
+      void tasks.run("index the files", () => files.advance());
+      if (changes !== undefined) currentRole().onComplete(changes);
+      notifier.notify();
+    },
+  });
+  const heads = new Heads(network, archive.checkpoints(), content.height);
+  const files = new FileIndex({
+    state,
+    archive,
+    lists: fetcher.lists,
+    isStopped: () => notifier.isClosed,
+    complete: () => content.height,
+  });
+  const feed = new MessageFeed({ store, archive, notifier, next: options.messages });
+  const follow = new FollowService({ network, batches, heads, notifier });
+  const terminate: EpochStorage["terminate"] = (error) => terminateHost(error, options);
+  const trust = { network: options.newest, verifier };
+  const skips = new SkipKeeper({
+    known: store.skips,
+    archive,
+    sources: options.sources,
+    trust,
+    onError: terminate,
+  });
+  return {
+    network,
+    newest: options.newest,
+    sources: options.sources,
+    store,
+    archive,
+    notifier,
+    fetcher,
+    intake,
+    tasks,
+    content,
+    decryptor,
+    files,
+    heads,
+    feed,
+    follow,
+    skips,
+    tickets,
+    log,
+    metrics,
+    isTrusted,
+    terminate,
+  };
+}
+
+async function terminateHost(
+  error: unknown,
+  { store, fatal }: { readonly store: HostStore; readonly fatal: (error: unknown) => void },
+): Promise<void> {
+  // A damaged state implies nothing about the write-ahead log and the guard, which decide whether this host may sign.
+  if (error instanceof StorageError && error.code !== "STORAGE_STATE_CORRUPT")
+    await store.markFailed(error.message);
+  fatal(error);
+}
+
+const upstreamList = ({ upstream }: RoleView): readonly string[] =>
+  upstream === undefined ? [] : [upstream];
+
+/** What a state machine reads during execution: the state store, and cached change lists. */
+export function executionView({
+  store,
+  fetcher,
+}: Pick<EpochStorage, "store" | "fetcher">): MirrorView {
+  return {
+    get: (key) => store.state.get(key),
+    changes: (digest) => fetcher.lists.get(digest),
+    knownSkips: (commit) => store.skips.at(commit),
+  };
+}
+
+/** Stores the founding document of a group, and wakes the waiters. */
+export function rememberSplit(
+  { store, notifier }: Pick<EpochStorage, "store" | "notifier">,
+  wire: Uint8Array,
+): void {
+  if (storeSplit(store.state, wire)) notifier.notify();
+}
+
+/** Cancels all waits and fetches of an epoch. Clients that wait for the position of their messages keep waiting. */
+export function leaveEpoch({
+  fetcher,
+  notifier,
+}: Pick<EpochStorage, "fetcher" | "notifier">): void {
+  fetcher.stop();
+  notifier.close();
+}

@@ -1,0 +1,160 @@
+import type { Digest } from "../../../core/base/index.ts";
+import {
+  type MirrorState,
+  missingApprovals,
+  type PendingUpdate,
+} from "../../../core/mirror/index.ts";
+import { BucketError } from "../../../io/ports/index.ts";
+import { Offers } from "../content/index.ts";
+import type { NeighbourHost } from "../discovery/index.ts";
+import { type GatewayHost, heightAt, type PendingReport, traceFile } from "../gateway/index.ts";
+import { newestSignedCheckpoint } from "../signing/index.ts";
+import type { FeatureLookup } from "./feature.ts";
+import { accountabilityFeature } from "./features.ts";
+import type { GatewayContext } from "./http.ts";
+import { cachedList } from "./cached-list.ts";
+import type { EpochContext } from "./roles.ts";
+import { hostStatus } from "./status.ts";
+
+/** Creates the view that the HTTP server has of a host in one epoch. */
+export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): GatewayContext {
+  const { storage, role, writer } = epoch;
+  const { config, genesisText, registers } = epoch.host;
+  const { network, archive, store, heads, feed, files, follow, notifier } = storage;
+  const { evidence, mirrors } = use(accountabilityFeature);
+  const context: GatewayContext = {
+    network,
+    archive,
+    genesisText,
+    blobs: store.blobs,
+    use,
+    evidence,
+    mirrors,
+    registers,
+    neighbours: neighbourHost(epoch),
+    files,
+    appendBy: writer === undefined ? "nobody" : config.log.append,
+    get head() {
+      return heads.newest;
+    },
+    get served() {
+      return heads.served;
+    },
+    get servedHeight() {
+      return heads.servedHeight;
+    },
+    get policy() {
+      return role.state.policy;
+    },
+    signedCheckpoint: () => newestSignedCheckpoint({ network, archive, role, state: store.state }),
+    ...treeAccess(epoch),
+    healthyMirrors: cachedList(duplicatesCacheMs, () => {
+      // The result is used for later requests.
+      void mirrors.refresh();
+      const healthy = mirrors.rows().filter(({ problem }) => problem === undefined);
+      return healthy.map(({ url }) => url);
+    }),
+    status: () => hostStatus(epoch, use),
+    pending: (id) => pendingReport(epoch, id),
+    follow: (after, wait) => follow.after(after, wait),
+    outline: (after) => follow.outline(after, writer?.newest()),
+    settled: async (id, wait) => {
+      const isCertified = (): boolean => {
+        // A client whose update lacks approvals is told so at once.
+        const pending = role.state.pending.get(id);
+        if (pending !== undefined && countMissingApprovals(role.state, pending) > 0) return true;
+        const outcome = archive.outcome(id);
+        return outcome !== undefined && outcome.leaf < (heads.newest?.due.size ?? 0);
+      };
+      await notifier.until(isCertified, wait);
+    },
+    nextHead: async (height, wait) => {
+      await notifier.until(() => (heads.served?.due.height ?? 0) > height, wait);
+    },
+    append: (segment) => role.append(segment),
+    appendOnce: (wire) => role.appendOnce(wire),
+    appended: (client, sequence) => feed.recordAt(client, sequence),
+    tail: (from, signal) => feed.tail(from, signal),
+    trace: () => traceFile(context),
+  };
+  return context;
+}
+
+/** Which heights and trees this host serves, and where the others can be found. */
+function treeAccess({
+  host: { config, neighbours, registers },
+  storage: { network, archive, content, heads },
+}: EpochContext): Required<
+  Pick<
+    GatewayHost,
+    | "heightAt"
+    | "registerHeight"
+    | "externalUrl"
+    | "keeps"
+    | "mirrorsHolding"
+    | "mapError"
+    | "refetchBlob"
+  >
+> {
+  const { retainer } = content;
+  return {
+    heightAt: (tsMs) =>
+      heightAt(tsMs, heads.servedHeight, (height) => archive.height(height)?.tsMs ?? 0),
+    // The names in `[http] names` are registers that hold a height.
+    registerHeight: async (name) =>
+      config.http.names.includes(name) ? registers.heightOf(name, heads.servedHeight) : undefined,
+    externalUrl: config.http.external?.replace(/\/+$/, ""),
+    keeps: (height) => retainer.keeps(height),
+    // Neighbours that hold a tree, or else the writers, which hold all.
+    mirrorsHolding: (tree, path) => {
+      if (retainer.mirroredTrees.served.has(tree, path)) return undefined;
+      const holders = neighbours.urlsHolding(tree, path);
+      return holders.length > 0 ? holders : network.writers.map(({ http }) => http);
+    },
+    mapError: (error) =>
+      error instanceof BucketError ? { status: 503, code: error.code } : undefined,
+    refetchBlob: (blob) => content.wantBlob(blob),
+  };
+}
+
+/** Number of hosts that are offered the same content at once. A reader offers it to more, to relieve the writers. */
+const copies = { writer: 2, reader: 4 };
+
+function neighbourHost({ host: { neighbours }, storage, reader }: EpochContext): NeighbourHost {
+  const { store, fetcher, intake } = storage;
+  const { chunked, lists } = fetcher;
+  const offers = new Offers(store.blobs, {
+    chunked,
+    lists,
+    copies: reader === undefined ? copies.writer : copies.reader,
+    // Few hosts know a reader, but all know the writers.
+    unlimitedWhenComplete: reader !== undefined,
+  });
+  return {
+    part: (digest, start, end) => chunked.read(digest, start, end),
+    chunksOf: (digest) => intake.chunkList(digest) ?? chunked.chunkList(digest),
+    offers: (changes, requester, wanted) => offers.offer(changes, requester, wanted),
+    respond: (message) => neighbours.respond(message),
+    admitFollower: (name, origin) => neighbours.followerSlots.take(name, origin, performance.now()),
+    report: () => neighbours.report(reader?.followed ?? []),
+  };
+}
+
+/** Every response names other mirrors. Their list is cached for this long, milliseconds. */
+const duplicatesCacheMs = 5000;
+
+function pendingReport(
+  { storage: { network }, role, writer }: EpochContext,
+  id: Digest,
+): PendingReport | undefined {
+  const pending = role.state.pending.get(id);
+  if (pending === undefined) return undefined;
+  const heldBy = [...pending.heldBy].map((author) => network.writers[author]?.name ?? "");
+  const witness = writer?.witnessReport(id);
+  const missing = countMissingApprovals(role.state, pending);
+  return { heldBy, missingApprovals: missing, ...(witness === undefined ? {} : { witness }) };
+}
+
+function countMissingApprovals({ policy, tsMs }: MirrorState, pending: PendingUpdate): number {
+  return missingApprovals(policy, pending, tsMs);
+}

@@ -1,0 +1,232 @@
+import { access } from "node:fs/promises";
+import { join } from "node:path";
+import { CodedError } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
+import type { Verifier } from "../../../core/crypto/index.ts";
+import {
+  type LoadedKey,
+  loadKeyFile,
+  lockIdentity,
+  readUserText,
+} from "../../../io/files/index.ts";
+import { SodiumVerifier } from "../../../io/signatures/index.ts";
+import { ConfigError, parseGenesis } from "../../shared/genesis/index.ts";
+import { lastEpochMarker } from "../committee/index.ts";
+import {
+  type Config,
+  type Home,
+  homeOf,
+  loadConfig,
+  refuseUnreadableGenesis,
+} from "../config/index.ts";
+import { Neighbours } from "../discovery/index.ts";
+import { RegisterService } from "../register-service/index.ts";
+import {
+  dataFormat,
+  type EpochPosition,
+  type GroupEpoch,
+  type HostStore,
+  installSnapshot,
+  localStorageBackend,
+  migrateData,
+  openHostStore,
+  rebuildState,
+  reopenHostStore,
+  resolveEpochPosition,
+  rewind,
+  unfinishedTransfer,
+} from "../store/index.ts";
+import { Tickets } from "../sync/index.ts";
+import { createMetrics, type Log, type Metrics, openLog } from "../telemetry/index.ts";
+import { blobStoreOptions } from "./bucket.ts";
+import type { HostPorts } from "./host-ports.ts";
+import { checkRole, isFounding } from "./role-check.ts";
+
+/** What a host keeps from its start to its stop, across all epochs. */
+export interface HostContext {
+  readonly config: Config;
+  readonly home: Home;
+  readonly genesisText: string;
+  readonly nodeKey: LoadedKey;
+  readonly log: Log;
+  readonly metrics: Metrics;
+  readonly verifier: Verifier;
+  readonly tickets: Tickets;
+  /** Whether this host has requested to join the committee. */
+  readonly isJoining: boolean;
+  readonly registers: RegisterService;
+  readonly neighbours: Neighbours;
+  readonly openState: HostPorts["openState"];
+  release(): Promise<void>;
+}
+
+/**
+ * Reads the configuration, genesis and node key from a home directory, and locks the identity. Throws CONFIG_*,
+ * GENESIS_*, KEY_*, IDENTITY_IN_USE.
+ */
+export async function openHostContext(
+  directory: string,
+  { openState }: Pick<HostPorts, "openState">,
+): Promise<HostContext> {
+  const config = await loadConfig(directory);
+  const home = homeOf(directory, config);
+  const genesisText = await readGenesis(home.genesisFile);
+  const network = parseGenesis(genesisText, home.genesisFile);
+  const nodeKey = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
+  refuseUnreadableGenesis(network, {
+    source: home.genesisFile,
+    isFounding: await isFounding(home, { network, nodeKey: nodeKey.publicKey }),
+  });
+  const isJoining = await access(home.joinFile).then(
+    () => true,
+    () => false,
+  );
+  const lock = await lockIdentity(nodeKey.publicKey);
+  const log = openLog(config.logging, config.moniker);
+  const verifier = new SodiumVerifier();
+  const { signer } = nodeKey;
+  return {
+    config,
+    home,
+    genesisText,
+    nodeKey,
+    log,
+    verifier,
+    openState,
+    metrics: createMetrics(),
+    neighbours: new Neighbours({
+      network,
+      signer,
+      verifier,
+      log,
+      offer: config.mirror,
+      auditEveryS: config.role === "writer" ? config.durability.audit_every_s : undefined,
+    }),
+    tickets: new Tickets(),
+    isJoining,
+    registers: new RegisterService(openState),
+    release: () => lock.release(),
+  };
+}
+
+async function readGenesis(path: string): Promise<string> {
+  return readUserText(path).catch((error: unknown) => {
+    if (error instanceof CodedError) throw error;
+    throw new ConfigError(
+      "GENESIS_MISSING",
+      `no genesis at ${path}; copy the network's genesis.json there`,
+    );
+  });
+}
+
+/** The open store, and the stage (group and epoch) in which the host continues. */
+export interface OpenedStage {
+  readonly store: HostStore;
+  readonly isGuardWhole: boolean;
+  readonly stage: EpochPosition;
+}
+
+/** Hands the store from one stage to the next. */
+export interface StoreTransition {
+  /** The store of the previous stage; `undefined` when the host starts. */
+  readonly previous: HostStore | undefined;
+  /**
+   * Receives each store as soon as it is open, since it must be closed whatever fails later; `undefined` once it is
+   * closed.
+   */
+  readonly onStore: (store: HostStore | undefined) => void;
+}
+
+/** Opens the store for the next stage, or reopens `previous`. Throws STORAGE_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
+export async function openStage(
+  host: HostContext,
+  { previous, onStore }: StoreTransition,
+): Promise<OpenedStage> {
+  const { config, home, genesisText, nodeKey, verifier, isJoining } = host;
+  const genesisNetwork = parseGenesis(genesisText, home.genesisFile);
+  const stageInputs = {
+    chosen: genesisNetwork,
+    verifier,
+    role: config.role,
+    nodeKey: nodeKey.publicKey,
+  };
+  let stage: EpochPosition | undefined;
+  const guardName = (state: HostStore["state"]): string => {
+    stage = resolveEpochPosition({ ...stageInputs, state });
+    return guardFileName(stage.network);
+  };
+  const onTrouble = (reason: string): void =>
+    host.log.warn({ reason }, "cannot move content to or from the bucket; retrying");
+  const onRecovery = (): void =>
+    host.log.info(
+      {},
+      "looking for content of this host in the bucket; the host starts once the bucket responds",
+    );
+  const blobs =
+    previous === undefined ? await blobStoreOptions(config, home, nodeKey.publicKey) : {};
+  if (previous === undefined) await migrate(host, genesisNetwork);
+  const opened =
+    previous === undefined
+      ? await openHostStore(
+          home.dataDirectory,
+          {
+            ...localStorageBackend({ ...blobs, onTrouble, onRecovery }),
+            openState: host.openState,
+            keysDirectory: home.keysDirectory,
+          },
+          guardName,
+        )
+      : await reopenHostStore(previous, guardName);
+  if (stage === undefined) throw new CodedError("INTERNAL", "the stage is chosen with the store");
+  const { store } = opened;
+  onStore(store);
+  if (previous === undefined) await store.skips.restore();
+  if (await rebuild(host, store, genesisNetwork))
+    return openStage(host, { previous: store, onStore });
+  checkRole({ ...stageInputs, state: store.state }, { isJoining });
+  const { newest } = stage;
+  const snapshot = unfinishedTransfer(store.state);
+  if (snapshot !== undefined) {
+    host.log.info({ epoch: snapshot.epoch }, "beginning with a snapshot of the state");
+    await installSnapshot(store, { snapshot, newest });
+  } else if (!(await rewind(store, { newest, verifier }))) return { ...opened, stage };
+  return openStage(host, { previous: store, onStore });
+}
+
+/** Rebuilds a state that was lost after the first epoch, and logs the result. Returns whether it rebuilt the state. */
+async function rebuild(host: HostContext, store: HostStore, network: Network): Promise<boolean> {
+  const { verifier, log, config, home } = host;
+  if (store.stage !== undefined) return false;
+  const rebuilt = await rebuildState(store, {
+    network,
+    verifier,
+    directory: home.dataDirectory,
+    signed:
+      config.role === "writer" ? await lastEpochMarker(home.keysDirectory, network) : undefined,
+    onBegin: (epoch) => log.info({ epoch }, "the state is missing: rebuilding it"),
+  });
+  if (rebuilt?.ok === false)
+    log.warn(
+      { reason: rebuilt.error.detail },
+      "cannot rebuild the state from this disk; fetching it from other hosts",
+    );
+  return rebuilt?.ok === true;
+}
+
+/** Migrates the data directory of an earlier release. */
+async function migrate({ home, log }: HostContext, genesisNetwork: Network): Promise<void> {
+  const isFromSplit = genesisNetwork.parent !== undefined;
+  const foundFormat = await migrateData(home.dataDirectory, { isFromSplit });
+  if (foundFormat < dataFormat)
+    log.info(
+      { from: foundFormat, to: dataFormat },
+      "migrated the data directory of an earlier release",
+    );
+}
+
+/** Name of the guard file (the last-signed record). Each epoch of each group has its own, because positions restart. */
+function guardFileName(network: EpochPosition["network"]): string {
+  const { group, epoch, parent }: GroupEpoch & Pick<EpochPosition["network"], "parent"> = network;
+  if (epoch > 0) return `guard-${group.slice(0, 16)}-${epoch}`;
+  return parent === undefined ? "guard" : `guard-${group.slice(0, 16)}`;
+}

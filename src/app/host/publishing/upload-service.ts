@@ -1,0 +1,405 @@
+import {
+  type Digest,
+  fail,
+  flagDays,
+  limits,
+  ok,
+  type PublicKey,
+  type Result,
+} from "../../../core/base/index.ts";
+import { type Network, supportsEmbargoes } from "../../../core/committee/index.ts";
+import { sha256, type Verifier } from "../../../core/crypto/index.ts";
+import {
+  blobsOf,
+  EncodedChanges,
+  embargoRefusal,
+  messageKinds,
+  type OutcomeCode,
+  readPolicy,
+  readUpdate,
+  type SignedUpdate,
+  type UpdateRecord,
+} from "../../../core/mirror/index.ts";
+import { groupsOf } from "../../../core/split/index.ts";
+import { BlobError, type BlobStore, type Splice, StorageError } from "../../../io/ports/index.ts";
+import { Quota, runInSlices } from "../../shared/async/index.ts";
+import { readAll, readBulk, ServerError } from "../../shared/http/index.ts";
+import { type ChangeLists, missingBlobs, putSpliced } from "../content/index.ts";
+import { freeUploadSlot, type OpenUpload } from "./upload-quota.ts";
+import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
+
+/** Bytes of change lists that are being received concurrently: per publisher, and in all. */
+const receivedMax = { own: limits.changeListBytesMax, all: 4 * limits.changeListBytesMax };
+const storeBatchBytes = 4 * 1024 * 1024;
+
+/** What the upload service needs from its writer. */
+export interface UploadWriter extends RefusingWriter {
+  /** Whether the update was published or refused. */
+  hasOutcome(id: Digest): boolean;
+  /**
+   * Submits an update whose content is completely stored, unless it is ordered already. The writer then orders `held`.
+   */
+  publish(update: SignedUpdate): void;
+  /** Submits a signed record as a message of that kind. Faults: those of {@link whyNot}. */
+  order(kind: number, record: Uint8Array): Result<void>;
+}
+
+/** The dependencies of the upload service. They may change with the epoch; the service outlives it. */
+export interface UploadDeps {
+  readonly network: Network;
+  readonly blobs: BlobStore;
+  /** Stores large blobs that are uploaded whole. */
+  readonly intake: Pick<BlobStore, "putLarge">;
+  readonly writer: UploadWriter;
+  readonly lists: ChangeLists;
+}
+
+/**
+ * Accepts updates from publishers. Checks an update's record before it accepts any content, and submits only complete
+ * updates.
+ */
+export class UploadService {
+  readonly #verifier: Verifier;
+  readonly #currentDeps: () => UploadDeps;
+  /**
+   * Bound: `slotsMax` (256) slots together with `#submitted`, where an update takes one more slot per 16 384 blobs; the
+   * publisher with the most slots loses an upload.
+   */
+  readonly #open = new Map<Digest, OpenUpload>();
+  readonly #listQuota = new Quota<PublicKey>(receivedMax);
+  /**
+   * Submitted updates that are not ordered yet. Bound: `slotsMax` slots together with `#open`; removed once ordered. If
+   * they fill all slots, further uploads get 503.
+   */
+  readonly #submitted = new Map<Digest, OpenUpload>();
+
+  /** `currentDeps` returns the dependencies in the current epoch. */
+  constructor(verifier: Verifier, currentDeps: () => UploadDeps) {
+    this.#verifier = verifier;
+    this.#currentDeps = currentDeps;
+  }
+
+  get #network(): Network {
+    return this.#currentDeps().network;
+  }
+
+  get #blobs(): BlobStore {
+    return this.#currentDeps().blobs;
+  }
+
+  get #writer(): UploadWriter {
+    return this.#currentDeps().writer;
+  }
+
+  get #lists(): ChangeLists {
+    return this.#currentDeps().lists;
+  }
+
+  async open(
+    wire: Uint8Array,
+  ): Promise<
+    Result<{ readonly id: Digest; readonly state: "needs-changes" | "open" | "ordered" }>
+  > {
+    const update = readUpdate(wire, this.#groups, this.#verifier);
+    if (!update.ok) return update;
+    const { id, record } = update.value;
+    if (this.#writer.hasOutcome(id)) return ok({ id, state: "ordered" });
+    const { digest, bytes } = record.changes;
+    if ((this.#blobs.size(digest) ?? bytes) !== bytes)
+      return fail("WRONG_SIZE", "this writer has the change list with a different size");
+    // An ordered update has already counted against its quota. Its publisher uploads again if the content did not reach
+    // the other writers.
+    const refusal = this.#writer.state.pending.has(id) ? undefined : this.#refusal(record);
+    if (refusal !== undefined) return refusal;
+    this.#forgetOrdered();
+    if (!this.#open.has(id) && !freeUploadSlot(this.#open, this.#submitted))
+      return fail("BUSY", "too many updates are waiting to be ordered on this writer; retry later");
+    const blobs = this.#open.get(id)?.blobs ?? this.#sharedBlobs(digest);
+    const upload: OpenUpload = { update: update.value, blobs, completeUntil: 0 };
+    this.#open.set(id, upload);
+    if (this.#blobs.has(digest)) {
+      upload.blobs ??= await this.#blobsOfStoredList(digest);
+      freeUploadSlot(this.#open, this.#submitted);
+    }
+    return ok({ id, state: upload.blobs === undefined ? "needs-changes" : "open" });
+  }
+
+  /** Returns why this writer refuses the update now; `undefined` if it accepts it. */
+  #refusal(record: UpdateRecord): Result<never> | undefined {
+    const refusal = publisherRefusal(this.#writer, record);
+    if (refusal !== undefined) return refusal;
+    const fault = this.#embargoFault(record);
+    if (fault !== undefined) return fail(...fault);
+    if ((record.source?.observers ?? 0) > this.#network.writers.length)
+      return fail("BAD_REQUEST", "the update asks for more observers than there are writers");
+    return undefined;
+  }
+
+  /** Returns why all hosts would refuse the embargo of an update. */
+  #embargoFault(record: UpdateRecord): readonly [code: string, detail: string] | undefined {
+    if (record.embargo === undefined) return undefined;
+    const { state } = this.#writer;
+    const tsMs = Math.max(state.tsMs, Date.now());
+    if (!supportsEmbargoes(this.#network, { ...state, tsMs }))
+      return [
+        "TOO_EARLY",
+        `this network runs protocol version 1, which takes embargoes only from ${new Date(flagDays.embargoesMs).toISOString()} on; to use them now, ask its administrators to run: smalti epoch upgrade`,
+      ];
+    const refusal = embargoRefusal(record, { ...state, tsMs }, this.#network);
+    return refusal && embargoFaults[refusal];
+  }
+
+  /** Returns the blobs that a change list names, if another upload has the same list. */
+  #sharedBlobs(changes: Digest): ReadonlyMap<Digest, number> | undefined {
+    for (const { update, blobs } of [...this.#open.values(), ...this.#submitted.values()])
+      if (blobs !== undefined && update.record.changes.digest === changes) return blobs;
+    return undefined;
+  }
+
+  async #blobsOfStoredList(changes: Digest): Promise<ReadonlyMap<Digest, number> | undefined> {
+    const decoded = await runInSlices((await this.#lists.read(changes)).read());
+    if (!decoded.ok) return undefined;
+    return this.#sharedBlobs(changes) ?? blobsOf(decoded.value);
+  }
+
+  /** The groups whose records this network accepts. */
+  get #groups(): ReadonlySet<Digest> {
+    return new Set([...groupsOf(this.#network), ...this.#writer.state.origins]);
+  }
+
+  /** Returns an open upload, and marks it as the most recently used. */
+  #find(id: Digest): Result<OpenUpload> {
+    const upload = this.#open.get(id);
+    if (upload === undefined)
+      return fail("NOT_OPEN", "no such update is open on this writer; send its record first");
+    this.#open.delete(id);
+    this.#open.set(id, upload);
+    return ok(upload);
+  }
+
+  async putChanges(
+    id: Digest,
+    content: AsyncIterable<Uint8Array>,
+  ): Promise<Result<{ readonly blobs: number }>> {
+    const upload = this.#find(id);
+    if (!upload.ok) return upload;
+    const { publisher, changes } = upload.value.update.record;
+    if (!this.#listQuota.reserve(publisher, changes.bytes))
+      return fail("BUSY", "this writer is receiving too many change lists; retry later");
+    try {
+      const list = await receiveChanges(upload.value, content, this.#blobs);
+      if (!list.ok) return list;
+      this.#lists.add(changes.digest, list.value);
+    } finally {
+      this.#listQuota.release(publisher, changes.bytes);
+    }
+    freeUploadSlot(this.#open, this.#submitted);
+    return ok({ blobs: upload.value.blobs?.size ?? 0 });
+  }
+
+  async missing(
+    id: Digest,
+    limit: number,
+  ): Promise<Result<readonly { readonly digest: Digest; readonly size: number }[]>> {
+    const upload = this.#find(id);
+    if (!upload.ok) return upload;
+    const { blobs = [], completeUntil: hereUntil } = upload.value;
+    const options = { from: hereUntil, limit };
+    const { missing, completeUntil } = await runInSlices(missingBlobs(this.#blobs, blobs, options));
+    upload.value.completeUntil = completeUntil;
+    return ok(Array.from(missing, ([digest, size]) => ({ digest, size })));
+  }
+
+  async putBlobs(
+    id: Digest,
+    content: AsyncIterable<Uint8Array>,
+  ): Promise<Result<{ readonly stored: number }>> {
+    const upload = this.#find(id);
+    return upload.ok ? receiveBlobs(upload.value, content, this.#blobs) : upload;
+  }
+
+  async putLarge(
+    id: Digest,
+    {
+      digest,
+      offset,
+      base,
+    }: { readonly digest: Digest; readonly offset: number; readonly base?: Splice },
+    content: AsyncIterable<Uint8Array>,
+  ): Promise<Result<{ readonly complete: boolean }>> {
+    const upload = this.#find(id);
+    if (!upload.ok) return upload;
+    const size = upload.value.blobs?.get(digest);
+    if (size === undefined) return fail("NOT_NAMED", "the update does not name this blob");
+    if (base !== undefined && (this.#blobs.size(base.digest) ?? 0) < base.prefix + base.suffix)
+      return fail("INCOMPLETE", "the base blob is missing, or shorter than prefix and suffix");
+    const blob = { digest, size, offset, by: ownerOf(upload.value) };
+    const put = (): Promise<boolean> =>
+      base === undefined
+        ? this.#currentDeps().intake.putLarge(blob, content)
+        : putSpliced(this.#blobs, { ...blob, splice: base }, content);
+    return catchUploadErrors(async () => ok({ complete: await put() }));
+  }
+
+  async offset(id: Digest, digest: Digest): Promise<Result<number>> {
+    const upload = this.#find(id);
+    if (!upload.ok) return upload;
+    const partialSize = (): Promise<number> =>
+      this.#blobs.partialSize(digest, ownerOf(upload.value));
+    return ok(this.#blobs.size(digest) ?? (await partialSize()));
+  }
+
+  async submit(id: Digest): Promise<Result<{ readonly state: "ordered" }>> {
+    if (this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
+    const upload = this.#find(id);
+    if (!upload.ok) return upload;
+    const fault = await this.#checkComplete(upload.value);
+    if (fault !== undefined) {
+      upload.value.completeUntil = 0;
+      return fault;
+    }
+    // Meanwhile the update may have been finished, or the epoch may have ended: then the writer would drop it.
+    if (this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
+    const { submitFault } = this.#writer;
+    if (submitFault !== undefined) return { ok: false, error: submitFault };
+    this.#writer.publish(upload.value.update);
+    this.#open.delete(id);
+    this.#forgetOrdered();
+    this.#submitted.set(id, upload.value);
+    return ok({ state: "ordered" });
+  }
+
+  /** Returns what an update still lacks, if anything. */
+  async #checkComplete({ blobs }: OpenUpload): Promise<Result<never> | undefined> {
+    if (blobs === undefined) return fail("INCOMPLETE", "the change list has not been uploaded");
+    const { missing, mismatch } = await runInSlices(missingBlobs(this.#blobs, blobs, { limit: 1 }));
+    const [first] = missing.keys();
+    if (first !== undefined) return fail("INCOMPLETE", `blob ${first} has not been uploaded`);
+    if (mismatch === undefined) return undefined;
+    const { digest, claimed, stored } = mismatch;
+    return fail("WRONG_SIZE", `blob ${digest} has ${stored} bytes, not ${claimed}`);
+  }
+
+  /** Forgets submitted updates that have been ordered. */
+  #forgetOrdered(): void {
+    for (const id of this.#submitted.keys()) {
+      const isOrdered = this.#writer.hasOutcome(id) || this.#writer.state.pending.has(id);
+      if (isOrdered) this.#submitted.delete(id);
+    }
+  }
+
+  /** Whether a blob belongs to an open upload or a submitted update. Garbage collection must keep it. */
+  reserves(digest: Digest): boolean {
+    this.#forgetOrdered();
+    for (const { update, blobs } of [...this.#open.values(), ...this.#submitted.values()])
+      if (update.record.changes.digest === digest || blobs?.has(digest) === true) return true;
+    return false;
+  }
+
+  async submitPolicy(wire: Uint8Array): Promise<Result<{ readonly id: Digest }>> {
+    const change = readPolicy(wire, this.#network.group, this.#verifier);
+    if (!change.ok) return change;
+    if (this.#writer.hasOutcome(change.value.id)) return ok({ id: change.value.id });
+    if (!this.#writer.state.policy.administrators.includes(change.value.record.administrator)) {
+      return fail("NOT_PERMITTED", "the key is not an administrator's");
+    }
+    if (this.#network.configuration.threshold > 1)
+      return fail(
+        "TOO_FEW_SIGNATURES",
+        "this network needs the signatures of several administrators",
+      );
+    const ordered = this.#writer.order(messageKinds.policy, wire);
+    return ordered.ok ? ok({ id: change.value.id }) : ordered;
+  }
+}
+
+/** The fault for a publisher whose embargo is refused. */
+const embargoFaults: Partial<Record<OutcomeCode, readonly [code: string, detail: string]>> = {
+  malformed: ["MALFORMED_EMBARGO", "the embargo is invalid, or ends more than a year from now"],
+  busy: ["BUSY", "too many embargoes are pending; see: smalti embargo ls"],
+  expired: ["OTHER_EPOCH", "the writers changed meanwhile; publish again"],
+  refused: ["NOT_PENDING", "no such embargo is pending; see: smalti embargo ls"],
+};
+
+/** Turns errors in a publisher's bytes into faults. Rethrows storage errors, which are not the publisher's fault. */
+async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Promise<Result<T>> {
+  try {
+    return await work();
+  } catch (error) {
+    if (error instanceof BlobError) return fail(error.code, error.message);
+    if (error instanceof ServerError) return fail(error.code, error.message);
+    if (error instanceof StorageError) throw error;
+    // All other errors come from a body that is cut short or malformed.
+    return fail("BAD_REQUEST", error instanceof Error ? error.message : String(error));
+  }
+}
+
+async function receiveChanges(
+  upload: OpenUpload,
+  content: AsyncIterable<Uint8Array>,
+  blobs: BlobStore,
+): Promise<Result<EncodedChanges>> {
+  const { changes, tree } = upload.update.record;
+  const max = Math.min(changes.bytes, limits.changeListBytesMax);
+  const body = await catchUploadErrors(async () => ok(await readAll(content, max, "change list")));
+  if (!body.ok) return body;
+  const bytes = body.value;
+  if (bytes.length !== changes.bytes || sha256(bytes) !== changes.digest) {
+    return fail("BLOB_CORRUPT", "the bytes are not the change list that the record names");
+  }
+  const list = new EncodedChanges(bytes);
+  const decoded = await runInSlices(list.read());
+  if (!decoded.ok) return decoded;
+  if (decoded.value.tree !== tree)
+    return fail("BAD_TREE", "record and change list name different trees");
+  return catchUploadErrors(async () => {
+    await storeBlob(blobs, { digest: changes.digest, bytes, by: ownerOf(upload) });
+    upload.blobs = blobsOf(decoded.value);
+    return ok(list);
+  });
+}
+
+/** Returns the owner of partial blobs. Each belongs to one publisher, so no publisher depends on another's upload. */
+function ownerOf({ update }: OpenUpload): string {
+  return update.record.publisher.slice(0, 32);
+}
+
+async function storeBlob(
+  blobs: BlobStore,
+  { digest, bytes, by }: { readonly digest: Digest; readonly bytes: Uint8Array; by: string },
+): Promise<void> {
+  if (bytes.length <= limits.packedBlobBytesMax) return blobs.putSmall([{ digest, bytes }]);
+  const chunks = (async function* () {
+    yield bytes;
+  })();
+  await blobs.putLarge({ digest, size: bytes.length, offset: 0, by }, chunks);
+}
+
+async function receiveBlobs(
+  upload: OpenUpload,
+  content: AsyncIterable<Uint8Array>,
+  blobs: BlobStore,
+): Promise<Result<{ readonly stored: number }>> {
+  let stored = 0;
+  let batch: { digest: Digest; bytes: Uint8Array }[] = [];
+  let bytes = 0;
+  return catchUploadErrors(async () => {
+    for await (const item of readBulk(content, limits.packedBlobBytesMax)) {
+      if (upload.blobs?.get(item.digest) !== item.bytes.length) {
+        return fail(
+          "NOT_NAMED",
+          `the update names no blob ${item.digest} of ${item.bytes.length} bytes`,
+        );
+      }
+      batch.push(item);
+      stored++;
+      bytes += item.bytes.length;
+      if (bytes < storeBatchBytes) continue;
+      await blobs.putSmall(batch);
+      batch = [];
+      bytes = 0;
+    }
+    await blobs.putSmall(batch);
+    return ok({ stored });
+  });
+}

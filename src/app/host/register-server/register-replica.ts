@@ -1,0 +1,341 @@
+import { type Digest, defined, fail, limits, ok, type Result } from "../../../core/base/index.ts";
+import { epochOf, type Network } from "../../../core/committee/index.ts";
+import type { Signer, Verifier } from "../../../core/crypto/index.ts";
+import {
+  decodeRequest,
+  type RegisterRequest,
+  RegisterServer,
+  registerKeys,
+  respondToTransfer,
+  storedId,
+  type TransferTrust,
+  type UnsignedReply,
+} from "../../../core/register/index.ts";
+import type { StateStore } from "../../../io/ports/index.ts";
+import type { RegisterTransport } from "../../client/registers/index.ts";
+import { RegisterTransfer, type RegisterTransferProgress } from "./register-transfer.ts";
+import { ChangeWaiters } from "./change-waiters.ts";
+import { GroupCommit } from "./group-commit.ts";
+import { Periods } from "./periods.ts";
+
+/** Index and key of a writer in its epoch. */
+export interface RegisterWriterIdentity {
+  readonly author: number;
+  /** Its key of this epoch, with which it also cosigns checkpoints. */
+  readonly signer: Signer;
+}
+
+/** Keys deleted in one step while the registers are removed. */
+const removalBatchSize = 4096;
+const epochOver = fail("OTHER_EPOCH", "the epoch has ended meanwhile");
+
+type LowPriorityRunner = <T>(work: () => Promise<T>) => Promise<T>;
+
+/** The registers of a host in all epochs. A writer serves them to clients, and later to the writers that succeed it. */
+export class RegisterReplica {
+  readonly #store: StateStore;
+  readonly #verifier: Verifier;
+  readonly #node: Signer;
+  readonly #transport: RegisterTransport;
+  readonly #nowMs: () => number;
+  readonly #mayWrite: TransferTrust["mayWrite"];
+  readonly #groupCommit: GroupCommit;
+  readonly #periods: Periods;
+  readonly #changeWaiters = new ChangeWaiters();
+  readonly #runLowPriority: LowPriorityRunner;
+  #network: Network | undefined;
+  #server: RegisterServer | undefined;
+  /** Fetches registers that this host needs before it can serve them. */
+  #transfer: RegisterTransfer | undefined;
+  /** Fetches the writes that this host missed while it stayed a writer. */
+  #backfill: RegisterTransfer | undefined;
+  #transferring: Promise<void> = Promise.resolve();
+  #removing: Promise<void> = Promise.resolve();
+
+  constructor(options: {
+    readonly store: StateStore;
+    readonly verifier: Verifier;
+    /** The host's node key. It signs the responses of a state transfer. */
+    readonly node: Signer;
+    readonly transport: RegisterTransport;
+    readonly nowMs: () => number;
+    /** Whether the current policy permits a write. */
+    readonly mayWrite: TransferTrust["mayWrite"];
+    /** Runs long work, such as a listing, at low priority. By default it runs at once. */
+    readonly runLowPriority?: LowPriorityRunner;
+  }) {
+    this.#store = options.store;
+    this.#verifier = options.verifier;
+    this.#node = options.node;
+    this.#transport = options.transport;
+    this.#nowMs = options.nowMs;
+    this.#mayWrite = options.mayWrite;
+    this.#runLowPriority = options.runLowPriority ?? ((work) => work());
+    this.#groupCommit = new GroupCommit(options.store);
+    this.#periods = new Periods(options.store, options.node.publicKey);
+  }
+
+  /** Whether the host has entered an epoch with this store before. */
+  get isKnown(): boolean {
+    return this.#periods.isKnown;
+  }
+
+  /** Whether the host has everything that was written before it became a writer. */
+  get isReady(): boolean {
+    return this.#periods.all.at(-1)?.isReady === true;
+  }
+
+  /** Whether the host also has the writes that it missed before this epoch. If so, new writers may rely on it. */
+  get isComplete(): boolean {
+    return this.isReady && this.#periods.completeBefore >= (this.#network?.epoch ?? 0);
+  }
+
+  /** Progress of the transfer from earlier writers, while there is one. */
+  get progress(): RegisterTransferProgress | undefined {
+    return this.#transfer?.progress;
+  }
+
+  /**
+   * Enters an epoch, with a `writer` identity if the host is in its committee. The host acknowledges nothing more in
+   * the previous epoch, and that is durable when this resolves. `isIntact`: the disk has lost nothing.
+   */
+  async enter(
+    network: Network,
+    {
+      writer,
+      isIntact,
+    }: { readonly writer?: RegisterWriterIdentity | undefined; readonly isIntact: boolean },
+  ): Promise<void> {
+    this.#server = undefined;
+    await this.#stopTransfers();
+    await this.#removing;
+    if (this.#periods.isRemoving) await this.#remove();
+    this.#network = network;
+    this.#periods.enter(network, isIntact);
+    await this.#groupCommit.sync();
+    if (writer !== undefined) {
+      const deps = { view: this.#store, verifier: this.#verifier, mayWrite: this.#mayWrite };
+      this.#server = new RegisterServer({ network, ...writer, ...deps });
+    }
+    // A disk error stops the host anyway.
+    this.#transferring = this.#fetchMissing(network).catch(() => undefined);
+  }
+
+  // ── transfer from earlier writers ──
+
+  /**
+   * Fetches missing registers, oldest period first. Past periods count too: later writers fetch them from this host,
+   * which may itself have to fetch them from later writers.
+   */
+  async #fetchMissing(network: Network): Promise<void> {
+    const trust = { network, verifier: this.#verifier, mayWrite: this.#mayWrite };
+    const self = this.#node.publicKey;
+    const options = {
+      trust,
+      self,
+      store: this.#store,
+      transport: this.#transport,
+      nowMs: this.#nowMs,
+    };
+    for (const period of this.#periods.all) {
+      if (period.isReady) continue;
+      this.#transfer = new RegisterTransfer({
+        ...options,
+        sourceEpoch: period.sourceEpoch,
+        wasMember: false,
+      });
+      if (!(await this.#transfer.run())) return;
+      this.#transfer = undefined;
+      this.#periods.complete(period);
+      await this.#groupCommit.sync();
+    }
+    if (this.#server === undefined) return;
+    const missedEpoch = this.#periods.missedEpoch(network);
+    if (missedEpoch !== undefined) {
+      this.#backfill = new RegisterTransfer({
+        ...options,
+        sourceEpoch: missedEpoch,
+        wasMember: true,
+      });
+      if (!(await this.#backfill.run())) return;
+    }
+    this.#periods.completeUntil(network.epoch);
+    await this.#groupCommit.sync();
+  }
+
+  async #stopTransfers(): Promise<void> {
+    this.#transfer?.stop();
+    this.#backfill?.stop();
+    await this.#transferring;
+    this.#transfer = undefined;
+    this.#backfill = undefined;
+  }
+
+  /** Whether a name can be served. During the last transfer, each name is served as soon as it has arrived. */
+  #canServe(name: string): boolean {
+    if (this.isReady) return true;
+    const isLastOne = this.#periods.all.filter(({ isReady }) => !isReady).length === 1;
+    return isLastOne && (this.#transfer?.progress.until ?? "") > registerKeys.after(name);
+  }
+
+  // ── requests ──
+
+  /**
+   * Responds to a request. With `wait`, first waits until the register holds a record other than `known`. Faults:
+   * MALFORMED_*, NOT_A_WRITER, NOT_READY, OTHER_EPOCH, BEHIND, and those of {@link RegisterServer.handle}.
+   */
+  async respond(
+    wire: Uint8Array,
+    wait?: { readonly ms: number; readonly signal?: AbortSignal; readonly known?: Digest },
+  ): Promise<Result<Uint8Array>> {
+    const decoded = decodeRequest(wire);
+    if (!decoded.ok) return decoded;
+    const request = decoded.value;
+    if (request.kind === "inventory" || request.kind === "fetch")
+      return this.#runLowPriority(async () => this.#serveTransfer(request));
+    const refusal = this.#checkRequest(request);
+    if (refusal !== undefined) return refusal;
+    const server = defined(this.#server, "it is a writer");
+    const name = registerName(request);
+    if (wait !== undefined && name !== undefined)
+      await this.#changeWaiters.until(name, () => this.#currentRecordId(name) !== wait.known, wait);
+    const response =
+      name === undefined
+        ? await this.#runLowPriority(() => this.#handle(server, request, name))
+        : await this.#handle(server, request, name);
+    if (!response.ok) return response;
+    const [reply] = server.sign([response.value]);
+    return ok(defined(reply, "one reply"));
+  }
+
+  /** Responds to a batch of requests, with one batch signature. */
+  async respondToBatch(wires: readonly Uint8Array[]): Promise<readonly Result<Uint8Array>[]> {
+    const server = this.#server;
+    const results = await Promise.all(
+      wires.map(async (wire): Promise<Result<UnsignedReply>> => {
+        const decoded = decodeRequest(wire);
+        if (!decoded.ok) return decoded;
+        const request = decoded.value;
+        const isShort = registerName(request) !== undefined && request.kind !== "past";
+        const refusal = isShort
+          ? this.#checkRequest(request)
+          : fail("BAD_REQUEST", "send this alone");
+        if (refusal !== undefined) return refusal;
+        return this.#handle(defined(server, "it is a writer"), request, registerName(request));
+      }),
+    );
+    let bytesLeft = limits.registerPageBytes;
+    const fitting = results.map((result) => {
+      if (!result.ok) return result;
+      bytesLeft -= result.value.body?.length ?? 0;
+      return bytesLeft > 0 ? result : fail("BUSY", "the answers together are too long; ask again");
+    });
+    const unsigned = fitting.flatMap((result) => (result.ok ? [result.value] : []));
+    const replies = unsigned.length === 0 ? [] : (server?.sign(unsigned) ?? []);
+    return fitting.map((result) =>
+      result.ok ? ok(defined(replies.shift(), "a reply each")) : result,
+    );
+  }
+
+  #checkRequest(request: RegisterRequest): Result<never> | undefined {
+    const { epoch = 0 } = this.#network ?? {};
+    // Even if this host is no longer a writer, the client learns that there is a new committee.
+    if (request.epoch < epoch) return fail("OTHER_EPOCH", `the network is in epoch ${epoch}`);
+    if (request.epoch > epoch) return fail("BEHIND", `this host is still in epoch ${epoch}`);
+    if (this.#server === undefined)
+      return fail("NOT_A_WRITER", "this host is no writer of the network; ask those that are");
+    const name = registerName(request);
+    const canServe = name === undefined ? this.isReady : this.#canServe(name);
+    return canServe
+      ? undefined
+      : fail("NOT_READY", "this writer is new and is still fetching registers from the others");
+  }
+
+  #currentRecordId(name: string): Digest | undefined {
+    const stored = this.#store.get(registerKeys.newest(name));
+    return stored && storedId(stored);
+  }
+
+  async #handle(
+    server: RegisterServer,
+    request: RegisterRequest,
+    name: string | undefined,
+  ): Promise<Result<UnsignedReply>> {
+    // A request that waited for a change may have outlived its epoch.
+    if (server !== this.#server) return epochOver;
+    const handled = server.handle(request);
+    if (!handled.ok) return handled;
+    const { writes, reply: response } = handled.value;
+    if (name !== undefined && writes.size > 0) {
+      this.#store.write(writes);
+      await this.#groupCommit.syncFor(name);
+      this.#changeWaiters.notify(name);
+    } else if (name === undefined) await this.#groupCommit.sync();
+    else await this.#groupCommit.settled(name);
+    // A request is acknowledged in its own epoch, or not at all.
+    return server === this.#server ? ok(response) : epochOver;
+  }
+
+  /** Transfers registers to writers of a later epoch, or to a fellow writer that lost its disk. */
+  #serveTransfer(
+    request: Extract<RegisterRequest, { kind: "inventory" | "fetch" }>,
+  ): Result<Uint8Array> {
+    const network = this.#network;
+    const { epoch, sourceEpoch } = request;
+    const isSelf = ({ nodeKey }: { nodeKey: string }): boolean => nodeKey === this.#node.publicKey;
+    const author = network && epochOf(network, sourceEpoch)?.writers.find(isSelf)?.index;
+    const period = this.#periods.covering(sourceEpoch);
+    if (
+      network === undefined ||
+      author === undefined ||
+      period === undefined ||
+      sourceEpoch > epoch
+    )
+      return fail("NOT_FOUND", `this host was not a writer in epoch ${sourceEpoch}`);
+    // This host must have left the source epoch. Otherwise it could still acknowledge a write that the requester
+    // misses.
+    if (network.epoch < epoch)
+      return fail("BEHIND", `this host is still in epoch ${network.epoch}`);
+    if (!period.isReady || (sourceEpoch === network.epoch && !this.isComplete))
+      return fail("NOT_READY", "this host is still fetching registers itself");
+    const { group } = network;
+    return ok(respondToTransfer(this.#store, request, { group, author, signer: this.#node }));
+  }
+
+  // ── removal ──
+
+  /** Removes all registers. The host is no longer a writer, and later writers have them. */
+  async removeAll(): Promise<void> {
+    if (this.#server !== undefined || this.#periods.all.length === 0) return;
+    await this.#stopTransfers();
+    // From now on no host can fetch a part and mistake it for the whole, even if the removal is interrupted.
+    this.#periods.markRemoval(false);
+    this.#removing = this.#remove();
+    await this.#removing;
+  }
+
+  /** Removes the registers first and the accounts of their clients last, so that no account is ever too low. */
+  async #remove(): Promise<void> {
+    await this.#store.flushed();
+    for (const range of [registerKeys, registerKeys.accounts])
+      for (;;) {
+        const entries = [...this.#store.range({ ...range, limit: removalBatchSize })];
+        if (entries.length === 0) break;
+        this.#store.write(entries.map(([key]) => [key, undefined]));
+        await this.#store.flushed();
+      }
+    this.#periods.markRemoval(true);
+    await this.#store.flushed();
+  }
+
+  async stop(): Promise<void> {
+    this.#server = undefined;
+    await this.#stopTransfers();
+  }
+}
+
+function registerName(request: RegisterRequest): string | undefined {
+  if (request.kind === "prepare") return request.proposal.name;
+  if (request.kind === "write") return request.record.name;
+  return request.kind === "read" || request.kind === "past" ? request.name : undefined;
+}

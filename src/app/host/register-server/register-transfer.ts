@@ -1,0 +1,153 @@
+import { setMaxListeners } from "node:events";
+import { CodedError, compareText } from "../../../core/base/index.ts";
+import { epochOf, lineageOf, type Network } from "../../../core/committee/index.ts";
+import { registerKeys, type TransferTrust } from "../../../core/register/index.ts";
+import type { StateStore } from "../../../io/ports/index.ts";
+import { pause, type RegisterTransport } from "../../client/registers/index.ts";
+import { Offers } from "./offers.ts";
+import { InventoryScan } from "./inventory-scan.ts";
+
+/** Interval between two checks whether the transfer is complete, milliseconds. */
+const pollMs = 20;
+/** After a committee was lost, the transfer ends once nothing has arrived for this long, milliseconds. */
+const idleTimeoutMs = 30_000;
+/** How long a member counts as reachable after it has responded, milliseconds. */
+const reachableForMs = 5000;
+
+/** Progress of a state transfer to a new register server. */
+export interface RegisterTransferProgress {
+  /** Number of records and proposals transferred so far. */
+  readonly transferred: number;
+  /** Everything up to this key has been transferred. */
+  readonly until: string;
+}
+
+/** Members of one committee. `needed` of them must have delivered everything. */
+interface SourceCommittee {
+  readonly needed: number;
+  readonly scans: readonly InventoryScan[];
+}
+
+/**
+ * State transfer: fetches the registers of a committee for a host that succeeds it. The members acknowledge nothing
+ * more in that epoch, and any quorum of them includes an honest member that knows each acknowledged write. Names become
+ * ready in key order.
+ */
+export class RegisterTransfer {
+  readonly #trust: TransferTrust;
+  readonly #self: string;
+  readonly #store: StateStore;
+  readonly #transport: RegisterTransport;
+  readonly #nowMs: () => number;
+  readonly #stop = new AbortController();
+  /** Bound: two, the previous committee and the current one. */
+  readonly #sources: SourceCommittee[] = [];
+  /** Whether a committee was lost since the source epoch. */
+  readonly #wasCommitteeLost: boolean;
+  #transferred = 0;
+  #lastProgressMs: number;
+
+  /**
+   * `sourceEpoch`: the epoch whose committee is the source. It is an earlier one, or the current one if this member
+   * lost its disk. `wasMember`: this host was a member too, and has everything that it acknowledged.
+   */
+  constructor(options: {
+    readonly trust: TransferTrust;
+    readonly sourceEpoch: number;
+    readonly wasMember: boolean;
+    /** Node key of this host. */
+    readonly self: string;
+    readonly store: StateStore;
+    readonly transport: RegisterTransport;
+    readonly nowMs: () => number;
+  }) {
+    const { trust, sourceEpoch, wasMember } = options;
+    const committee = epochOf(trust.network, sourceEpoch);
+    if (committee === undefined)
+      throw new CodedError("INTERNAL", `epoch ${sourceEpoch} is unknown to this host`);
+    this.#trust = trust;
+    this.#self = options.self;
+    this.#store = options.store;
+    this.#transport = options.transport;
+    this.#nowMs = options.nowMs;
+    this.#lastProgressMs = options.nowMs();
+    this.#wasCommitteeLost = lineageOf(trust.network).some(
+      ({ group, epoch, parent }) =>
+        group === trust.network.group && epoch > sourceEpoch && parent?.at.refounded !== undefined,
+    );
+    setMaxListeners(0, this.#stop.signal);
+    // A sole writer that lost its disk has no source.
+    const others = committee.writers.filter(({ nodeKey }) => nodeKey !== this.#self).length;
+    this.#fetchFrom(committee, Math.min(committee.quorum - Number(wasMember), others));
+    if (sourceEpoch < trust.network.epoch) this.#fetchFromCurrent();
+  }
+
+  get progress(): RegisterTransferProgress {
+    const reached = this.#sources.map(({ needed, scans }) => {
+      if (needed === 0) return registerKeys.end;
+      const furthest = scans.map((scan) => scan.reached).sort((a, b) => compareText(b, a));
+      return furthest[needed - 1] ?? "";
+    });
+    return { transferred: this.#transferred, until: reached.sort(compareText).at(-1) ?? "" };
+  }
+
+  stop(): void {
+    this.#stop.abort();
+  }
+
+  /** Resolves with true once everything is transferred and durable, or with false if the transfer was stopped. */
+  async run(): Promise<boolean> {
+    const { signal } = this.#stop;
+    while (!signal.aborted && !this.#isComplete) await pause(this.#transport, pollMs, signal);
+    const isComplete = !signal.aborted;
+    this.stop();
+    return isComplete;
+  }
+
+  get #isComplete(): boolean {
+    if (this.progress.until === registerKeys.end) return true;
+    if (!this.#wasCommitteeLost) return false;
+    if (this.#isCutOff) this.#lastProgressMs = this.#nowMs();
+    return this.#nowMs() - this.#lastProgressMs > idleTimeoutMs;
+  }
+
+  /** Whether too few current members respond. An idle transfer then does not mean that they have nothing more. */
+  get #isCutOff(): boolean {
+    const { needed = 0, scans = [] } = this.#sources.at(-1) ?? {};
+    const isReachable = ({ reached, lastResponseMs }: InventoryScan): boolean =>
+      reached === registerKeys.end || this.#nowMs() - lastResponseMs < reachableForMs;
+    return scans.filter(isReachable).length < Math.min(needed, scans.length);
+  }
+
+  #fetchFrom(committee: Network, needed: number): void {
+    const { signal } = this.#stop;
+    const context = {
+      committee,
+      trust: this.#trust,
+      store: this.#store,
+      transport: this.#transport,
+      signal,
+      nowMs: this.#nowMs,
+      offers: new Offers(this.#store, committee.faults.f),
+      onTransferred: (): void => {
+        this.#transferred++;
+        this.#lastProgressMs = this.#nowMs();
+      },
+    };
+    const others = committee.writers.filter(({ nodeKey }) => nodeKey !== this.#self);
+    const scans = others.map(({ index }) => new InventoryScan(context, Number(index)));
+    this.#sources.push({ needed, scans });
+    for (const scan of scans) void scan.run();
+  }
+
+  /**
+   * Fetches from the current committee too. Old members drop their registers once a quorum of the current ones has
+   * everything, and are eventually shut down. Current members respond only once they have every write from before this
+   * epoch, including those that they missed while offline. So one honest member suffices, and f+1 include one. The new
+   * writer has acknowledged nothing in this epoch yet.
+   */
+  #fetchFromCurrent(): void {
+    const { network } = this.#trust;
+    this.#fetchFrom(network, network.faults.f + 1);
+  }
+}

@@ -1,0 +1,137 @@
+import type { Digest } from "../../../core/base/index.ts";
+import { lookup, MissingNodeError, stateKeys } from "../../../core/mirror/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+import type { Config } from "../config/index.ts";
+import {
+  Completion,
+  type ContentFetcher,
+  LostBlobs,
+  type PreviousDigest,
+  type RetryingTasks,
+} from "../content/index.ts";
+import type { Archive, HostStore } from "../store/index.ts";
+import type { Log, Metrics } from "../telemetry/index.ts";
+import { MirroredTrees } from "./mirrored-trees.ts";
+import { fetchRetainedContent } from "./retained-content.ts";
+import { backfillTrees } from "./backfill.ts";
+import { Retainer } from "./retainer.ts";
+
+/** Finds the file at a path in the trees under `trees`. The result is a hint: an unreadable node counts as no file. */
+function fileLookup({ directories }: Pick<Archive, "directories">, trees?: Digest): PreviousDigest {
+  return (tree, path) => {
+    try {
+      const entry = lookup(directories, trees, [tree, ...path.split("/")]);
+      return entry?.kind === "file" ? entry.digest : undefined;
+    } catch (error) {
+      if (error instanceof MissingNodeError) return undefined;
+      throw error;
+    }
+  };
+}
+
+interface ContentManagerDeps {
+  readonly settings: Pick<Config, "retain" | "mirror" | "durability">;
+  readonly store: Pick<HostStore, "state" | "past"> & { readonly blobs: BlobStore };
+  readonly archive: Archive;
+  readonly fetcher: ContentFetcher;
+  readonly errands: RetryingTasks;
+  readonly log: Log;
+  readonly metrics: Metrics;
+  /** Decrypts the content of a released embargo. */
+  readonly decryptedContent: (update: Digest) => Promise<void>;
+  /** The newest executed height. */
+  readonly newest: () => number;
+  /**
+   * Called when all content up to a height is stored. `changes` is the change list that produced it, if there is one.
+   */
+  readonly onComplete: (height: number, changes: Digest | undefined) => void;
+}
+
+/** Manages a host's content: fetches what is missing, and tracks up to which height it is complete. */
+export class ContentManager {
+  readonly retainer: Retainer;
+  readonly #deps: ContentManagerDeps;
+  readonly #completion: Completion;
+  readonly #lostBlobs: LostBlobs;
+
+  constructor(deps: ContentManagerDeps) {
+    this.#deps = deps;
+    const { settings, store, archive, fetcher, errands, newest } = deps;
+    const { state } = store;
+    const isNew = state.get(stateKeys.complete) === undefined;
+    const hasAdoptionQuota = settings.durability.room > 0;
+    const findFilesIn = (trees: Digest | undefined): PreviousDigest => this.fileLookup(trees);
+    this.retainer = new Retainer({
+      retain: settings.retain,
+      holdings: new MirroredTrees(settings.mirror.trees, state, { isNew, hasAdoptionQuota }),
+      state,
+      archive,
+      newest,
+      fileLookup: findFilesIn,
+    });
+    this.#completion = new Completion({
+      state,
+      archive,
+      fetcher,
+      newest,
+      fileLookup: findFilesIn,
+      whenDecrypted: deps.decryptedContent,
+      retainer: this.retainer,
+      retry: (name, work) => errands.run(name, work),
+      fetchTrees: (height) =>
+        backfillTrees({ ...this.#backfillDeps, holding: this.retainer.holding }, height),
+      onComplete: deps.onComplete,
+    });
+    this.#lostBlobs = new LostBlobs((blob, isWanted) =>
+      errands.run("fetch a lost blob", () => fetcher.fetchOne(blob.digest, blob.size, isWanted)),
+    );
+  }
+
+  get #backfillDeps(): Pick<ContentManagerDeps, "archive" | "fetcher"> & {
+    readonly blobs: BlobStore;
+  } {
+    const { archive, fetcher, store } = this.#deps;
+    return { archive, fetcher, blobs: store.blobs };
+  }
+
+  /** Newest height up to which all content is stored locally. */
+  get height(): number {
+    return this.#completion.height;
+  }
+
+  /**
+   * Whether all content of the retained heights is stored locally. A host that started from a snapshot must also have
+   * fetched the history that it retains, as far as other hosts have it.
+   */
+  get isComplete(): boolean {
+    const { store, newest } = this.#deps;
+    const isBackfilled =
+      store.state.get(stateKeys.firstHeight) === undefined && !store.past.isBackfilling;
+    return isBackfilled && this.height >= newest();
+  }
+
+  /** Fetches the content of new heights. */
+  advance(): void {
+    this.#completion.advance();
+  }
+
+  /** Returns a function that finds the file at a path in the trees under `trees`. */
+  fileLookup(trees: Digest | undefined): PreviousDigest {
+    return fileLookup(this.#deps.archive, trees);
+  }
+
+  /** Fetches a missing or damaged blob from other hosts. */
+  wantBlob(blob: { readonly digest: Digest; readonly size: number }): void {
+    if (this.#deps.store.blobs.has(blob.digest) || !this.#lostBlobs.startFetch(blob)) return;
+    this.#deps.log.warn({ digest: blob.digest }, "a blob is missing or damaged; fetching it again");
+    this.#deps.metrics.dropped.inc({ code: "BLOB_LOST" });
+  }
+
+  /**
+   * Fetches all missing content of the retained heights, as far as other hosts have it. Returns how many files of the
+   * newest complete height no host had.
+   */
+  fetchRetained(): Promise<number> {
+    return fetchRetainedContent({ ...this.#backfillDeps, retainer: this.retainer }, this.height);
+  }
+}

@@ -1,0 +1,209 @@
+import { pipeline, type Readable, type Transform } from "node:stream";
+import { createBrotliDecompress, createGunzip, createInflate } from "node:zlib";
+import { Agent, type Dispatcher, ProxyAgent, request } from "undici";
+import { authorizationOf, withoutLogin } from "./login.ts";
+import { proxyOf } from "./proxy.ts";
+import type { SourceSsrfGuard } from "./ssrf-guard.ts";
+import { SourceError } from "./source.ts";
+
+/** Idle timeout, milliseconds. */
+const idleTimeoutMs = 60_000;
+const redirectsMax = 5;
+/** Concurrent requests to one archive, to limit the load on it. */
+export const concurrentRequestsMax = 6;
+
+/** Error codes of transient failures. A closed connection is one of them. */
+const transientCodes =
+  /^(ECONN|EPIPE|ETIMEDOUT|EAI_AGAIN|ENOTFOUND|ENETDOWN|ENETUNREACH|EHOSTDOWN|EHOSTUNREACH|UND_ERR_(SOCKET|\w*TIMEOUT|ABORTED))/;
+const transientStatuses: readonly number[] = [408, 425, 429, 500, 502, 503, 504];
+
+/** A failure that a retry may overcome. */
+export class TransientError extends SourceError {
+  /** The server's `Retry-After`, milliseconds. */
+  readonly waitMs: number | undefined;
+
+  constructor(message: string, waitMs?: number) {
+    super(message);
+    this.waitMs = waitMs;
+  }
+}
+
+/** A file turned out to be a directory: it redirects to its own URL with a trailing slash. */
+export class DirectoryError extends SourceError {}
+
+export interface ArchiveRequestOptions {
+  readonly method?: "GET" | "HEAD";
+  /** Throw {@link DirectoryError} rather than return the listing of a directory. */
+  readonly isFile?: boolean;
+  readonly headers?: Readonly<Record<string, string>>;
+}
+
+export interface ArchiveResponse extends Dispatcher.ResponseData {
+  /** The URL after redirects. */
+  readonly url: string;
+}
+
+/** Sends requests to an archive, through the proxies of the environment, and follows redirects. */
+export class ArchiveTransport {
+  readonly #guard: SourceSsrfGuard;
+  /**
+   * Proxy → its connection pool; `""` for direct connections. Bound: one entry per proxy in the environment, plus one.
+   */
+  readonly #dispatchers = new Map<string, Dispatcher>();
+
+  constructor(guard: SourceSsrfGuard) {
+    this.#guard = guard;
+  }
+
+  /**
+   * Returns the response to one request, with any status except a redirect or a transient failure. The caller must read
+   * or dump its body. Throws {@link SourceError}.
+   */
+  async request(url: string, options: ArchiveRequestOptions = {}): Promise<ArchiveResponse> {
+    let currentUrl = url;
+    for (let redirects = 0; redirects <= redirectsMax; redirects++) {
+      const response = await this.#send(currentUrl, options);
+      const { statusCode } = response;
+      const isFinal = !isTransient(response) && (statusCode < 300 || statusCode >= 400);
+      if (isFinal) return { ...response, url: currentUrl };
+      await response.body.dump();
+      if (isTransient(response))
+        throw new TransientError(`${url}: HTTP ${statusCode}`, retryAfterMs(response));
+      currentUrl = redirectTarget(response, currentUrl);
+      if (options.isFile === true && isDirectoryOf(currentUrl, url)) throw new DirectoryError(url);
+    }
+    throw new SourceError(
+      `${url}: more than ${redirectsMax} redirects; the last leads to ${currentUrl}`,
+    );
+  }
+
+  async #send(
+    url: string,
+    { method = "GET", headers = {} }: ArchiveRequestOptions,
+  ): Promise<Dispatcher.ResponseData> {
+    try {
+      return await request(url, {
+        method,
+        dispatcher: await this.#dispatcherFor(new URL(url)),
+        headers: {
+          "user-agent": "smalti-import",
+          "accept-encoding": "identity",
+          ...headers,
+          ...this.#guard.headersFor(url),
+        },
+      });
+    } catch (error) {
+      throw toSourceError(url, error);
+    }
+  }
+
+  async #dispatcherFor(url: URL): Promise<Dispatcher> {
+    const proxy = proxyOf(url);
+    if (proxy !== undefined) await this.#guard.checkProxiedHost(url);
+    const existing = this.#dispatchers.get(proxy ?? "");
+    if (existing !== undefined) return existing;
+    const options = {
+      connections: concurrentRequestsMax,
+      headersTimeout: idleTimeoutMs,
+      bodyTimeout: idleTimeoutMs,
+    };
+    const dispatcher =
+      proxy === undefined
+        ? new Agent({ ...options, connect: this.#guard.connector })
+        : new ProxyAgent({ ...options, ...proxyOptions(proxy), proxyTunnel: false });
+    this.#dispatchers.set(proxy ?? "", dispatcher);
+    return dispatcher;
+  }
+
+  async close(): Promise<void> {
+    for (const dispatcher of this.#dispatchers.values()) await dispatcher.close();
+  }
+}
+
+/** Returns the target URL of a redirect. */
+function redirectTarget({ statusCode, headers }: Dispatcher.ResponseData, from: string): string {
+  const { location } = headers;
+  if (typeof location !== "string" || !URL.canParse(location, from))
+    throw new SourceError(`${from}: HTTP ${statusCode} without a valid Location header`);
+  const next = new URL(location, from).href;
+  if (/^https?:/.test(next)) return next;
+  throw new SourceError(`${from} redirects to ${next}, which is not HTTP`);
+}
+
+/** Splits a proxy's URL into the address and the credentials, which may lack a password. */
+function proxyOptions(proxy: string): { readonly uri: string; readonly token?: string } {
+  // The client reads the login of a SOCKS proxy itself.
+  if (!/^https?:/i.test(proxy)) return { uri: proxy };
+  const { url, login } = withoutLogin("http", proxy);
+  return login === undefined ? { uri: proxy } : { uri: url, token: authorizationOf(login) };
+}
+
+/** Whether the status is that of a transient failure. Some services signal a rate limit with 403. */
+function isTransient({ statusCode, headers }: Dispatcher.ResponseData): boolean {
+  const isRateLimit = statusCode === 403 && headers["retry-after"] !== undefined;
+  return isRateLimit || transientStatuses.includes(statusCode);
+}
+
+function isDirectoryOf(address: string, file: string): boolean {
+  return new URL(address).pathname === `${new URL(file).pathname}/`;
+}
+
+/** Converts what the HTTP client throws, also while a body is read. */
+function toSourceError(url: string, error: unknown): SourceError {
+  if (error instanceof TransientError) return error;
+  if (error instanceof SourceError)
+    return error.message.includes(url) ? error : new SourceError(`${url}: ${error.message}`);
+  const { code = "", message = String(error) } = error as { code?: string; message?: string };
+  if (/Proxy.*\b407\b/i.test(message))
+    return new SourceError(
+      `${url}: the proxy requires a password; set http_proxy=http://USER:PASSWORD@HOST:PORT`,
+    );
+  const detail = `${url}: ${message}${code === "" || message.includes(code) ? "" : ` (${code})`}`;
+  return transientCodes.test(code) ? new TransientError(detail) : new SourceError(detail);
+}
+
+/** Time that a response may take whatever its length, milliseconds. */
+const graceMs = 60 * 60_000;
+/** Minimum average rate after that time, bytes per second. It bounds a source that sends forever. */
+const minBytesPerS = 1024;
+
+/** Content codings that servers apply unrequested: name, decoder, and the file extensions of the same format. */
+const codings: readonly (readonly [RegExp, () => Transform, RegExp])[] = [
+  [/^(x-)?gzip$/, createGunzip, /\.(gz|tgz|svgz)$/i],
+  [/^br$/, createBrotliDecompress, /\.br$/i],
+  [/^deflate$/, createInflate, /\.zz$/i],
+];
+
+/** Decodes a body that has a content coding, unless the file's extension shows that it is stored in that format. */
+function decodeBody({ url, headers, body }: ArchiveResponse): Readable {
+  const coding = String(headers["content-encoding"] ?? "identity").toLowerCase();
+  const [, createDecoder, extensions] = codings.find(([name]) => name.test(coding)) ?? [];
+  if (createDecoder === undefined || extensions?.test(new URL(url).pathname) === true) return body;
+  return pipeline(body, createDecoder(), () => undefined);
+}
+
+/** Yields the body of a response. Throws {@link SourceError} if it is interrupted or never ends. */
+export async function* readBody(response: ArchiveResponse): AsyncGenerator<Buffer> {
+  const { url } = response;
+  const body = decodeBody(response);
+  const startedMs = performance.now();
+  let length = 0;
+  try {
+    for await (const piece of body) {
+      yield piece as Buffer;
+      length += (piece as Buffer).length;
+      if (performance.now() - startedMs > graceMs + (length / minBytesPerS) * 1000)
+        throw new SourceError(`it sends less than ${minBytesPerS} bytes a second`);
+    }
+  } catch (error) {
+    throw toSourceError(url, error);
+  }
+}
+
+/** Reads `Retry-After` (RFC 9110 §10.2.3): seconds or a date. */
+function retryAfterMs({ headers }: Dispatcher.ResponseData): number | undefined {
+  const header = headers["retry-after"];
+  if (typeof header !== "string") return undefined;
+  const ms = /^\d+$/.test(header) ? Number(header) * 1000 : Date.parse(header) - Date.now();
+  return Number.isNaN(ms) ? undefined : Math.max(0, ms);
+}

@@ -1,0 +1,292 @@
+import { createHash } from "node:crypto";
+import { utimes } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Backoff, type Digest } from "../../../../core/base/index.ts";
+import { readAll } from "../../http/index.ts";
+import { Download, type ExpectedContent, fileMatches, strongestHash } from "../download.ts";
+import type { SourceSsrfGuard } from "../ssrf-guard.ts";
+import {
+  type ArchiveRequestOptions,
+  type ArchiveResponse,
+  ArchiveTransport,
+  concurrentRequestsMax,
+  DirectoryError,
+  readBody,
+  TransientError,
+} from "../archive-transport.ts";
+import {
+  type Claim,
+  contentMismatch,
+  forEachFailFast,
+  type ImportProgress,
+  type Mismatch,
+  missingAtSource,
+  SourceError,
+  unexpectedPath,
+} from "../source.ts";
+import type { Staging, Validator } from "../staging.ts";
+
+export { concurrentRequestsMax, DirectoryError, type ExpectedContent };
+
+/** Attempts after which a request fails, if none of them made progress. */
+const attemptsMax = 4;
+/** Bytes by which an interrupted transfer must have grown to count as progress. */
+const progressBytes = 1024 * 1024;
+/** Longest delay after the first attempt, milliseconds. Jitter shortens each delay by up to half. */
+const firstDelayMs = 500;
+/** Age in milliseconds from which a file's date distinguishes it from later versions. */
+const settledMs = 2000;
+/** Delays longer than this many milliseconds are reported to the user. */
+const reportedDelayMs = 10_000;
+/** Longest `Retry-After` that an import accepts, milliseconds. */
+const waitMsMax = 15 * 60_000;
+/** The same for a writer's check, which others wait for. A failed check is repeated later. */
+const checkWaitMsMax = 30_000;
+
+/** A page or index of an archive. */
+export interface Document {
+  readonly bytes: Buffer;
+  readonly type: string;
+  /** The URL after redirects. Links on a page are relative to it. */
+  readonly url: string;
+}
+
+/** Downloads from one archive over HTTP. Retries transient failures, and decodes unrequested content encodings. */
+export class ArchiveClient {
+  readonly #requests: ArchiveTransport;
+  readonly #progress: ImportProgress;
+  readonly #waitMsMax: number;
+  #hasReportedForbidden = false;
+
+  /** `progress`: absent for a writer's check. */
+  constructor(guard: SourceSsrfGuard, progress?: ImportProgress) {
+    this.#requests = new ArchiveTransport(guard);
+    this.#progress = progress ?? {};
+    this.#waitMsMax = progress === undefined ? checkWaitMsMax : waitMsMax;
+  }
+
+  /** Returns `undefined` if the resource does not exist (404, 410). Throws {@link SourceError} for other errors. */
+  async #get(
+    url: string,
+    options: ArchiveRequestOptions = {},
+  ): Promise<ArchiveResponse | undefined> {
+    const response = await this.#requests.request(url, options);
+    const { statusCode } = response;
+    if (statusCode === 200 || (statusCode === 206 && options.headers?.["range"] !== undefined))
+      return response;
+    await response.body.dump();
+    if (statusCode === 404 || statusCode === 410) return undefined;
+    throw new StatusError(url, statusCode);
+  }
+
+  /** Retries `work` after transient failures. The attempt count restarts whenever `progressed` returns true. */
+  async #withRetries<T>(work: () => Promise<T>, progressed = (): boolean => false): Promise<T> {
+    const backoff = new Backoff({ firstMs: firstDelayMs, maxMs: this.#waitMsMax });
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await work();
+      } catch (error) {
+        if (progressed()) {
+          attempt = 1;
+          backoff.reset();
+        }
+        if (!(error instanceof TransientError) || attempt >= attemptsMax) throw error;
+        await this.#backOff(error, backoff.next());
+      }
+    }
+  }
+
+  async #backOff({ message, waitMs }: TransientError, backoffMs: number): Promise<void> {
+    const delayMs = waitMs ?? (0.5 + Math.random() / 2) * backoffMs;
+    if (delayMs > this.#waitMsMax)
+      throw new SourceError(
+        `${message}; the server asks to retry in ${Math.ceil(delayMs / 60_000)} minutes`,
+      );
+    if (delayMs > reportedDelayMs)
+      this.#progress.onNote?.(`${message}; trying again in ${Math.ceil(delayMs / 1000)} s`);
+    await sleep(delayMs);
+  }
+
+  /** Fetches a document of at most `max` bytes. */
+  fetchDocument(
+    url: string,
+    max: number,
+    headers: Readonly<Record<string, string>> = {},
+  ): Promise<Document | undefined> {
+    return this.#withRetries(async () => {
+      const response = await this.#get(url, { headers });
+      if (response === undefined) return undefined;
+      const bytes = await readAll(readBody(response), max, url);
+      this.#progress.onBytes?.(bytes.length);
+      const [type = ""] = String(response.headers["content-type"] ?? "").split(";", 1);
+      return { bytes, type: type.trim().toLowerCase(), url: response.url };
+    });
+  }
+
+  /**
+   * Downloads `url` to a path of the staging area. Returns false if the resource does not exist. Skips the download if
+   * the local file has the expected digest or, without one, if the server sends exactly the same validators as before.
+   * A server that went back to an older file sends others. Throws {@link SourceError} if the content is not as
+   * expected, and {@link DirectoryError} if the resource is a directory.
+   */
+  async download(
+    url: string,
+    { staging, path }: { readonly staging: Staging; readonly path: string },
+    expected: ExpectedContent = {},
+  ): Promise<boolean> {
+    if (await fileMatches(staging.file(path), expected)) {
+      staging.keep(path);
+      return true;
+    }
+    const stored =
+      strongestHash(expected) === undefined ? await staging.validatorOf(path) : undefined;
+    if (stored !== undefined && (await this.#isUnchanged(url, stored))) {
+      staging.keep(path);
+      return true;
+    }
+    const exists = await staging.writeFile(path, (temporary) =>
+      this.#save(url, temporary, expected),
+    );
+    if (exists) this.#progress.onFile?.(path);
+    return exists;
+  }
+
+  /** Sends a HEAD request and compares the entity tag, modification date and size with the stored ones. */
+  async #isUnchanged(url: string, stored: Validator): Promise<boolean> {
+    if (stored.etag === undefined && stored.modified === undefined) return false;
+    const response = await this.#get(url, { method: "HEAD" }).catch(() => undefined);
+    await response?.body.dump();
+    if (response === undefined) return false;
+    const { etag, modified, size } = validatorsOf(response);
+    return (
+      etag === stored.etag && modified === stored.modified && (size ?? stored.size) === stored.size
+    );
+  }
+
+  /** Writes a resource to a file, and returns its validators; `undefined` if it does not exist. */
+  async #save(
+    url: string,
+    temporary: string,
+    expected: ExpectedContent,
+  ): Promise<Validator | undefined> {
+    const onBytes = (bytes: number): void => this.#progress.onBytes?.(bytes);
+    const download = await Download.open(temporary, { url, expected, onBytes });
+    let bestLength = 0;
+    const progressed = (): boolean => {
+      const hasGrown = download.length >= bestLength + progressBytes;
+      if (hasGrown) bestLength = download.length;
+      return hasGrown;
+    };
+    try {
+      const finalResponse = await this.#withRetries(async () => {
+        const options = { ...download.requestOptions, isFile: true };
+        const response = await this.#get(url, options).catch((error: unknown) => {
+          if (this.#isMissing(url, error)) return undefined;
+          if (!(error instanceof StatusError) || error.status !== 416) throw error;
+          // The requested range does not exist.
+          download.disableResume();
+          throw new TransientError(error.message);
+        });
+        if (response !== undefined) await download.receive(response);
+        return response;
+      }, progressed);
+      if (finalResponse === undefined) return undefined;
+      download.check();
+      const { etag, modified } = validatorsOf(finalResponse);
+      const modifiedMs = Date.parse(modified ?? "");
+      if (!Number.isNaN(modifiedMs)) await utimes(temporary, new Date(), new Date(modifiedMs));
+      const size = download.length;
+      // Within the same second, the file may change once more under the same date (RFC 9110 §8.8.2.2). Many servers make
+      // the entity tag from the date too.
+      const isSettled = !(
+        Date.parse(String(finalResponse.headers["date"])) - modifiedMs <
+        settledMs
+      );
+      return isSettled ? { etag, modified, size } : { size };
+    } finally {
+      await download.close();
+    }
+  }
+
+  /** Object stores return 403 for a missing file, unless the client may list the bucket. */
+  #isMissing(url: string, error: unknown): boolean {
+    if (!(error instanceof StatusError) || error.status !== 403) return false;
+    if (!this.#hasReportedForbidden)
+      this.#progress.onNote?.(`${url}: HTTP 403; such files count as missing`);
+    this.#hasReportedForbidden = true;
+    return true;
+  }
+
+  /** Returns the SHA-256 of the resource. Stops reading soon after `max` bytes. */
+  fetchDigest(
+    url: string,
+    max: number,
+  ): Promise<{ readonly digest: Digest; readonly size: number } | undefined> {
+    return this.#withRetries(async () => {
+      const response = await this.#get(url);
+      if (response === undefined) return undefined;
+      const hash = createHash("sha256");
+      let size = 0;
+      for await (const piece of readBody(response)) {
+        size += piece.length;
+        hash.update(piece);
+        if (size > max) break;
+      }
+      return { digest: hash.digest("hex") as Digest, size };
+    });
+  }
+
+  /** Compares each claim with the resource at `urlOf(path)`. */
+  async witness(
+    claims: readonly Claim[],
+    urlOf: (path: string) => string | undefined,
+  ): Promise<readonly Mismatch[]> {
+    const mismatches: Mismatch[] = [];
+    await forEachFailFast(claims, concurrentRequestsMax, async ({ path, leaf }) => {
+      const url = urlOf(path);
+      if (url === undefined || leaf.kind !== "file" || leaf.executable)
+        return void mismatches.push(unexpectedPath(path));
+      const actual = await this.fetchDigest(url, leaf.size);
+      if (actual === undefined) mismatches.push(missingAtSource(path));
+      else if (actual.digest !== leaf.digest || actual.size !== leaf.size)
+        mismatches.push(contentMismatch(path));
+    });
+    return mismatches;
+  }
+
+  close(): Promise<void> {
+    return this.#requests.close();
+  }
+}
+
+/** A response that neither delivers the resource nor reports it as missing. */
+class StatusError extends SourceError {
+  readonly status: number;
+
+  constructor(url: string, status: number) {
+    const hint = {
+      401: "; the server requires a password: use https://USER:PASSWORD@HOST/…, or add a line to ~/.netrc",
+      403: " (forbidden)",
+    }[status];
+    super(`${url}: HTTP ${status}${hint ?? ""}`);
+    this.status = status;
+  }
+}
+
+function validatorsOf({ headers }: ArchiveResponse): Partial<Validator> {
+  const header = (name: string): string | undefined => {
+    const value = headers[name];
+    return typeof value === "string" ? value : undefined;
+  };
+  const length = header("content-length");
+  return {
+    etag: header("etag"),
+    modified: header("last-modified"),
+    ...(length === undefined ? {} : { size: Number(length) }),
+  };
+}
+
+/** Returns the URL of a path below `base`. */
+export function urlBelow(base: string, path: string): string {
+  return `${base.replace(/\/+$/, "")}/${path.split("/").map(encodeURIComponent).join("/")}`;
+}
