@@ -11,6 +11,7 @@ import { createTestnet } from "../src/app/host/setup/index.ts";
 import { defined } from "../src/core/base/index.ts";
 import type { Network } from "../src/core/committee/index.ts";
 import type { Signer } from "../src/core/crypto/index.ts";
+import { signBatch } from "../src/core/register/batch-signature.ts";
 import { statementBytes } from "../src/core/register/certificate.ts";
 import {
   decodeReply,
@@ -20,7 +21,6 @@ import {
   RegisterStore,
   signProposal,
 } from "../src/core/register/index.ts";
-import { signBatch } from "../src/core/register/batch-signature.ts";
 import { loadKeyFile } from "../src/io/files/index.ts";
 import { openStateStore } from "../src/io/storage/index.ts";
 import { joinerOf } from "../test/support/hosts/joiner.ts";

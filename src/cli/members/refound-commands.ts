@@ -40,8 +40,8 @@ import {
   withSigners,
 } from "./change.ts";
 import { readJoinRequestFile } from "./join-request.ts";
-import { secretsLostWith } from "./refound-losses.ts";
 import { type ReportedBase, refoundInCeremony } from "./refound-ceremony.ts";
+import { secretsLostWith } from "./refound-losses.ts";
 
 interface RefoundOptions extends SignerOptions, Partial<CeremonyFlags> {
   readonly keep?: readonly string[];

@@ -6,7 +6,6 @@
  * RFC 9421), their responses to possession challenges (`possession.ts`) and their side of a split (`split-point.ts`).
  */
 
-export type { EvidenceContext } from "./evidence-context.ts";
 export {
   decodeEvidence,
   type Evidence,
@@ -16,6 +15,7 @@ export {
   kindName,
   misbehavioursOf,
 } from "./evidence.ts";
+export type { EvidenceContext } from "./evidence-context.ts";
 export { isPossessionSigned, possessionHash, signPossession } from "./possession.ts";
 export {
   isNonce,

@@ -35,7 +35,6 @@ import {
   signingKeysOf,
 } from "../mirror/index.ts";
 import { provenEntry } from "../proof/index.ts";
-import type { EvidenceContext } from "./evidence-context.ts";
 import {
   type CosignedRoot,
   decodeEvidence,
@@ -43,6 +42,7 @@ import {
   kindOf,
   misbehavioursOf,
 } from "./evidence.ts";
+import type { EvidenceContext } from "./evidence-context.ts";
 import { isPossessionSigned, possessionHash } from "./possession.ts";
 import { isNonce, isSigned, receiptFilePath, type ServedReceipt } from "./receipt.ts";
 import { splitIdentity } from "./split-point.ts";

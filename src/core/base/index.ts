@@ -6,7 +6,6 @@
  * `steps.ts` is long work in time slices, and `protocol-version.ts` selects the rules of execution.
  */
 
-export { KeyedRateLimiter } from "./keyed-rate-limiter.ts";
 export { assert, defined, InvariantError, unreachable } from "./assert.ts";
 export { Backoff } from "./backoff.ts";
 export { BoundedMap, BoundedSet } from "./bounded-map.ts";
@@ -37,6 +36,8 @@ export {
 } from "./bytes.ts";
 export { CodedError } from "./coded-error.ts";
 export { flagDays } from "./flag-days.ts";
+export { invisibleCharacter } from "./invisible-character.ts";
+export { KeyedRateLimiter } from "./keyed-rate-limiter.ts";
 export { limits } from "./limits.ts";
 export type { LinkId } from "./link-id.ts";
 export { MonotonicClock } from "./monotonic-clock.ts";
@@ -51,7 +52,6 @@ export {
 } from "./protocol-version.ts";
 export { isRegisterName, isRegisterPrefix } from "./register-name.ts";
 export { type Fault, fail, ok, type Result } from "./result.ts";
-export { decodeTextFile, extractJsonObject } from "./text-file.ts";
 export { type Step, StepBuilder } from "./step.ts";
 export { runToEnd, type Steps } from "./steps.ts";
-export { invisibleCharacter } from "./invisible-character.ts";
+export { decodeTextFile, extractJsonObject } from "./text-file.ts";

@@ -9,8 +9,15 @@
  */
 
 export { AntiEntropy } from "./anti-entropy.ts";
+export { BlockSynchroniser } from "./block-synchroniser.ts";
 export type { Broadcast, BroadcastOptions, SourceRequest, SourceResult } from "./contract.ts";
-export { PlumtreeBroadcast } from "./plumtree-broadcast.ts";
+export { FollowerSlots } from "./follower-slots.ts";
+export {
+  FrameRelay,
+  type OutgoingFrame,
+  type RelayMode,
+  relayModes,
+} from "./frame-relay.ts";
 export { Gossip, type GossipHost, type GossipRequest } from "./gossip.ts";
 export {
   isCurrent,
@@ -20,12 +27,10 @@ export {
   type SignedRecord,
   signRecord,
 } from "./mirror-record.ts";
-export { BlockSynchroniser } from "./block-synchroniser.ts";
 export { networkLocation } from "./peer-view.ts";
-export { FollowerSlots } from "./follower-slots.ts";
+export { PlumtreeBroadcast } from "./plumtree-broadcast.ts";
 export { encodeProgress, isAhead, noProgress, type Progress, readProgress } from "./progress.ts";
 export { type PieceSource, rarestFirst } from "./rarest-first.ts";
-export { SuperSeeder } from "./super-seeder.ts";
 export {
   decodeRelayMessage,
   encodeRelayMessage,
@@ -33,10 +38,5 @@ export {
   type RelayedFrame,
   type RelayMessage,
 } from "./relay-messages.ts";
-export {
-  FrameRelay,
-  type OutgoingFrame,
-  type RelayMode,
-  relayModes,
-} from "./frame-relay.ts";
 export { StateTransfer } from "./state-transfer.ts";
+export { SuperSeeder } from "./super-seeder.ts";

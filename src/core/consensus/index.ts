@@ -24,9 +24,7 @@ export type {
   ConsensusVitals,
 } from "./contract.ts";
 export { type FaultBudget, faultsTolerated, quorumOf } from "./faults.ts";
-export { StartupHandshakes } from "./startup-handshakes.ts";
 export type { Finding, Misbehaviour, MisbehaviourKind } from "./misbehaviour.ts";
-export { judgeOnlyProtocol, verifyOnlyProtocol } from "./verify-only-protocol.ts";
 export { PayloadQueue } from "./payload-queue.ts";
 export type {
   Algorithm,
@@ -58,3 +56,5 @@ export {
   segmentValue,
 } from "./segment.ts";
 export { StallTimer } from "./stall-timer.ts";
+export { StartupHandshakes } from "./startup-handshakes.ts";
+export { judgeOnlyProtocol, verifyOnlyProtocol } from "./verify-only-protocol.ts";

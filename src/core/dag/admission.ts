@@ -6,8 +6,8 @@ import type { Entry } from "./entry.ts";
 import type { Graph } from "./graph.ts";
 import type { Ordering } from "./ordering.ts";
 import type { RoundClock } from "./pacing.ts";
-import type { Tips } from "./tips.ts";
 import type { SuspendedBlocks } from "./suspended-blocks.ts";
+import type { Tips } from "./tips.ts";
 
 interface AdmissionDeps {
   /** Number of writers in the committee. */

@@ -1,5 +1,6 @@
 import { assert, compareText, defined } from "../base/index.ts";
 import { refKey } from "./block.ts";
+import type { CommitRule } from "./commit-rule.ts";
 import {
   authorCount,
   type GraphReader,
@@ -8,7 +9,6 @@ import {
   type SlotPosition,
   type Vertex,
 } from "./graph.ts";
-import type { CommitRule } from "./commit-rule.ts";
 
 /** The decision on one leader slot. A violation proves that more than f writers are Byzantine. */
 export type Decision<V extends Vertex = Vertex> =

@@ -34,6 +34,7 @@ export {
   encodeCommit,
 } from "./commit.ts";
 export type { CommitRange } from "./commit-range.ts";
+export { type CommitRule, commitRule, mayStall, type RuleName } from "./commit-rule.ts";
 export {
   type DagParameters,
   type DagSetting,
@@ -56,7 +57,5 @@ export {
 export type { DagMisbehaviour } from "./misbehaviour.ts";
 export type { DagRecovery } from "./options.ts";
 export { type OutlinedCommit, outlineShape } from "./outline.ts";
-
 export { dag, dagConfigOf } from "./protocol.ts";
 export { blockOf, nameOf } from "./records.ts";
-export { type CommitRule, commitRule, mayStall, type RuleName } from "./commit-rule.ts";

@@ -12,8 +12,8 @@ import type { DagOptions, DagRecovery } from "./options.ts";
 import { Ordering, type OrderingOutcome } from "./ordering.ts";
 import { LeaderWaitPolicy, RoundClock } from "./pacing.ts";
 import { Proposer } from "./proposer.ts";
-import { Tips } from "./tips.ts";
 import { SuspendedBlocks } from "./suspended-blocks.ts";
+import { Tips } from "./tips.ts";
 
 /** Interval at which a writer that needs a round requests one, milliseconds. */
 const stuckMs = 250;

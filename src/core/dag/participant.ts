@@ -20,7 +20,6 @@ import {
   type RecordName,
   StartupHandshakes,
 } from "../consensus/index.ts";
-import { PeerRequests } from "./peer-requests.ts";
 import type { DagConfig, Ref } from "./block.ts";
 import { DagCertificate } from "./certificate.ts";
 import { CrashRecovery } from "./crash-recovery.ts";
@@ -31,6 +30,7 @@ import { DagMachine } from "./machine.ts";
 import { type DagMessage, decodeDagMessage, encodeDagMessage, isDagMessage } from "./messages.ts";
 import { proveEquivocation } from "./misbehaviour.ts";
 import { headersValue } from "./outline.ts";
+import { PeerRequests } from "./peer-requests.ts";
 import { blockOf, blockRecord, commitOf, commitRecord, nameOf } from "./records.ts";
 import { vitalsOf } from "./vitals.ts";
 

@@ -1,9 +1,9 @@
 import { limits } from "../base/index.ts";
 import type { ConsensusVitals } from "../consensus/index.ts";
-import type { PeerRequests } from "./peer-requests.ts";
 import { indexesKept } from "./commit-votes.ts";
 import type { CrashRecovery } from "./crash-recovery.ts";
 import type { DagMachine } from "./machine.ts";
+import type { PeerRequests } from "./peer-requests.ts";
 
 /** Reports the state of the DAG and the fill level of its bounded collections. */
 export function vitalsOf({

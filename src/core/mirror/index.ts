@@ -46,6 +46,7 @@ export {
   signResharing,
   signReveal,
 } from "./embargo/share-message.ts";
+export { executing } from "./executing.ts";
 export type {
   Executed,
   Executing,
@@ -74,7 +75,6 @@ export {
   signProposed,
   withSignatures,
 } from "./governance/membership.ts";
-export { executing } from "./executing.ts";
 export { hashedPath, keySpaces, padded, stateKeys } from "./keys.ts";
 export {
   decodeLeaf,

@@ -1,6 +1,7 @@
 import { type Author, assert, ok, type Result } from "../base/index.ts";
 import type { LogRecord, RecordName } from "../consensus/index.ts";
 import type { Verifier } from "../crypto/index.ts";
+import type { AgreementOutput } from "./agreement-output.ts";
 import {
   acceptedBatch,
   type Batch,
@@ -12,14 +13,13 @@ import {
 } from "./batch.ts";
 import type { Chain } from "./chain.ts";
 import type { PbftConfig } from "./config.ts";
-import { type ProvenViewChange, ViewChanges } from "./view-changes.ts";
 import { isTimely, type TimeRange, timeAfter } from "./network-time.ts";
 import type { VerifiedChain } from "./range.ts";
 import { Requests } from "./requests.ts";
 import { restoreState } from "./restored.ts";
-import type { AgreementOutput } from "./agreement-output.ts";
 import { primaryOf, View } from "./view.ts";
 import { type NewView, verifyNewView } from "./view-change.ts";
+import { type ProvenViewChange, ViewChanges } from "./view-changes.ts";
 import {
   isHigher,
   type Phase,
@@ -29,8 +29,8 @@ import {
   type VoteCertificate,
   voteBytes,
 } from "./vote.ts";
-import { VoteLog } from "./vote-log.ts";
 import { isNear, type VoteContext, VoteCounter } from "./vote-counter.ts";
+import { VoteLog } from "./vote-log.ts";
 
 /** The dependencies and recovered state with which the agreement starts. */
 interface AgreementDeps {

@@ -23,6 +23,7 @@ import {
   StartupHandshakes,
 } from "../consensus/index.ts";
 import { Agreement } from "./agreement.ts";
+import { type AgreementOutput, createAgreementOutput } from "./agreement-output.ts";
 import type { PbftConfig } from "./config.ts";
 import { CrashRecovery, votedAheadMax } from "./crash-recovery.ts";
 import { createHello, messagesToResend, ownVoteIn } from "./handshake.ts";
@@ -36,7 +37,6 @@ import {
 } from "./messages.ts";
 import { NetworkTime } from "./network-time.ts";
 import { proposedRecord, requestRecord } from "./records.ts";
-import { type AgreementOutput, createAgreementOutput } from "./agreement-output.ts";
 import { verifyTip } from "./view-change.ts";
 import { ViewTimer } from "./view-timer.ts";
 import { vitalsOf } from "./vitals.ts";

@@ -1,10 +1,10 @@
 import { type Author, assert, fail, ok, type Result } from "../base/index.ts";
 import type { Verifier } from "../crypto/index.ts";
+import type { AgreementOutput } from "./agreement-output.ts";
 import { Ballots } from "./ballots.ts";
 import type { Batch } from "./batch.ts";
 import { type PbftConfig, window } from "./config.ts";
 import { proveDoubleVote, proveHiddenBatch } from "./misbehaviour.ts";
-import type { AgreementOutput } from "./agreement-output.ts";
 import { primaryOf, type View } from "./view.ts";
 import type { ViewChange } from "./view-change.ts";
 import { isSigned, type Vote, type VoteCertificate, verifyCertificate } from "./vote.ts";

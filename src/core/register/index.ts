@@ -7,7 +7,6 @@
  * at once. `messages.ts` has the wire format.
  */
 
-export { isResponseTo, type UnsignedReply } from "./response.ts";
 export {
   buildCertificate,
   type Certificate,
@@ -52,7 +51,6 @@ export {
   isValidRecord,
   type RegisterRecord,
 } from "./record.ts";
-export { RegisterServer } from "./server.ts";
 export {
   RegisterStore,
   type RegisterView,
@@ -61,6 +59,8 @@ export {
   storedId,
   storedWire,
 } from "./register-store.ts";
+export { isResponseTo, type UnsignedReply } from "./response.ts";
+export { RegisterServer } from "./server.ts";
 export {
   admitTransferred,
   commonEnd,

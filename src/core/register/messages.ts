@@ -14,6 +14,7 @@ import {
   text,
   type Value,
 } from "../codec/index.ts";
+import { signatureBytesMax } from "./batch-signature.ts";
 import {
   type Proposal,
   proposalShape,
@@ -22,7 +23,6 @@ import {
   timestampShape,
 } from "./proposal.ts";
 import { type RegisterRecord, recordShape, recordValue } from "./record.ts";
-import { signatureBytesMax } from "./batch-signature.ts";
 
 assert(
   2 * limits.registerPageBytes <= limits.registerResponseBytesMax,

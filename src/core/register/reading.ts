@@ -2,7 +2,6 @@ import { assert, type Digest, fail, limits, ok, type Result } from "../base/inde
 import { bytes, encode, fields, list, read, type Shape } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
-import { isResponseTo } from "./response.ts";
 import {
   type Certificate,
   certificateShape,
@@ -12,6 +11,7 @@ import {
 import { decodeReply, registerStateShape } from "./messages.ts";
 import { isLater } from "./proposal.ts";
 import { isSameCopy, isValidRecord, type RegisterRecord } from "./record.ts";
+import { isResponseTo } from "./response.ts";
 
 interface Trust {
   readonly network: Network;

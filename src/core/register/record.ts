@@ -2,6 +2,7 @@ import { assert, equalBytes, limits, type Result } from "../base/index.ts";
 import { encode, fields, read, type Shape, type Value } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Verifier } from "../crypto/index.ts";
+import { signatureBytesMax } from "./batch-signature.ts";
 import {
   type Certificate,
   certificateShape,
@@ -15,7 +16,6 @@ import {
   proposalShape,
   proposalValue,
 } from "./proposal.ts";
-import { signatureBytesMax } from "./batch-signature.ts";
 
 /** Longest encoded record. Each vote takes up to 6 bytes beside its signature, and the rest less than 128. */
 const recordBytesMax = bodyBytesMax + limits.committeeWritersMax * (signatureBytesMax + 6) + 128;

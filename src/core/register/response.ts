@@ -1,8 +1,8 @@
 import { assert, type Digest, defined, fromHex, limits, type PublicKey } from "../base/index.ts";
 import { encode } from "../codec/index.ts";
 import { type Signer, signingBytes, taggedDigest, type Verifier } from "../crypto/index.ts";
-import { encodeReply, type RegisterReply } from "./messages.ts";
 import { isSignedBy, signBatch } from "./batch-signature.ts";
+import { encodeReply, type RegisterReply } from "./messages.ts";
 
 /** What a response is bound to: the network, the epoch and the nonce of its request. */
 interface RequestBinding {

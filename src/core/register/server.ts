@@ -11,7 +11,6 @@ import {
 import { encode } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
-import { responseTo, signReplies, type UnsignedReply } from "./response.ts";
 import { isCertified, type RegisterStatement, statementBytes } from "./certificate.ts";
 import { encodePage, encodeRegisterState, type Page, type RegisterRequest } from "./messages.ts";
 import {
@@ -31,6 +30,7 @@ import {
   registerKeys,
   type StoredHeader,
 } from "./register-store.ts";
+import { responseTo, signReplies, type UnsignedReply } from "./response.ts";
 
 /** Outcome of a request. */
 export interface HandledRequest {

@@ -9,7 +9,6 @@ import {
 import { bytes as bytesShape, encode, fields, list, read, type Shape } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
 import { type Signer, sha256, type Verifier } from "../crypto/index.ts";
-import { responseTo, signReplies } from "./response.ts";
 import {
   encodePage,
   type InventoryEntry,
@@ -27,6 +26,7 @@ import {
   storedHeader,
   storedWire,
 } from "./register-store.ts";
+import { responseTo, signReplies } from "./response.ts";
 
 /**
  * State transfer of registers to the next committee. A new writer fetches from a quorum of the old committee, once

@@ -7,13 +7,6 @@
  */
 
 export {
-  describeGroup,
-  type GroupRow,
-  groupsOf,
-  networkAfterSplit,
-  stateAfterSplit,
-} from "./split-network.ts";
-export {
   conflictRelation,
   encodeGroup,
   encodePlan,
@@ -30,3 +23,10 @@ export {
   signJoin,
   splitBody,
 } from "./split-document.ts";
+export {
+  describeGroup,
+  type GroupRow,
+  groupsOf,
+  networkAfterSplit,
+  stateAfterSplit,
+} from "./split-network.ts";

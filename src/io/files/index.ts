@@ -25,5 +25,5 @@ export {
   readSecret,
   readSecretBytes,
 } from "./key-files.ts";
-export { readSignedText, readUserText } from "./user-text.ts";
 export { describeSecretPath } from "./secret-path.ts";
+export { readSignedText, readUserText } from "./user-text.ts";

@@ -12,7 +12,6 @@ import {
   StorageError,
 } from "../ports/index.ts";
 import { BlobIndex } from "./blob-index.ts";
-import type { BlobStoreOptions } from "./blob-options.ts";
 import {
   type BlobLocation,
   groupIntoRuns,
@@ -21,6 +20,7 @@ import {
   packedType,
   packName,
 } from "./blob-location.ts";
+import type { BlobStoreOptions } from "./blob-options.ts";
 import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";

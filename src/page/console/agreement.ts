@@ -1,5 +1,5 @@
-import { summarise } from "./summary.ts";
 import { el, find, setText, tile } from "./dom.ts";
+import { summarise } from "./summary.ts";
 import type { HostState, HostView, NetworkView, Proof } from "./view.ts";
 
 /** With at least this many hosts, tiles are small and have no labels. */

@@ -1,7 +1,7 @@
 import { type Trust, verifyCertified } from "../../core/proof/index.ts";
-import { joinNames } from "./summary.ts";
-import { askJson, type Json, rowsIn, textIn } from "./request.ts";
 import { type HostProbe, newestHead, shortUrl } from "./host-probe.ts";
+import { askJson, type Json, rowsIn, textIn } from "./request.ts";
+import { joinNames } from "./summary.ts";
 import type { HostView } from "./view.ts";
 
 /** The number of unresponsive hosts whose checkpoints are verified. */

@@ -1,10 +1,10 @@
 import { sha256 } from "@noble/hashes/sha2.js";
 import { isDigest, toHex } from "../../core/base/index.ts";
 import { checkPathProof, type ProvenPath } from "../../core/proof/index.ts";
-import { joinNames, numberWord } from "./summary.ts";
-import { askJson, getText, type Json, rowsIn, textIn } from "./request.ts";
 import { el, find, setText, tile } from "./dom.ts";
 import { encodePath } from "./paths.ts";
+import { askJson, getText, type Json, rowsIn, textIn } from "./request.ts";
+import { joinNames, numberWord } from "./summary.ts";
 import type { NetworkView } from "./view.ts";
 
 /** Bytes that are hashed before the page yields to other work. */

@@ -1,6 +1,6 @@
 import { checkConsistency, type Trust } from "../../core/proof/index.ts";
-import { getText } from "./request.ts";
 import type { HostProbe } from "./host-probe.ts";
+import { getText } from "./request.ts";
 
 /** Whether two certified logs contradict each other: one size with two roots, or an older log that is not a prefix. */
 export async function areForked(hosts: readonly HostProbe[], trust: Trust): Promise<boolean> {

@@ -2,6 +2,11 @@ import { judge } from "../../core/accountability/index.ts";
 import { type Digest, isDigest, isPublicKey, type PublicKey } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import { checkPathProof, type Trust, verifyHead } from "../../core/proof/index.ts";
+import { assessHost, fetchReasons, fetchRecentContacts, withReasons } from "./assess-host.ts";
+import { areForked } from "./fork.ts";
+import { type HostProbe, newestHead, shortUrl } from "./host-probe.ts";
+import { followEpochs } from "./network.ts";
+import { encodePath } from "./paths.ts";
 import {
   askJson,
   getBytes,
@@ -13,11 +18,6 @@ import {
   runConcurrently,
   textIn,
 } from "./request.ts";
-import { type HostProbe, newestHead, shortUrl } from "./host-probe.ts";
-import { areForked } from "./fork.ts";
-import { assessHost, fetchReasons, fetchRecentContacts, withReasons } from "./assess-host.ts";
-import { followEpochs } from "./network.ts";
-import { encodePath } from "./paths.ts";
 import type { NetworkView } from "./view.ts";
 
 /** How many hosts are queried at most, how many at a time, and for how long in total, milliseconds. */

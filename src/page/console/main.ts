@@ -11,11 +11,11 @@ import type { Trust } from "../../core/proof/index.ts";
 import { showAgreement } from "./agreement.ts";
 import { find, setText } from "./dom.ts";
 import { startFileCheck } from "./file-check.ts";
+import { HostWatcher } from "./host-watcher.ts";
 import { probeNetwork } from "./hosts.ts";
 import { loadNetwork } from "./network.ts";
 import { showOrder, startOrder } from "./order.ts";
 import type { NetworkView } from "./view.ts";
-import { HostWatcher } from "./host-watcher.ts";
 
 /** Minimum and maximum interval between two refreshes while the page is visible, milliseconds. */
 const [refreshMinMs, refreshMaxMs] = [1000, 30_000];

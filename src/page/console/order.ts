@@ -1,8 +1,8 @@
 import type { Decision, Vertex } from "../../core/dag/index.ts";
-import { countText, joinNames } from "./summary.ts";
 import { el, find, setText, tile } from "./dom.ts";
 import { drawDetail, drawOverview, slotAt } from "./drawing.ts";
 import { signedStates } from "./signed-states.ts";
+import { countText, joinNames } from "./summary.ts";
 import type { NetworkView } from "./view.ts";
 import { loadVotes, type Votes } from "./votes.ts";
 

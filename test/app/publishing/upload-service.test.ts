@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ChangeLists } from "../../../src/app/host/content/index.ts";
-import { UploadService, type UploadWriter } from "../../../src/app/host/publishing/upload-service.ts";
+import {
+  UploadService,
+  type UploadWriter,
+} from "../../../src/app/host/publishing/upload-service.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { encodeChanges, signUpdate } from "../../../src/core/mirror/index.ts";
 import { initialState } from "../../../src/core/replica/index.ts";

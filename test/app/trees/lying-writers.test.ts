@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, describe, test } from "node:test";
 import { changePublisher, resubmit } from "../../../src/app/client/trees/index.ts";
-import { waitForWitnesses } from "../../../src/app/client/trees/publish/witnesses.ts";
 import { Upload } from "../../../src/app/client/trees/publish/upload.ts";
+import { waitForWitnesses } from "../../../src/app/client/trees/publish/witnesses.ts";
 import { Height, type PublicKey, toBase64 } from "../../../src/core/base/index.ts";
 import { inclusionProof, sha256 } from "../../../src/core/crypto/index.ts";
 import {

@@ -5,8 +5,8 @@ import { requestSigned } from "../../../src/app/client/trees/audit/served-receip
 import { MirrorClient } from "../../../src/app/client/trees/index.ts";
 import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
 import { EpochTrust, verifyAcrossEpochs } from "../../../src/app/client/trees/trust/epoch-trust.ts";
-import { MemoryMarkStore } from "../../../src/app/client/trees/trust/high-water.ts";
 import { findConvicted } from "../../../src/app/client/trees/trust/evidence.ts";
+import { MemoryMarkStore } from "../../../src/app/client/trees/trust/high-water.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { encodeEvidence, evidenceId } from "../../../src/core/accountability/index.ts";
 import { fail, ok } from "../../../src/core/base/index.ts";

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Author, Prng } from "../../../src/core/base/index.ts";
+import { toOwnBuffer } from "../../../src/core/broadcast/frame-cache.ts";
 import {
   FrameRelay,
   isRelayMessage,
   type OutgoingFrame,
   type RelayMode,
 } from "../../../src/core/broadcast/index.ts";
-import { toOwnBuffer } from "../../../src/core/broadcast/frame-cache.ts";
 import {
   encodeRelayMessage,
   type RelayMessage,

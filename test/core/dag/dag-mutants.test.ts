@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { mayStall } from "../../../src/core/dag/index.ts";
 import { checkRule } from "../../../src/core/dag/commit-rule.ts";
+import { mayStall } from "../../../src/core/dag/index.ts";
 import { mutants, rows, slowMutants, withoutWeakRung } from "../../support/consensus/dag-rows.ts";
 import { disagreement, optionsOf, type Row } from "../../support/consensus/dag-trial.ts";
 import { ruleOf } from "../../support/consensus/dag-world.ts";

@@ -4,6 +4,7 @@ import { signaturesOf } from "../../../sim/kernel/crypto.ts";
 import { Author, type Digest, limits } from "../../../src/core/base/index.ts";
 import { encodePayload, type Submission, segmentOf } from "../../../src/core/consensus/index.ts";
 import { Agreement } from "../../../src/core/pbft/agreement.ts";
+import type { AgreementOutput } from "../../../src/core/pbft/agreement-output.ts";
 import {
   type Batch,
   genesisBatch,
@@ -15,7 +16,6 @@ import type { PbftConfig } from "../../../src/core/pbft/config.ts";
 import { verifyChain } from "../../../src/core/pbft/range.ts";
 import { requestRecord } from "../../../src/core/pbft/records.ts";
 import { Requests } from "../../../src/core/pbft/requests.ts";
-import type { AgreementOutput } from "../../../src/core/pbft/agreement-output.ts";
 import { type NewView, viewChangeBytes } from "../../../src/core/pbft/view-change.ts";
 import {
   genesisTip,

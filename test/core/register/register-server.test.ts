@@ -4,6 +4,7 @@ import { SimStateStore } from "../../../sim/kernel/stores.ts";
 import { compareText, type Digest, limits, Prng } from "../../../src/core/base/index.ts";
 import { read } from "../../../src/core/codec/index.ts";
 import { successorOf } from "../../../src/core/committee/index.ts";
+import { isSignedBy, signBatch } from "../../../src/core/register/batch-signature.ts";
 import { statementBytes } from "../../../src/core/register/certificate.ts";
 import {
   admitTransferred,
@@ -26,7 +27,6 @@ import {
 import { encodeReply } from "../../../src/core/register/messages.ts";
 import { encodeRecord } from "../../../src/core/register/record.ts";
 import { RegisterStore } from "../../../src/core/register/register-store.ts";
-import { isSignedBy, signBatch } from "../../../src/core/register/batch-signature.ts";
 import { RegisterServers, signer, verifier } from "../../support/registers/register-servers.ts";
 
 const all = [0, 1, 2, 3];

@@ -4,8 +4,8 @@ import { RegisterClient, type RegisterTransport } from "../../../src/app/client/
 import { RegisterReplica } from "../../../src/app/host/register-server/index.ts";
 import { CodedError, type Digest, toHex } from "../../../src/core/base/index.ts";
 import { type Network, successorOf } from "../../../src/core/committee/index.ts";
-import { responseTo, signReplies } from "../../../src/core/register/response.ts";
 import { decodeRequest, type RegisterRequest } from "../../../src/core/register/index.ts";
+import { responseTo, signReplies } from "../../../src/core/register/response.ts";
 import { type RegisterServers, signer, verifier } from "./register-servers.ts";
 
 /** The answer of a lying server: a body that it signs, an error, or `undefined` for the correct answer. */

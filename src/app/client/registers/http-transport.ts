@@ -3,8 +3,8 @@ import { type Digest, limits, toHex } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { getBytes, ServerError } from "../../shared/http/index.ts";
 import { EpochTrust, type Trust } from "../trees/index.ts";
-import { RequestBatcher } from "./request-batcher.ts";
 import { RegisterClient } from "./client.ts";
+import { RequestBatcher } from "./request-batcher.ts";
 import type { RegisterServerAddress, RegisterTransport } from "./transport.ts";
 
 /** Path at which writers serve register requests. */

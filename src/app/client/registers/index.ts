@@ -7,7 +7,6 @@
  * `receipt.ts` proves a write offline, and `poll.ts` polls mirrors, which sign nothing.
  */
 
-export { decodeRequests, encodeResponses } from "./request-batcher.ts";
 export {
   type ReadRegister,
   RegisterClient,
@@ -18,5 +17,6 @@ export { HttpRegisterTransport, registersOf } from "./http-transport.ts";
 export { pollMirrors } from "./poll.ts";
 export { checkRegisterReceipt, type ProvenRegister, writeRegisterReceipt } from "./receipt.ts";
 export { readThroughRelay } from "./relay.ts";
+export { decodeRequests, encodeResponses } from "./request-batcher.ts";
 export type { RegisterServerAddress, RegisterTransport } from "./transport.ts";
 export { pause } from "./transport.ts";

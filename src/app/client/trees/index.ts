@@ -17,8 +17,8 @@ export {
 } from "../../../core/proof/index.ts";
 export { ServerError } from "../../shared/http/index.ts";
 export { type AuditReport, auditMirror } from "./audit/audit.ts";
-export { type DurabilityReport, fetchDurabilityReport } from "./audit/durability.ts";
 export { type FileAvailability, sampleAvailability } from "./audit/availability.ts";
+export { type DurabilityReport, fetchDurabilityReport } from "./audit/durability.ts";
 export { requestSigned } from "./audit/served-receipt.ts";
 export {
   changeEmbargo,
@@ -29,7 +29,6 @@ export {
 } from "./publish/embargo.ts";
 export { LocalTreeError } from "./publish/local-error.ts";
 export { type LocalLeaf, scanDirectory, scanFile } from "./publish/local-tree.ts";
-export type { WitnessStatus } from "./publish/witnesses.ts";
 export { claimedOverlap, fetchBlobSums, findOverlap, type ReadLocal } from "./publish/overlap.ts";
 export {
   directoriesAbove,
@@ -55,6 +54,7 @@ export { ScanCache } from "./publish/scan-cache.ts";
 export { shareRecipients } from "./publish/share-keys.ts";
 export type { PublishProgress } from "./publish/upload.ts";
 export { walkLocal } from "./publish/walk-local.ts";
+export type { WitnessStatus } from "./publish/witnesses.ts";
 export { findRefusal, requestAny, requestQuorum, sortByResponsiveness } from "./read/any-server.ts";
 export { ChunkSums } from "./read/chunk-sums.ts";
 export { type ChunkedFile, ContentClient } from "./read/content-client.ts";
@@ -70,6 +70,7 @@ export {
 export { type ClockReading, type HostClock, readClocks } from "./trust/clock-reading.ts";
 export { EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
 export { fetchHops, type VerifiedHop } from "./trust/epochs.ts";
+export { checkReceipt } from "./trust/evidence.ts";
 export { checkAge } from "./trust/head-age.ts";
 export {
   ForkError,
@@ -78,6 +79,5 @@ export {
   type MarkStore,
   StaleError,
 } from "./trust/high-water.ts";
-export { checkReceipt } from "./trust/evidence.ts";
 export { fetchSkips } from "./trust/skips.ts";
 export { ClockFile, WritersClock } from "./trust/writers-clock.ts";

@@ -9,8 +9,8 @@
 export { AuditReports } from "./audit-reports.ts";
 export { Auditor } from "./auditor.ts";
 export { Challenger } from "./challenger.ts";
-export { EvidenceService } from "./evidence-service.ts";
 export { accountabilityRoutes } from "./evidence-routes.ts";
+export { EvidenceService } from "./evidence-service.ts";
 export { ExposureScan } from "./exposure-scan.ts";
 export { MirrorList } from "./mirror-list.ts";
 export { countConvictions, Offences } from "./offences.ts";

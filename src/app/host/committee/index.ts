@@ -9,7 +9,6 @@
  * `split/` lets a part of the committee continue as its own group. `time/` has Roughtime and the estimate of order time.
  */
 
-export { MembershipService } from "./membership-service.ts";
 export { EpochEnd } from "./epoch-end.ts";
 export {
   checkRoleKeys,
@@ -28,6 +27,7 @@ export { SplitReachedError, storeHops } from "./hops.ts";
 export { Joining } from "./joining.ts";
 export { eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
 export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
+export { MembershipService } from "./membership-service.ts";
 export { MessageRelay, type RelayChannel } from "./message-relay.ts";
 export { OncePerCommit } from "./once-per-commit.ts";
 export { ProtocolAnnouncer, protocolStatus } from "./protocol-announcer.ts";

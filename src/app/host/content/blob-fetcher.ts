@@ -13,10 +13,6 @@ import {
 import type { Log } from "../telemetry/index.ts";
 import { ChunkedDownloads } from "./chunked-downloads.ts";
 import { type ContentSources, ContentSwarm } from "./content-swarm.ts";
-import { LargeContent } from "./large-content.ts";
-import { missingBlobs } from "./missing-blobs.ts";
-import { SlowSourceBudget } from "./slow-source-budget.ts";
-import { SmallContent } from "./small-content.ts";
 import {
   type Bases,
   type BlobFetchOptions,
@@ -28,6 +24,10 @@ import {
   noBases,
   type SourceTimeouts,
 } from "./fetch-options.ts";
+import { LargeContent } from "./large-content.ts";
+import { missingBlobs } from "./missing-blobs.ts";
+import { SlowSourceBudget } from "./slow-source-budget.ts";
+import { SmallContent } from "./small-content.ts";
 
 /** What to fetch from a source. */
 interface SourceFetch extends SourceTimeouts {

@@ -13,8 +13,8 @@ import {
   ServerError,
   type SsrfGuard,
 } from "../../shared/http/index.ts";
-import { type BlobPart, type ChunkedBlob, partsOf } from "./pieces.ts";
 import { isLocalFault, minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
+import { type BlobPart, type ChunkedBlob, partsOf } from "./pieces.ts";
 
 const chunkBytes = limits.blobChunkBytes;
 /** Owner name of the partial files that are written part by part. Sequential downloads use separate partial files. */

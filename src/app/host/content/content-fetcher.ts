@@ -7,11 +7,9 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
-import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import { BlobFetcher, type FetcherDeps } from "./blob-fetcher.ts";
 import { ChangeLists } from "./change-lists.ts";
-import { offeredListBytesMax } from "./offers.ts";
-import { piecesOf } from "./pieces.ts";
+import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import {
   type BlobFetchOptions,
   type FetchHints,
@@ -19,6 +17,8 @@ import {
   needsByDigest,
   noBases,
 } from "./fetch-options.ts";
+import { offeredListBytesMax } from "./offers.ts";
+import { piecesOf } from "./pieces.ts";
 
 const always = (): boolean => true;
 

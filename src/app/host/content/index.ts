@@ -9,10 +9,11 @@
  * A *chunk* is the unit of verification, a *part* is eight chunks, and a *piece* is a part or a whole blob.
  */
 
-export type { PartReader } from "./chunked-downloads.ts";
 export { ChangeLists } from "./change-lists.ts";
+export type { PartReader } from "./chunked-downloads.ts";
 export { Completion } from "./completion.ts";
 export { ContentFetcher } from "./content-fetcher.ts";
+export type { Need, PreviousDigest } from "./fetch-options.ts";
 export { LargeContent } from "./large-content.ts";
 export { LargeIntake } from "./large-intake.ts";
 export { LostBlobs } from "./lost-blobs.ts";
@@ -21,4 +22,3 @@ export { Offers } from "./offers.ts";
 export { partBytes } from "./pieces.ts";
 export { RetryingTasks } from "./retrying-tasks.ts";
 export { putSpliced } from "./splice-blob.ts";
-export type { Need, PreviousDigest } from "./fetch-options.ts";

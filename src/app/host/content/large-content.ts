@@ -16,8 +16,8 @@ import {
   sendRequest,
 } from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { putSpliced } from "./splice-blob.ts";
 import { minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
+import { putSpliced } from "./splice-blob.ts";
 
 /** A larger delta is worth fetching from several sources at once. */
 const smallDeltaBytesMax = 4 * 1024 * 1024;

@@ -3,8 +3,8 @@ import { BoundedMap, type Digest, Prng } from "../../../core/base/index.ts";
 import { SuperSeeder } from "../../../core/broadcast/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
-import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import type { ChangeLists } from "./change-lists.ts";
+import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import { hasBit, type Piece, piecesOf, setBit, shareOf, weightOf } from "./pieces.ts";
 
 /** The number of updates whose pieces are cached. */

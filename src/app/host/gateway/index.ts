@@ -8,7 +8,6 @@
  * - `limits/`: bounds on the time, memory and long polls that clients can use (`docs/protocol/outsiders.md`).
  */
 
-export { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "./responses.ts";
 export type {
   ConvictionRow,
   EvidenceRow,
@@ -38,8 +37,8 @@ export { logRoutes } from "./api/log-routes.ts";
 export { messageRoutes } from "./api/message-routes.ts";
 export { skipRoute } from "./api/skip-route.ts";
 export type { PlanRow, SplitsReport } from "./api/split-report.ts";
-export { signResponse } from "./files/sign-response.ts";
 export { heightAt, snapshotsTree } from "./files/pinned.ts";
+export { signResponse } from "./files/sign-response.ts";
 export { sendThroughBuffer } from "./files/stream-response.ts";
 export type { TreeHost } from "./files/tree-host.ts";
 export { treeRoutes } from "./files/tree-routes.ts";
@@ -49,4 +48,5 @@ export { originOf, Waiters } from "./limits/waiters.ts";
 export { listenOn } from "./listen.ts";
 export { consolePage } from "./pages/console-page.ts";
 export { mirrorPages, traceFile } from "./pages/mirror-pages.ts";
+export { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "./responses.ts";
 export { configureServer, withoutSchemas } from "./server.ts";

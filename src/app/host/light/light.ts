@@ -8,8 +8,8 @@ import {
   WritersClock,
 } from "../../client/trees/index.ts";
 import { configureServer, listenOn, treeRoutes } from "../gateway/index.ts";
-import { HeadCache } from "./head-cache.ts";
 import { type DishonestServerRow, DishonestServers } from "./dishonest-servers.ts";
+import { HeadCache } from "./head-cache.ts";
 import { LightHost } from "./light-host.ts";
 
 /** After this long without a response, another server is tried, milliseconds. */

@@ -10,7 +10,6 @@ import type { SplitService } from "../committee/index.ts";
 import { splitEndpoint, version } from "../config/index.ts";
 import { listenOn, withoutSchemas } from "../gateway/index.ts";
 import type { HostStore } from "../store/index.ts";
-import type { HostContext } from "./host-context.ts";
 import type { Epoch } from "./epoch.ts";
 import {
   accountabilityFeature,
@@ -18,6 +17,7 @@ import {
   retentionFeature,
   splitsFeature,
 } from "./features.ts";
+import type { HostContext } from "./host-context.ts";
 
 /** The report of a host without a bucket. */
 const onDisk: Pick<BlobsReport, "in"> = { in: "disk" };

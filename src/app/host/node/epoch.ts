@@ -10,12 +10,18 @@ import {
 } from "../committee/index.ts";
 import { certificateCopier } from "../retention/index.ts";
 import { isEpochFinished, isSameGroupEpoch, readContest, readGroupEpoch } from "../store/index.ts";
-import { type HostContext, type OpenedStage, openStage, type StoreTransition } from "./host-context.ts";
+import { type EpochStorage, leaveEpoch, openEpochStorage } from "./epoch-storage.ts";
 import { openFeatures } from "./feature.ts";
 import { features } from "./features.ts";
-import { type EpochStorage, leaveEpoch, openEpochStorage } from "./epoch-storage.ts";
-import type { GatewayContext } from "./http.ts";
+import { createGatewayContext } from "./gateway-context.ts";
+import {
+  type HostContext,
+  type OpenedStage,
+  openStage,
+  type StoreTransition,
+} from "./host-context.ts";
 import type { HostPorts } from "./host-ports.ts";
+import type { GatewayContext } from "./http.ts";
 import {
   type EpochContext,
   type EpochHost,
@@ -23,7 +29,6 @@ import {
   openReader,
   openWriter,
 } from "./roles.ts";
-import { createGatewayContext } from "./gateway-context.ts";
 import { discardDivergedState } from "./upgrade-repair.ts";
 
 /** An open epoch: its context, its features and its services. */

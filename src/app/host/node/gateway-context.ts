@@ -9,10 +9,10 @@ import { Offers } from "../content/index.ts";
 import type { NeighbourHost } from "../discovery/index.ts";
 import { type GatewayHost, heightAt, type PendingReport, traceFile } from "../gateway/index.ts";
 import { newestSignedCheckpoint } from "../signing/index.ts";
+import { cachedList } from "./cached-list.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { accountabilityFeature } from "./features.ts";
 import type { GatewayContext } from "./http.ts";
-import { cachedList } from "./cached-list.ts";
 import type { EpochContext } from "./roles.ts";
 import { hostStatus } from "./status.ts";
 

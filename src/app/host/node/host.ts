@@ -9,9 +9,9 @@ import type { HostStatus } from "../gateway/index.ts";
 import { UploadService } from "../publishing/index.ts";
 import type { HostStore } from "../store/index.ts";
 import { openAdmin } from "./admin.ts";
-import { type HostContext, openHostContext } from "./host-context.ts";
 import { type Epoch, openEpoch } from "./epoch.ts";
 import { leaveEpoch, rememberSplit } from "./epoch-storage.ts";
+import { type HostContext, openHostContext } from "./host-context.ts";
 import { defaultPorts, type HostPorts } from "./host-ports.ts";
 import type { EpochHost } from "./roles.ts";
 

@@ -13,6 +13,6 @@ export { blobStoreOptions } from "./bucket.ts";
 export type { Feature } from "./feature.ts";
 export { accountabilityFeature } from "./features.ts";
 export { type RunningNode, startNode, startNodeWithPorts } from "./host.ts";
-export type { GatewayContext } from "./http.ts";
 export { defaultPorts, type HostPorts } from "./host-ports.ts";
+export type { GatewayContext } from "./http.ts";
 export { checkFirstRole, isFounding } from "./role-check.ts";

@@ -23,8 +23,8 @@ import {
 } from "../committee/index.ts";
 import { type Config, splitEndpoint, version } from "../config/index.ts";
 import { type UploadService, Witness } from "../publishing/index.ts";
-import type { HostContext } from "./host-context.ts";
 import { type EpochStorage, executionView } from "./epoch-storage.ts";
+import type { HostContext } from "./host-context.ts";
 import type { HostPorts } from "./host-ports.ts";
 import { Reader } from "./reader.ts";
 import { Writer } from "./writer.ts";

@@ -8,10 +8,10 @@
  */
 
 export { ApprovalService } from "./approval-service.ts";
-export { PrefetchService } from "./prefetch-service.ts";
 export { HeldUpdates } from "./held-updates.ts";
-export { UploadService, type UploadWriter } from "./upload-service.ts";
+export { PrefetchService } from "./prefetch-service.ts";
 export { type PublishingServices, publishRoutes } from "./publish-routes.ts";
-export { WaitingService } from "./waiting-service.ts";
 export { TimelineService } from "./timeline-service.ts";
+export { UploadService, type UploadWriter } from "./upload-service.ts";
+export { WaitingService } from "./waiting-service.ts";
 export { Witness } from "./witness.ts";

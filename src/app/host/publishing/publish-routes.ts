@@ -6,9 +6,9 @@ import { borrowPieces } from "../../shared/http/index.ts";
 import { bodyOf, refuseCode, runFairly, sendResult } from "../gateway/index.ts";
 import type { ApprovalService } from "./approval-service.ts";
 import type { PrefetchService } from "./prefetch-service.ts";
+import type { TimelineService } from "./timeline-service.ts";
 import type { UploadService } from "./upload-service.ts";
 import type { WaitingService } from "./waiting-service.ts";
-import type { TimelineService } from "./timeline-service.ts";
 
 type Handler = (request: FastifyRequest, reply: FastifyReply) => Promise<FastifyReply>;
 /** A handler that receives the upload service, and the digests in the URL. */

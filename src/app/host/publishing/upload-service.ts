@@ -25,8 +25,8 @@ import { BlobError, type BlobStore, type Splice, StorageError } from "../../../i
 import { Quota, runInSlices } from "../../shared/async/index.ts";
 import { readAll, readBulk, ServerError } from "../../shared/http/index.ts";
 import { type ChangeLists, missingBlobs, putSpliced } from "../content/index.ts";
-import { freeUploadSlot, type OpenUpload } from "./upload-quota.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
+import { freeUploadSlot, type OpenUpload } from "./upload-quota.ts";
 
 /** Bytes of change lists that are being received concurrently: per publisher, and in all. */
 const receivedMax = { own: limits.changeListBytesMax, all: 4 * limits.changeListBytesMax };

@@ -7,6 +7,6 @@
  * member, and `offers.ts` tracks which members offer which value.
  */
 
-export type { RegisterTransferProgress } from "./register-transfer.ts";
 export type { RegisterWriterIdentity } from "./register-replica.ts";
 export { RegisterReplica } from "./register-replica.ts";
+export type { RegisterTransferProgress } from "./register-transfer.ts";

@@ -13,10 +13,10 @@ import {
 } from "../../../core/register/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { RegisterTransport } from "../../client/registers/index.ts";
-import { RegisterTransfer, type RegisterTransferProgress } from "./register-transfer.ts";
 import { ChangeWaiters } from "./change-waiters.ts";
 import { GroupCommit } from "./group-commit.ts";
 import { Periods } from "./periods.ts";
+import { RegisterTransfer, type RegisterTransferProgress } from "./register-transfer.ts";
 
 /** Index and key of a writer in its epoch. */
 export interface RegisterWriterIdentity {

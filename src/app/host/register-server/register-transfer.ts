@@ -4,8 +4,8 @@ import { epochOf, lineageOf, type Network } from "../../../core/committee/index.
 import { registerKeys, type TransferTrust } from "../../../core/register/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { pause, type RegisterTransport } from "../../client/registers/index.ts";
-import { Offers } from "./offers.ts";
 import { InventoryScan } from "./inventory-scan.ts";
+import { Offers } from "./offers.ts";
 
 /** Interval between two checks whether the transfer is complete, milliseconds. */
 const pollMs = 20;

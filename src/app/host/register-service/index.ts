@@ -5,5 +5,5 @@
  * reads to a quorum. `followed-names.ts` resolves names in URLs to heights, and `register-routes.ts` has the routes.
  */
 
-export { RegisterService } from "./register-service.ts";
 export { registerRoutes } from "./register-routes.ts";
+export { RegisterService } from "./register-service.ts";

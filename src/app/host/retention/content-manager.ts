@@ -11,9 +11,9 @@ import {
 } from "../content/index.ts";
 import type { Archive, HostStore } from "../store/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
+import { backfillTrees } from "./backfill.ts";
 import { MirroredTrees } from "./mirrored-trees.ts";
 import { fetchRetainedContent } from "./retained-content.ts";
-import { backfillTrees } from "./backfill.ts";
 import { Retainer } from "./retainer.ts";
 
 /** Finds the file at a path in the trees under `trees`. The result is a hint: an unreadable node counts as no file. */

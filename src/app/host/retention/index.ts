@@ -7,13 +7,13 @@
  * - Garbage collection: `garbage-collector.ts` removes the blobs that no retained height references.
  */
 
+export { backfillChangeLists } from "./backfill.ts";
 export { certificateCopier } from "./certificate-copier.ts";
+export { ContentManager } from "./content-manager.ts";
+export { ContentRepair } from "./content-repair.ts";
 export type { CollectionReport } from "./garbage-collector.ts";
 export { GarbageCollector } from "./garbage-collector.ts";
-export { ContentManager } from "./content-manager.ts";
 export { MirroredTrees } from "./mirrored-trees.ts";
-export { backfillChangeLists } from "./backfill.ts";
 export { decodeRetained, isHeightRetained, type RetainedHeights } from "./retention.ts";
 export { Scrubber } from "./scrubber.ts";
-export { ContentRepair } from "./content-repair.ts";
 export { walkTrees } from "./walk-trees.ts";

@@ -9,8 +9,8 @@
  */
 
 export { whyUnsignable } from "./dry-run.ts";
-export { publicKeyFormatters } from "./signature-formats.ts";
-export { ThresholdKeyService, thresholdKeyRoutes } from "./threshold-key-service.ts";
 export { certificateMessage, fingerprintOf, openpgpKey } from "./openpgp.ts";
+export { publicKeyFormatters } from "./signature-formats.ts";
 export { newestSignedCheckpoint } from "./signed-log.ts";
+export { ThresholdKeyService, thresholdKeyRoutes } from "./threshold-key-service.ts";
 export { ThresholdSigner } from "./threshold-signer.ts";

@@ -15,11 +15,11 @@ import {
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
 import { DueGroups } from "./due-groups.ts";
-import { isSignedBy } from "./signature-formats.ts";
 import { LiveTree } from "./live-tree.ts";
-import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.ts";
+import { isSignedBy } from "./signature-formats.ts";
 import { signFiles } from "./signed-files.ts";
 import { CancelledError, type SignerDeps, type Signing } from "./signing.ts";
+import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.ts";
 
 const dayMs = 86_400_000;
 /** First and longest delay before unsigned files are retried, and the timeout for signing one group; milliseconds. */

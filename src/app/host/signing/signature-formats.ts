@@ -10,6 +10,7 @@ import {
 } from "../../../core/base/index.ts";
 import { Ed25519Verifier } from "../../../core/crypto/index.ts";
 import { type SignatureForm, unsignedNarinfo } from "../../../core/mirror/index.ts";
+import { fingerprintOf, openpgp } from "./openpgp.ts";
 import {
   readPlainText,
   type Signatory,
@@ -17,7 +18,6 @@ import {
   singleSignature,
   UnsignableError,
 } from "./signature-format.ts";
-import { fingerprintOf, openpgp } from "./openpgp.ts";
 
 type Key = Pick<Signatory, "name" | "publicKey" | "number">;
 

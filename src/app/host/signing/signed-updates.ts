@@ -20,10 +20,10 @@ import {
 import { FairQueue, Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
 import { LiveTree } from "./live-tree.ts";
-import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.ts";
 import { signFiles } from "./signed-files.ts";
 import { CancelledError, isUnsignable, type SignerDeps, type Signing } from "./signing.ts";
 import { scheduleSigning } from "./signing-scheduler.ts";
+import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.ts";
 
 /**
  * An update keeps its change list and signatures in memory, so its weight grows by one for every so many bytes of its

@@ -13,14 +13,14 @@ import {
 import { Limiter, RecentActions, type Service } from "../../shared/async/index.ts";
 import { loadBlockKeys, loadSavedShares, MessageRelay, OrderClock } from "../committee/index.ts";
 import { ContentHashes } from "./content-hashes.ts";
-import { thresholdKeyChannel } from "./threshold-key-service.ts";
 import { certificateMessage } from "./openpgp.ts";
-import { ThresholdPublisher } from "./threshold-publisher.ts";
 import { Renewals } from "./renewals.ts";
 import { ResendSchedule } from "./resend-schedule.ts";
 import { SignedLog } from "./signed-log.ts";
 import { SignedUpdates } from "./signed-updates.ts";
 import { CancelledError, type NamedKey, type SignerDeps, type Signing } from "./signing.ts";
+import { thresholdKeyChannel } from "./threshold-key-service.ts";
+import { ThresholdPublisher } from "./threshold-publisher.ts";
 
 /** Delay before an unordered message is resubmitted, and the longest polling interval; milliseconds. */
 const [resubmitMs, pollMaxMs] = [2000, 60_000];

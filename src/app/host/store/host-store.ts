@@ -35,16 +35,16 @@ import {
 } from "../../../io/ports/index.ts";
 import { epochSpans, successorWrites } from "./epochs/epoch-end.ts";
 import type { EpochTrail } from "./epochs/epoch-trail.ts";
-import { splitWrites } from "./epochs/split-writes.ts";
-import { readJoin, writeJoin } from "./epochs/join-file.ts";
-import { SnapshotFiles } from "./epochs/snapshot-files.ts";
-import { type EndedState, freezeEndedState } from "./epochs/state-transfer.ts";
 import {
   encodeGroupEpoch,
   type GroupEpoch,
   isSameGroupEpoch,
   readGroupEpoch,
 } from "./epochs/group-epoch.ts";
+import { readJoin, writeJoin } from "./epochs/join-file.ts";
+import { SnapshotFiles } from "./epochs/snapshot-files.ts";
+import { splitWrites } from "./epochs/split-writes.ts";
+import { type EndedState, freezeEndedState } from "./epochs/state-transfer.ts";
 import { logKeys } from "./keys.ts";
 import { KnownSkips } from "./known-skips.ts";
 import { BatchArchive } from "./log/batch-archive.ts";

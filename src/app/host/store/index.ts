@@ -19,9 +19,6 @@ export {
   storeContest,
 } from "./epochs/contested-refounding.ts";
 export { readHops, storeHop } from "./epochs/epoch-end.ts";
-export { trailDirectoryName } from "./epochs/epoch-trail.ts";
-export { readSplits, storeSplit } from "./epochs/known-splits.ts";
-export type { SnapshotFiles } from "./epochs/snapshot-files.ts";
 export {
   type EpochPosition,
   type EpochPositionInputs,
@@ -30,6 +27,10 @@ export {
   newestKnownNetwork,
   resolveEpochPosition,
 } from "./epochs/epoch-position.ts";
+export { trailDirectoryName } from "./epochs/epoch-trail.ts";
+export { type GroupEpoch, isSameGroupEpoch, readGroupEpoch } from "./epochs/group-epoch.ts";
+export { readSplits, storeSplit } from "./epochs/known-splits.ts";
+export type { SnapshotFiles } from "./epochs/snapshot-files.ts";
 export {
   certifiedSnapshotRecord,
   createSnapshot,
@@ -43,7 +44,6 @@ export {
   scheduleInstall,
   unfinishedTransfer,
 } from "./epochs/state-transfer.ts";
-export { type GroupEpoch, isSameGroupEpoch, readGroupEpoch } from "./epochs/group-epoch.ts";
 export { HostStore, type LogRequest } from "./host-store.ts";
 export type { KnownSkips } from "./known-skips.ts";
 export { BatchArchive } from "./log/batch-archive.ts";

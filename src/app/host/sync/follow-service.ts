@@ -6,8 +6,8 @@ import type { Notifier, Wait } from "../../shared/async/index.ts";
 import type { FollowerPosition } from "../gateway/index.ts";
 import { type BatchArchive, followerEpochFault, isSameGroupEpoch } from "../store/index.ts";
 import { FollowResponseCache } from "./follow-response-cache.ts";
-import { isHeadNewTo } from "./offered-head.ts";
 import type { Heads } from "./heads.ts";
+import { isHeadNewTo } from "./offered-head.ts";
 
 /** Serves new commits and checkpoints to the hosts that follow this one. */
 export class FollowService {

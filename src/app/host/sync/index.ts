@@ -7,15 +7,15 @@
  * - `MessageFeed` streams the ordered messages to clients, and `Tickets` tells submitters their position.
  */
 
-export { PeerRequestQueue } from "./peer-request-queue.ts";
-export { FollowService } from "./follow-service.ts";
-export { Heads } from "./heads.ts";
-export { MessageFeed } from "./message-feed.ts";
-export type { FollowResponse } from "./follow-response.ts";
 export type { CommitConsumer } from "./commit-poller.ts";
 export { CommitPoller } from "./commit-poller.ts";
-export { fetchOlderHead } from "./older-head.ts";
+export type { FollowResponse } from "./follow-response.ts";
+export { FollowService } from "./follow-service.ts";
+export { Heads } from "./heads.ts";
 export { HistoryFetcher } from "./history-fetcher.ts";
+export { MessageFeed } from "./message-feed.ts";
+export { fetchOlderHead } from "./older-head.ts";
+export { PeerRequestQueue } from "./peer-request-queue.ts";
 export { readBack } from "./read-back.ts";
 export type { TransferProgress } from "./snapshot-fetcher.ts";
 export { newestOffer, SnapshotFetcher } from "./snapshot-fetcher.ts";

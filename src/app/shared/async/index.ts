@@ -7,7 +7,6 @@
  * - `Notifier` wakes long polls. `Supervisor` starts services in order, and stops them in reverse.
  */
 
-export { YieldingQueue } from "./yielding-queue.ts";
 export { FairLimiter } from "./fair-limiter.ts";
 export { FairQueue, fetchingBytesMax } from "./fair-queue.ts";
 export { FairScheduler } from "./fair-scheduler.ts";
@@ -16,7 +15,8 @@ export { LeastServedLimiter } from "./least-served-limiter.ts";
 export { BusyError, Limiter } from "./limiter.ts";
 export type { Wait } from "./notifier.ts";
 export { Notifier } from "./notifier.ts";
+export { Quota } from "./quota.ts";
 export { RecentActions } from "./recent-actions.ts";
 export { runInSlices } from "./run-in-slices.ts";
-export { Quota } from "./quota.ts";
 export { every, type Service, Supervisor } from "./supervisor.ts";
+export { YieldingQueue } from "./yielding-queue.ts";

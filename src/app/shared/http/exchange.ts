@@ -1,9 +1,9 @@
 import { type ClientRequest, type IncomingMessage, request as plain } from "node:http";
 import type { Agent as SecureAgent } from "node:https";
 import { CodedError } from "../../../core/base/index.ts";
-import { hostOf, isPrivateAddress, publicOnlyLookup } from "./ssrf-guard.ts";
 import { authHeaderFor } from "./credentials.ts";
 import { OneBufferAgent, readInBulk } from "./one-buffer-agent.ts";
+import { hostOf, isPrivateAddress, publicOnlyLookup } from "./ssrf-guard.ts";
 
 /** A response whose headers have arrived. The caller must read its body or call {@link discardBody}. */
 export interface HttpResponse {

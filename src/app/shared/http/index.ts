@@ -9,12 +9,10 @@
  * - `ssrf-guard.ts` keeps URLs that others chose out of private networks (SSRF).
  */
 
-export { fanOut, type HostSelector, OrderedSelector } from "./fan-out.ts";
-export { PeerBackoff } from "./peer-backoff.ts";
-export { discardBody } from "./exchange.ts";
-export { hostOf, isPrivateAddress, publicOnlyLookup } from "./ssrf-guard.ts";
 export { borrowPieces, freeBuffer } from "./borrowed-buffers.ts";
 export { authHeaderFor, extractCredentials } from "./credentials.ts";
+export { discardBody } from "./exchange.ts";
+export { fanOut, type HostSelector, OrderedSelector } from "./fan-out.ts";
 export {
   enforceMinimumRate,
   isTooSlow,
@@ -22,6 +20,7 @@ export {
   minBytesPerMs,
   slowLink,
 } from "./minimum-rate.ts";
+export { PeerBackoff } from "./peer-backoff.ts";
 export {
   askJson,
   type BulkItem,
@@ -46,3 +45,4 @@ export {
   sendRequest,
   writeBulkHeader,
 } from "./request.ts";
+export { hostOf, isPrivateAddress, publicOnlyLookup } from "./ssrf-guard.ts";

@@ -3,8 +3,8 @@ import { createBrotliDecompress, createGunzip, createInflate } from "node:zlib";
 import { Agent, type Dispatcher, ProxyAgent, request } from "undici";
 import { authorizationOf, withoutLogin } from "./login.ts";
 import { proxyOf } from "./proxy.ts";
-import type { SourceSsrfGuard } from "./ssrf-guard.ts";
 import { SourceError } from "./source.ts";
+import type { SourceSsrfGuard } from "./ssrf-guard.ts";
 
 /** Idle timeout, milliseconds. */
 const idleTimeoutMs = 60_000;

@@ -7,8 +7,8 @@ import { HttpSource } from "./http/http.ts";
 import type { Login } from "./login.ts";
 import { NpmSource, parsePackageSpecs, readLock } from "./npm/npm.ts";
 import { PypiSource, parseProjectSpecs } from "./pypi/pypi.ts";
-import { SourceSsrfGuard } from "./ssrf-guard.ts";
 import { type Source, SourceError, type SourceKind, sourceKinds } from "./source.ts";
+import { SourceSsrfGuard } from "./ssrf-guard.ts";
 
 export { type SourceKind, sourceKinds };
 

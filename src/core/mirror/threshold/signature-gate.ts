@@ -7,7 +7,6 @@ import type { ChangeList } from "../tree/changes.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
 import type { Policy } from "../update/policy.ts";
 import { type SignedUpdate, signedUpdateId, updateOf } from "../update/update.ts";
-import type { ThresholdKeys } from "./threshold-keys.ts";
 import {
   isOwnConflict,
   isThresholdKey,
@@ -16,6 +15,7 @@ import {
   rulesInForce,
 } from "./signature-wait.ts";
 import type { ThresholdSignedUpdate } from "./signings.ts";
+import type { ThresholdKeys } from "./threshold-keys.ts";
 
 interface SignatureGateDeps {
   readonly ledger: Ledger;

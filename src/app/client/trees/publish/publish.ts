@@ -23,11 +23,11 @@ import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { EarlyFetches } from "./early-fetches.ts";
 import { findChanged } from "./find-changed.ts";
 import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
-import { NotWitnessedError, type WitnessStatus, waitForWitnesses } from "./witnesses.ts";
 import type { Plan } from "./plan.ts";
 import { policyVersion } from "./policy-version.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
 import { type PublishProgress, settleTimeoutMs, Upload } from "./upload.ts";
+import { NotWitnessedError, type WitnessStatus, waitForWitnesses } from "./witnesses.ts";
 
 /** Another publisher changed the same paths first. Nothing of this update was applied. */
 export class ConflictError extends Error {

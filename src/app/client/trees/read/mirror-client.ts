@@ -33,6 +33,7 @@ import {
 } from "../../../shared/http/index.ts";
 import { additionsOf, rootOfLeaves } from "../publish/local-root.ts";
 import { EpochTrust, verifyAcrossEpochs } from "../trust/epoch-trust.ts";
+import { findConvicted } from "../trust/evidence.ts";
 import { checkAge } from "../trust/head-age.ts";
 import {
   compareWithMark,
@@ -43,7 +44,6 @@ import {
   pastEpochError,
   retryWhileBehind,
 } from "../trust/high-water.ts";
-import { findConvicted } from "../trust/evidence.ts";
 import { consistencyFromTiles } from "../trust/tiles.ts";
 import type { WritersClock } from "../trust/writers-clock.ts";
 import { ContentClient } from "./content-client.ts";

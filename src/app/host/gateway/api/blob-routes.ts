@@ -1,10 +1,10 @@
 import type { FastifyInstance, FastifyRequest } from "fastify";
 import { type Digest, isDigest, limits, toBase64 } from "../../../../core/base/index.ts";
 import { bulkHeader } from "../../../shared/http/index.ts";
-import { refuseCode } from "../responses.ts";
 import { sendBlob } from "../files/send-blob.ts";
 import { clientOf } from "../limits/fair-share.ts";
 import { sendPieces } from "../limits/large-responses.ts";
+import { refuseCode } from "../responses.ts";
 import { ChunkLists } from "./chunk-lists.ts";
 import type { GatewayHost } from "./host-api.ts";
 

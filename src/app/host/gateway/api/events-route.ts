@@ -1,8 +1,8 @@
 import { Readable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FastifyInstance } from "fastify";
-import { parseNatural } from "../responses.ts";
 import { Waiters } from "../limits/waiters.ts";
+import { parseNatural } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
 
 /** After this long without a new height, the host checks for other events, milliseconds. */

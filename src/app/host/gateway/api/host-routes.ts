@@ -2,9 +2,9 @@ import type { FastifyInstance } from "fastify";
 import { isDigest } from "../../../../core/base/index.ts";
 import { FairLimiter } from "../../../shared/async/index.ts";
 import type { HeadProof } from "../../store/index.ts";
-import { parseNatural, refuseCode, sendBytes } from "../responses.ts";
 import { clientOf, runFairly, waitForFairShare } from "../limits/fair-share.ts";
 import { Waiters } from "../limits/waiters.ts";
+import { parseNatural, refuseCode, sendBytes } from "../responses.ts";
 import type { FollowerPosition, GatewayHost } from "./host-api.ts";
 import { updateStatus } from "./receipt.ts";
 

@@ -9,8 +9,8 @@ import {
   segmentValue,
 } from "../../../../core/consensus/index.ts";
 import { messageKinds } from "../../../../core/mirror/index.ts";
-import { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "../responses.ts";
 import { Waiters } from "../limits/waiters.ts";
+import { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
 
 /** Accepts messages for the broadcast, and serves those that are ordered. */

@@ -4,8 +4,8 @@ import { fromHex, toBase64 } from "../../../../core/base/index.ts";
 import type { Leaf } from "../../../../core/mirror/index.ts";
 import { referenceTo } from "../references.ts";
 import { ociTree } from "./oci.ts";
-import type { TreeLocation } from "./tree-location.ts";
 import type { TreeHost } from "./tree-host.ts";
+import type { TreeLocation } from "./tree-location.ts";
 
 export type File = Extract<Leaf, { kind: "file" }>;
 

@@ -9,8 +9,6 @@ import { directoryPage, type ListedDirectory } from "../pages/listing.ts";
 import { pagePolicy } from "../pages/page.ts";
 import { referenceTo } from "../references.ts";
 import { type Refusal, refuse } from "../refuse.ts";
-import { type RewrittenFile, rewriteKindFor, sendRewritten } from "./rewritten-files.ts";
-import { linkHeader, redirectToMirror, sendMetalink, sendMirrorList } from "./mirror-links.ts";
 import {
   cacheControlFor,
   capAtNow,
@@ -24,11 +22,13 @@ import {
 import { HotFiles } from "./hot-files.ts";
 import { type ListingPage, Listings, type PageQuery } from "./listings.ts";
 import { redirectToTime } from "./memento.ts";
+import { linkHeader, redirectToMirror, sendMetalink, sendMirrorList } from "./mirror-links.ts";
 import { isManifest, manifestHeaders, ociTree, refuseOci } from "./oci.ts";
-import { parseTreeLocation, resolvePath, type TreeLocation } from "./tree-location.ts";
 import { arePreconditionsMet, isFresh } from "./preconditions.ts";
+import { type RewrittenFile, rewriteKindFor, sendRewritten } from "./rewritten-files.ts";
 import { sendBlob } from "./send-blob.ts";
 import type { ResponseSigner, TreeExchange, TreeHost } from "./tree-host.ts";
+import { parseTreeLocation, resolvePath, type TreeLocation } from "./tree-location.ts";
 
 /** Serves trees over HTTP: `/TREE/path` is the newest state, `/@HEIGHT/TREE/path` an earlier one. */
 export function treeRoutes(

@@ -1,8 +1,8 @@
 import type { FastifyInstance } from "fastify";
 import { leaseOf } from "../../../../core/crypto/index.ts";
-import { refuseCode } from "../responses.ts";
 import type { MirrorRow } from "../api/accountability-report.ts";
 import type { GatewayHost } from "../api/host-api.ts";
+import { refuseCode } from "../responses.ts";
 import { dateText, escapeHtml, htmlPage, pagePolicy } from "./page.ts";
 
 /** Serves an HTML status page, and a trace file like those of Debian's mirrors. */

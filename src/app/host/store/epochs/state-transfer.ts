@@ -37,8 +37,8 @@ import { type FrozenState, type StateStore, StorageError } from "../../../../io/
 import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
 import { readMirrorState } from "../stored-state.ts";
-import type { SnapshotFiles } from "./snapshot-files.ts";
 import { encodeGroupEpoch } from "./group-epoch.ts";
+import type { SnapshotFiles } from "./snapshot-files.ts";
 
 /** A snapshot of the state with which an epoch began. */
 export interface EpochSnapshot extends SnapshotRef {

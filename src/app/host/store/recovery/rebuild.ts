@@ -11,6 +11,7 @@ import type { Trust } from "../../../../core/proof/index.ts";
 import { BlobError, type StateStore, StorageError } from "../../../../io/ports/index.ts";
 import { epochSpans, followStoredHops } from "../epochs/epoch-end.ts";
 import { type EpochTrailData, trailDirectoryName } from "../epochs/epoch-trail.ts";
+import { encodeGroupEpoch } from "../epochs/group-epoch.ts";
 import {
   type EpochSnapshot,
   findCompleteSnapshots,
@@ -18,12 +19,11 @@ import {
   restoreSnapshot,
   snapshotWrites,
 } from "../epochs/state-transfer.ts";
-import { encodeGroupEpoch } from "../epochs/group-epoch.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
-import { planReplay, replayEpochs } from "./replay.ts";
 import { indexHistory } from "./index-history.ts";
+import { planReplay, replayEpochs } from "./replay.ts";
 
 /** In a smaller committee, the other writers do not form a quorum. */
 const writersToRecoverMin = 3;

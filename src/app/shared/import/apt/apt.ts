@@ -1,5 +1,4 @@
 import { ArchiveClient, urlBelow } from "../http/archive-client.ts";
-import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import {
   type Claim,
   type ImportProgress,
@@ -7,6 +6,7 @@ import {
   type Source,
   SourceError,
 } from "../source.ts";
+import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
 import { forgetLastImport, keepEarlierIndices } from "./apt-by-hash.ts";
 import type { AptOptions } from "./apt-options.ts";

@@ -3,8 +3,6 @@ import { utimes } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type Digest } from "../../../../core/base/index.ts";
 import { readAll } from "../../http/index.ts";
-import { Download, type ExpectedContent, fileMatches, strongestHash } from "../download.ts";
-import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import {
   type ArchiveRequestOptions,
   type ArchiveResponse,
@@ -14,6 +12,7 @@ import {
   readBody,
   TransientError,
 } from "../archive-transport.ts";
+import { Download, type ExpectedContent, fileMatches, strongestHash } from "../download.ts";
 import {
   type Claim,
   contentMismatch,
@@ -24,6 +23,7 @@ import {
   SourceError,
   unexpectedPath,
 } from "../source.ts";
+import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import type { Staging, Validator } from "../staging.ts";
 
 export { concurrentRequestsMax, DirectoryError, type ExpectedContent };

@@ -1,7 +1,6 @@
 import { Parser } from "htmlparser2";
 import { limits } from "../../../../core/base/index.ts";
 import { nameFault, parsePath } from "../../../../core/mirror/index.ts";
-import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import {
   type Claim,
   forEachFailFast,
@@ -10,8 +9,14 @@ import {
   type Source,
   SourceError,
 } from "../source.ts";
+import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
-import { ArchiveClient, concurrentRequestsMax, DirectoryError, urlBelow } from "./archive-client.ts";
+import {
+  ArchiveClient,
+  concurrentRequestsMax,
+  DirectoryError,
+  urlBelow,
+} from "./archive-client.ts";
 
 const pageBytesMax = 64 * 1024 * 1024;
 /** Maximum number of pages over which a server may spread the listing of one directory. */

@@ -2,7 +2,6 @@ import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import ssri from "ssri";
 import { ArchiveClient, concurrentRequestsMax } from "../http/archive-client.ts";
-import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import {
   type Claim,
   contentMismatch,
@@ -16,6 +15,7 @@ import {
   type UpdateContent,
   unexpectedPath,
 } from "../source.ts";
+import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
 import type { PackageRequest, Selection } from "./npm-lock.ts";
 import {

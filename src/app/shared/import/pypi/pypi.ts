@@ -1,6 +1,9 @@
 import { hashAlgorithms } from "../download.ts";
-import { ArchiveClient, concurrentRequestsMax, type ExpectedContent } from "../http/archive-client.ts";
-import type { SourceSsrfGuard } from "../ssrf-guard.ts";
+import {
+  ArchiveClient,
+  concurrentRequestsMax,
+  type ExpectedContent,
+} from "../http/archive-client.ts";
 import {
   type Claim,
   contentMismatch,
@@ -14,6 +17,7 @@ import {
   type UpdateContent,
   unexpectedPath,
 } from "../source.ts";
+import type { SourceSsrfGuard } from "../ssrf-guard.ts";
 import { Staging } from "../staging.ts";
 import { type Project, type ProjectFile, pageKinds, readPage, writePage } from "./pypi-page.ts";
 import { isRelease, matches, versionOf } from "./pypi-version.ts";
