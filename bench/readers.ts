@@ -93,7 +93,10 @@ export async function benchReaders(size: {
 }): Promise<readonly ReadersRow[]> {
   const directory = await mkdtemp(join(tmpdir(), "smalti-readers-"));
   const testnet = await createTestnet({
-    ...{ writers: 4, readers: size.readers, logLevel: "warn", directory },
+    writers: 4,
+    readers: size.readers,
+    logLevel: "warn",
+    directory,
   });
   const net = new Net(testnet, directory);
   const rsync = (await has("rsync"))
@@ -132,7 +135,9 @@ export async function benchReaders(size: {
       {
         readers: size.readers,
         contentMB: content / MB,
-        ...{ lastReaderS, rsyncTreeS, ratio: rsyncTreeS && lastReaderS / rsyncTreeS },
+        lastReaderS,
+        rsyncTreeS,
+        ratio: rsyncTreeS && lastReaderS / rsyncTreeS,
         writerEgress: egress(net.writers),
         readerEgress: egress(net.readers),
         ...quiet,

@@ -72,7 +72,9 @@ async function measure(net: Net, writers: number, times: number): Promise<readon
     return [median(seconds.plain), median(seconds.signed)];
   };
   const row = (task: string, seconds: number, than: number): SigningRow => ({
-    ...{ writers, task, seconds },
+    writers,
+    task,
+    seconds,
     ratio: seconds / than,
   });
   const [plain, signed] = await commands();

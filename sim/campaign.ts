@@ -80,7 +80,9 @@ function resultOf({ seed, options }: Job, report: SeedReport | Error): SeedResul
   const plan = planOf(seed, options);
   const isPlanned = options.epochs !== true && options.registers !== true;
   const about = {
-    ...{ seed, options, isRealCrypto: isPlanned && plan.isRealCrypto },
+    seed,
+    options,
+    isRealCrypto: isPlanned && plan.isRealCrypto,
     plan: isPlanned
       ? describePlan(plan)
       : `${options.epochs ? "epochs" : "registers"}, seed ${seed}`,

@@ -139,8 +139,11 @@ export class EpochHost implements EpochNode {
       const hasSignedElsewhere =
         self !== undefined && network.epoch > 0 && isNewHere && this.entered.has(network.epoch);
       const recovery = await store.recover(network, {
-        ...{ isGuardWhole, self, genesisFile: "genesis.json" },
-        ...{ hasSignedElsewhere, isAway: self !== stage.self },
+        isGuardWhole,
+        self,
+        genesisFile: "genesis.json",
+        hasSignedElsewhere,
+        isAway: self !== stage.self,
       });
       if (life !== this.life) return;
       if (isEpochFinished(store.state, stage)) return await this.#begin(store, left);
@@ -241,7 +244,11 @@ export class EpochHost implements EpochNode {
     this.entered.add(network.epoch);
     const signer = (role: string) => world.signer(`${pair} ${role}`);
     this.writer = new WriterHost({
-      ...{ network, author, recovery, verifier: world.verifier, view: this.#view },
+      network,
+      author,
+      recovery,
+      verifier: world.verifier,
+      view: this.#view,
       blockSigner: signer("block"),
       cosignSigner: signer("cosign"),
       hostSigner: world.signer(`${this.name} node`),
@@ -358,7 +365,10 @@ export class EpochHost implements EpochNode {
     const { life, network, world } = this;
     const until = this.stage?.until;
     this.follower = new FollowerHost({
-      ...{ network, recovery, verifier: world.verifier, view: this.#view },
+      network,
+      recovery,
+      verifier: world.verifier,
+      view: this.#view,
       ...(until === undefined ? {} : { until }),
     });
     this.#followerLoop = new HostLoop<FollowerInput, FollowerEffect>({
@@ -378,7 +388,10 @@ export class EpochHost implements EpochNode {
     const { network, newest } = stage;
     const commit = this.follower?.lastCommit.index ?? Number.MAX_SAFE_INTEGER;
     const told = await tellOf(other, {
-      ...{ group: network.group, epoch: network.epoch, known: newest.epoch, commit },
+      group: network.group,
+      epoch: network.epoch,
+      known: newest.epoch,
+      commit,
     });
     if (life !== this.life) return;
     if (told.kind === "hops") return this.learn(told.hops);

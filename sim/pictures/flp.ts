@@ -71,7 +71,10 @@ export async function playFlp(consensus: ConsensusName, forMs = 8000): Promise<U
   await scheduler.run(scheduler.nowMs + 5000, goesOn);
   if (check.failure !== undefined) throw new Error(check.failure);
   return {
-    ...{ consensus, undecidedMs, turns: adversary.turns, escapeMs },
+    consensus,
+    undecidedMs,
+    turns: adversary.turns,
+    escapeMs,
     accepted: check.messages.length,
     svg: timeline.svg(`${consensus}: nothing is lost, and nothing is decided`),
   };

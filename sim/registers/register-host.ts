@@ -81,7 +81,10 @@ export class RegisterHost {
   member(epoch: number): Member {
     const key = (role: string) => this.#realm.signer(`${this.name} ${role}`).publicKey;
     return {
-      ...{ name: this.name, address: `${this.name}:1`, http: `http://${this.name}`, labels: {} },
+      name: this.name,
+      address: `${this.name}:1`,
+      http: `http://${this.name}`,
+      labels: {},
       nodeKey: key("node"),
       blockKey: key(`block ${epoch}`),
       cosignKey: key(`cosign ${epoch}`),
@@ -103,12 +106,10 @@ export class RegisterHost {
       () => undefined,
     );
     this.#desk = new RegisterReplica({
-      ...{
-        store: this.#storeIn(life),
-        verifier,
-        transport,
-        node: signer.call(this.#realm, `${this.name} node`),
-      },
+      store: this.#storeIn(life),
+      verifier,
+      transport,
+      node: signer.call(this.#realm, `${this.name} node`),
       nowMs: () => this.#realm.nowMs,
       mayWrite: () => true,
     });
@@ -250,7 +251,10 @@ export class RegisterHost {
     const author = this.#authorIn(epoch);
     if (author === undefined || epoch < this.erasedBelow.epoch) return { refused: "NOT_A_WRITER" };
     const server = new RegisterServer({
-      ...{ network: this.#realm.network(epoch), author, verifier: this.#realm.verifier, view },
+      network: this.#realm.network(epoch),
+      author,
+      verifier: this.#realm.verifier,
+      view,
       signer: this.#realm.signer(`${this.name} cosign ${epoch}`),
       mayWrite: () => true,
     });

@@ -76,7 +76,10 @@ export class SwarmHost {
     this.key = signer.publicKey;
     const hasSources = kind !== "writer" && kind !== "sybil";
     this.gossip = new Gossip({
-      ...{ group, key: this.key, verifier: signatures.verifier, random },
+      group,
+      key: this.key,
+      verifier: signatures.verifier,
+      random,
       secret: Buffer.from(sha256(Buffer.from(`secret ${name}`)), "hex"),
       anchors: () => anchors.filter(({ url }) => url !== this.url),
       isAnchor: () => kind === "writer",

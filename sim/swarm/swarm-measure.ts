@@ -59,9 +59,14 @@ export async function measureSwarm({
   const average = (what: "messages" | "bytes"): number =>
     swarm.honest.reduce((sum, host) => sum + sent(host, what), 0) / swarm.honest.length;
   return {
-    ...{ readers, isHostile, lastMs: Math.round(lastMs), rounds },
-    ...{ writerMessages: most("messages"), writerBytes: most("bytes") },
-    ...{ readerMessages: average("messages"), readerBytes: average("bytes") },
+    readers,
+    isHostile,
+    lastMs: Math.round(lastMs),
+    rounds,
+    writerMessages: most("messages"),
+    writerBytes: most("bytes"),
+    readerMessages: average("messages"),
+    readerBytes: average("bytes"),
   };
 }
 

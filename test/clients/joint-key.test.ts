@@ -43,7 +43,10 @@ const checks: Readonly<Record<string, readonly string[]>> = {
 const signedBy: Readonly<Record<string, string>> = {
   "gpgv InRelease": "dists/stable/InRelease",
   "gpgv Release.gpg": "dists/stable/Release",
-  ...{ sqv: "dists/stable/Release", minisign: "deep/er/disk.iso", signify: "sums", ssh: "a.tar" },
+  sqv: "dists/stable/Release",
+  minisign: "deep/er/disk.iso",
+  signify: "sums",
+  ssh: "a.tar",
 };
 
 describe("a key that the writers hold together", needing(...tools), () => {

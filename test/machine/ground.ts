@@ -31,7 +31,12 @@ export const simulated: Ground = {
     const directory = await mkdtemp(join(tmpdir(), "smalti-machine-"));
     const firstPort = (await simulated.ports(3 * options.writers + 2 * options.readers))[0] ?? 0;
     const testnet = await createTestnet({
-      ...{ directory, ...options, firstPort, logLevel: "silent", embargoes: true, jointKeys: true },
+      directory,
+      ...options,
+      firstPort,
+      logLevel: "silent",
+      embargoes: true,
+      jointKeys: true,
       liars: new Map(Object.entries(liars)),
     });
     const hosts = testnet.hosts.map(

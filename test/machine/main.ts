@@ -47,7 +47,8 @@ for (const [number, walk] of chosen()) {
     const outcome: Outcome = {
       says: walk.says,
       repeat,
-      ...{ report: said, isShortening },
+      report: said,
+      isShortening,
       simulatedMs: trueMs(),
       events: eventsSoFar(),
     };

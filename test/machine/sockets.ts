@@ -346,7 +346,9 @@ function connect(...given: PlaceArgument[]): MemorySocket {
   there.send(() => {
     if (client.destroyed) return;
     const server = new MemorySocket({
-      ...{ life: found.life, port: Number(place), allowHalfOpen: true },
+      life: found.life,
+      port: Number(place),
+      allowHalfOpen: true,
     });
     server.join(client);
     found.server.emit("connection", server);

@@ -14,8 +14,12 @@ function viewOf(
   const names = ["w0", "w1", "w2", "w3", "r0", "r1"];
   const hosts = names.map(
     (name): HostView => ({
-      ...{ name, url: `http://${name}`, isWriter: name.startsWith("w") },
-      ...{ state: changed[name] ?? "right", label: "", reason: "" },
+      name,
+      url: `http://${name}`,
+      isWriter: name.startsWith("w"),
+      state: changed[name] ?? "right",
+      label: "",
+      reason: "",
     }),
   );
   const signers = ["smalti/x/w0", "smalti/x/w1", "smalti/x/w2"];

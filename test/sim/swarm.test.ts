@@ -45,7 +45,8 @@ describe("updates among many readers", () => {
 
   test("reach all in O(log n) rounds despite 20 % loss and 10 % bad readers", async () => {
     const swarm = await begun({
-      ...{ readers: many, loss: 0.2 },
+      readers: many,
+      loss: 0.2,
       kinds: { mute: 0.03, boaster: 0.03, idle: 0.04 },
     });
     const most = Math.log2(many) + 8;

@@ -58,7 +58,9 @@ describe("the story of a network", () => {
     ].map((host) => ({ ...host, home: join(directory, host.name) }));
     net = new Net(
       {
-        ...{ directory, hosts, genesisFile: join(directory, "genesis.json") },
+        directory,
+        hosts,
+        genesisFile: join(directory, "genesis.json"),
         publisherKey: join(directory, "keys", "publisher.json"),
         administratorKey: join(directory, "keys", "administrator.json"),
       },

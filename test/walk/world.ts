@@ -186,17 +186,17 @@ export class World {
     this.hosts = [...net.hosts];
     this.directory = directory;
     this.model = {
-      ...{
-        files: new Map(),
-        embargoes: new Map(),
-        log: new Map(),
-        registers: new Map(),
-        unsure: new Set(),
-        epoch: 0,
-      },
+      files: new Map(),
+      embargoes: new Map(),
+      log: new Map(),
+      registers: new Map(),
+      unsure: new Set(),
+      epoch: 0,
       protocol: net.trust.network.genesis.protocol ?? protocolVersions.oldest,
       writers: net.trust.network.writers.map(({ name }) => name),
-      ...{ administrators: [net.administratorKey], threshold: 1, planned: undefined },
+      administrators: [net.administratorKey],
+      threshold: 1,
+      planned: undefined,
       stopped: new Set(),
       wrongClocks: new Set(),
       hadWrongClock: false,

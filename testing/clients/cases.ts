@@ -66,18 +66,23 @@ function forged(epochs = 0): World {
 }
 
 const get = (name: string, path: string): Case => ({
-  ...{ name, must: "get", path },
+  name,
+  must: "get",
+  path,
   servers: () => [{ world: honest() }],
 });
 
 const absent = (name: string, path: string): Case => ({
-  ...{ name, must: "absent", path },
+  name,
+  must: "absent",
+  path,
   servers: () => [{ world: honest() }],
 });
 
 /** A server that lies about an honest world. */
 const refuse = (name: string, lieOf: (world: World) => Lie): Case => ({
-  ...{ name, must: "refuse" },
+  name,
+  must: "refuse",
   servers: () => {
     const world = honest();
     return [{ world, lie: lieOf(world) }];
@@ -86,7 +91,8 @@ const refuse = (name: string, lieOf: (world: World) => Lie): Case => ({
 
 /** A server that shows a forged state, with a checkpoint that it could get. */
 const forge = (name: string, noteOf: (forged: World, honest: World) => string): Case => ({
-  ...{ name, must: "refuse" },
+  name,
+  must: "refuse",
   servers: () => {
     const world = forged();
     return [{ world, lie: { shown: world.show(undefined, noteOf(world, honest())) } }];
@@ -140,14 +146,16 @@ const published: readonly Case[] = [
 
 const several: readonly Case[] = [
   {
-    ...{ name: "one server lies, another one is honest", must: "get" },
+    name: "one server lies, another one is honest",
+    must: "get",
     servers: () => [
       { world: honest(), lie: { content: () => Buffer.from(wrong) } },
       { world: honest() },
     ],
   },
   {
-    ...{ name: "one server is a state behind, another one is not", must: "get" },
+    name: "one server is a state behind, another one is not",
+    must: "get",
     servers: () => {
       const behind = new World();
       behind.publish({ ...files, [file]: "an older version" });
@@ -155,11 +163,13 @@ const several: readonly Case[] = [
     },
   },
   {
-    ...{ name: "one server never answers, another one does", must: "get" },
+    name: "one server never answers, another one does",
+    must: "get",
     servers: () => [{ world: honest(), lie: { all: () => undefined } }, { world: honest() }],
   },
   {
-    ...{ name: "unknown signatures stand among those of the writers", must: "get" },
+    name: "unknown signatures stand among those of the writers",
+    must: "get",
     servers: () => {
       const world = honest();
       const note = world
@@ -207,7 +217,8 @@ const signatures: readonly Case[] = [
     return `${body}\n\n${lines}`;
   }),
   {
-    ...{ name: "another network whose writers have the same names", must: "refuse" },
+    name: "another network whose writers have the same names",
+    must: "refuse",
     servers: () => {
       const world = new World("other");
       world.publish({ ...files, [file]: wrong });
@@ -215,7 +226,8 @@ const signatures: readonly Case[] = [
     },
   },
   {
-    ...{ name: "another network that claims to be this one", must: "refuse" },
+    name: "another network that claims to be this one",
+    must: "refuse",
     servers: () => {
       const [world, claimed] = [new World("other"), honest()];
       world.publish({ ...files, [file]: wrong });
@@ -228,7 +240,8 @@ const signatures: readonly Case[] = [
 
 /** Shows a forged state under the checkpoint of the honest log. */
 const underHonest = (name: string, change: (forged: Shown, honest: Shown) => Shown): Case => ({
-  ...{ name, must: "refuse" },
+  name,
+  must: "refuse",
   servers: () => {
     const [world, other] = [forged(), honest()];
     return [{ world, lie: { shown: change(world.show(), other.show()) } }];
@@ -293,15 +306,18 @@ const age: readonly Case[] = [
 
 const epochs: readonly Case[] = [
   {
-    ...{ name: "the committee has changed once", must: "get" },
+    name: "the committee has changed once",
+    must: "get",
     servers: () => [{ world: honest(1) }],
   },
   {
-    ...{ name: "the committee has changed five times", must: "get" },
+    name: "the committee has changed five times",
+    must: "get",
     servers: () => [{ world: honest(5) }],
   },
   {
-    ...{ name: "the new committee has signed nothing yet", must: "get" },
+    name: "the new committee has signed nothing yet",
+    must: "get",
     servers: () => {
       const world = new World();
       world.publish(files);
@@ -312,7 +328,8 @@ const epochs: readonly Case[] = [
     },
   },
   {
-    ...{ name: "administrators named a new committee, since the old one was lost", must: "get" },
+    name: "administrators named a new committee, since the old one was lost",
+    must: "get",
     servers: () => {
       const world = new World();
       world.publish({ ...files, [file]: "an older version" });
@@ -322,7 +339,8 @@ const epochs: readonly Case[] = [
     },
   },
   {
-    ...{ name: "one of two administrators needed named a new committee", must: "refuse" },
+    name: "one of two administrators needed named a new committee",
+    must: "refuse",
     servers: () => {
       const world = new World();
       world.publish({ ...files, [file]: "an older version" });
@@ -333,7 +351,8 @@ const epochs: readonly Case[] = [
     },
   },
   {
-    ...{ name: "the former committee signs for the new one", must: "refuse" },
+    name: "the former committee signs for the new one",
+    must: "refuse",
     servers: () => {
       const world = forged(1);
       const note = world.noteBy((writer) => world.cosigner(writer, 0));
@@ -341,7 +360,8 @@ const epochs: readonly Case[] = [
     },
   },
   {
-    ...{ name: "the new committee is not the one in the log", must: "refuse" },
+    name: "the new committee is not the one in the log",
+    must: "refuse",
     servers: () => {
       const [world, other] = [forged(1), new World("other")];
       const changes = [0, 1, 2].map((writer) =>
@@ -360,7 +380,8 @@ const epochs: readonly Case[] = [
     },
   },
   {
-    ...{ name: "two of three signatures needed end an epoch", must: "refuse" },
+    name: "two of three signatures needed end an epoch",
+    must: "refuse",
     servers: () => {
       const world = forged(1);
       const hops = world.hops.map((hop) => {
@@ -373,14 +394,16 @@ const epochs: readonly Case[] = [
     },
   },
   {
-    ...{ name: "a change of the committee is missing", must: "refuse" },
+    name: "a change of the committee is missing",
+    must: "refuse",
     servers: () => {
       const world = forged(2);
       return [{ world, lie: { hops: (from) => world.hops.slice(from + 1) } }];
     },
   },
   {
-    ...{ name: "the way to the newest committee never ends", must: "refuse" },
+    name: "the way to the newest committee never ends",
+    must: "refuse",
     servers: () => {
       const world = forged(3);
       return [{ world, lie: { hops: () => world.hops.slice(0, 1) } }];

@@ -110,8 +110,13 @@ export class WorldServer {
     const { note, hashes, leaf, body, ...others } = shown;
     const [host] = this.#world.network.writers;
     const json = {
-      ...{ ...others, leaf: toBase64(leaf), body: toBase64(body) },
-      ...{ proof: hashes.map(toBase64), checkpoint: note, host: host?.nodeKey, convicted: [] },
+      ...others,
+      leaf: toBase64(leaf),
+      body: toBase64(body),
+      proof: hashes.map(toBase64),
+      checkpoint: note,
+      host: host?.nodeKey,
+      convicted: [],
     };
     return Buffer.from(JSON.stringify(json));
   }

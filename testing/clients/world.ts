@@ -88,7 +88,10 @@ export class World {
     this.#name = name;
     this.#nowS = nowS;
     const genesis: Genesis = {
-      ...{ name, timeMs: 1_767_225_600_000, ...dagGenesisSettings(writers.length), threshold: 2 },
+      name,
+      timeMs: 1_767_225_600_000,
+      ...dagGenesisSettings(writers.length),
+      threshold: 2,
       writers: writers.map((writer) => this.#member(writer, 0)),
       administrators: [0, 1, 2].map((i) => this.administrator(i).publicKey),
       publishers: [],
@@ -121,8 +124,12 @@ export class World {
   #member(writer: number, epoch: number): Member {
     const keyOf = (role: string) => signer(`${this.#name} w${writer} ${role}`).publicKey;
     return {
-      ...{ name: `w${writer}`, address: `127.0.0.1:${9000 + writer}`, http: "http://127.0.0.1:9" },
-      ...{ nodeKey: keyOf("node"), blockKey: keyOf(`block ${epoch}`), labels: {} },
+      name: `w${writer}`,
+      address: `127.0.0.1:${9000 + writer}`,
+      http: "http://127.0.0.1:9",
+      nodeKey: keyOf("node"),
+      blockKey: keyOf(`block ${epoch}`),
+      labels: {},
       cosignKey: this.cosigner(writer, epoch).publicKey,
     };
   }
@@ -159,7 +166,9 @@ export class World {
     const commit = encodeLeaf({ kind: "commit", index: height, digest: policy, tsMs });
     this.#commit = { leaf: commit, leafIndex: this.log.add(commit), tsMs };
     const leaf = encodeLeaf({
-      ...{ kind: "state", height: state.height, tsMs },
+      kind: "state",
+      height: state.height,
+      tsMs,
       state: stateDigest(state),
     });
     const leafIndex = this.log.add(leaf);
@@ -178,8 +187,11 @@ export class World {
     const named = configurationDigest(configuration);
     const tsMs = this.#network.startMs + 100_000;
     const leaf = encodeLeaf({
-      ...{ kind: "epoch", epoch: epoch + 1, configuration: named },
-      ...{ commit, tsMs },
+      kind: "epoch",
+      epoch: epoch + 1,
+      configuration: named,
+      commit,
+      tsMs,
     });
     const leafIndex = this.log.add(leaf);
     // The log ends with the leaf of its newest state.
@@ -205,7 +217,13 @@ export class World {
     const { group, epoch, configuration: present } = this.#network;
     const { leaf, leafIndex, tsMs } = defined(this.#commit, "a commit");
     return {
-      ...{ group, epoch, note: this.note(), leafIndex, leaf, joining: [], timeMs: tsMs + 1 },
+      group,
+      epoch,
+      note: this.note(),
+      leafIndex,
+      leaf,
+      joining: [],
+      timeMs: tsMs + 1,
       hashes: inclusionProof(leafIndex, this.log.frontier.size, this.log.read),
       configuration: {
         ...present,

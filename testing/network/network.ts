@@ -96,7 +96,11 @@ export async function startTestNetwork(options: TestNetworkOptions = {}): Promis
   };
   try {
     const testnet = await createTestnet({
-      ...{ directory, writers, readers, logLevel, liars: new Map(Object.entries(liars)) },
+      directory,
+      writers,
+      readers,
+      logLevel,
+      liars: new Map(Object.entries(liars)),
       // Every host of it has this release.
       embargoes: true,
       jointKeys: true,

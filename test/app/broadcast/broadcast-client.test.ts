@@ -67,7 +67,10 @@ describe("an appender with one lying writer of four", () => {
       return { index: sequence, count: 1, record: taken.get(sequence) };
     });
     const appender = new Appender({
-      ...{ writers: [writer], group: network.group, signer: client, sequence: 0 },
+      writers: [writer],
+      group: network.group,
+      signer: client,
+      sequence: 0,
     });
     const call = [Buffer.alloc(40_000), Buffer.alloc(40_001), Buffer.alloc(40_000)];
     const indexes = async (

@@ -10,7 +10,7 @@ import {
   type ReaderOptions,
   type VerifiedMessage,
 } from "../../../src/app/client/broadcast/index.ts";
-import { type Lie, type NoHonestServerError } from "../../../src/app/client/trees/index.ts";
+import type { Lie, NoHonestServerError } from "../../../src/app/client/trees/index.ts";
 import { fromHex } from "../../../src/core/base/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
 import { messageKinds, signAppend } from "../../../src/core/mirror/index.ts";
@@ -52,7 +52,8 @@ for (const consensus of ["dag", "pbft", "collector"])
       const lies: Lie[] = [];
       const servers = [net.host("r0").url, ...net.writers];
       const reader = new BroadcastReader({
-        ...{ trust: net.trust, servers },
+        trust: net.trust,
+        servers,
         onLie: (lie) => lies.push(lie),
       });
       const found = await read(reader, 4);

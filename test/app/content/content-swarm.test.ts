@@ -130,7 +130,9 @@ describe("fetching an update from several sources", () => {
     const given = new Map<string, number>();
     const quiet = { warn: () => undefined, debug: () => undefined } as never;
     const fetcher = new ContentFetcher({
-      ...{ blobs, log: quiet, sources: () => urls },
+      blobs,
+      log: quiet,
+      sources: () => urls,
       swarm: { neighbours: () => urls, writers: () => urls },
       onBytes: (url, bytes) => void given.set(url, (given.get(url) ?? 0) + bytes),
     });
@@ -154,7 +156,10 @@ describe("fetching an update from several sources", () => {
     let brought = 0;
     const attempt = (parts: number): Promise<void> =>
       swarm.run(ref.digest, {
-        ...{ pieces, missing, isOver: () => brought >= parts, fetch: async () => true },
+        pieces,
+        missing,
+        isOver: () => brought >= parts,
+        fetch: async () => true,
         fetchPart: async (source, part) => {
           if (brought >= parts) return false;
           const by = { base: undefined, timeoutMs: 60_000 };
@@ -179,7 +184,10 @@ describe("fetching an update from several sources", () => {
     let aheadMs = 0;
     const clock = mock.method(performance, "now", () => now() + aheadMs);
     await swarm.run(ref.digest, {
-      ...{ pieces, missing, isOver: () => false, fetchPart: async () => true },
+      pieces,
+      missing,
+      isOver: () => false,
+      fetchPart: async () => true,
       fetch: async (_, wanted) => {
         aheadMs += 100_000;
         for (const digest of [...wanted.keys()]) {
@@ -205,7 +213,8 @@ describe("fetching an update from several sources", () => {
     const urls = [(await sourceOf(near, onNoOffer)).url, (await sourceOf(writer)).url];
     const [blobs, sent] = [new SimBlobStore(), [0, 0]];
     const fetcher = new BlobFetcher({
-      ...{ blobs, log: { warn: () => undefined, debug: () => undefined } as never },
+      blobs,
+      log: { warn: () => undefined, debug: () => undefined } as never,
       sources: () => urls.slice(1),
       swarm: { neighbours: () => urls.slice(0, 1), writers: () => [] },
       onBytes: (url, bytes) =>
@@ -275,7 +284,10 @@ describe("fetching an update from several sources", () => {
       const sources = { neighbours: () => urls, writers: () => [] };
       const asked: string[] = [];
       await new ContentSwarm(sources, new ChunkedDownloads(new SimBlobStore())).run(ref.digest, {
-        ...{ pieces, missing, isOver: () => false, fetchPart: async () => true },
+        pieces,
+        missing,
+        isOver: () => false,
+        fetchPart: async () => true,
         fetch: async (source, wanted) => {
           if (asked.push(source) > 1) for (const some of [missing, wanted]) some.clear();
           else assert.equal(wanted.size, pieces.length);
@@ -306,7 +318,10 @@ describe("fetching an update from several sources", () => {
     const asked = { stingy: 0, other: [] as number[] };
     const sources = { neighbours: () => [stingy.url, other.url], writers: () => [] };
     await new ContentSwarm(sources, new ChunkedDownloads(new SimBlobStore())).run(ref.digest, {
-      ...{ pieces, missing, isOver: () => false, fetchPart: async () => true },
+      pieces,
+      missing,
+      isOver: () => false,
+      fetchPart: async () => true,
       fetch: async (source, wanted) => {
         if (source === stingy.url) asked.stingy++;
         else if (asked.other.push(wanted.size) === 1) return false;
@@ -332,7 +347,10 @@ describe("fetching an update from several sources", () => {
     t.mock.method(performance, "now", () => now() + aheadMs);
     const sources = { neighbours: () => urls, writers: () => [] };
     await new ContentSwarm(sources, new ChunkedDownloads(new SimBlobStore())).run(ref.digest, {
-      ...{ pieces, missing, isOver: () => false, fetchPart: async () => true },
+      pieces,
+      missing,
+      isOver: () => false,
+      fetchPart: async () => true,
       fetch: async (source, wanted, signal) => {
         if (source === urls[0]) {
           slowlyAsked++;

@@ -135,7 +135,10 @@ async function sourceOf(t: TestContext, most: number, then: "ends" | "drips") {
 async function fetchFrom(near: string, writer: string): Promise<void> {
   const blobs = new SimBlobStore();
   await new BlobFetcher({
-    ...{ blobs, log: quiet, sources: () => [writer], onBytes: () => undefined },
+    blobs,
+    log: quiet,
+    sources: () => [writer],
+    onBytes: () => undefined,
     swarm: { neighbours: () => [near], writers: () => [writer] },
   }).fetch(wanted, {});
   assert.ok([...small.keys()].every((digest) => blobs.has(digest)));

@@ -49,7 +49,9 @@ describe("an embargo that ended", () => {
       new Map([["t~1", { kind: "directory", root, count: files.length }]]),
     );
     const unsealer = new EmbargoDecryptor({
-      ...{ blobs, archive: { directories }, state: { get: () => undefined } },
+      blobs,
+      archive: { directories },
+      state: { get: () => undefined },
       tasks: { run: (_: string, work: () => Promise<void>) => work() },
       log: {
         info: () => undefined,

@@ -8,8 +8,14 @@ import { OncePerCommit } from "../../../src/app/host/committee/index.ts";
 import { ShareKeeper } from "../../../src/app/host/embargo/index.ts";
 
 const row = {
-  ...{ id: "a".repeat(64), tree: "alpha~0123abcd", publisher: "b".repeat(64) },
-  ...{ untilMs: 1000, phase: "sealed", shown: 0, needs: 2, mayAppear: true },
+  id: "a".repeat(64),
+  tree: "alpha~0123abcd",
+  publisher: "b".repeat(64),
+  untilMs: 1000,
+  phase: "sealed",
+  shown: 0,
+  needs: 2,
+  mayAppear: true,
 };
 
 test("one server that lies about an embargo decides neither its time nor whether it may appear", async () => {
@@ -41,7 +47,9 @@ test("a writer looks seldom at an embargo whose publisher has lost the right to 
       const network = { epoch: 0, quorum: 3, startMs: 0, writers: [] };
       const embargo = { ...row, epoch: 0, releasedUpdate: undefined };
       const state = {
-        ...{ tsMs: 2000, pending: new Map(), policy: { version: 0, publishers } },
+        tsMs: 2000,
+        pending: new Map(),
+        policy: { version: 0, publishers },
         embargoes: new Map([[row.id, embargo]]),
         thresholdKeys: new Map(),
         commit: { index: 1 },

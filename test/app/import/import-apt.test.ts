@@ -61,9 +61,14 @@ describe("apt archives as they are", () => {
   /** The entry of the package `demo`, with the given fields after the first ones. */
   const entry = (fields: Readonly<Record<string, string>> = {}): string =>
     Object.entries({
-      ...{ Package: "demo", Version: "1.0", Architecture: "all" },
-      ...{ Maintainer: "t <t@example.invalid>", Description: "demo" },
-      ...{ Filename: "pool/demo.deb", Size: String(deb.length), SHA256: sha("sha256", deb) },
+      Package: "demo",
+      Version: "1.0",
+      Architecture: "all",
+      Maintainer: "t <t@example.invalid>",
+      Description: "demo",
+      Filename: "pool/demo.deb",
+      Size: String(deb.length),
+      SHA256: sha("sha256", deb),
       ...fields,
     })
       .map(([name, value]) => `${name}: ${value}\n`)
@@ -137,9 +142,12 @@ describe("apt archives as they are", () => {
       if (old !== undefined) server.lies.set("/tree/dists/s/Release", old);
       const into = await mkdtemp(join(work, "client-"));
       const flags = await aptBelow(into, `${as} ${server.url}/tree s main`, {
-        ...{ "APT::Architecture": "amd64", "APT::Architectures": "amd64" },
-        ...{ "APT::Update::Error-Mode": "any", "Acquire::Retries": "0" },
-        ...{ "Acquire::Check-Date": "true", "Acquire::Check-Valid-Until": "true" },
+        "APT::Architecture": "amd64",
+        "APT::Architectures": "amd64",
+        "APT::Update::Error-Mode": "any",
+        "Acquire::Retries": "0",
+        "Acquire::Check-Date": "true",
+        "Acquire::Check-Valid-Until": "true",
       });
       const updated = await runTool("apt-get", [...flags, "update"]);
       if (updated.code !== 0) return updated.stderr;
@@ -326,7 +334,9 @@ describe("apt archives as they are", () => {
 
   test("an unknown component or architecture is refused with the known ones", async () => {
     const indices = {
-      ...{ [all]: entry(), "main/binary-amd64/Packages": "", "contrib/binary-all/Packages": "" },
+      [all]: entry(),
+      "main/binary-amd64/Packages": "",
+      "contrib/binary-all/Packages": "",
       "main/source/Sources": "",
     };
     await make("choice", { indices, fields: { Components: "main updates/contrib" } });
@@ -368,7 +378,9 @@ describe("apt archives as they are", () => {
     const lost = "main/binary-arm64/Packages";
     const indices = {
       [all]: texts.join("\n"),
-      ...{ [lost]: entry(), "main/Contents-amd64": "a", "main/i18n/Translation-en": "a" },
+      [lost]: entry(),
+      "main/Contents-amd64": "a",
+      "main/i18n/Translation-en": "a",
     };
     await make("partial", { indices });
     for (const name of Object.keys(indices).slice(1)) await rm(join(root, "partial/dists/s", name));

@@ -266,7 +266,11 @@ describe("what web servers answer", () => {
     const names = Array.from({ length: 9 }, (_, i) => `n${i} & <b>`);
     const shown = (from: number): string =>
       directoryPage({
-        ...{ names: [], height: 1, tsMs: 0, moniker: "w0", find: "" },
+        names: [],
+        height: 1,
+        tsMs: 0,
+        moniker: "w0",
+        find: "",
         entries: names.slice(from, from + 4).map((name) => ({
           name,
           entry: { kind: "file", digest: "0".repeat(64), size: 1, executable: false },

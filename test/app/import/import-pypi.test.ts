@@ -331,7 +331,9 @@ describe("imports from Python package indices", () => {
     const attributes =
       ' data-requires-python="&#62;=3.8" data-yanked="bad" data-core-metadata="true"';
     const full = entry(name, {
-      ...{ "requires-python": ">=3.8", yanked: "bad", size: name.length },
+      "requires-python": ">=3.8",
+      yanked: "bad",
+      size: name.length,
       "core-metadata": { sha256: sha256("m") },
     });
     const plain = pages(old.html(""), old.json(""));

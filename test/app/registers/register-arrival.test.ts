@@ -6,7 +6,10 @@ import { CodedError } from "../../../src/core/base/index.ts";
 
 const group = "ab".repeat(32);
 const committeeOf = (epoch: number, keys: readonly string[]) => ({
-  ...{ group, epoch, quorum: 3, faults: { n: 4, f: 1, c: 0, k: 0 } },
+  group,
+  epoch,
+  quorum: 3,
+  faults: { n: 4, f: 1, c: 0, k: 0 },
   writers: keys.map((nodeKey, index) => ({ nodeKey, index, name: nodeKey })),
 });
 const lost = committeeOf(0, ["a", "b", "gone", "lost"]);
@@ -24,14 +27,13 @@ test("after a refounding, a new writer that is cut off does not take silence for
   };
   const later = (ms: number, run: () => void) => scheduler.after(ms, run);
   const arrival = new RegisterTransfer({
-    ...{
-      trust: { network },
-      sourceEpoch: 0,
-      wasMember: false,
-      self: "self",
-      nowMs: () => scheduler.nowMs,
-    },
-    ...{ store: new SimStateStore(() => undefined), transport: { ask, later, nonce: () => group } },
+    trust: { network },
+    sourceEpoch: 0,
+    wasMember: false,
+    self: "self",
+    nowMs: () => scheduler.nowMs,
+    store: new SimStateStore(() => undefined),
+    transport: { ask, later, nonce: () => group },
   } as unknown as ConstructorParameters<typeof RegisterTransfer>[0]);
   let isComplete = false;
   void arrival.run().then((done) => {

@@ -22,12 +22,11 @@ test("a collection requested during a dry run really removes the blobs", async (
   await blobs.putSmall([{ digest, bytes }]);
   const empty = { log: { size: 0 }, pending: new Map(), commit: { index: 0 }, height: 0 };
   const parts = {
-    ...{
-      store: { recoveredUntil: 0, blobs },
-      metrics: createMetrics(),
-      log: { info: () => undefined },
-    },
-    ...{ heads: { servedHeight: 1 }, role: { state: empty } },
+    store: { recoveredUntil: 0, blobs },
+    metrics: createMetrics(),
+    log: { info: () => undefined },
+    heads: { servedHeight: 1 },
+    role: { state: empty },
     archive: { height: () => undefined },
     content: { height: 1, retainer: { keep: () => undefined } },
     fetcher: { fetchAvailable: async () => 0 },

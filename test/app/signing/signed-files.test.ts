@@ -32,7 +32,9 @@ async function sign(
     keys: new Map([[key, { name: "k", publicKey: key, createdS: 0, number: undefined }]]),
     signatureTimeS: () => 1,
     leafAt: (path) => (isThere(path) ? leaf : undefined),
-    ...{ blobs, hashes: new ContentHashes({ lend }), isCancelled: () => false },
+    blobs,
+    hashes: new ContentHashes({ lend }),
+    isCancelled: () => false,
     schedule: (step: () => Promise<void>) => step(),
     sign: async (_, messages) => {
       counts.push(messages.length);

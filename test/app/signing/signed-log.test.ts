@@ -28,7 +28,9 @@ test("writers that began with different sizes go on with the first one in the or
   const parts = {
     role: {
       state: {
-        ...{ height: 1, signings, thresholdKeys: new Map([["log", { epoch }]]) },
+        height: 1,
+        signings,
+        thresholdKeys: new Map([["log", { epoch }]]),
         policy: { publishers: [{ key, name: "log", trees: [logRule] }] },
       },
     },

@@ -6,7 +6,8 @@ import { Digest, PublicKey } from "../../../src/core/base/index.ts";
 const waiting = (id: number, publisher: number, size = 1, failures = 0) => ({
   id: Digest(String(id).padStart(64, "0")),
   publisher: PublicKey(String(publisher).padStart(64, "0")),
-  ...{ size, failures },
+  size,
+  failures,
 });
 const chosen = (...all: readonly ReturnType<typeof waiting>[]): readonly number[] =>
   [...scheduleSigning(all)].map(Number);

@@ -161,7 +161,9 @@ describe("a host starts from the snapshot that a quorum named", () => {
     assert.equal(seen.value.digest, named.digest);
     const invented = encodeLeaf({
       kind: "snapshot",
-      ...{ epoch: 1, digest: "ee".repeat(32) as Digest, bytes: 100 },
+      epoch: 1,
+      digest: "ee".repeat(32) as Digest,
+      bytes: 100,
     });
     const altered = verifyOffer(trust, encodeOffer({ ...offer, leaf: invented }));
     assert.ok(!altered.ok && altered.error.code === "WRONG_PROOF");

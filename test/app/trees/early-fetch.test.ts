@@ -172,7 +172,9 @@ test("a writer fetches two files at a time for a publisher, eight in all, and no
   };
   const running: ((isComplete: boolean) => void)[] = [];
   const desk = new PrefetchService({
-    ...{ network, verifier, writer: { state, submitFault: undefined } },
+    network,
+    verifier,
+    writer: { state, submitFault: undefined },
     nodeKey: { publicKey: network.writers[0]?.nodeKey ?? assert.fail() },
     fetcher: { fetchEarly: () => new Promise((done) => running.push(done)) },
   });

@@ -131,9 +131,21 @@ describe("commands that query lying servers", () => {
     const body = encode(changeRecordValue(record));
     const { configuration } = network;
     liar.answers.set("/.smalti/epoch.json", {
-      ...{ version: 1, host: "w0", network: network.group, configuration, planned: [] },
-      ...{ sinceMs: 0, sinceSize: 0, nowMs: 0, next: { fault: "" }, joining: [], warnings: [] },
-      ...{ convictedKept: [], isEnding: false, announced: [], erased: [] },
+      version: 1,
+      host: "w0",
+      network: network.group,
+      configuration,
+      planned: [],
+      sinceMs: 0,
+      sinceSize: 0,
+      nowMs: 0,
+      next: { fault: "" },
+      joining: [],
+      warnings: [],
+      convictedKept: [],
+      isEnding: false,
+      announced: [],
+      erased: [],
       proposals: [
         {
           id,
@@ -215,7 +227,12 @@ describe("commands that query lying servers", () => {
     const { root } = logOf(6);
     const { group, origin } = network;
     const parent = {
-      ...{ group, epoch: 0, size: 6, root, height: 8, tsMs: 1_700_000_009_000 },
+      group,
+      epoch: 0,
+      size: 6,
+      root,
+      height: 8,
+      tsMs: 1_700_000_009_000,
       note: noteOf(cast, { origin, epoch: 0, size: 6, root }),
       commit: { index: 9, digest: digestOf("commit 9") },
     };

@@ -170,7 +170,8 @@ describe("ordered evidence", () => {
 
   test("a writer submits no proof against an invented reader that another writer sent", () => {
     const proofs = new PendingEvidence({
-      ...{ self: Author(0), context: { network, verifier } },
+      self: Author(0),
+      context: { network, verifier },
       get: (key) => replica.data.get(key),
     });
     const receipt = served(cast, { content: digestOf("something else") }, "reader 1");

@@ -22,13 +22,11 @@ test("evidence of another algorithm's misbehaviour convicts nobody and crashes n
   let judged = 0;
   for (const consensus of ["dag", "pbft", "collector"] as const) {
     const genesis = {
-      ...{
-        name: "x",
-        timeMs: 1,
-        ...consensusOf(4, { consensus }),
-        administrators: [],
-        publishers: [],
-      },
+      name: "x",
+      timeMs: 1,
+      ...consensusOf(4, { consensus }),
+      administrators: [],
+      publishers: [],
       writers: ["w0", "w1", "w2", "w3"].map((name) => member(name)),
     };
     const network = networkOf(genesis, algorithms);

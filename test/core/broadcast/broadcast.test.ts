@@ -126,7 +126,10 @@ describe("gossip between two hosts", () => {
     { isReachable = true, isAnchor = false, own = () => recordOf(name) } = {},
   ): Gossip =>
     new Gossip({
-      ...{ group, key: signer(name).publicKey, verifier, random: new Prng(1) },
+      group,
+      key: signer(name).publicKey,
+      verifier,
+      random: new Prng(1),
       secret: Buffer.alloc(32, 1),
       anchors: () =>
         anchors.map((one) => ({ url: `http://${one}.example`, key: signer(one).publicKey })),
@@ -261,7 +264,10 @@ describe("the sources that a reader follows", () => {
     neighbours: readonly string[] = [],
   ): { following: PlumtreeBroadcast; asks: readonly SourceRequest[] } => {
     const following = new PlumtreeBroadcast({
-      ...{ anchors, neighbours: () => neighbours, random: new Prng(4), followedMax: 2 },
+      anchors,
+      neighbours: () => neighbours,
+      random: new Prng(4),
+      followedMax: 2,
     });
     following.onProgress(at(0));
     return { following, asks: following.due(nowS * 1000) };
@@ -346,7 +352,10 @@ describe("the sources that a reader follows", () => {
   test("a reader asks a writer once its neighbours brought no news for 150 s", () => {
     let misled = 0;
     const following = new PlumtreeBroadcast({
-      ...{ anchors, neighbours: () => ["r1", "r2"], random: new Prng(5), followedMax: 2 },
+      anchors,
+      neighbours: () => ["r1", "r2"],
+      random: new Prng(5),
+      followedMax: 2,
       onWithheld: () => misled++,
     });
     following.onProgress(at(3));

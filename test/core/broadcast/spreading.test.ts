@@ -19,7 +19,10 @@ import { sha256 } from "../../../src/core/crypto/index.ts";
 const hopMs = 20;
 const spreadingOf = (self: number, writers: number, mode: RelayMode = "epidemic") =>
   new FrameRelay({
-    ...{ self: Author(self), writers, mode, random: new Prng(self) },
+    self: Author(self),
+    writers,
+    mode,
+    random: new Prng(self),
     from: { bytes: 100, relays: 3 },
   });
 

@@ -254,7 +254,9 @@ describe("the next epoch", () => {
     const five = { ...configuration, ...dagGenesisSettings(5), members };
     const isDueAt = (ms: number, of: Partial<EpochConfiguration>, convicted: PublicKey[] = []) =>
       isEpochEndDue(emptyMembership, {
-        ...{ ...view, configuration: { ...five, ...of }, tsMs: tsMs + ms },
+        ...view,
+        configuration: { ...five, ...of },
+        tsMs: tsMs + ms,
         convicted: new Set(convicted),
       });
     const hour = { lengthMs: 3_600_000 };
@@ -269,7 +271,8 @@ describe("the next epoch", () => {
   test("three writers bear one crash: a fourth makes them bear a liar, and none may leave", () => {
     const members = ["w0", "w1", "w2"].map((name) => member(name));
     const three = {
-      ...{ ...present, isEverybodyReady: true },
+      ...present,
+      isEverybodyReady: true,
       configuration: { ...configuration, ...dagGenesisSettings(3), members },
     };
     const faultsAfter = (change: CommitteeChange) => {
@@ -386,8 +389,11 @@ describe("the next epoch", () => {
       ["elsewhere:1", "http://"],
     ] as const) {
       const change = {
-        ...{ kind: "describe", nodeKey: key("w0 node"), labels: {} },
-        ...{ address, http },
+        kind: "describe",
+        nodeKey: key("w0 node"),
+        labels: {},
+        address,
+        http,
       } as Extract<CommitteeChange, { kind: "describe" }>;
       const read = decide(emptyMembership, signed(change, ["a0", "a1"]), view);
       assert.ok(read.ok && read.value.kind === "refused", `${address} ${http}`);
@@ -414,13 +420,11 @@ describe("the next epoch", () => {
 test("a new epoch keeps planned changes, and maps convictions to the writers' new places", () => {
   const made = networkOf(
     {
-      ...{
-        name: "x",
-        timeMs: tsMs,
-        ...dagGenesisSettings(5),
-        publishers: [],
-        administrators: admins,
-      },
+      name: "x",
+      timeMs: tsMs,
+      ...dagGenesisSettings(5),
+      publishers: [],
+      administrators: admins,
       writers: ["w0", "w1", "w2", "w3", "w4"].map((name) => member(name)),
     },
     algorithms,

@@ -324,8 +324,13 @@ test("skipped slots at the end advance the cursor", () => {
     round 3  A* B* C*          # and D3 too
     round 4  A* B* C*`);
   const config: DagConfig = {
-    ...{ group: Digest("ab".repeat(32)), epoch: 0, keys: [], genesisTimeMs: 0 },
-    ...{ rule: three, leadersPerRound: 1, gcRounds: 50 },
+    group: Digest("ab".repeat(32)),
+    epoch: 0,
+    keys: [],
+    genesisTimeMs: 0,
+    rule: three,
+    leadersPerRound: 1,
+    gcRounds: 50,
   };
   const ordering = new Ordering(config, graph as Graph<Entry>, new CommitVotes(three.n, 2));
   ordering.decide();

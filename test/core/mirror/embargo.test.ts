@@ -50,12 +50,17 @@ function found(
   const blocks = Array.from({ length: n }, newKey);
   const made = networkOf(
     {
-      ...{ name: "embargo", timeMs: startMs },
+      name: "embargo",
+      timeMs: startMs,
       faults: { n, f: Math.floor((n - 1) / 3), c: 0, k: 0 },
       consensus: { algorithm: dag.name, parameters: { rule: "three", leadersPerRound: 1 } },
       writers: blocks.map(({ publicKey }, i) => ({
-        ...{ name: `w${i}`, address: `w${i}:1`, http: `http://w${i}` },
-        ...{ nodeKey: newKey().publicKey, blockKey: publicKey, cosignKey: newKey().publicKey },
+        name: `w${i}`,
+        address: `w${i}:1`,
+        http: `http://w${i}`,
+        nodeKey: newKey().publicKey,
+        blockKey: publicKey,
+        cosignKey: newKey().publicKey,
       })),
       administrators: [newKey().publicKey],
       publishers: [{ key: publisher.publicKey, name: "p", trees }],
@@ -171,7 +176,9 @@ class Mirror {
 }
 
 const message = (kind: number, bytes: Uint8Array, author = 0): OrderedMessage => ({
-  ...{ kind, bytes, author: Author(author) },
+  kind,
+  bytes,
+  author: Author(author),
 });
 const link = (path: string): Change => ({
   path,
@@ -189,8 +196,11 @@ function embargoed(mirror: Mirror, updates?: readonly Uint8Array[]) {
   const { network } = mirror;
   const terms = sealing.terms(
     {
-      ...{ group: network.group, publisher: publisher.publicKey, tree: sealedTree },
-      ...{ untilMs: startMs + hourMs, configuration: network.configuration },
+      group: network.group,
+      publisher: publisher.publicKey,
+      tree: sealedTree,
+      untilMs: startMs + hourMs,
+      configuration: network.configuration,
     },
     updates ?? [release.wire, removal.wire],
   );

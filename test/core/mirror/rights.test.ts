@@ -22,7 +22,10 @@ const [admin, alice, bob, carol] = ["admin", "alice", "bob", "carol"].map((name)
 function granted(grant: Partial<Grant>): Replica {
   const replica = new Replica(admin, []);
   const policy = withGrant(replica.state.policy, {
-    ...{ publishers: [alice.publicKey], needs: 1, name: "a", trees: ["tree"] },
+    publishers: [alice.publicKey],
+    needs: 1,
+    name: "a",
+    trees: ["tree"],
     ...grant,
   });
   assert.ok(policy.ok, policy.ok ? "" : policy.error.detail);

@@ -242,7 +242,10 @@ describe("a writer with much to sign", () => {
 
 describe("an update with files that the writers sign", () => {
   const leafOf = (text: string): Leaf => ({
-    ...{ kind: "file", digest: sha256(Buffer.from(text)), size: text.length, executable: false },
+    kind: "file",
+    digest: sha256(Buffer.from(text)),
+    size: text.length,
+    executable: false,
   });
 
   /** A world in which such an update waits. */
@@ -281,8 +284,11 @@ describe("an update with files that the writers sign", () => {
     const digest = changesDigest(bytes);
     world.lists.set(digest, bytes);
     const body = updateBody({
-      ...{ group: world.network.group, publisher: keyOf(world), tree: "debian" },
-      ...{ nonce: id.slice(0, 32), changes: { digest, bytes: bytes.length } },
+      group: world.network.group,
+      publisher: keyOf(world),
+      tree: "debian",
+      nonce: id.slice(0, 32),
+      changes: { digest, bytes: bytes.length },
       source: { kind: signedSource, url: id, observers: 0 },
     });
     world.talk([{ key: "archive", payload: { kind: "update", body } }]);

@@ -67,11 +67,13 @@ function openingBy(authors: readonly number[], prepared?: VoteCertificate, view 
   const { certificate: _, ...genesisOnly } = genesisTip(config);
   const tip = prepared ?? genesisOnly;
   const change = {
-    ...{ view, isReturning: false },
+    view,
+    isReturning: false,
     tip: { view: tip.view, index: tip.index, digest: tip.digest },
   };
   const changes = authors.map((author) => ({
-    ...{ ...change, author: Author(author) },
+    ...change,
+    author: Author(author),
     signature: sign(author)(viewChangeBytes(config, change)),
   }));
   return { view, changes, certificate: prepared };
@@ -87,9 +89,18 @@ describe("proposals of the primary", () => {
     votes = [];
     const nothing = (): void => undefined;
     const say: AgreementOutput = {
-      ...{ log: nothing, guard: nothing, request: nothing, propose: nothing, certificate: nothing },
-      ...{ viewChange: nothing, newView: nothing, accept: nothing, certified: nothing },
-      ...{ misbehaviour: nothing, violation: nothing, forwardVote: nothing },
+      log: nothing,
+      guard: nothing,
+      request: nothing,
+      propose: nothing,
+      certificate: nothing,
+      viewChange: nothing,
+      newView: nothing,
+      accept: nothing,
+      certified: nothing,
+      misbehaviour: nothing,
+      violation: nothing,
+      forwardVote: nothing,
       vote: (vote) => void votes.push(vote),
     };
     const of = { config, self: Author(1), sign: sign(1), verifier: signatures.verifier };
@@ -182,7 +193,10 @@ test("a reader accepts a range with a commit certificate, not with a prepare cer
   const chain = (phase: Phase) => ({
     batches: [{ wire: batch.wire, parts: [requestRecord(request, 1).bytes] }],
     certificate: {
-      ...{ phase, view: 0, index: 1, digest: batch.digest },
+      phase,
+      view: 0,
+      index: 1,
+      digest: batch.digest,
       votes: [0, 1, 2].map((author) => voteFor(author, batch, phase)),
     },
   });
@@ -219,15 +233,19 @@ describe("what a host stores and signs", () => {
   const said: string[] = [];
   const noting = (what: string) => (): void => void said.push(what);
   const say: AgreementOutput = {
-    ...{ log: noting("log"), guard: noting("guard"), request: noting("request") },
-    ...{
-      propose: noting("propose"),
-      certificate: noting("certificate"),
-      viewChange: noting("leave"),
-    },
-    ...{ newView: noting("open"), accept: noting("accept"), certified: noting("certified") },
-    ...{ misbehaviour: noting("misbehaviour"), violation: noting("violation") },
-    ...{ forwardVote: noting("show"), vote: noting("vote") },
+    log: noting("log"),
+    guard: noting("guard"),
+    request: noting("request"),
+    propose: noting("propose"),
+    certificate: noting("certificate"),
+    viewChange: noting("leave"),
+    newView: noting("open"),
+    accept: noting("accept"),
+    certified: noting("certified"),
+    misbehaviour: noting("misbehaviour"),
+    violation: noting("violation"),
+    forwardVote: noting("show"),
+    vote: noting("vote"),
   };
   const of = { config, self: Author(1), sign: sign(1), verifier: signatures.verifier };
   let host: Agreement;
@@ -243,7 +261,10 @@ describe("what a host stores and signs", () => {
         { wire: batchOf(requests).wire, parts: requests.map((one) => requestRecord(one, 1).bytes) },
       ],
       certificate: {
-        ...{ phase: "commit" as const, view: 0, index: 1, digest: batchOf(requests).digest },
+        phase: "commit" as const,
+        view: 0,
+        index: 1,
+        digest: batchOf(requests).digest,
         votes: [0, 2, 3].map((author) => voteFor(author, batchOf(requests), "commit")),
       },
     } as const;

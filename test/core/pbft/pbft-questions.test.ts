@@ -25,8 +25,15 @@ const signOf = (name: string) => (bytes: Uint8Array) =>
 const aside = { accepted: 0, clockMs: config.startMs };
 
 const helloWith = (accepted: number): PbftMessage => ({
-  ...{ type: "hello", group: config.group, epoch: 0, view: 0, tip: genesisTip(config) },
-  ...{ certificate: undefined, newestOfYou: undefined, ...aside, accepted },
+  type: "hello",
+  group: config.group,
+  epoch: 0,
+  view: 0,
+  tip: genesisTip(config),
+  certificate: undefined,
+  newestOfYou: undefined,
+  ...aside,
+  accepted,
 });
 
 /** The primary's proposal of a request that it has not sent. */
@@ -42,8 +49,15 @@ function proposal(): PbftMessage {
 /** Tells writer 1 what writer 0 says. Returns when it then asks questions of a type in ten seconds, milliseconds. */
 function askedMs(type: "fetch" | "sync", said: readonly PbftMessage[], onItsWayMs = 0): number[] {
   const writer = network.consensus.participant({
-    ...{ author: Author(1), sign: signOf("w1"), verifier: signatures.verifier, seed: 1 },
-    ...{ records: [], guard: 0, maySign: true, hasLeft: false, onItsWayMs: () => onItsWayMs },
+    author: Author(1),
+    sign: signOf("w1"),
+    verifier: signatures.verifier,
+    seed: 1,
+    records: [],
+    guard: 0,
+    maySign: true,
+    hasLeft: false,
+    onItsWayMs: () => onItsWayMs,
     pacing: { leaderTimeoutMs: 60_000, minRoundMs: 0 },
   });
   const peer = Author(0);

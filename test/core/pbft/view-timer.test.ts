@@ -5,21 +5,27 @@ import type { PbftConfig } from "../../../src/core/pbft/config.ts";
 import { ViewTimer } from "../../../src/core/pbft/view-timer.ts";
 
 const config: PbftConfig = {
-  ...{ group: "a".repeat(64) as Digest, epoch: 0, keys: [], f: 1, quorum: 3 },
-  ...{
-    startMs: 0,
-    batchesBefore: 0,
-    genesisDigest: "0".repeat(64) as Digest,
-    votes: "to-everybody",
-  },
+  group: "a".repeat(64) as Digest,
+  epoch: 0,
+  keys: [],
+  f: 1,
+  quorum: 3,
+  startMs: 0,
+  batchesBefore: 0,
+  genesisDigest: "0".repeat(64) as Digest,
+  votes: "to-everybody",
 };
 const pacing = { leaderTimeoutMs: 100, minRoundMs: 50 };
 const all = new Set([0, 1, 2, 3].map(Author));
 
 /** A view with a request that waits since the start. `left`: the later views for which other writers left it. */
 const standing = (view: number, left: readonly number[] = []) => ({
-  ...{ view, isActive: true, primary: Author(view % 4), wantedUntil: 0 },
-  ...{ chain: { accepted: { index: 0 } }, requests: { oldest: { sinceMs: 0 } } },
+  view,
+  isActive: true,
+  primary: Author(view % 4),
+  wantedUntil: 0,
+  chain: { accepted: { index: 0 } },
+  requests: { oldest: { sinceMs: 0 } },
   viewChanges: {
     from: (least: number) => left.filter((one) => one >= least).map((one) => ({ view: one })),
   },

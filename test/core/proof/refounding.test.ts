@@ -38,8 +38,13 @@ const [anna, ben, cleo, stranger] = ["anna", "ben", "cleo", "stranger"].map(sign
 function member(i: number): Member {
   const key = (role: string): PublicKey => signer(`${i} ${role}`).publicKey;
   return {
-    ...{ name: `w${i}`, address: `w${i}:1`, http: `http://w${i}`, labels: {} },
-    ...{ nodeKey: key("node"), blockKey: key("block"), cosignKey: key("cosign") },
+    name: `w${i}`,
+    address: `w${i}:1`,
+    http: `http://w${i}`,
+    labels: {},
+    nodeKey: key("node"),
+    blockKey: key("block"),
+    cosignKey: key("cosign"),
   };
 }
 
@@ -52,9 +57,13 @@ function requestOf(network: Network, i: number): JoinRequest {
 function lost(): { readonly network: Network; readonly log: Log; readonly document: Refounding } {
   const made = networkOf(
     {
-      ...{ name: "lost", timeMs: 1, ...dagGenesisSettings(4), publishers: [] },
+      name: "lost",
+      timeMs: 1,
+      ...dagGenesisSettings(4),
+      publishers: [],
       writers: [0, 1, 2, 3].map(member),
-      ...{ administrators: [anna, ben, cleo].map(({ publicKey }) => publicKey), threshold: 2 },
+      administrators: [anna, ben, cleo].map(({ publicKey }) => publicKey),
+      threshold: 2,
     },
     [dag],
   );
@@ -63,13 +72,20 @@ function lost(): { readonly network: Network; readonly log: Log; readonly docume
   const log = new Log({ network, cosigner: (i) => signer(`${i} cosign`) });
   const leaf = encodeLeaf({
     kind: "commit",
-    ...{ index: 7, digest: sha256(Buffer.from("seven")), tsMs: 5 },
+    index: 7,
+    digest: sha256(Buffer.from("seven")),
+    tsMs: 5,
   });
   const leafIndex = log.add(leaf);
   log.add(Buffer.from("the state"));
   const members = [0, 4, 5, 6].map(member);
   const document = {
-    ...{ group: network.group, epoch: 0, note: log.note(), leafIndex, leaf, timeMs: 200_000 },
+    group: network.group,
+    epoch: 0,
+    note: log.note(),
+    leafIndex,
+    leaf,
+    timeMs: 200_000,
     hashes: inclusionProof(leafIndex, log.frontier.size, log.read),
     configuration: { ...network.configuration, epoch: 1, members },
     joining: [4, 5, 6].map((i) => requestOf(network, i)),
@@ -108,7 +124,9 @@ describe("only administrators can refound a network", () => {
     const { network, document } = lost();
     const leaf = encodeLeaf({
       kind: "commit",
-      ...{ index: 3, digest: sha256(Buffer.from("three")), tsMs: 5 },
+      index: 3,
+      digest: sha256(Buffer.from("three")),
+      tsMs: 5,
     });
     const said = readRefounding(
       { network, verifier },

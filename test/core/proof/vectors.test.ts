@@ -105,8 +105,12 @@ function secondEpoch(): string {
     genesis: JSON.parse(world.genesis),
     epochs: world.hops.map(toBase64),
     head: {
-      ...{ height, leafIndex, leaf: toBase64(leaf), body: toBase64(body) },
-      ...{ proof: hashes.map(toBase64), checkpoint: note },
+      height,
+      leafIndex,
+      leaf: toBase64(leaf),
+      body: toBase64(body),
+      proof: hashes.map(toBase64),
+      checkpoint: note,
     },
     proof: writePathProof({ ...shown, path, nodes }),
   };

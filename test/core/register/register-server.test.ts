@@ -189,7 +189,11 @@ describe("a register server", () => {
       view.write(admitTransferred(view, { key, stored, isVouched: false }, trust)?.writes ?? []);
     }
     const server = new RegisterServer({
-      ...{ network: net.network, author: 1, signer: signer("cosign 1"), verifier, view },
+      network: net.network,
+      author: 1,
+      signer: signer("cosign 1"),
+      verifier,
+      view,
       mayWrite: () => true,
     });
     const consentTo = (proposal: Proposal): boolean => {

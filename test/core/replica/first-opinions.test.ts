@@ -9,8 +9,13 @@ test("a host that has just started shows no opinion on writers that have not ans
   const { network, verifier, signer } = castOf();
   const opinions = new Opinions(
     {
-      ...{ network, verifier, author: Author(0), hostSigner: signer("w0 node") },
-      ...{ detector: defaultDetector, isPublishing: true, matrix: new Map() },
+      network,
+      verifier,
+      author: Author(0),
+      hostSigner: signer("w0 node"),
+      detector: defaultDetector,
+      isPublishing: true,
+      matrix: new Map(),
     },
     0,
   );

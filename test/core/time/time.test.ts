@@ -103,8 +103,10 @@ describe("clocks that agree", () => {
         const sentMs = nowMs + wrongMs;
         nowMs += random.below(300);
         const off = {
-          ...{ drifts: (nowMs - 1.8e12) / 100, jumps: random.chance(0.5) ? 3.6e6 : 0 },
-          ...{ "two-faced": random.below(1e6) - 5e5, right: random.below(200) - 100 },
+          drifts: (nowMs - 1.8e12) / 100,
+          jumps: random.chance(0.5) ? 3.6e6 : 0,
+          "two-faced": random.below(1e6) - 5e5,
+          right: random.below(200) - 100,
         }[kind as "right"];
         const saidMs = nowMs + off;
         nowMs += random.below(300);

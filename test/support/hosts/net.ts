@@ -51,8 +51,11 @@ export function smalti(
       process.execPath,
       [options.program ?? main, ...args],
       {
-        ...{ env, cwd: options.cwd, maxBuffer: 1 << 26 },
-        ...{ timeout: options.killAfterMs ?? 0, killSignal: "SIGKILL" },
+        env,
+        cwd: options.cwd,
+        maxBuffer: 1 << 26,
+        timeout: options.killAfterMs ?? 0,
+        killSignal: "SIGKILL",
       },
       (error, stdout, stderr) => {
         const code = error === null ? 0 : typeof error.code === "number" ? error.code : 1;

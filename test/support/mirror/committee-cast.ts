@@ -21,7 +21,10 @@ export const algorithms = [dag];
 
 export function member(name: string, labels: Member["labels"] = {}): Member {
   return {
-    ...{ name, labels, address: `${name}:1`, http: `http://${name}` },
+    name,
+    labels,
+    address: `${name}:1`,
+    http: `http://${name}`,
     nodeKey: key(`${name} node`),
     blockKey: key(`${name} block`),
     cosignKey: key(`${name} cosign`),

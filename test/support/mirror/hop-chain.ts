@@ -25,8 +25,13 @@ const signer = (name: string): Signer => signatures.signer(name);
 function member(i: number, epoch: number): Member {
   const key = (role: string): PublicKey => signer(`${i} ${role}`).publicKey;
   return {
-    ...{ name: `w${i}`, address: `w${i}:1`, http: `http://w${i}`, labels: {} },
-    ...{ nodeKey: key("node"), blockKey: key(`block ${epoch}`), cosignKey: key(`cosign ${epoch}`) },
+    name: `w${i}`,
+    address: `w${i}:1`,
+    http: `http://w${i}`,
+    labels: {},
+    nodeKey: key("node"),
+    blockKey: key(`block ${epoch}`),
+    cosignKey: key(`cosign ${epoch}`),
   };
 }
 
@@ -40,14 +45,13 @@ export function hopChain(epochs: number): {
   const verifier = new Ed25519Verifier();
   const made = networkOf(
     {
-      ...{
-        name: "hops",
-        timeMs: 1,
-        ...dagGenesisSettings(4),
-        writers: committee(0),
-        publishers: [],
-      },
-      ...{ administrators: [signer("administrator").publicKey], threshold: 1 },
+      name: "hops",
+      timeMs: 1,
+      ...dagGenesisSettings(4),
+      writers: committee(0),
+      publishers: [],
+      administrators: [signer("administrator").publicKey],
+      threshold: 1,
     },
     [dag],
   );
@@ -64,7 +68,8 @@ export function hopChain(epochs: number): {
   for (let epoch = 1; epoch <= epochs; epoch++) {
     const configuration: EpochConfiguration = {
       ...network.configuration,
-      ...{ epoch, members: committee(epoch) },
+      epoch,
+      members: committee(epoch),
     };
     const commit = { index: epoch * 10, digest: sha256(Buffer.from(`${epoch}`)) };
     const named = configurationDigest(configuration);

@@ -101,7 +101,9 @@ export class JointHosts {
       const [[, key] = []] = writer.keys;
       await writeKey(keysDirectory, defined(key, "a block key"));
       const host = {
-        ...{ data: new Data(), news: new Notifier(), end: new AbortController() },
+        data: new Data(),
+        news: new Notifier(),
+        end: new AbortController(),
         state: world.state,
       };
       for (const [name, value] of this.#data) host.data.set(name, value);
@@ -118,7 +120,11 @@ export class JointHosts {
       const complain = (about: unknown, why: string): void =>
         void this.complaints.push(`${why}: ${JSON.stringify(about)}`);
       const parts = {
-        ...{ network: world.network, newest: world.network, role, writer: role, keysDirectory },
+        network: world.network,
+        newest: world.network,
+        role,
+        writer: role,
+        keysDirectory,
         nodeKey: writer.node,
         store: { state: host.data, blobs },
         archive: new Archive(host.data as never),

@@ -152,7 +152,8 @@ export class JointWorld {
     const writers = early.map(({ name }) => new Writer(name, () => found?.group ?? ("" as Digest)));
     const made = networkOf(
       {
-        ...{ name: "joint", timeMs: startMs },
+        name: "joint",
+        timeMs: startMs,
         faults: { n, f: Math.floor((n - 1) / 3), c: 0, k: 0 },
         consensus: { algorithm: dag.name, parameters: { rule: "three", leadersPerRound: 1 } },
         writers: writers.map(({ member }) => member),

@@ -68,7 +68,10 @@ function signedBy(
 export function nextOf(network: Network, numbers: readonly number[]): Network {
   const epoch = network.epoch + 1;
   const members = numbers.map((i) => ({
-    ...{ name: `w${i}`, address: `w${i}:1`, http: `http://w${i}`, labels: {} },
+    name: `w${i}`,
+    address: `w${i}:1`,
+    http: `http://w${i}`,
+    labels: {},
     nodeKey: signer(`node ${i}`).publicKey,
     blockKey: signer(`block ${i} ${epoch}`).publicKey,
     cosignKey: signer(`cosign ${i} ${epoch}`).publicKey,

@@ -31,15 +31,23 @@ export class RegisterServers {
 
   constructor(n = 4) {
     const writers = Array.from({ length: n }, (_, i) => ({
-      ...{ name: `w${i}`, address: `w${i}:1`, http: `http://w${i}`, labels: {} },
+      name: `w${i}`,
+      address: `w${i}:1`,
+      http: `http://w${i}`,
+      labels: {},
       nodeKey: keyOf(`node ${i}`),
       blockKey: keyOf(`block ${i}`),
       cosignKey: keyOf(`cosign ${i}`),
     }));
     const made = networkOf(
       {
-        ...{ name: "registers", timeMs: 1, ...dagGenesisSettings(n), writers, publishers: [] },
-        ...{ administrators: [keyOf("administrator")], threshold: 1 },
+        name: "registers",
+        timeMs: 1,
+        ...dagGenesisSettings(n),
+        writers,
+        publishers: [],
+        administrators: [keyOf("administrator")],
+        threshold: 1,
       },
       [dag],
     );
@@ -49,7 +57,11 @@ export class RegisterServers {
     this.servers = this.stores.map(
       (view, author) =>
         new RegisterServer({
-          ...{ network: this.network, author, signer: signer(`cosign ${author}`), verifier, view },
+          network: this.network,
+          author,
+          signer: signer(`cosign ${author}`),
+          verifier,
+          view,
           mayWrite: (client) => !this.revoked.has(client),
         }),
     );

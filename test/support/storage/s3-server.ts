@@ -84,7 +84,9 @@ export async function startS3(directory: string): Promise<S3Server> {
   run("swift-proxy-server", join(directory, "proxy.conf"));
   await until(areUp, 60_000, "the S3 server answers");
   return {
-    ...{ endpoint, accessKey: "test:tester", secretKey: "testing" },
+    endpoint,
+    accessKey: "test:tester",
+    secretKey: "testing",
     kill: () => end("swift-object-server"),
     revive: async () => {
       runKind("object");

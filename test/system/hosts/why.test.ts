@@ -22,15 +22,22 @@ after(() => net?.stop());
 const digest = (letter: string): string => letter.repeat(64);
 
 const one = {
-  ...{ id: digest("a"), tree: "t", publisher: digest("b"), acceptedMs: 1 },
-  ...{ heldBy: ["w0"], missingApprovals: 0, isCompared: true },
+  id: digest("a"),
+  tree: "t",
+  publisher: digest("b"),
+  acceptedMs: 1,
+  heldBy: ["w0"],
+  missingApprovals: 0,
+  isCompared: true,
 };
 const lacksOf = (letter: string) => ({ lacks: { path: `${letter}.iso`, digest: digest(letter) } });
 const waitingFor = (
   writers: readonly (readonly [string, object | undefined])[],
   heldBy = one.heldBy,
 ): PendingReports => ({
-  ...{ needed: 3, updates: [], busy: new Set(["w9"]) },
+  needed: 3,
+  updates: [],
+  busy: new Set(["w9"]),
   opinions: new Map([["w2", "dead: silent since 14:02"]]),
   isSettled: true,
   writers: new Map(

@@ -73,7 +73,10 @@ describe("a blob store with an S3 bucket", () => {
       return bytes;
     };
     return {
-      ...{ store, index, directory, used },
+      store,
+      index,
+      directory,
+      used,
       close: async () => {
         await store.close();
         await index.close();
@@ -256,7 +259,9 @@ describe("a blob store with an S3 bucket", () => {
     const [one = bytesOf(0, 1), other = bytesOf(0, 1)] = large;
     const { endpoint, accessKey, secretKey } = server;
     const bucket = openS3Bucket({
-      ...{ endpoint, bucket: "content", region: "us-east-1" },
+      endpoint,
+      bucket: "content",
+      region: "us-east-1",
       keys: async () => ({ accessKey, secretKey }),
       prefix: `${host.directory.slice(host.directory.lastIndexOf("/") + 1)}/`,
     });

@@ -43,7 +43,8 @@ describe("the events of a host", () => {
         const field = (name: string) =>
           lines.find((line) => line.startsWith(`${name}: `))?.slice(name.length + 2);
         const told = {
-          ...{ event: field("event") ?? "", id: field("id") },
+          event: field("event") ?? "",
+          id: field("id"),
           data: JSON.parse(field("data") ?? "{}"),
         };
         all.push(told);

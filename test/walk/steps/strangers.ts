@@ -13,7 +13,8 @@ import { isCalm, type World } from "../world.ts";
 /** Sends something that a host may refuse. It may also be killed meanwhile. */
 const post = (url: string, body: Uint8Array): Promise<unknown> =>
   fetch(url, {
-    ...{ method: "POST", body },
+    method: "POST",
+    body,
     headers: { "content-type": "application/octet-stream" },
   }).catch(() => undefined);
 
@@ -62,13 +63,14 @@ async function accuseInventions(world: World, random: Prng): Promise<void> {
     const { signer } = await world.newKey("publisher");
     const receipt = signServed(
       {
-        ...{ group: trust.network.group, key: signer.publicKey, height, status: 200 },
-        ...{
-          method: "GET",
-          path: `/${tree}/${path}`,
-          nonce: "",
-          createdS: Math.floor(Date.now() / 1000),
-        },
+        group: trust.network.group,
+        key: signer.publicKey,
+        height,
+        status: 200,
+        method: "GET",
+        path: `/${tree}/${path}`,
+        nonce: "",
+        createdS: Math.floor(Date.now() / 1000),
         content: sha256(Buffer.from(`${random.next()}`)) as Digest,
       },
       signer,
