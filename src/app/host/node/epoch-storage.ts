@@ -106,7 +106,7 @@ export function openEpochStorage(
     store,
     archive,
     fetcher,
-    errands: tasks,
+    tasks,
     log,
     metrics,
     newest: () => currentRole().state.height,

@@ -345,8 +345,8 @@ export class Reader implements ReaderRole, Service {
    */
   async #fetchSplits(source: string): Promise<void> {
     const { network } = this.#storage;
-    const [verifier, reach, { signal }] = [this.#verifier, this.#ssrfGuard, this.#poller];
-    for (const split of await fetchSplitGroups(source, { network, verifier, reach, signal })) {
+    const [verifier, ssrfGuard, { signal }] = [this.#verifier, this.#ssrfGuard, this.#poller];
+    for (const split of await fetchSplitGroups(source, { network, verifier, ssrfGuard, signal })) {
       const { group, members, wire } = split;
       rememberSplit(this.#storage, wire);
       const names = members.map((author) => network.writers[author]?.name);

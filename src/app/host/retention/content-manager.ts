@@ -34,7 +34,7 @@ interface ContentManagerDeps {
   readonly store: Pick<HostStore, "state" | "past"> & { readonly blobs: BlobStore };
   readonly archive: Archive;
   readonly fetcher: ContentFetcher;
-  readonly errands: RetryingTasks;
+  readonly tasks: RetryingTasks;
   readonly log: Log;
   readonly metrics: Metrics;
   /** Decrypts the content of a released embargo. */
@@ -56,7 +56,7 @@ export class ContentManager {
 
   constructor(deps: ContentManagerDeps) {
     this.#deps = deps;
-    const { settings, store, archive, fetcher, errands, newest } = deps;
+    const { settings, store, archive, fetcher, tasks, newest } = deps;
     const { state } = store;
     const isNew = state.get(stateKeys.complete) === undefined;
     const hasAdoptionQuota = settings.durability.room > 0;
@@ -77,13 +77,13 @@ export class ContentManager {
       fileLookup: findFilesIn,
       whenDecrypted: deps.decryptedContent,
       retainer: this.retainer,
-      retry: (name, work) => errands.run(name, work),
+      retry: (name, work) => tasks.run(name, work),
       fetchTrees: (height) =>
         backfillTrees({ ...this.#backfillDeps, holding: this.retainer.holding }, height),
       onComplete: deps.onComplete,
     });
     this.#lostBlobs = new LostBlobs((blob, isWanted) =>
-      errands.run("fetch a lost blob", () => fetcher.fetchOne(blob.digest, blob.size, isWanted)),
+      tasks.run("fetch a lost blob", () => fetcher.fetchOne(blob.digest, blob.size, isWanted)),
     );
   }
 

@@ -17,12 +17,12 @@ export async function fetchSplitGroups(
   deps: {
     readonly network: Network;
     readonly verifier: Verifier;
-    readonly reach?: SsrfGuard | undefined;
+    readonly ssrfGuard?: SsrfGuard | undefined;
     readonly signal?: AbortSignal;
   },
 ): Promise<readonly SplitGroup[]> {
   const url = `${http}/.smalti/splits.json`;
-  const { reach: ssrfGuard, signal } = deps;
+  const { ssrfGuard, signal } = deps;
   const options = { timeoutMs, ssrfGuard, ...(signal === undefined ? {} : { signal }) };
   const report = await getJsonObject(url, options).catch(() => undefined);
   return objectsIn(report?.["groups"], documentsMax).flatMap(({ wire }) => {
