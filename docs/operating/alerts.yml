@@ -1,4 +1,4 @@
-# Alerts for Prometheus. A healthy network raises none. README.md says what to do.
+# Alerts for Prometheus. A healthy network raises none. troubleshooting.md has the remedies.
 groups:
   - name: smalti
     rules:
@@ -13,13 +13,13 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "Nothing new is accepted: {{ $value }} writers are out"
+          summary: "The network accepts no updates: {{ $value }} writers are unavailable"
       - alert: SmaltiQuorumInDanger
         expr: smalti_writers_out > 0 and smalti_writers_out == smalti_writers_out_max
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "Writers that are out: {{ $value }}. If another one fails, nothing new is accepted"
+          summary: "Unavailable writers: {{ $value }}. If one more fails, the network accepts no updates"
       - alert: SmaltiNotSigning
         expr: smalti_consensus_signing == 0
         for: 10m
@@ -31,22 +31,22 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} is at state {{ $value }}, which another host had ten minutes ago"
+          summary: "{{ $labels.instance }} is at height {{ $value }}, below the height that another host had ten minutes ago"
       - alert: SmaltiConviction
         expr: smalti_convicted_hosts > 0
         labels: { severity: critical }
         annotations:
-          summary: "Hosts proven to lie: {{ $value }}. smalti evidence ls names them"
+          summary: "Hosts convicted of misbehaviour: {{ $value }}. Run smalti evidence ls to list them"
       - alert: SmaltiExecutionSkipped
         expr: increase(smalti_execution_skips_total[1d]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} skipped a part of an ordered batch because of a bug. smalti check names it"
+          summary: "{{ $labels.instance }} skipped a part of an ordered batch because of a bug. Run smalti check for details"
       - alert: SmaltiUpgradeRequired
         expr: smalti_upgrade_required > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} lacks the network's protocol version, and no longer follows it. Install the release that smalti status names"
+          summary: "{{ $labels.instance }} does not support the network's protocol version, and has stopped following the network. Install the release that smalti status names"
       - alert: SmaltiNotConfirmed
         expr: time() - (smalti_confirmed_timestamp_seconds > 0) > 3600
         labels: { severity: critical }
@@ -57,9 +57,9 @@ groups:
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left"
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
       - alert: SmaltiWrongAnswers
         expr: increase(smalti_verify_failures_total[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.peer }} sends {{ $labels.instance }} answers that do not verify"
+          summary: "{{ $labels.peer }} sends {{ $labels.instance }} responses that fail verification"

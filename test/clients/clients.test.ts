@@ -137,7 +137,7 @@ describe("real, unmodified clients", () => {
 const words: Readonly<Record<Got, string>> = {
   new: "right bytes",
   old: "**old bytes**, unnoticed",
-  refused: "refused by the client",
+  refused: "refused",
   wrong: "**wrong bytes**, unnoticed",
 };
 
@@ -162,21 +162,21 @@ function pageOf(rows: ReadonlyMap<string, Row>): string {
 
 This page shows what unmodified clients do when their mirror fails. \`npm run test:clients\` runs them and compares the page with the results; with \`UPDATE=1\`, it writes the page.
 
-Each archive has two generations, and every client requests the newest. The client asks a mirror that forwards requests to an honest reader, and fails in one way:
+Each archive has two generations, and every client requests the newest. Its mirror forwards requests to an honest reader, but has one of these faults:
 
-- *corrupt* flips a bit in the middle of every answer.
+- *corrupt* flips a bit in the middle of every response.
 - *stale* serves the complete first generation.
-- *truncated* ends every answer half-way.
+- *truncated* ends every response half-way.
 - *slow* sends one byte a second.
 - *dead* does not listen.
 
-In the last column, the client uses \`smalti light\`, which knows that mirror and an honest one.
+"Refused" means that the client reported an error. In the last column, the client uses \`smalti light\` with the faulty mirror and an honest one.
 
 | ${head.join(" | ")} |
 |${head.map(() => "---").join("|")}|
 ${lines.join("\n")}
 
-- **Only nix detects an old state**, since it requests content by hash. To the others, a complete state that was once valid looks right. Signed expiry dates, such as apt's \`Valid-Until\`, limit its age.
+- **Only nix detects an old state**, since it requests content by hash. The others accept any complete state that was once valid. Signed expiry dates, such as apt's \`Valid-Until\`, limit its age.
 - \`curl\` and \`wget\` verify nothing. pip verifies nothing if its index has no hashes.
 - Many clients check files against an index from the same mirror. That detects accidents, but not a mirror that forges both. npm trusts every packument.
 - \`smalti light\` protects them all: it verifies every byte against what 2f+1 writers signed.

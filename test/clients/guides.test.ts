@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { chmod, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { homedir, tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,27 +16,37 @@ import { needTools, runTool, type Tool } from "../support/tools.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 
-/** Guide → archives that it publishes, as directory in the sandbox → ecosystem. */
+const page = "docs/guides/package-managers.md";
+
+/** Heading of a section → the text below it. */
+const sections = new Map(
+  readFileSync(join(root, page), "utf8")
+    .split(/^## /m)
+    .slice(1)
+    .map((text) => [text.slice(0, text.indexOf("\n")), text] as const),
+);
+
+/** Heading of a section → the archives that it publishes, as directory in the sandbox → ecosystem. */
 const guides: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   apt: { debian: "apt" },
-  npm: { npm: "npm" },
+  "npm and pnpm": { npm: "npm" },
   pip: { pypi: "pip" },
-  go: { go: "go" },
-  cargo: { cargo: "cargo" },
+  "Go modules": { go: "go" },
+  Cargo: { cargo: "cargo" },
   git: { ".": "git" },
-  oci: { v2: "v2" },
-  nix: { nix: "nix" },
-  files: { files: "zsync" },
-  ostree: { ostree: "ostree" },
+  "Container images": { v2: "v2" },
+  Nix: { nix: "nix" },
+  OSTree: { ostree: "ostree" },
+  "curl, wget, aria2 and zsync": { files: "zsync" },
 };
 /** Ecosystem → name under which its content was generated, where that differs. */
 const contents: Readonly<Record<string, string>> = { v2: "skopeo" };
 
-/** Returns the shell commands of a guide to publish or to use an archive. */
-async function blockOf(guide: string, kind: "publish" | "use"): Promise<string> {
-  const text = await readFile(join(root, "docs", "guides", `${guide}.md`), "utf8");
+/** Returns the shell commands of a section to publish or to use an archive. */
+function blockOf(heading: string, kind: "publish" | "use"): string {
+  const text = sections.get(heading) ?? "";
   const [, block] = new RegExp(`^\`\`\`sh ${kind}\\n([\\s\\S]*?)^\`\`\`$`, "m").exec(text) ?? [];
-  assert.ok(block, `docs/guides/${guide}.md has a block of commands to ${kind}`);
+  assert.ok(block, `${page}: "${heading}" has a block of commands to ${kind}`);
   return block;
 }
 
@@ -51,7 +62,7 @@ async function holds(directory: string, content: Buffer): Promise<boolean> {
   return false;
 }
 
-describe("the commands of the guides work as they are written", () => {
+describe(`the commands of ${page} work as they are written`, () => {
   let net: Net;
   let work: string;
   let light: LightProcess;
@@ -131,8 +142,8 @@ describe("the commands of the guides work as they are written", () => {
   }
 
   for (const [guide, archives] of Object.entries(guides))
-    test(`docs/guides/${guide}.md publishes an archive, and a client gets it`, async () => {
-      const cwd = join(work, guide);
+    test(`${guide}: an archive is published, and the client downloads it`, async () => {
+      const cwd = join(work, guide.replaceAll(/\W+/g, "-"));
       const publisher = join(cwd, "publisher");
       const user = join(cwd, "user");
       for (const directory of [publisher, join(user, "home")])
@@ -145,7 +156,7 @@ describe("the commands of the guides work as they are written", () => {
         for (const generation of [1, 2] as const)
           await ecosystems.get(name)?.make(join(publisher, directory), generation);
       }
-      await run(await blockOf(guide, "publish"), publisher, {});
+      await run(blockOf(guide, "publish"), publisher, {});
       await net.agree(before + 1);
       // Light looks for a newer state only when it gets a request.
       const hasCome = async (): Promise<boolean> => {
@@ -156,7 +167,7 @@ describe("the commands of the guides work as they are written", () => {
       const path = await readFile(join(publisher, "path"), "utf8").catch(() => "");
       const given = { URL: light.url, STORE_PATH: path, SUMDB: sumdbKey };
       const env = { ...given, ...(await aptSandbox(user)) };
-      await run(await blockOf(guide, "use"), user, env);
+      await run(blockOf(guide, "use"), user, env);
       const [name = ""] = Object.values(archives);
       assert.ok(
         await holds(user, contentOf(contents[name] ?? name, 2)),
@@ -164,14 +175,7 @@ describe("the commands of the guides work as they are written", () => {
       );
     });
 
-  test("every guide that has commands is tested", async () => {
-    const pages = (await readdir(join(root, "docs", "guides"))).filter((name) =>
-      name.endsWith(".md"),
-    );
-    for (const page of pages) {
-      const text = await readFile(join(root, "docs", "guides", page), "utf8");
-      const isRun = page.replace(".md", "") in guides;
-      assert.equal(/^```sh (publish|use)$/m.test(text), isRun, page);
-    }
+  test("every section is tested", () => {
+    assert.deepEqual([...sections.keys()], Object.keys(guides));
   });
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { cpSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { contentOf, put } from "../support/clients/ecosystem.ts";
@@ -40,15 +40,14 @@ function newcomer(): void {
     return terminal;
   }
 
-  test("README.md: use it", async () => {
+  test("README.md: publish and download", async () => {
     const page = new Page("README.md");
     page.next();
     const terminal = clone("readme");
-    const commands = page.next();
-    const [install = "", testnet = "", ...rest] = commands;
-    const table = await follow(terminal, [install, testnet]);
-    const said = await follow(terminal, rest, { PORT: portOf("r1", table) });
-    assert.ok(said.includes(readme), "curl prints the page");
+    const [install = "", demo = "", ...rest] = page.next();
+    const [, DIR = ""] = /--home (\S+)/.exec(await follow(terminal, [install, demo])) ?? [];
+    await follow(terminal, rest, { DIR });
+    assert.equal(readFileSync(join(terminal.directory, "copy/README.md"), "utf8"), readme);
     await follow(terminal, ["wait"]);
     page.assertDone();
   });
@@ -56,9 +55,13 @@ function newcomer(): void {
   test("docs/start/README.md", async () => {
     const page = new Page("docs/start/README.md");
     const terminal = clone("start");
-    for (const _ of [1, 2, 3, 4, 5]) await follow(terminal, page.next());
-    const table = await follow(terminal, page.next());
-    await follow(terminal, page.next(), { PORT: portOf("r1", table) });
+    const hosts = await follow(terminal, page.next());
+    for (const _ of [1, 2, 3]) await follow(terminal, page.next());
+    const output = await follow(terminal, page.next(), { PORT: portOf("r1", hosts) });
+    assert.equal(output.split(readme).length - 1, 2, "curl prints the page, also through light");
+    await follow(terminal, page.next());
+    const liars = await follow(terminal, page.next());
+    await follow(terminal, page.next(), { PORT: portOf("r1", liars) });
     page.assertDone();
   });
 
@@ -92,7 +95,7 @@ function newcomer(): void {
 
 function operators(): void {
   const work = mkdtempSync(join(tmpdir(), "smalti-operators-"));
-  const operating = new Page("docs/operating/README.md");
+  const packageFile = "debian/pool/main/h/hello/hello_2.10-3_amd64.deb";
   /** Machine → the terminal in which its operator works. */
   const at = new Map<string, Terminal>();
   let machines: Machines;
@@ -142,42 +145,56 @@ function operators(): void {
   const each = (names: readonly string[], commands: readonly string[]): Promise<unknown> =>
     Promise.all(names.map((name) => follow(on(name), commands, { NAME: name })));
 
-  test("docs/operating/README.md: writers start a network, and a mirror joins", async () => {
-    // The test of the Debian package installs it, and runs the service.
-    for (const _ of [1, 2, 3]) operating.next("debian");
-    const reader = operating.next("reader");
+  test("docs/start/four-machines.md", async () => {
+    const page = new Page("docs/start/four-machines.md");
     const writers = ["a", "b", "c", "d"];
-    await each(writers, operating.next("writer"));
+    await each(writers, page.next("writer"));
     for (const name of ["b", "c", "d"]) send(`${name}.json`, on(name), on("a"));
-    const KEY = await keyOf(administrator, operating.next("administrator"));
-    await follow(on("a"), operating.next("writer"), { NETWORK: "example", KEY });
+    const KEY = await keyOf(administrator, page.next("administrator"));
+    await follow(on("a"), page.next("writer"), { NETWORK: "example", KEY });
     const others = ["b", "c", "d", "mirror", "new", "e", "f"].map(on);
     send("genesis.json", on("a"), ...others, administrator, second, publisher, user);
-    await each(writers, operating.next("writer"));
-    const granted = await keyOf(publisher, operating.inText("smalti keys gen publisher"));
-    await follow(administrator, operating.next("administrator"), { KEY: granted });
-    await follow(on("mirror"), reader);
-    operating.assertDone();
+    await each(writers, page.next("writer"));
+    const granted = await keyOf(administrator, page.inText("smalti keys gen publisher"));
+    const output = await follow(administrator, page.next("administrator"), { KEY: granted });
+    assert.match(output, /^hello$/m);
+    page.assertDone();
   });
 
-  test("docs/guides/README.md: downloads, proofs, snapshots, audits, retention", async () => {
-    const page = new Page("docs/guides/README.md");
-    const name = "hello_2.10-3_amd64.deb";
-    const file = join("debian/pool/main/h/hello", name);
-    await put(join(publisher.directory, file), "a package");
-    await follow(publisher, ["export SMALTI_GENESIS=$PWD/genesis.json"]);
-    const apt = new Page("docs/guides/apt.md");
-    apt.next();
-    await follow(publisher, apt.next("publish"));
-    await follow(user, page.next("user"));
-    assert.equal(readFileSync(join(user.directory, name), "utf8"), "a package");
-    await follow(user, page.next("user"));
+  test("docs/operating/install.md: a reader joins", async () => {
+    const page = new Page("docs/operating/install.md");
+    // The test of the Debian package installs it, and runs the service.
+    for (const _ of [1, 2, 3]) page.next("debian");
+    await follow(on("mirror"), page.next("reader"));
     page.assertDone();
-    await follow(publisher, page.inText("smalti snapshot create"));
-    const named = `curl -s http://127.0.0.1:8888/@release-1/${file} # wait for "a package"`;
-    await follow(user, [named, "export SMALTI_GENESIS=$PWD/genesis.json"]);
-    await follow(user, page.inText("smalti audit"));
+  });
 
+  test("docs/guides/publish.md", async () => {
+    const page = new Page("docs/guides/publish.md");
+    await put(join(publisher.directory, packageFile), "a package");
+    const KEY = await keyOf(publisher, page.next("publisher"));
+    await follow(administrator, page.next("administrator"), { KEY });
+    for (const _ of [1, 2]) await follow(publisher, page.next("publisher"));
+    page.assertDone();
+  });
+
+  test("docs/guides/verified-downloads.md", async () => {
+    const page = new Page("docs/guides/verified-downloads.md");
+    await follow(on("mirror"), ["smalti status --wait --home /var/lib/smalti/mirror"]);
+    for (const _ of [1, 2, 3]) await follow(user, page.next("user"));
+    assert.equal(readFileSync(join(user.directory, basename(packageFile)), "utf8"), "a package");
+    page.assertDone();
+    const named = `http://127.0.0.1:8888/@release-1/${packageFile}`;
+    await follow(user, [`curl -s ${named} # wait for "a package"`]);
+  });
+
+  test("docs/operating/monitor.md: an audit", async () => {
+    const audit = new Page("docs/operating/monitor.md").inText("smalti audit");
+    await follow(user, ["export SMALTI_GENESIS=$PWD/genesis.json", ...audit]);
+  });
+
+  test("docs/operating/configure.md: retention", async () => {
+    const page = new Page("docs/operating/configure.md");
     const [, heights = "", monthly = ""] = page.find(/`\[retain\] (.+?)` with `(.+?)`/);
     const HOME = "/var/lib/smalti/mirror";
     const settings = `printf '%s\\n' [retain] '${heights}' '${monthly}' >>${HOME}/config/config.toml`;
@@ -195,14 +212,14 @@ function operators(): void {
     await follow(terminal, ["kill $!; wait", damage]);
     const { code, said } = await terminal.type(start);
     assert.ok(code !== 0 && said().toLowerCase().includes(sign.toLowerCase()), said());
-    const [, part = ""] = operating.find(
+    const [, part = ""] = new Page("docs/operating/troubleshooting.md").find(
       new RegExp(`^\\|.*${sign}.*(?:Remove|Move) \`(.+?)\``, "m"),
     );
     await follow(terminal, [`rm -r ${home}/${part}`, start]);
     await follow(terminal, [`smalti status --wait --home ${home}`]);
   }
 
-  test("docs/operating/README.md: damaged hosts return as the page says", async () => {
+  test("docs/operating/troubleshooting.md: damaged hosts return as the page says", async () => {
     await remedy("mirror", "data/state/data.mdb", "segmentation fault");
     await remedy("b", "data/log/00000000.log", "STORAGE_LOG_CORRUPT");
   });
@@ -229,7 +246,8 @@ function operators(): void {
     const NEW = await keyOf(publisher, page.inText("smalti keys gen publisher"));
     const TREE = "debian";
     await follow(administrator, page.next("administrator"), { KEY: stolen, NEW, TREE });
-    const log = await follow(publisher, page.next("publisher"), { TREE, H: "2" });
+    // Two grants and the tree `files` precede the first update of `debian`.
+    const log = await follow(publisher, page.next("publisher"), { TREE, H: "4" });
     assert.match(log, /1 deleted/);
     await follow(administrator, page.inText("smalti member rotate-keys"));
 

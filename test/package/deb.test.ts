@@ -35,7 +35,7 @@ async function must(
 
 /** Returns shell functions with the commands of the manual for a server. */
 function commandsOfManual(): string {
-  const page = new Page("docs/operating/README.md");
+  const page = new Page("docs/operating/install.md");
   const functions = {
     install: page.next("debian"),
     init: page.next("debian"),
