@@ -265,7 +265,7 @@ function operators(): void {
     await each(["e", "f"], page.next("new"));
     for (const name of ["e", "f"]) send(`${name}.join`, on(name), administrator);
     const said = await follow(administrator, page.next("administrator"));
-    const [, FILE = ""] = /\/([^/]+) lacks 1 signature/.exec(said) ?? [];
+    const [, FILE = ""] = /\/([^/]+) needs 1 more signature/.exec(said) ?? [];
     send(FILE, administrator, second);
     await follow(second, page.next("second administrator"), { FILE });
     // The other way to sign, which test/system/committee/refound-together.test.ts goes.
