@@ -249,7 +249,8 @@ function operators(): void {
     // Two grants and the tree `files` precede the first update of `debian`.
     const log = await follow(publisher, page.next("publisher"), { TREE, H: "4" });
     assert.match(log, /1 deleted/);
-    await follow(administrator, page.inText("smalti member rotate-keys"));
+    const rotate = new Page("docs/operating/keys.md").inText("smalti member rotate-keys");
+    await follow(administrator, rotate);
 
     const KEY = await keyOf(administrator, ["cat administrator.json"]);
     const other = await keyOf(second, ["smalti keys gen administrator --out mine.json"]);
