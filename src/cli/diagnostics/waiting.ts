@@ -8,6 +8,7 @@ import {
   type UnusableKey,
   unusableKeys,
 } from "../threshold-keys/signing-obstacles.ts";
+import { collectUntilStable } from "./collect-until-stable.ts";
 import { embargoRemedy } from "./secret-findings.ts";
 
 /** Why something is pending, and the next step that resolves it. */
@@ -187,24 +188,11 @@ async function fetchOpinions(
   );
 }
 
-/** Maximum number of request rounds while waiting for two consecutive rounds to agree. */
-const roundsMax = 5;
-
-/**
- * Collects the writers' reports until two consecutive rounds agree on what is pending, and why. Every report is made
- * after its request was sent, so all these waits existed at the moment between the two rounds. Facts from different
- * moments could show a phantom deadlock.
- */
+/** Collects the writers' reports until two consecutive rounds agree on what is pending, and why. */
 export async function fetchStableReports(trust: EpochTrust): Promise<PendingReports> {
   const { writers, quorum } = trust.network;
   const up = await findResponsive(trust);
-  let latest = await fetchReports(trust, up);
-  let isSettled = false;
-  for (let round = 1; round < roundsMax && !isSettled; round++) {
-    const before = waitsKey(latest);
-    latest = await fetchReports(trust, up);
-    isSettled = waitsKey(latest) === before;
-  }
+  const { latest, isSettled } = await collectUntilStable(() => fetchReports(trust, up), waitsKey);
   const opinions = up.size === writers.length ? undefined : await fetchOpinions(writers);
   const busy = new Set([...up].filter((name) => latest.writers.get(name) === undefined));
   const waiting = { ...latest, needed: quorum, busy, opinions: opinions ?? new Map(), isSettled };

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { collectUntilStable } from "../../../src/cli/diagnostics/collect-until-stable.ts";
 import { Prng } from "../../../src/core/base/index.ts";
 import { findDeadlocked, type WaitNode } from "../../../src/core/time/index.ts";
 
@@ -21,7 +22,7 @@ test("a cycle blocks those that need all, and a knot those that need any", () =>
   assert.deepEqual(graph({ a: any() }), ["a"], "nobody has what it waits for");
 });
 
-/** Some workers that take locks of one another, and give them back, as chance has it. */
+/** Workers that take and release one another's locks at random. */
 class Workers {
   readonly #random: Prng;
   /** Worker → what it waits for, with the number of that wait. */
@@ -47,35 +48,46 @@ class Workers {
     this.waits.set(name, { needs: 1 + this.#random.below(on.length), on, serial: ++this.#serial });
   }
 
-  /** Asks one worker after the other, while all of them go on. */
-  asked(): Map<string, WaitNode & { readonly serial: number }> {
-    const said = new Map<string, WaitNode & { readonly serial: number }>();
+  /** Collects the report of one worker after another, while all of them keep running. */
+  collect(): Map<string, WaitNode & { readonly serial: number }> {
+    const reports = new Map<string, WaitNode & { readonly serial: number }>();
     for (let i = 0; i < 5; i++) {
       const found = this.waits.get(`${i}`);
-      if (found !== undefined) said.set(`${i}`, found);
+      if (found !== undefined) reports.set(`${i}`, found);
       for (let steps = this.#random.below(4); steps > 0; steps--) this.step();
     }
-    return said;
+    return reports;
   }
 }
 
-test("two rounds of questions that agree show no deadlock that never was, one round does", () => {
+test("two rounds of reports that agree show no phantom deadlock, but a single round does", async () => {
   let [phantoms, found, wrong] = [0, 0, 0];
   for (let seed = 1; seed <= 10_000; seed++) {
     const workers = new Workers(new Prng(seed));
     for (let i = 0; i < 6; i++) workers.step();
-    const first = workers.asked();
-    const between = findDeadlocked(workers.waits);
-    const second = workers.asked();
-    for (const name of findDeadlocked(first)) phantoms += between.has(name) ? 0 : 1;
-    // A wait counts if it was the same in both rounds: then it existed between them.
-    const same = [...first].filter(([name, { serial }]) => second.get(name)?.serial === serial);
-    const isSettled = same.length === first.size && same.length === second.size;
-    const stuck = isSettled ? findDeadlocked(new Map(same)) : new Set<string>();
-    for (const name of stuck) wrong += between.has(name) ? 0 : 1;
-    found += stuck.size;
+    const { latest, isSettled } = await collectUntilStable(
+      async () => {
+        const before = findDeadlocked(workers.waits);
+        const reports = workers.collect();
+        const after = findDeadlocked(workers.waits);
+        const reported = [...findDeadlocked(reports)];
+        phantoms += reported.filter((name) => !after.has(name)).length;
+        return { reports, reported, before };
+      },
+      ({ reports }) => JSON.stringify([...reports]),
+    );
+    if (!isSettled) continue;
+    // Each reported deadlock must have existed between the last two rounds.
+    wrong += latest.reported.filter((name) => !latest.before.has(name)).length;
+    found += latest.reported.length;
   }
   assert.ok(phantoms > 100, `${phantoms} phantoms seen by a single round`);
   assert.ok(found > 1000, `${found} found`);
   assert.equal(wrong, 0);
+});
+
+test("reports that keep changing are returned as unsettled after five rounds", async () => {
+  let rounds = 0;
+  const outcome = await collectUntilStable(async () => ++rounds, String);
+  assert.deepEqual(outcome, { latest: 5, isSettled: false });
 });
