@@ -18,6 +18,7 @@ import { openSource, savedLogin } from "../../../src/app/shared/import/index.ts"
 import { loginIn } from "../../../src/app/shared/import/netrc.ts";
 import { proxyOf } from "../../../src/app/shared/import/proxy.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
+import { serveFor } from "../../support/http/local-server.ts";
 
 type Handler = (request: IncomingMessage, response: ServerResponse) => void;
 
@@ -301,7 +302,12 @@ describe("what web servers answer", () => {
     );
   });
 
-  test("an import goes through the proxy of the environment", async () => {
+  test("an import goes through the proxy of the environment", async (t) => {
+    const privateRequests: unknown[] = [];
+    const privateServer = await serveFor(t, (request, response) => {
+      privateRequests.push(request.url);
+      response.end("secret");
+    });
     const through: string[] = [];
     const proxy = createServer((asked, response) => {
       through.push(`${asked.headers["proxy-authorization"]} ${asked.url}`);
@@ -316,10 +322,11 @@ describe("what web servers answer", () => {
       const { text } = await imported((_, response) => void response.end("by proxy"));
       assert.equal(text, "by proxy");
       assert.deepEqual(through, [`Basic bWU6d29yZA== ${url}/`, `Basic bWU6d29yZA== ${url}/f`]);
-      // The proxy must not lead into this network either.
-      const inside: Handler = (_, response) =>
-        void response.writeHead(302, { location: "http://127.0.0.1:9/secret" }).end();
-      await assert.rejects(imported(inside), /within this network/);
+      // The SSRF guard also applies to requests through the proxy.
+      const toPrivate: Handler = (_, response) =>
+        void response.writeHead(302, { location: `${privateServer}/secret` }).end();
+      await assert.rejects(imported(toPrivate), /a private address/);
+      assert.deepEqual(privateRequests, []);
     } finally {
       delete process.env["http_proxy"];
       proxy.closeAllConnections();

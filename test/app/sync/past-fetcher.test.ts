@@ -10,6 +10,7 @@ import { bigEndian } from "../../../src/core/base/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { createGuard } from "../../../src/io/files/index.ts";
 import { StorageError } from "../../../src/io/ports/index.ts";
+import { serveFor } from "../../support/http/local-server.ts";
 
 const silent = (): void => undefined;
 const log = { debug: silent, info: silent, warn: silent, error: silent };
@@ -84,13 +85,14 @@ test("a host gives up the past once every source has dropped it", async () => {
   assert.deepEqual(run, { isDone: true, asked: ["HISTORY_GONE"], isWanted: false });
 });
 
-test("a storage error ends the fetching of the past", async () => {
+test("a storage error ends the fetching of the past", async (t) => {
   const world = await secondEpoch();
   const store = await withoutPast(1);
   const failure = new StorageError("STORAGE_WRITE_FAILED", "the disk is full");
   store.batches.batch = () => Promise.reject(failure);
   const { verifier } = world;
-  const sources = (): readonly string[] => ["http://127.0.0.1:9"];
+  const source = await serveFor(t, ({ socket }) => socket.destroy());
+  const sources = (): readonly string[] => [source];
   const { network } = world.newest;
   const fetcher = new HistoryFetcher({ store, network, sources, verifier, log });
   const limit = setTimeout(() => fetcher.stop(), 5000);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, describe, test } from "node:test";
+import { afterEach, describe, type TestContext, test } from "node:test";
 import { changePublisher, resubmit } from "../../../src/app/client/trees/index.ts";
 import { Upload } from "../../../src/app/client/trees/publish/upload.ts";
 import { waitForWitnesses } from "../../../src/app/client/trees/publish/witnesses.ts";
@@ -18,6 +18,7 @@ import {
   stateDigest,
 } from "../../../src/core/mirror/index.ts";
 import { type Answers, JsonServers, Refusal } from "../../support/http/json-servers.ts";
+import { serveFor } from "../../support/http/local-server.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { Log } from "../../support/mirror/made-log.ts";
 
@@ -165,14 +166,16 @@ describe("a refusal of a publisher", () => {
   const send = (writers: readonly string[]) =>
     resubmit({ trust, writers, update, changes: Buffer.from("changes"), files: new Map() });
   const refusing = () => serve(() => new Refusal("NOT_PERMITTED"));
-  const dead = "http://127.0.0.1:1";
+  const failing = (t: TestContext) => serveFor(t, ({ socket }) => socket.destroy());
 
-  test("is told although one writer is dead", async () => {
+  test("is told although one writer is dead", async (t) => {
+    const dead = await failing(t);
     const writers = await Promise.all([refusing(), refusing()]);
     await assert.rejects(send([dead, ...writers]), { code: "NOT_PERMITTED" });
   });
 
-  test("is not believed of one writer while others are dead", async () => {
+  test("is not believed of one writer while others are dead", async (t) => {
+    const dead = await failing(t);
     const writers = [await refusing(), dead, dead];
     await assert.rejects(send(writers), { code: "NO_QUORUM" });
   });
