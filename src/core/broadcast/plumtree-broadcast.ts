@@ -155,6 +155,7 @@ export class PlumtreeBroadcast implements Broadcast {
       return wasStale ? this.#onWithheld() : undefined;
     }
     if (result === "full" && this.#anchors.includes(source)) this.#backOffAnchors(monotonicMs);
+    // A source that responds at once without new commits is paused. Otherwise it would keep this host busy.
     const hasWaited = monotonicMs >= sinceMs + avoidMs.nothing / 2;
     if (result === "nothing" && hasWaited && mode !== "now") return this.#follow(source, "last");
     this.#avoid(source, monotonicMs + avoidMs[result]);

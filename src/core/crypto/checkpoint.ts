@@ -253,6 +253,7 @@ export function verifyNote(
   return ok({
     checkpoint,
     signers: [...valid.keys()],
+    // Rewritten from the verified lines, so that no line that a source added is stored or passed on.
     note: writeNote(checkpoint, [...valid.values()], expected.cosigners),
     newestS: times[0] ?? 0,
     leaseS,

@@ -87,6 +87,7 @@ export type HostEffect =
       readonly appends: readonly (Appended | undefined)[];
     }
   | { readonly type: "mirror"; readonly event: MirrorEvent }
+  /** Names the list and its length, because no state does if one batch both orders and publishes the update. */
   | { readonly type: "changes-needed"; readonly changes: ChangesRef; readonly update: Digest }
   /** The follower processed a source's response. A fault blames the source; what preceded the fault was accepted. */
   | { readonly type: "news-taken"; readonly source: string; readonly fault: Fault | undefined }

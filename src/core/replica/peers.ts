@@ -4,7 +4,10 @@ import { type Author, assert, KeyedRateLimiter, type LinkId, limits } from "../b
 export interface Peer {
   readonly author: Author;
   readonly link: LinkId;
-  /** Whether it has completed the handshake. If so, it receives broadcasts. */
+  /**
+   * Whether it has completed the handshake. If so, it receives broadcasts. A block pushed earlier would arrive out of
+   * order, and the peer would ban this host for it.
+   */
   isReady: boolean;
 }
 

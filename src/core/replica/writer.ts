@@ -114,6 +114,7 @@ export class WriterHost {
   step(input: HostInput, nowMs: number): HostStep {
     this.#step = new StepBuilder();
     this.#nowMs = nowMs;
+    // A request or block that was handled before the replay would stop the host permanently.
     if (!this.#isStarted) this.#start(nowMs);
     assert(this.#accountability !== undefined, "a host starts before it takes an input");
     this.#dispatch(input, nowMs);

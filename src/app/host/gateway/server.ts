@@ -63,6 +63,7 @@ export function configureServer(proxies: readonly string[] = []): FastifyInstanc
     frameworkErrors: (error, _, reply) =>
       void refuse(reply, error.statusCode ?? 400, "BAD_REQUEST", error.message),
     bodyLimit: limits.requestBytesMax,
+    // Otherwise the long polls of followers would delay a shutdown until they time out.
     forceCloseConnections: true,
     keepAliveTimeout: 5_000,
     connectionTimeout: 120_000,

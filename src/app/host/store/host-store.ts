@@ -189,6 +189,8 @@ export class HostStore {
     const { place, checkpoint } = this.#guard;
     return this.#guardFile.write({
       round: place,
+      // Stays set until the host signs a round again. Two cosignatures during recovery would otherwise make the guard
+      // look intact, and after one more restart the host could sign a round twice.
       isReturning: this.#mayHaveSignedMore,
       checkpointSize: checkpoint.size,
       checkpointRoot: checkpoint.root,

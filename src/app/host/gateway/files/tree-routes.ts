@@ -407,6 +407,7 @@ async function sendFile(context: RequestContext, response: FileResponse): Promis
   // Compares by the order's time, because two changes of a path never share a second of it.
   if (isFresh(request.headers, { etag, lastModified: changed }))
     return reply.code(304).removeHeader("content-type").send();
+  // A receipt for an index page or a link's target would contradict the certified state, and convict this host.
   if (isDirect && host.blobs.has(file.digest) && request.headers.range === undefined)
     await context.sign?.(context, { status: 200, height, content: file.digest });
   return sendBlob(context, file, height);
