@@ -69,7 +69,7 @@ async function unsignableRelease(world: World): Promise<void> {
   await createKey(world);
   const { code, stderr } = await publish(world, ["t", "no newline"], 5000);
   assert.equal(code, 0);
-  assert.match(stderr, /warning: this release will not appear at its time: f cannot be signed/);
+  assert.match(stderr, /warning: this release will not be published on time: f cannot be signed/);
   await assertIdle(world);
   const stuck = /stuck: the writers cannot sign its files: f cannot be signed/;
   const report = await problems(world, stuck);
@@ -104,22 +104,26 @@ async function refounding(world: World): Promise<void> {
   const how = [...world.signing(), "--keep", "w0", "--out", join(world.directory, "refounding")];
   const { stderr } = await run(world, "epoch", "refound", ...requests, ...how);
   assert.match(stderr, /key k is lost with this refounding.*smalti publisher revoke/);
-  assert.match(stderr, /embargo \w+ of later cannot open after this refounding/);
+  assert.match(stderr, /embargo \w+ of later cannot be decrypted after this refounding/);
   Object.assign(world.model, { epoch: 1, writers: ["w0", "e", "f", "g"] });
   await sleep(3000);
   await endEpoch(world);
   assert.match(await world.type("key", "ls"), /\bk .* lost .*smalti publisher revoke/s);
   assert.match(await world.type("why", "t"), /key k is lost/);
-  assert.match(await world.type("why", "later"), /stuck: embargo \w+ of later cannot open/);
+  assert.match(await world.type("why", "later"), /stuck: embargo \w+ of later cannot be decrypted/);
   const waiting = publish(world, ["t", "2\n"]);
   await sleep(12_000);
   assert.match(await world.type("why", "t"), /stuck: key k is lost/);
-  const lost = [/key k is lost/, /later cannot open/, /update \w+ of t is stuck: key k is lost/];
+  const lost = [
+    /key k is lost/,
+    /later cannot be decrypted/,
+    /update \w+ of t is stuck: key k is lost/,
+  ];
   const report = await problems(world, ...lost);
   await cure(world, report, "revoke");
   const published = await waiting;
   assert.equal(published.code, 0);
-  assert.match(published.stderr, /waits: it is stuck: key k is lost.*smalti publisher revoke/);
+  assert.match(published.stderr, /waiting: it is stuck: key k is lost.*smalti publisher revoke/);
   await cure(world, report, "withdraw");
   await createKey(world);
   assert.equal((await publish(world, ["t", "3\n"])).code, 0);

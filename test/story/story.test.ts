@@ -149,7 +149,7 @@ describe("the story of a network", () => {
     const [liar, honest = ""] = [reader.http, writers[1]?.http];
     const { stdout, stderr } = await net.run("cat", "news/one.txt", "--from", liar, honest);
     assert.equal(stdout, "one\n");
-    assert.match(stderr, new RegExp(`refused ${liar}`));
+    assert.match(stderr, new RegExp(`rejected ${liar}`));
     const collected = await net.run(
       "evidence",
       "collect",

@@ -57,7 +57,7 @@ const reasons: Readonly<Record<string, RegExp>> = {
   // Items that are right count, whatever follows them.
   "fast-forward × manifest": /^right bytes$/,
   "rollback × root": /this client has seen height 2: they lag behind, or withhold it/,
-  "freeze × root": /vouched/,
+  "freeze × root": /last confirmed it .* ago/,
 };
 
 describe("every attack on every resource that a client requests", { concurrency: 8 }, () => {

@@ -172,9 +172,9 @@ describe("a client of hostile servers", () => {
     });
     const lied = client(evil.url);
     // Only the publisher vouches for a list of chunks, so that the client blames no server yet.
-    await assert.rejects(lied.chunkList(chunked), /its list of chunks is not the tree's/);
+    await assert.rejects(lied.chunkList(chunked), /chunk list does not match the tree/);
     const place = { first: 0, count: 3 };
-    await assert.rejects(lied.chunks(chunked, list, place), /the bytes are not those in the list/);
+    await assert.rejects(lied.chunks(chunked, list, place), /bytes do not match the chunk list/);
     assert.deepEqual(lied.lies, []);
     lied.judgeChunks(chunked.digest, true);
     assert.deepEqual(

@@ -388,7 +388,7 @@ describe("a committee whose members are replaced one by one", () => {
     const alone = await net.must("epoch", "end", ...admin(), ...from());
     assert.match(alone, /waits for 1 more signature: smalti member sign ([0-9a-f]{16})/);
     const id = /sign ([0-9a-f]{16})/.exec(alone)?.[1] ?? "";
-    assert.match(await net.must("member", "plan", ...from()), /lacks 1 signature/);
+    assert.match(await net.must("member", "plan", ...from()), /needs 1 more signature/);
     await net.must("member", "sign", id, "--sign-with", second, ...from());
     await all(lastEpoch + 2, [...joiners.values()]);
     const granted = await net.must(

@@ -52,7 +52,7 @@ describe("a network that lost all four writers, but has two readers", () => {
     joined.push(first);
     const refused = await net.run("epoch", "refound", first.request, ...admin());
     assert.equal(refused.code, 1);
-    assert.match(refused.stderr, /answer and sign: that is a quorum/);
+    assert.match(refused.stderr, /that is a quorum/);
   });
 
   test("new writers continue from the readers' state, once an administrator signs", async () => {
@@ -67,11 +67,8 @@ describe("a network that lost all four writers, but has two readers", () => {
     const said = await net.run("epoch", "refound", ...requests, ...admin(), ...out, ...readers());
     assert.equal(said.code, 0, said.stderr);
     assert.match(said.stdout, /accepts it/);
-    assert.match(
-      said.stderr,
-      /Updates that it acknowledged later are lost unless a server that was asked has them/,
-    );
-    assert.match(said.stdout, /the new writers order/);
+    assert.match(said.stderr, /acknowledged later are lost unless/);
+    assert.match(said.stdout, /the new writers are running consensus/);
     for (const { host } of joined) assert.equal((await host.status()).isSigning, true);
     await inEpoch(net.readers, 1);
     const writer = joined[0]?.host;
@@ -96,7 +93,7 @@ describe("a network that lost all four writers, but has two readers", () => {
     const checked = await net.run("verify", "--receipt", receipt, "--from", noServer);
     assert.equal(checked.code, 0, checked.stderr);
     const from = ["--from", host.http];
-    assert.match(await net.must("epoch", "verify", ...from), /founded anew .* by 1 administrator/);
+    assert.match(await net.must("epoch", "verify", ...from), /refounded at .* by 1 administrator/);
     const history = JSON.parse(await net.must("member", "history", "-o", "json", ...from)) as {
       members: string[];
     }[];

@@ -82,7 +82,7 @@ describe("a network that splits", () => {
     wish(w0);
     await sleep(1000);
     const early = await operate(w0, "split", "propose");
-    assert.match(early.stderr, /NOT_STALLED.*|stood still for \d s/);
+    assert.match(early.stderr, /NOT_STALLED.*|stalled for \d s/);
     const plan = await proposed(w0);
     await until(
       async () => (await splitsOf(w1)).plans.some(({ id }) => id === plan),

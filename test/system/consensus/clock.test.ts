@@ -16,7 +16,7 @@ test("the clocks of all writers and of this machine are compared, and the answer
   const said = await net.must("clock", "--report", report);
   assert.match(said, /w0 .*\n.*w3 /s);
   assert.match(said, /precision: the clocks that agree are within 0\.\d+ s of one another/);
-  assert.match(said, /accuracy: this machine is right within 3\.\d+ s/);
+  assert.match(said, /accuracy: this machine is accurate to within 3\.\d+ s/);
   const { responses } = JSON.parse(await readFile(report, "utf8"));
   assert.deepEqual(
     responses.map((one: object) => Object.keys(one).length),
@@ -30,5 +30,5 @@ test("a state is read with a maximum age while one writer is down", async () => 
   await net.agree(await publishText(net, { tree: "t", name: "x", text: "1" }));
   await net.host("w3").end("SIGKILL");
   assert.equal(await net.must("cat", "t/x", "--max-age", "60s"), "1");
-  assert.match(await net.must("clock"), /w3 +no answer/);
+  assert.match(await net.must("clock"), /w3 +no response/);
 });

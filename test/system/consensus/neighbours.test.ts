@@ -47,7 +47,7 @@ describe("more readers than the writers have places for followers", () => {
     };
     await until(isPassedOn, 30_000, "some follow a reader");
     const isDrawn = (drawn: string, { http }: HostProcess): boolean =>
-      new RegExp(`^[ ?]*${http}  \\d/1 places`, "m").test(drawn);
+      new RegExp(`^[ ?]*${http}  \\d/1 follower slots`, "m").test(drawn);
     const draw = (): Promise<string> =>
       net.must("status", "--overlay", "--from", net.host("w0").http);
     const first = await draw();

@@ -45,7 +45,7 @@ describe("common mistakes, and their error messages", () => {
     await refused(
       ["ls", "--from", net.host("r0").http, "handbook"],
       2,
-      /put other words before it/,
+      /put other arguments before it/,
     );
   });
 
@@ -111,7 +111,7 @@ describe("common mistakes, and their error messages", () => {
       delete process.env["http_proxy"];
     }
     const { host } = new URL(net.host("r0").http);
-    await refused(["light", "--listen", host], 1, /another program listens.*--listen/);
+    await refused(["light", "--listen", host], 1, /another program is listening.*--listen/);
   });
 
   test("a file can get another name, or a directory", async () => {
@@ -130,7 +130,7 @@ describe("common mistakes, and their error messages", () => {
     await publishText(net, { tree: "placed", name: "a.txt", text: "1" });
     await net.must("get", "placed/a.txt", at("placed"));
     assert.equal(await readFile(at("placed", "a.txt"), "utf8"), "1");
-    await refused(["get", "placed", at("placed", "a.txt")], 2, /a\.txt is no directory/);
+    await refused(["get", "placed", at("placed", "a.txt")], 2, /a\.txt is not a directory/);
   });
 
   test("a receipt is written whether something changed or not, or nothing is published", async () => {
@@ -145,7 +145,11 @@ describe("common mistakes, and their error messages", () => {
   });
 
   test("a tree that does not exist is named, not shown as empty", async () => {
-    await refused(["log", "logbook"], 1, /no.* tree logbook; for messages, see: smalti log append/);
+    await refused(
+      ["log", "logbook"],
+      1,
+      /nothing .* tree logbook; for messages, see: smalti log append/,
+    );
     await refused(["diff", "handbok", "1"], 1, /there is no tree handbok/);
     await refused(["verify", at("told"), "handbok"], 1, /handbok/);
     assert.deepEqual(JSON.parse(await net.must("log", "logbook", "-o", "json")).heights, []);
@@ -231,7 +235,11 @@ describe("common mistakes, and their error messages", () => {
 
   test("grants, and directories without files, are refused with the reason", async () => {
     const key = "ab".repeat(32);
-    await refused(["publisher", "grant", key, "a,b"], 2, /"a,b" names no tree: separate names/);
+    await refused(
+      ["publisher", "grant", key, "a,b"],
+      2,
+      /"a,b" is not a valid tree pattern: separate names/,
+    );
     mkdirSync(at("hollow", "x"), { recursive: true });
     assert.match(await net.must("publish", at("hollow"), "hollow"), /there are no files/);
     assert.match(await net.must("publish", at("hollow"), "handbook"), /no files.*--delete/);
@@ -243,7 +251,7 @@ describe("common mistakes, and their error messages", () => {
       await refused(
         ["publish", at("some"), "--", name],
         2,
-        /cannot be a tree's name: letters, digits/,
+        /not a valid tree name: use letters, digits/,
       );
   });
 
@@ -269,7 +277,7 @@ describe("common mistakes, and their error messages", () => {
     writeFileSync(at("file"), "");
     const ran = await net.run("ls", "handbook", "--state", at("file", "below"));
     assert.equal(ran.code, 0, ran.stderr);
-    assert.match(ran.stderr, /cannot (read|keep) what this client has seen/);
+    assert.match(ran.stderr, /cannot (read|save) the newest height seen/);
   });
 
   test("unreachable addresses of hosts and unknown settings are refused", async () => {

@@ -116,7 +116,7 @@ describe("the basic workflow, with real processes", () => {
     const ran = await net.run("cat", "demo/one.txt", "--from", liar, net.host("r0").http);
     assert.equal(ran.code, 0, ran.stderr);
     assert.equal(ran.stdout, "one, changed\n");
-    assert.match(ran.stderr, new RegExp(`refused ${liar}`));
+    assert.match(ran.stderr, new RegExp(`rejected ${liar}`));
     const alone = await net.run("cat", "demo/one.txt", "--from", liar);
     assert.equal(alone.code, 3, alone.stderr);
     assert.equal(alone.stdout, "");

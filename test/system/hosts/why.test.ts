@@ -58,20 +58,20 @@ test("an update waits for writers that are silent, and for content that one or n
     ["w4", { isCompared: false }],
     ["w9", undefined],
   ]);
-  assert.match(usual, /until 2 more of the writers hold all of it; w0 does/);
-  assert.match(usual, /w1 lacks c\.iso; it fetches from w0, w3, w4, w9/);
-  assert.match(usual, /w2 does not answer: dead: silent since 14:02 start it again/);
+  assert.match(usual, /until 2 more of the writers store all of its content; w0 has it/);
+  assert.match(usual, /w1 is missing c\.iso; fetching it from w0, w3, w4, w9/);
+  assert.match(usual, /w2 does not respond: dead: silent since 14:02 restart it/);
   assert.match(usual, /w3 has not seen the same content at its source: another Release/);
-  assert.match(usual, /w4 is at work; too much waits to say/);
-  assert.match(usual, /w9 is too busy to say/);
+  assert.match(usual, /w4 is working on it; too many updates/);
+  assert.match(usual, /w9 is too busy/);
   const lost = told([
     ["w0", undefined],
     ["w1", lacksOf("c")],
     ["w2", lacksOf("c")],
     ["w3", lacksOf("c")],
   ]);
-  assert.match(lost, /only writers that do not answer can end this/);
-  assert.match(lost, /w1 lacks .* and so does every writer that answers/);
+  assert.match(lost, /only the unreachable writers/);
+  assert.match(lost, /w1 is missing .* and so is every reachable writer/);
 });
 
 test("nobody can end a wait only if all lack the same content", () => {
@@ -96,15 +96,15 @@ test("one writer that lies decides nothing of what waits", () => {
 test("what is done, what waits for signatures, and what nobody knows", async () => {
   const published = await publishText(net, { tree: "t", name: "x", text: "1" });
   await net.agree(published);
-  assert.match(await net.must("why", "t"), /no update of t waits/);
+  assert.match(await net.must("why", "t"), /no update of t is pending/);
   const [first] = JSON.parse(await net.must("log", "t", "-o", "json")).heights;
   assert.ok(first !== undefined);
   const administrators = ["--sign-with", net.testnet.administratorKey];
   const { id } = JSON.parse(
     await net.must("epoch", "length", "48h", "-o", "json", ...administrators),
   );
-  assert.match(await net.must("why", id), /is planned, and waits:\n- until the epoch ends/);
-  assert.match((await net.run("why", digest("d"))).stderr, /nothing that waits has an id/);
+  assert.match(await net.must("why", id), /is planned, and is waiting:\n- until the epoch ends/);
+  assert.match((await net.run("why", digest("d"))).stderr, /no pending update or change has an id/);
 });
 
 test("the way of an update through the order is told, and which of two can have caused the other", async () => {
@@ -119,7 +119,7 @@ test("the way of an update through the order is told, and which of two can have 
   const then = await publish("then", "w1");
   const told = await net.must("why", first);
   assert.match(told, /it is done: published at height 2\n.* accepted through w0\n/);
-  assert.match(told, /w\d holds all of it\n.*w\d was the last that it waited for/);
+  assert.match(told, /w\d stored all content\n.*w\d was the last writer/);
   assert.match(
     await net.must("why", first, "--before", then),
     new RegExp(`${first.slice(0, 16)} happened before`),
@@ -143,9 +143,9 @@ test("the way of an update through the order is told, and which of two can have 
 });
 
 test("the whole network is checked, and silent hosts are listed", async () => {
-  assert.match(await net.must("check"), /sound: a quorum serves state 11/);
+  assert.match(await net.must("check"), /healthy: a quorum serves height 11/);
   await net.host("w3").end("SIGKILL");
-  assert.match(await net.must("check"), /sound: .*\nno answer from w3/);
+  assert.match(await net.must("check"), /healthy: .*\nno response from w3/);
   await net.host("w3").start();
 });
 
@@ -153,22 +153,22 @@ test("a published file that all writers have lost is a problem", async () => {
   const text = randomBytes(400_000);
   await net.agree(await publishText(net, { tree: "large", name: "file", text }));
   const everything = ["check", "--sample", "300"];
-  assert.match(await net.must(...everything), /sound/);
+  assert.match(await net.must(...everything), /^healthy/);
   for (const { host } of net.writers)
     await rm(join(host.home, "data", "blobs", "large", sha256(text)), { force: true });
   const { code, stdout } = await net.run(...everything);
   assert.equal(code, 7);
-  assert.match(stdout, /large\/file is published, and only 0 of 4 writers have it/);
+  assert.match(stdout, /large\/file is published, but only 0 of 4 writers have it/);
 });
 
 test("a register that too few writers answer for names them", async () => {
   const key = ["--key", net.testnet.publisherKey];
   await net.must("ref", "set", "stable", "1", ...key);
-  assert.match(await net.must("why", "ref:stable"), /stable was written 1 times.*a quorum answers/);
+  assert.match(await net.must("why", "ref:stable"), /stable was written 1 times.*a quorum responds/);
   for (const name of ["w2", "w3"]) await net.host(name).end("SIGKILL");
   const said = await net.must("why", "ref:stable");
   assert.match(
     said,
-    /stable cannot be read: too few writers answer, and waits:\n- writer [23].*\n- writer [23]/,
+    /stable cannot be read: too few writers respond, and is waiting:\n- writer [23].*\n- writer [23]/,
   );
 });

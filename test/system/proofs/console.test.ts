@@ -79,7 +79,7 @@ describe("the console, in a real browser", () => {
   async function firstLook(url: string): Promise<{ title: string; text: string }> {
     const tab = await open(url);
     try {
-      const title = await reads(tab, "#agree .answer", /^(?!Asking|…)/);
+      const title = await reads(tab, "#agree .answer", /^(?!Querying|…)/);
       assert.equal(await tab.locator("main img").count(), 0, "a name is no element");
       return { title, text: (await tab.textContent("#agree")) ?? "" };
     } finally {
@@ -111,13 +111,13 @@ describe("the console, in a real browser", () => {
     await net.agree(1);
     await says(
       /^Yes, although w3 and r1 lied\.$/,
-      /State 1, confirmed .+ by w/,
+      /Height 1, confirmed .+ by w/,
       /w3 signed two blocks/,
-      /r1 sent this page a changed docs\//,
+      /r1 sent this page an altered copy of docs\//,
     );
     const tab = await open(`${net.host("w0").http}/.smalti/console.html`);
     await reads(tab, "#order .answer", /^By votes/);
-    await reads(tab, "#order .answer", /counted again: all \w+ commits match\.$/);
+    await reads(tab, "#order .answer", /recounted them: all \w+ commits match\.$/);
     await tab.focus("#votes input");
     // Where the slider starts depends on the number of decisions so far.
     await tab.keyboard.press("Home");
@@ -146,7 +146,7 @@ describe("the console, in a real browser", () => {
       await reads(tab, "#found .answer", verdict);
     };
     await check("tool.txt", "second", /^Yes, it is tools\/tool\.txt\.$/);
-    await check("tool.txt", "first", /^It was\. This is an old tools\/tool\.txt\.$/);
+    await check("tool.txt", "first", /^Outdated\. This is an old version of tools\/tool\.txt\.$/);
     await check("tool.txt", "other", /^No\. This is not tool\.txt\.$/);
     await check("mine.txt", "mine", /^No host knows this file\.$/);
     await tab.fill("input[name=hash]", "tools/none.txt");
@@ -189,7 +189,10 @@ describe("the console, in a real browser", () => {
     let text = "";
     const haveAllAnswered = async (): Promise<boolean> => {
       ({ text } = await firstLook(`${page}#from=${from}`));
-      return text.includes("<img src=x>") && !/does not answer|no state now/.test(text);
+      return (
+        text.includes("<img src=x>") &&
+        !/did not respond|did not return its current state/.test(text)
+      );
     };
     try {
       await until(haveAllAnswered, 60_000, () => `all hosts answer the page (last: ${text})`);
@@ -207,7 +210,10 @@ describe("the console, in a real browser", () => {
       checkpoint: changedRoot(String(json["checkpoint"])),
     });
     for (const change of [root, ...Object.values(forgeries).map((one) => one.change)])
-      assert.match(await saysOfLiar(page, change), /<img src=x> shows a state without proof/);
+      assert.match(
+        await saysOfLiar(page, change),
+        /<img src=x> returned a state that failed verification/,
+      );
   });
 
   for (const [name, { change, bug }] of Object.entries(forgeries))
@@ -217,7 +223,7 @@ describe("the console, in a real browser", () => {
         const { port } = careless.address() as { port: number };
         const said = await saysOfLiar(`http://127.0.0.1:${port}/`, change);
         assert.match(said, /<img src=x>/);
-        assert.doesNotMatch(said, /without proof/);
+        assert.doesNotMatch(said, /failed verification/);
       } finally {
         careless.closeAllConnections();
         careless.close();
@@ -275,7 +281,7 @@ describe("the console, in a real browser", () => {
       const { url } = JSON.parse(String(line)) as { url: string };
       const tab = await open(url);
       await reads(tab, "#agree .answer", /^Yes, although w3 and r1 lied\.$/);
-      await reads(tab, "#order .answer", /counted again/);
+      await reads(tab, "#order .answer", /recounted them/);
       await tab.close();
     } finally {
       await endChild(command, "SIGTERM");
@@ -302,11 +308,11 @@ describe("the console, in a real browser", () => {
     await tab.reload();
     await reads(tab, "#agree .answer", /^Yes/);
     await net.host("w1").end("SIGKILL");
-    await reads(tab, "#agree .why", /w1 does not answer this page/);
+    await reads(tab, "#agree .why", /w1 did not respond to this page/);
     await tab.close();
-    await says(/^Yes, but new files need w3\.$/, /w1 does not answer this page/);
+    await says(/^Yes, but publishing depends on w3\.$/, /w1 did not respond to this page/);
     await net.host("w2").end("SIGKILL");
-    await says(/^Yes, but nothing new is accepted\.$/);
+    await says(/^Yes, but no updates can be published\.$/);
     for (const host of net.hosts.values()) await host.end("SIGKILL");
     const last = await open(`file://${built}#from=${net.host("r0").http}`);
     await reads(last, "#agree .answer", /cannot tell/);

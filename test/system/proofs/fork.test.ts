@@ -88,7 +88,7 @@ describe("two contradictory certified states", () => {
     });
     const ran = await smalti([...honest, "--from", evil.url], { cwd: work });
     assert.equal(ran.code, 6, ran.stdout + ran.stderr);
-    assert.match(ran.stderr, /contradict one another: more than f writers cheat/);
+    assert.match(ran.stderr, /contradict one another: more than f writers/);
     const kept = (await readdir(work)).filter((name) => /^fork-\d+-\d+\.evidence$/.test(name));
     assert.ok(kept.length >= 3, `${kept.length} proofs; ${ran.stderr}`);
     for (const name of kept) {

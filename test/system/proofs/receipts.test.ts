@@ -101,9 +101,9 @@ describe("readers that sign wrong answers", () => {
       const out = join(work, `out-${name}`);
       const ran = await net.run("get", "demo", out, "--from", liar, net.host("r2").http);
       assert.equal(ran.code, 0, ran.stderr);
-      assert.match(ran.stderr, new RegExp(`refused ${liar}`));
+      assert.match(ran.stderr, new RegExp(`rejected ${liar}`));
       assert.equal(await readFile(join(out, "a.txt"), "utf8"), "new and right\n");
-      assert.equal(ran.stderr.split(`refused ${liar}`).length, 2, "the refusal is printed once");
+      assert.equal(ran.stderr.split(`rejected ${liar}`).length, 2, "the refusal is printed once");
     }
   });
 

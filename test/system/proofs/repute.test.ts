@@ -156,7 +156,7 @@ describe("a writer that signs two blocks for one round", () => {
     assert.match(told, /^corrupt: w3 \(writer\): equivocation/);
     assert.match(told, /signed two blocks of round \d+/);
     assert.match(told, /smalti evidence verify/);
-    assert.match(told, /the others do not wait for it/);
+    assert.match(told, /do not wait for it/);
     assert.match(await net.must("opinion", "explain", "w1"), /nothing is proven/);
     assert.equal((await net.run("opinion", "explain", "w9")).code, 2);
   });

@@ -173,7 +173,7 @@ async function createFor(t: TestContext, options: Omit<TestnetOptions, "director
 test("a founder whose genesis has a later version waits for its upgrade", async (t) => {
   const net = await createFor(t, { writers: 1, readers: 0, protocol: laterVersion });
   await startAll(net);
-  await assertTooOld(net.host("w0"), /upgrade to a release that supports it/);
+  await assertTooOld(net.host("w0"), /upgrade smalti to a release that supports it/);
   await restart(net.host("w0"), laterRelease);
   await publishFile(net, "text");
   assert.equal(await net.must("cat", "files/text"), "text");
@@ -194,7 +194,7 @@ test("writers without administrators upgrade together, once their addresses agre
   const refused = await on("w0", "epoch", "upgrade");
   assert.match(
     refused.stderr,
-    /not ready: w3 \(its genesis has other addresses for w0\); give all hosts the same/,
+    /not ready: w3 \(its genesis has different addresses for w0\); give all hosts the same/,
   );
   await cp(net.testnet.genesisFile, genesisOf(odd));
   await restart(odd);
@@ -207,7 +207,7 @@ test("writers without administrators upgrade together, once their addresses agre
   assert.match((await sign("w1")).stdout, /waits for 1 more signature:/);
   assert.match((await sign("w2")).stdout, /decided/);
   await untilProtocol(net, protocolVersions.newest);
-  assert.match(await net.must("epoch", "upgrade"), /runs protocol version \d+ already/);
+  assert.match(await net.must("epoch", "upgrade"), /already runs protocol version \d+/);
   assert.match((await net.run("epoch", "upgrade", "--to", "1")).stderr, /never lowered/);
 });
 

@@ -8,7 +8,7 @@ import { type Net, type Ran, smalti, startNet } from "../../support/hosts/net.ts
 import { jsonSurface } from "../../support/surface.ts";
 import { runTool } from "../../support/tools.ts";
 
-const programs = new URL("../../../../test/system/programs/", import.meta.url);
+const programs = new URL("../../../../test/system/releases/programs/", import.meta.url);
 
 /** What the program of each release prints: the same as with that release. */
 const expected: Readonly<Record<string, unknown>> = {
@@ -89,7 +89,7 @@ describe("what was written against a release works", () => {
     });
 
     test(`the program of ${release} prints what it printed then`, async () => {
-      const program = fileURLToPath(new URL(`../programs/${release}.js`, import.meta.url));
+      const program = fileURLToPath(new URL(`./programs/${release}.js`, import.meta.url));
       const { genesisFile, publisherKey } = net.testnet;
       const hosts = [net.host("w0").http, net.host("r0").http];
       const files = [publisherKey, join(work, "docs"), join(work, `out-${release}`)];

@@ -189,7 +189,7 @@ describe("hosts of earlier releases that a forced upgrade leaves behind", () => 
     );
     assert.equal(code, 0, stderr);
     for (const name of ["w3", "r0"])
-      assert.match(stderr, new RegExp(`warning: ${name} .*knows nothing of protocol versions`));
+      assert.match(stderr, new RegExp(`warning: ${name} .*predates protocol versions`));
     await publishFile(net, "after");
     await net.must("epoch", "end");
     for (const host of behind()) assert.equal((await host.tryStatus())?.height ?? 1, 1);

@@ -73,7 +73,7 @@ describe("a release under embargo", () => {
     };
     await net.must("embargo", "withdraw", await waits());
     assert.ok(!(await net.must("ls")).includes("~"), "its sealed content is gone");
-    assert.match(await net.must("embargo", "ls"), /no release/);
+    assert.match(await net.must("embargo", "ls"), /no embargoed releases/);
     await net.must(...again);
     await net.must("embargo", "lift", await waits());
     for (const host of [...net.writers, ...net.readers])

@@ -26,13 +26,13 @@ test("an administrator's key is split among people, and restored from any three 
   const restore = (...given: readonly string[]) =>
     smalti(["keys", "join", ...given, "--out", restored]);
   const few = await restore(one, one, two);
-  assert.match(few.stderr, /3 different shares are needed, and 2/);
+  assert.match(few.stderr, /3 different shares are needed, but only 2/);
 
   const damaged = JSON.parse(await readFile(five, "utf8"));
   await writeFile(five, JSON.stringify({ ...damaged, bytes: `AAAA${damaged.bytes.slice(4)}` }));
   const { code, stderr } = await restore(five, four, two, one);
   assert.equal(code, 0);
-  assert.match(stderr, /share-5 is wrong/);
+  assert.match(stderr, /share-5 is invalid/);
   assert.deepEqual(await readFile(restored), await readFile(key));
   assert.equal((await stat(restored)).mode & 0o777, 0o600);
 });
@@ -41,13 +41,16 @@ test("what is no share, and impossible numbers, are refused with the reason", as
   const key = join(directory, "other.json");
   await smalti(["keys", "gen", "publisher", "--out", key]);
   const joined = await smalti(["keys", "join", key, "--out", join(directory, "x")]);
-  assert.match(joined.stderr, /other\.json is no share of a key/);
+  assert.match(joined.stderr, /other\.json is not a key share/);
   for (const [needs, of] of [
     [1, 3],
     [4, 3],
     [2, 17],
   ]) {
     const split = await smalti(["keys", "split", key, "--needs", `${needs}`, "--of", `${of}`]);
-    assert.deepEqual([split.code, /--needs is at least 2/.test(split.stderr)], [2, true]);
+    assert.deepEqual(
+      [split.code, /--needs must be between 2 and --of/.test(split.stderr)],
+      [2, true],
+    );
   }
 });

@@ -84,7 +84,7 @@ describe("a writer that lost what it had signed", () => {
       const waiting = await victim.status();
       assert.equal(waiting.isSigning, false, "two answers are not enough");
       assert.match(waiting.note ?? "", /safe to sign: [012] of 3/);
-      await assert.rejects(appendVia(victim, "too early"), /lost what it had signed/);
+      await assert.rejects(appendVia(victim, "too early"), /lost the record of what it had signed/);
       await absent?.start();
       await takesPart();
       assert.equal(await checkHistory(net, loads), 0);

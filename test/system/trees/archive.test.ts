@@ -160,7 +160,7 @@ describe("past states and mirrors of an archive", () => {
   test("the status page and the trace file show a mirror's height", async () => {
     const base = net.host("r0").http;
     const page = await (await fetch(`${base}/.smalti/status.html`)).text();
-    assert.match(page, /<th>state<\/th><td>4<\/td>/);
+    assert.match(page, /<th>height<\/th><td>4<\/td>/);
     assert.ok(page.includes(net.host("w1").http));
     const trace = await (await fetch(`${base}/.smalti/trace/r0`)).text();
     assert.match(trace, /^\w{3}, .* GMT\nArchive serial: 4\n/);
@@ -181,7 +181,7 @@ describe("past states and mirrors of an archive", () => {
     const proof = join(work, "proof");
     const liar = await net.run("audit", net.host("r1").http, "--evidence", proof);
     assert.equal(liar.code, 6, liar.stderr);
-    assert.match(liar.stdout, /signed: proven/);
+    assert.match(liar.stdout, /signed by the mirror/);
     await net.must("evidence", "verify", proof);
     const dead = await net.run("audit", "http://127.0.0.1:9", "--sample", "1");
     assert.equal(dead.code, 7, dead.stderr);

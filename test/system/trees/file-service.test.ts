@@ -103,7 +103,11 @@ describe("a file service with one lying server, which is a writer", () => {
       1,
       "the reader that also follows an honest server has the honest state",
     );
-    await until(() => r1.log.includes("content: wrong bytes"), 10_000, "r1 logs the wrong bytes");
+    await until(
+      () => r1.log.includes("content: a source sent corrupt data"),
+      10_000,
+      "r1 logs the wrong bytes",
+    );
     assert.ok(r1.log.includes(liar.url), "r1 logs their server");
     assert.equal((await r1.status()).height, 0);
     assert.equal(await statusAt(r1, "bank/accounts/alice"), 404);
@@ -343,7 +347,7 @@ describe("a file service with one lying server, which is a writer", () => {
         ]);
         for (const { code, stdout, stderr } of [got, said]) {
           assert.deepEqual([code, stdout], [3, ""], stderr);
-          assert.ok(stderr.includes(`refused ${liar.url}`), stderr);
+          assert.ok(stderr.includes(`rejected ${liar.url}`), stderr);
         }
         for (const [path, content] of Object.entries(await bank.contents(out)))
           assert.equal(content, states[height]?.[path], `${path} at height ${height}`);
@@ -402,7 +406,7 @@ describe("a file service with one lying server, which is a writer", () => {
     const got = await bank.place("got");
     const ran = await net.run("get", "bank", got);
     assert.equal(ran.code, 0, ran.stderr);
-    assert.ok(ran.stderr.includes(`refused ${liar.url}`), ran.stderr);
+    assert.ok(ran.stderr.includes(`rejected ${liar.url}`), ran.stderr);
     assert.deepEqual(await bank.contents(got), files);
   });
 

@@ -103,7 +103,7 @@ describe("unusual trees and requests", () => {
       assert.equal((await fetchRaw(base, `/marked/${encodeURI(path)}`)).body.toString(), "1");
     await assert.rejects(
       net.must("evidence", "collect", `${net.host("r0").http}/marked/d/y`),
-      /a directory on the way contains a name that begins with a byte order mark/,
+      /a directory along the path contains a name that begins with a byte order mark/,
     );
     await net.must("audit", net.host("r0").http, "--full");
   });
@@ -232,7 +232,10 @@ describe("unusual trees and requests", () => {
     );
     const strict = await net.run("publish", at("many"), "many", "--strict");
     assert.equal(strict.code, 1);
-    assert.match(strict.stderr, /1 of the paths in .* cannot be in a tree; nothing was published/);
+    assert.match(
+      strict.stderr,
+      /1 of the paths in .* cannot be stored in a tree; nothing was published/,
+    );
     const lenient = await net.run("import", "dir", at("many"), "many");
     assert.equal(lenient.code, 1, "an import is strict by default");
     await net.must("import", "dir", at("many"), "many", "--no-strict");
@@ -398,8 +401,8 @@ describe("unusual trees and requests", () => {
       };
       const ran = await net.run("publish", at("moving"), "moving", "--from", writer.url);
       assert.notEqual(ran.code, 0);
-      assert.match(ran.stderr, /f39 changed while it was published; run again/);
-      assert.doesNotMatch(ran.stderr, /does not keep|liar/);
+      assert.match(ran.stderr, /f39 changed while it was being published/);
+      assert.doesNotMatch(ran.stderr, /the writer requests content|smalti: rejected/);
     } finally {
       await writer.close();
     }

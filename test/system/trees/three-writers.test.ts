@@ -19,7 +19,7 @@ test("three writers go on while any one of them is down, and everybody is told w
     await net.agree(height);
   }
   const { stderr } = await smalti(["status"], { home: net.directory });
-  assert.match(stderr, /3 writers tolerate one crash, and nobody is protected from a writer that/);
+  assert.match(stderr, /3 writers tolerate one crash and no Byzantine writer/);
 });
 
 test("while two are down nothing is accepted, and nothing is lost", async () => {
