@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import type { CausalRelation, UpdateTimeline } from "../../../src/cli/diagnostics/causality.ts";
 import {
   confirmedUpdates,
   explainUpdate,
@@ -107,46 +108,96 @@ test("what is done, what waits for signatures, and what nobody knows", async () 
   assert.match((await net.run("why", digest("d"))).stderr, /no pending update or change has an id/);
 });
 
-test("the way of an update through the order is told, and which of two can have caused the other", async () => {
-  const publish = async (tree: string, from: string): Promise<string> => {
-    const directory = join(net.directory, tree);
-    await mkdir(directory);
-    await writeFile(join(directory, "x"), tree);
-    const key = ["--key", net.testnet.publisherKey, "--from", net.host(from).http, "-o", "json"];
-    return JSON.parse(await net.must("publish", directory, tree, ...key)).id;
+/** Publishes a new tree through one writer. */
+async function publishThrough(
+  writer: string,
+  tree: string,
+): Promise<{ readonly id: string; readonly height: number }> {
+  const directory = join(net.directory, tree);
+  await mkdir(directory);
+  await writeFile(join(directory, "x"), tree);
+  const flags = ["--key", net.testnet.publisherKey, "--from", net.host(writer).http, "-o", "json"];
+  return JSON.parse(await net.must("publish", directory, tree, ...flags));
+}
+
+/** Compares two updates. `ways` holds their timelines. */
+async function compare(
+  a: string,
+  b: string,
+): Promise<CausalRelation & { readonly ways: readonly [UpdateTimeline, UpdateTimeline] }> {
+  return JSON.parse(await net.must("why", a, "--before", b, "-o", "json"));
+}
+
+/** Asserts that a chain of blocks leads from one writer to another, through ascending rounds. */
+function assertChain(chain: readonly string[], from: string, to: string): void {
+  const blocks = chain.map((block) => /^(w\d) \(round (\d+)\)$/.exec(block) ?? assert.fail(block));
+  assert.deepEqual([blocks[0]?.[1], blocks.at(-1)?.[1]], [from, to]);
+  const rounds = blocks.map(([, , round]) => Number(round));
+  assert.deepEqual(
+    rounds,
+    [...new Set(rounds)].sort((a, b) => a - b),
+  );
+}
+
+test("a finished update has a timeline", async () => {
+  const { id, height } = await publishThrough("w0", "finished");
+  const text = await net.must("why", id);
+  assert.match(text, new RegExp(`published at height ${height}\\n.* accepted through w0\\n`));
+  assert.match(text, /w\d stored all content\n.*w\d was the last writer/);
+});
+
+test("an update happened before one that was sent after its receipt", async () => {
+  const { id: first } = await publishThrough("w0", "first");
+  const { id: second } = await publishThrough("w1", "second");
+  const [forward, backward] = [await compare(first, second), await compare(second, first)];
+  assert.deepEqual([forward.relation, backward.relation], ["before", "after"]);
+  assertChain(forward.chain, "w0", "w1");
+  assert.deepEqual(backward.chain, forward.chain);
+  const sentence = new RegExp(`^${first.slice(0, 16)} happened before ${second.slice(0, 16)}`);
+  assert.match(await net.must("why", first, "--before", second), sentence);
+  assert.match(await net.must("why", second, "--before", first), sentence);
+  assert.equal((await compare(first, first)).relation, "together");
+});
+
+test("the relation of two racing updates is symmetric, and agrees with the commit order", async () => {
+  // Timing decides the relation, but the blocks of two writers are never the same block.
+  const opposites: Readonly<Record<string, string>> = {
+    before: "after",
+    after: "before",
+    concurrent: "concurrent",
   };
-  const first = await publish("first", "w0");
-  const then = await publish("then", "w1");
-  const told = await net.must("why", first);
-  assert.match(told, /it is done: published at height 2\n.* accepted through w0\n/);
-  assert.match(told, /w\d stored all content\n.*w\d was the last writer/);
-  assert.match(
-    await net.must("why", first, "--before", then),
-    new RegExp(`${first.slice(0, 16)} happened before`),
-  );
-  assert.match(
-    await net.must("why", then, "--before", first),
-    new RegExp(`${first.slice(0, 16)} happened before`),
-  );
-  const { chain } = JSON.parse(await net.must("why", first, "--before", then, "-o", "json"));
-  assert.match(chain[0], /^w0 \(round \d+\)$/);
-  assert.match(chain.at(-1), /^w1 \(round \d+\)$/);
-  const relations = new Set<string>();
   for (let i = 0; i < 4; i++) {
-    const [a = "", b = ""] = await Promise.all([publish(`a${i}`, "w2"), publish(`b${i}`, "w3")]);
-    relations.add(JSON.parse(await net.must("why", a, "--before", b, "-o", "json")).relation);
+    const [a, b] = await Promise.all([
+      publishThrough("w2", `a${i}`),
+      publishThrough("w3", `b${i}`),
+    ]);
+    const [forward, backward] = await Promise.all([compare(a.id, b.id), compare(b.id, a.id)]);
+    const { relation, chain, ways } = forward;
+    assert.equal(backward.relation, opposites[relation], `the opposite of ${relation}`);
+    assert.deepEqual(backward.chain, chain);
+    if (relation === "concurrent") {
+      assert.deepEqual(chain, []);
+      continue;
+    }
+    const [inA, inB] = [ways[0].in, ways[1].in];
+    const isAFirst = (inA.commit - inB.commit || inA.payload - inB.payload) < 0;
+    assert.equal(relation, isAFirst ? "before" : "after", "a cause is committed before its effect");
+    assertChain(chain, isAFirst ? "w2" : "w3", isAFirst ? "w3" : "w2");
   }
-  assert.ok(
-    relations.size > 0 &&
-      [...relations].every((one) => /^(before|after|concurrent|together)$/.test(one)),
-  );
 });
 
 test("the whole network is checked, and silent hosts are listed", async () => {
-  assert.match(await net.must("check"), /healthy: a quorum serves height 11/);
+  const { height } = await publishThrough("w0", "checked");
+  await net.agree(height);
+  const healthy = { ok: true, height, silent: [], problems: [], notes: [] };
+  assert.deepEqual(JSON.parse(await net.must("check", "-o", "json")), healthy);
   await net.host("w3").end("SIGKILL");
-  assert.match(await net.must("check"), /healthy: .*\nno response from w3/);
-  await net.host("w3").start();
+  try {
+    const expected = new RegExp(`^healthy: .* height ${height},.*\\nno response from w3:`);
+    assert.match(await net.must("check"), expected);
+  } finally {
+    await net.host("w3").start();
+  }
 });
 
 test("a published file that all writers have lost is a problem", async () => {
@@ -164,7 +215,10 @@ test("a published file that all writers have lost is a problem", async () => {
 test("a register that too few writers answer for names them", async () => {
   const key = ["--key", net.testnet.publisherKey];
   await net.must("ref", "set", "stable", "1", ...key);
-  assert.match(await net.must("why", "ref:stable"), /stable was written 1 times.*a quorum responds/);
+  assert.match(
+    await net.must("why", "ref:stable"),
+    /stable was written 1 times.*a quorum responds/,
+  );
   for (const name of ["w2", "w3"]) await net.host(name).end("SIGKILL");
   const said = await net.must("why", "ref:stable");
   assert.match(
