@@ -30,7 +30,7 @@ const others = new Set([
   "ALL_PROXY",
   "NO_PROXY",
 ]);
-/** Codes of one word. Their form does not tell them from other words in capitals. */
+/** Codes of one word. They look like any other word in capitals. */
 const single = [
   "CONFLICT",
   "SILENT",
@@ -94,7 +94,7 @@ function limitsPage(): string {
     assert.ok(comment, `the limit ${name} has a doc comment`);
     return `| \`${name}\` | ${value.toLocaleString("en-US")} | ${comment} |`;
   });
-  return `# Limits\n\nThe bounds that rooms share or that others can notice, from \`src/core/base/limits.ts\` (written by \`UPDATE=1 npm run check\`).\n\n| limit | value | what it bounds, and what happens there |\n|---|---|---|\n${rows.join("\n")}\n`;
+  return `# Limits\n\nThe bounds that modules share or that other hosts and clients can notice, from \`src/core/base/limits.ts\` (written by \`UPDATE=1 npm run check\`).\n\n| limit | value | what it bounds, and what happens at the bound |\n|---|---|---|\n${rows.join("\n")}\n`;
 }
 
 test("docs/reference/limits.md matches the limits in the sources", () => {
@@ -106,18 +106,27 @@ test("docs/reference/limits.md matches the limits in the sources", () => {
 
 test("docs/spec/wire.md describes every message", () => {
   const page = readFileSync(join(root, "docs/spec/wire.md"), "utf8");
-  const numbers = [
-    ...["src/core/dag/messages.ts", "src/core/replica/messages.ts"],
+  // Other sections have arrays that begin with the same numbers.
+  const sections = page
+    .split(/^## /m)
+    .filter((section) => /^(Links between writers|PBFT and the collector)\n/.test(section));
+  const documented = [...sections.join("").matchAll(/`\[(\d+)[,\]]/g)].map(([, code]) =>
+    Number(code),
+  );
+  const files = [
+    "src/core/dag/messages.ts",
+    "src/core/pbft/messages.ts",
+    "src/core/replica/messages.ts",
     "src/core/broadcast/relay-messages.ts",
-  ].flatMap((file) => {
+  ];
+  const codes = files.flatMap((file) => {
     const [, table = ""] =
       /const codes = \{([^}]+)\}/.exec(readFileSync(join(root, file), "utf8")) ?? [];
-    return [...table.matchAll(/: (\d+)\b/g)].map(([, number]) => Number(number));
+    return [...table.matchAll(/: (0x[\da-f]+|\d+)\b/g)].map(([, code]) => Number(code));
   });
-  assert.equal(numbers.length, 19);
-  assert.equal(new Set(numbers).size, numbers.length, "each number belongs to one message");
-  for (const number of numbers)
-    assert.match(page, new RegExp(`\`\\[${number}[,\\]]`), `[${number}`);
+  assert.equal(codes.length, 31);
+  assert.equal(new Set(codes).size, codes.length, "each code belongs to one message");
+  assert.deepEqual(new Set(documented), new Set(codes));
 });
 
 test("links between documents point to existing files", () => {

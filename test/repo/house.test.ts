@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import ts from "typescript";
@@ -20,14 +20,28 @@ function sources(...directories: readonly string[]): (readonly [string, string])
   );
 }
 
+/** All pages of the manual, as [path, text]. */
+function pages(): (readonly [string, string])[] {
+  return [...readdirSync(root), ...entriesBelow("docs")]
+    .filter((path) => path.endsWith(".md"))
+    .map((path) => [path, readFileSync(join(root, path), "utf8")] as const);
+}
+
+/** Paths of all files and directories below a directory. */
+function entriesBelow(directory: string): string[] {
+  return readdirSync(join(root, directory), { recursive: true, encoding: "utf8" }).map((name) =>
+    join(directory, name),
+  );
+}
+
 test("each step of an update in ARCHITECTURE.md names an existing file and function", () => {
   const page = readFileSync(join(root, "ARCHITECTURE.md"), "utf8");
-  const hops = [...page.matchAll(/^\| (\d+) \| `([^`]+)` \| `([^`]+)` \|/gm)];
+  const steps = [...page.matchAll(/^\| (\d+) \| `([^`]+)` \| `([^`]+)` \|/gm)];
   assert.deepEqual(
-    hops.map(([, nth]) => Number(nth)),
+    steps.map(([, nth]) => Number(nth)),
     [1, 2, 3, 4, 5, 6, 7, 8, 9, 10],
   );
-  for (const [, , file = "", name = ""] of hops) {
+  for (const [, , file = "", name = ""] of steps) {
     const text = readFileSync(join(root, "src", file), "utf8");
     const escaped = name.replace("*", "\\*");
     const isThere = new RegExp(
@@ -53,7 +67,7 @@ test("every section, pitfall and invariant that the code cites exists in the doc
         assert.match(dag ?? "", new RegExp(`^## §${n} `, "m"), path);
     }
     for (const [, list = ""] of text.matchAll(/pitfalls? ((?:\d+[a-f]?(?:, )?)+)/g))
-      for (const n of list.split(", ").filter((one) => one !== "")) {
+      for (const n of list.split(", ").filter((item) => item !== "")) {
         cited.pitfalls++;
         assert.match(pitfalls ?? "", new RegExp(`^\\| ${n} \\|`, "m"), `pitfall ${n} in ${path}`);
       }
@@ -72,22 +86,27 @@ test("every section, pitfall and invariant that the code cites exists in the doc
   );
 });
 
-test("files that the documents name exist", () => {
-  for (const page of ["CONTRIBUTING.md", "docs/spec/dag.md", "docs/internals/pitfalls.md"]) {
-    const text = readFileSync(join(root, page), "utf8");
-    for (const [, path = ""] of text.matchAll(
-      /`((?:core|io|app|sim|test|docs|src)\/[\w./-]+\.(?:ts|md))`/g,
-    )) {
-      const tried = [path, join("src", path)].map((one) => join(root, one));
-      assert.ok(
-        tried.some((one) => existsSync(one)),
-        `${path} in ${page}`,
-      );
-    }
-  }
+test("the source files and modules that the manual names exist", () => {
+  const entries = ["src", "sim", "testing", "test", "bench", "scripts", "docs"].flatMap(
+    entriesBelow,
+  );
+  const exists = (path: string): boolean =>
+    existsSync(join(root, path)) || entries.some((entry) => entry.endsWith(`/${path}`));
+  // A TypeScript file, with or without directories, or any path that begins with a layer or a top directory.
+  const names =
+    /`([\w./-]*\w\.ts|(?:core|io|app|cli|page|src|sim|testing|test|bench|scripts|docs)\/[\w./-]*\w)\/?`/g;
+  const named = pages().flatMap(([page, text]) =>
+    [...text.matchAll(names)].map(([, path = ""]) => ({ page, path })),
+  );
+  assert.ok(named.length > 100, `${named.length} names`);
+  const missing = named.filter(({ path }) => !exists(path));
+  assert.deepEqual(
+    missing.map(({ page, path }) => `${page}: ${path}`),
+    [],
+  );
 });
 
-/** What to look at, beside the results of the tests. No number of lines or assertions makes code good. */
+/** Prints figures for a reviewer. They have no thresholds. */
 test("report: the longest files, and how many assertions the core has for each function", (t) => {
   const lengths = sources("src", "sim", "testing")
     .map(([path, text]) => [path, text.split("\n").length] as const)
@@ -102,20 +121,97 @@ test("report: the longest files, and how many assertions the core has for each f
 const retired = [
   /\bgap[- ]?fillers?\b/i,
   /\bsafe[- ]?return\b/i,
-  /\bcatch[- ]?up\b/i,
   /\bcommit[- ]sync\b/i,
   /\bmessage acceptance\b(?! algorithm|, opinions)/i,
 ];
 
 test("retired words are gone from comments, messages and documents", () => {
-  const pages = readdirSync(join(root, "docs"), { recursive: true })
-    .map(String)
-    .filter((name) => name.endsWith(".md") && !name.startsWith("decisions"))
-    .map((name) => [join("docs", name), readFileSync(join(root, "docs", name), "utf8")] as const);
-  for (const [path, text] of [...sources("src", "sim", "testing"), ...pages]) {
-    if (path.endsWith("glossary.md")) continue;
+  const manual = pages().filter(([path]) => /^docs\/(?!decisions|glossary)/.test(path));
+  for (const [path, text] of [...sources("src", "sim", "testing"), ...manual]) {
     for (const word of retired) assert.doesNotMatch(text, word, path);
   }
+});
+
+test("retired phrases are gone from src", () => {
+  const found = sources("src").flatMap(([path, text]) => {
+    // A phrase can continue on the next line of a comment.
+    const unwrapped = text.replaceAll(/\s*\n\s*(?:\*|\/\/)?\s*/g, " ");
+    const phrases = unwrapped.match(/\bfor ever\b|\bsomething else than\b/gi) ?? [];
+    return phrases.map((phrase) => `${path}: ${phrase}`);
+  });
+  assert.deepEqual(found, []);
+});
+
+/** Returns `path:line: text` for each syntax node in src that matches. */
+function findInSource(matches: (node: ts.Node) => boolean): string[] {
+  const found: string[] = [];
+  for (const [path, text] of sources("src")) {
+    const file = ts.createSourceFile(path, text, ts.ScriptTarget.Latest);
+    const visit = (node: ts.Node): void => {
+      if (matches(node)) {
+        const { line } = file.getLineAndCharacterOfPosition(node.getStart(file));
+        found.push(`${path}:${line + 1}: ${node.getText(file).slice(0, 40)}`);
+      }
+      ts.forEachChild(node, visit);
+    };
+    visit(file);
+  }
+  return found;
+}
+
+/** Retired as any word of an identifier. Use service, task, borrowed, misbehaviour and timeout. */
+const retiredWords = /^(?:desks?|errands?|lent|misdeeds?|patience)$/i;
+/** Retired as whole identifiers. */
+const retiredNames = new Set(["goOn", "Here", "Served", "Avoided", "Asking", "Asked"]);
+/** Options and JSON fields that users depend on (test/core/surface.txt). */
+const publicNames = new Set([
+  "patience",
+  "patienceMs",
+  "patienceS",
+  "witnessPatienceMs",
+  "misdeeds",
+]);
+
+test("retired identifiers are gone from src", () => {
+  const found = findInSource((node) => {
+    if (!ts.isMemberName(node) || publicNames.has(node.text)) return false;
+    const name = node.text.replace("#", "");
+    const words = name.split(/(?<=[a-z])(?=[A-Z])|(?=[A-Z][a-z])|[\d_]+/);
+    return retiredNames.has(name) || words.some((word) => retiredWords.test(word));
+  });
+  assert.deepEqual(found, []);
+});
+
+test("no parameter in src is named `of`", () => {
+  const found = findInSource(
+    (node) => ts.isParameter(node) && ts.isIdentifier(node.name) && node.name.text === "of",
+  );
+  assert.deepEqual(found, []);
+});
+
+test("src spreads no object literal", () => {
+  const found = findInSource(
+    (node) => ts.isSpreadAssignment(node) && ts.isObjectLiteralExpression(node.expression),
+  );
+  assert.deepEqual(found, []);
+});
+
+/** The `index.ts` of every module, at any depth, as [path, text]. */
+function moduleIndexes(): (readonly [string, string])[] {
+  const indexes = sources("src").filter(([path]) => /^src\/.+\/index\.ts$/.test(path));
+  assert.ok(indexes.length > 40, `${indexes.length} modules`);
+  return indexes;
+}
+
+test("every module's index.ts opens with a comment", () => {
+  // A comment directly above a declaration describes only that declaration.
+  const opening =
+    /^\/\*\*(?:(?!\*\/)[\s\S])*\w(?:(?!\*\/)[\s\S])*\*\/\n(?:\n|import |export (?:type )?\{)/;
+  const undescribed = moduleIndexes().filter(([, text]) => !opening.test(text));
+  assert.deepEqual(
+    undescribed.map(([path]) => dirname(path)),
+    [],
+  );
 });
 
 test("hosts and clients check the types in JSON from other hosts", () => {
@@ -138,18 +234,16 @@ function exportsOf(index: string): (readonly [string, string])[] {
   );
 }
 
-test("every export of a room's index.ts has a doc comment", () => {
-  const indexes = sources("src").filter(([path]) => /^src\/.+\/index\.ts$/.test(path));
-  assert.ok(indexes.length > 25);
+test("every export of a module's index.ts has a doc comment", () => {
   const undocumented: string[] = [];
   let count = 0;
-  for (const [index] of indexes)
+  for (const [index] of moduleIndexes())
     for (const [name, file] of exportsOf(index)) {
       const lines = readFileSync(join(root, file), "utf8").split("\n");
       const is = new RegExp(`^export .*\\b(function\\*?|const|interface|type|class) ${name}\\b`);
       const at = lines.flatMap((line, i) => (is.test(line) ? [i] : []));
       count++;
-      // An export from another room has its comment there.
+      // An export from another module has its comment there.
       if (at.length === 0) continue;
       const hasComment = (i: number): boolean => {
         const before = lines.slice(0, i).filter((line) => !line.startsWith("//"));

@@ -32,11 +32,11 @@ async function coverageOf(testFile: string, name: string): Promise<Scripts> {
   try {
     const pattern = name.replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
     const args = [`--test-name-pattern=${pattern}`, join(root, "dist/test", `${testFile}.js`)];
-    const { NODE_TEST_CONTEXT: _, ...outside } = process.env;
-    const env = { ...outside, NODE_V8_COVERAGE: directory };
+    const { NODE_TEST_CONTEXT: _, ...inherited } = process.env;
+    const env = { ...inherited, NODE_V8_COVERAGE: directory };
     await promisify(execFile)(process.execPath, args, { env, maxBuffer: 1 << 26 });
-    return readdirSync(directory).flatMap((one) => {
-      const { result } = JSON.parse(readFileSync(join(directory, one), "utf8")) as {
+    return readdirSync(directory).flatMap((file) => {
+      const { result } = JSON.parse(readFileSync(join(directory, file), "utf8")) as {
         result: Scripts;
       };
       return result;
@@ -46,17 +46,19 @@ async function coverageOf(testFile: string, name: string): Promise<Scripts> {
   }
 }
 
-const ran = new Map<string, Promise<Scripts>>();
+const coverageByTest = new Map<string, Promise<Scripts>>();
 
 /** How often the code at `offset` of a compiled file ran, in the test that a row names. */
 async function countAt({ testFile, name, file }: (typeof rows)[number], offset: number) {
-  const running = ran.get(name) ?? coverageOf(testFile, name);
-  ran.set(name, running);
+  const running = coverageByTest.get(name) ?? coverageOf(testFile, name);
+  coverageByTest.set(name, running);
   // Several processes may have loaded the file.
   const scripts = (await running).filter(({ url }) => url.endsWith(`/dist/src/${file}`));
   const counts = scripts.map(({ functions }) => {
-    const ranges = functions.flatMap((one) => one.ranges);
-    const around = ranges.filter((one) => one.startOffset <= offset && offset < one.endOffset);
+    const ranges = functions.flatMap((covered) => covered.ranges);
+    const around = ranges.filter(
+      (range) => range.startOffset <= offset && offset < range.endOffset,
+    );
     around.sort((a, b) => a.endOffset - a.startOffset - (b.endOffset - b.startOffset));
     return around[0]?.count ?? 0;
   });
