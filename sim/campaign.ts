@@ -1,13 +1,13 @@
 import { describePlan, type PlanOptions, planOf } from "./consensus/plan.ts";
 import { inThreads } from "./threads.ts";
 
-/** A seed, and what is fixed in its plan instead of drawn. */
+/** A seed, and the parts of its plan that are fixed instead of drawn at random. */
 export interface Job {
   readonly seed: number;
   readonly options: PlanOptions;
 }
 
-/** What a thread reports of a seed. */
+/** What a worker thread reports about a seed. */
 export interface SeedReport {
   readonly failure: string | undefined;
   readonly simulatedMs: number;
@@ -34,7 +34,7 @@ export interface CampaignResult {
   readonly misdeeds: ReadonlyMap<string, number>;
 }
 
-/** A second run of a seed has the trace of the first. */
+/** A job to run. The second run of a seed carries the trace of the first. */
 interface Run extends Job {
   readonly firstTrace?: string;
 }
@@ -58,28 +58,35 @@ export async function campaign(options: {
   const startedMs = performance.now();
   const endMs = startedMs + (options.forMs ?? Number.POSITIVE_INFINITY);
   const tally = new Tally();
-  const take = (): Run | undefined => {
-    const again = tally.again.pop();
-    if (again !== undefined || performance.now() > endMs) return again;
+  const nextRun = (): Run | undefined => {
+    const rerun = tally.again.pop();
+    if (rerun !== undefined || performance.now() > endMs) return rerun;
     const next = options.jobs.next();
     return next.done === true ? undefined : next.value;
   };
-  await inThreads<Run, SeedReport>(take, (run, report) => {
-    const result = tally.count(run, resultOf(run, report));
+  await inThreads<Run, SeedReport>(nextRun, (run, report) => {
+    const result = tally.count(run, toResult(run, report));
     if (result !== undefined) options.onSeed?.(result, tally.seeds);
   });
-  const { seeds, simulatedMs, failures, reached, misdeeds } = tally;
+  const { seeds, simulatedMs, failures, reached, misdeeds: misbehaviours } = tally;
   const wallS = (performance.now() - startedMs) / 1000;
-  return { seeds, simulatedS: simulatedMs / 1000, wallS, failures, reached, misdeeds };
+  return {
+    seeds,
+    simulatedS: simulatedMs / 1000,
+    wallS,
+    failures,
+    reached,
+    misdeeds: misbehaviours,
+  };
 }
 
-/** What a report says of worlds that count nothing of the kind. */
+/** Defaults for the counters of a report, for worlds that do not count them. */
 export const nothing = { messages: 0, heights: 0, reached: [], misdeeds: [] } as const;
 
-function resultOf({ seed, options }: Job, report: SeedReport | Error): SeedResult {
+function toResult({ seed, options }: Job, report: SeedReport | Error): SeedResult {
   const plan = planOf(seed, options);
   const isPlanned = options.epochs !== true && options.registers !== true;
-  const about = {
+  const details = {
     seed,
     options,
     isRealCrypto: isPlanned && plan.isRealCrypto,
@@ -87,12 +94,12 @@ function resultOf({ seed, options }: Job, report: SeedReport | Error): SeedResul
       ? describePlan(plan)
       : `${options.epochs ? "epochs" : "registers"}, seed ${seed}`,
   };
-  if (!(report instanceof Error)) return { ...about, ...report };
+  if (!(report instanceof Error)) return { ...details, ...report };
   const failure = `crash of the simulation: ${report.stack}`;
-  return { ...about, ...nothing, failure, simulatedMs: 0, trace: "" };
+  return { ...details, ...nothing, failure, simulatedMs: 0, trace: "" };
 }
 
-/** Sums up the results of seeds, and schedules their second runs. */
+/** Aggregates the results of seeds, and schedules their second runs. */
 class Tally {
   seeds = 0;
   simulatedMs = 0;
@@ -103,35 +110,36 @@ class Tally {
 
   /** Counts a result. Returns it, or undefined if it comes from a second run that is equal to the first. */
   count({ firstTrace }: Run, result: SeedResult): SeedResult | undefined {
-    const { seed, options, trace, failure, reached, misdeeds } = result;
+    const { seed, options, trace, failure, reached, misdeeds: misbehaviours } = result;
     if (firstTrace === trace) return undefined;
     if (firstTrace !== undefined) {
-      const differs = { ...result, failure: "D: two runs of the same seed differ" };
-      this.failures.push(differs);
-      return differs;
+      const mismatch = { ...result, failure: "D: two runs of the same seed differ" };
+      this.failures.push(mismatch);
+      return mismatch;
     }
     this.seeds++;
     this.simulatedMs += result.simulatedMs;
     if (failure !== undefined) this.failures.push(result);
     else if (runsTwice(seed)) this.again.push({ seed, options, firstTrace: trace });
     for (const state of reached) this.reached.set(state, (this.reached.get(state) ?? 0) + 1);
-    for (const name of misdeeds) this.misdeeds.set(name, (this.misdeeds.get(name) ?? 0) + 1);
+    for (const name of misbehaviours) this.misdeeds.set(name, (this.misdeeds.get(name) ?? 0) + 1);
     return result;
   }
 }
 
-function worldOf(seed: number): PlanOptions {
+function optionsForSeed(seed: number): PlanOptions {
   if (seed % 3 === 0) return { epochs: true };
-  // These are cheap: many cost as much as one of the others.
+  // Register worlds are cheap: many of them cost as much as one of the others.
   if (seed % 5 === 0) return { registers: true };
   if (seed % 3 === 1) return {};
   return { consensus: seed % 2 === 0 ? "pbft" : "collector" };
 }
 
 /**
- * Yields the seeds from `first` on. A third are worlds of epochs, and some are worlds of registers. The others have one
+ * Yields the seeds from `first` on. A third simulate epoch changes, and some simulate registers. The others have one
  * committee, which in half of them uses an algorithm with a primary.
  */
 export function* seedsFrom(first: number, count = Number.POSITIVE_INFINITY): Generator<Job> {
-  for (let seed = first; seed < first + count; seed++) yield { seed, options: worldOf(seed) };
+  for (let seed = first; seed < first + count; seed++)
+    yield { seed, options: optionsForSeed(seed) };
 }

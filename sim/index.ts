@@ -1,3 +1,15 @@
+/**
+ * Deterministic simulation (`smalti simulate`): unmodified hosts run in virtual time, and a seed decides every fault.
+ * `planOf` draws a `Plan` from a seed, `runPlan` runs it in a `World`, `campaign` runs many seeds in threads, and
+ * `shrink` simplifies a failing one. Read `consensus/run.ts` first.
+ *
+ * `kernel` has the scheduler, network, disk, stores and linearizability checker; `consensus` the world of one
+ * committee, with its fault injectors, clients and invariant checks; `adversaries` the Byzantine writers, readers and
+ * publisher, and the Twins schedules. `epochs`, `registers` and `swarm` simulate reconfiguration, atomic registers and
+ * the broadcast to readers. `pictures` draws timelines and the figures of the manual. `mutants` lists the bugs that
+ * mutation testing plants, and `corpus.json` the seeds that once failed.
+ */
+
 export { adversaries } from "./adversaries/adversaries.ts";
 export { malloryTricks } from "./adversaries/mallory.ts";
 export { allSchedules } from "./adversaries/schedules.ts";

@@ -5,32 +5,32 @@ import { Worker } from "node:worker_threads";
 
 const workerFile = fileURLToPath(new URL("./worker.js", import.meta.url));
 
-/** Jobs after which a thread is replaced: its memory is only given back when it ends. */
-const jobsOfThread = 200;
+/** Number of jobs after which a thread is replaced: its memory is only released when it ends. */
+const jobsPerThread = 200;
 
 /**
- * Runs jobs in as many threads as there are cores (`worker.ts`), until `take` returns undefined. `onEnd` gets each job
- * with its result, or with the error that ended its thread; another thread then goes on.
+ * Runs jobs in as many threads as there are cores (`worker.ts`), until `nextJob` returns undefined. `onEnd` gets each
+ * job with its result, or with the error that ended its thread; a new thread then continues.
  */
 export async function inThreads<Job, Result>(
-  take: () => Job | undefined,
+  nextJob: () => Job | undefined,
   onEnd: (job: Job, result: Result | Error) => void,
 ): Promise<void> {
-  const one = async (): Promise<void> => {
-    while (await inThread(take, onEnd));
+  const runLane = async (): Promise<void> => {
+    while (await runInThread(nextJob, onEnd));
   };
-  await Promise.all(Array.from({ length: availableParallelism() }, one));
+  await Promise.all(Array.from({ length: availableParallelism() }, runLane));
 }
 
 /** Runs jobs in one thread. Returns false when there are no more. */
-async function inThread<Job, Result>(
-  take: () => Job | undefined,
+async function runInThread<Job, Result>(
+  nextJob: () => Job | undefined,
   onEnd: (job: Job, result: Result | Error) => void,
 ): Promise<boolean> {
   const worker = new Worker(workerFile);
   try {
-    for (let i = 0; i < jobsOfThread; i++) {
-      const job = take();
+    for (let i = 0; i < jobsPerThread; i++) {
+      const job = nextJob();
       if (job === undefined) return false;
       worker.postMessage(job);
       const result = await once(worker, "message").then(

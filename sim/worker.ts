@@ -6,30 +6,40 @@ import { runPlan } from "./consensus/run.ts";
 import { runEpochs } from "./epochs/epoch-run.ts";
 import { runRegisters } from "./registers/register-run.ts";
 
-/** Runs the jobs of a campaign in a thread, one after the other. An error ends the thread and is reported there. */
+/**
+ * Runs the jobs of a campaign in a thread, one after the other. An error ends the thread, and the parent reports it.
+ */
 parentPort?.on("message", async (job: Job | SchedulesJob) =>
-  parentPort?.postMessage("seed" in job ? await reportOf(job) : runSchedules(job)),
+  parentPort?.postMessage("seed" in job ? await runJob(job) : runSchedules(job)),
 );
 
-function reportOf(job: Job): Promise<SeedReport> {
-  if (job.options.epochs === true) return epochs(job);
-  return job.options.registers === true ? registers(job) : hosts(job);
+function runJob(job: Job): Promise<SeedReport> {
+  if (job.options.epochs === true) return runEpochJob(job);
+  return job.options.registers === true ? runRegisterJob(job) : runConsensusJob(job);
 }
 
-async function hosts({ seed, options }: Job): Promise<SeedReport> {
+async function runConsensusJob({ seed, options }: Job): Promise<SeedReport> {
   const outcome = await runPlan(planOf(seed, options));
-  const { failure, simulatedMs, trace, reached, misdeeds, messages, heights } = outcome;
-  const states = { reached: [...reached.keys()], misdeeds: [...misdeeds.keys()] };
+  const {
+    failure,
+    simulatedMs,
+    trace,
+    reached,
+    misdeeds: misbehaviours,
+    messages,
+    heights,
+  } = outcome;
+  const states = { reached: [...reached.keys()], misdeeds: [...misbehaviours.keys()] };
   return { failure, simulatedMs, trace, messages, heights, ...states };
 }
 
-async function registers({ seed }: Job): Promise<SeedReport> {
+async function runRegisterJob({ seed }: Job): Promise<SeedReport> {
   const { violation: failure, simulatedMs, trace, operations, drawn } = await runRegisters(seed);
   const reached = [...drawn].map((kind) => `registers: ${kind}`);
   return { ...nothing, failure, simulatedMs, trace, messages: operations, reached };
 }
 
-async function epochs({ seed, options }: Job): Promise<SeedReport> {
+async function runEpochJob({ seed, options }: Job): Promise<SeedReport> {
   const outcome = await runEpochs(seed, options.consensus);
   const { violation: failure, simulatedMs, trace, acknowledged, drawn } = outcome;
   const reached = [...drawn].map((kind) => `epochs: ${kind}`);

@@ -91,28 +91,28 @@ const futurist = perBlock(
   },
 );
 
-/** Forges blocks in the name of others, references them as parents, and adds them to its answers. */
+/** Forges blocks in the name of others, references them as parents, and adds them to its responses. */
 const impostor: Adversary = {
   name: "impostor",
   says: "forges blocks in the name of others, and builds on them",
   corrupt: (writer, world) => {
-    const made: Block[] = [];
+    const forgeries: Block[] = [];
     const imitate = (block: VerifiedBlock): Block => {
       const [own, ...others] = block.header.parents;
       const [victim] = world.random.shuffled(others);
       const wire = victim && writer.machine?.recent(nameOf(victim));
-      const read = wire && blockFromWire(wire);
-      const real = read?.ok ? read.value : undefined;
+      const decoded = wire && blockFromWire(wire);
+      const real = decoded?.ok ? decoded.value : undefined;
       if (own === undefined || real === undefined) return block;
       const fake = forged({ world, writer }, real, { tsMs: real.header.tsMs + 1 });
-      made.push(fake);
+      forgeries.push(fake);
       const parents = block.header.parents.map((ref) => (ref === victim ? fake.ref : ref));
       return forged({ world, writer }, block, { parents });
     };
     through(writer, (frame) => {
       const message = decodeMessage(frame);
       if (message.ok && message.value.type === "blocks") {
-        const wires = [...message.value.wires, ...made.slice(-20).map(({ wire }) => wire)];
+        const wires = [...message.value.wires, ...forgeries.slice(-20).map(({ wire }) => wire)];
         return [{ frame: encodeMessage({ type: "blocks", wires }) }];
       }
       const block = ownBlock(writer, frame);
@@ -146,9 +146,9 @@ const garbler = perFrame(
   (frame, { world }) => {
     if (!world.random.chance(0.1)) return undefined;
     const bytes = Buffer.from(frame);
-    const at = world.random.below(bytes.length);
-    bytes[at] = (bytes[at] ?? 0) ^ (1 << world.random.below(8));
-    return [{ frame: world.random.chance(0.5) ? bytes : bytes.subarray(0, at) }];
+    const offset = world.random.below(bytes.length);
+    bytes[offset] = (bytes[offset] ?? 0) ^ (1 << world.random.below(8));
+    return [{ frame: world.random.chance(0.5) ? bytes : bytes.subarray(0, offset) }];
   },
 );
 
@@ -156,13 +156,13 @@ const replayer: Adversary = {
   name: "replayer",
   says: "sends old frames again",
   corrupt: (writer, world) => {
-    const kept: Uint8Array[] = [];
+    const recorded: Uint8Array[] = [];
     through(writer, (frame) => {
-      if (kept.length < 500) kept.push(frame);
-      else kept[world.random.below(500)] = frame;
+      if (recorded.length < 500) recorded.push(frame);
+      else recorded[world.random.below(500)] = frame;
       if (!world.random.chance(0.2)) return [{ frame }];
       world.misdeed("replayer");
-      return [{ frame }, { frame: kept[world.random.below(kept.length)] ?? frame }];
+      return [{ frame }, { frame: recorded[world.random.below(recorded.length)] ?? frame }];
     });
   },
 };
@@ -215,34 +215,34 @@ const amnesiac: Adversary = {
   },
 };
 
-/** Two copies of one identity. A schedule decides which writers see which copy. */
+/** Two copies of one identity (Twins, Bano et al. 2020). A schedule decides which writers see which copy. */
 const twins: Adversary = {
   name: "twins",
   says: "runs two copies with one key, and shows each half of the others a different one",
   corrupt: (writer, world) => {
     const twin = world.addTwin(writer);
-    const { far } = world;
+    const { far: twinSide } = world;
     const isTwin = (peer: Author): boolean =>
       world.plan.corrupt.get(peer)?.startsWith("twins") === true;
-    through(writer, (frame, peer) => (far.has(peer) && !isTwin(peer) ? [] : [{ frame }]));
-    through(twin, (frame, peer) => (far.has(peer) || isTwin(peer) ? [{ frame }] : []));
-    const divide = (): void => {
+    through(writer, (frame, peer) => (twinSide.has(peer) && !isTwin(peer) ? [] : [{ frame }]));
+    through(twin, (frame, peer) => (twinSide.has(peer) || isTwin(peer) ? [{ frame }] : []));
+    const repartition = (): void => {
       const honest = world.writers.filter(({ isHonest }) => isHonest);
       for (const { author } of world.random
         .shuffled(honest)
         .slice(0, Math.ceil(honest.length / 2))) {
-        if (!far.delete(author)) far.add(author);
-        // A writer that now sees the other copies loses its links and connects again.
-        for (const cheat of world.plan.corrupt.keys())
-          world.links.ban(world.writers[cheat]?.id ?? "", author, 20);
+        if (!twinSide.delete(author)) twinSide.add(author);
+        // A writer that now sees the other copies loses its links and reconnects.
+        for (const byzantine of world.plan.corrupt.keys())
+          world.links.ban(world.writers[byzantine]?.id ?? "", author, 20);
       }
       world.misdeed("twins");
       world.divided();
-      world.scheduler.after(2000 + world.random.below(6000), divide);
+      world.scheduler.after(2000 + world.random.below(6000), repartition);
     };
     // All twins follow one schedule: they collude.
     const [first] = world.plan.corrupt.keys();
-    if (first === writer.author) world.scheduler.after(500, divide);
+    if (first === writer.author) world.scheduler.after(500, repartition);
     else world.misdeed("twins");
   },
 };

@@ -7,16 +7,16 @@ import type { Outgoing } from "../consensus/outgoing.ts";
 import type { AdversaryName } from "../consensus/plan.ts";
 import type { Realm } from "../consensus/realm.ts";
 
-/** A way for a writer to cheat. In all else it runs the unmodified host. */
+/** One kind of Byzantine behaviour. In every other respect the writer runs the unmodified host. */
 export interface Adversary {
   readonly name: AdversaryName;
-  /** What it does, in a sentence. */
+  /** What the adversary does, in one sentence. */
   readonly says: string;
-  /** Turns a writer into this cheater. Called before the writer starts. */
+  /** Turns a writer into this adversary. Called before the writer starts. */
   readonly corrupt: (writer: SimWriter, world: Realm) => void;
 }
 
-type Sent = ReturnType<Outgoing>;
+type OutgoingFrames = ReturnType<Outgoing>;
 
 /** Returns the block in a frame if `writer` is its author. */
 export function ownBlock(writer: SimWriter, frame: Uint8Array): VerifiedBlock | undefined {
@@ -30,28 +30,35 @@ export function frameOf(block: Block): Uint8Array {
   return encodeMessage({ type: "block", wire: block.wire });
 }
 
-/** Returns what a cheater sends to a peer in place of a frame or block; `undefined` leaves it unchanged. */
-export type Change<T> = (
-  what: T,
-  at: { readonly world: Realm; readonly writer: SimWriter; readonly peer: Author },
-) => Sent | undefined;
+/** Returns what an adversary sends to a peer instead of a frame or block; `undefined` leaves it unchanged. */
+export type Mutation<T> = (
+  original: T,
+  context: { readonly world: Realm; readonly writer: SimWriter; readonly peer: Author },
+) => OutgoingFrames | undefined;
 
-/** Adds a change to the outgoing frames of a writer. It applies after earlier ones, so a cheater can combine cheats. */
+/**
+ * Adds an interceptor for the outgoing frames of a writer. It runs after earlier ones, so adversaries can be combined.
+ */
 export function through(writer: { outgoing: Outgoing }, next: Outgoing): void {
-  const before = writer.outgoing;
+  const previous = writer.outgoing;
   writer.outgoing = (frame, peer) =>
-    before(frame, peer).flatMap((sent) =>
-      next(sent.frame, peer).map((changed) => ({
+    previous(frame, peer).flatMap((outgoing) =>
+      next(outgoing.frame, peer).map((changed) => ({
         frame: changed.frame,
-        extraMs: (sent.extraMs ?? 0) + (changed.extraMs ?? 0),
+        extraMs: (outgoing.extraMs ?? 0) + (changed.extraMs ?? 0),
       })),
     );
 }
 
-export function perFrame(name: AdversaryName, says: string, change: Change<Uint8Array>): Adversary {
+/** Returns an adversary that may replace each outgoing frame. */
+export function perFrame(
+  name: AdversaryName,
+  description: string,
+  change: Mutation<Uint8Array>,
+): Adversary {
   return {
     name,
-    says,
+    says: description,
     corrupt: (writer, world) => {
       through(writer, (frame, peer) => {
         const changed = change(frame, { world, writer, peer });
@@ -63,15 +70,15 @@ export function perFrame(name: AdversaryName, says: string, change: Change<Uint8
   };
 }
 
-/** Returns an adversary that changes its own blocks on their way to some peers. */
+/** Returns an adversary that changes its own blocks before it sends them to some peers. */
 export function perBlock(
   name: AdversaryName,
-  says: string,
-  change: Change<VerifiedBlock>,
+  description: string,
+  change: Mutation<VerifiedBlock>,
 ): Adversary {
-  return perFrame(name, says, (frame, at) => {
-    const block = ownBlock(at.writer, frame);
-    return block && change(block, at);
+  return perFrame(name, description, (frame, context) => {
+    const block = ownBlock(context.writer, frame);
+    return block && change(block, context);
   });
 }
 

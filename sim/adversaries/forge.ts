@@ -11,7 +11,7 @@ import type { SimWriter } from "../consensus/host.ts";
 import { encodeMessage, type PeerMessage } from "../consensus/messages.ts";
 import type { Realm } from "../consensus/realm.ts";
 
-/** Returns a copy of a block with a changed header, signed with the cheating writer's key. */
+/** Returns a copy of a block with a changed header, signed with the Byzantine writer's key. */
 export function forged(
   { world, writer }: { readonly world: Realm; readonly writer: SimWriter },
   block: Block,
@@ -31,29 +31,29 @@ export function forged(
   };
 }
 
-/** Returns a copy of a cosignature message, for a false root. */
+/** Returns a copy of a cosignature message that signs a false root. */
 export function recosigned(
   world: Realm,
   writer: SimWriter,
-  told: Extract<PeerMessage, { type: "cosignature" }>,
+  message: Extract<PeerMessage, { type: "cosignature" }>,
 ): Uint8Array {
-  const root = Buffer.from(told.root);
+  const root = Buffer.from(message.root);
   root[0] = (root[0] ?? 0) ^ 1;
-  const checkpoint = { origin: world.network.origin, epoch: 0, size: told.size, root };
+  const checkpoint = { origin: world.network.origin, epoch: 0, size: message.size, root };
   const name = world.network.cosigners[writer.author]?.name ?? "";
   const { cosign: signer } = world.signersOf(writer.author);
-  const { signature } = cosign(checkpoint, { name, signer, timeS: told.timeS });
-  return encodeMessage({ ...told, root, signature });
+  const { signature } = cosign(checkpoint, { name, signer, timeS: message.timeS });
+  return encodeMessage({ ...message, root, signature });
 }
 
-/** Returns a copy of a block with another payload, which its header matches. */
+/** Returns a copy of a block with another payload, and a header that matches it. */
 export function withPayload(
-  by: { readonly world: Realm; readonly writer: SimWriter },
+  forger: { readonly world: Realm; readonly writer: SimWriter },
   block: Block,
   payload: Uint8Array,
 ): Block {
   const { segments } = block.header.payload;
-  const named = { digest: sha256(payload), bytes: payload.length, segments };
-  const { header, ref, signed } = forged(by, block, { payload: named });
+  const payloadRef = { digest: sha256(payload), bytes: payload.length, segments };
+  const { header, ref, signed } = forged(forger, block, { payload: payloadRef });
   return { ...block, header, ref, signed, payload, wire: wireOf(signed, payload) };
 }

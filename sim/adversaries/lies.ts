@@ -1,28 +1,29 @@
 import type { Prng } from "../../src/core/base/index.ts";
 
-/** What a liar can use: the true answer, the first one that it ever gave, and an old one. */
-interface Told {
+/** The material for a false response: the true response, the first one that this source ever sent, and an old one. */
+interface LieInput {
   readonly answer: Uint8Array;
   readonly first: Uint8Array;
   readonly old: Uint8Array;
-  /** Whether the index of the asking host is even. */
+  /** Whether the index of the requesting host is even. */
   readonly isEven: boolean;
 }
 
-/** Returns what a lying source answers. */
-export type Lie = (told: Told, random: Prng) => Uint8Array;
+/** Returns the response of a dishonest source. */
+export type Lie = (input: LieInput, random: Prng) => Uint8Array;
 
-/** Ways in which a reader or another source of content lies. */
+/** The false responses that a reader or another source of content can send, by name. */
 export const lies: Readonly<Record<string, Lie>> = {
-  flipped: ({ answer }, random) => {
-    const bytes = Buffer.from(answer);
-    const at = random.below(Math.max(1, bytes.length));
-    bytes[at] = (bytes[at] ?? 0) ^ (1 << random.below(8));
+  flipped: ({ answer: response }, random) => {
+    const bytes = Buffer.from(response);
+    const offset = random.below(Math.max(1, bytes.length));
+    bytes[offset] = (bytes[offset] ?? 0) ^ (1 << random.below(8));
     return bytes;
   },
-  truncated: ({ answer }, random) => answer.subarray(0, random.below(Math.max(1, answer.length))),
+  truncated: ({ answer: response }, random) =>
+    response.subarray(0, random.below(Math.max(1, response.length))),
   stale: ({ old }) => old,
   frozen: ({ first }) => first,
-  "two-faced": ({ answer, old, isEven }) => (isEven ? old : answer),
-  endless: ({ answer }) => Buffer.concat([answer, Buffer.alloc(100_000)]),
+  "two-faced": ({ answer: response, old, isEven }) => (isEven ? old : response),
+  endless: ({ answer: response }) => Buffer.concat([response, Buffer.alloc(100_000)]),
 };

@@ -16,16 +16,16 @@ import type { World } from "../consensus/world.ts";
 type Finished = Extract<MirrorEvent, { type: "finished" }>;
 type Outcome = Finished["outcome"];
 
-/** One abuse of the right to publish: what to order, which content to provide, and the outcomes that are allowed. */
-interface Trick {
+/** One abuse of the right to publish: the update to submit, the content to provide, and the allowed outcomes. */
+interface Attack {
   readonly tree?: string;
   readonly signer?: string;
   readonly changes: (count: number) => readonly Change[];
-  /** Bytes by which the record overstates the length of the list. */
+  /** Bytes by which the update overstates the length of its change list. */
   readonly more?: number;
-  /** What the writer that takes the update gets of its content; all by default. */
+  /** How much of the content the receiving writer gets; all by default. */
   readonly isKept?: "all" | "list" | "nothing";
-  /** Gives the same update to all writers instead of one. */
+  /** Submits the same update to all writers instead of one. */
   readonly isResharing?: boolean;
   readonly outcomes: readonly Outcome[];
 }
@@ -37,39 +37,44 @@ const leaf = {
   size: content.length,
   executable: false,
 } as const;
-const absent = { kind: "file", digest: sha256(Buffer.from("nobody has it")), size: 13 } as const;
-const deep = Array<string>(110).fill("d").join("/");
+const absentFile = {
+  kind: "file",
+  digest: sha256(Buffer.from("nobody has it")),
+  size: 13,
+} as const;
+const deepPath = Array<string>(110).fill("d").join("/");
 
 function put(path: string): Change {
   return { path, leaf, expect: "anything" };
 }
 
-const open = ["busy", "expired", "over-quota"] as const;
+/** Outcomes of an update that is not executed, which most attacks allow. */
+const unexecuted = ["busy", "expired", "over-quota"] as const;
 
-const tricks: Readonly<Record<string, Trick>> = {
+const attacks: Readonly<Record<string, Attack>> = {
   "a list that nobody has": {
     changes: (count) => [put(`lost ${count}`)],
     isKept: "nothing",
-    outcomes: open,
+    outcomes: unexecuted,
   },
   "content that nobody has": {
-    changes: () => [{ ...put("a"), leaf: { ...absent, executable: false } }],
+    changes: () => [{ ...put("a"), leaf: { ...absentFile, executable: false } }],
     isKept: "list",
-    outcomes: open,
+    outcomes: unexecuted,
   },
   "many deep paths": {
-    changes: () => Array.from({ length: 300 }, (_, i) => put(`${i + 100}/${deep}`)),
-    outcomes: ["malformed", ...open],
+    changes: () => Array.from({ length: 300 }, (_, i) => put(`${i + 100}/${deepPath}`)),
+    outcomes: ["malformed", ...unexecuted],
   },
-  "a false length": { changes: () => [put("a")], more: 7, outcomes: ["malformed", ...open] },
+  "a false length": { changes: () => [put("a")], more: 7, outcomes: ["malformed", ...unexecuted] },
   "one list in many updates": {
     changes: () => [put("same")],
-    outcomes: ["published", ...open],
+    outcomes: ["published", ...unexecuted],
   },
   "what another one sent": {
     changes: (count) => [put(`again ${count}`)],
     isResharing: true,
-    outcomes: ["published", ...open],
+    outcomes: ["published", ...unexecuted],
   },
   "a tree of others": {
     tree: "alpha",
@@ -83,15 +88,15 @@ const tricks: Readonly<Record<string, Trick>> = {
   },
 };
 
-export const malloryTricks = Object.keys(tricks);
+export const malloryTricks = Object.keys(attacks);
 
-/** A hostile publisher with rights to one tree. Its updates try to cost the others something. */
+/** A malicious publisher with rights to one tree. Its updates try to waste the resources of the hosts. */
 export class Mallory {
   readonly #world: World;
   readonly #random: Prng;
   readonly #expected = new Map<
     Digest,
-    { readonly trick: string; readonly outcomes: readonly Outcome[] }
+    { readonly attack: string; readonly outcomes: readonly Outcome[] }
   >();
   #count = 0;
 
@@ -103,56 +108,56 @@ export class Mallory {
   start(everyMs: number, untilMs: number): void {
     this.#world.scheduler.after(everyMs * (0.2 + this.#random.below(1600) / 1000), () => {
       if (this.#world.scheduler.nowMs > untilMs) return;
-      void this.#act();
+      void this.#attack();
       this.start(everyMs, untilMs);
     });
   }
 
-  async #act(): Promise<void> {
+  async #attack(): Promise<void> {
     const name = malloryTricks[this.#random.below(malloryTricks.length)] ?? "";
-    const trick = tricks[name];
-    const takers = this.#world.writers.filter((writer) => writer.takes);
-    if (trick === undefined || takers.length === 0) return;
-    const { update, bytes } = this.#sign(trick);
-    const via = takers[this.#random.below(takers.length)];
-    if (via === undefined) return;
-    this.#expected.set(update.id, { trick: name, outcomes: trick.outcomes });
-    await this.#keep(via, { digest: update.record.changes.digest, bytes }, trick);
-    // Bypasses the checks of a writer's desk, as a cheating writer would.
-    for (const taker of trick.isResharing === true ? takers : [via]) taker.order(update);
+    const attack = attacks[name];
+    const available = this.#world.writers.filter((writer) => writer.takes);
+    if (attack === undefined || available.length === 0) return;
+    const { update, bytes } = this.#sign(attack);
+    const target = available[this.#random.below(available.length)];
+    if (target === undefined) return;
+    this.#expected.set(update.id, { attack: name, outcomes: attack.outcomes });
+    await this.#upload(target, { digest: update.record.changes.digest, bytes }, attack);
+    // Bypasses the writer's admission checks, as a Byzantine writer would.
+    for (const writer of attack.isResharing === true ? available : [target]) writer.order(update);
     this.#world.misdeed(`publisher: ${name}`);
   }
 
-  #sign(trick: Trick): { readonly update: SignedUpdate; readonly bytes: Uint8Array } {
+  #sign(attack: Attack): { readonly update: SignedUpdate; readonly bytes: Uint8Array } {
     const { signatures, network, plan } = this.#world;
-    const signer: Signer = signatures.signer(trick.signer ?? "mallory");
-    const tree = trick.tree ?? malloryRights.tree;
-    const bytes = encodeChanges({ tree, baseHeight: 0, changes: trick.changes(this.#count) });
+    const signer: Signer = signatures.signer(attack.signer ?? "mallory");
+    const tree = attack.tree ?? malloryRights.tree;
+    const bytes = encodeChanges({ tree, baseHeight: 0, changes: attack.changes(this.#count) });
     const record = {
       group: network.group,
       publisher: signer.publicKey,
       tree,
-      changes: { digest: changesDigest(bytes), bytes: bytes.length + (trick.more ?? 0) },
+      changes: { digest: changesDigest(bytes), bytes: bytes.length + (attack.more ?? 0) },
       nonce: sha256(Buffer.from(`mallory ${this.#count++} ${plan.seed}`)).slice(0, 32),
     };
     return { update: signUpdate(record, signer), bytes };
   }
 
-  async #keep(
-    via: SimWriter,
+  async #upload(
+    target: SimWriter,
     list: { readonly digest: Digest; readonly bytes: Uint8Array },
-    { isKept = "all" }: Trick,
+    { isKept: uploads = "all" }: Attack,
   ): Promise<void> {
-    if (isKept !== "nothing") await via.blobs.putSmall([list]);
-    if (isKept === "all") await via.blobs.putSmall([{ digest: leaf.digest, bytes: content }]);
+    if (uploads !== "nothing") await target.blobs.putSmall([list]);
+    if (uploads === "all") await target.blobs.putSmall([{ digest: leaf.digest, bytes: content }]);
   }
 
-  /** I15: an update may only end in an outcome that its trick allows. */
+  /** I15: an update may only end in an outcome that its attack allows. */
   finished(host: Named, { id, outcome }: Finished): void {
     const expected = this.#expected.get(id);
     if (expected === undefined || !host.isHonest) return;
     this.#world.sometimes(`mallory's update is ${outcome}`);
     if (!expected.outcomes.includes(outcome))
-      this.#world.check.fail("I15", `${expected.trick} of mallory became ${outcome}`);
+      this.#world.check.fail("I15", `${expected.attack} of mallory became ${outcome}`);
   }
 }

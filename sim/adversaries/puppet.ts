@@ -21,41 +21,41 @@ import type { SimWriter } from "../consensus/host.ts";
 import { decodeMessage, encodeMessage } from "../consensus/messages.ts";
 import type { Realm } from "../consensus/realm.ts";
 
-/** How a puppet deviates from an honest writer. All its blocks are validly signed. */
+/** How a scripted writer deviates from an honest one. All its blocks are validly signed. */
 export interface Strings {
-  /** Whether a peer gets one of its own blocks, unasked or on request. */
+  /** Whether a peer gets one of this writer's own blocks, pushed or on request. */
   readonly shows: (block: Block, peer: Author) => boolean;
   readonly votes: (round: number) => readonly CommitVote[];
   /** Junk that it sends to a peer just before a block. */
   readonly junk: (block: Block, peer: Author) => readonly Block[];
-  /** Whether it makes a block in a round. */
+  /** Whether it creates a block in a round. */
   readonly takesPart: (round: number) => boolean;
-  /** Whether it builds on no block of this author in this round. */
+  /** Whether it leaves this author's block of this round out of its parents. */
   readonly shuns: (author: Author, round: number) => boolean;
 }
 
-/** Counts its misdeeds. */
-interface Acting {
+/** Counts each block of a scripted writer as misbehaviour. */
+interface MisbehaviourCounter {
   readonly acts: () => void;
 }
 
 /**
- * A cheater without a real writer behind it. It makes blocks, so that others may come to need them, and answers probes
- * and fetches, but never orders, cosigns or serves anything else. Its strings decide who sees which block.
+ * A Byzantine writer that runs no real host. It creates blocks, so that others may come to depend on them, and responds
+ * to probes and fetches, but never orders, cosigns or serves anything else. Its script decides who sees which block.
  */
 export class Puppet {
   readonly #writer: SimWriter;
   readonly #world: Realm;
-  readonly #strings: Strings & Acting;
+  readonly #script: Strings & MisbehaviourCounter;
   readonly #links = new Map<Author, { session: number; hasHandshake: boolean }>();
-  readonly #known = new Map<string, VerifiedBlock>();
+  readonly #blocks = new Map<string, VerifiedBlock>();
   readonly #rounds = new Map<number, Map<Author, Ref>>();
-  readonly #own: Block[] = [];
+  readonly #ownBlocks: Block[] = [];
 
-  constructor(writer: SimWriter, world: Realm, strings: Strings & Acting) {
+  constructor(writer: SimWriter, world: Realm, script: Strings & MisbehaviourCounter) {
     this.#writer = writer;
     this.#world = world;
-    this.#strings = strings;
+    this.#script = script;
   }
 
   get #config(): ReturnType<typeof dagConfigOf> {
@@ -67,10 +67,10 @@ export class Puppet {
     if (input.type === "peer-up") {
       this.#links.set(input.peer, { session: input.session, hasHandshake: false });
       const { group, epoch } = this.#config;
-      const nothing = { lastCommit: 0, newestOfYou: undefined, newestOfMe: undefined };
+      const noProgress = { lastCommit: 0, newestOfYou: undefined, newestOfMe: undefined };
       this.#send(
         input.peer,
-        encodeMessage({ type: "hello", group, epoch, fromRound: 0, ...nothing }),
+        encodeMessage({ type: "hello", group, epoch, fromRound: 0, ...noProgress }),
       );
     }
     if (input.type === "message") this.#onFrame(input.peer, input.frame);
@@ -87,88 +87,92 @@ export class Puppet {
     const link = this.#links.get(peer);
     if (message.value.type === "hello" && link !== undefined) {
       link.hasHandshake = true;
-      for (const block of this.#own.slice(-100)) this.#show(peer, block);
+      for (const block of this.#ownBlocks.slice(-100)) this.#sendBlock(peer, block);
     }
-    if (message.value.type === "block") this.#learn(message.value.wire);
-    if (message.value.type === "blocks") for (const wire of message.value.wires) this.#learn(wire);
+    if (message.value.type === "block") this.#onBlock(message.value.wire);
+    if (message.value.type === "blocks")
+      for (const wire of message.value.wires) this.#onBlock(wire);
     if (message.value.type === "probe") this.#send(peer, encodeMessage({ type: "probed" }));
-    if (message.value.type === "fetch") this.#answer(peer, message.value.refs);
+    if (message.value.type === "fetch") this.#onFetch(peer, message.value.refs);
   }
 
-  #answer(peer: Author, refs: readonly Ref[]): void {
-    const blocks = refs.flatMap((ref) => this.#known.get(refKey(ref)) ?? []);
-    const shown = blocks.filter(
-      (block) => block.ref.author !== this.#writer.author || this.#strings.shows(block, peer),
+  #onFetch(peer: Author, refs: readonly Ref[]): void {
+    const blocks = refs.flatMap((ref) => this.#blocks.get(refKey(ref)) ?? []);
+    const visible = blocks.filter(
+      (block) => block.ref.author !== this.#writer.author || this.#script.shows(block, peer),
     );
-    const wires = shown.map(({ wire }) => wire);
+    const wires = visible.map(({ wire }) => wire);
     if (wires.length > 0) this.#send(peer, encodeMessage({ type: "blocks", wires }));
   }
 
-  #learn(wire: Uint8Array): void {
+  #onBlock(wire: Uint8Array): void {
     const block = blockFromWire(wire);
     if (!block.ok) return;
-    this.#keep(block.value);
+    this.#store(block.value);
     const { round } = block.value.ref;
     const { parentQuorum } = dagConfigOf(this.#world.network).rule;
     const authors = this.#refsAt(round).length;
-    const newest = this.#own.at(-1)?.ref.round ?? 0;
-    if (authors >= parentQuorum - Number(newest < round) && round >= newest) this.#sign(round + 1);
+    const newest = this.#ownBlocks.at(-1)?.ref.round ?? 0;
+    if (authors >= parentQuorum - Number(newest < round) && round >= newest)
+      this.#propose(round + 1);
   }
 
-  #keep(block: VerifiedBlock): void {
+  #store(block: VerifiedBlock): void {
     const { round, author } = block.ref;
-    this.#known.set(refKey(block.ref), block);
+    this.#blocks.set(refKey(block.ref), block);
     const refs = this.#rounds.get(round) ?? new Map<Author, Ref>();
     if (!refs.has(author)) refs.set(author, block.ref);
     this.#rounds.set(round, refs);
     for (const old of this.#rounds.keys()) if (old < round - 200) this.#rounds.delete(old);
-    for (const [key, { ref }] of this.#known) {
-      if (this.#known.size < 2000 || ref.round > round - 200) break;
-      this.#known.delete(key);
+    for (const [key, { ref }] of this.#blocks) {
+      if (this.#blocks.size < 2000 || ref.round > round - 200) break;
+      this.#blocks.delete(key);
     }
   }
 
-  /** Makes a block of a round, and before it the one of the previous round if that is missing. */
-  #sign(round: number): void {
-    const newest = this.#own.at(-1)?.ref.round ?? 0;
+  /** Creates a block for a round, preceded by one for the previous round if that is missing. */
+  #propose(round: number): void {
+    const newest = this.#ownBlocks.at(-1)?.ref.round ?? 0;
     if (newest >= round) return;
-    const before = this.#rounds.get(round - 1)?.has(this.#writer.author);
-    if (before !== true && round > 1 && newest < round - 1) this.#sign(round - 1);
-    if (!this.#strings.takesPart(round)) return;
-    const block = this.make(round, this.#parents(round), this.#strings.votes(round));
+    const hasPrevious = this.#rounds.get(round - 1)?.has(this.#writer.author);
+    if (hasPrevious !== true && round > 1 && newest < round - 1) this.#propose(round - 1);
+    if (!this.#script.takesPart(round)) return;
+    const block = this.make(round, this.#parents(round), this.#script.votes(round));
     if (block === undefined) return;
-    this.#own.push(block);
-    this.#keep(block as VerifiedBlock);
-    this.#strings.acts();
-    for (const peer of this.#links.keys()) this.#show(peer, block);
+    this.#ownBlocks.push(block);
+    this.#store(block as VerifiedBlock);
+    this.#script.acts();
+    for (const peer of this.#links.keys()) this.#sendBlock(peer, block);
   }
 
-  #show(peer: Author, block: Block): void {
+  #sendBlock(peer: Author, block: Block): void {
     if (this.#links.get(peer)?.hasHandshake !== true) return;
-    for (const junk of this.#strings.junk(block, peer))
+    for (const junk of this.#script.junk(block, peer))
       this.#send(peer, encodeMessage({ type: "block", wire: junk.wire }));
-    if (this.#strings.shows(block, peer))
+    if (this.#script.shows(block, peer))
       this.#send(peer, encodeMessage({ type: "block", wire: block.wire }));
   }
 
   #parents(round: number): Ref[] {
     const config = this.#config;
-    const own = this.#own.at(-1)?.ref ?? genesisRef(config, this.#writer.author);
+    const own = this.#ownBlocks.at(-1)?.ref ?? genesisRef(config, this.#writer.author);
     if (round > 1) {
-      const below = this.#refsAt(round - 1).filter(({ author }) => author !== own.author);
-      return [own, ...below.sort((a, b) => a.author - b.author)];
+      const previous = this.#refsAt(round - 1).filter(({ author }) => author !== own.author);
+      return [own, ...previous.sort((a, b) => a.author - b.author)];
     }
     const others = Array.from({ length: config.rule.n }, (_, i) => authorOf(i));
     return [
       own,
-      ...others.filter((one) => one !== own.author).map((one) => genesisRef(config, one)),
+      ...others
+        .filter((author) => author !== own.author)
+        .map((author) => genesisRef(config, author)),
     ];
   }
 
-  /** Blocks of a round on which it builds. */
+  /** Returns the blocks of a round that it uses as parents. */
   #refsAt(round: number): Ref[] {
     const refs = [...(this.#rounds.get(round)?.values() ?? [])];
-    return refs.filter(({ author }) => !this.#strings.shuns(author, round));
+    return refs.filter(({ author }) => !this.#script.shuns(author, round));
   }
 
   /** Signs a block. Returns `undefined` if it has too few parents to be valid. */
@@ -199,10 +203,13 @@ export class Puppet {
     return block.ok ? block.value : undefined;
   }
 
-  /** Signs blocks on parents that do not exist, in eight rounds from `fromRound` on. They fill a waiting room. */
+  /**
+   * Signs blocks whose parents do not exist, in eight rounds from `fromRound` on. They fill a peer's buffer of
+   * suspended blocks.
+   */
   inventions(count: number, fromRound: number): Block[] {
     const { n } = this.#config.rule;
-    const made: Block[] = [];
+    const blocks: Block[] = [];
     for (let i = 0; i < count; i++) {
       const round = fromRound + (i % 8);
       const parents = Array.from({ length: n }, (_, author) => ({
@@ -212,8 +219,8 @@ export class Puppet {
       })).filter(({ author }) => author !== this.#writer.author);
       const own = { ...parents[0], author: this.#writer.author } as Ref;
       const block = this.make(round, [own, ...parents]);
-      if (block !== undefined) made.push(block);
+      if (block !== undefined) blocks.push(block);
     }
-    return made;
+    return blocks;
   }
 }

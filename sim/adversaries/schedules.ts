@@ -3,14 +3,14 @@ import { mirrored, splitsPerRound, TwinsScenario, twinsConfig } from "./twins.ts
 
 const rounds = 4;
 const schedules = splitsPerRound ** rounds;
-const chunk = 512;
+const schedulesPerJob = 512;
 
-/** A range of schedules. The digits of a schedule's number are the splits of its rounds. */
+/** A range of schedules. The digits of a schedule's number are the partitions of its rounds. */
 export interface SchedulesJob {
   readonly from: number;
   readonly leaders: number;
   readonly twin: number;
-  /** One schedule in `every` runs. */
+  /** Only one schedule in `every` runs. */
   readonly every: number;
 }
 
@@ -19,7 +19,7 @@ export interface SchedulesResult {
   readonly failures: readonly string[];
 }
 
-function splitsOf(schedule: number): number[] {
+function decodeSchedule(schedule: number): number[] {
   const splits: number[] = [];
   for (let rest = schedule, i = 0; i < rounds; i++) {
     splits.push(rest % splitsPerRound);
@@ -28,19 +28,19 @@ function splitsOf(schedule: number): number[] {
   return splits;
 }
 
-function numberOf(splits: readonly number[]): number {
+function encodeSchedule(splits: readonly number[]): number {
   return splits.reduceRight((number, split) => number * splitsPerRound + split, 0);
 }
 
-/** Runs a range of schedules. Of two that differ only in which copy is called the first, one runs. */
+/** Runs a range of schedules. If two differ only in the order of the two copies, only one of them runs. */
 export function runSchedules({ from, leaders, twin, every }: SchedulesJob): SchedulesResult {
   const config = twinsConfig(leaders);
   const failures: string[] = [];
   let run = 0;
-  for (let schedule = from; schedule < Math.min(from + chunk, schedules); schedule++) {
-    const splits = splitsOf(schedule);
+  for (let schedule = from; schedule < Math.min(from + schedulesPerJob, schedules); schedule++) {
+    const splits = decodeSchedule(schedule);
     if (schedule % every !== 0) continue;
-    if (numberOf(splits.map(mirrored)) < schedule) continue;
+    if (encodeSchedule(splits.map(mirrored)) < schedule) continue;
     run++;
     const { failure } = new TwinsScenario(config, splits, twin).run();
     if (failure !== undefined)
@@ -51,17 +51,17 @@ export function runSchedules({ from, leaders, twin, every }: SchedulesJob): Sche
   return { run, failures };
 }
 
-/** Runs every way to divide five instances of four writers in each of four rounds, or one in `every`. */
-export async function allSchedules(about: Omit<SchedulesJob, "from">): Promise<SchedulesResult> {
+/** Runs every partition of five instances of four writers in each of four rounds, or one schedule in `every`. */
+export async function allSchedules(options: Omit<SchedulesJob, "from">): Promise<SchedulesResult> {
   const failures: string[] = [];
   let from = 0;
   let run = 0;
-  const take = (): SchedulesJob | undefined => {
+  const nextJob = (): SchedulesJob | undefined => {
     if (from >= schedules) return undefined;
-    from += chunk;
-    return { ...about, from: from - chunk };
+    from += schedulesPerJob;
+    return { ...options, from: from - schedulesPerJob };
   };
-  await inThreads<SchedulesJob, SchedulesResult>(take, (_, result) => {
+  await inThreads<SchedulesJob, SchedulesResult>(nextJob, (_, result) => {
     if (result instanceof Error) throw result;
     run += result.run;
     failures.push(...result.failures);

@@ -18,23 +18,23 @@ import {
 /** Four writers, one of which runs twice. */
 const writers = 4;
 const instances = writers + 1;
-/** Ways to divide the five instances into two sides. Instance 1 is always on side 0. */
+/** Number of partitions of the five instances into two sides. Instance 1 is always on side 0. */
 export const splitsPerRound = 2 ** (instances - 1);
 const signature = new Uint8Array(64);
-const impatienceMs = 300;
+const timeoutMs = 300;
 /** The first blocks of a writer carry no payload, so twins do not differ in them. */
 const emptyRounds = 2;
-/** No scenario needs more rounds. One that goes on fails for lack of liveness. */
+/** No scenario needs more rounds. One that runs longer fails for lack of liveness. */
 const roundsMax = 40;
 
 /** Result of a scenario. */
 export interface TwinsOutcome {
-  /** Undefined if the honest writers agree on everything, all payload is ordered, and the twins are proven. */
+  /** Undefined if the honest writers agree, all payload is ordered, and each of them has evidence against the twins. */
   readonly failure: string | undefined;
   readonly rounds: number;
 }
 
-interface Carried {
+interface Delivery {
   readonly to: number;
   readonly from: number;
   readonly block: VerifiedBlock;
@@ -52,13 +52,13 @@ interface Instance {
 }
 
 export function twinsConfig(leadersPerRound: number): DagConfig {
-  const made = commitRule("three", { n: writers, f: 1, c: 0, k: 0 });
-  if (!made.ok) throw new Error(made.error.detail);
+  const rule = commitRule("three", { n: writers, f: 1, c: 0, k: 0 });
+  if (!rule.ok) throw new Error(rule.error.detail);
   return {
     group: digestOf("ab".repeat(32)),
     epoch: 0,
     keys: Array.from({ length: writers }, (_, i) => `${i}`.repeat(64) as PublicKey),
-    rule: made.value,
+    rule: rule.value,
     leadersPerRound,
     genesisTimeMs: 1000,
     gcRounds: 50,
@@ -78,32 +78,32 @@ export function mirrored(split: number): number {
 }
 
 /**
- * One scenario of Twins (Bano et al. 2020) for this protocol. At first, blocks of the r-th round with payload reach only
- * the instances on the same side of `splits[r − 1]`. When no messages are left, time-outs fire; after them the lowest divided round is
- * healed. The machines are the real ones, without signatures.
+ * One scenario of Twins (Bano et al. 2020) for this protocol. At first, blocks of the r-th round with payload reach
+ * only the instances on the same side of `splits[r − 1]`. When no messages are left, timeouts fire; after them the
+ * lowest partitioned round is healed. The state machines are the real ones, without signatures.
  */
 export class TwinsScenario {
   readonly #config: DagConfig;
   readonly #splits: readonly number[];
   readonly #instances: Instance[] = [];
-  readonly #queue: Carried[] = [];
-  #held: Carried[] = [];
+  readonly #queue: Delivery[] = [];
+  #delayed: Delivery[] = [];
   #nowMs = 1000;
-  /** A batch was accepted or the twins were proven, so the scenario may be over. */
-  #hasNews = false;
+  /** A batch was accepted or evidence against the twins was found, so the scenario may be over. */
+  #hasProgress = false;
 
   /** `twin` is the author that runs twice. Authors are numbered from it on, so that leaders differ. */
   constructor(config: DagConfig, splits: readonly number[], twin: number) {
     this.#config = config;
     this.#splits = splits;
     for (let i = 0; i < instances; i++)
-      this.#instances.push(this.#instance(Author((twin + (i % writers)) % writers)));
+      this.#instances.push(this.#createInstance(Author((twin + (i % writers)) % writers)));
   }
 
-  #instance(author: Author): Instance {
+  #createInstance(author: Author): Instance {
     const machine = new DagMachine({
       config: this.#config,
-      pacing: { leaderTimeoutMs: impatienceMs - 50, minRoundMs: 0 },
+      pacing: { leaderTimeoutMs: timeoutMs - 50, minRoundMs: 0 },
       signer: { author, sign: () => signature },
       recovery: { blocks: [], commits: [], signedRound: 0, maySign: true },
     });
@@ -131,12 +131,12 @@ export class TwinsScenario {
   }
 
   /**
-   * Whether the honest writers have everything and all rounds are healed. The copies would go on for ever, since
-   * nothing takes time here.
+   * Whether the honest writers have everything and all rounds are healed. The copies would run forever, since nothing
+   * takes time in this model.
    */
   get #isOver(): boolean {
     if (this.#instances.some(({ machine }) => machine.round > roundsMax)) return true;
-    return this.#held.length === 0 && failureOf(this.#honest) === undefined;
+    return this.#delayed.length === 0 && findViolation(this.#honest) === undefined;
   }
 
   get #honest(): readonly Instance[] {
@@ -144,31 +144,31 @@ export class TwinsScenario {
   }
 
   /**
-   * Delivers all messages, then fires time-outs, then heals the lowest divided round. Returns false when nothing is
+   * Delivers all messages, then fires timeouts, then heals the lowest partitioned round. Returns false when nothing is
    * left to do.
    */
   #advance(): boolean {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
-      this.#hasNews = false;
+      this.#hasProgress = false;
       this.#deliver(next);
-      if (this.#hasNews && this.#isOver) return false;
+      if (this.#hasProgress && this.#isOver) return false;
     }
-    const woken = this.#instances.flatMap((instance, i) => (instance.isWoken ? [i] : []));
-    if (woken.length > 0) {
-      this.#nowMs += impatienceMs;
-      for (const i of woken) {
+    const due = this.#instances.flatMap((instance, i) => (instance.isWoken ? [i] : []));
+    if (due.length > 0) {
+      this.#nowMs += timeoutMs;
+      for (const i of due) {
         (this.#instances[i] as Instance).isWoken = false;
         this.#step(i, { type: "tick" });
       }
       if (this.#queue.length > 0) return true;
     }
-    const lowest = Math.min(...this.#held.map(({ block }) => block.ref.round));
-    this.#queue.push(...this.#held.filter(({ block }) => block.ref.round === lowest));
-    this.#held = this.#held.filter(({ block }) => block.ref.round > lowest);
+    const lowest = Math.min(...this.#delayed.map(({ block }) => block.ref.round));
+    this.#queue.push(...this.#delayed.filter(({ block }) => block.ref.round === lowest));
+    this.#delayed = this.#delayed.filter(({ block }) => block.ref.round > lowest);
     return this.#queue.length > 0;
   }
 
-  #deliver({ to, from, block, how: delivery }: Carried): void {
+  #deliver({ to, from, block, how: delivery }: Delivery): void {
     const sender = this.#instances[from]?.author ?? Author(0);
     this.#step(to, { type: "block", block, from: sender, delivery }, from);
   }
@@ -190,13 +190,13 @@ export class TwinsScenario {
         instance.isWoken = true;
         return;
       case "accept":
-        this.#hasNews = true;
+        this.#hasProgress = true;
         instance.digests.push(effect.batch.digest);
         for (const { segments } of effect.batch.payloads)
           for (const { data } of segments) instance.texts.push(Buffer.from(data).toString());
         return;
       case "equivocation":
-        this.#hasNews = true;
+        this.#hasProgress = true;
         instance.isAccuser = true;
         return;
       case "violation":
@@ -211,16 +211,16 @@ export class TwinsScenario {
     const split = this.#splits[block.ref.round - 1 - emptyRounds];
     for (const [to, { author }] of this.#instances.entries()) {
       if (author === block.ref.author) continue;
-      const carried: Carried = { to, from, block, how: "pushed" };
-      const isApart = split !== undefined && sideOf(split, from) !== sideOf(split, to);
-      if (isApart) this.#held.push(carried);
-      else this.#queue.push(carried);
+      const delivery: Delivery = { to, from, block, how: "pushed" };
+      const isPartitioned = split !== undefined && sideOf(split, from) !== sideOf(split, to);
+      if (isPartitioned) this.#delayed.push(delivery);
+      else this.#queue.push(delivery);
     }
   }
 
-  /** Fetches a block from the instance that named it, or else from any that has it. */
-  #fetch(to: number, ref: Ref, namedBy: number): void {
-    for (const from of [namedBy, ...this.#instances.keys()]) {
+  /** Fetches a block from the instance that referenced it, or else from any that has it. */
+  #fetch(to: number, ref: Ref, referrer: number): void {
+    for (const from of [referrer, ...this.#instances.keys()]) {
       const block = this.#instances[from]?.machine.block(ref);
       if (block === undefined) continue;
       return void this.#queue.push({ to, from, block, how: "fetched" });
@@ -229,23 +229,23 @@ export class TwinsScenario {
 
   #outcome(): TwinsOutcome {
     const rounds = Math.max(...this.#honest.map(({ machine }) => machine.round));
-    return { failure: failureOf(this.#honest), rounds };
+    return { failure: findViolation(this.#honest), rounds };
   }
 }
 
 /**
  * Checks I1 and I2 among the honest writers. Since everything is healed, each of them must also have every honest
- * payload and proof against the twins.
+ * payload, and evidence against the twins.
  */
-function failureOf(honest: readonly Instance[]): string | undefined {
+function findViolation(honest: readonly Instance[]): string | undefined {
   const longest = honest.reduce((a, b) => (b.digests.length > a.digests.length ? b : a));
-  for (const { author, digests, texts, isAccuser, violation } of honest) {
+  for (const { author, digests, texts, isAccuser: hasEvidence, violation } of honest) {
     if (violation !== undefined) return `writer ${author}: ${violation}`;
     const fork = digests.findIndex((digest, i) => digest !== longest.digests[i]);
     if (fork >= 0) return `writers ${author} and ${longest.author} differ at commit ${fork + 1}`;
-    const lost = [1, 2, 3].filter((i) => !texts.includes(`by ${i}`));
-    if (lost.length > 0) return `writer ${author} lacks the payload of ${lost.join(", ")}`;
-    if (!isAccuser) return `writer ${author} has no proof against the twins`;
+    const missing = [1, 2, 3].filter((i) => !texts.includes(`by ${i}`));
+    if (missing.length > 0) return `writer ${author} lacks the payload of ${missing.join(", ")}`;
+    if (!hasEvidence) return `writer ${author} has no proof against the twins`;
   }
   return undefined;
 }

@@ -16,27 +16,39 @@ import type { AdversaryName } from "../consensus/plan.ts";
 import type { Realm } from "../consensus/realm.ts";
 import { type Adversary, perFrame, randomDigest, through } from "./adversary.ts";
 
-type Said<T extends PbftMessage["type"]> = Extract<PbftMessage, { readonly type: T }>;
+type MessageOfType<T extends PbftMessage["type"]> = Extract<PbftMessage, { readonly type: T }>;
 
-interface At {
+interface Context {
   readonly world: Realm;
   readonly author: Author;
   readonly peer: Author;
 }
 
-/** What is sent to a peer in place of a message. Undefined leaves it as it is. */
-type Changed = readonly { readonly message: PbftMessage; readonly extraMs?: number }[] | undefined;
+/** What is sent to a peer instead of a message. Undefined leaves the message unchanged. */
+type Replacement =
+  | readonly { readonly message: PbftMessage; readonly extraMs?: number }[]
+  | undefined;
 
-/** Makes an adversary that changes messages of one type. */
+/** Returns an adversary that changes messages of one type. */
 function perMessage<T extends PbftMessage["type"]>(
   name: AdversaryName,
-  says: string,
-  { type, change }: { readonly type: T; readonly change: (said: Said<T>, at: At) => Changed },
+  description: string,
+  {
+    type,
+    change,
+  }: {
+    readonly type: T;
+    readonly change: (original: MessageOfType<T>, context: Context) => Replacement;
+  },
 ): Adversary {
-  return perFrame(name, says, (frame, { world, writer, peer }) => {
+  return perFrame(name, description, (frame, { world, writer, peer }) => {
     const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
     if (!message?.ok || message.value.type !== type) return undefined;
-    const changed = change(message.value as Said<T>, { world, author: writer.author, peer });
+    const changed = change(message.value as MessageOfType<T>, {
+      world,
+      author: writer.author,
+      peer,
+    });
     return changed?.map(({ message: next, extraMs }) => ({
       frame: encodePbftMessage(next),
       ...(extraMs === undefined ? {} : { extraMs }),
@@ -44,23 +56,23 @@ function perMessage<T extends PbftMessage["type"]>(
   });
 }
 
-function signedVote({ world, author }: At, said: Omit<Vote, "author" | "signature">): Vote {
+function signVote({ world, author }: Context, body: Omit<Vote, "author" | "signature">): Vote {
   const { block } = world.signersOf(author);
-  const signature = block.sign(voteBytes(pbftConfigOf(world.network), said));
-  return { ...said, author, signature };
+  const signature = block.sign(voteBytes(pbftConfigOf(world.network), body));
+  return { ...body, author, signature };
 }
 
 /** Returns a proposal with changed content, signed as if it were the only one. */
-function reproposed(
-  said: Said<"propose">,
-  at: At,
+function forgeProposal(
+  original: MessageOfType<"propose">,
+  context: Context,
   change: Partial<Parameters<typeof makeBatch>[0]>,
-): Changed {
-  const batch = readBatch(said.batch);
+): Replacement {
+  const batch = readBatch(original.batch);
   if (!batch.ok) return undefined;
   const other = makeBatch({ ...batch.value, ...change });
-  const vote = signedVote(at, { ...said.vote, digest: other.digest });
-  return [{ message: { ...said, batch: other.wire, vote } }];
+  const vote = signVote(context, { ...original.vote, digest: other.digest });
+  return [{ message: { ...original, batch: other.wire, vote } }];
 }
 
 const doubleProposer = perMessage(
@@ -68,10 +80,10 @@ const doubleProposer = perMessage(
   "shows odd and even writers different batches for one place",
   {
     type: "propose",
-    change: (said, at) => {
-      const batch = readBatch(said.batch);
-      if (at.peer % 2 === 0 || !batch.ok) return undefined;
-      return reproposed(said, at, { tsMs: batch.value.tsMs + 1 });
+    change: (original, context) => {
+      const batch = readBatch(original.batch);
+      if (context.peer % 2 === 0 || !batch.ok) return undefined;
+      return forgeProposal(original, context, { tsMs: batch.value.tsMs + 1 });
     },
   },
 );
@@ -104,24 +116,24 @@ const inventiveProposer = perMessage(
   "proposes requests that nobody ever made",
   {
     type: "propose",
-    change: (said, at) => {
-      const batch = readBatch(said.batch);
-      if (!batch.ok || at.world.random.chance(0.5)) return undefined;
+    change: (original, context) => {
+      const batch = readBatch(original.batch);
+      if (!batch.ok || context.world.random.chance(0.5)) return undefined;
       const [first, ...others] = batch.value.requests;
       if (first === undefined) return undefined;
-      const requests = [{ ...first, digest: randomDigest(at.world) }, ...others];
-      return reproposed(said, at, { requests });
+      const requests = [{ ...first, digest: randomDigest(context.world) }, ...others];
+      return forgeProposal(original, context, { requests });
     },
   },
 );
 
 const doubleVoter = perMessage("double-voter", "votes for two batches at one place", {
   type: "vote",
-  change: (said, at) => {
-    if (at.world.random.chance(0.5)) return undefined;
-    const digest: Digest = randomDigest(at.world);
-    const other = { ...said, vote: signedVote(at, { ...said.vote, digest }) };
-    return [{ message: other }, { message: said }];
+  change: (original, context) => {
+    if (context.world.random.chance(0.5)) return undefined;
+    const digest: Digest = randomDigest(context.world);
+    const other = { ...original, vote: signVote(context, { ...original.vote, digest }) };
+    return [{ message: other }, { message: original }];
   },
 });
 
@@ -132,10 +144,10 @@ const lastWithholder = perFrame(
     const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
     if (!message?.ok || peer % 2 === 0) return undefined;
     const { value } = message;
-    const isLast =
+    const isCommitPhase =
       (value.type === "vote" && value.vote.phase === "commit") ||
       (value.type === "certificate" && value.certificate.phase === "commit");
-    return isLast ? [] : undefined;
+    return isCommitPhase ? [] : undefined;
   },
 );
 
@@ -154,62 +166,63 @@ const mixer = perFrame(
 
 const hider = perMessage("hider", "leaves a view and hides what was prepared in it", {
   type: "view-change",
-  change: (said, { world, author }) => {
-    const { view } = said.change;
+  change: (original, { world, author }) => {
+    const { view } = original.change;
     const config = pbftConfigOf(world.network);
     const { certificate: _, ...tip } = genesisTip(config);
     const signature = world
       .signersOf(author)
       .block.sign(viewChangeBytes(config, { view, tip, isReturning: false }));
     const change = { view, tip, isReturning: false, author, signature };
-    return [{ message: { ...said, change, certificate: undefined } }];
+    return [{ message: { ...original, change, certificate: undefined } }];
   },
 });
 
 /**
- * Before each opening of a view it sends a false one: with one view change too few, or with those of an earlier view.
+ * Precedes each new-view message (`opening`) with a false one, which has one view change too few, or those of an
+ * earlier view.
  */
 const reopener: Adversary = {
   name: "reopener",
   says: "opens a view with one view change too few, or with an old justification",
   corrupt: (writer, world) => {
-    let first: Said<"opening"> | undefined;
+    let first: MessageOfType<"opening"> | undefined;
     through(writer, (frame) => {
       const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
       if (!message?.ok || message.value.type !== "opening") return [{ frame }];
       world.misdeed("reopener");
       const { opening } = message.value;
       first ??= message.value;
-      const old = { ...first.opening, view: opening.view };
-      const less = { ...opening, changes: opening.changes.slice(1), certificate: undefined };
-      const bent = world.random.chance(0.5) ? old : less;
-      return [{ frame: encodePbftMessage({ type: "opening", opening: bent }) }, { frame }];
+      const outdated = { ...first.opening, view: opening.view };
+      const incomplete = { ...opening, changes: opening.changes.slice(1), certificate: undefined };
+      const forgery = world.random.chance(0.5) ? outdated : incomplete;
+      return [{ frame: encodePbftMessage({ type: "opening", opening: forgery }) }, { frame }];
     });
   },
 };
 
-/** Makes an adversary that sends more messages after some of its frames, to cost the others something. */
-function beside(
+/** Returns an adversary that sends extra messages after some of its frames, to waste the resources of the others. */
+function withExtraMessages(
   name: AdversaryName,
-  says: string,
-  more: (at: At, count: number) => readonly PbftMessage[],
+  description: string,
+  extraMessages: (context: Context, count: number) => readonly PbftMessage[],
 ): Adversary {
   return {
     name,
-    says,
+    says: description,
     corrupt: (writer, world) => {
       let count = 0;
       through(writer, (frame, peer) => {
         if (!isPbftMessage(frame) || !world.random.chance(0.3)) return [{ frame }];
         world.misdeed(name);
-        const said = more({ world, author: writer.author, peer }, ++count);
-        return [{ frame }, ...said.map((message) => ({ frame: encodePbftMessage(message) }))];
+        const extra = extraMessages({ world, author: writer.author, peer }, ++count);
+        return [{ frame }, ...extra.map((message) => ({ frame: encodePbftMessage(message) }))];
       });
     },
   };
 }
 
-const forcer = beside(
+const forcer = withExtraMessages(
   "forcer",
   "demands one new view after the other",
   ({ world, author }, count) => {
@@ -219,18 +232,22 @@ const forcer = beside(
       .signersOf(author)
       .block.sign(viewChangeBytes(config, { view: count, tip, isReturning: false }));
     const change = { view: count, tip, isReturning: false, author, signature };
-    const aside = { accepted: 0, clockMs: world.epochMs };
-    return [{ type: "view-change", change, certificate: undefined, ...aside }];
+    const status = { accepted: 0, clockMs: world.epochMs };
+    return [{ type: "view-change", change, certificate: undefined, ...status }];
   },
 );
 
-const nudger = beside("nudger", "sends requests that are costly to answer", ({ world }) => [
-  { type: "nudge", until: 2 ** 40 },
-  { type: "sync", after: 0 },
-  { type: "fetch", names: [{ place: 1, digest: randomDigest(world) }] },
-]);
+const nudger = withExtraMessages(
+  "nudger",
+  "sends requests that are costly to answer",
+  ({ world }) => [
+    { type: "nudge", until: 2 ** 40 },
+    { type: "sync", after: 0 },
+    { type: "fetch", names: [{ place: 1, digest: randomDigest(world) }] },
+  ],
+);
 
-/** Keeps its requests from half of the others. */
+/** Withholds its requests from half of the others. */
 const doubleAsker: Adversary = {
   name: "double-asker",
   says: "gives some writers a request that others never get",
@@ -244,7 +261,7 @@ const doubleAsker: Adversary = {
   },
 };
 
-/** Cheaters for PBFT and the collector. */
+/** Adversaries for PBFT and the collector algorithm. */
 export const voters: readonly Adversary[] = [
   doubleProposer,
   partialProposer,

@@ -14,99 +14,114 @@ import { type Adversary, frameOf, ownBlock, perFrame, randomDigest, through } fr
 import { withPayload } from "./forge.ts";
 import { Puppet, type Strings } from "./puppet.ts";
 
-/** Cheats against liveness: they withhold what others need, and make what they send costly. */
+/** Adversaries that attack liveness: they withhold what others need, and send what is expensive to process. */
 
-interface Stage {
+interface ScriptContext {
   readonly writer: SimWriter;
   readonly world: Realm;
   readonly puppet: () => Puppet;
 }
 
-function puppetry(
+function scriptedAdversary(
   name: AdversaryName,
-  says: string,
-  strings: (stage: Stage) => Partial<Strings>,
+  description: string,
+  createScript: (context: ScriptContext) => Partial<Strings>,
 ): Adversary {
   return {
     name,
-    says,
+    says: description,
     corrupt: (writer, world) => {
-      const stage: Stage = { writer, world, puppet: () => puppet };
-      const all: Strings = {
+      const context: ScriptContext = { writer, world, puppet: () => scripted };
+      const script: Strings = {
         shows: () => true,
         votes: () => [],
         junk: () => [],
         takesPart: () => true,
         shuns: () => false,
-        ...strings(stage),
+        ...createScript(context),
       };
-      const puppet: Puppet = new Puppet(writer, world, { ...all, acts: () => world.misdeed(name) });
-      writer.puppet = puppet;
+      const scripted: Puppet = new Puppet(writer, world, {
+        ...script,
+        acts: () => world.misdeed(name),
+      });
+      writer.puppet = scripted;
     },
   };
 }
 
-const abstainer = puppetry(
+const abstainer = scriptedAdversary(
   "abstainer",
   "makes a block in every round, but never votes for a commit or cosigns",
   () => ({}),
 );
 
 /** Others need its blocks for their quorum, and only half of them get them. The halves swap every 20 rounds. */
-const divider = puppetry("divider", "shows its blocks to one half of the others only", () => ({
-  shows: ({ ref }, peer) => (Math.floor(ref.round / 20) + peer) % 2 === 0,
-}));
+const divider = scriptedAdversary(
+  "divider",
+  "shows its blocks to one half of the others only",
+  () => ({
+    shows: ({ ref }, peer) => (Math.floor(ref.round / 20) + peer) % 2 === 0,
+  }),
+);
 
-const hoarder = puppetry(
+const hoarder = scriptedAdversary(
   "hoarder",
   "fills its room at some of the others with junk, then withholds from them blocks that all need",
-  ({ puppet }) => {
+  ({ puppet: scripted }) => {
     const isVictim = ({ ref }: Block, peer: Author): boolean =>
       (Math.floor(ref.round / 40) + peer) % 3 === 0;
     return {
       junk: (block, peer) => {
         if (!isVictim(block, peer) || block.ref.round % 10 !== 0) return [];
-        const low = Math.max(2, block.ref.round - 20);
-        return puppet().inventions(limits.suspendedBlocksMax / 3, low);
+        const fromRound = Math.max(2, block.ref.round - 20);
+        return scripted().inventions(limits.suspendedBlocksMax / 3, fromRound);
       },
       shows: (block, peer) => !isVictim(block, peer),
     };
   },
 );
 
-/** Numbers at the edges of the ranges of their fields. */
-const edges = [0, 1, 2 ** 16, 2 ** 31, 2 ** 32 - 2, 2 ** 32 - 1, Number.MAX_SAFE_INTEGER] as const;
+/** Boundary values of numeric fields. */
+const boundaryValues = [
+  0,
+  1,
+  2 ** 16,
+  2 ** 31,
+  2 ** 32 - 2,
+  2 ** 32 - 1,
+  Number.MAX_SAFE_INTEGER,
+] as const;
 
-const sniper = puppetry(
+const sniper = scriptedAdversary(
   "sniper",
   "signs blocks and votes with extreme numbers, to cause long loops and far look-ups",
-  ({ world, writer, puppet }) => {
+  ({ world, writer, puppet: scripted }) => {
     const votes = (): CommitVote[] => {
-      const from = edges[world.random.below(edges.length)] ?? 0;
+      const from = boundaryValues[world.random.below(boundaryValues.length)] ?? 0;
       const first = Math.max(1, Math.min(from, Number.MAX_SAFE_INTEGER - limits.commitVotesMax));
       return Array.from({ length: limits.commitVotesMax }, (_, i) => ({
         index: first + i,
         digest: randomDigest(world),
       }));
     };
-    const far = (round: number): Block[] => {
+    const blocksAtRound = (round: number): Block[] => {
       const config = dagConfigOf(world.network);
       const others = Array.from({ length: config.rule.n }, (_, i) => authorOf(i)).filter(
         (author) => author !== writer.author,
       );
-      const below: Ref[] = others.map((author) => ({
+      const parents: Ref[] = others.map((author) => ({
         round: Round(round - 1),
         author,
         digest: randomDigest(world),
       }));
-      const block = puppet().make(round, [genesisRef(config, writer.author), ...below]);
+      const block = scripted().make(round, [genesisRef(config, writer.author), ...parents]);
       return block === undefined ? [] : [block];
     };
     return {
       votes,
       junk: ({ ref }) =>
         ref.round % 8 === 0
-          ? edges.filter((round) => round > 1 && round < 2 ** 32).flatMap(far)
+          ? boundaryValues.filter((round) => round > 1 && round < 2 ** 32).flatMap(blocksAtRound)
           : [],
       takesPart: (round) => round % 16 < 12,
     };
@@ -128,21 +143,21 @@ const reticent: Adversary = {
   name: "reticent",
   says: "never sends some kinds of messages to some of the others",
   corrupt: (writer, world) => {
-    const kept = new Set<string>();
+    const withheld = new Set<string>();
     for (const kind of kinds)
       for (const { author } of world.writers)
         if (world.random.chance(kind === "block" || kind === "hello" ? 0.15 : 0.4))
-          kept.add(`${kind} ${author}`);
+          withheld.add(`${kind} ${author}`);
     through(writer, (frame, peer) => {
       const message = decodeMessage(frame);
-      if (!message.ok || !kept.has(`${message.value.type} ${peer}`)) return [{ frame }];
+      if (!message.ok || !withheld.has(`${message.value.type} ${peer}`)) return [{ frame }];
       world.misdeed("reticent");
       return [];
     });
   },
 };
 
-function numbered(message: PeerMessage, value: number, isRare: boolean): PeerMessage | undefined {
+function withValue(message: PeerMessage, value: number, isRare: boolean): PeerMessage | undefined {
   const round = Round(Math.min(value, 2 ** 32 - 1));
   switch (message.type) {
     case "hello":
@@ -170,14 +185,14 @@ const numerologist = perFrame(
   (frame, { world }) => {
     const message = decodeMessage(frame);
     if (!message.ok || !world.random.chance(0.3)) return undefined;
-    const value = edges[world.random.below(edges.length)] ?? 0;
-    const changed = numbered(message.value, value, world.random.chance(0.1));
+    const value = boundaryValues[world.random.below(boundaryValues.length)] ?? 0;
+    const changed = withValue(message.value, value, world.random.chance(0.1));
     return changed && [{ frame: encodeMessage(changed) }];
   },
 );
 
-/** Makes `count` references to blocks that do not exist. */
-function refsOf(world: Realm, count: number, round: number): Ref[] {
+/** Returns `count` references to blocks that do not exist. */
+function fakeRefs(world: Realm, count: number, round: number): Ref[] {
   const { n } = world.network.faults;
   return Array.from({ length: count }, (_, i) => ({
     round: Round(Math.min(round + (i % 8), 2 ** 32 - 1)),
@@ -190,23 +205,23 @@ const filler: Adversary = {
   name: "filler",
   says: "fills messages to their limits, and signs more faults than are kept against one host",
   corrupt: (writer, world) => {
-    let left = limits.evidencePerHostMax + 2;
+    let faultsLeft = limits.evidencePerHostMax + 2;
     through(writer, (frame, peer) => {
       const block = ownBlock(writer, frame);
       if (block === undefined || !world.random.chance(0.1)) return [{ frame }];
       world.misdeed("filler");
       const { round } = block.ref;
-      const more = [
-        { type: "fetch", refs: refsOf(world, limits.fetchRefsMax, round) },
-        { type: "seen", refs: refsOf(world, limits.fetchRefsMax, round) },
-        { type: "inventory", refs: refsOf(world, limits.inventoryRefsMax, round) },
+      const extra = [
+        { type: "fetch", refs: fakeRefs(world, limits.fetchRefsMax, round) },
+        { type: "seen", refs: fakeRefs(world, limits.fetchRefsMax, round) },
+        { type: "inventory", refs: fakeRefs(world, limits.inventoryRefsMax, round) },
       ] as const;
-      const frames = more.map((message) => ({ frame: encodeMessage(message) }));
-      if (peer % 2 === 1 || left-- <= 0) return [{ frame }, ...frames];
-      // An undecodable payload, sized so that its proof only just fits into the order.
+      const frames = extra.map((message) => ({ frame: encodeMessage(message) }));
+      if (peer % 2 === 1 || faultsLeft-- <= 0) return [{ frame }, ...frames];
+      // An undecodable payload, sized so that the evidence against it only just fits the limit for ordering.
       const payload = Buffer.alloc(limits.evidenceBytesMax - 1024 - world.random.below(512), 0xff);
-      const wrong = withPayload({ world, writer }, block, payload);
-      return [{ frame }, ...frames, { frame: frameOf(wrong) }];
+      const invalid = withPayload({ world, writer }, block, payload);
+      return [{ frame }, ...frames, { frame: frameOf(invalid) }];
     });
   },
 };
@@ -223,7 +238,7 @@ const flooder: Adversary = {
     through(writer, (frame, peer) => {
       const { nowMs } = world.scheduler;
       if (++sent % 20 !== 0 || nowMs < (nextMs.get(peer) ?? 0)) return [{ frame }];
-      // Without this pause two flooders would answer one another's bursts for ever.
+      // Without this pause, two flooders would respond to each other's bursts forever.
       nextMs.set(peer, nowMs + burstEveryMs);
       world.misdeed("flooder");
       const burst = Array.from({ length: 300 }, (_, i) => ({ frame: small[i % 3] ?? frame }));
@@ -232,11 +247,15 @@ const flooder: Adversary = {
   },
 };
 
-const truant = puppetry("truant", "makes a block only in every fifth round, and on time", () => ({
-  takesPart: (round) => round % 5 === 0,
-}));
+const truant = scriptedAdversary(
+  "truant",
+  "makes a block only in every fifth round, and on time",
+  () => ({
+    takesPart: (round) => round % 5 === 0,
+  }),
+);
 
-const shunner = puppetry(
+const shunner = scriptedAdversary(
   "shunner",
   "is always punctual, but never builds on the first leader of a round",
   ({ writer, world }) => ({
@@ -255,12 +274,12 @@ const boaster: Adversary = {
       world.misdeed("boaster");
       return [{ frame: encodeMessage({ ...message.value, lastCommit: Number.MAX_SAFE_INTEGER }) }];
     });
-    const again = (): void => {
+    const reconnect = (): void => {
       for (const { author } of world.writers)
         if (author !== writer.author) world.links.ban(writer.id, author, 20);
-      world.scheduler.after(3000 + world.random.below(3000), again);
+      world.scheduler.after(3000 + world.random.below(3000), reconnect);
     };
-    world.scheduler.after(2000, again);
+    world.scheduler.after(2000, reconnect);
   },
 };
 

@@ -23,17 +23,20 @@ import { placeKnown, signedIn, vouchedIn } from "./votes-seen.ts";
 type Finished = Extract<MirrorEvent, { type: "finished" }>;
 type Height = Extract<MirrorEvent, { type: "height" }>["record"];
 
-/** Yields the application messages of a batch: plain ones first, then new ones among those that clients numbered. */
+/**
+ * Yields the application messages of a batch: plain ones first, then the new ones among those with client sequence
+ * numbers.
+ */
 function* messagesIn(
   batch: AcceptedBatch,
   appends: readonly (Appended | undefined)[],
 ): Generator<{ text: string; ticket: number; author: Author }> {
   for (const { bytes, ticket, author } of messagesOfKind(batch, messageKinds.application))
     yield { text: Buffer.from(bytes).toString(), ticket, author };
-  let nth = 0;
+  let appendIndex = 0;
   for (const { bytes, author } of messagesOfKind(batch, messageKinds.append)) {
     const record = appendOf(bytes);
-    if (appends[nth++]?.isNew === true && record !== undefined)
+    if (appends[appendIndex++]?.isNew === true && record !== undefined)
       yield { text: Buffer.from(record.data).toString(), ticket: 0, author };
   }
 }
@@ -51,8 +54,8 @@ function* messagesOfKind(
 /** Bounds on the clocks of honest hosts: the offset in milliseconds, and the drift as a fraction of elapsed time. */
 export const worstClock = { skewMs: 60_000, drift: 0.1 };
 
-/** After one host found a proof, all hosts must have convicted the culprit within this time, milliseconds. */
-const provenWithinMs = 10_000;
+/** After one host finds evidence, all hosts must convict the offender within this time, milliseconds. */
+const convictedWithinMs = 10_000;
 
 /** Compares everything that honest hosts do with one canonical history (`docs/internals/invariants.md`). */
 export class Check implements Checks {
@@ -62,30 +65,30 @@ export class Check implements Checks {
   readonly #roots = new Map<number, string>();
   readonly #heights: string[] = [];
   readonly #outcomes = new Map<Digest, string>();
-  /** `author/place` → digest signed there. A place is a round, a vote, or `c` and the size of a checkpoint. */
+  /** `author/slot` → digest signed for that slot. A slot is a round, a vote, or `c` and the size of a checkpoint. */
   readonly #signed = new Map<string, string>();
   readonly #sentRound = new Map<string, number>();
   /** Certificates that were checked before. */
   readonly #certificates = new Set<string>();
-  /** host/life → size of its newest certified checkpoint. */
+  /** `host/incarnation` → size of its newest certified checkpoint. */
   readonly #certifiedSize = new Map<string, number>();
   #lastFrame: Uint8Array | undefined;
   /** Application messages in the canonical order. */
   readonly messages: string[] = [];
-  readonly #places = new Map<string, number>();
-  /** Message → index that its client was told. */
+  readonly #indices = new Map<string, number>();
+  /** Message → index that was acknowledged to its client. */
   readonly acked = new Map<string, number>();
   readonly published = new Set<Digest>();
   /** Writers that evidence accuses. */
   readonly culprits = new Set<Author>();
-  readonly #found: {
+  readonly #discoveries: {
     readonly id: string;
-    readonly life: number;
+    readonly incarnation: number;
     readonly author: Author;
     readonly atMs: number;
   }[] = [];
   readonly #convictedMs = new Map<string, number>();
-  /** Longest time from a proof that one host found to the conviction at another, milliseconds. */
+  /** Longest time from the discovery of evidence at one host to the conviction at another, milliseconds. */
   slowestProofMs = 0;
   failure: string | undefined;
 
@@ -101,9 +104,10 @@ export class Check implements Checks {
     return this.#commits.length;
   }
 
-  #same<K>(place: Map<K, string>, key: K, value: string): boolean {
-    const known = place.get(key);
-    if (known === undefined) place.set(key, value);
+  /** Records `value` under `key` unless the key has one. Returns false if it has a different value. */
+  #recordOnce<K>(map: Map<K, string>, key: K, value: string): boolean {
+    const known = map.get(key);
+    if (known === undefined) map.set(key, value);
     return known === undefined || known === value;
   }
 
@@ -127,12 +131,15 @@ export class Check implements Checks {
   executed(
     host: Named,
     batch: AcceptedBatch,
-    at: { readonly firstMessage: number; readonly appends: readonly (Appended | undefined)[] },
+    position: {
+      readonly firstMessage: number;
+      readonly appends: readonly (Appended | undefined)[];
+    },
   ): void {
     if (!host.isHonest) return;
-    let index = at.firstMessage;
-    for (const { text, ticket } of messagesIn(batch, at.appends)) {
-      if (index === this.messages.length) this.#place(text, index);
+    let index = position.firstMessage;
+    for (const { text, ticket } of messagesIn(batch, position.appends)) {
+      if (index === this.messages.length) this.#appendMessage(text, index);
       else if (this.messages[index] !== text)
         this.fail("I2", `${host.id} has "${text}" at ${index}, others "${this.messages[index]}"`);
       if (ticket !== 0) {
@@ -143,27 +150,27 @@ export class Check implements Checks {
     }
   }
 
-  #place(text: string, index: number): void {
+  #appendMessage(text: string, index: number): void {
     this.messages.push(text);
-    const before = this.#places.get(text);
-    this.#places.set(text, index);
+    const before = this.#indices.get(text);
+    this.#indices.set(text, index);
     if (before !== undefined && !this.#world.mayRepeat(text))
       this.fail("I10", `"${text}" stands at ${before} and at ${index}`);
     if (!this.#world.submitted.has(text)) this.fail("I3", `nobody submitted "${text}"`);
   }
 
-  /** I9: one root for each size. I6: a quorum of distinct cosigners. I12: no host goes back within one life. */
+  /** I9: one root for each size. I6: a quorum of distinct cosigners. I12: no host regresses within one incarnation. */
   certified(host: Named, due: DueRecord, note: string): void {
     if (!host.isHonest) return;
-    if (!this.#same(this.#roots, due.size, Buffer.from(due.root).toString("hex")))
+    if (!this.#recordOnce(this.#roots, due.size, Buffer.from(due.root).toString("hex")))
       this.fail("I9", `${host.id} certified a different root of size ${due.size}`);
     const { origin, cosigners, quorum } = this.#world.network;
     const { verifier } = this.#world.signatures;
     const verified = verifyNote(note, { origin, epoch: 0, cosigners, quorum, verifier });
     if (!verified.ok) this.fail("I6", `${host.id} certified ${due.size}: ${verified.error.detail}`);
-    const life = `${host.id}/${host.life}`;
-    const before = this.#certifiedSize.get(life) ?? 0;
-    this.#certifiedSize.set(life, due.size);
+    const incarnation = `${host.id}/${host.life}`;
+    const before = this.#certifiedSize.get(incarnation) ?? 0;
+    this.#certifiedSize.set(incarnation, due.size);
     if (due.size < before) this.fail("I12", `${host.id} went back from ${before} to ${due.size}`);
   }
 
@@ -222,10 +229,10 @@ export class Check implements Checks {
     return this.#heights.length;
   }
 
-  /** I15: evidence accuses only writers that the simulation made cheat. */
-  evidence(host: Named, proof: Proof): void {
+  /** I15: evidence accuses only writers that the simulation made Byzantine. */
+  evidence(host: Named, evidence: Proof): void {
     if (!host.isHonest) return;
-    const { author, offence, detail } = proof;
+    const { author, offence, detail } = evidence;
     if (author === undefined) return this.fail("I15", `${host.id}: a reader is accused: ${detail}`);
     this.culprits.add(author);
     this.#world.sometimes(`evidence: ${offence.split(" ")[0]}`);
@@ -233,36 +240,41 @@ export class Check implements Checks {
       this.fail("I15", `${host.id} accuses an honest writer: ${detail}`);
   }
 
-  /** Records that a host found a proof. The order may not have it yet. */
-  found(host: Named, proof: Verdict): void {
-    this.evidence(host, proof);
-    // A proof that is too long for the order convicts only at the host that found it.
-    if (!host.isHonest || proof.author === undefined || !fitsOrder(proof.wire)) return;
-    const { life, id } = host;
-    this.#found.push({ id, life, author: proof.author, atMs: this.#world.scheduler.nowMs });
+  /** Records that a host found evidence, which may not be ordered yet. */
+  found(host: Named, evidence: Verdict): void {
+    this.evidence(host, evidence);
+    // Evidence that is too large to be ordered convicts only at the host that found it.
+    if (!host.isHonest || evidence.author === undefined || !fitsOrder(evidence.wire)) return;
+    const { life: incarnation, id } = host;
+    this.#discoveries.push({
+      id,
+      incarnation,
+      author: evidence.author,
+      atMs: this.#world.scheduler.nowMs,
+    });
   }
 
-  /** Records that an ordered proof convicted a writer at this host. */
-  convicted(host: Named, proof: Proof): void {
-    this.evidence(host, proof);
-    const key = `${host.id} ${proof.author}`;
+  /** Records that ordered evidence convicted a writer at this host. */
+  convicted(host: Named, evidence: Proof): void {
+    this.evidence(host, evidence);
+    const key = `${host.id} ${evidence.author}`;
     if (!this.#convictedMs.has(key)) this.#convictedMs.set(key, this.#world.scheduler.nowMs);
   }
 
   /**
-   * I16: a proof that a healed host found convicts at all healed hosts, within ten seconds of the find or of the
-   * healing, whichever is later. Proofs from an earlier life of a host do not count: it may have forgotten them.
+   * I16: evidence that a healed host found convicts at all healed hosts, within ten seconds of its discovery or of the
+   * healing, whichever is later. Evidence from an earlier incarnation does not count: the host may have forgotten it.
    */
   allProven(hosts: readonly Named[], healedMs: number): void {
     const { nowMs } = this.#world.scheduler;
-    for (const { id, life, author, atMs } of this.#found) {
+    for (const { id, incarnation, author, atMs } of this.#discoveries) {
       const fromMs = Math.max(atMs, healedMs);
-      const isHere = hosts.some((host) => host.id === id && host.life === life);
-      if (!isHere || nowMs < fromMs + provenWithinMs) continue;
+      const isSameIncarnation = hosts.some((host) => host.id === id && host.life === incarnation);
+      if (!isSameIncarnation || nowMs < fromMs + convictedWithinMs) continue;
       for (const host of hosts) {
         const tookMs = (this.#convictedMs.get(`${host.id} ${author}`) ?? nowMs + 1) - fromMs;
         this.slowestProofMs = Math.max(this.slowestProofMs, tookMs);
-        if (tookMs > provenWithinMs)
+        if (tookMs > convictedWithinMs)
           this.fail(
             "I16",
             `${host.id} has no proof against w${author} after ${tookMs} ms, ${id} has`,
@@ -278,35 +290,35 @@ export class Check implements Checks {
       this.fail("I15", `${host.id} banned the honest writer ${peer}: ${code}`);
   }
 
-  /** I4: no honest key signs two things for one place, across restarts. */
+  /** I4: no honest key signs two statements for one slot, even across restarts. */
   sent(host: NamedWriter, frame: Uint8Array): void {
     // A broadcast passes the same frame for each peer.
     if (frame === this.#lastFrame) return;
     this.#lastFrame = frame;
-    const said = unwrapped(frame);
-    if (!isPbftMessage(said)) this.#cosigned(host, said);
-    const signed = signedIn(said);
+    const inner = unwrapped(frame);
+    if (!isPbftMessage(inner)) this.#checkCosignature(host, inner);
+    const signed = signedIn(inner);
     if (signed?.author !== host.author) return;
-    const { at, digest, place } = signed;
-    if (!this.#same(this.#signed, `${host.author}/${at}`, digest))
-      this.fail("I4", `${host.id} signed two things for ${at}`);
-    this.#sentRound.set(host.id, Math.max(this.#sentRound.get(host.id) ?? 0, place));
+    const { at: slot, digest, place: position } = signed;
+    if (!this.#recordOnce(this.#signed, `${host.author}/${slot}`, digest))
+      this.fail("I4", `${host.id} signed two things for ${slot}`);
+    this.#sentRound.set(host.id, Math.max(this.#sentRound.get(host.id) ?? 0, position));
   }
 
-  #cosigned(host: NamedWriter, frame: Uint8Array): void {
+  #checkCosignature(host: NamedWriter, frame: Uint8Array): void {
     const message = decodeMessage(frame);
     if (!message.ok)
       return this.fail("I4", `${host.id} sent an unreadable message: ${message.error.code}`);
     if (message.value.type !== "cosignature") return;
     const { size, root } = message.value;
     const cosigned = `${host.author}/c${size}`;
-    if (!this.#same(this.#signed, cosigned, Buffer.from(root).toString("hex")))
+    if (!this.#recordOnce(this.#signed, cosigned, Buffer.from(root).toString("hex")))
       this.fail("I4", `${host.id} cosigned two roots of size ${size}`);
   }
 
   /**
-   * I7, I25: what left a host is on its disk, or the host knows that it may not sign. I26: it can prove what it knows to
-   * be certified.
+   * I7, I25: everything that a host sent is on its disk, or the host knows that it may not sign. I26: it can prove what
+   * it knows to be certified.
    */
   recovered(host: NamedWriter, recovery: HostRecovery): void {
     if (!host.isHonest) return;
@@ -336,15 +348,15 @@ export class Check implements Checks {
 
   /** I9: at one commit all honest hosts have the same replicated state, byte for byte. */
   image(host: Named, commit: number, image: string): void {
-    if (!this.#same(this.#stateAt, commit, image)) {
+    if (!this.#recordOnce(this.#stateAt, commit, image)) {
       const other = this.#stateAt.get(commit)?.split("\n") ?? [];
-      const mine = image.split("\n");
-      const line = mine.find((one, i) => one !== other[i]) ?? "a missing line";
+      const lines = image.split("\n");
+      const line = lines.find((entry, i) => entry !== other[i]) ?? "a missing line";
       this.fail("I9", `${host.id}: a different state at commit ${commit}: ${line.slice(0, 200)}`);
     }
   }
 
-  /** I8: every acknowledged message stands where its client was told. */
+  /** I8: every acknowledged message is at the index that its client was given. */
   everythingAcked(): void {
     for (const [text, index] of this.acked)
       if (this.messages[index] !== text) this.fail("I8", `"${text}" was acknowledged at ${index}`);

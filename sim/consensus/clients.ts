@@ -34,30 +34,32 @@ export class Clients {
   }
 
   #request(): void {
-    const via = this.#writer();
-    if (via === undefined) return;
-    const what = this.#random.below(10);
-    if (what < 2) void this.publish(via, this.#someFiles());
-    else if (what < 5) this.paths.operate(via);
-    else if (what < 7) this.#appendOnce();
-    else this.append(via);
+    const writer = this.#pickWriter();
+    if (writer === undefined) return;
+    const draw = this.#random.below(10);
+    if (draw < 2) void this.publish(writer, this.#drawFiles());
+    else if (draw < 5) this.paths.operate(writer);
+    else if (draw < 7) this.#appendOnce();
+    else this.append(writer);
   }
 
-  #writer(): SimWriter | undefined {
-    const up = this.#world.writers.filter((writer) => writer.takes);
-    return up[this.#random.below(Math.max(1, up.length))];
+  #pickWriter(): SimWriter | undefined {
+    const available = this.#world.writers.filter((writer) => writer.takes);
+    return available[this.#random.below(Math.max(1, available.length))];
   }
 
-  /** Submits a message. Returns its text, or `undefined` if the writer takes none. */
-  append(via: SimWriter): string | undefined {
-    const text = `m${this.#count++} via ${via.id}`;
-    this.#world.submitted.set(text, via.id);
-    if (via.append(Buffer.from(text)) === undefined) return undefined;
-    if (via.isHonest) this.#world.submittedMs.set(text, this.#world.scheduler.nowMs);
+  /** Submits a message. Returns its text, or `undefined` if the writer refuses it. */
+  append(writer: SimWriter): string | undefined {
+    const text = `m${this.#count++} via ${writer.id}`;
+    this.#world.submitted.set(text, writer.id);
+    if (writer.append(Buffer.from(text)) === undefined) return undefined;
+    if (writer.isHonest) this.#world.submittedMs.set(text, this.#world.scheduler.nowMs);
     return text;
   }
 
-  /** Submits one numbered message through all writers that take it, honest or not. It must be ordered once. */
+  /**
+   * Submits one message with a sequence number to every writer that accepts it, honest or not. It must be ordered once.
+   */
   #appendOnce(): void {
     const { signatures, network, submitted, submittedMs, scheduler, writers } = this.#world;
     const signer = signatures.signer("appender");
@@ -68,17 +70,17 @@ export class Clients {
     const { group } = network;
     const record = { group, client: signer.publicKey, sequence: this.#count++, lengths, data };
     const { wire } = signAppend(record, signer);
-    const takers = writers.filter((writer) => writer.takes && writer.appendOnce(wire));
-    const [first] = takers;
+    const recipients = writers.filter((writer) => writer.takes && writer.appendOnce(wire));
+    const [first] = recipients;
     if (first === undefined) return;
-    // No single writer is responsible for it: it must be ordered once, whoever cheats.
+    // No single writer is responsible for it: it must be ordered once, whichever writers are Byzantine.
     submitted.set(text, "");
-    if (takers.some(({ isHonest }) => isHonest)) submittedMs.set(text, scheduler.nowMs);
+    if (recipients.some(({ isHonest }) => isHonest)) submittedMs.set(text, scheduler.nowMs);
   }
 
-  /** Signs and submits an update. Returns its id, or `undefined` if the writer takes none. */
+  /** Signs and submits an update. Returns its id, or `undefined` if the writer refuses it. */
   async publish(
-    via: SimWriter,
+    writer: SimWriter,
     { tree, files }: { readonly tree: string; readonly files: readonly File[] },
   ): Promise<Digest | undefined> {
     const { signatures, network } = this.#world;
@@ -96,21 +98,21 @@ export class Clients {
       nonce: sha256(Buffer.from(`nonce ${this.#count++} ${this.#world.plan.seed}`)).slice(0, 32),
     };
     const update = signUpdate(record, signer);
-    await via.blobs.putSmall([
+    await writer.blobs.putSmall([
       ...files.map(({ blob }) => blob),
       { digest: record.changes.digest, bytes },
     ]);
-    return via.order(update) === undefined ? undefined : update.id;
+    return writer.order(update) === undefined ? undefined : update.id;
   }
 
-  /** Draws one to three files. Some insist that their path is free, without having looked. */
-  #someFiles(): { readonly tree: string; readonly files: readonly File[] } {
+  /** Draws one to three files. Some changes expect their path to be absent, although the client has not checked. */
+  #drawFiles(): { readonly tree: string; readonly files: readonly File[] } {
     const tree = trees[this.#random.below(trees.length)] ?? "alpha";
-    const files = Array.from({ length: 1 + this.#random.below(3) }, () => this.#file());
+    const files = Array.from({ length: 1 + this.#random.below(3) }, () => this.#drawFile());
     return { tree, files: [...new Map(files.map((file) => [file.change.path, file])).values()] };
   }
 
-  #file(): File {
+  #drawFile(): File {
     const bytes = Buffer.from(`content ${this.#random.below(50)}`);
     const digest = sha256(bytes);
     const path = `d${this.#random.below(3)}/f${this.#random.below(4)}`;
@@ -122,11 +124,11 @@ export class Clients {
   }
 
   /** Publishes a file that cannot conflict with another. */
-  publishNew(via: SimWriter): void {
+  publishNew(writer: SimWriter): void {
     const bytes = Buffer.from(`new ${this.#count}`);
     const digest = sha256(bytes);
     const leaf = { kind: "file" as const, digest, size: bytes.length, executable: false };
     const change = { path: `new/${this.#count}`, leaf, expect: "anything" as const };
-    void this.publish(via, { tree: "beta", files: [{ change, blob: { digest, bytes } }] });
+    void this.publish(writer, { tree: "beta", files: [{ change, blob: { digest, bytes } }] });
   }
 }

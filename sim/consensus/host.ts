@@ -17,34 +17,36 @@ import type { Realm } from "./realm.ts";
 import { home, SimHost } from "./sim-host.ts";
 
 /**
- * From which length on messages are passed on, also among few writers: most blocks, and the payload of PBFT. As in networks,
- * what its writers say when they change the view is shorter.
+ * Size from which messages are relayed, even among few writers: most blocks, and the payload of PBFT. As in real
+ * networks, the view-change messages of PBFT are smaller.
  */
-const worthPassingOn = {
+const relayThresholds = {
   dag: { bytes: 300, relays: 3 },
   pbft: { bytes: 2000, relays: 3 },
   collector: { bytes: 2000, relays: 3 },
 } as const;
 
-/** A writer: the unmodified machine, loop, store, log and guard, over a disk and links that can fail. */
+/**
+ * A writer: the unmodified state machine, loop, store, write-ahead log and guard, over a disk and links that can fail.
+ */
 export class SimWriter extends SimHost {
   readonly author: Author;
   readonly #signers: { readonly block: Signer; readonly cosign: Signer };
   #host: WriterHost | undefined;
   #loop: HostLoop | undefined;
   #nextTicket = 1;
-  readonly #saidHeld = new Set<Digest>();
+  readonly #votedHeld = new Set<Digest>();
   /** Applied to every outgoing frame. Adversaries replace it. */
   outgoing: Outgoing = (frame) => [{ frame }];
-  /** A cheater that runs in place of the host and only pretends to be one. */
+  /** A scripted Byzantine writer that runs instead of the host. */
   puppet: { hear(input: HostInput): void } | undefined;
-  /** A second copy of this identity behind the same links. It hears everything that this one hears. */
+  /** A second copy of this identity behind the same links. It receives everything that this one receives. */
   twin: SimWriter | undefined;
   /** The copy whose links this one uses, if it has none of its own. */
   linksOf: SimWriter | undefined;
   /** The failure detector with which it judges the others. */
   detector: DetectorChoice = defaultDetector;
-  /** Whether it says `held` of updates whose content it does not have. */
+  /** Whether it sends availability votes (`held`) for updates whose content it does not have. */
   isHeldFalsely = false;
 
   constructor(
@@ -71,8 +73,8 @@ export class SimWriter extends SimHost {
     await createGuard(`${home}/guard`, this.disk);
   }
 
-  protected async start(life: number): Promise<void> {
-    if (this.puppet !== undefined) return this.#attach(life);
+  protected async start(incarnation: number): Promise<void> {
+    if (this.puppet !== undefined) return this.#attach(incarnation);
     const { network, plan } = this.world;
     const { store, isGuardWhole } = await this.open();
     const recovery = await store.recover(network, {
@@ -80,9 +82,9 @@ export class SimWriter extends SimHost {
       self: this.author,
       genesisFile: "genesis.json",
     });
-    if (life !== this.life) return;
+    if (incarnation !== this.life) return;
     this.store = store;
-    this.#saidHeld.clear();
+    this.#votedHeld.clear();
     this.world.check.recovered(this, recovery);
     const host = new WriterHost({
       network,
@@ -97,8 +99,8 @@ export class SimWriter extends SimHost {
       isPublishing: plan.isPublishing,
       leaseEveryMs: plan.isPublishing ? 5000 : 60_000,
       spreading: {
-        mode: this.#passesOn ? "epidemic" : "direct",
-        from: worthPassingOn[plan.consensus],
+        mode: this.#isRelaying ? "epidemic" : "direct",
+        from: relayThresholds[plan.consensus],
       },
       recovery,
       seed: this.random.next(),
@@ -109,41 +111,41 @@ export class SimWriter extends SimHost {
       store,
       clock: this.clock,
       perform: (effect) => {
-        if (life === this.life) this.#perform(effect);
+        if (incarnation === this.life) this.#perform(effect);
       },
       onFatal: async (error) => {
-        if (life === this.life) this.fatal(error);
+        if (incarnation === this.life) this.fatal(error);
       },
     });
-    this.#attach(life);
+    this.#attach(incarnation);
     // Input from peers and clients may come first.
     this.later(10 * this.random.below(4), () => this.#push({ type: "start" }));
     for (const { id, heldBy } of host.state.pending.values())
-      if (!heldBy.has(this.author)) void this.#hold(this.pendingUpdate(id));
+      if (!heldBy.has(this.author)) void this.#fetchAndVote(this.pendingUpdate(id));
   }
 
-  /** Other cheaters change what they say, which must reach the others as it is. */
-  get #passesOn(): boolean {
+  /** Whether it relays. Other adversaries alter their messages, which must reach their peers as they are. */
+  get #isRelaying(): boolean {
     const { isEpidemic, corrupt } = this.world.plan;
-    const isKeeper = corrupt.get(this.author)?.includes("gatekeeper") === true;
-    return isEpidemic && (this.isHonest || isKeeper);
+    const isRelayAdversary = corrupt.get(this.author)?.includes("gatekeeper") === true;
+    return isEpidemic && (this.isHonest || isRelayAdversary);
   }
 
-  #attach(life: number): void {
+  #attach(incarnation: number): void {
     if (this.linksOf !== undefined) return;
     const guarded =
-      <A extends unknown[]>(then: (...args: A) => void) =>
+      <A extends unknown[]>(callback: (...args: A) => void) =>
       (...args: A): void =>
         this.whenAwake(() => {
-          if (life === this.life) then(...args);
+          if (incarnation === this.life) callback(...args);
         });
     this.world.links.attach({
       id: this.id,
       author: this.author,
-      up: guarded((peer, session) => this.#hear({ type: "peer-up", peer, session })),
-      down: guarded((peer) => this.#hear({ type: "peer-down", peer })),
+      up: guarded((peer, session) => this.#receive({ type: "peer-up", peer, session })),
+      down: guarded((peer) => this.#receive({ type: "peer-down", peer })),
       frame: guarded((peer, frame, isFromTwin) =>
-        this.#hear({ type: "message", peer, frame }, isFromTwin),
+        this.#receive({ type: "message", peer, frame }, isFromTwin),
       ),
     });
   }
@@ -152,14 +154,16 @@ export class SimWriter extends SimHost {
     this.whenAwake(() => this.#loop?.push(input));
   }
 
-  /** Both copies hear everything. Only in a divided network does each hear just the messages of its own side. */
-  #hear(input: HostInput, isFromTwin = false): void {
-    const { twin, puppet } = this;
-    if (puppet !== undefined) return puppet.hear(input);
+  /**
+   * Both copies receive everything. Only in a partitioned network does each receive just the messages of its own side.
+   */
+  #receive(input: HostInput, isFromTwin = false): void {
+    const { twin, puppet: scripted } = this;
+    if (scripted !== undefined) return scripted.hear(input);
     if (twin === undefined) return this.#push(input);
     if (input.type === "message" && this.world.isDivided) {
-      const isFar = this.world.far.has(input.peer) || isFromTwin;
-      return (isFar ? twin : this).#push(input);
+      const isTwinSide = this.world.far.has(input.peer) || isFromTwin;
+      return (isTwinSide ? twin : this).#push(input);
     }
     this.#push(input);
     twin.#push(input);
@@ -195,13 +199,13 @@ export class SimWriter extends SimHost {
       case "execution-paused":
         return this.#push({ type: "changes-here" });
       case "changes-needed":
-        return void this.#bringForExecution(effect.changes);
+        return void this.#fetchForExecution(effect.changes);
       default:
         this.performShared(effect);
     }
   }
 
-  /** Sends what the adversary in this host, if there is one, makes of a frame. */
+  /** Sends a frame, after the adversary in this host, if there is one, has altered it. */
   transmit({ peer, session }: LinkId, frame: Uint8Array): void {
     if (this.isHonest) this.world.check.sent(this, frame);
     for (const { frame: sent, extraMs } of this.outgoing(frame, peer))
@@ -214,11 +218,11 @@ export class SimWriter extends SimHost {
   }
 
   async #serve(effect: LogRequest): Promise<void> {
-    const { store, life } = this;
+    const { store, life: incarnation } = this;
     if (store === undefined) return;
     try {
       const frame = await store.answer(effect, (name) => this.#host?.recent(name));
-      if (life === this.life) this.transmit(effect.link, frame);
+      if (incarnation === this.life) this.transmit(effect.link, frame);
     } catch (error) {
       this.unreadable(error);
     }
@@ -228,9 +232,9 @@ export class SimWriter extends SimHost {
     failOnSkip(event);
     switch (event.type) {
       case "accepted":
-        return void this.#hold(event.update);
+        return void this.#fetchAndVote(event.update);
       case "finished":
-        this.#saidHeld.delete(event.id);
+        this.#votedHeld.delete(event.id);
         return this.told(event);
       case "height":
         return this.world.check.height(this, event.record);
@@ -241,17 +245,17 @@ export class SimWriter extends SimHost {
     }
   }
 
-  async #hold(update: SignedUpdate | undefined): Promise<void> {
-    if (update === undefined || this.#saidHeld.has(update.id)) return;
+  async #fetchAndVote(update: SignedUpdate | undefined): Promise<void> {
+    if (update === undefined || this.#votedHeld.has(update.id)) return;
     const { id, record } = update;
     if (!this.isHeldFalsely && !(await this.bring(record.changes))) return;
-    if (this.#saidHeld.has(id) || this.#host === undefined || !this.#host.state.pending.has(id))
+    if (this.#votedHeld.has(id) || this.#host === undefined || !this.#host.state.pending.has(id))
       return;
-    this.#saidHeld.add(id);
+    this.#votedHeld.add(id);
     this.#push({ type: "held", updates: [id] });
   }
 
-  async #bringForExecution(changes: ChangesRef): Promise<void> {
+  async #fetchForExecution(changes: ChangesRef): Promise<void> {
     if (await this.bring(changes)) this.#push({ type: "changes-here" });
   }
 
@@ -260,8 +264,9 @@ export class SimWriter extends SimHost {
     this.#push({ type: "operator-says", about, opinion });
   }
 
-  // ── requests of clients ──
+  // ── client requests ──
 
+  /** Whether the writer accepts a client's request now. */
   get takes(): boolean {
     return (
       this.isUp &&
@@ -276,7 +281,7 @@ export class SimWriter extends SimHost {
     return this.#submit(segmentOf(messageKinds.application, [bytes]));
   }
 
-  /** Submits a client's numbered record. Returns false if it is refused. */
+  /** Submits a client's record with a sequence number. Returns false if it is refused. */
   appendOnce(wire: Uint8Array): boolean {
     return this.#submit(segmentOf(messageKinds.append, [wire])) !== undefined;
   }

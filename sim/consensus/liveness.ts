@@ -1,25 +1,27 @@
 import type { World } from "./world.ts";
 
-/** While cheaters are the only trouble, a request at an honest writer is ordered within this time, milliseconds. */
+/**
+ * While Byzantine writers are the only fault, a request at an honest writer is ordered within this time, milliseconds.
+ */
 const orderedWithinMs = 8000;
 /** Time that hosts need to connect at the start, milliseconds. */
-const startedMs = 3000;
-/** Most that an honest writer sends for each peer in a simulated second, whatever the peers do. */
-const mostPerPeer = { frames: 1500, bytes: 40_000_000 };
+const startupMs = 3000;
+/** Limit on what an honest writer sends per peer in a simulated second, whatever the peers do. */
+const perPeerMax = { frames: 1500, bytes: 40_000_000 };
 
-/** Most frames of the whole network in a simulated second. With more the simulation would take too long. */
-const mostFrames = 2_000_000;
+/** Limit on the frames of the whole network in a simulated second. With more, the simulation would take too long. */
+const framesMax = 2_000_000;
 
 /**
- * Checks liveness in the fault phase too. If cheaters are the only trouble, every request that an honest writer took is
- * ordered in bounded time. In any world, no honest writer sends without bound.
+ * Checks liveness during the fault phase too. If Byzantine writers are the only fault, every request that an honest
+ * writer accepted is ordered in bounded time. In any world, no honest writer sends without bound.
  */
 export class Liveness {
   readonly #world: World;
   readonly #sent = new Map<string, { frames: number; bytes: number }>();
   #second = 0;
   #frames = 0;
-  #looked = 0;
+  #checkedCount = 0;
   slowestMs = 0;
   /** Number of ordered requests, and the sum of their waiting times. */
   readonly ordered = { count: 0, sumMs: 0 };
@@ -27,13 +29,13 @@ export class Liveness {
 
   constructor(world: World) {
     this.#world = world;
-    const watched = world.links.onFrame;
+    const previous = world.links.onFrame;
     const honest = new Set(world.honestWriters.map(({ id }) => id));
-    world.links.onFrame = (sighting) => {
-      if (++this.#frames === mostFrames)
-        world.check.fail("W", `${mostFrames} frames in second ${this.#second}`);
-      if (honest.has(sighting.from)) this.#count(sighting.from, sighting.frame.length);
-      watched(sighting);
+    world.links.onFrame = (event) => {
+      if (++this.#frames === framesMax)
+        world.check.fail("W", `${framesMax} frames in second ${this.#second}`);
+      if (honest.has(event.from)) this.#count(event.from, event.frame.length);
+      previous(event);
     };
   }
 
@@ -48,7 +50,7 @@ export class Liveness {
   look(): void {
     const { nowMs } = this.#world.scheduler;
     if (Math.floor(nowMs / 1000) > this.#second) this.#endSecond(Math.floor(nowMs / 1000));
-    this.#progress(nowMs);
+    this.#checkProgress(nowMs);
   }
 
   #endSecond(second: number): void {
@@ -57,7 +59,7 @@ export class Liveness {
     for (const [id, { frames, bytes }] of this.#sent) {
       this.busiest.frames = Math.max(this.busiest.frames, frames / peers);
       this.busiest.bytes = Math.max(this.busiest.bytes, bytes / peers);
-      if (frames > peers * mostPerPeer.frames || bytes > peers * mostPerPeer.bytes)
+      if (frames > peers * perPeerMax.frames || bytes > peers * perPeerMax.bytes)
         check.fail("W", `${id} sent ${frames} frames of ${bytes} bytes in second ${this.#second}`);
     }
     this.#sent.clear();
@@ -65,23 +67,23 @@ export class Liveness {
     this.#second = second;
   }
 
-  #progress(nowMs: number): void {
+  #checkProgress(nowMs: number): void {
     const { check, plan, submittedMs } = this.#world;
-    for (; this.#looked < check.messages.length; this.#looked++)
-      this.#done(check.messages[this.#looked] ?? "", nowMs);
+    for (; this.#checkedCount < check.messages.length; this.#checkedCount++)
+      this.#onOrdered(check.messages[this.#checkedCount] ?? "", nowMs);
     if (!plan.isCalm || nowMs >= plan.stormMs) return;
     for (const [text, atMs] of submittedMs) {
-      const sinceMs = Math.max(atMs, startedMs);
+      const sinceMs = Math.max(atMs, startupMs);
       if (nowMs <= sinceMs + orderedWithinMs) return;
       submittedMs.delete(text);
       return check.fail("L", `"${text}" is not ordered after ${Math.round(nowMs - sinceMs)} ms`);
     }
   }
 
-  #done(text: string, nowMs: number): void {
+  #onOrdered(text: string, nowMs: number): void {
     const atMs = this.#world.submittedMs.get(text);
     if (atMs === undefined) return;
-    const waitedMs = nowMs - Math.max(atMs, startedMs);
+    const waitedMs = nowMs - Math.max(atMs, startupMs);
     this.slowestMs = Math.max(this.slowestMs, waitedMs);
     this.ordered.count++;
     this.ordered.sumMs += waitedMs;

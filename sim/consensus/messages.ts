@@ -40,16 +40,16 @@ function isHostMessage(message: PeerMessage): message is HostMessage {
   return hostTypes.has(message.type);
 }
 
-function isOfRelays(message: PeerMessage): message is RelayMessage {
+function isRelayType(message: PeerMessage): message is RelayMessage {
   return relayTypes.has(message.type);
 }
 
 export function encodeMessage(message: PeerMessage): Uint8Array {
-  if (isOfRelays(message)) return encodeRelayMessage(message);
+  if (isRelayType(message)) return encodeRelayMessage(message);
   return isHostMessage(message) ? encodeHostMessage(message) : encodeDagMessage(message);
 }
 
-/** Returns the frame that a writer says to all, if this one only passes it on. */
+/** Returns the original broadcast frame if `frame` relays one, and otherwise `frame` itself. */
 export function unwrapped(frame: Uint8Array): Uint8Array {
   const message = isRelayMessage(frame) ? decodeRelayMessage(frame) : undefined;
   return message?.ok && message.value.type === "relayed" ? message.value.frame : frame;

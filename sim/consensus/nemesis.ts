@@ -5,7 +5,10 @@ import type { SimWriter } from "./host.ts";
 import type { Trouble } from "./plan.ts";
 import type { World } from "./world.ts";
 
-/** Causes the troubles that the plan enables, within the fault budget, until the storm ends. */
+/**
+ * The fault injector (Jepsen's term): causes the faults that the plan enables, within the fault budget, until the fault
+ * phase ends.
+ */
 export class Nemesis {
   readonly #world: World;
   readonly #random: Prng;
@@ -20,104 +23,108 @@ export class Nemesis {
   }
 
   start(): void {
-    for (const trouble of this.#world.plan.troubles) this.#repeat(trouble);
+    for (const kind of this.#world.plan.troubles) this.#repeat(kind);
   }
 
-  #repeat(trouble: Trouble): void {
-    const meanMs = meanMsOf[trouble];
+  #repeat(kind: Trouble): void {
+    const meanMs = meanIntervalsMs[kind];
     if (meanMs === undefined) return;
     this.#world.scheduler.after(meanMs * (0.3 + this.#random.below(1400) / 1000), () => {
       if (this.#world.scheduler.nowMs > this.#untilMs) return;
-      this.#make(trouble);
-      this.#repeat(trouble);
+      this.#inject(kind);
+      this.#repeat(kind);
     });
   }
 
-  #did(what: string, host?: string): void {
-    this.#world.note("trouble", host, what);
+  #note(text: string, host?: string): void {
+    this.#world.note("trouble", host, text);
   }
 
-  #one<T>(items: readonly T[]): T | undefined {
+  #pick<T>(items: readonly T[]): T | undefined {
     return items[this.#random.below(Math.max(1, items.length))];
   }
 
   #actions(): Readonly<Partial<Record<Trouble, () => void>>> {
     const { honest, honestWriters } = this.#world;
     return {
-      crashes: () => this.#down(this.#one(honest), "kill"),
-      "power-cuts": () => this.#down(this.#one(honest), "power"),
+      crashes: () => this.#crashAndRestart(this.#pick(honest), "kill"),
+      "power-cuts": () => this.#crashAndRestart(this.#pick(honest), "power"),
       blackouts: () => this.#blackout(),
-      pauses: () => this.#pause(this.#one(honest)),
+      pauses: () => this.#pause(this.#pick(honest)),
       partitions: () => this.#partition(),
       "one-way": () => this.#blockPairs(false),
       flapping: () => this.#blockPairs(true),
       swizzles: () => this.#swizzle(),
-      storms: () => this.#storm(),
-      skew: () => this.#skew(this.#one(honestWriters)),
+      storms: () => this.#changeDelays(),
+      skew: () => this.#skew(this.#pick(honestWriters)),
     };
   }
 
-  #make(trouble: Trouble): void {
-    const act = this.#actions()[trouble];
-    if (act === undefined) this.#disks.harm(trouble);
-    else act();
+  #inject(kind: Trouble): void {
+    const action = this.#actions()[kind];
+    if (action === undefined) this.#disks.harm(kind);
+    else action();
   }
 
   #blackout(): void {
-    this.#did("power cut everywhere");
-    for (const host of this.#world.honest) this.#down(host, "power", 500);
+    this.#note("power cut everywhere");
+    for (const host of this.#world.honest) this.#crashAndRestart(host, "power", 500);
   }
 
-  #storm(): void {
+  #changeDelays(): void {
     const { links } = this.#world;
     links.weather = {
       ...links.weather,
-      delayMs: this.#one([1, 20, 100, 300]) ?? 10,
+      delayMs: this.#pick([1, 20, 100, 300]) ?? 10,
       tail: this.#random.chance(0.5) ? 0.01 : 0,
     };
-    this.#did(`delay ${links.weather.delayMs} ms`);
+    this.#note(`delay ${links.weather.delayMs} ms`);
   }
 
   #pause(host: World["honest"][number] | undefined): void {
     if (host === undefined) return;
-    this.#did("paused", host.id);
+    this.#note("paused", host.id);
     host.pause(100 + this.#random.below(8000));
   }
 
-  /** Cuts hosts off one by one, and reconnects them one by one in another order. */
+  /** Swizzle-clogging (FoundationDB): cuts hosts off one by one, and reconnects them one by one in another order. */
   #swizzle(): void {
     const { links, scheduler } = this.#world;
     const ids = this.#world.hosts.filter((host) => !host.id.endsWith("'")).map(({ id }) => id);
-    const some = this.#random.shuffled(ids).slice(0, 1 + this.#random.below(ids.length));
-    this.#did(`clogged one by one: ${some.join(" ")}`);
-    const forEach = (way: "block" | "unblock", id: string): void => {
+    const victims = this.#random.shuffled(ids).slice(0, 1 + this.#random.below(ids.length));
+    this.#note(`clogged one by one: ${victims.join(" ")}`);
+    const applyToLinks = (action: "block" | "unblock", id: string): void => {
       for (const other of ids) {
         if (other === id) continue;
-        links[way](id, other);
-        links[way](other, id);
+        links[action](id, other);
+        links[action](other, id);
       }
     };
     let atMs = 0;
-    const inTurn = (way: "block" | "unblock", mostMs: number): void => {
-      for (const id of this.#random.shuffled(some)) {
-        atMs += this.#random.below(mostMs);
-        scheduler.after(atMs, () => forEach(way, id));
+    const scheduleEach = (action: "block" | "unblock", delayMaxMs: number): void => {
+      for (const id of this.#random.shuffled(victims)) {
+        atMs += this.#random.below(delayMaxMs);
+        scheduler.after(atMs, () => applyToLinks(action, id));
       }
     };
-    inTurn("block", 400);
-    inTurn("unblock", 1500);
+    scheduleEach("block", 400);
+    scheduleEach("unblock", 1500);
   }
 
-  #down(host: World["honest"][number] | undefined, how: "kill" | "power", mostMs = 6000): void {
+  #crashAndRestart(
+    host: World["honest"][number] | undefined,
+    cause: "kill" | "power",
+    delayMaxMs = 6000,
+  ): void {
     if (host === undefined) return;
-    this.#did(how === "kill" ? "killed" : "power cut", host.id);
-    host.crash(how);
-    const bootMs = 50 + this.#random.below(mostMs);
+    this.#note(cause === "kill" ? "killed" : "power cut", host.id);
+    host.crash(cause);
+    const bootMs = 50 + this.#random.below(delayMaxMs);
     this.#world.scheduler.after(bootMs, () => void host.boot());
-    if (how === "power" && this.#world.plan.isPowerUnstable) this.#cutAgain(host, bootMs);
+    if (cause === "power" && this.#world.plan.isPowerUnstable) this.#cutAgain(host, bootMs);
   }
 
-  /** Cuts the power again at one of the first writes of the host, which repair what the first cut left. */
+  /** Cuts the power again at one of the first writes of the host, which repair the damage of the first cut. */
   #cutAgain(host: World["honest"][number], bootMs: number): void {
     host.disk.plan({ step: 1 + host.random.below(4), what: "crash-after" });
     this.#world.scheduler.after(bootMs + 1000, () => {
@@ -133,17 +140,17 @@ export class Nemesis {
     );
     const shape = this.#random.below(4);
     const half = Math.ceil(ids.length / 2);
-    const isApart = (a: number, b: number): boolean => {
+    const isSeparated = (a: number, b: number): boolean => {
       if (shape === 0) return a < half !== b < half;
       if (shape === 1) return a === 0 || b === 0;
-      // A ring: only neighbours hear one another. A bridge: one host reaches both halves.
+      // A ring: only neighbours reach one another. A bridge: one host reaches both halves.
       if (shape === 2) return Math.abs(a - b) !== 1 && Math.abs(a - b) !== ids.length - 1;
       return a !== half && b !== half && a < half !== b < half;
     };
-    this.#did(`partition: ${["halves", "one alone", "ring", "bridge"][shape]}`);
+    this.#note(`partition: ${["halves", "one alone", "ring", "bridge"][shape]}`);
     const pairs: [string, string][] = [];
     for (const [i, a] of ids.entries())
-      for (const [j, b] of ids.entries()) if (i !== j && isApart(i, j)) pairs.push([a, b]);
+      for (const [j, b] of ids.entries()) if (i !== j && isSeparated(i, j)) pairs.push([a, b]);
     for (const [a, b] of pairs) links.block(a, b);
     this.#world.scheduler.after(1000 + this.#random.below(9000), () => {
       for (const [a, b] of pairs) links.unblock(a, b);
@@ -154,7 +161,7 @@ export class Nemesis {
     const { links, writers } = this.#world;
     const [a, b] = this.#random.shuffled(writers.map(({ id }) => id));
     if (a === undefined || b === undefined) return;
-    this.#did(isFlapping ? `the link to ${b} flaps` : `nothing goes to ${b}`, a);
+    this.#note(isFlapping ? `the link to ${b} flaps` : `nothing goes to ${b}`, a);
     const flap = (times: number): void => {
       links.block(a, b);
       if (isFlapping) links.block(b, a);
@@ -176,12 +183,12 @@ export class Nemesis {
     if (host === undefined) return;
     host.skewMs = this.#random.below(2 * worstClock.skewMs + 1) - worstClock.skewMs;
     host.drift = worstClock.drift * ((this.#random.below(201) - 100) / 100);
-    this.#did(`clock off by ${(host.skewMs / 1000).toFixed(0)} s`, host.id);
+    this.#note(`clock off by ${(host.skewMs / 1000).toFixed(0)} s`, host.id);
   }
 }
 
-/** Mean milliseconds between two troubles of a kind. Clogs and cuts are missing: the weather causes them. */
-const meanMsOf: Readonly<Partial<Record<Trouble, number>>> = {
+/** Mean milliseconds between two faults of a kind. Clogs and cuts are missing: the network conditions cause them. */
+const meanIntervalsMs: Readonly<Partial<Record<Trouble, number>>> = {
   crashes: 4000,
   "power-cuts": 5000,
   blackouts: 12_000,

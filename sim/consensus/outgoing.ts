@@ -1,7 +1,7 @@
 import type { Author } from "../../src/core/base/index.ts";
 
 /**
- * Returns what is sent to `peer` in place of a frame: the frame itself from an honest host, anything from a cheater.
+ * Returns what is sent to `peer` instead of a frame: the frame itself from an honest host, anything from an adversary.
  */
 export type Outgoing = (
   frame: Uint8Array,

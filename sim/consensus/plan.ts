@@ -5,7 +5,7 @@ import { lies } from "../adversaries/lies.ts";
 import type { DiskPlan } from "../kernel/disk.ts";
 import type { Weather } from "../kernel/network.ts";
 
-/** Kinds of trouble. A seed turns each on or off; shrinking turns them off one by one. */
+/** Kinds of injected fault. A seed turns each on or off; shrinking turns them off one by one. */
 export const troubles = [
   "crashes",
   "power-cuts",
@@ -29,7 +29,7 @@ export const troubles = [
 ] as const;
 export type Trouble = (typeof troubles)[number];
 
-/** Ways to cheat in the DAG; `adversaries.ts` has what each does. */
+/** Adversaries for the DAG; `adversaries.ts` describes each. */
 export const adversaryNames = [
   "twins",
   "equivocator",
@@ -59,8 +59,10 @@ export const adversaryNames = [
   "truant",
   "shunner",
 ] as const;
-/** Ways to cheat in PBFT and the collector, where a primary proposes and all vote; see `voting-adversaries.ts`. */
-const voterNames = [
+/**
+ * Adversaries for PBFT and the collector algorithm, where a primary proposes and all vote; see `voting-adversaries.ts`.
+ */
+const votingNames = [
   "double-proposer",
   "partial-proposer",
   "skipper",
@@ -75,8 +77,8 @@ const voterNames = [
   "nudger",
   "double-asker",
 ] as const;
-/** Cheats that work against any algorithm. */
-const plainNames = [
+/** Adversaries that work against any algorithm. */
+const genericNames = [
   "twins",
   "silent",
   "slow",
@@ -91,25 +93,25 @@ const plainNames = [
 /** Consensus algorithms by their names in a genesis. */
 export const consensusNames = ["dag", "pbft", "collector"] as const;
 export type ConsensusName = (typeof consensusNames)[number];
-/** Ways to cheat while passing on what others say, in worlds where writers do that; see `gatekeeper.ts`. */
+/** Adversaries for worlds in which writers relay the messages of others; see `relay-adversary.ts`. */
 const relayNames = ["gatekeeper"] as const;
-/** Cheats that combine with any other. A cheater gets up to two of them in addition to its own. */
-const besideNames = ["reticent", "numerologist", "filler", "flooder", "boaster"] as const;
+/** Adversaries that combine with any other. A Byzantine writer gets up to two of them in addition to its own. */
+const combinableNames = ["reticent", "numerologist", "filler", "flooder", "boaster"] as const;
 export type AdversaryName =
   | (typeof adversaryNames)[number]
-  | (typeof voterNames)[number]
+  | (typeof votingNames)[number]
   | (typeof relayNames)[number];
 
-/** Returns the ways to cheat that apply to an algorithm. */
+/** Returns the adversaries that apply to an algorithm. */
 export function cheatsAgainst(consensus: ConsensusName): readonly AdversaryName[] {
-  return [...drawnAgainst(consensus), ...relayNames];
+  return [...drawableAdversaries(consensus), ...relayNames];
 }
 
-function drawnAgainst(consensus: ConsensusName): readonly AdversaryName[] {
-  return consensus === "dag" ? adversaryNames : [...voterNames, ...plainNames];
+function drawableAdversaries(consensus: ConsensusName): readonly AdversaryName[] {
+  return consensus === "dag" ? adversaryNames : [...votingNames, ...genericNames];
 }
 
-/** Tree and hourly quota of the hostile publisher. It submits more updates than that. */
+/** Tree and hourly quota of the malicious publisher. It submits more updates than that. */
 export const malloryRights = { tree: "gamma", perHour: 8 };
 
 /** Everything that a seed decides before the first event. */
@@ -121,37 +123,39 @@ export interface Plan {
   readonly rule: { readonly name: RuleName; readonly budget: FaultBudget };
   readonly leaders: number;
   readonly readers: number;
-  /** Writer → how it cheats: names, joined by `+`. */
+  /** Byzantine writer → names of its adversaries, joined by `+`. */
   readonly corrupt: ReadonlyMap<number, string>;
-  /** Cheaters are the only trouble. Then requests must be ordered in bounded time throughout. */
+  /** Byzantine writers are the only fault. Then requests must be ordered in bounded time throughout. */
   readonly isCalm: boolean;
-  /** Lying reader → name of its lie. */
+  /** Dishonest reader → name of its behaviour in `lies.ts`. */
   readonly liars: ReadonlyMap<number, string>;
   readonly troubles: ReadonlySet<Trouble>;
   readonly weather: Weather;
   /** Mean duration of a disk sync, milliseconds. */
   readonly syncMs: number;
-  /** Mean time between two requests of clients, milliseconds. */
+  /** Mean time between two client requests, milliseconds. */
   readonly everyMs: number;
+  /** Length of the fault phase (the storm), milliseconds. */
   readonly stormMs: number;
+  /** Length of the healed phase that follows it, milliseconds. */
   readonly healMs: number;
   readonly isRealCrypto: boolean;
-  /** Honest writers pass large messages on for one another. */
+  /** Honest writers relay large messages for one another. */
   readonly isEpidemic: boolean;
-  /** A hostile publisher takes part (`mallory.ts`). */
+  /** A malicious publisher takes part (`malicious-publisher.ts`). */
   readonly hasMallory: boolean;
   /** Writers publish their opinions. Only a third of the seeds: each statement causes rounds that cost time. */
   readonly isPublishing: boolean;
   /** After a power cut, the power fails again while the host starts. */
   readonly isPowerUnstable: boolean;
   /**
-   * For a while before the core heals, one writer fewer is up than a quorum needs. Nothing new may be accepted then.
+   * For a while before the network heals, one writer fewer is up than a quorum needs. Nothing new may be accepted then.
    */
   readonly isShort: boolean;
   readonly fault: HostFault | undefined;
 }
 
-/** The fault of a crash-matrix run, at the n-th durable step of a host's first life. */
+/** The fault of a crash-matrix run, at the n-th durable step of a host's first incarnation. */
 export interface HostFault extends DiskPlan {
   /** Name of the host: `w0`, `r1`. */
   readonly host: string;
@@ -160,10 +164,10 @@ export interface HostFault extends DiskPlan {
 /** Committee sizes that a plan can have. */
 export const committeeSizes = [1, 3, 4, 5, 6, 7, 10, 13] as const;
 
-type Row = readonly [RuleName, Omit<FaultBudget, "n">];
+type RuleChoice = readonly [RuleName, Omit<FaultBudget, "n">];
 
 /** Committee size → rows of the commit rule that are safe for it, with the faults they tolerate. */
-const rows: Readonly<Record<number, readonly Row[]>> = {
+const rulesBySize: Readonly<Record<number, readonly RuleChoice[]>> = {
   1: [["three", { f: 0, c: 0, k: 0 }]],
   3: [["three", { f: 0, c: 1, k: 0 }]],
   4: [
@@ -198,7 +202,7 @@ export interface PlanOptions {
   readonly adversary?: string;
   readonly off?: readonly Trouble[];
   readonly stormMs?: number;
-  /** Number of cheaters, whatever the row tolerates. More than f are the control experiment. */
+  /** Number of Byzantine writers, whatever the commit rule tolerates. More than f are the control experiment. */
   readonly cheats?: number;
   readonly readers?: number;
   readonly fault?: HostFault;
@@ -218,27 +222,27 @@ export function planOf(seed: number, options: PlanOptions = {}): Plan {
   const isThree = drawn === 1 && consensus === "dag" && new Prng(seed ^ 0x333).chance(0.5);
   const n = options.n ?? (isThree ? 3 : drawn);
   const rule = drawRule(random, n, consensus);
-  const plain = drawCheaters(random, rule.budget, options);
-  // A generator of its own, so that the other draws of a seed stay as they were.
-  const beside = new Prng(seed ^ 0xadd);
-  // The seeds of the corpus do not draw it, and run as they did when they failed.
-  const relaying = new Prng(seed ^ 0x6);
-  const isEpidemic = drawsEpidemic(relaying, options);
+  const byzantine = drawByzantineWriters(random, rule.budget, options);
+  // A separate generator, so that these draws do not shift the other draws of a seed.
+  const extraRandom = new Prng(seed ^ 0xadd);
+  // With this constant the seeds of the corpus do not draw relaying, and run as they did when they failed.
+  const relayRandom = new Prng(seed ^ 0x6);
+  const isRelaying = drawRelaying(relayRandom, options);
   const corrupt = new Map(
-    [...plain].map(([author, name]) => {
-      const names = withBeside(name, beside, options);
-      return [author, isEpidemic ? withKeeping(names, relaying, options) : names];
+    [...byzantine].map(([author, name]) => {
+      const names = withCombinable(name, extraRandom, options);
+      return [author, isRelaying ? withRelayAdversary(names, relayRandom, options) : names];
     }),
   );
-  const isCalm = corrupt.size > 0 && beside.chance(0.25);
+  const isByzantineOnly = corrupt.size > 0 && extraRandom.chance(0.25);
   const drawnReaders = random.below(3);
   const readers = options.readers ?? drawnReaders;
   const liars = drawLiars(random, readers);
-  const drawnTroubles = troubles.filter(() => random.chance(0.3) && !isCalm);
-  const on = new Set(drawnTroubles.filter((trouble) => !options.off?.includes(trouble)));
+  const drawnKinds = troubles.filter(() => random.chance(0.3) && !isByzantineOnly);
+  const enabled = new Set(drawnKinds.filter((kind) => !options.off?.includes(kind)));
   const isLarge = n > 7;
   // With this constant the seeds of the corpus run as they did when they failed.
-  const late = new Prng(seed ^ 0x1d8);
+  const lateRandom = new Prng(seed ^ 0x1d8);
   return {
     seed,
     n,
@@ -247,62 +251,65 @@ export function planOf(seed: number, options: PlanOptions = {}): Plan {
     leaders: 1 + random.below(Math.min(n, 4)),
     readers,
     corrupt,
-    isCalm: isCalm || (corrupt.size > 0 && on.size === 0),
+    isCalm: isByzantineOnly || (corrupt.size > 0 && enabled.size === 0),
     liars,
-    troubles: on,
-    weather: drawWeather(random, on),
+    troubles: enabled,
+    weather: drawConditions(random, enabled),
     syncMs: pick(random, [0.5, 3, 10]),
     everyMs: options.fault === undefined ? pick(random, requestsEveryMs) : 700,
     stormMs: options.stormMs ?? (isLarge ? 10_000 : 25_000),
     healMs: 35_000,
     isRealCrypto: random.chance(0.01),
-    isEpidemic,
+    isEpidemic: isRelaying,
     isShort: random.chance(0.1) && options.fault === undefined,
     hasMallory: new Prng(seed ^ 0xbad).chance(0.3) && options.fault === undefined,
-    isPublishing: late.chance(1 / 3),
-    isPowerUnstable: late.chance(0.5),
+    isPublishing: lateRandom.chance(1 / 3),
+    isPowerUnstable: lateRandom.chance(0.5),
     fault: options.fault,
   };
 }
 
 function drawRule(random: Prng, n: number, consensus: ConsensusName): Plan["rule"] {
-  const largest: Row = ["three", { f: Math.floor((n - 1) / 3), c: 0, k: 0 }];
-  const [name, faults] = pick(random, consensus === "dag" ? (rows[n] ?? [largest]) : [largest]);
+  const largest: RuleChoice = ["three", { f: Math.floor((n - 1) / 3), c: 0, k: 0 }];
+  const [name, faults] = pick(
+    random,
+    consensus === "dag" ? (rulesBySize[n] ?? [largest]) : [largest],
+  );
   const budget = { ...faults, n };
   const rule = commitRule(name, budget);
   if (!rule.ok) throw new Error(`${n} writers: ${rule.error.detail}`);
   return { name, budget };
 }
 
-function drawCheaters(
+function drawByzantineWriters(
   random: Prng,
   { n, f }: FaultBudget,
   { adversary, cheats, consensus = "dag" }: PlanOptions,
 ): Map<number, string> {
-  const names = drawnAgainst(consensus);
+  const names = drawableAdversaries(consensus);
   const drawn = random.below(f + 1);
   const count = cheats ?? Math.min(f, adversary === undefined ? drawn : Math.max(1, drawn));
   const authors = random.shuffled(Array.from({ length: n }, (_, i) => i)).slice(0, count);
   return new Map(authors.map((author) => [author, adversary ?? pick(random, names)]));
 }
 
-function withBeside(
+function withCombinable(
   name: string,
   random: Prng,
   { adversary, consensus = "dag" }: PlanOptions,
 ): string {
-  const drawn = random.shuffled(besideNames).slice(0, random.below(3));
-  // Whoever asks for one cheat by name wants to see it alone.
+  const drawn = random.shuffled(combinableNames).slice(0, random.below(3));
+  // An adversary that is requested by name runs alone.
   return adversary === undefined && consensus === "dag"
     ? [...new Set([name, ...drawn])].join("+")
     : name;
 }
 
-function drawsEpidemic(random: Prng, { adversary }: PlanOptions): boolean {
+function drawRelaying(random: Prng, { adversary }: PlanOptions): boolean {
   return random.chance(0.25) || adversary === "gatekeeper";
 }
 
-function withKeeping(names: string, random: Prng, { adversary }: PlanOptions): string {
+function withRelayAdversary(names: string, random: Prng, { adversary }: PlanOptions): string {
   return adversary === undefined && random.chance(0.5) ? `${names}+gatekeeper` : names;
 }
 
@@ -313,12 +320,12 @@ function drawLiars(random: Prng, readers: number): Map<number, string> {
   return liars;
 }
 
-function drawWeather(random: Prng, on: ReadonlySet<Trouble>): Weather {
+function drawConditions(random: Prng, enabled: ReadonlySet<Trouble>): Weather {
   return {
     delayMs: pick(random, [1, 10, 30, 80]),
     tail: random.chance(0.3) ? 0.002 : 0,
-    clog: on.has("clogs") ? 0.002 : 0,
-    cut: on.has("cuts") ? 0.002 : 0,
+    clog: enabled.has("clogs") ? 0.002 : 0,
+    cut: enabled.has("cuts") ? 0.002 : 0,
     bandwidth: 1e6,
   };
 }
@@ -326,12 +333,14 @@ function drawWeather(random: Prng, on: ReadonlySet<Trouble>): Weather {
 /** Describes a plan in one line. */
 export function describePlan(plan: Plan): string {
   const { n, rule, corrupt, liars, readers } = plan;
-  const cheats = [...corrupt].map(([author, name]) => `w${author} ${name}`);
-  const lying = [...liars].map(([reader, name]) => `r${reader} ${name}`);
+  const writers = [...corrupt].map(([author, name]) => `w${author} ${name}`);
+  const dishonest = [...liars].map(([reader, name]) => `r${reader} ${name}`);
   const { f, c, k } = rule.budget;
   return [
     `${n} writers (${plan.consensus === "dag" ? rule.name : plan.consensus}, f=${f}${c + k > 0 ? ` c=${c} k=${k}` : ""}), ${readers} readers`,
-    cheats.length + lying.length === 0 ? "nobody cheats" : [...cheats, ...lying].join(", "),
+    writers.length + dishonest.length === 0
+      ? "nobody cheats"
+      : [...writers, ...dishonest].join(", "),
     ...(plan.isEpidemic ? ["messages are passed on"] : []),
     ...(plan.hasMallory ? ["mallory publishes"] : []),
     plan.troubles.size === 0 ? "no trouble" : [...plan.troubles].join(", "),

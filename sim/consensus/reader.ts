@@ -9,12 +9,12 @@ import { SimHost } from "./sim-host.ts";
 
 const pollMs = 500;
 
-/** A reader: polls random hosts, verifies and executes what they answer, and compares the roots. */
+/** A reader: polls random hosts, verifies and executes the commits that they return, and compares the roots. */
 export class SimReader extends SimHost {
   #host: FollowerHost | undefined;
   #loop: HostLoop<FollowerInput, FollowerEffect> | undefined;
-  /** Called once the host has processed the current answer. */
-  #taken: () => void = () => undefined;
+  /** Called once the host has processed the current response. */
+  #onProcessed: () => void = () => undefined;
 
   get machine(): FollowerHost | undefined {
     return this.#host;
@@ -24,7 +24,7 @@ export class SimReader extends SimHost {
     return this.#host?.lastCommit.index ?? 0;
   }
 
-  protected async start(life: number): Promise<void> {
+  protected async start(incarnation: number): Promise<void> {
     const { network, signatures } = this.world;
     const { store } = await this.open();
     const recovery = await store.recover(network, {
@@ -32,7 +32,7 @@ export class SimReader extends SimHost {
       self: undefined,
       genesisFile: "genesis.json",
     });
-    if (life !== this.life) return;
+    if (incarnation !== this.life) return;
     this.store = store;
     this.#host = new FollowerHost({
       network,
@@ -45,14 +45,14 @@ export class SimReader extends SimHost {
       store,
       clock: this.clock,
       perform: (effect) => {
-        if (life === this.life) this.#perform(effect, life);
+        if (incarnation === this.life) this.#perform(effect, incarnation);
       },
       onFatal: async (error) => {
-        if (life === this.life) this.fatal(error);
+        if (incarnation === this.life) this.fatal(error);
       },
     });
     this.#loop.push({ type: "start" });
-    this.#pollLater(life);
+    this.#pollLater(incarnation);
   }
 
   protected override stopRunning(): void {
@@ -60,26 +60,26 @@ export class SimReader extends SimHost {
     this.#loop = undefined;
     this.#host = undefined;
     this.store = undefined;
-    this.#taken();
+    this.#onProcessed();
   }
 
-  #perform(effect: DelegatedEffect<FollowerEffect>, life: number): void {
+  #perform(effect: DelegatedEffect<FollowerEffect>, incarnation: number): void {
     switch (effect.type) {
       case "changes-needed":
-        return void this.bring(effect.changes).then((isHere) => {
-          if (isHere && life === this.life) this.#loop?.push({ type: "changes-here" });
+        return void this.bring(effect.changes).then((isFetched) => {
+          if (isFetched && incarnation === this.life) this.#loop?.push({ type: "changes-here" });
         });
       case "execution-paused":
         return this.#loop?.push({ type: "changes-here" });
       case "batches-needed":
         return void this.readBack(effect).then((batches) => {
-          if (batches !== undefined && life === this.life)
+          if (batches !== undefined && incarnation === this.life)
             this.#loop?.push({ type: "batches", batches });
         });
       case "news-taken":
         if (effect.fault !== undefined)
           this.world.sometimes(`a source refused: ${effect.fault.code}`);
-        return this.#taken();
+        return this.#onProcessed();
       case "mirror":
         failOnSkip(effect.event);
         if (effect.event.type === "finished") this.told(effect.event);
@@ -91,25 +91,25 @@ export class SimReader extends SimHost {
     }
   }
 
-  /** Polls again: at once after news, since there may be more. */
-  #pollLater(life: number, hadNews = false): void {
-    this.later(hadNews ? 0 : pollMs, () => {
+  /** Schedules the next poll: at once after new commits, since there may be more. */
+  #pollLater(incarnation: number, hadCommits = false): void {
+    this.later(hadCommits ? 0 : pollMs, () => {
       const before = this.lastIndex;
-      void this.#poll(life).then(() => {
-        if (life === this.life) this.#pollLater(life, this.lastIndex > before);
+      void this.#poll(incarnation).then(() => {
+        if (incarnation === this.life) this.#pollLater(incarnation, this.lastIndex > before);
       });
     });
   }
 
-  async #poll(life: number): Promise<void> {
+  async #poll(incarnation: number): Promise<void> {
     const bytes = await this.world.news(this, this.lastIndex, this.head?.due.size ?? 0);
     const host = this.#host;
-    if (bytes === undefined || life !== this.life || host === undefined) return;
-    const news = this.readNews(bytes);
-    if (news === undefined) return this.world.sometimes("an unreadable answer refused");
+    if (bytes === undefined || incarnation !== this.life || host === undefined) return;
+    const response = this.readNews(bytes);
+    if (response === undefined) return this.world.sometimes("an unreadable answer refused");
     await new Promise<void>((done) => {
-      this.#taken = done;
-      this.#loop?.push({ type: "news", source: "a neighbour", ...news });
+      this.#onProcessed = done;
+      this.#loop?.push({ type: "news", source: "a neighbour", ...response });
     });
   }
 }

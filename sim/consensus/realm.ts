@@ -11,11 +11,11 @@ import type { Scheduler } from "../kernel/scheduler.ts";
 import type { Outgoing } from "./outgoing.ts";
 import type { Plan } from "./plan.ts";
 
-/** What the checks need to know of a host. */
+/** What the checks need to know about a host. */
 export interface Named {
   readonly id: string;
   readonly isHonest: boolean;
-  /** Grows at every start and every crash. */
+  /** Increases at every start and every crash. */
   readonly life: number;
 }
 
@@ -25,7 +25,7 @@ export interface NamedWriter extends Named {
   readonly head: { readonly due: Pick<DueRecord, "size"> } | undefined;
 }
 
-/** An event for people who watch: in timelines, and in the output of `smalti simulate`. */
+/** An event for human readers: in timelines, and in the output of `smalti simulate`. */
 export interface Note {
   readonly atMs: number;
   readonly kind: "up" | "down" | "commit" | "trouble" | "evidence" | "published" | "opinion";
@@ -34,7 +34,7 @@ export interface Note {
   readonly text: string;
 }
 
-/** A proven misdeed, as a host finds it or as the order convicts. */
+/** Proven misbehaviour, as a host finds it or as an ordered conviction states it. */
 export type Proof = Pick<Verdict, "author" | "offence" | "detail">;
 
 /** Events that hosts report to the checks. */
@@ -43,13 +43,16 @@ export interface Checks {
   executed(
     host: Named,
     batch: AcceptedBatch,
-    at: { readonly firstMessage: number; readonly appends: readonly (Appended | undefined)[] },
+    position: {
+      readonly firstMessage: number;
+      readonly appends: readonly (Appended | undefined)[];
+    },
   ): void;
   certified(host: Named, due: DueRecord, note: string): void;
   height(host: Named, record: Extract<MirrorEvent, { type: "height" }>["record"]): void;
   finished(host: Named, event: Extract<MirrorEvent, { type: "finished" }>): void;
-  found(host: Named, proof: Verdict): void;
-  convicted(host: Named, proof: Proof): void;
+  found(host: Named, evidence: Verdict): void;
+  convicted(host: Named, evidence: Proof): void;
   disconnected(host: Named, peer: Author, code: string): void;
   sent(host: NamedWriter, frame: Uint8Array): void;
   certificate(host: Named, certificate: Certificate): void;
@@ -57,7 +60,7 @@ export interface Checks {
   halted(host: Named, error: unknown): void;
 }
 
-/** The world as its hosts and cheaters see it. */
+/** The world as its hosts and adversaries see it. */
 export interface Realm {
   readonly plan: Plan;
   readonly random: Prng;
@@ -69,7 +72,7 @@ export interface Realm {
   readonly writers: readonly NamedWriter[];
   /** POSIX time at which the world begins, milliseconds. */
   readonly epochMs: number;
-  /** Message of a client → writer that got it. Empty for numbered messages, which go to all. */
+  /** Client message → writer that received it. Empty for messages with sequence numbers, which go to all writers. */
   readonly submitted: ReadonlyMap<string, string>;
   isByzantine(author: Author): boolean;
   mayRepeat(text: string): boolean;
@@ -77,25 +80,28 @@ export interface Realm {
   mayForget(host: Named): boolean;
   /** A host reports the outcome of an update. */
   onFinished(host: Named, event: Extract<MirrorEvent, { type: "finished" }>): void;
-  /** A writer told its client the place of a message. */
+  /** A writer acknowledged a message to its client, with its index. */
   onAcknowledged(host: Named, text: string): void;
   signersOf(author: Author): { readonly block: Signer; readonly cosign: Signer };
   /** Honest writers that see the second copies of twins. */
   readonly far: Set<Author>;
-  /** More cheaters than the row tolerates: then the honest writers of the two sides do not hear one another either. */
+  /**
+   * More Byzantine writers than the commit rule tolerates: then the honest writers of the two sides are partitioned
+   * too.
+   */
   readonly isDivided: boolean;
-  /** Called after each change of `far`. */
+  /** Called after each change of `twinSide`. */
   divided(): void;
-  /** Adds a second copy of a cheater, behind the same links. */
+  /** Adds a second copy of a Byzantine writer, behind the same links. */
   addTwin(writer: NamedWriter): { outgoing: Outgoing };
-  /** Counts a rare state that was reached. */
-  sometimes(what: string): void;
-  /** Counts a misdeed of a cheater. */
+  /** Counts a rare state that was reached (a "sometimes" assertion). The text is a key in the JSON output. */
+  sometimes(state: string): void;
+  /** Counts one misbehaviour of an adversary. The name is a key in the JSON output. */
   misdeed(name: string): void;
   note(kind: Note["kind"], host: string | undefined, text: string): void;
   /** A host dropped an input, for the reason `code`. */
   droppedAt(host: Named, code: string): void;
   syncMs(random: Prng): number;
-  content(asker: Named, digest: Digest): Promise<Uint8Array | undefined>;
-  news(asker: Named, after: number, size: number): Promise<Uint8Array | undefined>;
+  content(requester: Named, digest: Digest): Promise<Uint8Array | undefined>;
+  news(requester: Named, after: number, size: number): Promise<Uint8Array | undefined>;
 }

@@ -20,44 +20,45 @@ export interface Outcome {
   readonly commits: number;
   readonly messages: number;
   readonly heights: number;
-  /** Longest time from the discovery of a misdeed until every healed host had its proof, milliseconds. */
+  /** Longest time from the discovery of misbehaviour until every healed host had the evidence, milliseconds. */
   readonly slowestProofMs: number;
   /**
-   * Longest time from a request at an honest writer to its place in the order, milliseconds. Bounded only in calm
-   * worlds.
+   * Longest time from a request at an honest writer until it was ordered, milliseconds. Bounded only if Byzantine
+   * writers are the only fault.
    */
   readonly slowestOrderMs: number;
-  /** Most that an honest writer sent in one simulated second, per peer. */
+  /** Peak traffic of an honest writer in one simulated second, per peer. */
   readonly busiest: { readonly frames: number; readonly bytes: number };
   readonly reached: ReadonlyMap<string, number>;
   readonly misdeeds: ReadonlyMap<string, number>;
+  /** Writers that evidence accuses. */
   readonly culprits: readonly number[];
   /** Equal for equal executions. */
   readonly trace: string;
 }
 
-/** Mean milliseconds between two updates of a hostile publisher. */
-const malloryEveryMs = 1500;
-/** Messages and updates that must be accepted after the storm. */
-const leastAfterHeal = { messages: 5, updates: 1 };
+/** Mean milliseconds between two updates of the malicious publisher. */
+const maliciousUpdateEveryMs = 1500;
+/** Messages and updates that must be accepted after the fault phase. */
+const progressMin = { messages: 5, updates: 1 };
 /**
  * How long the network is one writer short of a quorum, milliseconds: first messages in flight arrive, then requests
  * must fail.
  */
-const shortage = { settleMs: 3000, forMs: 6000 };
+const quorumLoss = { settleMs: 3000, forMs: 6000 };
 /** Commits without payload that healed hosts may be apart at the end. */
-const nearCommits = 200;
+const commitGapMax = 200;
 /** Time within which a healthy host obtains what is certified, milliseconds. */
 const settleMs = 4000;
-const limitsOfQueues = {
+const queueLimits = {
   waitingBlocks: 13 * (limits.suspendedBlocksMax + 8 * 13),
   graphBlocks: 20_000,
   pendingBytes: limits.pendingPayloadBytesMax,
 };
 
 /**
- * Runs a plan: first with all its troubles. Then only a core quorum is healed, which must converge and make progress.
- * `watch` gets the world before its first event.
+ * Runs a plan: first the fault phase, with all its faults. Then only a core quorum is healed, which must converge and
+ * make progress. `watch` gets the world before its first event.
  */
 export async function runPlan(plan: Plan, watch?: (world: World) => void): Promise<Outcome> {
   const world = new World(plan);
@@ -65,29 +66,29 @@ export async function runPlan(plan: Plan, watch?: (world: World) => void): Promi
   const { scheduler, check, links } = world;
   links.weather = { ...plan.weather };
   watch?.(world);
-  const watched = links.onFrame;
-  links.onFrame = (sighting) => {
-    trace.update(`${sighting.from}>${sighting.to} ${sighting.arrivesMs} ${sighting.frame.length};`);
-    watched(sighting);
+  const previous = links.onFrame;
+  links.onFrame = (event) => {
+    trace.update(`${event.from}>${event.to} ${event.arrivesMs} ${event.frame.length};`);
+    previous(event);
   };
-  // More cheaters than the row tolerates: this run should fork, and then prove who is to blame.
+  // More Byzantine writers than the commit rule tolerates: this run should fork, and then prove who is to blame.
   const isControl = plan.corrupt.size > plan.rule.budget.f;
   const clients = new Clients(world, new Prng(world.random.next()));
-  const mallory = new Mallory(world, new Prng(plan.seed ^ 0xbad));
+  const publisher = new Mallory(world, new Prng(plan.seed ^ 0xbad));
   world.onFinished = (host, event) => {
     clients.paths.finished(host, event);
-    mallory.finished(host, event);
+    publisher.finished(host, event);
   };
   world.onAcknowledged = (host, text) => clients.paths.acknowledged(host, text);
   const nemesis = new Nemesis(world, new Prng(world.random.next()), plan.stormMs);
-  breakOnce(world);
+  planDiskFault(world);
   await world.start();
   nemesis.start();
   clients.start(plan.everyMs, plan.stormMs);
-  if (plan.hasMallory) mallory.start(malloryEveryMs, plan.stormMs);
+  if (plan.hasMallory) publisher.start(maliciousUpdateEveryMs, plan.stormMs);
   const liveness = new Liveness(world);
   const afterEach = (): boolean => {
-    boundsHold(world);
+    checkBounds(world);
     liveness.look();
     return check.failure === undefined || isControl;
   };
@@ -117,33 +118,33 @@ export async function runPlan(plan: Plan, watch?: (world: World) => void): Promi
 }
 
 /** Plans the fault of a crash-matrix run. The host crashes or stops, and is started again within a second. */
-function breakOnce(world: World): void {
+function planDiskFault(world: World): void {
   const { fault } = world.plan;
   const host = world.hosts.find(({ id }) => id === fault?.host);
   if (fault === undefined || host === undefined) return;
   world.blameDisk(host, "failed");
   host.firstFault = fault;
   host.disk.onFault = () => world.sometimes("the planned fault");
-  const revive = (): void => {
+  const restart = (): void => {
     if (!host.isUp) void host.boot();
-    if (world.scheduler.nowMs < world.plan.stormMs) world.scheduler.after(1000, revive);
+    if (world.scheduler.nowMs < world.plan.stormMs) world.scheduler.after(1000, restart);
   };
-  world.scheduler.after(1000, revive);
+  world.scheduler.after(1000, restart);
 }
 
 /** I17: no queue exceeds its limit. */
-function boundsHold(world: World): void {
+function checkBounds(world: World): void {
   // No queue fills and empties within 16 events.
   if (world.scheduler.count % 16 !== 0) return;
   for (const writer of world.honestWriters) {
     const vitals = writer.machine?.vitals;
     if (vitals === undefined) continue;
-    const broken = brokenBound(vitals);
-    if (broken !== undefined) world.check.fail("I17", `${writer.id} holds ${broken}`);
+    const exceeded = findExceededBound(vitals);
+    if (exceeded !== undefined) world.check.fail("I17", `${writer.id} holds ${exceeded}`);
   }
 }
 
-function brokenBound(vitals: WriterVitals): string | undefined {
+function findExceededBound(vitals: WriterVitals): string | undefined {
   const rows = Object.entries(vitals.bounds).map(([name, { size, most }]) => ({
     name,
     size,
@@ -154,19 +155,19 @@ function brokenBound(vitals: WriterVitals): string | undefined {
     pendingBytes: vitals.pendingBytes,
   };
   for (const name of ["waitingBlocks", "graphBlocks", "pendingBytes"] as const)
-    rows.push({ name, size: sizes[name] ?? 0, most: limitsOfQueues[name] });
+    rows.push({ name, size: sizes[name] ?? 0, most: queueLimits[name] });
   const row = rows.find(({ size, most }) => size > most);
   return row && `${row.size} of ${row.name}, not ${row.most}`;
 }
 
 /** The healed core, and the check after each event. */
-interface Healed {
+interface HealedPhase {
   readonly core: readonly SimWriter[];
   readonly afterEach: () => boolean;
 }
 
 /**
- * Ends the storm for a core of at least n − f honest writers and for all honest readers. Other honest writers stay
+ * Ends the faults for a core of at least n − f honest writers and for all honest readers. Other honest writers stay
  * down.
  */
 async function heal(world: World, clients: Clients, afterEach: () => boolean): Promise<void> {
@@ -178,19 +179,19 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
     .shuffled(world.honestWriters)
     .slice(0, Math.max(n - f, world.honestWriters.length - spare));
   for (const host of world.honest) host.disk.heal();
-  for (const host of world.honestWriters) if (!core.includes(host)) leave(host);
+  for (const host of world.honestWriters) if (!core.includes(host)) shutDown(host);
   const hosts = [...core, ...world.readers.filter((reader) => reader.isHonest)];
-  if (plan.isShort) await starve(world, clients, { core, afterEach });
+  if (plan.isShort) await runWithoutQuorum(world, clients, { core, afterEach });
   for (const host of hosts) void host.boot();
   await scheduler.run(scheduler.nowMs + 6000, afterEach);
   const healedMs = scheduler.nowMs;
-  await demandProgress(world, clients, { core, afterEach });
+  await requireProgress(world, clients, { core, afterEach });
   const endMs = Math.max(scheduler.nowMs + 8000, plan.stormMs + plan.healMs);
   await scheduler.run(endMs - settleMs, afterEach);
   const certified = Math.max(...core.map((host) => host.head?.due.size ?? 0));
   const messages = world.check.messages.length;
   await scheduler.run(endMs, afterEach);
-  if (world.check.failure === undefined) converged(world, hosts, { certified, messages });
+  if (world.check.failure === undefined) checkConvergence(world, hosts, { certified, messages });
   world.check.allProven(hosts, healedMs);
 }
 
@@ -198,27 +199,27 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
  * Leaves one writer fewer running than a quorum needs. Requests that they get now must not be accepted, whatever they
  * do.
  */
-async function starve(world: World, clients: Clients, on: Healed): Promise<void> {
+async function runWithoutQuorum(world: World, clients: Clients, phase: HealedPhase): Promise<void> {
   const { scheduler, check, network } = world;
-  const few = on.core.slice(0, leastQuorum(network) - 1);
-  const others = [...world.writers, ...world.twins].filter((writer) => !few.includes(writer));
-  for (const writer of others) leave(writer);
-  for (const writer of few) {
+  const minority = phase.core.slice(0, smallestQuorum(network) - 1);
+  const others = [...world.writers, ...world.twins].filter((writer) => !minority.includes(writer));
+  for (const writer of others) shutDown(writer);
+  for (const writer of minority) {
     writer.crash("kill");
     void writer.boot();
   }
-  await scheduler.run(scheduler.nowMs + shortage.settleMs, on.afterEach);
-  const asked = few.map((writer) => clients.append(writer));
-  await scheduler.run(scheduler.nowMs + shortage.forMs, on.afterEach);
-  const accepted = asked.find((text) => text !== undefined && check.messages.includes(text));
-  if (accepted !== undefined) check.fail("I6", `${few.length} writers accepted "${accepted}"`);
+  await scheduler.run(scheduler.nowMs + quorumLoss.settleMs, phase.afterEach);
+  const submitted = minority.map((writer) => clients.append(writer));
+  await scheduler.run(scheduler.nowMs + quorumLoss.forMs, phase.afterEach);
+  const accepted = submitted.find((text) => text !== undefined && check.messages.includes(text));
+  if (accepted !== undefined) check.fail("I6", `${minority.length} writers accepted "${accepted}"`);
   world.sometimes("a writer too few");
-  for (const writer of others) writer.isCancelled = writer.isHonest && !on.core.includes(writer);
+  for (const writer of others) writer.isCancelled = writer.isHonest && !phase.core.includes(writer);
   for (const writer of others) void writer.boot();
 }
 
 /** Returns the number of writers that are needed to accept anything. */
-function leastQuorum(network: World["network"]): number {
+function smallestQuorum(network: World["network"]): number {
   const { n, f } = network.faults;
   if (network.configuration.consensus.algorithm !== "dag") return n - f;
   const { rule } = dagConfigOf(network);
@@ -227,44 +228,44 @@ function leastQuorum(network: World["network"]): number {
   return Math.min(...quorums.map((quorum) => quorum ?? n));
 }
 
-function leave(writer: SimWriter): void {
+function shutDown(writer: SimWriter): void {
   writer.crash("kill");
   writer.isCancelled = true;
 }
 
 /**
- * I24: sends requests until enough are accepted. One round of them may not do: a writer that is still recovering may
- * drop them.
+ * I24: sends requests until enough are accepted. One round may not suffice: a writer that is still recovering may drop
+ * them.
  */
-async function demandProgress(world: World, clients: Clients, on: Healed): Promise<void> {
+async function requireProgress(world: World, clients: Clients, phase: HealedPhase): Promise<void> {
   const { scheduler, check, plan } = world;
   const before = { messages: check.messages.length, updates: check.published.size };
   const enough = (): boolean =>
-    check.messages.length - before.messages >= leastAfterHeal.messages &&
-    check.published.size - before.updates >= leastAfterHeal.updates;
+    check.messages.length - before.messages >= progressMin.messages &&
+    check.published.size - before.updates >= progressMin.updates;
   const endMs = scheduler.nowMs + plan.healMs;
   while (scheduler.nowMs < endMs && !enough() && check.failure === undefined) {
-    askForMore(world, clients, on.core);
-    await scheduler.run(scheduler.nowMs + 1500, on.afterEach);
+    submitMore(world, clients, phase.core);
+    await scheduler.run(scheduler.nowMs + 1500, phase.afterEach);
   }
   if (enough() || check.failure !== undefined) return;
   const messages = check.messages.length - before.messages;
   const updates = check.published.size - before.updates;
   check.fail(
     "I24",
-    `${messages} messages and ${updates} updates accepted after the network healed: ${summaryOf(on.core)}`,
+    `${messages} messages and ${updates} updates accepted after the network healed: ${summarise(phase.core)}`,
   );
 }
 
 /**
- * Sends requests through all writers at once, so that they share rounds. Replaces damaged disks, as their errors ask
- * the operator to.
+ * Sends requests through all writers at once, so that they share rounds. Replaces damaged disks, as the error message
+ * tells the operator to.
  */
-function askForMore(world: World, clients: Clients, core: readonly SimWriter[]): void {
-  const willing = core.filter((writer) => writer.takes);
-  const [first] = world.random.shuffled(willing);
+function submitMore(world: World, clients: Clients, core: readonly SimWriter[]): void {
+  const available = core.filter((writer) => writer.takes);
+  const [first] = world.random.shuffled(available);
   if (first !== undefined) clients.publishNew(first);
-  for (const via of [...willing, ...willing]) clients.append(via);
+  for (const writer of [...available, ...available]) clients.append(writer);
   for (const host of core) if (host.halted !== undefined) world.giveEmptyDisk(host);
 }
 
@@ -272,7 +273,7 @@ function askForMore(world: World, clients: Clients, core: readonly SimWriter[]):
  * I8, I9, I23: the healed hosts are at nearly the same commit, have every message that was ordered {@link settleMs}
  * ago, and have a checkpoint at least as large as the newest certified one of that time.
  */
-function converged(
+function checkConvergence(
   { check }: World,
   hosts: World["honest"],
   { certified, messages }: { readonly certified: number; readonly messages: number },
@@ -281,17 +282,17 @@ function converged(
     if (host.machine === undefined) return check.fail("I23", `${host.id} is down: ${host.halted}`);
     check.image(host, host.storedCommit, host.state.image());
   }
-  const places = hosts.map((host) => host.machine?.state.commit.index ?? 0);
-  if (Math.max(...places) - Math.min(...places) > nearCommits)
-    check.fail("I23", `hosts did not converge: ${summaryOf(hosts)}`);
+  const commits = hosts.map((host) => host.machine?.state.commit.index ?? 0);
+  if (Math.max(...commits) - Math.min(...commits) > commitGapMax)
+    check.fail("I23", `hosts did not converge: ${summarise(hosts)}`);
   const behind = hosts.filter((host) => (host.head?.due.size ?? 0) < certified);
   if (behind.length > 0)
-    check.fail("I23", `${certified} leaves are certified, and not shown by: ${summaryOf(behind)}`);
+    check.fail("I23", `${certified} leaves are certified, and not shown by: ${summarise(behind)}`);
   const counts = hosts.map((host) => host.machine?.state.messages ?? 0);
   if (counts.some((count) => count < messages || count > check.messages.length))
     check.fail(
       "I8",
-      `${messages} messages are ordered, not ${counts.join(" ")}: ${summaryOf(hosts)}`,
+      `${messages} messages are ordered, not ${counts.join(" ")}: ${summarise(hosts)}`,
     );
   check.everythingAcked();
   for (const { path, digest } of hosts[0]?.files() ?? [])
@@ -299,16 +300,16 @@ function converged(
       return check.fail("I8", `nobody has the content of ${path}`);
 }
 
-function summaryOf(hosts: World["honest"]): string {
+function summarise(hosts: World["honest"]): string {
   return hosts
     .map((host) => {
       const vitals =
         host.machine !== undefined && "vitals" in host.machine ? host.machine.vitals : undefined;
-      const more =
+      const details =
         vitals === undefined
           ? ""
           : ` round ${vitals.round} of ${vitals.quorumCommit} ${vitals.isSigning ? "signing" : "not signing"} peers ${vitals.peers} waiting ${vitals.own["waitingBlocks"]} backlog ${vitals.backlog}`;
-      return `${host.id} commit ${host.machine?.state.commit.index}${more}${host.halted === undefined ? "" : ` halted ${host.halted}`}`;
+      return `${host.id} commit ${host.machine?.state.commit.index}${details}${host.halted === undefined ? "" : ` halted ${host.halted}`}`;
     })
     .join("; ");
 }

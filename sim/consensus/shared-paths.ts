@@ -14,31 +14,31 @@ export interface File {
 
 /** How clients of shared paths send requests. */
 export interface Requests {
-  append(via: SimWriter): string | undefined;
+  append(writer: SimWriter): string | undefined;
   publish(
-    via: SimWriter,
+    writer: SimWriter,
     update: { readonly tree: string; readonly files: readonly File[] },
   ): Promise<Digest | undefined>;
 }
 
 type Finished = Extract<MirrorEvent, { type: "finished" }>;
-type Begun = { -readonly [K in keyof Operation]: Operation[K] };
+type MutableOperation = { -readonly [K in keyof Operation]: Operation[K] };
 
-/** An operation without an answer yet. Its client talks to one life of one writer. */
-interface Waiting {
+/** An operation without a response yet. Its client is connected to one incarnation of one writer. */
+interface PendingOperation {
   readonly via: SimWriter;
   readonly life: number;
   readonly path: string;
-  readonly operation: Begun;
+  readonly operation: MutableOperation;
 }
 
 const tree = "alpha";
 const paths = ["registers/a", "registers/b", "registers/c"];
 
 /**
- * A few paths that many clients write: they replace them, create them if absent, and read them through the order. A
- * read appends a message and looks the path up at the writer that tells its place. What clients are told must be
- * linearizable (I13).
+ * A few paths that many clients write: they replace them, create them if absent, and read them through consensus. A
+ * read appends a message, and looks the path up at the writer that acknowledges it. The history that clients observe
+ * must be linearizable (I13).
  */
 export class SharedPaths {
   readonly #world: World;
@@ -46,8 +46,8 @@ export class SharedPaths {
   readonly #requests: Requests;
   readonly #histories = new Map<string, Operation[]>(paths.map((path) => [path, []]));
   /** Update, or text of a read → its operation. */
-  readonly #waiting = new Map<string, Waiting>();
-  #instant = 0;
+  readonly #pending = new Map<string, PendingOperation>();
+  #logicalTime = 0;
 
   constructor(world: World, random: Prng, requests: Requests) {
     this.#world = world;
@@ -55,74 +55,81 @@ export class SharedPaths {
     this.#requests = requests;
   }
 
-  operate(via: SimWriter): void {
+  operate(writer: SimWriter): void {
     const path = paths[this.#random.below(paths.length)] ?? tree;
-    if (this.#random.chance(0.4)) this.#read(via, path);
-    else this.#write(via, path);
+    if (this.#random.chance(0.4)) this.#read(writer, path);
+    else this.#write(writer, path);
   }
 
-  #begin(via: SimWriter, path: string, what: Pick<Operation, "kind" | "value">): Waiting {
-    const operation: Begun = {
-      ...what,
-      invoked: ++this.#instant,
+  #begin(
+    writer: SimWriter,
+    path: string,
+    request: Pick<Operation, "kind" | "value">,
+  ): PendingOperation {
+    const operation: MutableOperation = {
+      ...request,
+      invoked: ++this.#logicalTime,
       responded: Number.POSITIVE_INFINITY,
       isDone: true,
     };
     this.#histories.get(path)?.push(operation);
-    return { via, life: via.life, path, operation };
+    return { via: writer, life: writer.life, path, operation };
   }
 
-  #read(via: SimWriter, path: string): void {
-    const waiting = this.#begin(via, path, { kind: "read", value: undefined });
-    const text = this.#requests.append(via);
-    if (text !== undefined) this.#waiting.set(text, waiting);
+  #read(writer: SimWriter, path: string): void {
+    const pending = this.#begin(writer, path, { kind: "read", value: undefined });
+    const text = this.#requests.append(writer);
+    if (text !== undefined) this.#pending.set(text, pending);
   }
 
-  #write(via: SimWriter, path: string): void {
+  #write(writer: SimWriter, path: string): void {
     const bytes = Buffer.from(`register ${this.#random.below(1000)}`);
     const digest = sha256(bytes);
     const kind = this.#random.chance(0.3) ? "create" : "write";
-    const waiting = this.#begin(via, path, { kind, value: digest });
+    const pending = this.#begin(writer, path, { kind, value: digest });
     const leaf = { kind: "file" as const, digest, size: bytes.length, executable: false };
     const expect = kind === "create" ? ("absent" as const) : ("anything" as const);
     const files = [{ change: { path, leaf, expect }, blob: { digest, bytes } }];
-    void this.#requests.publish(via, { tree, files }).then((id) => {
-      if (id !== undefined) this.#waiting.set(id, waiting);
+    void this.#requests.publish(writer, { tree, files }).then((id) => {
+      if (id !== undefined) this.#pending.set(id, pending);
     });
   }
 
-  /** Takes the operation that an answer ends. Undefined if the writer cheats, or died meanwhile and lost its client. */
-  #answered(host: Named, key: string): Waiting | undefined {
-    const waiting = this.#waiting.get(key);
-    if (waiting === undefined || waiting.via.id !== host.id) return undefined;
-    this.#waiting.delete(key);
-    return host.isHonest && waiting.via.life === waiting.life ? waiting : undefined;
+  /**
+   * Removes and returns the operation that a response completes. Undefined if the writer is Byzantine, or has crashed
+   * meanwhile and lost its client.
+   */
+  #takePending(host: Named, key: string): PendingOperation | undefined {
+    const pending = this.#pending.get(key);
+    if (pending === undefined || pending.via.id !== host.id) return undefined;
+    this.#pending.delete(key);
+    return host.isHonest && pending.via.life === pending.life ? pending : undefined;
   }
 
   finished(host: Named, { id, outcome }: Finished): void {
-    const waiting = this.#answered(host, id);
-    if (waiting === undefined || (outcome !== "published" && outcome !== "conflict")) return;
-    waiting.operation.responded = ++this.#instant;
-    waiting.operation.isDone = outcome === "published";
-    this.#world.sometimes(`a register ${waiting.operation.kind} ended: ${outcome}`);
+    const pending = this.#takePending(host, id);
+    if (pending === undefined || (outcome !== "published" && outcome !== "conflict")) return;
+    pending.operation.responded = ++this.#logicalTime;
+    pending.operation.isDone = outcome === "published";
+    this.#world.sometimes(`a register ${pending.operation.kind} ended: ${outcome}`);
   }
 
   acknowledged(host: Named, text: string): void {
-    const waiting = this.#answered(host, text);
-    if (waiting === undefined) return;
-    waiting.operation.value = waiting.via.contentAt(tree, waiting.path) as Digest | undefined;
-    waiting.operation.responded = ++this.#instant;
+    const pending = this.#takePending(host, text);
+    if (pending === undefined) return;
+    pending.operation.value = pending.via.contentAt(tree, pending.path) as Digest | undefined;
+    pending.operation.responded = ++this.#logicalTime;
     this.#world.sometimes("a register read through the order");
   }
 
-  /** I13. A read without an answer says nothing. */
+  /** I13. A read without a response constrains nothing. */
   check(): void {
     for (const [path, history] of this.#histories) {
-      const said = history.filter(
+      const observed = history.filter(
         ({ kind, responded }) => kind !== "read" || responded !== Number.POSITIVE_INFINITY,
       );
-      if (!isLinearizable(said))
-        this.#world.check.fail("I13", `${path} is not linearizable: ${JSON.stringify(said)}`);
+      if (!isLinearizable(observed))
+        this.#world.check.fail("I13", `${path} is not linearizable: ${JSON.stringify(observed)}`);
     }
   }
 }

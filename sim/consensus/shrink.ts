@@ -2,32 +2,32 @@ import { campaign, type Job } from "../campaign.ts";
 import { type Plan, type PlanOptions, planOf, type Trouble } from "./plan.ts";
 
 /** The smallest form of a failing seed that was found. */
-interface Shrunk {
+interface ShrinkResult {
   readonly options: PlanOptions;
   readonly failure: string;
 }
 
 /**
- * Simplifies a failing seed: turns troubles off one by one, then shortens the storm. Keeps each step after which the
- * same invariant still fails. Returns undefined if the seed passes.
+ * Simplifies a failing seed: turns kinds of fault off one by one, then shortens the fault phase. Keeps each step after
+ * which the same invariant still fails. Returns undefined if the seed passes.
  */
-export async function shrink({ seed, options }: Job): Promise<Shrunk | undefined> {
-  const failure = await failureOf({ seed, options });
+export async function shrink({ seed, options }: Job): Promise<ShrinkResult | undefined> {
+  const failure = await runIsolated({ seed, options });
   if (failure === undefined) return undefined;
   let best = { options, failure };
-  const tryOut = async (next: PlanOptions): Promise<void> => {
-    const failure = await failureOf({ seed, options: next });
+  const attempt = async (next: PlanOptions): Promise<void> => {
+    const failure = await runIsolated({ seed, options: next });
     if (failure !== undefined && invariantOf(failure) === invariantOf(best.failure))
       best = { options: next, failure };
   };
-  for (const trouble of planOf(seed, options).troubles)
-    await tryOut({ ...best.options, off: [...(best.options.off ?? []), trouble] });
-  for (const stormMs of [20_000, 10_000, 5000]) await tryOut({ ...best.options, stormMs });
+  for (const kind of planOf(seed, options).troubles)
+    await attempt({ ...best.options, off: [...(best.options.off ?? []), kind] });
+  for (const stormMs of [20_000, 10_000, 5000]) await attempt({ ...best.options, stormMs });
   return best;
 }
 
-/** Runs a seed in a thread of its own, which a crash of the simulation ends. */
-async function failureOf(job: Job): Promise<string | undefined> {
+/** Runs a seed in its own thread, so that a crash of the simulation ends only that thread. Returns its failure. */
+async function runIsolated(job: Job): Promise<string | undefined> {
   const { failures } = await campaign({ jobs: [job].values() });
   return failures[0]?.failure;
 }

@@ -29,13 +29,13 @@ import type { Proof, Realm } from "./realm.ts";
 
 export const home = "/data";
 
-/** Answer of a host to a follower over HTTP: certified commits, and a checkpoint note if it has a newer one. */
+/** A host's HTTP response to a follower: certified commits, and a signed checkpoint if it has a newer one. */
 export interface News {
   readonly range: BatchRange;
   readonly note: string | undefined;
 }
 
-const newsShape =
+const followResponseShape =
   ({ rangeShape }: Pick<Protocol, "rangeShape">): Shape<News> =>
   (value, what) => {
     const [range, note] = fields(2)(value, what);
@@ -54,24 +54,24 @@ export abstract class SimHost {
   readonly blobs = new SimBlobStore();
   readonly random: Prng;
   /**
-   * Whether its actions are checked. That ends when it starts from an old copy of its disk: it may sign again what it
-   * signed.
+   * Whether its actions are checked. That ends when it starts from an old copy of its disk: it may then sign a slot
+   * twice.
    */
   isHonest: boolean;
   isUp = false;
-  /** Down for good: {@link boot} does nothing. */
+  /** Permanently down: {@link boot} does nothing. */
   isCancelled = false;
-  /** Stopped by a signal. What happens meanwhile reaches it when it resumes. */
+  /** Stopped by a signal. Events that happen meanwhile reach it when it resumes. */
   isPaused = false;
-  readonly #missed: (() => void)[] = [];
-  /** Disk fault of its first life. */
+  readonly #deferred: (() => void)[] = [];
+  /** Disk fault of its first incarnation. */
   firstFault: DiskPlan | undefined;
-  /** Error with which its last life stopped by itself. */
+  /** Error with which its last incarnation halted. */
   halted: string | undefined;
   /** The newest checkpoint that it knows to be certified. */
   head: CertifiedHead | undefined;
   store: HostStore | undefined;
-  /** Grows at every start and every crash. Callbacks of an earlier life are ignored. */
+  /** Increases at every start and every crash. Callbacks of an earlier incarnation are ignored. */
   life = 0;
   readonly #changes = new Map<Digest, EncodedChanges>();
   readonly #accepted = new Map<number, AcceptedBatch>();
@@ -93,7 +93,7 @@ export abstract class SimHost {
   }
 
   abstract readonly machine: { readonly state: MirrorState } | undefined;
-  protected abstract start(life: number): Promise<void>;
+  protected abstract start(incarnation: number): Promise<void>;
   protected abstract stopRunning(): void;
 
   /** Starts the host from its disk. */
@@ -102,17 +102,17 @@ export abstract class SimHost {
     this.isUp = true;
     this.world.note("up", this.id, "starts");
     this.halted = undefined;
-    const life = ++this.life;
+    const incarnation = ++this.life;
     if (this.firstFault !== undefined) this.disk.plan(this.firstFault);
     this.firstFault = undefined;
     try {
-      await this.start(life);
+      await this.start(incarnation);
     } catch (error) {
-      if (life === this.life) this.fatal(error);
+      if (incarnation === this.life) this.fatal(error);
     }
   }
 
-  /** Replaces its disk by an empty one. */
+  /** Replaces its disk with an empty one. */
   loseAll(): void {
     this.disk.remove(home);
     this.state.clear();
@@ -126,36 +126,36 @@ export abstract class SimHost {
   pause(forMs: number): void {
     if (!this.isUp || this.isPaused) return;
     this.isPaused = true;
-    this.world.scheduler.after(forMs, () => this.#advance());
+    this.world.scheduler.after(forMs, () => this.#resume());
   }
 
-  #advance(): void {
+  #resume(): void {
     this.isPaused = false;
-    for (const run of this.#missed.splice(0)) run();
+    for (const run of this.#deferred.splice(0)) run();
   }
 
   /** Runs now, or when the paused host resumes. */
   protected whenAwake(run: () => void): void {
-    if (this.isPaused) this.#missed.push(run);
+    if (this.isPaused) this.#deferred.push(run);
     else run();
   }
 
-  /** Clock for the loop of this life. */
+  /** Clock for the loop of this incarnation. */
   protected get clock(): LoopClock {
     return {
       nowMs: () => this.wallMs(),
       elapsedMs: () => this.world.scheduler.nowMs,
-      after: (ms, then) => this.later(ms, then),
+      after: (ms, callback) => this.later(ms, callback),
       arrived: () => Promise.resolve(),
     };
   }
 
-  /** Runs after `ms` milliseconds if this life still lasts. Returns a function that cancels it. */
+  /** Runs after `ms` milliseconds unless this incarnation has ended. Returns a function that cancels it. */
   protected later(ms: number, run: () => void): () => void {
-    const { life } = this;
+    const { life: incarnation } = this;
     return this.world.scheduler.after(ms, () =>
       this.whenAwake(() => {
-        if (life === this.life) run();
+        if (incarnation === this.life) run();
       }),
     );
   }
@@ -184,26 +184,26 @@ export abstract class SimHost {
   }
 
   /** Ends the process by a kill or a power cut. A power cut also loses data that was not synced. */
-  crash(how: "kill" | "power"): void {
+  crash(cause: "kill" | "power"): void {
     if (this.isUp) {
       this.isUp = false;
-      this.world.note("down", this.id, how);
+      this.world.note("down", this.id, cause);
       this.life++;
       this.stopRunning();
     }
     this.isPaused = false;
-    this.#missed.length = 0;
+    this.#deferred.length = 0;
     this.#accepted.clear();
     this.#changes.clear();
-    if (how === "power") {
+    if (cause === "power") {
       this.disk.powerCut(this.random);
       this.state.powerCut(this.random);
     } else this.disk.kill();
   }
 
   protected fatal(error: unknown): void {
-    const why = error instanceof Error ? error.message : String(error);
-    this.halted = why;
+    const reason = error instanceof Error ? error.message : String(error);
+    this.halted = reason;
     this.world.check.halted(this, error);
     this.crash("kill");
   }
@@ -239,10 +239,10 @@ export abstract class SimHost {
         return true;
       case "evidence":
         this.world.check.found(this, effect.verdict);
-        this.#noteProof(effect.verdict);
+        this.#noteEvidence(effect.verdict);
         return true;
       case "opinion":
-        this.#thinks(effect.view);
+        this.#onOpinion(effect.view);
         return true;
       case "state":
         return true;
@@ -260,19 +260,19 @@ export abstract class SimHost {
     this.world.onFinished(this, event);
   }
 
-  #thinks({ about, opinion }: OpinionView): void {
+  #onOpinion({ about, opinion }: OpinionView): void {
     this.world.sometimes(`opinion: ${opinion}`);
     this.world.note("opinion", this.id, `w${about} ${opinion}`);
   }
 
-  /** Records that the order convicted a host. */
-  protected convicted(proof: Proof): void {
-    this.world.check.convicted(this, proof);
-    this.#noteProof(proof);
+  /** Records that ordered evidence convicted a host. */
+  protected convicted(evidence: Proof): void {
+    this.world.check.convicted(this, evidence);
+    this.#noteEvidence(evidence);
   }
 
-  #noteProof(proof: Proof): void {
-    this.#noteOnce(`proof of ${proof.offence.split(" ")[0]} by w${proof.author}`);
+  #noteEvidence(evidence: Proof): void {
+    this.#noteOnce(`proof of ${evidence.offence.split(" ")[0]} by w${evidence.author}`);
   }
 
   readonly #noted = new Set<string>();
@@ -282,32 +282,32 @@ export abstract class SimHost {
     this.#noted.add(text);
   }
 
-  /** Fetches a change list and all blobs that it names. Returns false if this life ended meanwhile. */
+  /** Fetches a change list and all blobs that it references. Returns false if this incarnation ended meanwhile. */
   protected async bring(ref: { readonly digest: Digest }): Promise<boolean> {
-    const { life } = this;
-    if (!(await this.#bringBlob(ref.digest))) return false;
+    const { life: incarnation } = this;
+    if (!(await this.#fetchBlob(ref.digest))) return false;
     const encoded = new EncodedChanges(await this.blobs.read(ref.digest));
     const list = runToEnd(encoded.read());
     if (list.ok)
       for (const digest of blobsOf(list.value).keys())
-        if (!(await this.#bringBlob(digest))) return false;
-    if (life !== this.life) return false;
+        if (!(await this.#fetchBlob(digest))) return false;
+    if (incarnation !== this.life) return false;
     this.#changes.set(ref.digest, encoded);
     return true;
   }
 
-  async #bringBlob(digest: Digest): Promise<boolean> {
-    const { life } = this;
-    const lives = (): boolean => life === this.life && this.isUp;
-    while (lives() && !this.blobs.has(digest)) {
+  async #fetchBlob(digest: Digest): Promise<boolean> {
+    const { life: incarnation } = this;
+    const isAlive = (): boolean => incarnation === this.life && this.isUp;
+    while (isAlive() && !this.blobs.has(digest)) {
       const bytes = await this.world.content(this, digest);
-      if (lives() && bytes !== undefined) await this.#keep(digest, bytes);
+      if (isAlive() && bytes !== undefined) await this.#storeBlob(digest, bytes);
       if (!this.blobs.has(digest)) await this.world.scheduler.sleep(200 + this.random.below(500));
     }
-    return lives();
+    return isAlive();
   }
 
-  async #keep(digest: Digest, bytes: Uint8Array): Promise<void> {
+  async #storeBlob(digest: Digest, bytes: Uint8Array): Promise<void> {
     try {
       await this.blobs.putSmall([{ digest, bytes }]);
     } catch {
@@ -349,13 +349,13 @@ export abstract class SimHost {
       if (leaf.kind === "file") yield { path, digest: leaf.digest };
   }
 
-  /** Encodes the answer to a follower that has the commits up to `after` and a checkpoint of `size`. */
+  /** Encodes the response to a follower that has the commits up to `after` and a checkpoint of `size`. */
   async answer(after: number, size: number): Promise<Uint8Array | undefined> {
-    const { life, store } = this;
+    const { life: incarnation, store } = this;
     if (store === undefined || !this.isUp || this.isPaused) return undefined;
     try {
       const range = await store.batches.range(after);
-      if (life !== this.life) return undefined;
+      if (incarnation !== this.life) return undefined;
       const note = (this.head?.due.size ?? 0) > size ? (this.head?.note ?? null) : null;
       return encode([this.world.network.consensus.rangeValue(range), note]);
     } catch (error) {
@@ -364,29 +364,29 @@ export abstract class SimHost {
   }
 
   /**
-   * Handles a record that cannot be read. The host does not serve it and goes on, since other hosts have it. Without a
-   * disk fault this fails the run.
+   * Handles a record that cannot be read. The host does not serve it and continues, since other hosts have it. Without
+   * a disk fault this fails the run.
    */
   protected unreadable(error: unknown): undefined {
     if (this.world.hadDiskFault(this)) this.world.sometimes("a damaged record was not served");
     else this.world.check.halted(this, error);
   }
 
-  /** Reads batches back from the log for execution. Undefined if this life ended meanwhile. */
+  /** Reads batches back from the write-ahead log for execution. Undefined if this incarnation ended meanwhile. */
   protected async readBack(range: {
     readonly after: number;
     readonly until: number;
   }): Promise<readonly AcceptedBatch[] | undefined> {
-    const { life, store } = this;
+    const { life: incarnation, store } = this;
     this.world.sometimes("batches were read back from the log");
     const batches = await store?.batches
       .batches(range.after, range.until)
       .catch((error) => this.unreadable(error));
-    return life === this.life ? (batches ?? []) : undefined;
+    return incarnation === this.life ? (batches ?? []) : undefined;
   }
 
   protected readNews(bytes: Uint8Array): News | undefined {
-    const news = read(bytes, newsShape(this.world.network.consensus), "answer");
-    return news.ok ? news.value : undefined;
+    const response = read(bytes, followResponseShape(this.world.network.consensus), "answer");
+    return response.ok ? response.value : undefined;
   }
 }

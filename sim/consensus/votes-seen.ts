@@ -18,13 +18,13 @@ import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { decodeMessage } from "./messages.ts";
 import type { Realm } from "./realm.ts";
 
-/** A signed statement, of which an honest writer makes only one per place. */
+/** A signed statement. An honest writer signs only one for each slot. */
 export interface Signed {
   readonly author: Author;
-  /** Name of the place. */
+  /** Name of the slot: a round of the DAG, or the phase, view and index of a vote. */
   readonly at: string;
   readonly digest: string;
-  /** Round or index of a batch. It grows with what the writer signs. */
+  /** Round, or index of a batch. It increases as the writer signs. */
   readonly place: number;
 }
 
@@ -44,15 +44,15 @@ export function signedIn(frame: Uint8Array): Signed | undefined {
   return { author, at: `${round}`, digest, place: round };
 }
 
-/** Returns the highest place that a host knows from its disk to have signed. */
+/** Returns the highest round or index that a host signed according to its disk. */
 export function placeKnown({ guard, records }: HostRecovery, author: Author): number {
-  const rounds = records.map((record) => {
-    // The log has the proposals of a primary because the host voted for them.
+  const positions = records.map((record) => {
+    // The write-ahead log has the proposals of a primary because the host voted for them.
     if ("kind" in record) return record.kind === "proposed" ? (record.name?.place ?? 0) : 0;
     const ref = blockOf(record)?.ref;
     return ref?.author === author ? ref.round : 0;
   });
-  return Math.max(guard.place, ...rounds);
+  return Math.max(guard.place, ...positions);
 }
 
 /**
@@ -65,15 +65,15 @@ export function vouchedIn(
 ): { readonly index: number; readonly digest: string; readonly writers: number } | undefined {
   const { verifier } = signatures;
   if (network.configuration.consensus.algorithm !== "dag") {
-    const read = readCertificate(bytes);
-    if (!read.ok) return undefined;
-    const { index, digest, votes } = read.value;
-    const isWhole = verifyCertificate(read.value, pbftConfigOf(network), verifier).ok;
-    return { index, digest, writers: isWhole ? votes.length : 0 };
+    const decoded = readCertificate(bytes);
+    if (!decoded.ok) return undefined;
+    const { index, digest, votes } = decoded.value;
+    const isValid = verifyCertificate(decoded.value, pbftConfigOf(network), verifier).ok;
+    return { index, digest, writers: isValid ? votes.length : 0 };
   }
-  const read = readDagCertificate(bytes);
-  if (!read.ok) return undefined;
-  const { index, digest, voters } = read.value;
+  const decoded = readDagCertificate(bytes);
+  if (!decoded.ok) return undefined;
+  const { index, digest, voters } = decoded.value;
   const authors = new Set<Author>();
   for (const voter of voters) {
     const header = verifySignedHeader(voter, dagConfigOf(network), verifier);

@@ -23,7 +23,7 @@ import type { Named, NamedWriter, Note, Realm } from "./realm.ts";
 
 const treeNames = ["alpha", "beta"];
 
-/** The world of one seed: hosts, network, clock, and everything that the checks must know of them. */
+/** The world of one seed: hosts, network, clock, and everything that the checks must know about them. */
 export class World implements Realm {
   readonly plan: Plan;
   readonly random: Prng;
@@ -37,9 +37,11 @@ export class World implements Realm {
   readonly far = new Set<Author>();
   readonly readers: SimReader[] = [];
   readonly epochMs = 1_700_000_000_000;
-  /** Message of a client → writer that got it. Empty for numbered messages, which go to all. */
+  /** Client message → writer that received it. Empty for messages with sequence numbers, which go to all writers. */
   readonly submitted = new Map<string, string>();
-  /** Message that an honest writer took and that is not ordered yet → when it was taken, virtual milliseconds. */
+  /**
+   * Message that an honest writer accepted and that is not ordered yet → when it was accepted, virtual milliseconds.
+   */
   readonly submittedMs = new Map<string, number>();
   onFinished: (host: Named, event: Extract<MirrorEvent, { type: "finished" }>) => void = () =>
     undefined;
@@ -52,8 +54,8 @@ export class World implements Realm {
   readonly #diskFaults = new Set<string>();
   readonly #lossy = new Set<string>();
   readonly #forgetful = new Set<string>();
-  readonly #firstAnswers = new Map<string, Uint8Array>();
-  readonly #oldAnswers = new Map<string, Uint8Array>();
+  readonly #firstResponses = new Map<string, Uint8Array>();
+  readonly #oldResponses = new Map<string, Uint8Array>();
 
   constructor(plan: Plan) {
     this.plan = plan;
@@ -68,7 +70,7 @@ export class World implements Realm {
       this.readers.push(new SimReader(this, `r${i}`, !plan.liars.has(i)));
     for (const [author, names] of plan.corrupt)
       for (const name of names.split("+")) {
-        const adversary = adversaries.find((one) => one.name === name);
+        const adversary = adversaries.find((candidate) => candidate.name === name);
         const writer = this.writers[author];
         if (adversary === undefined || writer === undefined)
           throw new Error(`no adversary ${name}`);
@@ -79,7 +81,7 @@ export class World implements Realm {
   #makeNetwork(): Network {
     const { plan } = this;
     const publisher = this.signatures.signer("publisher").publicKey;
-    const made = networkOf(
+    const network = networkOf(
       {
         name: `sim ${plan.seed}`,
         timeMs: this.epochMs,
@@ -104,16 +106,16 @@ export class World implements Realm {
         administrators: [this.signatures.signer("administrator").publicKey],
         publishers: [
           { key: publisher, name: "publisher", trees: treeNames },
-          ...(plan.hasMallory ? [this.#mallory] : []),
+          ...(plan.hasMallory ? [this.#maliciousPublisher] : []),
         ],
       },
       [dag, pbft, collector],
     );
-    if (!made.ok) throw new Error(made.error.detail);
-    return made.value;
+    if (!network.ok) throw new Error(network.error.detail);
+    return network.value;
   }
 
-  get #mallory(): Network["genesis"]["publishers"][number] {
+  get #maliciousPublisher(): Network["genesis"]["publishers"][number] {
     const { publicKey: key } = this.signatures.signer("mallory");
     return { key, name: "mallory", trees: [malloryRights.tree], perHour: malloryRights.perHour };
   }
@@ -135,8 +137,8 @@ export class World implements Realm {
   }
 
   /**
-   * With more twins than the row tolerates, divides the honest writers along the sides that see different copies. The
-   * checks must then see a fork.
+   * With more twins than the commit rule tolerates, partitions the honest writers by the copies that they see. The
+   * checks must then detect a fork.
    */
   divided(): void {
     if (!this.isDivided) return;
@@ -149,7 +151,7 @@ export class World implements Realm {
   }
 
   /**
-   * Starts a writer a second time from a copy of its disk, as an operator might. From then on it counts as a cheater.
+   * Starts a writer a second time from a copy of its disk, as an operator might. From then on it counts as Byzantine.
    */
   double(writer: SimWriter): void {
     const copy = this.addTwin(writer);
@@ -160,7 +162,7 @@ export class World implements Realm {
     void copy.boot();
   }
 
-  /** Adds a second copy of a cheater: its own disk, the same keys, the same links. */
+  /** Adds a second copy of a Byzantine writer: its own disk, the same keys, the same links. */
   addTwin({ id, author }: NamedWriter): SimWriter {
     const writer = this.writers[author];
     const twin = this.#makeWriter(`${id}'`, author, false);
@@ -186,16 +188,19 @@ export class World implements Realm {
     return this.writers[author]?.isHonest !== true;
   }
 
-  /** Number of writers that use up a fault: cheaters, and those whose disks lost synced data. */
+  /** Number of writers that count as faulty: Byzantine ones, and those whose disks lost synced data. */
   get faulty(): number {
     return this.writers.filter((writer) => !writer.isHonest || this.#lossy.has(writer.id)).length;
   }
 
-  /** Whether a message may be ordered twice: a cheater that took it may sign it again. Numbered messages never may. */
+  /**
+   * Whether a message may be ordered twice: a Byzantine writer that received it may sign it again. Messages with
+   * sequence numbers never may.
+   */
   mayRepeat(text: string): boolean {
     if (text.startsWith("once ")) return false;
-    const via = this.writers.find(({ id }) => id === this.submitted.get(text));
-    return via === undefined || !via.isHonest;
+    const writer = this.writers.find(({ id }) => id === this.submitted.get(text));
+    return writer === undefined || !writer.isHonest;
   }
 
   async start(): Promise<void> {
@@ -206,8 +211,8 @@ export class World implements Realm {
 
   // ── what happened, for checks and campaigns ──
 
-  sometimes(what: string): void {
-    this.reached.set(what, (this.reached.get(what) ?? 0) + 1);
+  sometimes(state: string): void {
+    this.reached.set(state, (this.reached.get(state) ?? 0) + 1);
   }
 
   droppedAt(host: Named, code: string): void {
@@ -226,15 +231,15 @@ export class World implements Realm {
    * Records that a host's disk failed, which allows the host to stop. Lost data uses up one of the faults that the rule
    * tolerates. A host that `forgot` may not know that it must not sign.
    */
-  blameDisk(host: Named, how: "failed" | "lost" | "forgot"): void {
+  blameDisk(host: Named, damage: "failed" | "lost" | "forgot"): void {
     this.#diskFaults.add(host.id);
-    if (how !== "failed") this.#lossy.add(host.id);
-    if (how === "forgot") this.#forgetful.add(host.id);
+    if (damage !== "failed") this.#lossy.add(host.id);
+    if (damage === "forgot") this.#forgetful.add(host.id);
   }
 
   /**
-   * Restarts a stopped host with an empty disk, as the error of a damaged disk asks the operator to. Applies only to
-   * disks that did lose something.
+   * Restarts a halted host with an empty disk, as the error message for a damaged disk tells the operator to. Applies
+   * only to disks that did lose data.
    */
   giveEmptyDisk(host: SimWriter): void {
     if (host.isUp || !this.#lossy.has(host.id)) return;
@@ -257,10 +262,10 @@ export class World implements Realm {
 
   // ── plain HTTP between hosts ──
 
-  /** Fetches content by hash from a random host that has it. Liars may return something else. */
-  async content(asker: Named, digest: Digest): Promise<Uint8Array | undefined> {
+  /** Fetches content by hash from a random host that has it. A dishonest host may return other bytes. */
+  async content(requester: Named, digest: Digest): Promise<Uint8Array | undefined> {
     const holders = this.hosts.filter(
-      (host) => host.isUp && host.id !== asker.id && host.blobs.has(digest),
+      (host) => host.isUp && host.id !== requester.id && host.blobs.has(digest),
     );
     await this.scheduler.sleep(2 * this.links.delayMs());
     const source = holders[this.random.below(Math.max(1, holders.length))];
@@ -268,34 +273,38 @@ export class World implements Realm {
       source === undefined ||
       !source.isUp ||
       source.isPaused ||
-      this.links.isCut(source.id, asker.id)
+      this.links.isCut(source.id, requester.id)
     )
       return undefined;
     const bytes = source.blobs.has(digest) ? await source.blobs.read(digest) : undefined;
-    return bytes === undefined || source.isHonest ? bytes : this.#lie(source.id, asker, bytes);
+    return bytes === undefined || source.isHonest
+      ? bytes
+      : this.#falsify(source.id, requester, bytes);
   }
 
   /** Fetches certified commits from a random host that is up. */
-  async news(asker: Named, after: number, size: number): Promise<Uint8Array | undefined> {
-    const sources = this.hosts.filter((host) => host.isUp && host.id !== asker.id);
+  async news(requester: Named, after: number, size: number): Promise<Uint8Array | undefined> {
+    const sources = this.hosts.filter((host) => host.isUp && host.id !== requester.id);
     const source = sources[this.random.below(Math.max(1, sources.length))];
     await this.scheduler.sleep(this.links.delayMs());
-    if (source === undefined || this.links.isCut(source.id, asker.id)) return undefined;
+    if (source === undefined || this.links.isCut(source.id, requester.id)) return undefined;
     const bytes = await source.answer(after, size);
     await this.scheduler.sleep(this.links.delayMs());
-    return bytes === undefined || source.isHonest ? bytes : this.#lie(source.id, asker, bytes);
+    return bytes === undefined || source.isHonest
+      ? bytes
+      : this.#falsify(source.id, requester, bytes);
   }
 
-  #lie(id: string, asker: Named, answer: Uint8Array): Uint8Array {
+  #falsify(id: string, requester: Named, response: Uint8Array): Uint8Array {
     const name = id.startsWith("r") ? this.plan.liars.get(Number(id.slice(1))) : "flipped";
     const lie = lies[name ?? ""];
-    if (lie === undefined || this.random.chance(0.5)) return answer;
-    const first = this.#firstAnswers.get(id) ?? answer;
-    this.#firstAnswers.set(id, first);
-    const old = this.#oldAnswers.get(id) ?? answer;
-    if (this.random.chance(0.2)) this.#oldAnswers.set(id, answer);
+    if (lie === undefined || this.random.chance(0.5)) return response;
+    const first = this.#firstResponses.get(id) ?? response;
+    this.#firstResponses.set(id, first);
+    const old = this.#oldResponses.get(id) ?? response;
+    if (this.random.chance(0.2)) this.#oldResponses.set(id, response);
     this.misdeed(`reader ${name}`);
-    const isEven = this.hosts.findIndex((host) => host.id === asker.id) % 2 === 0;
-    return lie({ answer, first, old, isEven }, this.random);
+    const isEven = this.hosts.findIndex((host) => host.id === requester.id) % 2 === 0;
+    return lie({ answer: response, first, old, isEven }, this.random);
   }
 }

@@ -20,7 +20,7 @@ import { isAliveAfter } from "../../src/core/proof/index.ts";
 import { mirrorConfigOf } from "../../src/core/replica/index.ts";
 import type { EpochNode } from "./epoch-realm.ts";
 
-/** What a host does around a change of epoch, as the desks of a real host do (`src/app/host/node`). */
+/** What a host does around an epoch change, as the services of a real host do (`src/app/host/node`). */
 export class EpochDuties {
   readonly #host: EpochNode;
   #announcedMs: number | undefined;
@@ -30,50 +30,53 @@ export class EpochDuties {
     this.#host = host;
   }
 
-  /** Starts over in a new epoch, or in a new life. */
+  /** Resets the services for a new epoch, or after a restart. */
   begin(): void {
     this.#announcedMs = undefined;
     this.#hasErased = false;
     void this.#makeSnapshot();
   }
 
-  /** Stores a snapshot of the state with which the epoch began. A writer then orders a message that it has it. */
+  /**
+   * Stores a snapshot of the state with which the epoch began. A writer then submits a message that it has the
+   * snapshot.
+   */
   async #makeSnapshot(): Promise<void> {
-    const { store, life, world } = this.#host;
+    const { store, life: incarnation, world } = this.#host;
     const ended = store?.takeEnded();
-    const isStopped = (): boolean => life !== this.#host.life;
+    const isStopped = (): boolean => incarnation !== this.#host.life;
     if (store === undefined || ended === undefined) return;
-    const by = { isStopped, pause: () => world.scheduler.sleep(1) };
-    const made = await createSnapshot(ended, store, by).catch(() => undefined);
-    if (made === undefined || isStopped()) return;
-    const say = (): void => {
+    const control = { isStopped, pause: () => world.scheduler.sleep(1) };
+    const snapshot = await createSnapshot(ended, store, control).catch(() => undefined);
+    if (snapshot === undefined || isStopped()) return;
+    const announce = (): void => {
       const { writer, stage } = this.#host;
       const { transferred } = writer?.state.membership ?? {};
       if (stage?.self === undefined || transferred?.has(stage.self) === true) return;
       if (writer?.vitals.isSigning === true)
-        this.#host.order(messageKinds.transferred, encodeTransferred(made.epoch, made));
-      world.later(this.#host, 2000, say);
+        this.#host.order(messageKinds.transferred, encodeTransferred(snapshot.epoch, snapshot));
+      world.later(this.#host, 2000, announce);
     };
-    say();
+    announce();
   }
 
-  /** Orders a message when the epoch's time is up. In a quiet network the order's clock stands still without one. */
+  /** Submits a message when the epoch's time is up. In an idle network, order time does not advance without one. */
   endByTime(): void {
-    const { network, world, life } = this.#host;
+    const { network, world, life: incarnation } = this.#host;
     const { lengthMs } = network.configuration;
     if (lengthMs === 0 || this.#host.writer === undefined) return;
-    const leftMs = network.startMs + lengthMs - world.nowMs;
+    const remainingMs = network.startMs + lengthMs - world.nowMs;
     const config = mirrorConfigOf(network, world.verifier);
-    world.later(this.#host, Math.max(2000, leftMs), () => {
+    world.later(this.#host, Math.max(2000, remainingMs), () => {
       const { writer } = this.#host;
-      if (life !== this.#host.life || writer === undefined) return;
+      if (incarnation !== this.#host.life || writer === undefined) return;
       if (endsAt(writer.state, { config, tsMs: world.nowMs }))
         this.#host.order(messageKinds.timeUp, encodeTimeUp(network.epoch));
       this.endByTime();
     });
   }
 
-  /** Orders a message that this host is ready, if the order awaits it as a joining writer. */
+  /** Announces that this host is ready, if a planned change awaits it as a joining writer. */
   sayReady(): void {
     const { follower, member, network, world, name } = this.#host;
     const { planned, ready } = follower?.state.membership ?? { planned: [], ready: new Set() };
@@ -83,40 +86,41 @@ export class EpochDuties {
     world.orderAnywhere(messageKinds.ready, wire);
   }
 
+  /** Announces new keys if the epoch is ending, and erases the old ones once the next epoch has begun. */
   look({ endingMs, next }: Pick<Membership, "endingMs" | "next">): void {
     if (endingMs !== undefined && next === undefined && endingMs !== this.#announcedMs) {
       this.#announcedMs = endingMs;
-      this.#announce();
-      this.#endInTime(endingMs, limits.epochEndingMs);
+      this.#announceKeys();
+      this.#scheduleEndingTimeout(endingMs, limits.epochEndingMs);
     }
     this.#erase();
   }
 
-  #announce(): void {
+  #announceKeys(): void {
     const { network, world, name, member } = this.#host;
     const epoch = network.epoch + 1;
     const pair = `${name} ${epoch}`;
     this.#host.keys.add(pair);
-    const about = { group: network.group, epoch, nodeKey: member.nodeKey };
+    const subject = { group: network.group, epoch, nodeKey: member.nodeKey };
     const keys = { block: world.signer(`${pair} block`), cosign: world.signer(`${pair} cosign`) };
-    this.#host.order(messageKinds.freshKeys, encodeFreshKeys(about, keys));
+    this.#host.order(messageKinds.freshKeys, encodeFreshKeys(subject, keys));
   }
 
-  #endInTime(endingMs: number, inMs: number): void {
+  #scheduleEndingTimeout(endingMs: number, inMs: number): void {
     const { world, epoch } = this.#host;
     world.later(this.#host, inMs, () => {
       const membership = this.#host.writer?.state.membership;
       if (membership?.endingMs !== endingMs || membership.next !== undefined) return;
       this.#host.order(messageKinds.timeUp, encodeTimeUp(epoch));
-      this.#endInTime(endingMs, 2000);
+      this.#scheduleEndingTimeout(endingMs, 2000);
     });
   }
 
   #erase(): void {
     const { network, head } = this.#host;
     const note = head === undefined ? undefined : readNote(head.note);
-    const isBegun = note?.ok === true && note.value.checkpoint.epoch === network.epoch;
-    if (network.epoch === 0 || !isBegun || this.#hasErased) return;
+    const hasBegun = note?.ok === true && note.value.checkpoint.epoch === network.epoch;
+    if (network.epoch === 0 || !hasBegun || this.#hasErased) return;
     this.#hasErased = true;
     this.eraseOld();
     this.#host.order(messageKinds.erased, encodeErased(network.epoch));
@@ -124,20 +128,20 @@ export class EpochDuties {
 
   /** Erases the keys of past epochs, unless the present epoch uses them too. */
   eraseOld(): void {
-    const { network, keys, member, world, isHoarder } = this.#host;
-    if (isHoarder) return;
-    const named = ({ writers }: Network): readonly string[] =>
+    const { network, keys, member, world, isHoarder: keepsOldKeys } = this.#host;
+    if (keepsOldKeys) return;
+    const blockKeys = ({ writers }: Network): readonly string[] =>
       writers.filter(({ nodeKey }) => nodeKey === member.nodeKey).map(({ blockKey }) => blockKey);
-    const now = named(network);
-    const old = lineageOf(network).flatMap(named);
+    const current = blockKeys(network);
+    const old = lineageOf(network).flatMap(blockKeys);
     for (const pair of keys) {
       const key = world.signer(`${pair} block`).publicKey;
-      if (old.includes(key) && !now.includes(key)) keys.delete(pair);
+      if (old.includes(key) && !current.includes(key)) keys.delete(pair);
     }
   }
 
   /**
-   * Looks for living writers of the committee that administrators declared lost. If one lives, both sides get the
+   * Probes for running writers of the committee that the administrators declared lost. If one runs, both sides get the
    * refounding document and stop ordering.
    */
   lookForTheLost(): void {
@@ -146,14 +150,16 @@ export class EpochDuties {
     const refounded = parent?.at.refounded;
     if (writer === undefined || refounded === undefined) return;
     if (isContestDecided(state, refounded.document)) return;
-    const here = new Set(network.writers.map(({ nodeKey }) => nodeKey));
+    const members = new Set(network.writers.map(({ nodeKey }) => nodeKey));
     const lost = defined(parent, "it was founded anew").network.writers.flatMap(
-      ({ nodeKey, name }) => (here.has(nodeKey) ? [] : (world.reach(this.#host, name) ?? [])),
+      ({ nodeKey, name }) => (members.has(nodeKey) ? [] : (world.reach(this.#host, name) ?? [])),
     );
-    const living = lost.find(({ head }) => isAliveAfter(network, head?.note ?? "", world.verifier));
-    if (living?.head === undefined) return;
+    const survivor = lost.find(({ head }) =>
+      isAliveAfter(network, head?.note ?? "", world.verifier),
+    );
+    if (survivor?.head === undefined) return;
     const { document, signers } = refounded;
     for (const host of [...lost, this.#host])
-      host.contest({ document, signers, note: living.head.note });
+      host.contest({ document, signers, note: survivor.head.note });
   }
 }

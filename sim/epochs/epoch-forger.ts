@@ -11,21 +11,23 @@ export function forgeWithOldKeys(world: EpochWorld): void {
   const { network } = world.newest;
   // A writer that did not announce new keys in time keeps its old ones, so they are not retired.
   const inUse = new Set(network.cosigners.map(({ key }) => key));
-  const pairs = world.hosts.flatMap(({ keys, isBurnt }) => (isBurnt ? [] : [...keys]));
-  for (const known of lineageOf(network).slice(0, -1)) {
-    const size = 1_000_000 + known.epoch;
-    const checkpoint = { origin: known.origin, epoch: known.epoch, size, root: new Uint8Array(32) };
+  const pairs = world.hosts.flatMap(({ keys, isBurnt: isDestroyed }) =>
+    isDestroyed ? [] : [...keys],
+  );
+  for (const past of lineageOf(network).slice(0, -1)) {
+    const size = 1_000_000 + past.epoch;
+    const checkpoint = { origin: past.origin, epoch: past.epoch, size, root: new Uint8Array(32) };
     const lines = pairs.flatMap((pair) => {
       const signer = world.signer(`${pair} cosign`);
-      const cosigner = known.cosigners.find(({ key }) => key === signer.publicKey);
+      const cosigner = past.cosigners.find(({ key }) => key === signer.publicKey);
       if (cosigner === undefined || inUse.has(cosigner.key)) return [];
       const timeS = Math.floor(world.nowMs / 1000);
       return [cosign(checkpoint, { name: cosigner.name, timeS, signer })];
     });
-    const note = writeNote(checkpoint, lines, known.cosigners);
-    if (verifyCertified({ network: known, verifier: world.verifier }, note).ok)
+    const note = writeNote(checkpoint, lines, past.cosigners);
+    if (verifyCertified({ network: past, verifier: world.verifier }, note).ok)
       world.failed.push(
-        new Error(`retired keys certify a forged checkpoint of epoch ${known.epoch}`),
+        new Error(`retired keys certify a forged checkpoint of epoch ${past.epoch}`),
       );
   }
 }

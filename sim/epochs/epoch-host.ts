@@ -41,14 +41,14 @@ import { copySnapshot, keepWay, snapshotFor, tellOf } from "./epoch-transfer.ts"
 
 const home = "/data";
 
-/** A host that lives through epochs: the unmodified machines, loop and store, on a disk that can fail. */
+/** A host that runs through several epochs: the unmodified state machines, loop and store, on a disk that can fail. */
 export class EpochHost implements EpochNode {
   readonly name: string;
   readonly world: EpochRealm;
   readonly disk: SimDisk;
   readonly state: SimStateStore;
   readonly blobs = new SimBlobStore();
-  /** Names of the key pairs on its disk, which are synced when made, and the epochs in which it has signed. */
+  /** Names of the key pairs on its disk, which are synced on creation, and the epochs in which it has signed. */
   readonly keys = new Set<string>();
   readonly entered = new Set<number>();
   stage: EpochPosition | undefined;
@@ -62,23 +62,23 @@ export class EpochHost implements EpochNode {
   isUp = false;
   isBurnt = false;
   isHoarder = false;
-  #isMoving = false;
-  readonly #duties = new EpochDuties(this);
+  #isReopening = false;
+  readonly #services = new EpochDuties(this);
   /** Name of the key pair in the genesis or in its request to join. */
-  readonly #first: string;
+  readonly #firstPair: string;
 
   constructor(world: EpochRealm, name: string) {
     this.world = world;
     this.name = name;
-    this.#first = `${name} 0`;
-    this.keys.add(this.#first);
+    this.#firstPair = `${name} 0`;
+    this.keys.add(this.#firstPair);
     this.disk = new SimDisk(() => world.scheduler.sleep(1 + world.random.below(4)));
     this.disk.onCrash = () => this.crash("power");
     this.state = new SimStateStore((work) => void world.scheduler.after(100, work));
   }
 
   get member(): Member {
-    return memberOf(this.world, this.name, this.#first);
+    return memberOf(this.world, this.name, this.#firstPair);
   }
 
   get network(): Network {
@@ -98,13 +98,13 @@ export class EpochHost implements EpochNode {
     await this.#begin(undefined, []);
   }
 
-  crash(how: "kill" | "power"): void {
+  crash(cause: "kill" | "power"): void {
     if (!this.isUp) return;
     this.isUp = false;
     this.world.died(this);
-    this.#isMoving = false;
+    this.#isReopening = false;
     this.#stopRunning();
-    if (how === "kill") return this.disk.kill();
+    if (cause === "kill") return this.disk.kill();
     this.disk.powerCut(this.world.random);
     this.state.powerCut(this.world.random);
   }
@@ -127,17 +127,17 @@ export class EpochHost implements EpochNode {
     this.follower = undefined;
   }
 
-  async #begin(before: HostStore | undefined, left: readonly Submission[]): Promise<void> {
-    const life = ++this.life;
+  async #begin(previous: HostStore | undefined, carriedOver: readonly Submission[]): Promise<void> {
+    const incarnation = ++this.life;
     const { world } = this;
     try {
-      const { store, isGuardWhole, stage } = await this.#open(before);
-      if (life !== this.life) return;
+      const { store, isGuardWhole, stage } = await this.#open(previous);
+      if (incarnation !== this.life) return;
       const { network } = stage;
       const self = readContest(store.state) === undefined ? stage.self : undefined;
-      const isNewHere = readGroupEpoch(store.state)?.epoch !== network.epoch;
+      const isNewEpoch = readGroupEpoch(store.state)?.epoch !== network.epoch;
       const hasSignedElsewhere =
-        self !== undefined && network.epoch > 0 && isNewHere && this.entered.has(network.epoch);
+        self !== undefined && network.epoch > 0 && isNewEpoch && this.entered.has(network.epoch);
       const recovery = await store.recover(network, {
         isGuardWhole,
         self,
@@ -145,24 +145,24 @@ export class EpochHost implements EpochNode {
         hasSignedElsewhere,
         isAway: self !== stage.self,
       });
-      if (life !== this.life) return;
-      if (isEpochFinished(store.state, stage)) return await this.#begin(store, left);
+      if (incarnation !== this.life) return;
+      if (isEpochFinished(store.state, stage)) return await this.#begin(store, carriedOver);
       this.store = store;
       this.stage = stage;
       this.head = new Archive(store.state).certified();
-      this.#duties.begin();
-      // A host that left the committee orders nothing any more, and tells its clients so.
-      if (self !== undefined) return this.#runWriter(recovery, left);
+      this.#services.begin();
+      // A host that left the committee no longer orders anything, so its clients' pending requests fail.
+      if (self !== undefined) return this.#runWriter(recovery, carriedOver);
       world.died(this);
-      if (network === stage.newest) this.#duties.eraseOld();
+      if (network === stage.newest) this.#services.eraseOld();
       this.#runFollower(recovery);
     } catch (error) {
-      if (life === this.life && this.isUp) world.failed.push(error);
+      if (incarnation === this.life && this.isUp) world.failed.push(error);
     }
   }
 
   async #open(
-    before: HostStore | undefined,
+    previous: HostStore | undefined,
   ): Promise<{ store: HostStore; isGuardWhole: boolean; stage: EpochPosition }> {
     let stage: EpochPosition | undefined;
     const { verifier, genesis: chosen } = this.world;
@@ -172,7 +172,7 @@ export class EpochHost implements EpochNode {
       return stage.network.epoch === 0 ? "guard" : `guard-${stage.network.epoch}`;
     };
     const opened =
-      before === undefined
+      previous === undefined
         ? await openHostStore(
             home,
             {
@@ -186,29 +186,29 @@ export class EpochHost implements EpochNode {
             },
             guardName,
           )
-        : await reopenHostStore(before, guardName);
+        : await reopenHostStore(previous, guardName);
     const { store } = opened;
     const epoch = Math.max(0, ...this.entered);
     const signed = epoch > 0 ? { epoch, writers: chosen.writers.length } : undefined;
     const rebuilder = { network: chosen, verifier, directory: home, signed };
     if ((await rebuildState(store, rebuilder))?.ok) return this.#open(store);
-    const chosenStage = defined<EpochPosition>(stage, "chosen while it opens");
-    const { newest } = chosenStage;
+    const position = defined<EpochPosition>(stage, "chosen while it opens");
+    const { newest } = position;
     const snapshot = unfinishedTransfer(store.state);
     if (snapshot !== undefined) await installSnapshot(store, { snapshot, newest });
-    else if (!(await rewind(store, { newest, verifier }))) return { ...opened, stage: chosenStage };
+    else if (!(await rewind(store, { newest, verifier }))) return { ...opened, stage: position };
     return this.#open(store);
   }
 
-  /** Starts over from another host's snapshot, if this host is far behind it. */
-  async #takeSnapshot(other: EpochHost): Promise<boolean> {
-    const { life, store } = this;
-    const named = snapshotFor(other, this);
-    if (store === undefined || other.store === undefined || named === undefined) return false;
-    const isWhole = await copySnapshot(named, other.store, store);
-    if (life !== this.life || !isWhole) return !isWhole;
-    await scheduleInstall(store, named);
-    this.#moveOn({ isWhole: false });
+  /** Installs another host's snapshot, if this host is far behind it. */
+  async #installSnapshotFrom(other: EpochHost): Promise<boolean> {
+    const { life: incarnation, store } = this;
+    const snapshot = snapshotFor(other, this);
+    if (store === undefined || other.store === undefined || snapshot === undefined) return false;
+    const isComplete = await copySnapshot(snapshot, other.store, store);
+    if (incarnation !== this.life || !isComplete) return !isComplete;
+    await scheduleInstall(store, snapshot);
+    this.#reopen({ keepsSubmissions: false });
     return true;
   }
 
@@ -218,11 +218,12 @@ export class EpochHost implements EpochNode {
   };
 
   get #clock(): LoopClock {
-    const { life, world } = this;
+    const { life: incarnation, world } = this;
     return {
       nowMs: () => world.nowMs,
       elapsedMs: () => world.scheduler.nowMs,
-      after: (ms, then) => world.scheduler.after(ms, () => life === this.life && then()),
+      after: (ms, callback) =>
+        world.scheduler.after(ms, () => incarnation === this.life && callback()),
       arrived: () => Promise.resolve(),
     };
   }
@@ -237,8 +238,8 @@ export class EpochHost implements EpochNode {
     );
   }
 
-  #runWriter(recovery: HostRecovery, left: readonly Submission[]): void {
-    const { life, network, world } = this;
+  #runWriter(recovery: HostRecovery, carriedOver: readonly Submission[]): void {
+    const { life: incarnation, network, world } = this;
     const pair = defined(this.pair(network), "it has the keys of its epoch");
     const author = defined(this.stage?.self, "a writer has its place");
     this.entered.add(network.epoch);
@@ -259,14 +260,14 @@ export class EpochHost implements EpochNode {
       host: this.writer,
       store: defined(this.store, "it is open"),
       clock: this.#clock,
-      perform: (effect) => life === this.life && this.#perform(effect),
-      onFatal: async (error) => void (life === this.life && world.failed.push(error)),
+      perform: (effect) => incarnation === this.life && this.#perform(effect),
+      onFatal: async (error) => void (incarnation === this.life && world.failed.push(error)),
     });
     this.push({ type: "start" });
-    for (const submission of left) this.push({ type: "submit", ...submission });
+    for (const submission of carriedOver) this.push({ type: "submit", ...submission });
     world.connect(this);
-    this.#duties.endByTime();
-    this.#look();
+    this.#services.endByTime();
+    this.#reconcile();
   }
 
   push(input: HostInput): void {
@@ -313,48 +314,49 @@ export class EpochHost implements EpochNode {
         this.head = effect;
         new Archive(this.state).storeCheckpoint(effect.due.size, effect.note);
         world.certified(this, effect.due, effect.note);
-        return queueMicrotask(() => this.#look());
+        return queueMicrotask(() => this.#reconcile());
       case "execution-paused":
         this.push({ type: "changes-here" });
         return this.#followerLoop?.push({ type: "changes-here" });
       case "mirror":
         failOnSkip(effect.event);
         if (effect.event.type === "epoch-ended") world.ended(this, effect.event.next);
-        if (effect.event.type === "membership") queueMicrotask(() => this.#look());
+        if (effect.event.type === "membership") queueMicrotask(() => this.#reconcile());
         return;
       default:
         return;
     }
   }
 
-  /** Called when the membership changes in the order, and after every certified checkpoint. */
-  #look(): void {
+  /** Called when the executed membership changes, and after every certified checkpoint. */
+  #reconcile(): void {
     const state = this.machine?.state;
     if (state === undefined) return;
     const isOver = state.membership.next !== undefined && this.head?.due.size === state.log.size;
-    if (isOver || this.follower?.isAtEnd === true) return this.#moveOn();
-    if (this.writer !== undefined) this.#duties.look(state.membership);
+    if (isOver || this.follower?.isAtEnd === true) return this.#reopen();
+    if (this.writer !== undefined) this.#services.look(state.membership);
   }
 
-  #moveOn(left = { isWhole: true }): void {
-    if (this.#isMoving || !this.isUp) return;
+  #reopen(options = { keepsSubmissions: true }): void {
+    if (this.#isReopening || !this.isUp) return;
     const { store, writer } = this;
     // The store is still opening.
-    if (store === undefined) return void this.world.scheduler.after(10, () => this.#moveOn(left));
-    this.#isMoving = true;
+    if (store === undefined)
+      return void this.world.scheduler.after(10, () => this.#reopen(options));
+    this.#isReopening = true;
     const [writerLoop, followerLoop] = [this.#writerLoop, this.#followerLoop];
     this.#stopRunning();
-    const { life } = this;
+    const { life: incarnation } = this;
     void (async () => {
       await (writerLoop ?? followerLoop)?.stop();
-      if (life !== this.life || !this.isUp) return;
-      const unstepped = (writerLoop?.takeUnprocessed() ?? []).filter(
+      if (incarnation !== this.life || !this.isUp) return;
+      const unprocessed = (writerLoop?.takeUnprocessed() ?? []).filter(
         (input) => input.type === "submit",
       );
       const submissions = (
-        left.isWhole ? [...(writer?.outstanding ?? []), ...unstepped] : []
+        options.keepsSubmissions ? [...(writer?.outstanding ?? []), ...unprocessed] : []
       ).filter(({ segment }) => segment.kind < messageKinds.freshKeys);
-      this.#isMoving = false;
+      this.#isReopening = false;
       await this.#begin(store, submissions);
     })();
   }
@@ -362,7 +364,7 @@ export class EpochHost implements EpochNode {
   // ── a follower ──
 
   #runFollower(recovery: HostRecovery): void {
-    const { life, network, world } = this;
+    const { life: incarnation, network, world } = this;
     const until = this.stage?.until;
     this.follower = new FollowerHost({
       network,
@@ -375,47 +377,48 @@ export class EpochHost implements EpochNode {
       host: this.follower,
       store: defined(this.store, "it is open"),
       clock: this.#clock,
-      perform: (effect) => life === this.life && this.#perform(effect),
-      onFatal: async (error) => void (life === this.life && world.failed.push(error)),
+      perform: (effect) => incarnation === this.life && this.#perform(effect),
+      onFatal: async (error) => void (incarnation === this.life && world.failed.push(error)),
     });
     this.#followerLoop.push({ type: "start" });
   }
 
-  /** Asks another host for news. A writer only wants to know whether there is a later epoch. */
+  /** Polls another host for new commits. A writer only wants to know whether there is a later epoch. */
   async ask(other: EpochHost): Promise<void> {
-    const { life, stage } = this;
+    const { life: incarnation, stage } = this;
     if (stage === undefined || !this.isUp || readContest(this.state) !== undefined) return;
     const { network, newest } = stage;
     const commit = this.follower?.lastCommit.index ?? Number.MAX_SAFE_INTEGER;
-    const told = await tellOf(other, {
+    const response = await tellOf(other, {
       group: network.group,
       epoch: network.epoch,
       known: newest.epoch,
       commit,
     });
-    if (life !== this.life) return;
-    if (told.kind === "hops") return this.learn(told.hops);
-    if (this.follower !== undefined && (await this.#takeSnapshot(other))) return;
-    if (told.kind === "news") {
-      const { range, note } = told;
+    if (incarnation !== this.life) return;
+    if (response.kind === "hops") return this.learn(response.hops);
+    if (this.follower !== undefined && (await this.#installSnapshotFrom(other))) return;
+    if (response.kind === "news") {
+      const { range, note } = response;
       this.#followerLoop?.push({ type: "news", source: other.name, range, note });
     }
-    this.#duties.sayReady();
-    this.#duties.lookForTheLost();
+    this.#services.sayReady();
+    this.#services.lookForTheLost();
   }
 
-  contest(about: ContestedRefounding): void {
-    if (!this.isUp || isContestDecided(this.state, about.document)) return;
-    if (readContest(this.state) === undefined) storeContest(this.state, about);
+  contest(refounding: ContestedRefounding): void {
+    if (!this.isUp || isContestDecided(this.state, refounding.document)) return;
+    if (readContest(this.state) === undefined) storeContest(this.state, refounding);
     else if (this.writer === undefined) return;
-    this.#moveOn({ isWhole: false });
+    this.#reopen({ keepsSubmissions: false });
   }
 
+  /** Stores epoch-change proofs (hops), and moves to the newest epoch that they prove. */
   learn(hops: readonly Uint8Array[]): void {
     const { newest } = defined(this.stage, "it runs");
     const isFurther = keepWay(this, hops).epoch > newest.epoch;
     // The host leaves before the end of its epoch, so it cannot tell which of its submissions were ordered.
     this.world.died(this);
-    if (isFurther) this.#moveOn({ isWhole: false });
+    if (isFurther) this.#reopen({ keepsSubmissions: false });
   }
 }

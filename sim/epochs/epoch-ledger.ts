@@ -3,7 +3,7 @@ import { configurationDigest, type EpochConfiguration } from "../../src/core/com
 import { type AcceptedBatch, messagesOf } from "../../src/core/consensus/index.ts";
 import { decodeState, messageKinds, stateKeys } from "../../src/core/mirror/index.ts";
 
-/** What all hosts of one network must agree on: batches, roots of the log, and successors of epochs. */
+/** What all hosts of one network must agree on: batches, roots of the transparency log, and successors of epochs. */
 export class EpochLedger {
   /** Invariants that did not hold. */
   readonly #failed: unknown[];
@@ -12,9 +12,9 @@ export class EpochLedger {
     number,
     { readonly digest: string; readonly texts: readonly string[] }
   >();
-  readonly #places = new Map<string, number>();
+  readonly #batchIndices = new Map<string, number>();
   readonly #roots = new Map<number, string>();
-  readonly #nexts = new Map<number, Digest>();
+  readonly #successors = new Map<number, Digest>();
 
   constructor(failed: unknown[]) {
     this.#failed = failed;
@@ -22,16 +22,16 @@ export class EpochLedger {
 
   /** Number of epochs whose end some host executed. */
   get epochs(): number {
-    return this.#nexts.size;
+    return this.#successors.size;
   }
 
   /** Number of messages that some host accepted. */
   get texts(): number {
-    return this.#places.size;
+    return this.#batchIndices.size;
   }
 
-  require(holds: boolean, what: string): void {
-    if (!holds) this.#failed.push(new Error(what));
+  require(holds: boolean, message: string): void {
+    if (!holds) this.#failed.push(new Error(message));
   }
 
   accepted(name: string, batch: AcceptedBatch): void {
@@ -45,9 +45,9 @@ export class EpochLedger {
     if (known !== undefined) return;
     this.#batches.set(index, { digest, texts });
     for (const text of texts) {
-      const before = this.#places.get(text);
+      const before = this.#batchIndices.get(text);
       this.require(before === undefined, `${text} was ordered twice: ${before} and ${index}`);
-      this.#places.set(text, index);
+      this.#batchIndices.set(text, index);
     }
   }
 
@@ -62,34 +62,34 @@ export class EpochLedger {
   /** No epoch has two successors. */
   ended(name: string, next: EpochConfiguration): void {
     const digest = configurationDigest(next);
-    const known = this.#nexts.get(next.epoch) ?? digest;
+    const known = this.#successors.get(next.epoch) ?? digest;
     this.require(
       known === digest,
       `${name} enters a different epoch ${next.epoch} than the others`,
     );
-    this.#nexts.set(next.epoch, digest);
+    this.#successors.set(next.epoch, digest);
   }
 
-  /** Discards everything after this place. Returns the messages that were there. */
+  /** Discards everything after this commit and log size. Returns the discarded messages. */
   cut({ commit, size }: { readonly commit: number; readonly size: number }): readonly string[] {
     const lost: string[] = [];
     for (const [index, { texts }] of this.#batches) {
       if (index <= commit) continue;
       this.#batches.delete(index);
-      for (const text of texts) this.#places.delete(text);
+      for (const text of texts) this.#batchIndices.delete(text);
       lost.push(...texts);
     }
-    for (const at of this.#roots.keys()) if (at > size) this.#roots.delete(at);
+    for (const logSize of this.#roots.keys()) if (logSize > size) this.#roots.delete(logSize);
     return lost;
   }
 
-  /** Returns the ledger of a second network that shares the history up to this place. */
-  branch(at: { readonly commit: number; readonly size: number }): EpochLedger {
+  /** Returns the ledger of a second network that shares the history up to this commit and log size. */
+  branch(position: { readonly commit: number; readonly size: number }): EpochLedger {
     const other = new EpochLedger(this.#failed);
     for (const [index, batch] of this.#batches) other.#batches.set(index, batch);
-    for (const [text, index] of this.#places) other.#places.set(text, index);
+    for (const [text, index] of this.#batchIndices) other.#batchIndices.set(text, index);
     for (const [size, root] of this.#roots) other.#roots.set(size, root);
-    other.cut(at);
+    other.cut(position);
     return other;
   }
 }

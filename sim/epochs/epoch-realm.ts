@@ -13,7 +13,7 @@ import type { FollowerHost, HostInput, WriterHost } from "../../src/core/replica
 import type { StateStore } from "../../src/io/ports/index.ts";
 import type { Scheduler } from "../kernel/scheduler.ts";
 
-/** A host as its duties and the world of epochs see it. */
+/** A host as its services and the epoch simulation see it. */
 export interface EpochNode {
   readonly name: string;
   readonly world: EpochRealm;
@@ -28,18 +28,18 @@ export interface EpochNode {
   readonly isUp: boolean;
   readonly state: StateStore;
   readonly keys: Set<string>;
-  /** A cheater: it keeps the keys that it claims to have erased. */
+  /** Byzantine behaviour: it keeps the keys that it claims to have erased. */
   readonly isHoarder: boolean;
   readonly head: CertifiedHead | undefined;
   push(input: HostInput): void;
   order(kind: number, wire: Uint8Array): void;
   /** Tells the host that two networks have one name. It orders nothing until its operator decides. */
-  contest(about: ContestedRefounding): void;
+  contest(refounding: ContestedRefounding): void;
   /** Returns the name of the key pair that `network` lists for this host. */
   pair(network: Network): string | undefined;
 }
 
-/** The world of epochs as its hosts see it. */
+/** The epoch simulation as its hosts see it. */
 export interface EpochRealm {
   readonly scheduler: Scheduler;
   readonly random: Prng;
@@ -50,13 +50,13 @@ export interface EpochRealm {
   readonly failed: unknown[];
   signer(name: string): Signer;
   later(host: EpochNode, ms: number, run: () => void): void;
-  connect(one: EpochNode): void;
-  ban(by: EpochNode, peer: Author): void;
-  disconnect(one: EpochNode): void;
+  connect(host: EpochNode): void;
+  ban(host: EpochNode, peer: Author): void;
+  disconnect(host: EpochNode): void;
   reach(from: EpochNode, name: string): EpochNode | undefined;
   carry(from: EpochNode, to: Author, frame: Uint8Array): void;
   orderAnywhere(kind: number, wire: Uint8Array): void;
-  /** Voids what was submitted through this host: it need not be ordered any more. */
+  /** Voids what was submitted through this host: it no longer has to be ordered. */
   died(host: EpochNode): void;
   accepted(host: EpochNode, batch: AcceptedBatch): void;
   certified(host: EpochNode, due: DueRecord, note: string): void;

@@ -8,13 +8,14 @@ import type { EpochHost } from "./epoch-host.ts";
 import type { EpochWorld } from "./epoch-world.ts";
 
 /**
- * Refounds the network from the newest checkpoint that any host in `left` has. The writers among them stay, and new
- * hosts join. `back` takes a checkpoint that many places earlier, as administrators do who asked too few hosts. With
- * `isLost` false the other writers live on, and these become a second network of the same name.
+ * Refounds the network from the newest checkpoint that any of the `survivors` has. The writers among them stay, and new
+ * hosts join. `back` selects a checkpoint that many entries earlier, as happens when administrators query too few
+ * hosts. With `isLost` false the other writers keep running, and the survivors become a second network of the same
+ * name.
  */
 export function refound(
   world: EpochWorld,
-  left: readonly EpochHost[],
+  survivors: readonly EpochHost[],
   {
     joining,
     back = 0,
@@ -25,38 +26,40 @@ export function refound(
     readonly isLost?: boolean;
   },
 ): void {
-  const epoch = Math.max(...left.map((host) => host.epoch));
-  const shown = left.flatMap((host) => {
+  const epoch = Math.max(...survivors.map((host) => host.epoch));
+  const candidates = survivors.flatMap((host) => {
     const head = [...new Archive(host.state, host.network).checkpoints()][back];
     return head !== undefined && host.epoch === epoch
       ? [{ network: host.network, state: host.state, head }]
       : [];
   });
-  const [best] = shown.sort((a, b) => b.head.due.size - a.head.due.size);
+  const [best] = candidates.sort((a, b) => b.head.due.size - a.head.due.size);
   const { network, state, head } = defined(best, "somebody was in the newest epoch");
-  const isOfUse = verifyLastCheckpoint({ network, verifier: world.verifier }, head.note).ok;
-  assert(isOfUse, "an epoch that certified nothing begins with a checkpoint");
+  const isUsable = verifyLastCheckpoint({ network, verifier: world.verifier }, head.note).ok;
+  assert(isUsable, "an epoch that certified nothing begins with a checkpoint");
   const last = defined(new Archive(state, network).lastCommit(head), "a checkpoint has a commit");
-  const kept = network.configuration.members.filter(({ name }) =>
-    left.some((one) => one.name === name),
+  const staying = network.configuration.members.filter(({ name }) =>
+    survivors.some((host) => host.name === name),
   );
-  const isKept = ({ name }: EpochHost): boolean => kept.some((one) => one.name === name);
-  // If there are too few new hosts, readers become writers, provided they still have the keys to ask for it.
-  const readers = left.filter((one) => !isKept(one) && one.keys.has(`${one.name} 0`));
+  const isStaying = ({ name }: EpochHost): boolean =>
+    staying.some((member) => member.name === name);
+  // If there are too few new hosts, readers become writers, provided they still have the keys to sign a request to
+  // join.
+  const readers = survivors.filter((host) => !isStaying(host) && host.keys.has(`${host.name} 0`));
   const others = [...new Set([...joining, ...readers])];
   const requests = others
-    .slice(0, Math.max(joining.length, 4 - kept.length))
-    .map((one) => world.joinOf(one));
-  const members = [...kept, ...requests.map(({ member }) => member)];
+    .slice(0, Math.max(joining.length, 4 - staying.length))
+    .map((host) => world.joinOf(host));
+  const members = [...staying, ...requests.map(({ member }) => member)];
   const size = resizeCommittee(network.configuration, members.length, network.algorithms);
   if (!size.ok) throw new Error(size.error.detail);
   const configuration = { ...network.configuration, ...size.value, members, epoch: epoch + 1 };
   const { group } = network;
   const document = { ...last, group, epoch, configuration, joining: requests, timeMs: world.nowMs };
-  const [one, two] = world.administrators as [Signer, Signer];
-  const wire = signRefounding(document, [one, two]);
+  const [first, second] = world.administrators as [Signer, Signer];
+  const wire = signRefounding(document, [first, second]);
   const trust = { network, verifier: world.verifier };
-  assert(!verifyHop(trust, signRefounding(document, [one])).ok, "one of three founds nothing");
+  assert(!verifyHop(trust, signRefounding(document, [first])).ok, "one of three founds nothing");
   const founded = verifyHop(trust, wire);
   if (!founded.ok) throw new Error(founded.error.detail);
   const commit = decodeLeaf(last.leaf);
@@ -65,5 +68,5 @@ export function refound(
   const { refounded } = defined(founded.value.parent, "it follows the lost epoch").at;
   if (isLost) world.lost({ ...at, epoch });
   else world.branch(defined(refounded, "administrators founded it").document, at);
-  for (const one of left) if (one.epoch === epoch) one.learn([wire]);
+  for (const host of survivors) if (host.epoch === epoch) host.learn([wire]);
 }

@@ -21,11 +21,11 @@ export interface EpochOutcome {
 }
 
 /** Once all faults have ended, the network must converge within this time, virtual milliseconds. */
-const calmMs = 90_000;
+const convergeMs = 90_000;
 
 /**
- * Runs one seed. Hosts join, leave and are replaced, keys are renewed, and epochs end in quick succession, while hosts
- * crash at any step of the hand-over and the network partitions. Then all faults end, and the network must converge.
+ * Runs one seed. Hosts join, leave and are replaced, keys are rotated, and epochs end in quick succession, while hosts
+ * crash at any step of the epoch change and the network partitions. Then all faults end, and the network must converge.
  */
 export async function runEpochs(seed: number, consensus?: ConsensusName): Promise<EpochOutcome> {
   const run = new EpochRun(seed, consensus);
@@ -48,7 +48,7 @@ function describe(violation: unknown): string {
 }
 
 /** Returns the same algorithm for three seeds in a row, since campaigns run only every third one with epochs. */
-function drawnFor(seed: number): ConsensusName {
+function consensusForSeed(seed: number): ConsensusName {
   return consensusNames[Math.floor(seed / 3) % consensusNames.length] ?? "dag";
 }
 
@@ -59,7 +59,7 @@ class EpochRun {
   #isBusy = true;
 
   /** `first` is the algorithm of the first epoch, by default drawn from the seed. */
-  constructor(seed: number, first = drawnFor(seed)) {
+  constructor(seed: number, first = consensusForSeed(seed)) {
     this.world = new EpochWorld(seed, { others: 7, consensus: first });
     this.drawn.add(`begins with ${first}`);
     this.#random = new Prng(seed ^ 0xe90c);
@@ -69,94 +69,96 @@ class EpochRun {
     const { world } = this;
     await world.boot();
     world.everyHostAsks(150);
-    this.#load();
-    this.#turn();
+    this.#generateLoad();
+    this.#corruptWriter();
     const boundaries = 3 + this.#random.below(4);
     for (let i = 0; i < boundaries; i++) {
-      const learner = this.#change();
+      const learner = this.#submitChange();
       await world.run(500 + this.#random.below(3000));
-      // Mostly the joining host gets the time that its state transfer needs. Otherwise it may have to wait for the next epoch.
+      // Usually the joining host gets the time that its state transfer needs. Otherwise it may have to wait for the
+      // next epoch.
       if (learner !== undefined && this.#random.below(3) > 0) await world.run(4000);
-      this.#trouble();
-      if (this.#random.below(4) === 0) this.#usurp();
+      this.#injectFault();
+      if (this.#random.below(4) === 0) this.#changeWithoutThreshold();
       world.change({ kind: "end-epoch" });
       if (this.#random.below(4) === 0)
-        this.#atOnce("two ends at once", () => world.change({ kind: "end-epoch" }));
+        this.#runScenario("two ends at once", () => world.change({ kind: "end-epoch" }));
       await world.run(this.#random.below(2500));
-      if (this.#random.below(2) === 0) this.#trouble();
+      if (this.#random.below(2) === 0) this.#injectFault();
       await world.run(1000 + this.#random.below(14_000));
-      this.#mend();
+      this.#heal();
     }
     const end = this.#random.below(6);
     if (end < 2) await this.#loseCommittee();
-    if (end > 3) await this.#loseNobody();
+    if (end > 3) await this.#refoundLiveCommittee();
   }
 
-  /** Makes one writer cheat, which uses up one of the f faults of the committee. */
-  #turn(): void {
+  /** Makes one writer Byzantine, which uses up one of the f faults of the committee. */
+  #corruptWriter(): void {
     const { world } = this;
-    const one = this.#pick(world.writers);
-    if (one === undefined) return;
+    const writer = this.#pick(world.writers);
+    if (writer === undefined) return;
     const draw = this.#random.below(3);
     if (draw !== 0)
-      this.#atOnce("a writer keeps the keys that it says it erased", () => {
-        one.isHoarder = true;
+      this.#runScenario("a writer keeps the keys that it says it erased", () => {
+        writer.isHoarder = true;
       });
     if (draw !== 1)
-      this.#atOnce("a writer says again what it said an epoch ago", () => {
-        world.turncoat = new Turncoat(one);
+      this.#runScenario("a writer says again what it said an epoch ago", () => {
+        world.turncoat = new Turncoat(writer);
       });
   }
 
-  async #loseNobody(): Promise<void> {
+  async #refoundLiveCommittee(): Promise<void> {
     const { world } = this;
-    this.#mend();
+    this.#heal();
     await world.run(20_000);
     if (await refoundTheLiving(world))
       this.drawn.add("the network is founded anew while its committee lives");
   }
 
-  /** Destroys more than f writers. The administrators refound the network from what is left. */
+  /** Destroys more than f writers. The administrators refound the network from the survivors. */
   async #loseCommittee(): Promise<void> {
     const { world } = this;
     await world.run(20_000);
     const { network } = world.newest;
     const members = network.writers.map(({ name }) => world.host(name));
-    const burnt = members.slice(0, network.faults.f + 1 + this.#random.below(2));
+    const destroyed = members.slice(0, network.faults.f + 1 + this.#random.below(2));
     const fresh = world.hosts.filter((host) => host.life === 0 && !host.isBurnt);
-    const joining = fresh.slice(0, burnt.length);
-    for (const host of burnt) host.burn();
+    const joining = fresh.slice(0, destroyed.length);
+    for (const host of destroyed) host.burn();
     await world.run(this.#random.below(3000));
-    const left = world.hosts.filter(({ isUp, isBurnt }) => isUp && !isBurnt);
+    const survivors = world.hosts.filter(({ isUp, isBurnt: isDestroyed }) => isUp && !isDestroyed);
     for (const host of joining) void host.boot();
-    refound(world, left, { joining });
+    refound(world, survivors, { joining });
     this.drawn.add("the committee is lost, and the network founded anew");
-    if (this.#random.below(2) === 0) this.#trouble();
+    if (this.#random.below(2) === 0) this.#injectFault();
     await world.run(3000);
-    this.#mend();
+    this.#heal();
   }
 
-  #atOnce(name: string, act: () => void): void {
+  /** Runs a scenario, and records its name, which appears in the JSON output. */
+  #runScenario(name: string, action: () => void): void {
     this.drawn.add(name);
-    act();
+    action();
   }
 
-  #load(): void {
+  #generateLoad(): void {
     if (!this.#isBusy) return;
     this.world.send();
-    this.world.scheduler.after(20 + this.#random.below(200), () => this.#load());
+    this.world.scheduler.after(20 + this.#random.below(200), () => this.#generateLoad());
   }
 
   #pick(hosts: readonly EpochHost[]): EpochHost | undefined {
     return hosts[this.#random.below(Math.max(1, hosts.length))];
   }
 
-  /** Orders a random change for the next epoch. Returns the host that is to join, if there is one. */
-  #change(): EpochHost | undefined {
+  /** Submits a random change for the next epoch. Returns the host that is to join, if there is one. */
+  #submitChange(): EpochHost | undefined {
     const { world } = this;
     const { network } = world.newest;
     const members = network.writers.map(({ name }) => world.host(name));
-    const outside = world.hosts.filter((host) => !members.includes(host) && host.life === 0);
+    const candidates = world.hosts.filter((host) => !members.includes(host) && host.life === 0);
     const draw = this.#random.below(5);
     if (draw === 4) {
       this.drawn.add("another rule");
@@ -164,7 +166,7 @@ class EpochRun {
       world.change({ kind: "rule", ...consensusFor(other, members.length) });
       return undefined;
     }
-    const joiner = this.#pick(outside);
+    const joiner = this.#pick(candidates);
     const leaver = this.#pick(members);
     if (draw === 0 || joiner === undefined || leaver === undefined) {
       this.drawn.add("new keys only");
@@ -175,9 +177,11 @@ class EpochRun {
       world.change({ kind: "remove", nodeKey: leaver.member.nodeKey });
       return undefined;
     }
-    const isLiar = this.#random.below(4) === 0;
-    if (isLiar)
-      this.#atOnce("a learner says it is ready, and is not there", () => this.#lie(joiner));
+    const isAnnouncedEarly = this.#random.below(4) === 0;
+    if (isAnnouncedEarly)
+      this.#runScenario("a learner says it is ready, and is not there", () =>
+        this.#announceEarly(joiner),
+      );
     else void joiner.boot();
     const join = world.joinOf(joiner);
     if (draw === 1) {
@@ -191,15 +195,15 @@ class EpochRun {
   }
 
   /** One administrator alone signs a change that needs two. */
-  #usurp(): void {
+  #changeWithoutThreshold(): void {
     const { world } = this;
     this.drawn.add("one administrator of three wants all the power");
     const administrators = world.administrators.slice(0, 1).map(({ publicKey }) => publicKey);
     world.change({ kind: "administrators", administrators, threshold: 1 }, { signers: 1 });
   }
 
-  /** Has a joining host announced as ready several seconds before it starts. */
-  #lie(joiner: EpochHost): void {
+  /** Announces a joining host as ready several seconds before it starts. */
+  #announceEarly(joiner: EpochHost): void {
     const { world } = this;
     const signer = world.signer(`${joiner.name} node`);
     world.scheduler.after(1000, () =>
@@ -208,48 +212,48 @@ class EpochRun {
     world.scheduler.after(5000 + this.#random.below(15_000), () => void joiner.boot());
   }
 
-  /** Makes one random fault. The caller chooses the worst moments: just before and after the end of an epoch. */
-  #trouble(): void {
+  /** Injects one random fault. The caller chooses the worst moments: just before and after the end of an epoch. */
+  #injectFault(): void {
     const { world } = this;
     const victim = this.#pick(world.writers);
     if (victim === undefined) return;
     switch (this.#random.below(8)) {
       case 0:
-        return this.#atOnce("a kill", () => this.#kill(victim, "kill"));
+        return this.#runScenario("a kill", () => this.#kill(victim, "kill"));
       case 1:
-        return this.#atOnce("a power cut", () => this.#kill(victim, "power"));
+        return this.#runScenario("a power cut", () => this.#kill(victim, "power"));
       case 2:
-        return this.#atOnce("a crash at a step of the disk", () => {
+        return this.#runScenario("a crash at a step of the disk", () => {
           const what = this.#random.below(2) === 0 ? "crash-before" : "crash-after";
           victim.disk.plan({ step: 1 + this.#random.below(60), what });
         });
       case 3:
-        return this.#atOnce("everybody loses power", () => {
+        return this.#runScenario("everybody loses power", () => {
           for (const host of world.hosts) if (host.isUp) this.#kill(host, "power");
         });
       case 4:
-        return this.#atOnce("one is cut off", () => {
+        return this.#runScenario("one is cut off", () => {
           for (const other of world.hosts) if (other !== victim) world.cut(victim, other);
         });
       case 5:
-        return this.#atOnce("a state is lost", () => this.#loseState(victim));
+        return this.#runScenario("a state is lost", () => this.#loseState(victim));
       case 6:
-        return this.#atOnce("every state is lost", () => {
+        return this.#runScenario("every state is lost", () => {
           for (const host of world.hosts) if (host.isUp) this.#loseState(host);
         });
       default:
-        return this.#atOnce("no quorum on either side", () => {
-          const [one, two] = [world.writers.slice(0, 2), world.writers.slice(2)];
-          for (const a of one) for (const b of two) world.cut(a, b);
+        return this.#runScenario("no quorum on either side", () => {
+          const [sideA, sideB] = [world.writers.slice(0, 2), world.writers.slice(2)];
+          for (const a of sideA) for (const b of sideB) world.cut(a, b);
         });
     }
   }
 
-  #kill(host: EpochHost, how: "kill" | "power"): void {
+  #kill(host: EpochHost, cause: "kill" | "power"): void {
     const { world } = this;
-    host.crash(how);
-    const backMs = 50 + this.#random.below(20_000);
-    world.scheduler.after(backMs, () => void host.boot());
+    host.crash(cause);
+    const downtimeMs = 50 + this.#random.below(20_000);
+    world.scheduler.after(downtimeMs, () => void host.boot());
   }
 
   /** The host may also crash while it rebuilds the state. */
@@ -260,7 +264,7 @@ class EpochRun {
       host.disk.plan({ step: 1 + this.#random.below(20), what: "crash-after" });
   }
 
-  #mend(): void {
+  #heal(): void {
     this.world.heal();
     for (const host of this.world.hosts) if (host.life > 0 && !host.isBurnt) void host.boot();
   }
@@ -272,14 +276,14 @@ class EpochRun {
     const isDone = (): boolean => {
       const { epoch, network, machine } = world.newest;
       const { erased } = machine?.state.membership ?? { erased: new Set() };
-      // A cheater may have been discarded before the others heard that it erased its keys.
-      const living = network.writers.filter(({ name }) => !world.host(name).isBurnt);
-      if (epoch > 0 && !living.every(({ index }) => erased.has(index))) return false;
+      // A Byzantine writer may have been destroyed before the others learned that it erased its keys.
+      const surviving = network.writers.filter(({ name }) => !world.host(name).isBurnt);
+      if (epoch > 0 && !surviving.every(({ index }) => erased.has(index))) return false;
       const up = world.hosts.filter(({ isUp }) => isUp);
       return up.every((host) => host.epoch === epoch) && world.unordered.length === 0;
     };
-    for (let ms = 0; ms < calmMs && world.failed.length === 0; ms += 1000) {
-      this.#mend();
+    for (let ms = 0; ms < convergeMs && world.failed.length === 0; ms += 1000) {
+      this.#heal();
       await world.run(1000);
       if (ms > 5000 && isDone()) {
         world.compare();
@@ -288,12 +292,12 @@ class EpochRun {
       }
     }
     if (world.failed.length > 0) return;
-    const where = world.hosts.map(
+    const states = world.hosts.map(
       ({ name, epoch, isUp, writer }) =>
         `${name}:${epoch}${isUp ? "" : " down"}${writer ? "w" : ""}`,
     );
     world.failed.push(
-      `the network did not converge: ${where.join(", ")}; unordered: ${world.unordered}`,
+      `the network did not converge: ${states.join(", ")}; unordered: ${world.unordered}`,
     );
   }
 }

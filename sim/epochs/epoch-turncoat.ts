@@ -1,29 +1,29 @@
 import type { EpochNode } from "./epoch-realm.ts";
 
-/** Frames that it remembers of each epoch. */
-const keptMax = 200;
+/** Number of frames that it records in each epoch. */
+const recordedMax = 200;
 
-/** A cheating writer: with each frame it also sends one from the epoch before. */
+/** A Byzantine writer: with each frame it also replays one from the previous epoch. */
 export class Turncoat {
   readonly host: EpochNode;
   #epoch = 0;
-  #said: Uint8Array[] = [];
-  #old: readonly Uint8Array[] = [];
+  #recorded: Uint8Array[] = [];
+  #previous: readonly Uint8Array[] = [];
   #next = 0;
 
   constructor(host: EpochNode) {
     this.host = host;
   }
 
-  /** Returns the old frame that goes out right after `frame`, if there is one. */
+  /** Returns the old frame to send right after `frame`, if there is one. */
   beside(from: EpochNode, frame: Uint8Array): Uint8Array | undefined {
     if (from !== this.host) return undefined;
     if (from.epoch !== this.#epoch) {
       this.#epoch = from.epoch;
-      this.#old = this.#said;
-      this.#said = [];
+      this.#previous = this.#recorded;
+      this.#recorded = [];
     }
-    if (this.#said.length < keptMax) this.#said.push(frame);
-    return this.#old[this.#next++ % Math.max(1, this.#old.length)];
+    if (this.#recorded.length < recordedMax) this.#recorded.push(frame);
+    return this.#previous[this.#next++ % Math.max(1, this.#previous.length)];
   }
 }

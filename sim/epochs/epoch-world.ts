@@ -37,8 +37,8 @@ export function consensusFor(
   return name === "dag" ? dagGenesisSettings(n) : votingGenesisSettings(name, n);
 }
 
-/** The last epoch of a lost committee, and the place from which the refounded network goes on. */
-interface LostPlace {
+/** The last epoch of a lost committee, and the log position from which the refounded network continues. */
+interface RefoundingPosition {
   readonly epoch: number;
   readonly commit: number;
   readonly size: number;
@@ -54,14 +54,14 @@ export class EpochWorld implements EpochRealm {
   readonly failed: unknown[] = [];
   readonly #signatures = signaturesOf(false);
   /** Pairs of hosts that cannot reach each other. */
-  readonly #cut = new Set<string>();
+  readonly #partitioned = new Set<string>();
   readonly #lastMs = new Map<string, number>();
   readonly #links = new Map<string, number>();
   #session = 0;
   #nonce = 0;
   #ticket = 0;
-  /** Ticket → message that is not ordered yet, and the host that took it. */
-  readonly #open = new Map<
+  /** Ticket → message that is not ordered yet, and the host that accepted it. */
+  readonly #pending = new Map<
     number,
     { readonly text: string; readonly host: EpochNode; readonly run: number }
   >();
@@ -70,9 +70,9 @@ export class EpochWorld implements EpochRealm {
   readonly #ledger = new EpochLedger(this.failed);
   /** Refounding document → ledger of the second network that it founded. */
   readonly #branches = new Map<Digest, EpochLedger>();
-  readonly #lost: LostPlace[] = [];
+  readonly #lost: RefoundingPosition[] = [];
   readonly #trace = createHash("sha256");
-  /** A writer that repeats what it said in past epochs. */
+  /** A writer that replays its messages of past epochs. */
   turncoat: Turncoat | undefined;
 
   /** Number of epochs whose end some host executed. */
@@ -96,7 +96,7 @@ export class EpochWorld implements EpochRealm {
   ) {
     this.random = new Prng(seed);
     this.hosts = Array.from({ length: founders + others }, (_, i) => new EpochHost(this, `h${i}`));
-    const made = networkOf(
+    const network = networkOf(
       {
         name: `epochs ${seed}`,
         timeMs: startMs,
@@ -109,8 +109,8 @@ export class EpochWorld implements EpochRealm {
       },
       [dag, pbft, collector],
     );
-    if (!made.ok) throw new Error(made.error.detail);
-    this.genesis = made.value;
+    if (!network.ok) throw new Error(network.error.detail);
+    this.genesis = network.value;
   }
 
   get nowMs(): number {
@@ -137,7 +137,7 @@ export class EpochWorld implements EpochRealm {
 
   host(name: string): EpochHost {
     return defined(
-      this.hosts.find((one) => one.name === name),
+      this.hosts.find((host) => host.name === name),
       name,
     );
   }
@@ -149,7 +149,9 @@ export class EpochWorld implements EpochRealm {
 
   /** A host in the newest epoch that any host has reached. */
   get newest(): EpochHost {
-    const up = this.hosts.filter(({ stage, isBurnt }) => stage !== undefined && !isBurnt);
+    const up = this.hosts.filter(
+      ({ stage, isBurnt: isDestroyed }) => stage !== undefined && !isDestroyed,
+    );
     return defined(
       up.reduce<EpochHost | undefined>(
         (a, b) => (a === undefined || b.epoch > a.epoch ? b : a),
@@ -169,7 +171,7 @@ export class EpochWorld implements EpochRealm {
     return this.scheduler.run(this.scheduler.nowMs + ms, () => this.failed.length === 0);
   }
 
-  /** Has every host ask a random other one for news, at this interval in milliseconds. */
+  /** Makes every host poll a random other one for new commits, at this interval in milliseconds. */
   everyHostAsks(everyMs: number): void {
     this.scheduler.after(everyMs, () => {
       for (const host of this.hosts) {
@@ -181,26 +183,26 @@ export class EpochWorld implements EpochRealm {
   }
 
   later(host: EpochNode, ms: number, run: () => void): void {
-    const { life } = host;
+    const { life: incarnation } = host;
     this.scheduler.after(ms, () => {
-      if (life === host.life) run();
+      if (incarnation === host.life) run();
     });
   }
 
   // ── links ──
 
   cut(a: EpochHost, b: EpochHost): void {
-    this.#cut.add([a.name, b.name].sort().join(" "));
+    this.#partitioned.add([a.name, b.name].sort().join(" "));
     this.#unlink(a, b);
   }
 
   heal(): void {
-    this.#cut.clear();
+    this.#partitioned.clear();
     for (const host of this.writers) this.connect(host);
   }
 
   isCut(a: EpochNode, b: EpochNode): boolean {
-    return this.#cut.has([a.name, b.name].sort().join(" "));
+    return this.#partitioned.has([a.name, b.name].sort().join(" "));
   }
 
   /** Returns a host by its name, if it is up and `from` can reach it. */
@@ -209,41 +211,41 @@ export class EpochWorld implements EpochRealm {
     return host.isUp && !this.isCut(from, host) ? host : undefined;
   }
 
-  connect(one: EpochNode): void {
+  connect(host: EpochNode): void {
     for (const other of this.writers) {
-      const pair = [one.name, other.name].sort().join(" ");
-      const isOne = other === one || other.epoch !== one.epoch || this.#links.has(pair);
-      const isStranger = this.#ledgerOf(one) !== this.#ledgerOf(other);
-      if (isOne || isStranger || this.isCut(one, other)) continue;
+      const pair = [host.name, other.name].sort().join(" ");
+      const isRedundant = other === host || other.epoch !== host.epoch || this.#links.has(pair);
+      const isOtherNetwork = this.#ledgerOf(host) !== this.#ledgerOf(other);
+      if (isRedundant || isOtherNetwork || this.isCut(host, other)) continue;
       const session = ++this.#session;
       this.#links.set(pair, session);
-      const author = (of: EpochNode): Author => defined(of.stage?.self, "a writer");
-      one.push({ type: "peer-up", peer: author(other), session });
-      other.push({ type: "peer-up", peer: author(one), session });
+      const author = (node: EpochNode): Author => defined(node.stage?.self, "a writer");
+      host.push({ type: "peer-up", peer: author(other), session });
+      other.push({ type: "peer-up", peer: author(host), session });
     }
   }
 
-  /** Breaks the link to a peer that broke a rule. It comes back after a while, as with real hosts. */
-  ban(by: EpochNode, peer: Author): void {
+  /** Breaks the link to a peer that violated the protocol. It is restored after a while, as with real hosts. */
+  ban(host: EpochNode, peer: Author): void {
     const banned = this.writers.find(
-      ({ stage, epoch }) => stage?.self === peer && epoch === by.epoch,
+      ({ stage, epoch }) => stage?.self === peer && epoch === host.epoch,
     );
-    if (banned !== undefined) this.#unlink(by, banned);
-    this.later(by, 5000, () => this.connect(by));
+    if (banned !== undefined) this.#unlink(host, banned);
+    this.later(host, 5000, () => this.connect(host));
   }
 
-  disconnect(one: EpochNode): void {
-    for (const other of this.hosts) this.#unlink(one, other);
+  disconnect(host: EpochNode): void {
+    for (const other of this.hosts) this.#unlink(host, other);
   }
 
   #unlink(a: EpochNode, b: EpochNode): void {
     if (!this.#links.delete([a.name, b.name].sort().join(" "))) return;
-    for (const [one, other] of [
+    for (const [host, other] of [
       [a, b],
       [b, a],
     ] as const) {
       const peer = other.stage?.self;
-      if (peer !== undefined) one.push({ type: "peer-down", peer });
+      if (peer !== undefined) host.push({ type: "peer-down", peer });
     }
   }
 
@@ -297,26 +299,26 @@ export class EpochWorld implements EpochRealm {
     return signJoinRequest(this.genesis.group, member, keys);
   }
 
-  /** Submits a message through a random writer, if that takes it. */
+  /** Submits a message through a random writer, if that writer accepts it. */
   send(): void {
     const { writers } = this;
     const host = writers[this.random.below(Math.max(1, writers.length))];
     const ticket = ++this.#ticket;
     const text = `m${ticket}`;
     if (host?.submit(ticket, text) === true)
-      this.#open.set(ticket, { text, host, run: this.#runs.get(host) ?? 0 });
+      this.#pending.set(ticket, { text, host, run: this.#runs.get(host) ?? 0 });
   }
 
-  /** Discards everything after the place from which the network is refounded. Something else may follow it now. */
-  lost(at: LostPlace): void {
-    this.#lost.push(at);
-    for (const text of this.#ledger.cut(at)) this.acknowledged.delete(text);
-    this.#open.clear();
+  /** Discards everything after the position from which the network is refounded. Other batches may follow it now. */
+  lost(position: RefoundingPosition): void {
+    this.#lost.push(position);
+    for (const text of this.#ledger.cut(position)) this.acknowledged.delete(text);
+    this.#pending.clear();
   }
 
   /** Hosts that follow this refounding document are in a second network of the same name from there on. */
-  branch(document: Digest, at: { readonly commit: number; readonly size: number }): void {
-    this.#branches.set(document, this.#ledger.branch(at));
+  branch(document: Digest, position: { readonly commit: number; readonly size: number }): void {
+    this.#branches.set(document, this.#ledger.branch(position));
   }
 
   #ledgerOf({ stage }: EpochNode): EpochLedger {
@@ -326,7 +328,7 @@ export class EpochWorld implements EpochRealm {
   #ledgerIn(network: Network | undefined): EpochLedger {
     const lineage = network === undefined ? [] : lineageOf(network);
     const documents = lineage.flatMap(({ parent }) => parent?.at.refounded?.document ?? []);
-    const branch = documents.map((one) => this.#branches.get(one)).find(Boolean);
+    const branch = documents.map((document) => this.#branches.get(document)).find(Boolean);
     return branch ?? this.#ledger;
   }
 
@@ -335,23 +337,23 @@ export class EpochWorld implements EpochRealm {
     return this.hosts.filter(({ stage }) => this.#ledgerIn(stage?.newest) !== this.#ledger);
   }
 
-  /** Voids what was submitted through a host that died: it need not be ordered any more. */
+  /** Voids what was submitted through a host that stopped: it no longer has to be ordered. */
   died(host: EpochNode): void {
     this.#runs.set(host, (this.#runs.get(host) ?? 0) + 1);
   }
 
-  /** Messages that are not ordered although their hosts have lived ever since. */
+  /** Messages that are not ordered although their hosts have been running ever since. */
   get unordered(): readonly string[] {
-    return [...this.#open.values()]
+    return [...this.#pending.values()]
       .filter(({ host, run }) => (this.#runs.get(host) ?? 0) === run)
       .map(({ text }) => text);
   }
 
   // ── invariants ──
 
-  /** Whether a host is still in a lost epoch, beyond the place that counts. It will discard what it has from there. */
-  #isVoid({ epoch }: EpochNode, isBeyond: (at: LostPlace) => boolean): boolean {
-    return this.#lost.some((at) => epoch <= at.epoch && isBeyond(at));
+  /** Whether a host is still in a lost epoch, beyond the refounding position. It will discard everything after that. */
+  #isVoid({ epoch }: EpochNode, isBeyond: (position: RefoundingPosition) => boolean): boolean {
+    return this.#lost.some((position) => epoch <= position.epoch && isBeyond(position));
   }
 
   accepted(host: EpochNode, batch: AcceptedBatch): void {
@@ -359,25 +361,28 @@ export class EpochWorld implements EpochRealm {
     this.#ledgerOf(host).accepted(host.name, batch);
     for (const { tickets } of batch.payloads)
       for (const ticket of tickets) {
-        const open = this.#open.get(ticket);
-        if (open?.host !== host) continue;
-        this.#open.delete(ticket);
-        this.acknowledged.add(open.text);
+        const pending = this.#pending.get(ticket);
+        if (pending?.host !== host) continue;
+        this.#pending.delete(ticket);
+        this.acknowledged.add(pending.text);
       }
   }
 
-  /** A checkpoint convinces clients that know only the genesis and the hops. Each size has one root in all epochs. */
+  /**
+   * A client that knows only the genesis and the epoch-change proofs accepts the checkpoint. Each size has one root in
+   * all epochs.
+   */
   certified(host: EpochNode, { size, root }: DueRecord, note: string): void {
-    if (this.#isVoid(host, (at) => size > at.size)) return;
+    if (this.#isVoid(host, (position) => size > position.size)) return;
     const ledger = this.#ledgerOf(host);
     ledger.certified(host.name, size, root);
     const { network } = host;
     const isCertified = verifyCertified({ network, verifier: this.verifier }, note).ok;
     ledger.require(isCertified, `${note} is not certified`);
-    const read = readNote(note);
-    const began = network.parent?.at.size ?? 0;
+    const decoded = readNote(note);
+    const startSize = network.parent?.at.size ?? 0;
     ledger.require(
-      read.ok && read.value.checkpoint.epoch === network.epoch && size >= began,
+      decoded.ok && decoded.value.checkpoint.epoch === network.epoch && size >= startSize,
       `${host.name} took a checkpoint of another epoch`,
     );
   }
@@ -402,7 +407,7 @@ export class EpochWorld implements EpochRealm {
   ended(host: EpochNode, next: EpochConfiguration): void {
     const ledger = this.#ledgerOf(host);
     ledger.ended(host.name, next);
-    const isAsFounded = `${next.administrators}` === `${this.genesis.configuration.administrators}`;
-    ledger.require(isAsFounded, "one administrator of three appointed others");
+    const isUnchanged = `${next.administrators}` === `${this.genesis.configuration.administrators}`;
+    ledger.require(isUnchanged, "one administrator of three appointed others");
   }
 }

@@ -8,7 +8,7 @@ const chunkBytes = limits.blobChunkBytes;
 /** A blob store in memory. Complete blobs survive every crash. */
 export class SimBlobStore implements BlobStore {
   readonly #blobs = new Map<Digest, Uint8Array>();
-  /** `digest.by` → the bytes of an incomplete blob so far. */
+  /** `digest.by` → the bytes of an incomplete blob so far. `by` distinguishes concurrent writes of one blob. */
   readonly #partial = new Map<string, Uint8Array>();
 
   has(digest: Digest): boolean {
@@ -22,10 +22,10 @@ export class SimBlobStore implements BlobStore {
   async putSmall(
     blobs: readonly { readonly digest: Digest; readonly bytes: Uint8Array }[],
   ): Promise<void> {
-    for (const { digest, bytes } of blobs) this.#keep(digest, bytes);
+    for (const { digest, bytes } of blobs) this.#store(digest, bytes);
   }
 
-  #keep(digest: Digest, bytes: Uint8Array): void {
+  #store(digest: Digest, bytes: Uint8Array): void {
     if (sha256(bytes) !== digest)
       throw new BlobError("BLOB_CORRUPT", digest, `the bytes are not blob ${digest}`);
     this.#blobs.set(digest, bytes);
@@ -40,16 +40,16 @@ export class SimBlobStore implements BlobStore {
     content: AsyncIterable<Uint8Array>,
   ): Promise<boolean> {
     if (this.has(digest)) return true;
-    const name = `${digest}.${by}`;
-    const before = this.#partial.get(name)?.subarray(0, size) ?? new Uint8Array(0);
+    const key = `${digest}.${by}`;
+    const before = this.#partial.get(key)?.subarray(0, size) ?? new Uint8Array(0);
     if (offset > before.length) throw new Error(`only ${before.length} bytes are there`);
     const pieces = [before.subarray(0, offset)];
     for await (const piece of content) pieces.push(Uint8Array.from(piece));
     const bytes = Buffer.concat(pieces);
-    this.#partial.set(name, bytes);
+    this.#partial.set(key, bytes);
     if (bytes.length < size) return false;
-    this.#partial.delete(name);
-    this.#keep(digest, bytes);
+    this.#partial.delete(key);
+    this.#store(digest, bytes);
     return true;
   }
 
@@ -58,12 +58,12 @@ export class SimBlobStore implements BlobStore {
     pieces: readonly Uint8Array[],
   ): Promise<void> {
     const bytes = Buffer.concat(pieces);
-    const name = `${digest}.${by}`;
-    const before = this.#partial.get(name) ?? new Uint8Array(0);
+    const key = `${digest}.${by}`;
+    const before = this.#partial.get(key) ?? new Uint8Array(0);
     const after = Buffer.alloc(Math.max(before.length, offset + bytes.length));
     after.set(before);
     after.set(bytes, offset);
-    this.#partial.set(name, after);
+    this.#partial.set(key, after);
   }
 
   async removePartial({ digest, by = "" }: Pick<PartialBlob, "digest" | "by">): Promise<void> {
@@ -73,9 +73,9 @@ export class SimBlobStore implements BlobStore {
   async readPart(
     { digest, by = "" }: Pick<PartialBlob, "digest" | "by">,
     start: number,
-    room: Uint8Array,
+    buffer: Uint8Array,
   ): Promise<Uint8Array | undefined> {
-    return this.#partial.get(`${digest}.${by}`)?.subarray(start, start + room.length);
+    return this.#partial.get(`${digest}.${by}`)?.subarray(start, start + buffer.length);
   }
 
   async read(digest: Digest): Promise<Uint8Array> {
@@ -100,15 +100,18 @@ export class SimBlobStore implements BlobStore {
     const bytes = this.#blobs.get(digest);
     if (bytes === undefined || bytes.length <= limits.packedBlobBytesMax) return undefined;
     const sums = Buffer.alloc(4 * Math.ceil(bytes.length / chunkBytes));
-    for (let at = 0; at < bytes.length; at += chunkBytes)
-      sums.writeUInt32BE(crc32(bytes.subarray(at, at + chunkBytes)), (4 * at) / chunkBytes);
+    for (let offset = 0; offset < bytes.length; offset += chunkBytes)
+      sums.writeUInt32BE(
+        crc32(bytes.subarray(offset, offset + chunkBytes)),
+        (4 * offset) / chunkBytes,
+      );
     return { chunkBytes, sums };
   }
 
   async *stream(digest: Digest, start: number, end: number): AsyncGenerator<Uint8Array> {
     const bytes = await this.read(digest);
-    for (let at = start; at < end; at += chunkBytes)
-      yield bytes.subarray(at, Math.min(end, at + chunkBytes));
+    for (let offset = start; offset < end; offset += chunkBytes)
+      yield bytes.subarray(offset, Math.min(end, offset + chunkBytes));
   }
 
   lend(

@@ -17,7 +17,7 @@ function keyedHash(key: PublicKey, message: Uint8Array): Uint8Array {
   return hash("sha512", Buffer.concat([Buffer.from(key), message]), "buffer");
 }
 
-const hashed: Signatures = {
+const keyedHashSignatures: Signatures = {
   signer: (name) => {
     const publicKey = createHash("sha256").update(name).digest("hex") as PublicKey;
     return { publicKey, sign: (message) => keyedHash(publicKey, message) };
@@ -27,15 +27,15 @@ const hashed: Signatures = {
   },
 };
 
-/** Head of an Ed25519 key in PKCS #8 (RFC 8410). The 32 bytes of the seed follow. */
-const pkcs8Head = Buffer.from("302e020100300506032b657004220420", "hex");
+/** Prefix of an Ed25519 key in PKCS #8 (RFC 8410). The 32 bytes of the seed follow. */
+const pkcs8Prefix = Buffer.from("302e020100300506032b657004220420", "hex");
 
-function real(): Signatures {
+function ed25519Signatures(): Signatures {
   return {
     signer: (name) => {
       const seed = createHash("sha256").update(`smalti sim key ${name}`).digest();
       const key = createPrivateKey({
-        key: Buffer.concat([pkcs8Head, seed]),
+        key: Buffer.concat([pkcs8Prefix, seed]),
         format: "der",
         type: "pkcs8",
       });
@@ -46,6 +46,7 @@ function real(): Signatures {
   };
 }
 
+/** Returns Ed25519 signatures if `isReal`, and otherwise the much faster keyed hashes. */
 export function signaturesOf(isReal: boolean): Signatures {
-  return isReal ? real() : hashed;
+  return isReal ? ed25519Signatures() : keyedHashSignatures;
 }

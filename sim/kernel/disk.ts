@@ -11,7 +11,7 @@ interface Content {
   size: number;
   durable: Buffer;
   durableSize: number;
-  /** Smallest size since the last sync. If truncations survive a power cut, no more of the durable bytes is left. */
+  /** Smallest size since the last sync. If a truncation survives a power cut, only this many durable bytes remain. */
   leastSize: number;
   /** Sectors written since the last sync. */
   readonly dirty: Set<number>;
@@ -36,18 +36,18 @@ export interface DiskPlan {
 /** How an operation proceeds. */
 type Outcome = "go" | "short" | "misdirected" | "then-crash" | "dead";
 
-function errorOf(code: string, path: string): Error {
+function ioError(code: string, path: string): Error {
   return Object.assign(new Error(`${code}: ${path}`), { code, syscall: "sim" });
 }
 
-function grown(bytes: Buffer, size: number): Buffer {
+function grow(bytes: Buffer, size: number): Buffer {
   if (size <= bytes.length) return bytes;
   const larger = Buffer.alloc(Math.max(size, 2 * bytes.length, 4096));
   bytes.copy(larger);
   return larger;
 }
 
-function contentOf(bytes: Buffer): Content {
+function createContent(bytes: Buffer): Content {
   return {
     bytes: Buffer.from(bytes),
     size: bytes.length,
@@ -58,7 +58,10 @@ function contentOf(bytes: Buffer): Content {
   };
 }
 
-/** What a dead process waits for. Every call makes a new promise: a shared one would keep dead worlds in memory. */
+/**
+ * A promise that never settles, for a crashed process. Every call creates one: a shared one would keep finished worlds
+ * in memory.
+ */
 function never(): Promise<never> {
   return new Promise(() => undefined);
 }
@@ -122,11 +125,11 @@ export class SimDisk implements FileSystem {
       case "misdirected":
         return plan.what;
       default:
-        throw errorOf(plan.what.toUpperCase(), path);
+        throw ioError(plan.what.toUpperCase(), path);
     }
   }
 
-  async #stepping<T>(path: string, generation: number, work: (outcome: Outcome) => T): Promise<T> {
+  async #runStep<T>(path: string, generation: number, work: (outcome: Outcome) => T): Promise<T> {
     const outcome = this.#step(path, generation);
     if (outcome === "dead") return never();
     const result = work(outcome);
@@ -138,16 +141,16 @@ export class SimDisk implements FileSystem {
   // ── file system ──
 
   async open(path: string, flags: number): Promise<OpenFile> {
-    // I19: nothing is touched outside of the directories of the data and the keys.
+    // I19: nothing is touched outside the data and key directories.
     if (!/^\/(data|keys)\//.test(path)) throw new Error(`${path} is no place for a host's files`);
     const generation = this.#generation;
     let content = this.#files.get(path);
-    if (content === undefined && (flags & constants.O_CREAT) === 0) throw errorOf("ENOENT", path);
-    if (content !== undefined && (flags & constants.O_EXCL) !== 0) throw errorOf("EEXIST", path);
+    if (content === undefined && (flags & constants.O_CREAT) === 0) throw ioError("ENOENT", path);
+    if (content !== undefined && (flags & constants.O_EXCL) !== 0) throw ioError("EEXIST", path);
     if (content === undefined) {
-      content = contentOf(Buffer.alloc(0));
+      content = createContent(Buffer.alloc(0));
       const fresh = content;
-      await this.#stepping(path, generation, () => this.#files.set(path, fresh));
+      await this.#runStep(path, generation, () => this.#files.set(path, fresh));
     }
     const file = this.#handle(path, content, generation);
     if ((flags & constants.O_TRUNC) !== 0 && content.size > 0) await file.truncate(0);
@@ -156,7 +159,7 @@ export class SimDisk implements FileSystem {
 
   #handle(path: string, content: Content, generation: number): OpenFile {
     const write = (parts: readonly Uint8Array[], position: number): Promise<number> =>
-      this.#stepping(path, generation, (outcome) => writeAt(content, parts, { position, outcome }));
+      this.#runStep(path, generation, (outcome) => writeAt(content, parts, { position, outcome }));
     return {
       // biome-ignore lint/complexity/useMaxParams: the port's own signature
       read: async (into, offset, length, position) => {
@@ -171,7 +174,7 @@ export class SimDisk implements FileSystem {
       }),
       writev: async (parts, position) => ({ bytesWritten: await write(parts, position) }),
       truncate: (length) =>
-        this.#stepping(path, generation, () => {
+        this.#runStep(path, generation, () => {
           content.bytes.fill(0, length, content.size);
           for (let i = Math.floor(length / sectorBytes); i * sectorBytes < content.size; i++)
             content.dirty.add(i);
@@ -180,10 +183,10 @@ export class SimDisk implements FileSystem {
         }),
       stat: async () => ({ size: content.size }),
       datasync: async () => {
-        const image = imageOf(content);
+        const image = captureUnsynced(content);
         await this.#syncDelay();
-        await this.#stepping(path, generation, () => {
-          if (!this.isLying) settle(content, image);
+        await this.#runStep(path, generation, () => {
+          if (!this.isLying) completeSync(content, image);
         });
       },
       close: async () => undefined,
@@ -195,24 +198,24 @@ export class SimDisk implements FileSystem {
   }
 
   async readdir(path: string): Promise<readonly string[]> {
-    if (!this.#directories.has(path)) throw errorOf("ENOENT", path);
+    if (!this.#directories.has(path)) throw ioError("ENOENT", path);
     const names = [...this.#files.keys()].filter((name) => dirname(name) === path);
     return names.map((name) => name.slice(path.length + 1)).sort();
   }
 
   async unlink(path: string): Promise<void> {
-    if (!this.#files.has(path)) throw errorOf("ENOENT", path);
-    await this.#stepping(path, this.#generation, () => this.#files.delete(path));
+    if (!this.#files.has(path)) throw ioError("ENOENT", path);
+    await this.#runStep(path, this.#generation, () => this.#files.delete(path));
   }
 
   async syncDirectory(path: string): Promise<void> {
     const generation = this.#generation;
-    const now = new Map([...this.#files].filter(([name]) => dirname(name) === path));
+    const current = new Map([...this.#files].filter(([name]) => dirname(name) === path));
     await this.#syncDelay();
-    await this.#stepping(path, generation, () => {
+    await this.#runStep(path, generation, () => {
       for (const name of this.#durableNames.keys())
-        if (dirname(name) === path && !now.has(name)) this.#durableNames.delete(name);
-      for (const [name, content] of now) this.#durableNames.set(name, content);
+        if (dirname(name) === path && !current.has(name)) this.#durableNames.delete(name);
+      for (const [name, content] of current) this.#durableNames.set(name, content);
     });
   }
 
@@ -235,12 +238,12 @@ export class SimDisk implements FileSystem {
       if (!this.#files.has(name) && random.chance(0.5)) this.#durableNames.delete(name);
     this.#files.clear();
     for (const [name, content] of this.#durableNames) {
-      lose(content, random);
+      applyPowerCut(content, random);
       this.#files.set(name, content);
     }
   }
 
-  /** Removes `path` and everything below it, for good. */
+  /** Permanently removes `path` and everything below it. */
   remove(path: string): void {
     for (const name of [...this.#files.keys()]) {
       if (name !== path && !name.startsWith(`${path}/`)) continue;
@@ -254,8 +257,8 @@ export class SimDisk implements FileSystem {
     const files = [...this.#files].filter(([name, { size }]) => name.includes(part) && size > 0);
     const content = files[random.below(Math.max(1, files.length))]?.[1];
     if (content === undefined) return false;
-    const at = random.below(content.size);
-    content.bytes[at] = (content.bytes[at] ?? 0) ^ (1 << random.below(8));
+    const offset = random.below(content.size);
+    content.bytes[offset] = (content.bytes[offset] ?? 0) ^ (1 << random.below(8));
     content.durable = Buffer.from(content.bytes.subarray(0, content.size));
     content.durableSize = content.size;
     content.leastSize = content.size;
@@ -277,7 +280,7 @@ export class SimDisk implements FileSystem {
     this.#files.clear();
     this.#durableNames.clear();
     for (const [name, bytes] of backup) {
-      const content = contentOf(bytes);
+      const content = createContent(bytes);
       this.#files.set(name, content);
       this.#durableNames.set(name, content);
     }
@@ -289,19 +292,20 @@ function writeAt(
   parts: readonly Uint8Array[],
   { position, outcome }: { readonly position: number; readonly outcome: Outcome },
 ): number {
-  const whole = Buffer.concat(parts);
-  const bytes = outcome === "short" ? whole.subarray(0, Math.max(0, whole.length - 5)) : whole;
-  const at = outcome === "misdirected" ? Math.max(0, position - sectorBytes) : position;
-  content.bytes = grown(content.bytes, Math.max(position, at) + bytes.length);
-  bytes.copy(content.bytes, at);
+  const requested = Buffer.concat(parts);
+  const bytes =
+    outcome === "short" ? requested.subarray(0, Math.max(0, requested.length - 5)) : requested;
+  const offset = outcome === "misdirected" ? Math.max(0, position - sectorBytes) : position;
+  content.bytes = grow(content.bytes, Math.max(position, offset) + bytes.length);
+  bytes.copy(content.bytes, offset);
   content.size = Math.max(content.size, position + bytes.length);
-  const end = at + bytes.length;
-  for (let i = Math.floor(at / sectorBytes); i * sectorBytes < end; i++) content.dirty.add(i);
+  const end = offset + bytes.length;
+  for (let i = Math.floor(offset / sectorBytes); i * sectorBytes < end; i++) content.dirty.add(i);
   return bytes.length;
 }
 
 /** What a sync makes durable: the size when it began, and the sectors written until then. */
-interface Image {
+interface SyncImage {
   readonly size: number;
   readonly sectors: ReadonlyMap<number, Buffer>;
 }
@@ -310,15 +314,15 @@ function sectorOf({ bytes, size }: { bytes: Buffer; size: number }, i: number): 
   return bytes.subarray(i * sectorBytes, Math.min((i + 1) * sectorBytes, size));
 }
 
-function imageOf(content: Content): Image {
+function captureUnsynced(content: Content): SyncImage {
   const sectors = new Map<number, Buffer>();
   for (const i of content.dirty) sectors.set(i, Buffer.from(sectorOf(content, i)));
   return { size: content.size, sectors };
 }
 
 /** Completes a sync. Sectors that changed in the meantime stay unsynced. */
-function settle(content: Content, { size, sectors }: Image): void {
-  content.durable = grown(content.durable, size).fill(0, size, content.durableSize);
+function completeSync(content: Content, { size, sectors }: SyncImage): void {
+  content.durable = grow(content.durable, size).fill(0, size, content.durableSize);
   content.durableSize = size;
   content.leastSize = Math.min(size, content.size);
   for (const [i, sector] of sectors) {
@@ -328,39 +332,39 @@ function settle(content: Content, { size, sectors }: Image): void {
 }
 
 /**
- * Applies a power cut to a file: all unsynced sectors survive, none, the first ones, or a random subset. So do
- * truncations, whatever becomes of the sectors: a file that was written anew may be empty.
+ * Applies a power cut to a file: all unsynced sectors survive, none, the first ones, or a random subset. A truncation
+ * survives or not, independently of the sectors: a file that was rewritten may be empty.
  */
-function lose(content: Content, random: Prng): void {
-  const { dirty, size, durableSize, leastSize } = content;
-  const isTruncated = leastSize < durableSize && random.chance(0.5);
-  const durable = content.durable.subarray(0, isTruncated ? leastSize : durableSize);
+function applyPowerCut(content: Content, random: Prng): void {
+  const { dirty, size, durableSize, leastSize: minSize } = content;
+  const isTruncated = minSize < durableSize && random.chance(0.5);
+  const durable = content.durable.subarray(0, isTruncated ? minSize : durableSize);
   const fate = random.below(4);
   const sectors = [...dirty].sort((a, b) => a - b);
-  const torn = random.below(sectors.length + 1);
+  const tornAt = random.below(sectors.length + 1);
   const survives = (i: number): boolean => {
     if (fate === 0) return false;
     if (fate === 1) return true;
-    return fate === 2 ? i < torn : random.chance(0.5);
+    return fate === 2 ? i < tornAt : random.chance(0.5);
   };
-  const kept = sectors.filter((_, i) => survives(i));
-  const newest = Math.max(
+  const surviving = sectors.filter((_, i) => survives(i));
+  const newSize = Math.max(
     durable.length,
-    ...kept.map((i) => Math.min(size, (i + 1) * sectorBytes)),
+    ...surviving.map((i) => Math.min(size, (i + 1) * sectorBytes)),
   );
-  const left = Buffer.alloc(newest);
-  durable.copy(left);
-  for (const i of kept)
+  const remaining = Buffer.alloc(newSize);
+  durable.copy(remaining);
+  for (const i of surviving)
     content.bytes.copy(
-      left,
+      remaining,
       i * sectorBytes,
       i * sectorBytes,
       Math.min(size, (i + 1) * sectorBytes),
     );
-  content.bytes = left;
-  content.size = left.length;
-  content.durable = Buffer.from(left);
-  content.durableSize = left.length;
-  content.leastSize = left.length;
+  content.bytes = remaining;
+  content.size = remaining.length;
+  content.durable = Buffer.from(remaining);
+  content.durableSize = remaining.length;
+  content.leastSize = remaining.length;
   dirty.clear();
 }

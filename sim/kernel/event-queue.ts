@@ -7,7 +7,10 @@ interface Timed {
 const isBefore = (a: Timed, b: Timed): boolean =>
   a.atMs < b.atMs || (a.atMs === b.atMs && a.order < b.order);
 
-/** Events of a simulated world, the next one first: a binary heap. It imports nothing, so it may load before all else. */
+/**
+ * A priority queue (binary heap) of the events of a simulated world. It imports nothing, so it can load before any
+ * other module.
+ */
 export class EventQueue<Event extends Timed> {
   readonly #heap: Event[] = [];
 
@@ -28,7 +31,7 @@ export class EventQueue<Event extends Timed> {
     heap[i] = event;
   }
 
-  /** Takes the next event. */
+  /** Removes and returns the next event. */
   pop(): Event | undefined {
     const heap = this.#heap;
     const first = heap[0];

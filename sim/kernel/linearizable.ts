@@ -1,4 +1,4 @@
-/** An operation of a client on one register, and its response. Of the instants only the order matters. */
+/** An operation of a client on one register, and its response. Only the order of the two timestamps matters. */
 export interface Operation {
   readonly kind: "write" | "create" | "read";
   /** The value that was written or read; `undefined` if a read found none. */
@@ -12,20 +12,20 @@ export interface Operation {
 
 type Value = string | undefined;
 
-/** Returns what the register holds after the operation, or `undefined` if `held` contradicts the response. */
-function after(
+/** Returns what the register holds after the operation, or `undefined` if `current` contradicts the response. */
+function applyOperation(
   { kind, value, isDone }: Operation,
-  held: Value,
+  current: Value,
 ): { readonly value: Value } | undefined {
   switch (kind) {
     case "write":
       return isDone ? { value } : undefined;
     case "read":
-      return held === value ? { value: held } : undefined;
+      return current === value ? { value: current } : undefined;
     case "create": {
       // A `create` also succeeds if the register already holds the same value.
-      const isFree = held === undefined || held === value;
-      return isFree === isDone ? { value: isDone ? value : held } : undefined;
+      const isFree = current === undefined || current === value;
+      return isFree === isDone ? { value: isDone ? value : current } : undefined;
     }
   }
 }
@@ -35,7 +35,7 @@ const operationsMax = 400;
 
 /**
  * Whether a history is linearizable (Herlihy and Wing 1990): one order of the operations explains all responses, and no
- * operation comes before one that ended before it began. The search is Wing and Gong's, with memory of dead ends.
+ * operation comes before one that ended before it began. The search is Wing and Gong's, with memoisation of dead ends.
  */
 export function isLinearizable(history: readonly Operation[]): boolean {
   if (history.length > operationsMax) throw new Error(`${history.length} operations are too many`);
@@ -44,30 +44,30 @@ export function isLinearizable(history: readonly Operation[]): boolean {
 
 class Search {
   readonly #operations: readonly Operation[];
-  readonly #placed = new Set<Operation>();
-  /** Dead ends: the operations still to be placed, and the value of the register. */
-  readonly #tried = new Set<string>();
+  readonly #linearized = new Set<Operation>();
+  /** Dead ends: the operations that remain to be linearized, and the value of the register. */
+  readonly #deadEnds = new Set<string>();
 
   constructor(operations: readonly Operation[]) {
     this.#operations = operations;
   }
 
-  from(held: Value): boolean {
-    const open = this.#operations.filter((operation) => !this.#placed.has(operation));
-    const firstEnd = Math.min(...open.map(({ responded }) => responded));
+  from(current: Value): boolean {
+    const remaining = this.#operations.filter((operation) => !this.#linearized.has(operation));
+    const firstEnd = Math.min(...remaining.map(({ responded }) => responded));
     if (firstEnd === Number.POSITIVE_INFINITY) return true;
-    const place = `${open.map(({ invoked }) => invoked).join()} ${held ?? "nothing"}`;
-    if (this.#tried.has(place)) return false;
-    this.#tried.add(place);
-    return open.some((next) => next.invoked < firstEnd && this.#leads(next, held));
+    const stateKey = `${remaining.map(({ invoked }) => invoked).join()} ${current ?? "nothing"}`;
+    if (this.#deadEnds.has(stateKey)) return false;
+    this.#deadEnds.add(stateKey);
+    return remaining.some((next) => next.invoked < firstEnd && this.#tryNext(next, current));
   }
 
-  #leads(next: Operation, held: Value): boolean {
-    const reached = after(next, held);
-    if (reached === undefined) return false;
-    this.#placed.add(next);
-    if (this.from(reached.value)) return true;
-    this.#placed.delete(next);
+  #tryNext(next: Operation, current: Value): boolean {
+    const result = applyOperation(next, current);
+    if (result === undefined) return false;
+    this.#linearized.add(next);
+    if (this.from(result.value)) return true;
+    this.#linearized.delete(next);
     return false;
   }
 }

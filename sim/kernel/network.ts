@@ -8,7 +8,7 @@ export interface Endpoint {
   /** `session` distinguishes this connection from earlier ones with the peer. */
   up(peer: Author, session: number): void;
   down(peer: Author): void;
-  /** `isFromTwin`: the second copy of a cheater sent it. Only other cheaters look at this. */
+  /** `isFromTwin`: the second copy of a Byzantine writer sent it. Only other Byzantine writers use this. */
   frame(peer: Author, frame: Uint8Array, isFromTwin: boolean): void;
 }
 
@@ -20,10 +20,10 @@ interface Link {
   /** Direction `from>to` → arrival time of its last frame. */
   readonly lastMs: Map<string, number>;
   /** Sender → frames that a blocked path holds back, in order. */
-  readonly held: Map<string, Carried[]>;
+  readonly held: Map<string, FrameInFlight[]>;
 }
 
-interface Carried extends Payload {
+interface FrameInFlight extends Payload {
   readonly from: string;
   readonly to: string;
 }
@@ -47,11 +47,12 @@ export interface Weather {
   bandwidth: number;
 }
 
-const calm: Weather = { delayMs: 10, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
+const healthy: Weather = { delayMs: 10, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
 
-const silentMs = 5000;
+/** A link that stays blocked for this long breaks, milliseconds. */
+const idleTimeoutMs = 5000;
 
-/** A frame on its way, for timelines and checks. */
+/** A frame in flight, for timelines and checks. */
 export interface Sighting {
   readonly from: string;
   readonly to: string;
@@ -72,8 +73,8 @@ export class SimNetwork {
   readonly #links = new Map<string, Link>();
   /** Directions `from>to` that carry nothing. */
   readonly #blocked = new Set<string>();
-  weather: Weather = { ...calm };
-  onFrame: (sighting: Sighting) => void = () => undefined;
+  weather: Weather = { ...healthy };
+  onFrame: (event: Sighting) => void = () => undefined;
   onDelivered: (from: string, to: string, frame: Uint8Array) => void = () => undefined;
   frames = 0;
 
@@ -94,19 +95,19 @@ export class SimNetwork {
     for (const link of this.#links.values()) if (link.ends.includes(id)) this.#break(link);
   }
 
-  /** Blocks one direction. A link that is still blocked after {@link silentMs} breaks. */
+  /** Blocks one direction. A link that is still blocked after {@link idleTimeoutMs} breaks. */
   block(from: string, to: string): void {
     this.#blocked.add(`${from}>${to}`);
     const link = this.#link(from, to);
     const { generation } = link;
-    this.#scheduler.after(silentMs, () => {
+    this.#scheduler.after(idleTimeoutMs, () => {
       if (this.#isBlocked(from, to) && link.generation === generation) this.#break(link);
     });
   }
 
   heal(): void {
     this.#blocked.clear();
-    this.weather = { ...calm };
+    this.weather = { ...healthy };
     const ids = [...this.#endpoints.keys()];
     for (const [i, a] of ids.entries()) for (const b of ids.slice(i + 1)) this.#dial(a, b, 10);
   }
@@ -134,12 +135,12 @@ export class SimNetwork {
       if (!link.isUp || link.generation !== payload.session || !link.ends.includes(from)) continue;
       const other = link.ends[0] === from ? link.ends[1] : link.ends[0];
       if (this.#endpoints.get(other)?.author === to)
-        this.#carry(link, { from, to: other, ...payload }, payload.extraMs);
+        this.#transmit(link, { from, to: other, ...payload }, payload.extraMs);
     }
   }
 
-  #carry(link: Link, carried: Carried, extraMs: number): void {
-    const { from, to, frame } = carried;
+  #transmit(link: Link, inFlight: FrameInFlight, extraMs: number): void {
+    const { from, to, frame } = inFlight;
     this.frames++;
     const { clog, cut, bandwidth } = this.weather;
     if (this.#random.chance(cut)) return this.#break(link);
@@ -150,20 +151,20 @@ export class SimNetwork {
     const arrivesMs = Math.max((link.lastMs.get(direction) ?? 0) + 0.001, now + delayMs);
     link.lastMs.set(direction, arrivesMs);
     this.onFrame({ from, to, frame, sentMs: now, arrivesMs });
-    this.#arrive(link, carried, arrivesMs);
+    this.#arrive(link, inFlight, arrivesMs);
   }
 
-  #arrive(link: Link, carried: Carried, atMs: number): void {
+  #arrive(link: Link, inFlight: FrameInFlight, atMs: number): void {
     const { generation } = link;
     this.#scheduler.after(atMs - this.#scheduler.nowMs, () => {
       if (link.generation !== generation) return;
-      const held = link.held.get(carried.from) ?? [];
+      const queued = link.held.get(inFlight.from) ?? [];
       // A blocked path holds its frames in order. They arrive once it is free, unless the link breaks.
-      if (held.length === 0 && !this.#isBlocked(carried.from, carried.to))
-        return this.#deliver(carried);
-      held.push(carried);
-      link.held.set(carried.from, held);
-      if (held.length === 1) this.#release(link, carried.from);
+      if (queued.length === 0 && !this.#isBlocked(inFlight.from, inFlight.to))
+        return this.#deliver(inFlight);
+      queued.push(inFlight);
+      link.held.set(inFlight.from, queued);
+      if (queued.length === 1) this.#release(link, inFlight.from);
     });
   }
 
@@ -171,17 +172,17 @@ export class SimNetwork {
     const { generation } = link;
     this.#scheduler.after(100, () => {
       if (link.generation !== generation) return;
-      const held = link.held.get(from) ?? [];
-      for (let next = held[0]; next !== undefined; next = held[0]) {
+      const queued = link.held.get(from) ?? [];
+      for (let next = queued[0]; next !== undefined; next = queued[0]) {
         if (link.generation !== generation) return;
         if (this.#isBlocked(next.from, next.to)) return this.#release(link, from);
-        held.shift();
+        queued.shift();
         this.#deliver(next);
       }
     });
   }
 
-  #deliver({ from, to, frame, isFromTwin }: Carried): void {
+  #deliver({ from, to, frame, isFromTwin }: FrameInFlight): void {
     const sender = this.#endpoints.get(from);
     this.onDelivered(from, to, frame);
     if (sender !== undefined) this.#endpoints.get(to)?.frame(sender.author, frame, isFromTwin);
@@ -221,17 +222,17 @@ export class SimNetwork {
     if (a === b || this.#endpoints.get(a)?.author === this.#endpoints.get(b)?.author) return;
     const link = this.#link(a, b);
     this.#scheduler.after(this.delayMs() + this.#random.below(backoffMs), () => {
-      const [one, two] = [this.#endpoints.get(a), this.#endpoints.get(b)];
-      if (one === undefined || two === undefined || link.isUp) return;
+      const [first, second] = [this.#endpoints.get(a), this.#endpoints.get(b)];
+      if (first === undefined || second === undefined || link.isUp) return;
       if (this.#isBlocked(a, b) || this.#isBlocked(b, a))
-        return this.#dial(a, b, Math.min(backoffMs * 2, silentMs));
+        return this.#dial(a, b, Math.min(backoffMs * 2, idleTimeoutMs));
       link.isUp = true;
-      one.up(two.author, link.generation);
-      two.up(one.author, link.generation);
+      first.up(second.author, link.generation);
+      second.up(first.author, link.generation);
     });
   }
 
-  #break(link: Link, avoidMs = 100): void {
+  #break(link: Link, redialMs = 100): void {
     if (!link.isUp) return;
     link.isUp = false;
     link.held.clear();
@@ -244,6 +245,6 @@ export class SimNetwork {
       const peer = this.#authors.get(other);
       if (peer !== undefined) this.#endpoints.get(self)?.down(peer);
     }
-    this.#scheduler.after(avoidMs, () => this.#dial(a, b, 100));
+    this.#scheduler.after(redialMs, () => this.#dial(a, b, 100));
   }
 }

@@ -7,11 +7,11 @@ interface Event {
 }
 
 /** Waits until all pending promises have run. Nothing in this world waits for anything else. */
-function settled(): Promise<void> {
+function drainMicrotasks(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-/** Virtual time, milliseconds, and what is planned in it. */
+/** Virtual time, milliseconds, and the events that are scheduled in it. */
 export class Scheduler {
   readonly #queue = new EventQueue<Event>();
   #seq = 0;
@@ -41,7 +41,7 @@ export class Scheduler {
    * the run.
    */
   async run(untilMs: number, afterEach: () => boolean): Promise<void> {
-    await settled();
+    await drainMicrotasks();
     for (let next = this.#queue.next; next !== undefined; next = this.#queue.next) {
       if (next.atMs > untilMs) break;
       this.#queue.pop();
@@ -50,7 +50,7 @@ export class Scheduler {
       this.#nowMs = next.atMs;
       this.count++;
       run();
-      await settled();
+      await drainMicrotasks();
       if (!afterEach()) return;
     }
     this.#nowMs = Math.max(this.#nowMs, untilMs);

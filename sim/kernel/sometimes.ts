@@ -1,5 +1,6 @@
 /**
- * Rare states that at least one seed in a hundred must reach. A campaign that never gets into trouble proves nothing.
+ * Rare states that at least one seed in a hundred must reach ("sometimes" assertions). A campaign that never exercises
+ * them proves nothing. The texts also appear under `reached` in the JSON output of `smalti simulate`.
  */
 const rareStates = [
   "evidence: equivocation",
@@ -42,6 +43,6 @@ const rareStates = [
 
 /** Returns the rare states that fewer than one in a hundred of `seeds` reached. */
 export function neverReached(reached: ReadonlyMap<string, number>, seeds: number): string[] {
-  const least = Math.floor(seeds / 100);
-  return rareStates.filter((state) => (reached.get(state) ?? 0) < least);
+  const seedsMin = Math.floor(seeds / 100);
+  return rareStates.filter((state) => (reached.get(state) ?? 0) < seedsMin);
 }

@@ -14,11 +14,11 @@ export class SimStateStore implements StateStore {
   #durable = new Map<string, Uint8Array>();
   #pending: Batch[] = [];
   #sorted: string[] | undefined;
-  readonly #later: (work: () => void) => void;
+  readonly #defer: (work: () => void) => void;
 
-  /** `later` schedules the write-behind some time after a write. */
-  constructor(later: (work: () => void) => void) {
-    this.#later = later;
+  /** `defer` schedules the write-behind some time after a write. */
+  constructor(defer: (work: () => void) => void) {
+    this.#defer = defer;
   }
 
   get(key: string): Uint8Array | undefined {
@@ -34,7 +34,7 @@ export class SimStateStore implements StateStore {
       put(this.#entries, key, value);
     }
     this.#pending.push(batch);
-    if (this.#pending.length === 1) this.#later(() => this.#flush(this.#pending.length));
+    if (this.#pending.length === 1) this.#defer(() => this.#flush(this.#pending.length));
   }
 
   #flush(batches: number): void {

@@ -1,6 +1,7 @@
 /**
- * A naive design of a replicated register that is to tolerate a lying server, and the run that breaks it. A lecture
- * arrives at PBFT through these designs [CSE452]. Each server keeps the last value. `S1` lies wherever that does harm.
+ * A naive design of a replicated register that should tolerate a Byzantine server, and the run that breaks it. A
+ * lecture arrives at PBFT through these designs [CSE452]. Each server keeps the last value. `S1` lies wherever that
+ * does harm.
  */
 export interface Attempt {
   readonly number: number;
@@ -8,8 +9,8 @@ export interface Attempt {
   readonly design: string;
   /** What goes wrong, in a sentence. */
   readonly breaks: string;
-  /** Plays the run on `stage`, which records it. */
-  readonly play: (stage: Servers) => void;
+  /** Executes the run on `servers`, which record it. */
+  readonly play: (servers: Servers) => void;
 }
 
 /** A message as it is drawn. `untilMs` is undefined if it never arrives. */
@@ -31,7 +32,10 @@ export interface Answer {
 
 type Request = { readonly kind: "write"; readonly value: string } | { readonly kind: "read" };
 
-/** Servers with one register each, and clients that ask all of them. The run chooses which messages are late. */
+/**
+ * Servers with one register each, and clients that send requests to all of them. The run chooses which messages are
+ * late.
+ */
 export class Servers {
   readonly arrows: Arrow[] = [];
   readonly answers: Answer[] = [];
@@ -51,10 +55,21 @@ export class Servers {
     return this.#values.get(server) ?? [];
   }
 
-  #arrow(from: string, to: string, of: Pick<Arrow, "says" | "isLie"> & { arrives: boolean }): void {
-    const { says, isLie, arrives } = of;
+  #arrow(
+    from: string,
+    to: string,
+    options: Pick<Arrow, "says" | "isLie"> & { arrives: boolean },
+  ): void {
+    const { says: label, isLie, arrives } = options;
     const atMs = this.#nowMs;
-    this.arrows.push({ from, to, atMs, untilMs: arrives ? atMs + 40 : undefined, says, isLie });
+    this.arrows.push({
+      from,
+      to,
+      atMs,
+      untilMs: arrives ? atMs + 40 : undefined,
+      says: label,
+      isLie,
+    });
   }
 
   /**
@@ -64,31 +79,31 @@ export class Servers {
   ask(
     client: string,
     request: Request,
-    of: {
+    options: {
       readonly needed: number;
       readonly late?: readonly string[];
       readonly lies?: Readonly<Record<string, string>>;
     },
   ): string | undefined {
-    const { needed, late = [], lies = {} } = of;
-    const asked = request.kind === "write" ? `write ${request.value}` : "read";
+    const { needed, late = [], lies = {} } = options;
+    const description = request.kind === "write" ? `write ${request.value}` : "read";
     const votes = new Map<string, number>();
     let decided: string | undefined;
     for (const name of this.names) {
       const arrives = !late.includes(name);
-      this.#arrow(client, name, { says: asked, isLie: false, arrives });
+      this.#arrow(client, name, { says: description, isLie: false, arrives });
       if (!arrives) continue;
       if (request.kind === "write") this.#values.get(name)?.push(request.value);
       const truth = this.history(name).at(-1) ?? "";
-      const said = lies[name] ?? truth;
+      const reported = lies[name] ?? truth;
       this.#nowMs += 10;
-      this.#arrow(name, client, { says: said, isLie: said !== truth, arrives: true });
-      const count = (votes.get(said) ?? 0) + 1;
-      votes.set(said, count);
-      if (count >= needed) decided ??= said;
+      this.#arrow(name, client, { says: reported, isLie: reported !== truth, arrives: true });
+      const count = (votes.get(reported) ?? 0) + 1;
+      votes.set(reported, count);
+      if (count >= needed) decided ??= reported;
     }
     this.#nowMs += 90;
-    this.answers.push({ client, asked, value: decided });
+    this.answers.push({ client, asked: description, value: decided });
     return decided;
   }
 
@@ -120,16 +135,16 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
     servers: 4,
     design: "The client asks all servers and waits until all give the same answer.",
     breaks: "One silent server stops everybody: the client never gets a result.",
-    play: (stage) => void stage.ask("C1", write("B"), { needed: 4, late: ["S4"] }),
+    play: (servers) => void servers.ask("C1", write("B"), { needed: 4, late: ["S4"] }),
   },
   {
     number: 2,
     servers: 3,
     design: "Of 2f+1 servers, f+1 equal answers are enough.",
     breaks: "A client reads A after another one was told that B is written.",
-    play: (stage) => {
-      stage.ask("C1", write("B"), { needed: 2, late: ["S3"] });
-      stage.ask("C2", { kind: "read" }, { needed: 2, late: ["S2"], lies: { S1: "A" } });
+    play: (servers) => {
+      servers.ask("C1", write("B"), { needed: 2, late: ["S3"] });
+      servers.ask("C2", { kind: "read" }, { needed: 2, late: ["S2"], lies: { S1: "A" } });
     },
   },
   {
@@ -137,12 +152,12 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
     servers: 4,
     design: "Of 3f+1 servers, 2f+1 equal answers are enough. Two clients write at once.",
     breaks: "Two servers have B then C, two have C then B: no three ever agree again.",
-    play: (stage) => {
-      for (const server of ["S1", "S2"]) stage.give("C1", server, "B");
-      for (const server of ["S3", "S4"]) stage.give("C2", server, "C");
-      for (const server of ["S1", "S2"]) stage.give("C2", server, "C");
-      for (const server of ["S3", "S4"]) stage.give("C1", server, "B");
-      stage.ask("C3", { kind: "read" }, { needed: 3 });
+    play: (servers) => {
+      for (const server of ["S1", "S2"]) servers.give("C1", server, "B");
+      for (const server of ["S3", "S4"]) servers.give("C2", server, "C");
+      for (const server of ["S1", "S2"]) servers.give("C2", server, "C");
+      for (const server of ["S3", "S4"]) servers.give("C1", server, "B");
+      servers.ask("C3", { kind: "read" }, { needed: 3 });
     },
   },
   {
@@ -150,10 +165,10 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
     servers: 4,
     design: "One server, the primary, numbers the requests. The others follow its order.",
     breaks: "A lying primary gives them different orders: the servers diverge for ever.",
-    play: (stage) => {
-      for (const value of ["B", "C"]) stage.give("S1", "S2", value);
+    play: (servers) => {
+      for (const value of ["B", "C"]) servers.give("S1", "S2", value);
       for (const value of ["C", "B"])
-        for (const server of ["S3", "S4"]) stage.give("S1", server, value);
+        for (const server of ["S3", "S4"]) servers.give("S1", server, value);
     },
   },
   {
@@ -163,9 +178,9 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
       "Servers compare what the primary said and act once 2f+1 agree. A new primary continues from what 2f+1 servers did.",
     breaks:
       "Only S2 had heard enough to execute B when the primary changed. The new one asks the others and gives B's place to C.",
-    play: (stage) => {
-      stage.give("S1", "S2", "B");
-      for (const server of ["S1", "S3", "S4"]) stage.give("S3", server, "C");
+    play: (servers) => {
+      servers.give("S1", "S2", "B");
+      for (const server of ["S1", "S3", "S4"]) servers.give("S3", server, "C");
     },
   },
 ];
@@ -178,12 +193,12 @@ export function drawAttempt({
   design,
   breaks,
   servers,
-  play,
+  play: run,
 }: (typeof attempts)[number]): string {
-  const stage = new Servers(servers);
-  play(stage);
-  const lanes = [...new Set([...stage.arrows.flatMap(({ from, to }) => [from, to])])].sort();
-  const endMs = Math.max(...stage.arrows.map(({ atMs }) => atMs)) + 80;
+  const cluster = new Servers(servers);
+  run(cluster);
+  const lanes = [...new Set([...cluster.arrows.flatMap(({ from, to }) => [from, to])])].sort();
+  const endMs = Math.max(...cluster.arrows.map(({ atMs }) => atMs)) + 80;
   const [width, rowPx, leftPx, topPx] = [900, 44, 46, 70];
   const x = (atMs: number): number => Math.round(leftPx + (atMs / endMs) * (width - leftPx - 20));
   const y = (lane: string): number => topPx + rowPx * lanes.indexOf(lane);
@@ -192,13 +207,13 @@ export function drawAttempt({
     (lane) =>
       `<text x="10" y="${y(lane) + 4}">${lane}</text><line x1="${leftPx}" x2="${width - 20}" y1="${y(lane)}" y2="${y(lane)}" stroke="black"/>`,
   );
-  const arrows = stage.arrows.map(({ from, to, atMs, untilMs, says, isLie }) => {
+  const arrows = cluster.arrows.map(({ from, to, atMs, untilMs, says: label, isLie }) => {
     const colour = untilMs === undefined ? colours.lost : isLie ? colours.lie : colours.message;
     const end = {
       x: x(untilMs ?? atMs + 25),
       y: untilMs === undefined ? (y(from) + y(to)) / 2 : y(to),
     };
-    return `<line x1="${x(atMs)}" y1="${y(from)}" x2="${end.x}" y2="${end.y}" stroke="${colour}"/><circle cx="${end.x}" cy="${end.y}" r="2.5" fill="${colour}"/><text x="${end.x + 4}" y="${end.y - 4}" fill="${colour}">${untilMs === undefined ? "" : says}</text>`;
+    return `<line x1="${x(atMs)}" y1="${y(from)}" x2="${end.x}" y2="${end.y}" stroke="${colour}"/><circle cx="${end.x}" cy="${end.y}" r="2.5" fill="${colour}"/><text x="${end.x + 4}" y="${end.y - 4}" fill="${colour}">${untilMs === undefined ? "" : label}</text>`;
   });
   return `${[
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="11">`,

@@ -12,7 +12,7 @@ const rowPx = 64;
 const colours = { before: "#3465a4", after: "#4e9a06", follows: "#babdb6", mark: "#ce5c00" };
 
 /** Kind of an ordered message about epochs → its label. */
-const said: ReadonlyMap<number, string> = new Map([
+const labels: ReadonlyMap<number, string> = new Map([
   [messageKinds.ready, "ready"],
   [messageKinds.freshKeys, "new keys"],
   [messageKinds.erased, "erased"],
@@ -26,7 +26,7 @@ interface Mark {
 }
 
 /** A world that records what the picture shows. */
-class Watched extends EpochWorld {
+class RecordingWorld extends EpochWorld {
   readonly marks: Mark[] = [];
   /** Times at which a first host accepted new application messages. */
   readonly messages: number[] = [];
@@ -40,10 +40,13 @@ class Watched extends EpochWorld {
     this.marks.push({ atMs: this.scheduler.nowMs, lane, text });
   }
 
-  override connect(one: EpochNode): void {
-    super.connect(one);
-    const isKnown = this.parts.some(({ host, epoch }) => host === one.name && epoch === one.epoch);
-    if (!isKnown) this.parts.push({ atMs: this.scheduler.nowMs, host: one.name, epoch: one.epoch });
+  override connect(node: EpochNode): void {
+    super.connect(node);
+    const isKnown = this.parts.some(
+      ({ host, epoch }) => host === node.name && epoch === node.epoch,
+    );
+    if (!isKnown)
+      this.parts.push({ atMs: this.scheduler.nowMs, host: node.name, epoch: node.epoch });
   }
 
   override accepted(host: EpochNode, batch: AcceptedBatch): void {
@@ -51,11 +54,15 @@ class Watched extends EpochWorld {
     super.accepted(host, batch);
     if (this.acceptedTexts > before) this.messages.push(this.scheduler.nowMs);
     for (const { author, segments } of batch.payloads)
-      for (const segment of segments) this.#hear(host, author, segment);
+      for (const segment of segments) this.#onSegment(host, author, segment);
   }
 
-  #hear({ network }: EpochNode, author: Author, segment: Parameters<typeof messagesOf>[0]): void {
-    const text = said.get(segment.kind);
+  #onSegment(
+    { network }: EpochNode,
+    author: Author,
+    segment: Parameters<typeof messagesOf>[0],
+  ): void {
+    const text = labels.get(segment.kind);
     const name = defined(network.writers[author], "a writer").name;
     if (text === undefined) return;
     this.mark(segment.kind === messageKinds.ready ? "h4" : name, text);
@@ -74,9 +81,9 @@ class Watched extends EpochWorld {
   }
 }
 
-/** Replaces a writer while messages flow, and draws the hand-over between the two epochs. */
+/** Replaces a writer while messages flow, and draws the change between the two epochs. */
 export async function drawEpoch(seed = 3): Promise<string> {
-  const world = new Watched(seed);
+  const world = new RecordingWorld(seed);
   await world.boot();
   world.everyHostAsks(50);
   const load = (): void => {
@@ -98,7 +105,7 @@ export async function drawEpoch(seed = 3): Promise<string> {
   while (world.newest.epoch < 1) await world.run(20);
   await world.run(900);
   if (world.failed.length > 0) throw world.failed[0];
-  return svgOf(world, { fromMs: fromMs - 60, toMs: world.scheduler.nowMs });
+  return render(world, { fromMs: fromMs - 60, toMs: world.scheduler.nowMs });
 }
 
 interface Span {
@@ -106,7 +113,7 @@ interface Span {
   readonly toMs: number;
 }
 
-function svgOf(world: Watched, span: Span): string {
+function render(world: RecordingWorld, span: Span): string {
   const lanes = ["order", "h0", "h1", "h2", "h3", "h4"];
   const height = topPx + rowPx * lanes.length;
   const x = (atMs: number): number =>
@@ -128,14 +135,14 @@ function svgOf(world: Watched, span: Span): string {
     ...world.messages
       .filter((atMs) => atMs >= span.fromMs)
       .map((atMs) => line([x(atMs), y("order") - 6], [x(atMs), y("order") + 6], "#babdb6", 1)),
-    ...lanes.flatMap((lane) => laneOf(world, lane, { span, x, y: y(lane) })),
-    ...lanes.flatMap((lane) => marksOf(world, lane, { span, x, y: y(lane) })),
+    ...lanes.flatMap((lane) => drawLane(world, lane, { span, x, y: y(lane) })),
+    ...lanes.flatMap((lane) => drawMarks(world, lane, { span, x, y: y(lane) })),
     "</svg>",
   ];
   return `${parts.join("\n")}\n`;
 }
 
-interface Place {
+interface LaneLayout {
   readonly span: Span;
   readonly x: (atMs: number) => number;
   readonly y: number;
@@ -143,46 +150,46 @@ interface Place {
 
 type Point = readonly [number, number];
 
-// biome-ignore lint/complexity/useMaxParams: a line has two ends and a look
-function line([x1, y1]: Point, [x2, y2]: Point, colour: string, thick: number): string {
-  return `<line x1="${x1.toFixed(1)}" y1="${y1}" x2="${x2.toFixed(1)}" y2="${y2}" stroke="${colour}" stroke-width="${thick}"/>`;
+// biome-ignore lint/complexity/useMaxParams: a line has two ends and a style
+function line([x1, y1]: Point, [x2, y2]: Point, colour: string, thickness: number): string {
+  return `<line x1="${x1.toFixed(1)}" y1="${y1}" x2="${x2.toFixed(1)}" y2="${y2}" stroke="${colour}" stroke-width="${thickness}"/>`;
 }
 
-function laneOf(world: Watched, lane: string, { span, x, y }: Place): string[] {
+function drawLane(world: RecordingWorld, lane: string, { span, x, y }: LaneLayout): string[] {
   const label = `<text x="8" y="${y + 4}" font-size="14">${lane === "order" ? "the order" : lane}</text>`;
-  const whole = line(
+  const baseline = line(
     [x(span.fromMs), y],
     [x(span.toMs), y],
     colours.follows,
     lane === "order" ? 1 : 3,
   );
-  const parts = world.parts.filter(({ host }) => host === lane);
-  const drawn = parts.map(({ atMs, epoch }) => {
-    const until = epoch === 0 ? endOf(world, lane) : span.toMs;
+  const memberships = world.parts.filter(({ host }) => host === lane);
+  const drawn = memberships.map(({ atMs, epoch }) => {
+    const until = epoch === 0 ? leaveTimeMs(world, lane) : span.toMs;
     const colour = epoch === 0 ? colours.before : colours.after;
     return line([x(Math.max(atMs, span.fromMs)), y], [x(until), y], colour, 6);
   });
-  return [label, whole, ...drawn];
+  return [label, baseline, ...drawn];
 }
 
 /** Returns when a writer of the first epoch left it. */
-function endOf(world: Watched, lane: string): number {
+function leaveTimeMs(world: RecordingWorld, lane: string): number {
   const next = world.parts.find(({ host, epoch }) => host === lane && epoch === 1);
   const closed = world.marks.find(({ text }) => text === "closing checkpoint");
   return next?.atMs ?? closed?.atMs ?? world.scheduler.nowMs;
 }
 
 /** Draws the marks of a lane. Labels that would overlap are spread over three rows. */
-function marksOf(world: Watched, lane: string, { x, y }: Place): string[] {
+function drawMarks(world: RecordingWorld, lane: string, { x, y }: LaneLayout): string[] {
   let last = Number.NEGATIVE_INFINITY;
   let row = 0;
   return world.marks
     .filter((mark) => mark.lane === lane)
     .map(({ atMs, text }) => {
-      const at = x(atMs);
-      row = at - last < 7 * text.length + 30 ? (row + 1) % 3 : 0;
-      last = at;
-      const label = `<text x="${(at + 6).toFixed(1)}" y="${y - 12 - 13 * row}">${text}</text>`;
-      return `<g fill="${colours.mark}"><circle cx="${at.toFixed(1)}" cy="${y}" r="4.5"/>${label}</g>`;
+      const markX = x(atMs);
+      row = markX - last < 7 * text.length + 30 ? (row + 1) % 3 : 0;
+      last = markX;
+      const label = `<text x="${(markX + 6).toFixed(1)}" y="${y - 12 - 13 * row}">${text}</text>`;
+      return `<g fill="${colours.mark}"><circle cx="${markX.toFixed(1)}" cy="${y}" r="4.5"/>${label}</g>`;
     });
 }

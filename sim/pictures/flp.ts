@@ -5,12 +5,12 @@ import { planOf, troubles } from "../consensus/plan.ts";
 import { World } from "../consensus/world.ts";
 import { Timeline } from "./timeline.ts";
 
-/** A network of four in which nobody fails, and nothing is lost. */
-const calm = { n: 4, off: troubles, cheats: 0, readers: 0 } as const;
+/** A network of four writers in which no host fails and no message is lost. */
+const faultFree = { n: 4, off: troubles, cheats: 0, readers: 0 } as const;
 /** Delay of a message that the adversary does not hold back, milliseconds. */
 const delayMs = 10;
-/** Interval at which the adversary looks whose turn it is, milliseconds. Shorter than the delay of a message. */
-const lookMs = 2;
+/** Interval at which the adversary checks who the primary is, milliseconds. Shorter than the delay of a message. */
+const pollMs = 2;
 /** Longest time that writers of the DAG wait for a leader, milliseconds. */
 const leaderTimeoutMs = 250;
 
@@ -30,12 +30,12 @@ export interface Undecided {
 }
 
 /**
- * Plays the impossibility result of Fischer, Lynch and Paterson (1985) against the unmodified hosts. The adversary sees
- * everything, but it neither drops nor forges messages. It delays those of one host at a time, the one whose turn it
- * is, until the others have given up on that host. So nothing is decided for `forMs`. Then delays are bounded.
+ * Demonstrates the impossibility result of Fischer, Lynch and Paterson (1985) on the unmodified hosts. The adversary
+ * sees everything, but it neither drops nor forges messages. It delays those of one host at a time, the current leader,
+ * until the others have timed out on that host. So nothing is decided for `forMs`. Then delays are bounded.
  */
 export async function playFlp(consensus: ConsensusName, forMs = 8000): Promise<Undecided> {
-  const plan = planOf(1, { ...calm, consensus });
+  const plan = planOf(1, { ...faultFree, consensus });
   const rule = { name: "three", budget: { n: 4, f: 1, c: 0, k: 0 } } as const;
   const world = new World({
     ...plan,
@@ -50,9 +50,9 @@ export async function playFlp(consensus: ConsensusName, forMs = 8000): Promise<U
   timeline.watch(world);
   const { scheduler, check, writers } = world;
   const adversary = new Adversary(world);
-  const goesOn = (): boolean => check.failure === undefined;
+  const isSafe = (): boolean => check.failure === undefined;
   await world.start();
-  await scheduler.run(900, goesOn);
+  await scheduler.run(900, isSafe);
   const startMs = scheduler.nowMs;
   for (const writer of writers) {
     const text = `said by ${writer.id}`;
@@ -60,15 +60,15 @@ export async function playFlp(consensus: ConsensusName, forMs = 8000): Promise<U
     writer.append(Buffer.from(text));
   }
   adversary.begin();
-  await scheduler.run(startMs + forMs, goesOn);
+  await scheduler.run(startMs + forMs, isSafe);
   const isUndecided = check.messages.length === 0;
   const undecidedMs = isUndecided ? forMs : 0;
   adversary.end();
-  const freeMs = scheduler.nowMs;
-  while (check.messages.length === 0 && scheduler.nowMs < freeMs + 60_000)
-    await scheduler.run(scheduler.nowMs + lookMs, goesOn);
-  const escapeMs = scheduler.nowMs - freeMs;
-  await scheduler.run(scheduler.nowMs + 5000, goesOn);
+  const releasedMs = scheduler.nowMs;
+  while (check.messages.length === 0 && scheduler.nowMs < releasedMs + 60_000)
+    await scheduler.run(scheduler.nowMs + pollMs, isSafe);
+  const escapeMs = scheduler.nowMs - releasedMs;
+  await scheduler.run(scheduler.nowMs + 5000, isSafe);
   if (check.failure !== undefined) throw new Error(check.failure);
   return {
     consensus,
@@ -80,10 +80,10 @@ export async function playFlp(consensus: ConsensusName, forMs = 8000): Promise<U
   };
 }
 
-/** Holds back the messages of the host whose turn it is, until the turn passes on. */
+/** Holds back the messages of the current leader, until another host leads. */
 class Adversary {
   readonly #world: World;
-  #held: string | undefined;
+  #delayed: string | undefined;
   #isOver = false;
   turns = 0;
 
@@ -94,33 +94,34 @@ class Adversary {
   begin(): void {
     if (this.#isOver) return;
     if (this.#world.plan.consensus === "dag") return this.#delayLeaders();
-    const turn = this.#whoseTurn();
-    if (turn !== this.#held) {
-      const before = this.#held;
-      // By then all others have gone on without it.
+    const primary = this.#currentPrimary();
+    if (primary !== this.#delayed) {
+      const before = this.#delayed;
+      // By then all others have continued without it.
       this.#world.scheduler.after(2 * delayMs, () => {
-        if (before !== this.#held) this.#release(before);
+        if (before !== this.#delayed) this.#release(before);
       });
-      this.#held = turn;
+      this.#delayed = primary;
       this.turns++;
-      this.#world.note("trouble", turn, `${turn} is held up`);
-      for (const { id } of this.#world.writers) if (id !== turn) this.#world.links.block(turn, id);
+      this.#world.note("trouble", primary, `${primary} is held up`);
+      for (const { id } of this.#world.writers)
+        if (id !== primary) this.#world.links.block(primary, id);
     }
-    this.#world.scheduler.after(lookMs, () => this.begin());
+    this.#world.scheduler.after(pollMs, () => this.begin());
   }
 
   end(): void {
     this.#isOver = true;
-    this.#release(this.#held);
-    this.#held = undefined;
+    this.#release(this.#delayed);
+    this.#delayed = undefined;
   }
 
-  #release(held: string | undefined): void {
+  #release(delayed: string | undefined): void {
     for (const { id } of this.#world.writers)
-      if (held !== undefined && id !== held) this.#world.links.unblock(held, id);
+      if (delayed !== undefined && id !== delayed) this.#world.links.unblock(delayed, id);
   }
 
-  /** Delays the leader's block of each round of the DAG until nobody waits for it any more. */
+  /** Delays the leader's block of each round of the DAG until the others have stopped waiting for it. */
   #delayLeaders(): void {
     const { writers } = this.#world;
     for (const writer of writers)
@@ -133,10 +134,13 @@ class Adversary {
       };
   }
 
-  /** Returns the primary of the lowest view. The held host does not count: it hears the others and may be ahead. */
-  #whoseTurn(): string {
+  /**
+   * Returns the primary of the lowest view. The delayed host does not count: it receives from the others and may be
+   * ahead.
+   */
+  #currentPrimary(): string {
     const { writers } = this.#world;
-    const others = writers.filter(({ id }) => id !== this.#held);
+    const others = writers.filter(({ id }) => id !== this.#delayed);
     const views = others.map(({ machine }) => machine?.vitals.own["view"] ?? 0);
     return `w${Math.min(...views) % writers.length}`;
   }

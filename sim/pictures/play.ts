@@ -14,7 +14,7 @@ import { World } from "../consensus/world.ts";
 import { type Letter, letters, type Situation, type Stage } from "./situations.ts";
 import { Timeline } from "./timeline.ts";
 
-/** Judges quickly, so that a situation fits into one picture. */
+/** A failure detector with short timeouts, so that a situation fits into one picture. */
 export const situationDetector: DetectorChoice = {
   ...defaultDetector,
   detector: "fixed",
@@ -42,7 +42,7 @@ export interface Played {
 const indexOf = (letter: Letter): number => letters.indexOf(letter);
 const idOf = (letter: Letter): string => `w${indexOf(letter)}`;
 
-class SimStage implements Stage {
+class SimDriver implements Stage {
   readonly #world: World;
   readonly writers: readonly SimWriter[];
 
@@ -82,67 +82,67 @@ class SimStage implements Stage {
   }
 
   opinion(host: Letter, about: Letter): Opinion | undefined {
-    return this.#writer(host).machine?.vitals.opinions.find((one) => one.about === indexOf(about))
+    return this.#writer(host).machine?.vitals.opinions.find((view) => view.about === indexOf(about))
       ?.opinion;
   }
 }
 
-function worldOf(situation: Situation): World {
+function createWorld(situation: Situation): World {
   const plan = planOf(situation.number, { n: 4, off: troubles, cheats: 0, readers: 0 });
   const corrupt = new Map<number, string>();
   const rule = { name: "three", budget: { n: 4, f: 1, c: 0, k: 0 } } as const;
   const drawn = { ...plan, corrupt, rule, leaders: 4, isShort: false, syncMs: 1 };
   const world = new World({ ...drawn, isPublishing: true, isEpidemic: false });
   for (const writer of world.writers) writer.detector = situationDetector;
-  const cheater = situation.cheater && world.writers[indexOf(situation.cheater)];
-  if (cheater !== undefined) {
-    cheater.isHonest = false;
-    equivocator.corrupt(cheater, world);
+  const equivocating = situation.cheater && world.writers[indexOf(situation.cheater)];
+  if (equivocating !== undefined) {
+    equivocating.isHonest = false;
+    equivocator.corrupt(equivocating, world);
   }
   world.links.weather = { delayMs: 20, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
   return world;
 }
 
-/** Plays one situation in the simulated world, with unmodified hosts and no random faults. */
+/** Runs one situation in the simulated world, with unmodified hosts and no random faults. */
 export async function play(situation: Situation): Promise<Played> {
-  const world = worldOf(situation);
+  const world = createWorld(situation);
   const names = new Map(letters.map((letter) => [idOf(letter), letter]));
   const timeline = new Timeline(situation.window, { kinds: ["block", "blocks", "fetch"], names });
   timeline.watch(world);
-  const firstSeen = watchFirst(world);
-  const stage = new SimStage(world);
+  const firstSeen = recordFirstSeen(world);
+  const driver = new SimDriver(world);
   const missed: string[] = [];
   const { scheduler, check } = world;
   for (const step of situation.steps)
     scheduler.after(step.atMs, () => {
       world.note("trouble", idOf(step.host), step.says);
-      step.act(stage);
+      step.act(driver);
     });
-  for (const look of situation.looks)
-    scheduler.after(look.atMs, () => {
-      const seen = stage.opinion(look.host, look.about);
-      if (seen === undefined || !look.opinions.includes(seen))
-        missed.push(`${look.host} on ${look.about} at ${look.atMs} ms: ${seen}`);
+  for (const expected of situation.looks)
+    scheduler.after(expected.atMs, () => {
+      const opinion = driver.opinion(expected.host, expected.about);
+      if (opinion === undefined || !expected.opinions.includes(opinion))
+        missed.push(`${expected.host} on ${expected.about} at ${expected.atMs} ms: ${opinion}`);
     });
   await world.start();
   await scheduler.run(situation.endMs, () => check.failure === undefined);
   const sequences = new Map<Letter, readonly string[]>();
   for (const letter of situation.correct) {
-    const host = stage.writers[indexOf(letter)];
+    const host = driver.writers[indexOf(letter)];
     const count = host?.machine?.state.messages ?? 0;
     sequences.set(letter, check.messages.slice(0, count));
   }
   const convicted = letters.filter((letter) =>
     situation.correct.every((correct) =>
-      stage.writers[indexOf(correct)]?.machine?.state.convicted.has(Author(indexOf(letter))),
+      driver.writers[indexOf(correct)]?.machine?.state.convicted.has(Author(indexOf(letter))),
     ),
   );
   const svg = timeline.svg(`Situation ${situation.number}: ${situation.title}`);
   return { failure: check.failure, sequences, missed, convicted, firstSeen, svg };
 }
 
-/** Records {@link Played.firstSeen}. */
-function watchFirst(world: World): ReadonlyMap<string, number> {
+/** Records {@link SituationResult.firstSeen}. */
+function recordFirstSeen(world: World): ReadonlyMap<string, number> {
   const firstSeen = new Map<string, number>();
   world.links.onDelivered = (from, to, frame) => {
     const message = decodeMessage(frame);

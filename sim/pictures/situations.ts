@@ -2,7 +2,7 @@
 export type Letter = "A" | "B" | "C" | "D";
 export const letters: readonly Letter[] = ["A", "B", "C", "D"];
 
-/** Where a situation is played: the simulated world, or real processes. */
+/** Runs the steps of a situation: in the simulated world, or on real processes. */
 export interface Stage {
   /** A client sends a message to a host. */
   append(host: Letter, text: string): void;
@@ -11,7 +11,7 @@ export interface Stage {
   release(from: Letter, to: Letter): void;
   /** The operator of `host` sets its opinion about another host. */
   decide(host: Letter, about: Letter, opinion: "suspected" | "dead"): void;
-  /** The host fails, for good. */
+  /** The host fails permanently. */
   fail(host: Letter): void;
 }
 
@@ -19,11 +19,11 @@ interface Step {
   readonly atMs: number;
   readonly says: string;
   readonly host: Letter;
-  readonly act: (stage: Stage) => void;
+  readonly act: (driver: Stage) => void;
 }
 
-/** Opinion that a host must have of another one at `atMs`. Otherwise the situation did not come about. */
-interface Look {
+/** Opinion that a host must have of another one at `atMs`. Otherwise the situation did not occur. */
+interface ExpectedOpinion {
   readonly atMs: number;
   readonly host: Letter;
   readonly about: Letter;
@@ -37,7 +37,7 @@ export interface Situation {
   /** Equivocates from the beginning: half of the others get another block for each round. */
   readonly cheater: Letter | undefined;
   readonly steps: readonly Step[];
-  readonly looks: readonly Look[];
+  readonly looks: readonly ExpectedOpinion[];
   /** Hosts that must end with the same sequence. */
   readonly correct: readonly Letter[];
   /** Messages that the sequence must contain. */
@@ -49,7 +49,7 @@ export interface Situation {
 const others = (host: Letter): readonly Letter[] => letters.filter((letter) => letter !== host);
 
 function append(atMs: number, host: Letter, text: string): Step {
-  return { atMs, host, says: `${host} gets "${text}"`, act: (stage) => stage.append(host, text) };
+  return { atMs, host, says: `${host} gets "${text}"`, act: (driver) => driver.append(host, text) };
 }
 
 function hold(atMs: number, from: Letter, to: readonly Letter[]): Step {
@@ -57,8 +57,8 @@ function hold(atMs: number, from: Letter, to: readonly Letter[]): Step {
     atMs,
     host: from,
     says: `what ${from} sends to ${to.join(", ")} is held up`,
-    act: (stage) => {
-      for (const one of to) stage.hold(from, one);
+    act: (driver) => {
+      for (const recipient of to) driver.hold(from, recipient);
     },
   };
 }
@@ -68,22 +68,22 @@ function release(atMs: number, from: Letter, to: readonly Letter[]): Step {
     atMs,
     host: from,
     says: `it reaches ${to.join(", ")}`,
-    act: (stage) => {
-      for (const one of to) stage.release(from, one);
+    act: (driver) => {
+      for (const recipient of to) driver.release(from, recipient);
     },
   };
 }
 
-function decides(atMs: number, host: Letter, about: Letter): Step {
+function declareDead(atMs: number, host: Letter, about: Letter): Step {
   return {
     atMs,
     host,
     says: `${host} decides: ${about} is dead`,
-    act: (stage) => stage.decide(host, about, "dead"),
+    act: (driver) => driver.decide(host, about, "dead"),
   };
 }
 
-/** Sends messages regularly, so that the others miss a silent host. */
+/** Sends messages regularly, so that the others notice a silent host. */
 function traffic(fromMs: number, toMs: number, hosts: readonly Letter[]): readonly Step[] {
   const steps: Step[] = [];
   for (let i = 0; fromMs + 300 * i <= toMs; i++) {
@@ -120,7 +120,7 @@ const second: Situation = {
     ...traffic(700, 3700, ["A", "D"]),
     hold(900, "C", others("C")),
     append(1000, "C", "late, from C"),
-    decides(2200, "A", "C"),
+    declareDead(2200, "A", "C"),
     release(2500, "C", ["B"]),
     release(3400, "C", ["A", "D"]),
   ],
@@ -141,8 +141,8 @@ const third: Situation = {
   title: "A and B share their opinion on C, yet only B refuses the late update",
   cheater: undefined,
   steps: [
-    decides(700, "A", "C"),
-    decides(700, "B", "C"),
+    declareDead(700, "A", "C"),
+    declareDead(700, "B", "C"),
     hold(900, "C", ["B"]),
     append(1000, "C", "late, from C"),
     append(1000, "A", "from A"),
@@ -206,7 +206,7 @@ const sixth: Situation = {
       atMs: 900,
       host: "A",
       says: "A fails",
-      act: (stage) => stage.fail("A"),
+      act: (driver) => driver.fail("A"),
     },
   ],
   looks: [

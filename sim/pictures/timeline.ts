@@ -39,12 +39,12 @@ const noteColours: Readonly<Record<Note["kind"], string>> = {
   published: "#4e9a06",
 };
 
-interface Drawn extends Sighting {
+interface DrawnFrame extends Sighting {
   readonly type: string;
 }
 
 /** A block at the time when its author first sends it. */
-interface Made {
+interface CreatedBlock {
   readonly atMs: number;
   readonly host: string;
   readonly round: number;
@@ -62,42 +62,47 @@ export interface TimelineChoice {
 
 /** Records a world and draws it: hosts as lines, time to the right, messages as arrows, faults as colours. */
 export class Timeline {
-  readonly #frames: Drawn[] = [];
-  readonly #made = new Map<string, Made>();
+  readonly #frames: DrawnFrame[] = [];
+  readonly #blocks = new Map<string, CreatedBlock>();
   readonly notes: Note[] = [];
   readonly #remarks = new Map<string | undefined, { readonly x: number; readonly isUp: boolean }>();
   readonly #window: { readonly fromMs: number; readonly toMs: number };
   #hosts: readonly { readonly id: string; readonly isHonest: boolean }[] = [];
 
-  readonly #only: TimelineChoice | undefined;
+  readonly #filter: TimelineChoice | undefined;
 
-  constructor(window: { readonly fromMs: number; readonly toMs: number }, only?: TimelineChoice) {
+  constructor(window: { readonly fromMs: number; readonly toMs: number }, filter?: TimelineChoice) {
     this.#window = window;
-    this.#only = only;
+    this.#filter = filter;
   }
 
   watch(world: World): void {
     this.#hosts = world.hosts.map(({ id, isHonest }) => ({ id, isHonest }));
-    world.links.onFrame = (sighting) => {
-      if (sighting.arrivesMs < this.#window.fromMs || sighting.sentMs > this.#window.toMs) return;
-      const message = decodeMessage(sighting.frame);
-      const type = votingTypeOf(sighting.frame) ?? (message.ok ? message.value.type : "garbage");
-      if (this.#only === undefined || this.#only.kinds.includes(type))
-        this.#frames.push({ ...sighting, type });
+    world.links.onFrame = (event) => {
+      if (event.arrivesMs < this.#window.fromMs || event.sentMs > this.#window.toMs) return;
+      const message = decodeMessage(event.frame);
+      const type = votingTypeOf(event.frame) ?? (message.ok ? message.value.type : "garbage");
+      if (this.#filter === undefined || this.#filter.kinds.includes(type))
+        this.#frames.push({ ...event, type });
       if (message.ok && message.value.type === "block")
-        this.#see(world, sighting, message.value.wire);
+        this.#recordBlock(world, event, message.value.wire);
     };
     world.onNote = (note) => this.notes.push(note);
   }
 
-  #see({ writers }: World, { from, sentMs }: Sighting, wire: Uint8Array): void {
+  #recordBlock({ writers }: World, { from, sentMs }: Sighting, wire: Uint8Array): void {
     const block = blockFromWire(wire);
     if (!block.ok || writers[block.value.ref.author]?.id !== from) return;
     const { round, author, digest } = block.value.ref;
     const [leader] = leadersOf(round, writers.length, 1);
     const key = `${from} ${round} ${digest}`;
-    if (!this.#made.has(key))
-      this.#made.set(key, { atMs: sentMs, host: from, round, isLeader: leader?.author === author });
+    if (!this.#blocks.has(key))
+      this.#blocks.set(key, {
+        atMs: sentMs,
+        host: from,
+        round,
+        isLeader: leader?.author === author,
+      });
   }
 
   /** Returns a whole SVG document. */
@@ -106,26 +111,28 @@ export class Timeline {
     const parts = [
       `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="11">`,
       `<rect width="${width}" height="${height}" fill="white"/>`,
-      `<text x="10" y="18" font-size="14">${escaped(title)}</text>`,
+      `<text x="10" y="18" font-size="14">${escapeXml(title)}</text>`,
       ...this.#legend(),
       ...this.#axis(height),
       ...this.#hosts.flatMap((host) => this.#line(host)),
       ...this.#frames.map((frame) => this.#arrow(frame)),
-      ...[...this.#made.values()].flatMap((made) => this.#square(made)),
-      ...this.notes.filter(({ atMs }) => this.#isShown(atMs)).flatMap((note) => this.#mark(note)),
+      ...[...this.#blocks.values()].flatMap((block) => this.#square(block)),
+      ...this.notes
+        .filter(({ atMs }) => this.#isInWindow(atMs))
+        .flatMap((note) => this.#mark(note)),
       "</svg>",
     ];
     return `${parts.join("\n")}\n`;
   }
 
-  #isShown(atMs: number): boolean {
+  #isInWindow(atMs: number): boolean {
     return atMs >= this.#window.fromMs && atMs <= this.#window.toMs;
   }
 
   #x(atMs: number): number {
     const { fromMs, toMs } = this.#window;
-    const at = Math.min(toMs, Math.max(fromMs, atMs));
-    return leftPx + ((at - fromMs) / (toMs - fromMs)) * (width - leftPx - 20);
+    const clampedMs = Math.min(toMs, Math.max(fromMs, atMs));
+    return leftPx + ((clampedMs - fromMs) / (toMs - fromMs)) * (width - leftPx - 20);
   }
 
   #y(host: string): number {
@@ -133,7 +140,7 @@ export class Timeline {
   }
 
   #legend(): string[] {
-    const at = (i: number, mark: string, name: string): string =>
+    const entry = (i: number, mark: string, name: string): string =>
       `<g transform="translate(${10 + i * 110} 32)">${mark}<text x="24">${name}</text></g>`;
     const marks = [
       [`<rect x="6" y="-9" width="8" height="8" fill="${colours["block"]}"/>`, "made block"],
@@ -141,22 +148,22 @@ export class Timeline {
       [`<rect x="9" y="-10" width="2" height="9" fill="${noteColours.commit}"/>`, "decision"],
       [`<circle cx="10" cy="-5" r="4" fill="${noteColours.trouble}"/>`, "fault"],
     ] as const;
-    const drawn = new Set(this.#only?.kinds ?? this.#frames.map(({ type }) => type));
-    const shown = Object.entries(colours).filter(([name]) => drawn.has(name));
+    const drawn = new Set(this.#filter?.kinds ?? this.#frames.map(({ type }) => type));
+    const visible = Object.entries(colours).filter(([name]) => drawn.has(name));
     return [
-      ...shown.map(([name, colour], i) =>
-        at(i, `<line x2="18" y1="-4" y2="-4" stroke="${colour}" stroke-width="2"/>`, name),
+      ...visible.map(([name, colour], i) =>
+        entry(i, `<line x2="18" y1="-4" y2="-4" stroke="${colour}" stroke-width="2"/>`, name),
       ),
-      ...marks.map(([mark, name], i) => at(shown.length + i, mark, name)),
+      ...marks.map(([mark, name], i) => entry(visible.length + i, mark, name)),
     ];
   }
 
   /** Draws a block on its author's line, with the round if the author leads it. */
-  #square({ atMs, host, round, isLeader }: Made): string[] {
-    if (!this.#isShown(atMs)) return [];
+  #square({ atMs, host, round, isLeader }: CreatedBlock): string[] {
+    if (!this.#isInWindow(atMs)) return [];
     const [x, y] = [this.#x(atMs), this.#y(host)];
     const fill = isLeader ? leaderColour : colours["block"];
-    const title = `<title>${escaped(`round ${round} by ${host}, ${(atMs / 1000).toFixed(3)} s`)}</title>`;
+    const title = `<title>${escapeXml(`round ${round} by ${host}, ${(atMs / 1000).toFixed(3)} s`)}</title>`;
     const square = `<rect x="${(x - 4).toFixed(1)}" y="${y - 4}" width="8" height="8" fill="${fill}">${title}</rect>`;
     if (!isLeader) return [square];
     return [square, `<text x="${x.toFixed(1)}" y="${y + 17}" text-anchor="middle">${round}</text>`];
@@ -171,16 +178,16 @@ export class Timeline {
     });
   }
 
-  /** Draws a host: a line while it is up, dashes while it is down, red if it cheats. */
+  /** Draws a host: a line while it is up, dashes while it is down, red if it is Byzantine. */
   #line({ id, isHonest }: { readonly id: string; readonly isHonest: boolean }): string[] {
     const y = this.#y(id);
     const colour = isHonest ? "black" : "#cc0000";
     const parts = [
-      `<text x="8" y="${y + 4}" fill="${colour}" font-size="13">${escaped(this.#only?.names.get(id) ?? id)}</text>`,
+      `<text x="8" y="${y + 4}" fill="${colour}" font-size="13">${escapeXml(this.#filter?.names.get(id) ?? id)}</text>`,
     ];
     let sinceMs = this.#window.fromMs;
     let isUp = false;
-    const piece = (untilMs: number): void => {
+    const drawSegment = (untilMs: number): void => {
       const dash = isUp ? "" : ' stroke-dasharray="2 6"';
       parts.push(
         `<line x1="${this.#x(sinceMs).toFixed(1)}" x2="${this.#x(untilMs).toFixed(1)}" y1="${y}" y2="${y}" stroke="${colour}" stroke-width="1.5"${dash}/>`,
@@ -189,32 +196,32 @@ export class Timeline {
     };
     for (const note of this.notes) {
       if (note.host !== id || (note.kind !== "up" && note.kind !== "down")) continue;
-      if (note.atMs > this.#window.fromMs) piece(Math.min(note.atMs, this.#window.toMs));
+      if (note.atMs > this.#window.fromMs) drawSegment(Math.min(note.atMs, this.#window.toMs));
       isUp = note.kind === "up";
     }
-    piece(this.#window.toMs);
+    drawSegment(this.#window.toMs);
     return parts;
   }
 
-  #arrow({ from, to, sentMs, arrivesMs, type }: Drawn): string {
+  #arrow({ from, to, sentMs, arrivesMs, type }: DrawnFrame): string {
     const colour = colours[type] ?? "#888a85";
     const [x1, y1, x2, y2] = [this.#x(sentMs), this.#y(from), this.#x(arrivesMs), this.#y(to)];
-    if (this.#only !== undefined)
+    if (this.#filter !== undefined)
       return `<line x1="${x1.toFixed(0)}" y1="${y1}" x2="${x2.toFixed(0)}" y2="${y2}" stroke="${colour}" stroke-width="0.8" opacity="0.6"/><circle cx="${x2.toFixed(0)}" cy="${y2}" r="1.6" fill="${colour}"/>`;
-    return `<line x1="${x1.toFixed(1)}" y1="${y1}" x2="${x2.toFixed(1)}" y2="${y2}" stroke="${colour}" stroke-width="0.8" opacity="0.6"><title>${escaped(`${type} ${from} to ${to}, ${(arrivesMs - sentMs).toFixed(1)} ms`)}</title></line><circle cx="${x2.toFixed(1)}" cy="${y2}" r="1.6" fill="${colour}"/>`;
+    return `<line x1="${x1.toFixed(1)}" y1="${y1}" x2="${x2.toFixed(1)}" y2="${y2}" stroke="${colour}" stroke-width="0.8" opacity="0.6"><title>${escapeXml(`${type} ${from} to ${to}, ${(arrivesMs - sentMs).toFixed(1)} ms`)}</title></line><circle cx="${x2.toFixed(1)}" cy="${y2}" r="1.6" fill="${colour}"/>`;
   }
 
   #mark({ atMs, kind, host, text }: Note): string[] {
     const x = this.#x(atMs).toFixed(1);
     const colour = noteColours[kind];
-    const label = `<title>${escaped(`${(atMs / 1000).toFixed(3)} s: ${text}`)}</title>`;
+    const label = `<title>${escapeXml(`${(atMs / 1000).toFixed(3)} s: ${text}`)}</title>`;
     if (kind === "commit")
       return [
         `<rect x="${x}" y="${this.#y(host ?? "") - 9}" width="1.5" height="7" fill="${colour}">${label}</rect>`,
       ];
     const y = (host === undefined ? 58 : this.#y(host) - 14) - this.#shift(host, Number(x));
     return [
-      `<g fill="${colour}"><circle cx="${x}" cy="${y}" r="4">${label}</circle><text x="${Number(x) + 6}" y="${y + 4}">${escaped(this.#named(text))}</text></g>`,
+      `<g fill="${colour}"><circle cx="${x}" cy="${y}" r="4">${label}</circle><text x="${Number(x) + 6}" y="${y + 4}">${escapeXml(this.#withDisplayNames(text))}</text></g>`,
     ];
   }
 
@@ -226,8 +233,8 @@ export class Timeline {
     return isUp ? 12 : 0;
   }
 
-  #named(text: string): string {
-    return text.replace(/\bw\d+\b/g, (id) => this.#only?.names.get(id) ?? id);
+  #withDisplayNames(text: string): string {
+    return text.replace(/\bw\d+\b/g, (id) => this.#filter?.names.get(id) ?? id);
   }
 }
 
@@ -238,6 +245,6 @@ function votingTypeOf(frame: Uint8Array): string | undefined {
   return message.value.type === "vote" ? message.value.vote.phase : message.value.type;
 }
 
-function escaped(text: string): string {
+function escapeXml(text: string): string {
   return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
 }

@@ -24,18 +24,24 @@ export interface RegisterRealm {
   readonly nowMs: number;
   signer(name: string): Signer;
   network(epoch: number): Network;
-  wayOf(name: string, known: () => number, learn: (epoch: number) => void): RegisterTransport;
+  wayOf(
+    name: string,
+    knownEpoch: () => number,
+    onEpoch: (epoch: number) => void,
+  ): RegisterTransport;
   sleep(ms: number): Promise<void>;
 }
 
-/** Ways in which a register server lies. */
+/** Byzantine behaviours of a register server. */
 export const registerLies = [
   "silent",
   "forgetful",
   "frozen",
   "forging",
   "misleading",
-  /** Says that it keeps nothing of earlier epochs, as hosts do once others have everything, and shows an empty list. */
+  /**
+   * Claims that it keeps nothing of earlier epochs, as hosts do once others have everything, and returns an empty list.
+   */
   "denying",
 ] as const;
 export type RegisterLie = (typeof registerLies)[number];
@@ -43,16 +49,19 @@ export type RegisterLie = (typeof registerLies)[number];
 /** Registers for which a forger invents records. */
 const forgedNames = ["debian/stable", "notice", "lease"];
 
-/** An answer, or the code of a refusal. */
+/** A response, or the code of a refusal. */
 export type Said = Uint8Array | { readonly refused: string };
 
-/** One host: an unmodified register desk on a simulated disk that can lose power, or a liar with the same keys. */
+/**
+ * One host: an unmodified register replica on a simulated disk that can lose power, or a Byzantine server with the same
+ * keys.
+ */
 export class RegisterHost {
   readonly name: string;
-  readonly #realm: RegisterRealm;
+  readonly #world: RegisterRealm;
   readonly store: SimStateStore;
-  #desk: RegisterReplica | undefined;
-  #lying: { readonly how: RegisterLie; readonly view: RegisterView } | undefined;
+  #replica: RegisterReplica | undefined;
+  #byzantine: { readonly behaviour: RegisterLie; readonly view: RegisterView } | undefined;
   life = 0;
   epoch = 0;
   /** The first epoch of which it is a member. */
@@ -60,26 +69,26 @@ export class RegisterHost {
   /** The keys of epochs below this one are erased. */
   readonly erasedBelow = { epoch: 0 };
 
-  constructor(realm: RegisterRealm, name: string) {
-    this.#realm = realm;
+  constructor(world: RegisterRealm, name: string) {
+    this.#world = world;
     this.name = name;
     this.store = new SimStateStore(() => undefined);
   }
 
   get isUp(): boolean {
-    return this.#desk !== undefined || this.#lying !== undefined;
+    return this.#replica !== undefined || this.#byzantine !== undefined;
   }
 
   get isLiar(): boolean {
-    return this.#lying !== undefined;
+    return this.#byzantine !== undefined;
   }
 
   get isReady(): boolean {
-    return this.#lying !== undefined || this.#desk?.isReady === true;
+    return this.#byzantine !== undefined || this.#replica?.isReady === true;
   }
 
   member(epoch: number): Member {
-    const key = (role: string) => this.#realm.signer(`${this.name} ${role}`).publicKey;
+    const key = (role: string) => this.#world.signer(`${this.name} ${role}`).publicKey;
     return {
       name: this.name,
       address: `${this.name}:1`,
@@ -92,31 +101,31 @@ export class RegisterHost {
   }
 
   #authorIn(epoch: number): number | undefined {
-    return this.#realm.network(epoch).writers.find(({ name }) => name === this.name)?.index;
+    return this.#world.network(epoch).writers.find(({ name }) => name === this.name)?.index;
   }
 
-  /** Starts from the disk. `isWhole`: the disk lost nothing. */
-  async boot(epoch: number, isWhole = true): Promise<void> {
-    const { signer, verifier } = this.#realm;
-    const life = ++this.life;
+  /** Starts from the disk. `isIntact`: the disk lost nothing. */
+  async boot(epoch: number, isIntact = true): Promise<void> {
+    const { signer, verifier } = this.#world;
+    const incarnation = ++this.life;
     this.epoch = epoch;
-    const transport = this.#realm.wayOf(
+    const transport = this.#world.wayOf(
       this.name,
       () => this.epoch,
       () => undefined,
     );
-    this.#desk = new RegisterReplica({
-      store: this.#storeIn(life),
+    this.#replica = new RegisterReplica({
+      store: this.#storeFor(incarnation),
       verifier,
       transport,
-      node: signer.call(this.#realm, `${this.name} node`),
-      nowMs: () => this.#realm.nowMs,
+      node: signer.call(this.#world, `${this.name} node`),
+      nowMs: () => this.#world.nowMs,
       mayWrite: () => true,
     });
-    await this.#enter(epoch, isWhole);
+    await this.#enter(epoch, isIntact);
   }
 
-  /** Enters all epochs up to `epoch` in turn, and erases the keys of those that it leaves. */
+  /** Enters all epochs up to `epoch` in order, and erases the keys of those that it leaves. */
   async comeTo(epoch: number): Promise<void> {
     if (this.life === 0) await this.boot(this.joined ?? epoch);
     while (this.epoch < epoch && this.isUp) {
@@ -128,22 +137,24 @@ export class RegisterHost {
 
   async #enter(epoch: number, isIntact: boolean): Promise<void> {
     const author = this.#authorIn(epoch);
-    const signer = this.#realm.signer(`${this.name} cosign ${epoch}`);
+    const signer = this.#world.signer(`${this.name} cosign ${epoch}`);
     const writer = author === undefined ? undefined : { author, signer };
-    await this.#desk?.enter(this.#realm.network(epoch), { writer, isIntact });
+    await this.#replica?.enter(this.#world.network(epoch), { writer, isIntact });
   }
 
-  /** The store of one life: a flush takes time, and nothing is written after the end of that life. */
-  #storeIn(life: number): StateStore {
+  /**
+   * Returns the store of one incarnation: a flush takes time, and nothing is written after that incarnation has ended.
+   */
+  #storeFor(incarnation: number): StateStore {
     const { store } = this;
-    const isOver = (): boolean => life !== this.life;
+    const isOver = (): boolean => incarnation !== this.life;
     return {
       get: (key) => store.get(key),
       range: (range) => store.range(range),
       keys: (range) => store.keys(range),
       write: (...parts) => (isOver() ? undefined : store.write(...parts)),
       flushed: async () => {
-        await this.#realm.sleep(this.#realm.random.below(4));
+        await this.#world.sleep(this.#world.random.below(4));
         if (isOver()) return new Promise(() => undefined);
         return store.flushed();
       },
@@ -154,32 +165,32 @@ export class RegisterHost {
 
   crash(): void {
     this.life++;
-    this.#desk = undefined;
-    this.store.powerCut(this.#realm.random);
+    this.#replica = undefined;
+    this.store.powerCut(this.#world.random);
   }
 
-  /** Turns the host into a liar that has its state and keys. */
-  turn(how: RegisterLie): void {
-    const isFrozen = how === "frozen" || how === "misleading";
+  /** Turns the host into a Byzantine server that has its state and keys. */
+  turn(behaviour: RegisterLie): void {
+    const isFrozen = behaviour === "frozen" || behaviour === "misleading";
     const stored = new Map(isFrozen ? this.store.backup() : []);
-    for (const name of how === "forging" ? forgedNames : [])
+    for (const name of behaviour === "forging" ? forgedNames : [])
       for (const [key, value] of this.#forge(name)) if (value !== undefined) stored.set(key, value);
-    const known = [...stored].sort(([a], [b]) => (a < b ? -1 : 1));
+    const sorted = [...stored].sort(([a], [b]) => (a < b ? -1 : 1));
     const get = (key: string): Uint8Array | undefined =>
-      how === "misleading" ? this.#mislead(key, stored) : stored.get(key);
+      behaviour === "misleading" ? this.#mislead(key, stored) : stored.get(key);
     this.life++;
-    this.#desk = undefined;
-    this.#lying = {
-      how,
+    this.#replica = undefined;
+    this.#byzantine = {
+      behaviour,
       view: {
         get,
         range: ({ start, end, reverse = false }) => {
-          const found = known.filter(([key]) => key >= start && key < end);
-          const shown = found.flatMap(([key]): [string, Uint8Array][] => {
+          const inRange = sorted.filter(([key]) => key >= start && key < end);
+          const entries = inRange.flatMap(([key]): [string, Uint8Array][] => {
             const value = get(key);
             return value === undefined ? [] : [[key, value]];
           });
-          return reverse ? shown.reverse() : shown;
+          return reverse ? entries.reverse() : entries;
         },
         keys: () => [],
       },
@@ -192,73 +203,73 @@ export class RegisterHost {
    */
   #mislead(key: string, stored: ReadonlyMap<string, Uint8Array>): Uint8Array | undefined {
     const kind = key.slice(0, 2);
-    const others = [...stored].filter(([one]) => one.startsWith(kind));
-    const other = others[this.#realm.random.below(others.length + 1)]?.[1];
+    const others = [...stored].filter(([storedKey]) => storedKey.startsWith(kind));
+    const other = others[this.#world.random.below(others.length + 1)]?.[1];
     const own = stored.get(key);
-    const chosen = this.#realm.random.chance(0.5) ? own : other;
-    const found = chosen && decodeRecord(storedWire(chosen));
-    if (found?.ok !== true || this.#realm.random.chance(0.5)) return chosen;
-    const shelf = new RegisterStore({ get: () => undefined, range: () => [], keys: () => [] });
-    shelf.putRecord({ ...found.value, consents: { ...found.value.consents, votes: [] } });
-    return [...shelf.writes.values()].find((value) => value !== undefined && value.length > 6);
+    const chosen = this.#world.random.chance(0.5) ? own : other;
+    const decoded = chosen && decodeRecord(storedWire(chosen));
+    if (decoded?.ok !== true || this.#world.random.chance(0.5)) return chosen;
+    const scratch = new RegisterStore({ get: () => undefined, range: () => [], keys: () => [] });
+    scratch.putRecord({ ...decoded.value, consents: { ...decoded.value.consents, votes: [] } });
+    return [...scratch.writes.values()].find((value) => value !== undefined && value.length > 6);
   }
 
-  /** Makes a record that no client wrote, far ahead in time and with an invalid certificate. */
+  /** Creates a record that no client wrote, with a timestamp far ahead and an invalid certificate. */
   #forge(name: string): RegisterWrites {
-    const { group } = this.#realm.network(0);
-    const by = this.#realm.signer(`${this.name} node`);
-    const at = { n: 2 ** 20, client: by.publicKey };
+    const { group } = this.#world.network(0);
+    const signer = this.#world.signer(`${this.name} node`);
+    const at = { n: 2 ** 20, client: signer.publicKey };
     const value = Buffer.from(`forged ${this.name}`);
-    const shelf = new RegisterStore({ get: () => undefined, range: () => [], keys: () => [] });
-    const votes = [0, 1, 2, 3].map((author) => [author, by.sign(value)] as const);
-    shelf.putRecord({
-      ...signProposal({ group, name, at, value }, by),
+    const scratch = new RegisterStore({ get: () => undefined, range: () => [], keys: () => [] });
+    const votes = [0, 1, 2, 3].map((author) => [author, signer.sign(value)] as const);
+    scratch.putRecord({
+      ...signProposal({ group, name, at, value }, signer),
       consents: { epoch: 0, votes },
     });
-    return shelf.writes;
+    return scratch.writes;
   }
 
   async answer(wire: Uint8Array): Promise<Said | undefined> {
-    if (this.#lying !== undefined) return this.#lie(wire, this.#lying);
-    if (this.#desk === undefined) return { refused: "ECONNREFUSED" };
-    const said = await this.#desk.respond(wire);
-    return said.ok ? said.value : { refused: said.error.code };
+    if (this.#byzantine !== undefined) return this.#respondFalsely(wire, this.#byzantine);
+    if (this.#replica === undefined) return { refused: "ECONNREFUSED" };
+    const response = await this.#replica.respond(wire);
+    return response.ok ? response.value : { refused: response.error.code };
   }
 
-  #handOver(asked: Parameters<typeof respondToTransfer>[1], view: RegisterView): Said {
-    const { group } = this.#realm.network(0);
-    const signer = this.#realm.signer(`${this.name} node`);
-    return respondToTransfer(view, asked, {
+  #respondToTransfer(request: Parameters<typeof respondToTransfer>[1], view: RegisterView): Said {
+    const { group } = this.#world.network(0);
+    const signer = this.#world.signer(`${this.name} node`);
+    return respondToTransfer(view, request, {
       group,
-      author: this.#authorIn(asked.sourceEpoch) ?? 0,
+      author: this.#authorIn(request.sourceEpoch) ?? 0,
       signer,
     });
   }
 
-  /** Signs any answer, in every epoch whose key it still has, and stores nothing. */
-  #lie(
+  /** Signs any response, in every epoch whose key it still has, and stores nothing. */
+  #respondFalsely(
     wire: Uint8Array,
-    { how, view }: { how: RegisterLie; view: RegisterView },
+    { behaviour, view }: { behaviour: RegisterLie; view: RegisterView },
   ): Said | undefined {
     const request = decodeRequest(wire);
-    if (how === "silent" || !request.ok) return undefined;
-    const asked = request.value;
-    const { epoch } = asked;
-    if (asked.kind === "inventory" || asked.kind === "fetch")
-      return how === "denying" && asked.sourceEpoch < epoch
+    if (behaviour === "silent" || !request.ok) return undefined;
+    const query = request.value;
+    const { epoch } = query;
+    if (query.kind === "inventory" || query.kind === "fetch")
+      return behaviour === "denying" && query.sourceEpoch < epoch
         ? { refused: "NOT_FOUND" }
-        : this.#handOver(asked, view);
+        : this.#respondToTransfer(query, view);
     const author = this.#authorIn(epoch);
     if (author === undefined || epoch < this.erasedBelow.epoch) return { refused: "NOT_A_WRITER" };
     const server = new RegisterServer({
-      network: this.#realm.network(epoch),
+      network: this.#world.network(epoch),
       author,
-      verifier: this.#realm.verifier,
+      verifier: this.#world.verifier,
       view,
-      signer: this.#realm.signer(`${this.name} cosign ${epoch}`),
+      signer: this.#world.signer(`${this.name} cosign ${epoch}`),
       mayWrite: () => true,
     });
-    const handled = server.handle(asked);
+    const handled = server.handle(query);
     const reply = handled.ok ? server.sign([handled.value.reply])[0] : undefined;
     return reply ?? { refused: handled.ok ? "" : handled.error.code };
   }

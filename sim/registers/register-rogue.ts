@@ -11,7 +11,7 @@ import {
   signProposal,
 } from "../../src/core/register/index.ts";
 
-/** Tricks of a cheating client. */
+/** Attacks of a Byzantine client. "Time" is the timestamp of a register. The names appear in the JSON output. */
 export const registerTricks = [
   "two values for one time",
   "a write to one writer alone",
@@ -20,19 +20,21 @@ export const registerTricks = [
 ] as const;
 
 type Vote = readonly [number, Uint8Array];
-const noBytes = { base: undefined, rivals: [] };
+const emptyFields = { base: undefined, rivals: [] };
 
-/** A cheating client that may write. It talks to each server separately and ignores the protocol. */
+/** A Byzantine client with the right to write. It talks to each server separately and ignores the protocol. */
 export class RegisterRogue {
-  readonly #way: RegisterTransport;
+  readonly #transport: RegisterTransport;
   readonly #signer: Signer;
   readonly #verifier: Verifier;
   readonly #random: Prng;
-  readonly #signed: (proposal: Proposal) => void;
-  readonly #kept: RegisterRecord[] = [];
-  /** Name → a proposal for a time far ahead. It is repeated, since new servers may get it from a friend. */
+  readonly #onSigned: (proposal: Proposal) => void;
+  readonly #withheld: RegisterRecord[] = [];
+  /**
+   * Name → a proposal with a timestamp far ahead. It is repeated, since new servers may get it from a colluding server.
+   */
   readonly #farAhead = new Map<string, Proposal>();
-  /** Describes a break of the registers: a quorum consented to two values for one time, or to a time far ahead. */
+  /** Describes a safety violation: a quorum consented to two values for one timestamp, or to a timestamp far ahead. */
   forked: string | undefined;
 
   /** `signed` gets every proposal that it signs, since any of them may end up written. */
@@ -43,79 +45,87 @@ export class RegisterRogue {
     readonly random: Prng;
     readonly signed: (proposal: Proposal) => void;
   }) {
-    this.#way = options.way;
+    this.#transport = options.way;
     this.#signer = options.signer;
     this.#verifier = options.verifier;
     this.#random = options.random;
-    this.#signed = options.signed;
+    this.#onSigned = options.signed;
   }
 
-  /** Plays one trick on a register whose newest time is about `n`. */
-  async play(trick: (typeof registerTricks)[number], name: string, n: number): Promise<void> {
-    const { writers } = this.#way.network;
+  /** Runs one attack on a register whose newest timestamp is about `n`. */
+  async play(attack: (typeof registerTricks)[number], name: string, n: number): Promise<void> {
+    const { writers } = this.#transport.network;
     const all = writers.map(({ index }) => Number(index));
-    if (trick === "two values for one time") return this.#twice(name, n + 1, all);
-    const isFar = trick === "a time far ahead";
+    if (attack === "two values for one time") return this.#equivocate(name, n + 1, all);
+    const isFar = attack === "a time far ahead";
     const proposal = isFar
       ? (this.#farAhead.get(name) ?? this.#sign(name, 2 ** 40))
       : this.#sign(name, n + 1);
     if (isFar) this.#farAhead.set(name, proposal);
-    const record = this.#record(proposal, await this.#consents(proposal, all));
+    const record = this.#record(proposal, await this.#collectConsents(proposal, all));
     if (record === undefined) return;
-    const one = [this.#random.below(all.length)];
+    const target = [this.#random.below(all.length)];
     if (isFar) this.forked ??= `${name} was written at time ${record.at.n}`;
-    else if (trick === "a write to one writer alone") await this.#write(record, one);
+    else if (attack === "a write to one writer alone") await this.#write(record, target);
     else {
-      this.#kept.push(record);
-      const old = this.#kept[this.#random.below(this.#kept.length * 2)];
-      if (old !== undefined) await this.#write(old, one);
+      this.#withheld.push(record);
+      const old = this.#withheld[this.#random.below(this.#withheld.length * 2)];
+      if (old !== undefined) await this.#write(old, target);
     }
   }
 
-  async #twice(name: string, n: number, all: readonly number[]): Promise<void> {
-    const [one, two] = [this.#sign(name, n), this.#sign(name, n)];
+  async #equivocate(name: string, n: number, all: readonly number[]): Promise<void> {
+    const [proposalA, proposalB] = [this.#sign(name, n), this.#sign(name, n)];
     const half = this.#random.shuffled(all).slice(0, this.#random.below(all.length));
-    const first = await this.#consents(one, half);
-    const second = await this.#consents(two, all);
-    first.push(...(await this.#consents(one, all)));
-    const certified = [this.#record(one, first), this.#record(two, second)].flatMap(
-      (it) => it ?? [],
+    const first = await this.#collectConsents(proposalA, half);
+    const second = await this.#collectConsents(proposalB, all);
+    first.push(...(await this.#collectConsents(proposalA, all)));
+    const certified = [this.#record(proposalA, first), this.#record(proposalB, second)].flatMap(
+      (record) => record ?? [],
     );
     if (certified.length === 2) this.forked ??= `${name} has two values for time ${n}`;
     for (const record of certified) await this.#write(record, all.slice(0, 1));
   }
 
   #sign(name: string, n: number): Proposal {
-    const { group } = this.#way.network;
+    const { group } = this.#transport.network;
     const client = this.#signer.publicKey;
-    const value = Buffer.from(`rogue ${this.#way.nonce().slice(0, 8)}`);
+    const value = Buffer.from(`rogue ${this.#transport.nonce().slice(0, 8)}`);
     const proposal = signProposal({ group, name, at: { n, client }, value }, this.#signer);
-    this.#signed(proposal);
+    this.#onSigned(proposal);
     return proposal;
   }
 
   #record(proposal: Proposal, votes: readonly Vote[]): RegisterRecord | undefined {
-    const { epoch, quorum } = this.#way.network;
+    const { epoch, quorum } = this.#transport.network;
     const distinct = [...new Map(votes)];
     return distinct.length < quorum
       ? undefined
       : { ...proposal, consents: { epoch, votes: distinct } };
   }
 
-  async #consents(proposal: Proposal, members: readonly number[]): Promise<Vote[]> {
-    const { network } = this.#way;
+  async #collectConsents(proposal: Proposal, members: readonly number[]): Promise<Vote[]> {
+    const { network } = this.#transport;
     const votes = await Promise.all(
       members.map(async (member): Promise<Vote[]> => {
-        const reply = await this.#ask(member, {
+        const reply = await this.#sendRequest(member, {
           kind: "prepare",
           proposal,
           isGuess: false,
-          ...noBytes,
+          ...emptyFields,
         });
         const { signature } = reply ?? {};
-        const of = { id: proposal.id, author: member, signature: signature ?? new Uint8Array(0) };
-        return isStatementSigned("register-consent", { network, verifier: this.#verifier }, of)
-          ? [[member, of.signature]]
+        const statement = {
+          id: proposal.id,
+          author: member,
+          signature: signature ?? new Uint8Array(0),
+        };
+        return isStatementSigned(
+          "register-consent",
+          { network, verifier: this.#verifier },
+          statement,
+        )
+          ? [[member, statement.signature]]
           : [];
       }),
     );
@@ -123,32 +133,37 @@ export class RegisterRogue {
   }
 
   async #write(record: RegisterRecord, members: readonly number[]): Promise<void> {
-    for (const member of members) await this.#ask(member, { kind: "write", record });
+    for (const member of members) await this.#sendRequest(member, { kind: "write", record });
   }
 
-  async #ask(
+  async #sendRequest(
     member: number,
-    what:
+    body:
       | Pick<
           Extract<RegisterRequest, { kind: "prepare" }>,
           "kind" | "proposal" | "isGuess" | "base" | "rivals"
         >
       | Pick<Extract<RegisterRequest, { kind: "write" }>, "kind" | "record">,
   ) {
-    const { network } = this.#way;
+    const { network } = this.#transport;
     const server = network.writers[member];
     if (server === undefined) return undefined;
     const stop = new AbortController();
-    const callOff = this.#way.later(500, () => stop.abort());
-    const request = encodeRequest({ epoch: network.epoch, nonce: this.#way.nonce(), ...what });
-    const answer = await this.#way
+    const cancelTimeout = this.#transport.later(500, () => stop.abort());
+    const request = encodeRequest({
+      epoch: network.epoch,
+      nonce: this.#transport.nonce(),
+      ...body,
+    });
+    const response = await this.#transport
       .ask(server, request, { signal: stop.signal })
       .catch((error: unknown) => {
-        if ((error as { code?: unknown }).code === "OTHER_EPOCH") void this.#way.advance(server);
+        if ((error as { code?: unknown }).code === "OTHER_EPOCH")
+          void this.#transport.advance(server);
       });
-    callOff();
+    cancelTimeout();
     stop.abort();
-    const reply = answer && decodeReply(answer);
+    const reply = response && decodeReply(response);
     return reply?.ok === true ? reply.value : undefined;
   }
 }

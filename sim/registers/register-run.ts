@@ -11,7 +11,7 @@ import { RegisterRogue, registerTricks } from "./register-rogue.ts";
 import { RegisterWorld } from "./register-world.ts";
 
 /** An operation of a client, with its result. */
-interface Done {
+interface ClientOperation {
   readonly name: string;
   readonly kind: "read" | "write";
   value: string | undefined;
@@ -32,12 +32,12 @@ export interface RegisterOutcome {
 }
 
 const names = ["debian/stable", "notice", "lease"];
-/** Without faults, everything that was begun ends within this virtual time, milliseconds. */
-const calmMs = 60_000;
+/** Without faults, every pending operation completes within this virtual time, milliseconds. */
+const convergeMs = 60_000;
 
 /**
- * Runs one seed: clients read and write despite liars, crashes, lost messages and new epochs. What they are told must
- * be linearizable.
+ * Runs one seed: clients read and write despite Byzantine servers, crashes, lost messages and new epochs. The history
+ * that they observe must be linearizable.
  */
 export async function runRegisters(seed: number): Promise<RegisterOutcome> {
   const run = new RegisterRun(seed);
@@ -57,51 +57,52 @@ export async function runRegisters(seed: number): Promise<RegisterOutcome> {
 class RegisterRun {
   readonly world: RegisterWorld;
   readonly drawn = new Set<string>();
-  readonly history: Done[] = [];
+  readonly history: ClientOperation[] = [];
   readonly #random: Prng;
-  #instant = 0;
+  #logicalTime = 0;
   #value = 0;
   #isBusy = true;
-  #open = 0;
-  #forked: string | undefined;
+  #pendingCount = 0;
+  #violation: string | undefined;
 
   constructor(seed: number) {
     this.world = new RegisterWorld(seed);
     this.#random = new Prng(seed ^ 0x4e9);
   }
 
-  #draws(name: string, chance: number): boolean {
-    const is = this.#random.chance(chance);
-    if (is) this.drawn.add(name);
-    return is;
+  /** Returns true with probability `chance`, and then records `name`, which appears in the JSON output. */
+  #draw(name: string, chance: number): boolean {
+    const isDrawn = this.#random.chance(chance);
+    if (isDrawn) this.drawn.add(name);
+    return isDrawn;
   }
 
   async troubles(): Promise<void> {
     const { world } = this;
     await world.boot();
-    if (this.#draws("lost messages", 0.5)) world.lost = 1 + this.#random.below(30);
+    if (this.#draw("lost messages", 0.5)) world.lost = 1 + this.#random.below(30);
     world.delayMs = 1 + this.#random.below(20);
     const clients = 2 + this.#random.below(4);
-    for (let i = 0; i < clients; i++) void this.#client(i);
-    if (this.#draws("a client cheats", 0.4)) void this.#cheat();
+    for (let i = 0; i < clients; i++) void this.#runClient(i);
+    if (this.#draw("a client cheats", 0.4)) void this.#runByzantineClient();
     await world.run(500);
-    if (this.#draws("a writer lies", 0.6)) this.#turn();
+    if (this.#draw("a writer lies", 0.6)) this.#corruptServer();
     for (let i = this.#random.below(5); i > 0; i--) {
       await world.run(this.#random.below(3000));
-      if (this.#draws("a crash", 0.5)) this.#crash();
-      if (this.#draws("everybody loses power", 0.2)) this.#cutPower();
-      this.#next();
-      if (this.#draws("two epochs close to one another", 0.2)) this.#next();
+      if (this.#draw("a crash", 0.5)) this.#crash();
+      if (this.#draw("everybody loses power", 0.2)) this.#cutPower();
+      this.#beginEpoch();
+      if (this.#draw("two epochs close to one another", 0.2)) this.#beginEpoch();
     }
     await world.run(1000 + this.#random.below(3000));
   }
 
-  #turn(): void {
+  #corruptServer(): void {
     const members = this.world.membersOf(this.world.newest);
-    const liar = members[this.#random.below(members.length)];
-    const how = registerLies[this.#random.below(registerLies.length)] ?? "silent";
-    this.drawn.add(`it is ${how}`);
-    liar?.turn(how);
+    const victim = members[this.#random.below(members.length)];
+    const behaviour = registerLies[this.#random.below(registerLies.length)] ?? "silent";
+    this.drawn.add(`it is ${behaviour}`);
+    victim?.turn(behaviour);
   }
 
   #crash(): void {
@@ -114,31 +115,34 @@ class RegisterRun {
 
   #cutPower(): void {
     const { world } = this;
-    for (const host of world.membersOf(world.newest).filter((one) => one.isUp && !one.isLiar)) {
+    for (const host of world
+      .membersOf(world.newest)
+      .filter((candidate) => candidate.isUp && !candidate.isLiar)) {
       host.crash();
       world.scheduler.after(this.#random.below(500), () => void host.boot(world.newest.epoch));
     }
   }
 
   /** Begins an epoch: with the same writers and new keys, with some replaced, or with all replaced. */
-  #next(): void {
+  #beginEpoch(): void {
     const { world } = this;
-    const now = world.membersOf(world.newest);
+    const current = world.membersOf(world.newest);
     const others = this.#random.shuffled(
-      world.hosts.filter((host) => !now.includes(host) && !host.isLiar && host.life === 0),
+      world.hosts.filter((host) => !current.includes(host) && !host.isLiar && host.life === 0),
     );
     const kinds = ["the same writers", "one is replaced", "nobody stays", "two are replaced"];
     const kind = kinds[this.#random.below(kinds.length)] ?? "";
     const count =
-      { "the same writers": 0, "one is replaced": 1, "two are replaced": 2 }[kind] ?? now.length;
+      { "the same writers": 0, "one is replaced": 1, "two are replaced": 2 }[kind] ??
+      current.length;
     const joining = others.slice(0, count);
     if (joining.length < count) return;
     this.drawn.add(kind);
-    const staying = this.#random.shuffled([...now]).slice(count);
+    const staying = this.#random.shuffled([...current]).slice(count);
     world.begin([...staying, ...joining], 1 + this.#random.below(2000));
   }
 
-  async #client(i: number): Promise<void> {
+  async #runClient(i: number): Promise<void> {
     const { world } = this;
     const client = world.client();
     const signer = world.signer(`publisher ${i}`);
@@ -147,40 +151,40 @@ class RegisterRun {
       const name = names[this.#random.below(names.length)] ?? "notice";
       const kind = this.#random.chance(0.5) ? "read" : "write";
       const value = kind === "read" ? undefined : `value ${this.#value++}`;
-      const done: Done = {
+      const operation: ClientOperation = {
         name,
         kind,
         value,
         at: zeroTimestamp,
-        invoked: ++this.#instant,
+        invoked: ++this.#logicalTime,
         responded: Number.POSITIVE_INFINITY,
       };
-      this.history.push(done);
-      this.#open++;
+      this.history.push(operation);
+      this.#pendingCount++;
       try {
         const record =
           value === undefined
             ? (await client.read(name)).record
             : (await client.write(name, Buffer.from(value), signer)).record;
-        this.#told(done, record);
+        this.#complete(operation, record);
       } catch (error) {
         world.note(`client ${i}: ${String(error)}`);
         this.drawn.add(`refused: ${String((error as { code?: unknown }).code)}`);
       }
-      this.#open--;
+      this.#pendingCount--;
     }
   }
 
-  /** Runs a cheating client. Each proposal that it signs may have been written, at any time from then on. */
-  async #cheat(): Promise<void> {
+  /** Runs a Byzantine client. Each proposal that it signs may have been written, at any time from then on. */
+  async #runByzantineClient(): Promise<void> {
     const { world } = this;
-    const rogue = new RegisterRogue({
+    const attacker = new RegisterRogue({
       way: world.clientWay(),
       signer: world.signer("rogue"),
       verifier: world.verifier,
       random: this.#random,
       signed: ({ name, at, value }) => {
-        const invoked = ++this.#instant;
+        const invoked = ++this.#logicalTime;
         const text = value && Buffer.from(value).toString();
         this.history.push({
           name,
@@ -195,23 +199,24 @@ class RegisterRun {
     while (this.#isBusy) {
       await world.sleep(this.#random.below(1500));
       const name = names[this.#random.below(names.length)] ?? "notice";
-      const trick = registerTricks[this.#random.below(registerTricks.length)] ?? registerTricks[0];
-      this.drawn.add(trick);
-      const seen = this.history.filter((one) => one.name === name && one.at.n < 2 ** 30);
-      await rogue.play(
-        trick,
+      const attack = registerTricks[this.#random.below(registerTricks.length)] ?? registerTricks[0];
+      this.drawn.add(attack);
+      const seen = this.history.filter((entry) => entry.name === name && entry.at.n < 2 ** 30);
+      await attacker.play(
+        attack,
         name,
         Math.max(0, ...seen.map(({ at }) => at.n)) - this.#random.below(2),
       );
-      this.#forked = rogue.forked;
+      this.#violation = attacker.forked;
     }
   }
 
-  #told(done: Done, record: RegisterRecord | undefined): void {
-    done.value = record?.value === undefined ? undefined : Buffer.from(record.value).toString();
-    done.at = record?.at ?? zeroTimestamp;
-    done.responded = ++this.#instant;
-    this.world.note(`${done.kind} ${done.name} ${done.value}`);
+  #complete(operation: ClientOperation, record: RegisterRecord | undefined): void {
+    operation.value =
+      record?.value === undefined ? undefined : Buffer.from(record.value).toString();
+    operation.at = record?.at ?? zeroTimestamp;
+    operation.responded = ++this.#logicalTime;
+    this.world.note(`${operation.kind} ${operation.name} ${operation.value}`);
   }
 
   /** Ends all faults. Then every member must become ready and every operation must end. */
@@ -219,18 +224,18 @@ class RegisterRun {
     const { world } = this;
     this.#isBusy = false;
     world.lost = 0;
-    for (let ms = 0; ms < calmMs; ms += 500) {
+    for (let ms = 0; ms < convergeMs; ms += 500) {
       await world.run(500);
       const { epoch } = world.newest;
       const members = world.membersOf(world.newest);
       for (const host of members) if (!host.isUp) void host.boot(epoch);
-      if (this.#open === 0 && members.every((host) => host.isReady && host.epoch === epoch))
+      if (this.#pendingCount === 0 && members.every((host) => host.isReady && host.epoch === epoch))
         return this.#lastReads();
     }
-    const where = world.hosts.map(
+    const states = world.hosts.map(
       (host) => `${host.name}:${host.epoch}${host.isReady ? "" : " not ready"}`,
     );
-    return `after the faults ended, ${this.#open} operations still wait; ${where.join(", ")}`;
+    return `after the faults ended, ${this.#pendingCount} operations still wait; ${states.join(", ")}`;
   }
 
   async #lastReads(): Promise<string | undefined> {
@@ -238,21 +243,21 @@ class RegisterRun {
     /** Name → why its read did not end. */
     const missing = new Map(names.map((name) => [name, "no answer"]));
     for (const name of names) {
-      const done: Done = {
+      const operation: ClientOperation = {
         name,
         kind: "read",
         value: undefined,
         at: zeroTimestamp,
-        invoked: ++this.#instant,
+        invoked: ++this.#logicalTime,
         responded: Number.POSITIVE_INFINITY,
       };
-      this.history.push(done);
+      this.history.push(operation);
       void world
         .client()
         .read(name)
         .then(
           ({ record }) => {
-            this.#told(done, record);
+            this.#complete(operation, record);
             missing.delete(name);
           },
           (error) => missing.set(name, String(error)),
@@ -264,29 +269,32 @@ class RegisterRun {
   }
 
   check(): string | undefined {
-    if (this.#forked !== undefined) return this.#forked;
+    if (this.#violation !== undefined) return this.#violation;
     for (const name of names) {
-      const of = this.history.filter((one) => one.name === name);
-      const said = of.filter(
+      const all = this.history.filter((entry) => entry.name === name);
+      const observed = all.filter(
         ({ kind, responded }) => kind === "write" || responded < Number.POSITIVE_INFINITY,
       );
-      const written = new Set(of.flatMap(({ kind, value }) => (kind === "write" ? [value] : [])));
-      const made = said.find(
+      const written = new Set(all.flatMap(({ kind, value }) => (kind === "write" ? [value] : [])));
+      const invented = observed.find(
         ({ kind, value }) => kind === "read" && value !== undefined && !written.has(value),
       );
-      if (made !== undefined) return `${name} returned a value that nobody wrote: ${made.value}`;
-      const late = outOfOrder(said);
-      if (late !== undefined) return `${name} went back: ${JSON.stringify(late)}`;
-      const operations: Operation[] = said.map((one) => ({ ...one, isDone: true }));
+      if (invented !== undefined)
+        return `${name} returned a value that nobody wrote: ${invented.value}`;
+      const reordered = findOutOfOrder(observed);
+      if (reordered !== undefined) return `${name} went back: ${JSON.stringify(reordered)}`;
+      const operations: Operation[] = observed.map((entry) => ({ ...entry, isDone: true }));
       if (operations.length < 150 && !isLinearizable(operations))
-        return `${name} is not linearizable: ${JSON.stringify(said)}`;
+        return `${name} is not linearizable: ${JSON.stringify(observed)}`;
     }
     return undefined;
   }
 }
 
 /** Finds two operations of which the later one saw or wrote something older. */
-function outOfOrder(history: readonly Done[]): readonly Done[] | undefined {
+function findOutOfOrder(
+  history: readonly ClientOperation[],
+): readonly ClientOperation[] | undefined {
   const ended = history.filter(({ responded }) => responded < Number.POSITIVE_INFINITY);
   for (const a of ended)
     for (const b of ended) {

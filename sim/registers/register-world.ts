@@ -14,7 +14,9 @@ import { RegisterHost, type RegisterRealm } from "./register-host.ts";
 
 const startMs = 1_700_000_000_000;
 
-/** A world of registers only: hosts that serve them, one epoch after another, and links that lose and delay. */
+/**
+ * A simulation of registers only: hosts that serve them in successive epochs, and links that lose and delay messages.
+ */
 export class RegisterWorld implements RegisterRealm {
   readonly scheduler = new Scheduler();
   readonly random: Prng;
@@ -22,7 +24,7 @@ export class RegisterWorld implements RegisterRealm {
   readonly #signatures = signaturesOf(false);
   readonly #networks: Network[] = [];
   readonly #trace = createHash("sha256");
-  /** Messages lost of every thousand. */
+  /** Messages lost per thousand. */
   lost = 0;
   delayMs = 5;
 
@@ -34,12 +36,13 @@ export class RegisterWorld implements RegisterRealm {
     );
     const writers = this.hosts.slice(0, founders).map((host) => host.member(0));
     const administrators = [this.signer("administrator").publicKey];
-    const about = { name: `registers ${seed}`, timeMs: startMs, administrators, threshold: 1 };
-    const made = networkOf({ ...about, ...dagGenesisSettings(founders), writers, publishers: [] }, [
-      dag,
-    ]);
-    if (!made.ok) throw new Error(made.error.detail);
-    this.#networks.push(made.value);
+    const settings = { name: `registers ${seed}`, timeMs: startMs, administrators, threshold: 1 };
+    const network = networkOf(
+      { ...settings, ...dagGenesisSettings(founders), writers, publishers: [] },
+      [dag],
+    );
+    if (!network.ok) throw new Error(network.error.detail);
+    this.#networks.push(network.value);
   }
 
   get nowMs(): number {
@@ -62,6 +65,7 @@ export class RegisterWorld implements RegisterRealm {
     return this.#trace.digest("hex").slice(0, 16);
   }
 
+  /** Adds a text to the trace hash. Rewording such a text changes the traces of all seeds. */
   note(text: string): void {
     this.#trace.update(`${this.nowMs.toFixed(3)} ${text}\n`);
   }
@@ -76,7 +80,7 @@ export class RegisterWorld implements RegisterRealm {
 
   host(name: string): RegisterHost {
     return defined(
-      this.hosts.find((one) => one.name === name),
+      this.hosts.find((host) => host.name === name),
       name,
     );
   }
@@ -112,7 +116,7 @@ export class RegisterWorld implements RegisterRealm {
         epoch,
         faults,
         consensus,
-        members: members.map((one) => one.member(epoch)),
+        members: members.map((host) => host.member(epoch)),
       },
       at: {
         size: epoch,
@@ -131,31 +135,35 @@ export class RegisterWorld implements RegisterRealm {
   }
 
   /** A client that knows the first epoch and learns of later ones from the servers, or never if `isPinned`. */
-  client(of: { readonly isPinned?: boolean } = {}): RegisterClient {
-    const way = this.clientWay(of);
-    return new RegisterClient({ way, verifier: this.verifier, nowMs: () => this.nowMs });
+  client(options: { readonly isPinned?: boolean } = {}): RegisterClient {
+    const transport = this.clientWay(options);
+    return new RegisterClient({ way: transport, verifier: this.verifier, nowMs: () => this.nowMs });
   }
 
   clientWay({ isPinned = false } = {}): RegisterTransport {
-    let known = 0;
-    const learn = (epoch: number): void => {
-      if (!isPinned) known = Math.max(known, epoch);
+    let knownEpoch = 0;
+    const onEpoch = (epoch: number): void => {
+      if (!isPinned) knownEpoch = Math.max(knownEpoch, epoch);
     };
-    return this.wayOf("client", () => known, learn);
+    return this.wayOf("client", () => knownEpoch, onEpoch);
   }
 
-  wayOf(name: string, known: () => number, learn: (epoch: number) => void): RegisterTransport {
-    const network = (): Network => this.network(known());
+  wayOf(
+    name: string,
+    knownEpoch: () => number,
+    onEpoch: (epoch: number) => void,
+  ): RegisterTransport {
+    const network = (): Network => this.network(knownEpoch());
     return {
       get network(): Network {
         return network();
       },
-      ask: (server, request, { signal }) => this.#carry(name, { server, request, signal }),
+      ask: (server, request, { signal }) => this.#roundTrip(name, { server, request, signal }),
       advance: async (server) => {
         await this.sleep(this.#delay());
-        const before = known();
-        learn(this.host(server.name).epoch);
-        return known() > before;
+        const before = knownEpoch();
+        onEpoch(this.host(server.name).epoch);
+        return knownEpoch() > before;
       },
       later: (ms, run) => this.scheduler.after(ms, run),
       nonce: () => toHex(Uint8Array.from({ length: 32 }, () => this.random.below(256))) as Digest,
@@ -168,31 +176,31 @@ export class RegisterWorld implements RegisterRealm {
     return 1 + this.random.below(this.delayMs * (isSlow ? 40 : 1));
   }
 
-  /** Carries a request and its answer. If either is lost, the promise stays pending until the caller aborts. */
-  async #carry(
+  /** Carries a request and its response. If either is lost, the promise stays pending until the caller aborts. */
+  async #roundTrip(
     from: string,
-    of: {
+    options: {
       readonly server: RegisterServerAddress;
       readonly request: Uint8Array;
       readonly signal: AbortSignal;
     },
   ): Promise<Uint8Array> {
-    const { server, request, signal } = of;
-    const lost = new Promise<never>((_, reject) => {
+    const { server, request, signal } = options;
+    const aborted = new Promise<never>((_, reject) => {
       signal.addEventListener("abort", () => reject(new CodedError("ABORTED", "called off")));
     });
-    lost.catch(() => undefined);
+    aborted.catch(() => undefined);
     const isLost = (): boolean => this.random.below(1000) < this.lost;
     await this.sleep(this.#delay());
-    if (isLost()) return lost;
-    const said = await this.host(server.name).answer(request);
+    if (isLost()) return aborted;
+    const response = await this.host(server.name).answer(request);
     await this.sleep(this.#delay());
-    if (said === undefined || isLost()) return lost;
-    if (said instanceof Uint8Array) {
-      this.note(`${server.name} answers ${from}: ${said.length}`);
-      return said;
+    if (response === undefined || isLost()) return aborted;
+    if (response instanceof Uint8Array) {
+      this.note(`${server.name} answers ${from}: ${response.length}`);
+      return response;
     }
-    const { refused: code } = said;
+    const { refused: code } = response;
     throw Object.assign(new CodedError(code, code), code === "ECONNREFUSED" ? {} : { status: 409 });
   }
 }

@@ -15,9 +15,9 @@ import { sha256 } from "../../src/core/crypto/index.ts";
 import type { Signatures } from "../kernel/crypto.ts";
 
 /**
- * Behaviour of a host. `mute` accepts followers and tells them nothing. `boaster` claims commits that do not exist.
- * `idle` follows others and serves nobody. `sybil` is one of many that know only one another and keep all news to
- * themselves.
+ * Behaviour of a host. `mute` accepts followers and sends them nothing. `boaster` claims commits that do not exist.
+ * `idle` follows others and serves no one. `sybil` is one of many that contact only one another and withhold all new
+ * commits.
  */
 export type SwarmKind = "writer" | "honest" | "mute" | "boaster" | "idle" | "sybil";
 
@@ -29,19 +29,19 @@ export interface SwarmWorld {
   readonly signatures: Signatures;
   readonly anchors: readonly { readonly url: string; readonly key: PublicKey }[];
   after(ms: number, run: () => void): () => void;
-  exchange(from: SwarmHost, encounter: NonNullable<ReturnType<Gossip["due"]>>): void;
-  follow(from: SwarmHost, ask: SourceRequest): void;
+  exchange(from: SwarmHost, request: NonNullable<ReturnType<Gossip["due"]>>): void;
+  follow(from: SwarmHost, request: SourceRequest): void;
 }
 
-/** A follower whose request waits for news. */
-interface Waiting {
+/** A follower whose request waits for new commits (long polling). */
+interface WaitingFollower {
   readonly by: SwarmHost;
   readonly isLazy: boolean;
-  readonly answer: (told: SourceResult, progress: Progress) => void;
+  readonly answer: (result: SourceResult, progress: Progress) => void;
 }
 
-/** Followers that a host accepts at once, and the time that a request waits for news, milliseconds. */
-const places = 8;
+/** Followers that a host accepts at once, and the time that a request waits for new commits, milliseconds. */
+const followerSlots = 8;
 const waitMs = 20_000;
 /** Age at which a host replaces its record, milliseconds. */
 const renewMs = 1_800_000;
@@ -57,13 +57,13 @@ export class SwarmHost {
   readonly following: PlumtreeBroadcast;
   isUp = false;
   progress = noProgress;
-  /** Commit → when the host got it, virtual milliseconds. */
+  /** Commit → when the host received it, virtual milliseconds. */
   readonly cameMs = new Map<number, number>();
   /** Totals of what it sent. */
   readonly sent = { messages: 0, bytes: 0 };
   #record: SignedRecord | undefined;
-  readonly #places = new FollowerSlots(places);
-  readonly #waiting = new Set<Waiting>();
+  readonly #slots = new FollowerSlots(followerSlots);
+  readonly #waiting = new Set<WaitingFollower>();
   #cancelWake: () => void = () => undefined;
 
   constructor(world: SwarmWorld, name: string, kind: SwarmKind) {
@@ -90,7 +90,7 @@ export class SwarmHost {
         this.following.onClaim(url, progress, world.nowMs);
         this.look();
       },
-      // Sybils ask only one another.
+      // Sybils contact only one another.
       mayContact: (url) => kind !== "sybil" || url.includes("sybil"),
     });
     this.following = new PlumtreeBroadcast({
@@ -107,17 +107,17 @@ export class SwarmHost {
     if (this.kind === "idle") return undefined;
     if (this.#record === undefined || nowMs > this.#record.madeS * 1000 + renewMs) {
       const madeS = Math.floor(nowMs / 1000);
-      const about = {
+      const fields = {
         url: this.url,
         trees: [],
-        followerSlots: places,
+        followerSlots,
         labels: {},
         from: 1,
         spareBytes: 0,
       };
       this.#record = signRecord(
         group,
-        { ...about, height: this.progress.commit, madeS },
+        { ...fields, height: this.progress.commit, madeS },
         signatures.signer(this.name),
       );
     }
@@ -132,54 +132,54 @@ export class SwarmHost {
   stop(): void {
     this.isUp = false;
     this.#cancelWake();
-    for (const { answer } of this.#waiting) answer("silent", noProgress);
+    for (const { answer: respond } of this.#waiting) respond("silent", noProgress);
     this.#waiting.clear();
   }
 
-  /** Takes in news and passes them on to waiting followers. */
+  /** Records new progress, and passes it on to waiting followers. */
   advance(progress: Progress): void {
     if (!isAhead(progress, this.progress)) return;
     this.progress = progress;
     this.cameMs.set(progress.commit, this.#world.nowMs);
     this.following.onProgress(progress);
     if (this.kind === "mute" || this.kind === "sybil") return;
-    for (const one of this.#waiting)
-      one.answer(one.isLazy ? { ahead: progress } : "news", progress);
+    for (const waiting of this.#waiting)
+      waiting.answer(waiting.isLazy ? { ahead: progress } : "news", progress);
     this.#waiting.clear();
   }
 
-  /** Does what is due, and schedules the next wake-up. */
+  /** Sends the requests that are due, and schedules the next wake-up. */
   look(): void {
     if (!this.isUp) return;
     const { nowMs } = this.#world;
-    const encounter = this.gossip.due(nowMs);
-    if (encounter !== undefined) this.#world.exchange(this, encounter);
-    for (const ask of this.following.due(nowMs)) this.#world.follow(this, ask);
+    const request = this.gossip.due(nowMs);
+    if (request !== undefined) this.#world.exchange(this, request);
+    for (const request of this.following.due(nowMs)) this.#world.follow(this, request);
     this.#cancelWake();
     const nextMs = Math.min(this.gossip.wakeMs, this.following.wakeMs(nowMs));
     this.#cancelWake = this.#world.after(Math.max(1, nextMs - nowMs), () => this.look());
   }
 
-  /** Answers a follower at once, or when there is news. */
-  followed(by: SwarmHost, { mode }: SourceRequest, answer: Waiting["answer"]): void {
+  /** Responds to a follower at once, or when there are new commits. */
+  followed(follower: SwarmHost, { mode }: SourceRequest, respond: WaitingFollower["answer"]): void {
     const { kind, progress } = this;
-    if (kind === "idle") return answer("full", noProgress);
-    if (mode !== "now" && !this.#places.take(by.name, by.name, this.#world.nowMs))
-      return answer("full", progress);
+    if (kind === "idle") return respond("full", noProgress);
+    if (mode !== "now" && !this.#slots.take(follower.name, follower.name, this.#world.nowMs))
+      return respond("full", progress);
     if (kind === "boaster")
-      return answer(mode === "lazy" ? { ahead: boast(progress) } : "nothing", progress);
+      return respond(mode === "lazy" ? { ahead: overstate(progress) } : "nothing", progress);
     const isMute = kind === "mute" || kind === "sybil";
-    const isNews = !isMute && isAhead(progress, by.progress);
-    if (isNews) return answer(mode === "lazy" ? { ahead: progress } : "news", progress);
-    if (mode === "now") return answer("nothing", progress);
-    const waiting = { by, isLazy: mode === "lazy", answer };
+    const hasNewCommits = !isMute && isAhead(progress, follower.progress);
+    if (hasNewCommits) return respond(mode === "lazy" ? { ahead: progress } : "news", progress);
+    if (mode === "now") return respond("nothing", progress);
+    const waiting = { by: follower, isLazy: mode === "lazy", answer: respond };
     this.#waiting.add(waiting);
     this.#world.after(waitMs, () => {
-      if (this.#waiting.delete(waiting)) answer("nothing", this.progress);
+      if (this.#waiting.delete(waiting)) respond("nothing", this.progress);
     });
   }
 }
 
-function boast(progress: Progress): Progress {
+function overstate(progress: Progress): Progress {
   return { ...progress, commit: progress.commit + 1000 };
 }

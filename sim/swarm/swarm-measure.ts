@@ -10,7 +10,7 @@ const margin = { left: 70, right: 150, top: 30, bottom: 50 };
 /** Cost of one update for a host, and the time until all readers have it. */
 export interface SwarmRow {
   readonly readers: number;
-  /** A fifth of the messages is lost, and a tenth of the readers lies or serves nothing. */
+  /** A fifth of the messages are lost, and a tenth of the readers lie or serve nothing. */
   readonly isHostile: boolean;
   /** Time until the last honest reader has it, milliseconds: the slowest of ten updates. */
   readonly lastMs: number;
@@ -27,8 +27,8 @@ export async function measureSwarm({
   readers,
   isHostile,
 }: Pick<SwarmRow, "readers" | "isHostile">): Promise<SwarmRow> {
-  const trouble = { loss: 0.2, kinds: { mute: 0.03, boaster: 0.03, idle: 0.04 } };
-  const swarm = new Swarm({ seed: 1, readers, ...(isHostile ? trouble : {}) });
+  const faults = { loss: 0.2, kinds: { mute: 0.03, boaster: 0.03, idle: 0.04 } };
+  const swarm = new Swarm({ seed: 1, readers, ...(isHostile ? faults : {}) });
   swarm.start(30_000);
   await swarm.run(90_000);
   for (let i = 0; i < 3; i++) {
@@ -41,30 +41,30 @@ export async function measureSwarm({
   let [lastMs, rounds] = [0, 0];
   for (let i = 0; i < updates; i++) {
     const [commit, atMs] = [swarm.publish(), swarm.nowMs];
-    let taken = 0;
+    let roundsTaken = 0;
     do {
       await swarm.run(roundMs);
-      taken++;
-    } while (swarm.spread(commit).missing > 0 && taken < 100);
+      roundsTaken++;
+    } while (swarm.spread(commit).missing > 0 && roundsTaken < 100);
     lastMs = Math.max(lastMs, swarm.spread(commit).lastMs - atMs);
-    rounds = Math.max(rounds, taken);
+    rounds = Math.max(rounds, roundsTaken);
   }
   // Scales the totals to one round per update: a slow update must not count more background traffic.
   const share = (updates * roundMs) / (swarm.nowMs - startMs) / updates;
-  const sent = (host: SwarmHost, what: "messages" | "bytes"): number =>
-    (host.sent[what] - (before.get(host)?.[what] ?? 0)) * share;
+  const sent = (host: SwarmHost, counter: "messages" | "bytes"): number =>
+    (host.sent[counter] - (before.get(host)?.[counter] ?? 0)) * share;
   const writers = swarm.hosts.filter(({ kind }) => kind === "writer");
-  const most = (what: "messages" | "bytes"): number =>
-    Math.max(...writers.map((host) => sent(host, what)));
-  const average = (what: "messages" | "bytes"): number =>
-    swarm.honest.reduce((sum, host) => sum + sent(host, what), 0) / swarm.honest.length;
+  const peak = (counter: "messages" | "bytes"): number =>
+    Math.max(...writers.map((host) => sent(host, counter)));
+  const average = (counter: "messages" | "bytes"): number =>
+    swarm.honest.reduce((sum, host) => sum + sent(host, counter), 0) / swarm.honest.length;
   return {
     readers,
     isHostile,
     lastMs: Math.round(lastMs),
     rounds,
-    writerMessages: most("messages"),
-    writerBytes: most("bytes"),
+    writerMessages: peak("messages"),
+    writerBytes: peak("bytes"),
     readerMessages: average("messages"),
     readerBytes: average("bytes"),
   };
@@ -83,35 +83,37 @@ export function drawSwarm(rows: readonly SwarmRow[]): string {
     {
       name: "a writer",
       colour: "#3465a4",
-      of: ({ writerMessages: n }: SwarmRow) => n,
+      value: ({ writerMessages: n }: SwarmRow) => n,
       isHostile: false,
     },
     {
       name: "a reader",
       colour: "#4e9a06",
-      of: ({ readerMessages: n }: SwarmRow) => n,
+      value: ({ readerMessages: n }: SwarmRow) => n,
       isHostile: false,
     },
     {
       name: "a writer, in trouble",
       colour: "#ce5c00",
-      of: ({ writerMessages: n }: SwarmRow) => n,
+      value: ({ writerMessages: n }: SwarmRow) => n,
       isHostile: true,
     },
     {
       name: "if all asked the writers",
       colour: "#a40000",
-      of: ({ readers }: SwarmRow) => readers / 4,
+      value: ({ readers }: SwarmRow) => readers / 4,
       isHostile: false,
     },
   ];
-  const drawn = lines.map(({ name, colour, of, isHostile }) => {
+  const drawn = lines.map(({ name, colour, value, isHostile }) => {
     const points = rows
       .filter((row) => row.isHostile === isHostile)
-      .map((row) => [x(row.readers), y(of(row))] as const);
-    const inside = points.filter(([, at]) => at >= margin.top);
-    const [endX = 0, endY = 0] = inside.at(-1) ?? [];
-    const path = inside.map((point) => point.map((one) => one.toFixed(1)).join(",")).join(" ");
+      .map((row) => [x(row.readers), y(value(row))] as const);
+    const visible = points.filter(([, pointY]) => pointY >= margin.top);
+    const [endX = 0, endY = 0] = visible.at(-1) ?? [];
+    const path = visible
+      .map((point) => point.map((coordinate) => coordinate.toFixed(1)).join(","))
+      .join(" ");
     return `<polyline points="${path}" fill="none" stroke="${colour}" stroke-width="2"/><text x="${(endX + 8).toFixed(1)}" y="${(endY + 4).toFixed(1)}" fill="${colour}">${name}</text>`;
   });
   const ticks = [...new Set(rows.map(({ readers }) => readers))].map(

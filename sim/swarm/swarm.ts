@@ -11,11 +11,11 @@ import { Scheduler } from "../kernel/scheduler.ts";
 import { SwarmHost, type SwarmKind, type SwarmWorld } from "./swarm-host.ts";
 
 const startMs = 1_700_000_000_000;
-/** Time-out for an answer, milliseconds. */
+/** Timeout for a response, milliseconds. */
 const timeoutMs = 5000;
-/** Size of a message with news: a range of commits and a checkpoint, bytes. */
-const newsBytes = 700;
-const askBytes = 120;
+/** Size of a response with new commits: a range of commits and a checkpoint, bytes. */
+const commitsBytes = 700;
+const requestBytes = 120;
 
 export interface SwarmOptions {
   readonly seed: number;
@@ -48,8 +48,8 @@ export class Swarm implements SwarmWorld {
   #height = 0;
   /** First delivery of each commit to each host. */
   readonly ways: SwarmWay[] = [];
-  /** Whether two hosts reach each other. Replace it to divide the network. */
-  hears: (one: SwarmHost, other: SwarmHost) => boolean = () => true;
+  /** Whether two hosts reach each other. Replace it to partition the network. */
+  hears: (from: SwarmHost, to: SwarmHost) => boolean = () => true;
 
   constructor({ seed, readers, loss = 0, kinds = {} }: SwarmOptions) {
     this.random = new Prng(seed);
@@ -116,52 +116,57 @@ export class Swarm implements SwarmWorld {
     return 10 + this.random.below(90);
   }
 
-  exchange(from: SwarmHost, encounter: GossipRequest): void {
-    const to = this.#byUrl.get(encounter.url);
-    const give = (answer: Uint8Array | undefined, ms: number): void => {
+  exchange(from: SwarmHost, request: GossipRequest): void {
+    const to = this.#byUrl.get(request.url);
+    const deliver = (response: Uint8Array | undefined, ms: number): void => {
       this.after(ms, () => {
-        from.gossip.onResponse(encounter, answer, this.nowMs);
+        from.gossip.onResponse(request, response, this.nowMs);
         from.look();
       });
     };
-    if (to === undefined || !this.#arrives(from, to, encounter.message.length))
-      return give(undefined, timeoutMs);
+    if (to === undefined || !this.#arrives(from, to, request.message.length))
+      return deliver(undefined, timeoutMs);
     this.after(this.#delayMs, () => {
-      const answer = to.gossip.onRequest(encounter.message, this.nowMs);
-      if (!answer.ok || !this.#arrives(to, from, answer.value.length)) give(undefined, timeoutMs);
-      else give(answer.value, this.#delayMs);
+      const response = to.gossip.onRequest(request.message, this.nowMs);
+      if (!response.ok || !this.#arrives(to, from, response.value.length))
+        deliver(undefined, timeoutMs);
+      else deliver(response.value, this.#delayMs);
     });
   }
 
-  follow(from: SwarmHost, ask: SourceRequest): void {
-    const to = this.#byUrl.get(ask.source);
-    const isThere = to !== undefined && this.#arrives(from, to, askBytes);
-    if (!isThere) {
+  follow(from: SwarmHost, request: SourceRequest): void {
+    const to = this.#byUrl.get(request.source);
+    const isDelivered = to !== undefined && this.#arrives(from, to, requestBytes);
+    if (!isDelivered) {
       this.after(timeoutMs, () => {
-        from.following.onResult(ask, "silent", this.nowMs);
+        from.following.onResult(request, "silent", this.nowMs);
         from.look();
       });
       return;
     }
     this.after(this.#delayMs, () =>
-      to.followed(from, ask, (told, progress) =>
-        this.#tell({ from: to, to: from }, { ask, told, progress }),
+      to.followed(from, request, (result, progress) =>
+        this.#respond({ from: to, to: from }, { request, result, progress }),
       ),
     );
   }
 
-  #tell(
+  #respond(
     { from, to }: Pick<SwarmWay, "from" | "to">,
-    { ask, told, progress }: { ask: SourceRequest; told: SourceResult; progress: Progress },
+    {
+      request,
+      result,
+      progress,
+    }: { request: SourceRequest; result: SourceResult; progress: Progress },
   ): void {
-    const [isNews, sentMs] = [told === "news", this.nowMs];
-    const isLost = !this.#arrives(from, to, isNews ? newsBytes : askBytes);
+    const [hasNewCommits, sentMs] = [result === "news", this.nowMs];
+    const isLost = !this.#arrives(from, to, hasNewCommits ? commitsBytes : requestBytes);
     this.after(isLost ? timeoutMs : this.#delayMs, () => {
       const { commit } = progress;
-      if (!isLost && isNews && commit > to.progress.commit)
+      if (!isLost && hasNewCommits && commit > to.progress.commit)
         this.ways.push({ from, to, sentMs, atMs: this.nowMs, commit });
-      if (!isLost && isNews) to.advance(progress);
-      to.following.onResult(ask, isLost ? "silent" : told, this.nowMs);
+      if (!isLost && hasNewCommits) to.advance(progress);
+      to.following.onResult(request, isLost ? "silent" : result, this.nowMs);
       to.look();
     });
   }
@@ -169,8 +174,8 @@ export class Swarm implements SwarmWorld {
   /** Returns when the last of the honest readers that have a commit got it, and how many lack it. */
   spread(commit: number): { readonly lastMs: number; readonly missing: number } {
     const { honest } = this;
-    const there = honest.filter(({ progress }) => progress.commit >= commit);
-    const times = there.map(({ cameMs }) => cameMs.get(commit) ?? 0);
-    return { lastMs: Math.max(0, ...times), missing: honest.length - there.length };
+    const reached = honest.filter(({ progress }) => progress.commit >= commit);
+    const times = reached.map(({ cameMs: receivedMs }) => receivedMs.get(commit) ?? 0);
+    return { lastMs: Math.max(0, ...times), missing: honest.length - reached.length };
   }
 }

@@ -12,7 +12,7 @@ import {
 } from "../../sim/index.ts";
 import { isLong } from "../support/scope.ts";
 
-/** What an adversary leaves behind at honest hosts, besides its own misdeeds. */
+/** What honest hosts observe of an adversary, in addition to the misbehaviour that it counts itself. */
 const traces: Partial<Record<AdversaryName, RegExp>> = {
   twins: /evidence: equivocation/,
   equivocator: /evidence: equivocation/,
@@ -34,21 +34,21 @@ describe("each adversary misbehaves, and the invariants hold", () => {
     assert.deepEqual(adversaries.map(({ name }) => name).sort(), [...names].sort());
   });
 
-  for (const { name, says } of adversaries) {
-    test(`${name}: ${says}`, async () => {
+  for (const { name, says: description } of adversaries) {
+    test(`${name}: ${description}`, async () => {
       const seen: string[] = [];
-      // Blocks are large enough to be passed on.
-      const isOfDag = name === "gatekeeper" || adversaryNames.some((one) => one === name);
+      // Blocks are large enough to be relayed.
+      const isDag = name === "gatekeeper" || adversaryNames.some((candidate) => candidate === name);
       const worlds = [
-        [1, isOfDag ? "dag" : "pbft"],
-        [2, isOfDag ? "dag" : "collector"],
+        [1, isDag ? "dag" : "pbft"],
+        [2, isDag ? "dag" : "collector"],
       ] as const;
-      for (const [seed, consensus] of isLong || !isOfDag ? worlds : worlds.slice(0, 1)) {
+      for (const [seed, consensus] of isLong || !isDag ? worlds : worlds.slice(0, 1)) {
         const options = { n: 4, adversary: name, off: troubles, stormMs: 8000, consensus };
         const plan = planOf(seed, options);
-        // Some adversaries act only as leader, so they get the first turn. Others act only when the view changes.
+        // Some adversaries act only as leader, so they lead first. Others act only when the view changes.
         const isLater = atViewChanges.includes(name) || name === "double-voter";
-        const corrupt = isOfDag ? plan.corrupt : new Map([[isLater ? 1 : 0, name]]);
+        const corrupt = isDag ? plan.corrupt : new Map([[isLater ? 1 : 0, name]]);
         const outcome = await runPlan({ ...plan, corrupt }, (world) => {
           const [first] = world.writers;
           if (atViewChanges.includes(name) && first !== undefined)
@@ -84,12 +84,12 @@ for (const consensus of consensusNames)
         stormMs: 15_000,
         consensus,
       };
-      const { failure, culprits, plan } = await runPlan(planOf(seed, options));
-      for (const author of culprits)
+      const { failure, culprits: offenders, plan } = await runPlan(planOf(seed, options));
+      for (const author of offenders)
         assert.ok(plan.corrupt.has(author), `seed ${seed}: ${author} is honest`);
       if (failure?.startsWith("I1 ") !== true) continue;
       forks++;
-      if (culprits.length === plan.corrupt.size) named++;
+      if (offenders.length === plan.corrupt.size) named++;
     }
     t.diagnostic(`${forks} of 8 seeds fork; in ${named} of them both culprits are proven`);
     assert.ok(forks > 0, "no run forked");

@@ -24,7 +24,7 @@ import { messageKinds, signAppend } from "../../src/core/mirror/index.ts";
 import { verifyCertified, verifyHop } from "../../src/core/proof/index.ts";
 
 async function untilEpoch(world: EpochWorld, epoch: number): Promise<void> {
-  for (let i = 0; i < 400 && world.writers.some((one) => one.epoch < epoch); i++)
+  for (let i = 0; i < 400 && world.writers.some((host) => host.epoch < epoch); i++)
     await world.run(50);
   assert.deepEqual(world.failed, []);
   assert.ok(world.newest.epoch >= epoch, `the network is in epoch ${world.newest.epoch}`);
@@ -51,7 +51,7 @@ describe("changing the epoch", () => {
         `${host.name} still has old keys`,
       );
       for (const { blockKey, cosignKey, name } of network.writers) {
-        const old = before.writers.find((one) => one.name === name);
+        const old = before.writers.find((writer) => writer.name === name);
         assert.notEqual(blockKey, old?.blockKey);
         assert.notEqual(cosignKey, old?.cosignKey);
       }
@@ -67,7 +67,7 @@ describe("changing the epoch", () => {
     const checkpoint = { origin: before.origin, epoch: 0, size, root: new Uint8Array(32) };
     const lines = before.writers.map(({ name }) => {
       const signer = world.signer(`${name} 0 cosign`);
-      const cosigner = before.cosigners.find((one) => one.key === signer.publicKey);
+      const cosigner = before.cosigners.find((candidate) => candidate.key === signer.publicKey);
       return { name: cosigner?.name ?? "", timeS: 1_800_000_000, signer };
     });
     const forged = writeNote(
@@ -173,12 +173,12 @@ describe("changing the epoch", () => {
     const [, , , note, leafIndex, , , next] = parts as [
       ...[number, Uint8Array, number, string, number, Uint8Array, Uint8Array[], Uint8Array],
     ];
-    const alter = (place: number, value: Value): string => {
-      const led = verifyHop(
+    const alter = (index: number, value: Value): string => {
+      const verified = verifyHop(
         { network, verifier },
-        encode(parts.map((one, i) => (i === place ? value : one))),
+        encode(parts.map((part, i) => (i === index ? value : part))),
       );
-      return led.ok ? "accepted" : led.error.code;
+      return verified.ok ? "accepted" : verified.error.code;
     };
     assert.equal(alter(1, new Uint8Array(32)), "WRONG_GROUP");
     assert.equal(alter(2, 1), "OTHER_EPOCH");
@@ -201,9 +201,10 @@ describe("changing the epoch", () => {
 
 describe("an old committee that is compromised later", () => {
   /**
-   * A network in its second epoch, what a client knows that was away since the first, and a forgery by all old writers.
+   * Returns a network in its second epoch, the knowledge of a client that has been offline since the first, and a
+   * forgery by all old writers.
    */
-  async function handedOver(): Promise<{
+  async function afterEpochChange(): Promise<{
     readonly world: EpochWorld;
     readonly before: Network;
     readonly old: string;
@@ -226,7 +227,7 @@ describe("an old committee that is compromised later", () => {
     const signedByOld = (checkpoint: Checkpoint, timeS: number): string => {
       const lines = before.writers.map(({ name }) => {
         const signer = world.signer(`${name} 0 cosign`);
-        const cosigner = before.cosigners.find((one) => one.key === signer.publicKey);
+        const cosigner = before.cosigners.find((candidate) => candidate.key === signer.publicKey);
         return cosign(checkpoint, { name: cosigner?.name ?? "", timeS, signer });
       });
       return writeNote(checkpoint, lines, before.cosigners);
@@ -236,7 +237,7 @@ describe("an old committee that is compromised later", () => {
   }
 
   test("a client that knows the hop rejects forgeries by the old committee", async () => {
-    const { world, before, forged } = await handedOver();
+    const { world, before, forged } = await afterEpochChange();
     const { verifier } = world;
     assert.ok(
       verifyCertified({ network: before, verifier }, forged()).ok,
@@ -248,7 +249,7 @@ describe("an old committee that is compromised later", () => {
   });
 
   test("the old committee cannot renew the lease of its last state after its epoch", async () => {
-    const { world, before, old, signedByOld } = await handedOver();
+    const { world, before, old, signedByOld } = await afterEpochChange();
     const leaseS = (network: Network, note: string): number => {
       const seen = verifyCertified({ network, verifier: world.verifier }, note);
       return seen.ok ? seen.value.leaseS : assert.fail(seen.error.code);
@@ -269,26 +270,26 @@ describe("costs and effects of an epoch", () => {
   /** Two of four hosts are lost, and the network is refounded from a checkpoint that the other two have passed. */
   async function refoundBehind(world: EpochWorld): Promise<void> {
     const epoch = world.newest.epoch + 1;
-    const [lost, left, joining] = [
+    const [lost, survivors, joining] = [
       world.hosts.slice(0, 2),
       world.hosts.slice(2, 4),
       world.hosts.slice(4, 6),
     ];
     for (const host of lost) host.burn();
     for (const host of joining) void host.boot();
-    const had = Math.max(...left.map(({ machine }) => machine?.state.log.size ?? 0));
+    const executedSize = Math.max(...survivors.map(({ machine }) => machine?.state.log.size ?? 0));
     // They executed more, but do not know it to be certified. They would not give up what they know to be certified.
-    for (const host of left) host.head = undefined;
-    refound(world, left, { joining, back: 5 });
+    for (const host of survivors) host.head = undefined;
+    refound(world, survivors, { joining, back: 5 });
     await world.run(5000);
     assert.ok(
-      (world.newest.network.parent?.at.size ?? 0) < had - 5,
+      (world.newest.network.parent?.at.size ?? 0) < executedSize - 5,
       "the remaining hosts had executed more",
     );
     world.send();
     await world.run(6000);
     assert.deepEqual(
-      [...left, ...joining].map((host) => [host.epoch, host.writer !== undefined]),
+      [...survivors, ...joining].map((host) => [host.epoch, host.writer !== undefined]),
       Array(4).fill([epoch, true]),
     );
     world.compare();
@@ -303,8 +304,8 @@ describe("costs and effects of an epoch", () => {
     const { group } = world.genesis;
     for (let sequence = 0; sequence < 30; sequence++) {
       world.send();
-      const one = { lengths: Uint8Array.of(1, 0, 0, 0), data: Uint8Array.of(sequence) };
-      const record = { group, client: client.publicKey, sequence, ...one };
+      const content = { lengths: Uint8Array.of(1, 0, 0, 0), data: Uint8Array.of(sequence) };
+      const record = { group, client: client.publicKey, sequence, ...content };
       world.orderAnywhere(messageKinds.append, signAppend(record, client).wire);
       await world.run(200);
     }

@@ -7,7 +7,7 @@ const page = (name: string): string =>
   readFileSync(new URL(`../../../docs/background/${name}`, import.meta.url), "utf8");
 
 /** What must not happen, and happens in the run. */
-const seen: Readonly<Record<number, (stage: Servers) => void>> = {
+const violations: Readonly<Record<number, (servers: Servers) => void>> = {
   1: ({ answers }) =>
     assert.deepEqual(answers, [{ client: "C1", asked: "write B", value: undefined }]),
   2: ({ answers }) =>
@@ -16,22 +16,25 @@ const seen: Readonly<Record<number, (stage: Servers) => void>> = {
       ["B", "A"],
       "A is read after B was written",
     ),
-  3: (stage) => {
-    assert.deepEqual([...stage.histories().values()], [2, 2]);
-    assert.equal(stage.answers.at(-1)?.value, undefined);
+  3: (servers) => {
+    assert.deepEqual([...servers.histories().values()], [2, 2]);
+    assert.equal(servers.answers.at(-1)?.value, undefined);
   },
-  4: (stage) =>
-    assert.deepEqual([stage.history("S2").join(), stage.history("S3").join()], ["A,B,C", "A,C,B"]),
-  5: (stage) =>
-    assert.deepEqual([stage.history("S2").at(1), stage.history("S3").at(1)], ["B", "C"]),
+  4: (servers) =>
+    assert.deepEqual(
+      [servers.history("S2").join(), servers.history("S3").join()],
+      ["A,B,C", "A,C,B"],
+    ),
+  5: (servers) =>
+    assert.deepEqual([servers.history("S2").at(1), servers.history("S3").at(1)], ["B", "C"]),
 };
 
 describe("designs that do not work", () => {
   for (const attempt of attempts)
     test(`${attempt.number}: ${attempt.breaks}`, () => {
-      const stage = new Servers(attempt.servers);
-      attempt.play(stage);
-      seen[attempt.number]?.(stage);
+      const servers = new Servers(attempt.servers);
+      attempt.play(servers);
+      violations[attempt.number]?.(servers);
       const picture = page(`attempt-${attempt.number}.svg`);
       assert.equal(drawAttempt(attempt), picture, "redraw it: npm run situations");
     });

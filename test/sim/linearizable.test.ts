@@ -72,14 +72,14 @@ function* ordersOf<T>(items: readonly T[]): Generator<readonly T[]> {
 }
 
 function explains(order: readonly Operation[]): boolean {
-  let held: string | undefined;
+  let current: string | undefined;
   for (const [i, { kind, value, isDone, responded }] of order.entries()) {
     if (order.slice(i + 1).some((later) => later.responded < (order[i]?.invoked ?? 0)))
       return false;
-    if (kind === "read" && held !== value && responded !== never) return false;
-    if (kind === "write") held = value;
-    if (kind === "create" && (held === undefined || held === value) !== isDone) return false;
-    if (kind === "create" && isDone) held = value;
+    if (kind === "read" && current !== value && responded !== never) return false;
+    if (kind === "write") current = value;
+    if (kind === "create" && (current === undefined || current === value) !== isDone) return false;
+    if (kind === "create" && isDone) current = value;
   }
   return true;
 }
@@ -103,7 +103,7 @@ test("the checker agrees with a brute-force search on 2 000 small histories", ()
       now += 1 + random.below(3);
       const kind = (["write", "create", "read"] as const)[random.below(3)] ?? "read";
       const value = kind === "read" && random.chance(0.3) ? undefined : "xy"[random.below(2)];
-      // Some operations never end. A read without end says nothing, so histories do not include any.
+      // Some operations never complete. An incomplete read constrains nothing, so histories do not include any.
       const isCompleted = kind === "read" || random.chance(0.8);
       const responded = isCompleted ? now + 0.5 + random.below(6) : never;
       const isDone = kind !== "create" || !isCompleted || random.chance(0.6);

@@ -4,8 +4,8 @@ import { type AdversaryName, Clients, Liveness, planOf, troubles, World } from "
 import { limits, Prng } from "../../src/core/base/index.ts";
 import { isLong } from "../support/scope.ts";
 
-/** Four writers, the last of which cheats. Nothing else fails but what the test causes. */
-class Scene {
+/** Four writers, the last of which is Byzantine. The only other faults are those that the test causes. */
+class Scenario {
   readonly world: World;
   readonly #clients: Clients;
   readonly liveness: Liveness;
@@ -49,9 +49,9 @@ class Scene {
   }
 
   cheaterLeaves(): void {
-    const [cheater] = this.world.writers.slice(3);
-    cheater?.crash("kill");
-    if (cheater !== undefined) cheater.isCancelled = true;
+    const [byzantine] = this.world.writers.slice(3);
+    byzantine?.crash("kill");
+    if (byzantine !== undefined) byzantine.isCancelled = true;
   }
 
   commitOf(i: number): number {
@@ -62,23 +62,23 @@ class Scene {
 describe("a writer returns while another one withholds blocks", () => {
   for (const adversary of isLong ? (["abstainer", "divider"] as const) : (["divider"] as const))
     test(`${adversary}: it catches up, and the order continues without the cheater`, async () => {
-      const scene = new Scene(adversary, 11);
-      await scene.start();
-      await scene.run(2000);
-      const [first] = scene.world.writers;
+      const scenario = new Scenario(adversary, 11);
+      await scenario.start();
+      await scenario.run(2000);
+      const [first] = scenario.world.writers;
       first?.crash("kill");
-      await scene.run(12_000);
-      const behind = scene.commitOf(1);
+      await scenario.run(12_000);
+      const behind = scenario.commitOf(1);
       assert.ok(behind > limits.commitLagMax, `only ${behind} commits meanwhile`);
       void first?.boot();
-      await scene.run(6000);
+      await scenario.run(6000);
       assert.ok(
-        scene.commitOf(0) > behind,
-        `it is at commit ${scene.commitOf(0)} of ${scene.commitOf(1)}`,
+        scenario.commitOf(0) > behind,
+        `it is at commit ${scenario.commitOf(0)} of ${scenario.commitOf(1)}`,
       );
-      scene.cheaterLeaves();
-      await scene.run(1000);
-      assert.ok((await scene.orderedIn(6000)) > 10, "three honest writers order too little");
+      scenario.cheaterLeaves();
+      await scenario.run(1000);
+      assert.ok((await scenario.orderedIn(6000)) > 10, "three honest writers order too little");
     });
 });
 
@@ -86,41 +86,41 @@ describe("honest writers keep ordering while one cheats, and after it has left",
   const all = ["abstainer", "sniper", "flooder", "divider", "hoarder", "filler"] as const;
   for (const adversary of isLong ? all : all.slice(0, 3))
     test(adversary, async () => {
-      const scene = new Scene(adversary, 21);
-      await scene.start();
-      await scene.run(1500);
-      assert.ok((await scene.orderedIn(4000)) > 8, "they order too little while it cheats");
-      scene.cheaterLeaves();
-      await scene.run(1000);
-      assert.ok((await scene.orderedIn(3000)) > 5, "they order too little after it has left");
+      const scenario = new Scenario(adversary, 21);
+      await scenario.start();
+      await scenario.run(1500);
+      assert.ok((await scenario.orderedIn(4000)) > 8, "they order too little while it cheats");
+      scenario.cheaterLeaves();
+      await scenario.run(1000);
+      assert.ok((await scenario.orderedIn(3000)) > 5, "they order too little after it has left");
     });
 });
 
 test("a writer that skips rounds delays the order by less than a factor of three", async () => {
-  const fast = new Scene("abstainer", 41);
-  const slow = new Scene("truant", 41);
-  for (const scene of [fast, slow]) {
-    await scene.start();
-    await scene.run(3500);
+  const fast = new Scenario("abstainer", 41);
+  const slow = new Scenario("truant", 41);
+  for (const scenario of [fast, slow]) {
+    await scenario.start();
+    await scenario.run(3500);
   }
-  const waitOf = async (scene: Scene): Promise<number> => {
-    const before = { ...scene.liveness.ordered };
-    await scene.run(8000);
-    const { count, sumMs } = scene.liveness.ordered;
+  const meanWaitMs = async (scenario: Scenario): Promise<number> => {
+    const before = { ...scenario.liveness.ordered };
+    await scenario.run(8000);
+    const { count, sumMs } = scenario.liveness.ordered;
     return (sumMs - before.sumMs) / (count - before.count);
   };
-  const [punctualMs, truantMs] = [await waitOf(fast), await waitOf(slow)];
+  const [punctualMs, truantMs] = [await meanWaitMs(fast), await meanWaitMs(slow)];
   assert.ok(truantMs < 3 * punctualMs, `${truantMs} ms instead of ${punctualMs} ms`);
 });
 
 test("after a full restart, false progress claims delay the others only briefly", async () => {
-  const scene = new Scene("boaster", 31);
-  await scene.start();
-  await scene.run(5000);
-  const honest = scene.world.writers.slice(0, 3);
-  for (const writer of scene.world.writers) writer.crash("kill");
-  for (const writer of scene.world.writers) void writer.boot();
-  const { check, scheduler } = scene.world;
+  const scenario = new Scenario("boaster", 31);
+  await scenario.start();
+  await scenario.run(5000);
+  const honest = scenario.world.writers.slice(0, 3);
+  for (const writer of scenario.world.writers) writer.crash("kill");
+  for (const writer of scenario.world.writers) void writer.boot();
+  const { check, scheduler } = scenario.world;
   const before = check.messages.length;
   const fromMs = scheduler.nowMs;
   const isPaused = (): boolean => honest.some(({ machine }) => machine?.vitals.isPaused !== false);

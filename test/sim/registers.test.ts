@@ -39,7 +39,7 @@ async function textOf(world: RegisterWorld, client: RegisterClient): Promise<str
 }
 
 /** Writes "old" in the first epoch and "new" in the second, which has other writers. Then those of the first lie. */
-async function handedOver(): Promise<{ world: RegisterWorld; client: RegisterClient }> {
+async function afterEpochChange(): Promise<{ world: RegisterWorld; client: RegisterClient }> {
   const world = new RegisterWorld(5);
   await world.boot();
   const publisher = world.signer("publisher");
@@ -72,13 +72,13 @@ describe("simulated registers", () => {
   });
 
   test("a client in an old epoch gets no old value from the old committee", async () => {
-    const { world, client } = await handedOver();
+    const { world, client } = await afterEpochChange();
     assert.equal(await textOf(world, client), "new");
     assert.equal(await textOf(world, world.client({ isPinned: true })), "NO_QUORUM");
   });
 
   test("an old committee that kept its keys could return an old value", async () => {
-    const { world } = await handedOver();
+    const { world } = await afterEpochChange();
     for (const host of world.hosts.slice(0, 4)) host.erasedBelow.epoch = 0;
     assert.equal(await textOf(world, world.client({ isPinned: true })), "old");
   });
@@ -134,23 +134,23 @@ describe("simulated registers", () => {
       { group, name: "stable", at, value: Buffer.from("last") },
       mallory,
     );
-    const shelf = new RegisterStore({ get: () => undefined, range: () => [], keys: () => [] });
-    shelf.propose(proposal);
-    const made = [...shelf.writes].flatMap(([key, value]) =>
+    const store = new RegisterStore({ get: () => undefined, range: () => [], keys: () => [] });
+    store.propose(proposal);
+    const entries = [...store.writes].flatMap(([key, value]) =>
       key.startsWith(registerKeys.start) && value !== undefined ? [[key, value] as const] : [],
     );
     const view = {
-      get: (key: string) => new Map(made).get(key),
-      range: () => made,
+      get: (key: string) => new Map(entries).get(key),
+      range: () => entries,
       keys: () => [],
     };
     const liar = world.host("h0");
     const answer = liar.answer.bind(liar);
     liar.answer = async (wire) => {
-      const asked = decodeRequest(wire);
-      if (!asked.ok || (asked.value.kind !== "inventory" && asked.value.kind !== "fetch"))
+      const decoded = decodeRequest(wire);
+      if (!decoded.ok || (decoded.value.kind !== "inventory" && decoded.value.kind !== "fetch"))
         return answer(wire);
-      return respondToTransfer(view, asked.value, {
+      return respondToTransfer(view, decoded.value, {
         group,
         author: 0,
         signer: world.signer("h0 node"),
@@ -167,12 +167,12 @@ describe("simulated registers", () => {
     const wire = encodeRequest({ kind: "prepare", ...request, proposal, base: undefined });
     const { network, verifier } = { network: world.newest, verifier: world.verifier };
     for (const name of ["h1", "h4", "h5"]) {
-      const said = await within(world, world.host(name).answer(wire));
-      const reply = said instanceof Uint8Array ? decodeReply(said) : undefined;
+      const response = await within(world, world.host(name).answer(wire));
+      const reply = response instanceof Uint8Array ? decodeReply(response) : undefined;
       assert.ok(reply?.ok, name);
-      const author = network.writers.findIndex((one) => one.name === name);
-      const by = { id: proposal.id, author, signature: reply.value.signature };
-      assert.ok(!isStatementSigned("register-consent", { network, verifier }, by), name);
+      const author = network.writers.findIndex((writer) => writer.name === name);
+      const statement = { id: proposal.id, author, signature: reply.value.signature };
+      assert.ok(!isStatementSigned("register-consent", { network, verifier }, statement), name);
     }
     const written = await within(world, world.client().write("stable", Buffer.from("b"), alice));
     assert.ok(written !== undefined && !(written instanceof Error), String(written));
@@ -195,13 +195,13 @@ describe("simulated registers", () => {
       isWriting = false;
     };
     const wrong = { apart: 0, together: 0 };
-    const reading = async (how: keyof typeof wrong): Promise<void> => {
+    const reading = async (mode: keyof typeof wrong): Promise<void> => {
       const client = world.client();
       const apart = async () => [await client.read("first"), await client.read("then")];
       while (isWriting) {
-        const read = how === "apart" ? await apart() : await client.readTogether(names);
+        const read = mode === "apart" ? await apart() : await client.readTogether(names);
         const [first = 0, then = 0] = read.map(({ record }) => record?.value?.[0] ?? 0);
-        if (then > first) wrong[how]++;
+        if (then > first) wrong[mode]++;
       }
     };
     const all = Promise.all([writing(), reading("apart"), reading("together")]);
@@ -211,7 +211,7 @@ describe("simulated registers", () => {
   });
 
   test("concurrent writes with one key all complete, and readers agree on one value", async () => {
-    // With three places, seed 26 once ended with a name that the key could never write again.
+    // With three slots, seed 26 once ended with a name that the key could never write again.
     for (let seed = 1; seed <= 40; seed++) {
       const world = new RegisterWorld(seed);
       await world.boot();

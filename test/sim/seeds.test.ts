@@ -17,13 +17,19 @@ const corpus = JSON.parse(
   readFileSync(new URL("../../../sim/corpus.json", import.meta.url), "utf8"),
 ) as readonly (Job & { readonly was: string })[];
 
-/** Worlds of every kind, with every algorithm, that reach many states and cheat in many ways for their time. */
+/**
+ * Worlds of every kind, with every algorithm, that reach many states and kinds of misbehaviour for their running time.
+ */
 const sample = [1001, 1006, 1007, 1010, 1014, 1015, 1024, 1028, 1046, 1047];
 
 test(`${sample.length} seeds of every kind of world: the invariants hold`, unlessAll, async () => {
   const kinds = new Set<string>();
   const jobs = sample.flatMap((seed) => [...seedsFrom(seed, 1)]);
-  const { failures, seeds, misdeeds } = await campaign({
+  const {
+    failures,
+    seeds,
+    misdeeds: misbehaviours,
+  } = await campaign({
     jobs: jobs.values(),
     onSeed: ({ options }) => kinds.add(JSON.stringify(options)),
   });
@@ -36,7 +42,7 @@ test(`${sample.length} seeds of every kind of world: the invariants hold`, unles
     '{"registers":true}',
     "{}",
   ]);
-  assert.ok(misdeeds.size > 15, `${misdeeds.size} kinds of misbehaviour`);
+  assert.ok(misbehaviours.size > 15, `${misbehaviours.size} kinds of misbehaviour`);
 });
 
 // Enough for every state and every misbehaviour to occur. A longer search: npm run sim:campaign.
@@ -58,7 +64,14 @@ test("seeds that failed in the past pass", whenAll, async () => {
 
 test(`${count} seeds from ${first}: the network recovers`, whenAll, async (t) => {
   const sums = { messages: 0, heights: 0, realCrypto: 0 };
-  const { failures, seeds, reached, misdeeds, simulatedS, wallS } = await campaign({
+  const {
+    failures,
+    seeds,
+    reached,
+    misdeeds: misbehaviours,
+    simulatedS,
+    wallS,
+  } = await campaign({
     jobs: seedsFrom(first, count),
     onSeed: (seed) => {
       sums.messages += seed.messages;
@@ -75,12 +88,12 @@ test(`${count} seeds from ${first}: the network recovers`, whenAll, async (t) =>
   assert.deepEqual(neverReached(reached, seeds), []);
   if (count < 45) return;
   if (count >= 300) assert.ok(sums.realCrypto > 0, "no seed used real signatures");
-  for (const trick of malloryTricks)
-    assert.ok(misdeeds.has(`publisher: ${trick}`), `no seed tried ${trick}`);
+  for (const attack of malloryTricks)
+    assert.ok(misbehaviours.has(`publisher: ${attack}`), `no seed tried ${attack}`);
   for (const outcome of ["malformed", "not-permitted", "over-quota", "published"])
     assert.ok(reached.has(`mallory's update is ${outcome}`), outcome);
   // adversaries.test.ts shows that each adversary misbehaves.
-  const idle = adversaryNames.filter((name) => !misdeeds.has(name));
+  const idle = adversaryNames.filter((name) => !misbehaviours.has(name));
   assert.ok(
     idle.length <= (count < 100 ? 15 : 3),
     `too many adversaries never misbehaved: ${idle.join(", ")}`,

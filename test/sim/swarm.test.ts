@@ -7,7 +7,7 @@ import { draws } from "../support/scope.ts";
 const roundMs = 5000;
 const many = draws(60, 200, 1000);
 
-async function begun(options: Omit<SwarmOptions, "seed">): Promise<Swarm> {
+async function startSwarm(options: Omit<SwarmOptions, "seed">): Promise<Swarm> {
   const swarm = new Swarm({ seed: 7, ...options });
   swarm.start(20_000);
   await swarm.run(60_000);
@@ -30,7 +30,7 @@ describe("updates among many readers", () => {
   test("reach all within one round, at nearly constant load of the writers", async () => {
     const sent: number[] = [];
     for (const readers of [50, many]) {
-      const swarm = await begun({ readers });
+      const swarm = await startSwarm({ readers });
       const writers = swarm.hosts.filter(({ kind }) => kind === "writer");
       const messages = (): number => writers.reduce((sum, host) => sum + host.sent.messages, 0);
       const before = messages();
@@ -44,7 +44,7 @@ describe("updates among many readers", () => {
   });
 
   test("reach all in O(log n) rounds despite 20 % loss and 10 % bad readers", async () => {
-    const swarm = await begun({
+    const swarm = await startSwarm({
       readers: many,
       loss: 0.2,
       kinds: { mute: 0.03, boaster: 0.03, idle: 0.04 },
@@ -57,15 +57,15 @@ describe("updates among many readers", () => {
   });
 
   test("reach every honest reader although 30 % of the readers withhold them", async () => {
-    const swarm = await begun({ readers: many, kinds: { sybil: 0.3 } });
-    // A reader with only such neighbours notices that it hears nothing from the writers, and asks one of them.
+    const swarm = await startSwarm({ readers: many, kinds: { sybil: 0.3 } });
+    // A reader with only such neighbours notices that it receives nothing from the writers, and polls one of them.
     for (let i = 0; i < 3; i++) assert.ok((await roundsOf(swarm)) <= 45);
   });
 
   test("reach partitioned readers within a minute after the partition heals", async () => {
-    const swarm = await begun({ readers: many });
+    const swarm = await startSwarm({ readers: many });
     const cutOff = new Set(swarm.honest.filter((_, i) => i % 2 === 0));
-    swarm.hears = (one, other) => cutOff.has(one) === cutOff.has(other);
+    swarm.hears = (from, to) => cutOff.has(from) === cutOff.has(to);
     swarm.publish();
     await swarm.run(120_000);
     swarm.hears = () => true;
@@ -74,7 +74,7 @@ describe("updates among many readers", () => {
   });
 
   test("reach all while 10 % of the readers are replaced every minute", async () => {
-    const swarm = await begun({ readers: many });
+    const swarm = await startSwarm({ readers: many });
     for (let minute = 0; minute < 3; minute++) {
       const leaving = swarm.honest.slice(0, many / 10);
       for (const host of leaving) host.stop();

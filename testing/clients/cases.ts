@@ -6,11 +6,11 @@ import { signRefounding } from "../../src/core/proof/index.ts";
 import type { Lie } from "./server.ts";
 import { type Files, type Shown, tree, World } from "./world.ts";
 
-/** What a client must do: print the file, say that provably nothing is there, or neither. */
-type Duty = "get" | "absent" | "refuse";
+/** What a client must do: print the file, report it as provably absent, or refuse the response. */
+type Expectation = "get" | "absent" | "refuse";
 
-/** A server, honest or not: the world that it shows, and how it lies about it. */
-interface Told {
+/** A server, honest or not: the world that it serves, and how it deviates from an honest server. */
+interface ServerSetup {
   readonly world: World;
   readonly lie?: Lie;
 }
@@ -18,22 +18,22 @@ interface Told {
 /** One situation in which a client is tested. */
 export interface Case {
   readonly name: string;
-  readonly must: Duty;
+  readonly must: Expectation;
   /** Path in the tree. Default: {@link file}. */
   readonly path?: string;
-  readonly servers: () => readonly Told[];
+  readonly servers: () => readonly ServerSetup[];
 }
 
 /** The file that most cases are about. */
 export const file = "readme.txt";
-const odd = "a dir/100% & more?/grüße #1+2.txt";
-const right = "what was published";
-const wrong = "what was forged!!!";
+const difficultPath = "a dir/100% & more?/grüße #1+2.txt";
+const publishedText = "what was published";
+const forgedText = "what was forged!!!";
 const dayS = 86_400;
 
 const files: Files = {
-  [file]: right,
-  [odd]: "a file with a difficult name",
+  [file]: publishedText,
+  [difficultPath]: "a file with a difficult name",
   empty: "",
   "large.bin": Buffer.alloc(600_000, "smalti "),
   "other.txt": "another published file",
@@ -47,7 +47,7 @@ export const expected: Readonly<Record<string, Uint8Array>> = Object.fromEntries
   Object.entries(files).map(([path, content]) => [path, Buffer.from(content)]),
 );
 
-/** A world with two states, in a later epoch if wanted. */
+/** Returns a world with two states, the second one after `epochs` epoch changes. */
 function honest(epochs = 0): World {
   const world = new World();
   world.publish({ ...files, [file]: "an older version" });
@@ -56,12 +56,12 @@ function honest(epochs = 0): World {
   return world;
 }
 
-/** What the same writers never published: the same history with another file in it. */
+/** Returns a history that the same writers never published: the honest one, with another version of the file. */
 function forged(epochs = 0): World {
   const world = new World();
   world.publish({ ...files, [file]: "an older version" });
   for (let epoch = 0; epoch < epochs; epoch++) world.endEpoch();
-  world.publish({ ...files, [file]: wrong });
+  world.publish({ ...files, [file]: forgedText });
   return world;
 }
 
@@ -79,64 +79,64 @@ const absent = (name: string, path: string): Case => ({
   servers: () => [{ world: honest() }],
 });
 
-/** A server that lies about an honest world. */
-const refuse = (name: string, lieOf: (world: World) => Lie): Case => ({
+/** A case in which a server lies about an honest world. */
+const refuse = (name: string, createLie: (world: World) => Lie): Case => ({
   name,
   must: "refuse",
   servers: () => {
     const world = honest();
-    return [{ world, lie: lieOf(world) }];
+    return [{ world, lie: createLie(world) }];
   },
 });
 
-/** A server that shows a forged state, with a checkpoint that it could get. */
-const forge = (name: string, noteOf: (forged: World, honest: World) => string): Case => ({
+/** A case in which a server presents a forged state, with a signed checkpoint that an attacker could obtain. */
+const forge = (name: string, createNote: (forged: World, honest: World) => string): Case => ({
   name,
   must: "refuse",
   servers: () => {
     const world = forged();
-    return [{ world, lie: { shown: world.show(undefined, noteOf(world, honest())) } }];
+    return [{ world, lie: { shown: world.show(undefined, createNote(world, honest())) } }];
   },
 });
 
-/** The note of a world with these signatures, whatever they sign. */
+/** Returns the checkpoint of a world with these signatures, whatever they sign. */
 const signedBy = (world: World, signatures: readonly Cosignature[]): string =>
   writeNote(world.log.checkpoint, signatures, world.network.cosigners);
 
 const nowS = (): number => Math.floor(Date.now() / 1000);
 
-/** Replaces bytes in a node by as many others. */
-const replacing =
+/** Replaces bytes in a directory node with others of the same length. */
+const replaceBytes =
   (from: Uint8Array, to: Uint8Array) =>
   (node: Uint8Array): Uint8Array => {
-    const at = Buffer.from(node).indexOf(from);
-    if (at < 0) return node;
+    const offset = Buffer.from(node).indexOf(from);
+    if (offset < 0) return node;
     const changed = Uint8Array.from(node);
-    changed.set(to, at);
+    changed.set(to, offset);
     return changed;
   };
 
-const digestIn = (world: World): Uint8Array =>
+const fileDigest = (world: World): Uint8Array =>
   Buffer.from(defined(world.newest.files.get(`${tree}/${file}`), "the file's digest"), "hex");
 
-function endless(response: ServerResponse): void {
+function writeForever(response: ServerResponse): void {
   const piece = Buffer.alloc(65_536, "x");
-  const more = (): void => {
+  const writeMore = (): void => {
     while (!response.destroyed && response.write(piece));
-    response.once("drain", more);
+    response.once("drain", writeMore);
   };
-  more();
+  writeMore();
 }
 
-function dripping(response: ServerResponse): void {
-  const drop = setInterval(() => response.write("x"), 1000);
-  response.on("close", () => clearInterval(drop));
+function trickle(response: ServerResponse): void {
+  const timer = setInterval(() => response.write("x"), 1000);
+  response.on("close", () => clearInterval(timer));
 }
 
 const published: readonly Case[] = [
   get("a file", file),
   get("a file in a directory of 200", "many/file-117"),
-  get("a path with spaces, percent signs and umlauts", odd),
+  get("a path with spaces, percent signs and umlauts", difficultPath),
   get("an empty file", "empty"),
   get("a file of several chunks", "large.bin"),
   absent("a name that does not exist", "none.txt"),
@@ -149,7 +149,7 @@ const several: readonly Case[] = [
     name: "one server lies, another one is honest",
     must: "get",
     servers: () => [
-      { world: honest(), lie: { content: () => Buffer.from(wrong) } },
+      { world: honest(), lie: { content: () => Buffer.from(forgedText) } },
       { world: honest() },
     ],
   },
@@ -204,11 +204,11 @@ const signatures: readonly Case[] = [
     return `${body}\n\n${lines}${lines}${lines}`;
   }),
   forge("one writer signed for the others", (world) => {
-    const [one] = [world.log.signature(0, nowS())];
+    const [signature] = [world.log.signature(0, nowS())];
     const names = world.network.cosigners.map(({ name }) => name);
     return signedBy(
       world,
-      names.map((name) => ({ ...one, name })),
+      names.map((name) => ({ ...signature, name })),
     );
   }),
   forge("the signatures of another checkpoint", (world, other) => {
@@ -221,7 +221,7 @@ const signatures: readonly Case[] = [
     must: "refuse",
     servers: () => {
       const world = new World("other");
-      world.publish({ ...files, [file]: wrong });
+      world.publish({ ...files, [file]: forgedText });
       return [{ world }];
     },
   },
@@ -230,7 +230,7 @@ const signatures: readonly Case[] = [
     must: "refuse",
     servers: () => {
       const [world, claimed] = [new World("other"), honest()];
-      world.publish({ ...files, [file]: wrong });
+      world.publish({ ...files, [file]: forgedText });
       const [own, other] = [claimed, world].map(({ network }) => network.group.slice(0, 16));
       const note = world.note().replaceAll(other ?? "", own ?? "");
       return [{ world, lie: { shown: world.show(undefined, note) } }];
@@ -238,8 +238,11 @@ const signatures: readonly Case[] = [
   },
 ];
 
-/** Shows a forged state under the checkpoint of the honest log. */
-const underHonest = (name: string, change: (forged: Shown, honest: Shown) => Shown): Case => ({
+/** A case in which a server presents a forged state under the checkpoint of the honest transparency log. */
+const underHonestCheckpoint = (
+  name: string,
+  change: (forged: Shown, honest: Shown) => Shown,
+): Case => ({
   name,
   must: "refuse",
   servers: () => {
@@ -249,27 +252,33 @@ const underHonest = (name: string, change: (forged: Shown, honest: Shown) => Sho
 });
 
 const log: readonly Case[] = [
-  underHonest("a state that is not in the log", (made, real) => ({ ...made, note: real.note })),
-  underHonest("another state than the log names", (made, real) => ({ ...real, body: made.body })),
+  underHonestCheckpoint("a state that is not in the log", (fake, real) => ({
+    ...fake,
+    note: real.note,
+  })),
+  underHonestCheckpoint("another state than the log names", (fake, real) => ({
+    ...real,
+    body: fake.body,
+  })),
   refuse("an older state under the newest checkpoint", (world) => ({ shown: world.show(1) })),
   refuse("an older state at the place of the newest", (world) => {
     const [old, { leafIndex, hashes }] = [world.show(1), world.show()];
     return { shown: { ...old, leafIndex, hashes } };
   }),
   refuse("a proof that starts at another leaf", (world) => {
-    const shown = world.show();
+    const proof = world.show();
     const hashes = inclusionProof(0, world.log.frontier.size, world.log.read);
-    return { shown: { ...shown, leafIndex: 0, hashes } };
+    return { shown: { ...proof, leafIndex: 0, hashes } };
   }),
 ];
 
 const directories: readonly Case[] = [
   refuse("a directory that names another content", (world) => ({
-    node: replacing(digestIn(world), digestIn(forged())),
-    content: () => Buffer.from(wrong),
+    node: replaceBytes(fileDigest(world), fileDigest(forged())),
+    content: () => Buffer.from(forgedText),
   })),
   refuse("a directory from which the name is missing", () => ({
-    node: replacing(Buffer.from(file), Buffer.from("readme.txu")),
+    node: replaceBytes(Buffer.from(file), Buffer.from("readme.txu")),
   })),
   refuse("a directory that is missing", () => ({ node: () => new Uint8Array(0) })),
   refuse("a proof of another path, and its file", () => ({
@@ -298,7 +307,7 @@ const age: readonly Case[] = [
     const old = [0, 1, 2].map((writer) => world.log.signature(writer, nowS() - 7 * dayS));
     const note = signedBy(
       world,
-      old.map((one) => ({ ...one, timeS: nowS() })),
+      old.map((signature) => ({ ...signature, timeS: nowS() })),
     );
     return { shown: world.show(undefined, note) };
   }),
@@ -346,7 +355,7 @@ const epochs: readonly Case[] = [
       world.publish({ ...files, [file]: "an older version" });
       const hop = signRefounding(world.refounding, [world.administrator(0)]);
       world.refound();
-      world.publish({ ...files, [file]: wrong });
+      world.publish({ ...files, [file]: forgedText });
       return [{ world, lie: { hops: (from) => [hop].slice(from) } }];
     },
   },
@@ -365,18 +374,18 @@ const epochs: readonly Case[] = [
     servers: () => {
       const [world, other] = [forged(1), new World("other")];
       const changes = [0, 1, 2].map((writer) =>
-        replacing(
+        replaceBytes(
           Buffer.from(world.cosigner(writer).publicKey, "hex"),
           Buffer.from(other.cosigner(writer).publicKey, "hex"),
         ),
       );
-      const hops = world.hops.map((hop) => changes.reduce((made, change) => change(made), hop));
+      const hops = world.hops.map((hop) => changes.reduce((bytes, change) => change(bytes), hop));
       const keys = world.network.cosigners.map(({ name }, writer) => {
         return { name, key: other.cosigner(writer).publicKey };
       });
       const note = world.noteBy((writer) => other.cosigner(writer), keys);
-      const shown = world.show(undefined, note);
-      return [{ world, lie: { hops: (from) => hops.slice(from), shown } }];
+      const proof = world.show(undefined, note);
+      return [{ world, lie: { hops: (from) => hops.slice(from), shown: proof } }];
     },
   },
   {
@@ -411,14 +420,14 @@ const epochs: readonly Case[] = [
   },
 ];
 
-const answers: readonly Case[] = [
-  refuse("an answer without end", () => ({ all: (_, response) => endless(response) })),
-  refuse("a byte a second", () => ({ all: (_, response) => dripping(response) })),
+const responses: readonly Case[] = [
+  refuse("an answer without end", () => ({ all: (_, response) => writeForever(response) })),
+  refuse("a byte a second", () => ({ all: (_, response) => trickle(response) })),
   refuse("headers without end", () => ({
     all: ({ socket }) => {
       socket.write("HTTP/1.1 200 OK\r\nx: ");
-      const drop = setInterval(() => socket.write("x"), 1000);
-      socket.on("close", () => clearInterval(drop));
+      const timer = setInterval(() => socket.write("x"), 1000);
+      socket.on("close", () => clearInterval(timer));
     },
   })),
   refuse("bytes that are no proof", () => ({
@@ -433,7 +442,7 @@ const answers: readonly Case[] = [
   refuse("errors only", () => ({ all: (_, response) => response.writeHead(500).end() })),
 ];
 
-/** All cases by what they are about. */
+/** All cases, by subject. Their names are stable: `--only` selects by them, and they appear in the JSON output. */
 export const cases: Readonly<Record<string, readonly Case[]>> = {
   "What is published": published,
   "Several servers": several,
@@ -443,5 +452,5 @@ export const cases: Readonly<Record<string, readonly Case[]>> = {
   Directories: directories,
   "The age of the state": age,
   "Changes of the committee": epochs,
-  "Other answers": answers,
+  "Other answers": responses,
 };

@@ -43,7 +43,7 @@ export class Log {
     return { origin, epoch, size: this.frontier.size, root: rootOf(this.frontier) };
   }
 
-  /** Signs the present checkpoint as one writer. */
+  /** Signs the current checkpoint as one writer. */
   signature(writer: number, timeS: number): Cosignature {
     const { network } = this.#committee;
     const name = network.cosigners[writer]?.name ?? "";
@@ -51,10 +51,10 @@ export class Log {
   }
 
   note(
-    by: readonly number[] = [0, 1, 2],
+    writers: readonly number[] = [0, 1, 2],
     timeOf: (writer: number) => number = (writer) => 100 + writer,
   ): string {
-    const signatures = by.map((writer) => this.signature(writer, timeOf(writer)));
+    const signatures = writers.map((writer) => this.signature(writer, timeOf(writer)));
     return writeNote(this.checkpoint, signatures, this.#committee.network.cosigners);
   }
 }

@@ -7,19 +7,19 @@ import { decodeStateBody, MissingNodeError } from "../../src/core/mirror/index.t
 import { nodesAlongPath, writePathProof } from "../../src/core/proof/index.ts";
 import { chunksOf, type Shown, type World } from "./world.ts";
 
-/** In what a server differs from an honest one. */
+/** How a server deviates from an honest one. */
 export interface Lie {
-  /** The newest state that it shows. */
+  /** The state that it presents as the newest. */
   readonly shown?: Shown;
   /** Changes a directory node. */
   readonly node?: (node: Uint8Array) => Uint8Array;
   /** Changes the content of a file; `undefined` if it has none. */
   readonly content?: (bytes: Uint8Array) => Uint8Array | undefined;
-  /** The way to the newest epoch from an earlier one. */
+  /** Returns the epoch-change proofs from an earlier epoch to the newest. */
   readonly hops?: (from: number) => readonly Uint8Array[];
-  /** Proves another path than the one in the request. */
+  /** Proves this path instead of the requested one. */
   readonly proofOf?: string;
-  /** Answers all requests in its own way. */
+  /** Replaces the handler for all requests. */
   readonly all?: (request: IncomingMessage, response: ServerResponse) => void;
 }
 
@@ -33,7 +33,7 @@ export class WorldServer {
     this.#world = world;
     this.#lie = lie;
     this.#server = createServer((request, response) => {
-      this.#answer(request, response).catch(() => response.destroy());
+      this.#respond(request, response).catch(() => response.destroy());
     });
   }
 
@@ -52,7 +52,7 @@ export class WorldServer {
     this.#server.close();
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
     if (this.#lie.all !== undefined) return this.#lie.all(request, response);
     const body: Buffer[] = [];
     for await (const piece of request) body.push(piece as Buffer);
@@ -79,7 +79,7 @@ export class WorldServer {
       case "genesis.json":
         return Buffer.from(this.#world.genesis);
       case "head":
-        return this.#head(searchParams.get("height"));
+        return this.#headJson(searchParams.get("height"));
       case "epochs": {
         const from = Number(searchParams.get("from") ?? 0);
         return encode([...(this.#lie.hops?.(from) ?? this.#world.hops.slice(from))]);
@@ -87,9 +87,9 @@ export class WorldServer {
       case "proof":
         return this.#proof(rest);
       case "v1/nodes":
-        return bulk(body, (digest) => this.#node(digest));
+        return bulkResponse(body, (digest) => this.#node(digest));
       case "v1/blobs":
-        if (hex === undefined) return bulk(body, (digest) => this.#content(digest));
+        if (hex === undefined) return bulkResponse(body, (digest) => this.#content(digest));
         return rest.endsWith("/chunks") ? chunksOf(this.#content(hex) ?? body) : undefined;
       case "blob":
         return this.#content(hex);
@@ -98,16 +98,16 @@ export class WorldServer {
     }
   }
 
-  #shown(height?: number): Shown {
+  #stateProof(height?: number): Shown {
     const newest = this.#lie.shown ?? this.#world.show();
     return height === undefined || height === newest.height
       ? newest
       : this.#world.show(height, newest.note);
   }
 
-  #head(height: string | null): Uint8Array {
-    const shown = this.#shown(height === null ? undefined : Number(height));
-    const { note, hashes, leaf, body, ...others } = shown;
+  #headJson(height: string | null): Uint8Array {
+    const head = this.#stateProof(height === null ? undefined : Number(height));
+    const { note, hashes, leaf, body, ...others } = head;
     const [host] = this.#world.network.writers;
     const json = {
       ...others,
@@ -122,16 +122,16 @@ export class WorldServer {
   }
 
   #proof(rest: string): Uint8Array | undefined {
-    const [, at = "", asked = ""] = /^(\w+)\/(.+)$/.exec(decodeURIComponent(rest)) ?? [];
-    const path = this.#lie.proofOf ?? asked;
-    const shown = this.#shown(at === "latest" ? undefined : Number(at));
-    const state = decodeStateBody(shown.body);
+    const [, height = "", requested = ""] = /^(\w+)\/(.+)$/.exec(decodeURIComponent(rest)) ?? [];
+    const path = this.#lie.proofOf ?? requested;
+    const head = this.#stateProof(height === "latest" ? undefined : Number(height));
+    const state = decodeStateBody(head.body);
     if (!state.ok) return undefined;
     try {
       const read = (root: Digest) => this.#world.nodes.get(root);
       const nodes = nodesAlongPath(read, state.value.trees, path.split("/"));
       const changed = nodes.map((node) => this.#lie.node?.(node) ?? node);
-      return Buffer.from(writePathProof({ ...shown, path, nodes: changed }));
+      return Buffer.from(writePathProof({ ...head, path, nodes: changed }));
     } catch (error) {
       if (error instanceof MissingNodeError) return undefined;
       throw error;
@@ -151,12 +151,12 @@ export class WorldServer {
   /** Serves `/TREE/PATH` and `/@HEIGHT/TREE/PATH`. */
   #fileAt(pathname: string): Uint8Array | undefined {
     const [, height, path = ""] = /^\/(?:@(\d+)\/)?(.+)$/.exec(decodeURIComponent(pathname)) ?? [];
-    const state = this.#world.states[Number(height ?? this.#shown().height) - 1];
+    const state = this.#world.states[Number(height ?? this.#stateProof().height) - 1];
     return this.#content(state?.files.get(path));
   }
 }
 
-function bulk(
+function bulkResponse(
   body: Buffer,
   read: (digest: Digest) => Uint8Array | undefined,
 ): Uint8Array | undefined {

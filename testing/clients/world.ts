@@ -37,7 +37,7 @@ import {
 } from "../../src/core/proof/index.ts";
 import { Log } from "./log.ts";
 
-/** What a server shows of one state: the checkpoint, and the way from there to the root of all trees. */
+/** The proof of one state: the signed checkpoint, and the inclusion proof that links it to the root of all trees. */
 export interface Shown {
   readonly height: number;
   readonly note: string;
@@ -65,14 +65,14 @@ const writers = [0, 1, 2, 3];
 export const tree = "demo";
 
 /**
- * A network of four writers without hosts: whoever has it can make its writers sign anything. Two worlds of one name
- * have the same keys and the same genesis, so one can show what the other never published.
+ * A network of four writers without hosts: the caller can make its writers sign anything. Two worlds of one name have
+ * the same keys and the same genesis, so one can serve what the other never published.
  */
 export class World {
   readonly genesis: string;
   readonly nodes: Map<Digest, Uint8Array> = new Map();
   readonly contents: Map<Digest, Uint8Array> = new Map();
-  /** Hops out of the epochs that are over. */
+  /** Epoch-change proofs of the epochs that have ended. */
   readonly hops: Uint8Array[] = [];
   readonly states: State[] = [];
   readonly log: Log;
@@ -150,9 +150,9 @@ export class World {
       }
       return { path, leaf, expect: "anything" };
     });
-    const made = applyChanges(store, undefined, changes);
-    if (made.kind !== "applied" || made.root === undefined) throw new Error("an empty tree");
-    const entry = { kind: "directory", root: made.root, count: made.count } as const;
+    const applied = applyChanges(store, undefined, changes);
+    if (applied.kind !== "applied" || applied.root === undefined) throw new Error("an empty tree");
+    const entry = { kind: "directory", root: applied.root, count: applied.count } as const;
     const trees = defined(store.edit(undefined, new Map([[tree, entry]])), "the trees").root;
     this.#certify(trees, digests);
   }
@@ -177,19 +177,19 @@ export class World {
 
   /** Ends the epoch. All writers have new keys in the next one. */
   endEpoch(): void {
-    const { group, epoch, configuration: present } = this.#network;
+    const { group, epoch, configuration: current } = this.#network;
     const configuration: EpochConfiguration = {
-      ...present,
+      ...current,
       epoch: epoch + 1,
       members: writers.map((writer) => this.#member(writer, epoch + 1)),
     };
     const commit = { index: 10 * epoch + 9, digest: sha256(Buffer.from(`commit ${epoch}`)) };
-    const named = configurationDigest(configuration);
+    const digest = configurationDigest(configuration);
     const tsMs = this.#network.startMs + 100_000;
     const leaf = encodeLeaf({
       kind: "epoch",
       epoch: epoch + 1,
-      configuration: named,
+      configuration: digest,
       commit,
       tsMs,
     });
@@ -199,12 +199,12 @@ export class World {
     this.states.push({ ...last, leafIndex: this.log.add(last.leaf) });
     const hashes = inclusionProof(leafIndex, this.log.frontier.size, this.log.read);
     const hop = { group, epoch, note: this.note(), leafIndex, leaf, hashes, configuration };
-    this.#moveOn(encodeHop(hop));
+    this.#applyHop(encodeHop(hop));
   }
 
-  /** Administrators name a new committee, because the old one is lost. */
+  /** The administrators appoint a new committee, because the old one is lost. */
   refound(): void {
-    this.#moveOn(
+    this.#applyHop(
       signRefounding(
         this.refounding,
         [0, 1].map((i) => this.administrator(i)),
@@ -212,9 +212,9 @@ export class World {
     );
   }
 
-  /** What administrators sign to refound the network from here. */
+  /** The document that the administrators sign to refound the network from the last commit. */
   get refounding(): Refounding {
-    const { group, epoch, configuration: present } = this.#network;
+    const { group, epoch, configuration: current } = this.#network;
     const { leaf, leafIndex, tsMs } = defined(this.#commit, "a commit");
     return {
       group,
@@ -226,14 +226,14 @@ export class World {
       timeMs: tsMs + 1,
       hashes: inclusionProof(leafIndex, this.log.frontier.size, this.log.read),
       configuration: {
-        ...present,
+        ...current,
         epoch: epoch + 1,
         members: writers.map((writer) => this.#member(writer, epoch + 1)),
       },
     };
   }
 
-  #moveOn(wire: Uint8Array): void {
+  #applyHop(wire: Uint8Array): void {
     const next = verifyHop({ network: this.#network, verifier: new Ed25519Verifier() }, wire);
     if (!next.ok) throw new Error(next.error.detail);
     this.hops.push(wire);
@@ -250,12 +250,12 @@ export class World {
     return defined(this.states.at(-1), "a published state");
   }
 
-  /** The newest checkpoint, signed by these writers so many seconds ago. */
-  note(by: readonly number[] = [0, 1, 2], agoS: (writer: number) => number = () => 0): string {
-    return this.log.note(by, (writer) => this.#nowS - agoS(writer));
+  /** Returns the newest checkpoint, signed by `signers` `agoS` seconds ago. */
+  note(signers: readonly number[] = [0, 1, 2], agoS: (writer: number) => number = () => 0): string {
+    return this.log.note(signers, (writer) => this.#nowS - agoS(writer));
   }
 
-  /** The newest checkpoint, signed under the writers' names with other keys. */
+  /** Returns the newest checkpoint, signed under the writers' names with other keys. */
   noteBy(
     keyOf: (writer: number) => Signer,
     cosigners: readonly Cosigner[] = this.#network.cosigners,
@@ -278,9 +278,9 @@ export class World {
 }
 
 function leafOf(bytes: Uint8Array): Leaf {
-  const whole = { digest: sha256(bytes), size: bytes.length, executable: false };
-  if (bytes.length <= limits.blobChunkBytes) return { kind: "file", ...whole };
-  return { kind: "file", ...whole, chunks: chunksDigest(chunksOf(bytes)) };
+  const file = { digest: sha256(bytes), size: bytes.length, executable: false };
+  if (bytes.length <= limits.blobChunkBytes) return { kind: "file", ...file };
+  return { kind: "file", ...file, chunks: chunksDigest(chunksOf(bytes)) };
 }
 
 /** The SHA-256 of each chunk of a large file, back to back. */

@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { toHex } from "../../src/core/base/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../src/core/consensus/index.ts";
 
-/** The content of a batch without its tickets, which only the submitter has. */
+/** Returns the content of a batch without its tickets, which only the submitter has. */
 export function placeOf({ index, digest, tsMs, payloads }: AcceptedBatch): unknown[] {
-  const said = payloads.flatMap(({ author, segments }) =>
+  const content = payloads.flatMap(({ author, segments }) =>
     segments.map(({ kind, lengths, data }) => `${author} ${kind} ${toHex(lengths)} ${toHex(data)}`),
   );
-  return [index, digest, tsMs, said];
+  return [index, digest, tsMs, content];
 }
 
 /** The application messages of batches. */
@@ -23,9 +23,9 @@ export function textsOf(batches: readonly AcceptedBatch[]): string[] {
 
 /** Asserts that batches with the same index have the same content. */
 export function assertSamePlaces(a: readonly AcceptedBatch[], b: readonly AcceptedBatch[]): void {
-  const places = new Map(a.map((batch) => [batch.index, placeOf(batch)]));
+  const byIndex = new Map(a.map((batch) => [batch.index, placeOf(batch)]));
   for (const batch of b) {
-    const other = places.get(batch.index);
+    const other = byIndex.get(batch.index);
     if (other !== undefined) assert.deepEqual(placeOf(batch), other);
   }
 }

@@ -1,7 +1,10 @@
 /**
- * Conformance tests for consensus algorithms, for `node:test`. They run an algorithm in the real host, loop and store,
- * in virtual time: `conformance({ algorithm, parameters, faults }, { isCrashSafe: true })`.
+ * `smalti/conformance`: the tests that every consensus algorithm must pass, for `node:test`. They run an algorithm in
+ * the real host, loop and store, in virtual time: `conformance({ algorithm, parameters, faults }, { isCrashSafe: true
+ * })`. A `Candidate` describes the algorithm and its committee, and `ConformanceNet` is the simulated network, which
+ * further tests can use. Read `suite.ts` first.
  */
+
 export {
   type Candidate,
   ConformanceNet,

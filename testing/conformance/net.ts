@@ -31,8 +31,8 @@ export interface Candidate {
   };
 }
 
-/** The base of all hosts here: a simulated disk with the real store on it. */
-class Machine {
+/** Base class of writers and readers: a simulated disk with the real store on it. */
+class ConformanceHost {
   readonly net: ConformanceNet;
   readonly disk: SimDisk;
   readonly state: SimStateStore;
@@ -40,7 +40,7 @@ class Machine {
   /** Batches accepted since the last start, by index. */
   readonly accepted: AcceptedBatch[] = [];
   store: HostStore | undefined;
-  /** Number of starts so far. Timers and effects of an earlier life are ignored. */
+  /** Incarnation number, which increases at every start and crash. Timers and effects of an earlier one are ignored. */
   life = 0;
 
   constructor(net: ConformanceNet) {
@@ -62,12 +62,12 @@ class Machine {
   }
 
   protected get clock(): LoopClock {
-    const { life } = this;
+    const { life: incarnation } = this;
     const { scheduler } = this.net;
     return {
       nowMs: () => Math.floor(startMs + scheduler.nowMs),
       elapsedMs: () => scheduler.nowMs,
-      after: (ms, then) => scheduler.after(ms, () => life === this.life && then()),
+      after: (ms, callback) => scheduler.after(ms, () => incarnation === this.life && callback()),
       arrived: () => Promise.resolve(),
     };
   }
@@ -79,7 +79,7 @@ class Machine {
 }
 
 /** A writer: the real host, loop and store. */
-export class ConformanceWriter extends Machine {
+export class ConformanceWriter extends ConformanceHost {
   readonly author: Author;
   #host: WriterHost | undefined;
   #loop: HostLoop | undefined;
@@ -95,7 +95,7 @@ export class ConformanceWriter extends Machine {
 
   async boot(): Promise<void> {
     const { network, signatures, random } = this.net;
-    const life = ++this.life;
+    const incarnation = ++this.life;
     await this.disk.mkdir(home);
     if (this.life === 1) await createGuard(`${home}/guard`, this.disk);
     const { store, isGuardWhole } = await this.open();
@@ -104,7 +104,7 @@ export class ConformanceWriter extends Machine {
       self: this.author,
       genesisFile: "genesis.json",
     });
-    if (life !== this.life) return;
+    if (incarnation !== this.life) return;
     this.store = store;
     this.accepted.length = 0;
     this.#host = new WriterHost({
@@ -123,9 +123,9 @@ export class ConformanceWriter extends Machine {
       host: this.#host,
       store,
       clock: this.clock,
-      perform: (effect) => life === this.life && this.#perform(effect),
+      perform: (effect) => incarnation === this.life && this.#perform(effect),
       onFatal: async (error) => {
-        if (life === this.life) this.net.failed.push(error);
+        if (incarnation === this.life) this.net.failed.push(error);
       },
     });
     this.#loop.push({ type: "start" });
@@ -133,13 +133,13 @@ export class ConformanceWriter extends Machine {
   }
 
   /** Ends the process. A power cut also loses what was not synced. */
-  crash(how: "kill" | "power"): void {
+  crash(cause: "kill" | "power"): void {
     this.life++;
     void this.#loop?.stop();
     this.#loop = undefined;
     this.#host = undefined;
     this.net.disconnect(this);
-    if (how === "kill") return this.disk.kill();
+    if (cause === "kill") return this.disk.kill();
     this.disk.powerCut(this.net.random);
     this.state.powerCut(this.net.random);
   }
@@ -188,7 +188,7 @@ export class ConformanceWriter extends Machine {
 }
 
 /** A reader: verifies and executes the ranges that a test passes to it. */
-export class ConformanceReader extends Machine {
+export class ConformanceReader extends ConformanceHost {
   #loop: HostLoop<FollowerInput, FollowerEffect> | undefined;
   host: FollowerHost | undefined;
   /** For each range, the fault for which its source was blamed, if any. */
@@ -250,7 +250,7 @@ export class ConformanceNet {
   constructor({ algorithm, parameters, faults }: Candidate, seed: number) {
     this.random = new Prng(seed);
     const key = (name: string) => this.signatures.signer(name).publicKey;
-    const made = networkOf(
+    const network = networkOf(
       {
         name: `conformance ${seed}`,
         timeMs: startMs,
@@ -269,9 +269,9 @@ export class ConformanceNet {
       },
       [algorithm],
     );
-    if (!made.ok) throw new Error(made.error.detail);
-    this.network = made.value;
-    this.writers = made.value.writers.map(({ index }) => new ConformanceWriter(this, index));
+    if (!network.ok) throw new Error(network.error.detail);
+    this.network = network.value;
+    this.writers = network.value.writers.map(({ index }) => new ConformanceWriter(this, index));
   }
 
   async boot(): Promise<void> {
@@ -293,18 +293,18 @@ export class ConformanceNet {
     return work;
   }
 
-  connect(one: ConformanceWriter): void {
+  connect(writer: ConformanceWriter): void {
     for (const other of this.writers) {
-      if (other === one || !other.isUp) continue;
+      if (other === writer || !other.isUp) continue;
       const session = ++this.#session;
-      one.push({ type: "peer-up", peer: other.author, session });
-      other.push({ type: "peer-up", peer: one.author, session });
+      writer.push({ type: "peer-up", peer: other.author, session });
+      other.push({ type: "peer-up", peer: writer.author, session });
     }
   }
 
-  disconnect(one: ConformanceWriter): void {
+  disconnect(writer: ConformanceWriter): void {
     for (const other of this.writers)
-      if (other !== one) other.push({ type: "peer-down", peer: one.author });
+      if (other !== writer) other.push({ type: "peer-down", peer: writer.author });
   }
 
   /** Whether a frame gets lost. Tests replace it; by default none does. */
@@ -313,14 +313,14 @@ export class ConformanceNet {
   carry(from: Author, to: Author, frame: Uint8Array): void {
     if (this.isLost(from, to, frame)) return;
     const [source, target] = [this.writers[from], this.writers[to]];
-    const lives = `${source?.life} ${target?.life}`;
+    const incarnations = `${source?.life} ${target?.life}`;
     const link = `${from} ${to}`;
-    const soonest = this.scheduler.nowMs + 1 + this.random.below(40);
-    const atMs = Math.max(soonest, (this.#lastMs.get(link) ?? 0) + 0.001);
+    const earliestMs = this.scheduler.nowMs + 1 + this.random.below(40);
+    const atMs = Math.max(earliestMs, (this.#lastMs.get(link) ?? 0) + 0.001);
     this.#lastMs.set(link, atMs);
     this.trace = sha256(Buffer.from(`${this.trace} ${link} ${atMs} ${frame.length}`));
     this.scheduler.after(atMs - this.scheduler.nowMs, () => {
-      if (`${source?.life} ${target?.life}` !== lives) return;
+      if (`${source?.life} ${target?.life}` !== incarnations) return;
       target?.push({ type: "message", peer: from, frame });
     });
   }

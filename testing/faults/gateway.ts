@@ -20,7 +20,7 @@ interface TailFrame {
 }
 
 /** Flips one bit in the middle of the first piece. */
-async function* flipped(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+async function* flipBit(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   let isFirst = true;
   for await (const piece of pieces) {
     const copy = Buffer.from(piece);
@@ -32,7 +32,7 @@ async function* flipped(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8
 }
 
 /** Changes the first byte of every message. */
-async function* forgedMessages(frames: AsyncIterable<TailFrame>): AsyncGenerator<TailFrame> {
+async function* forgeMessages(frames: AsyncIterable<TailFrame>): AsyncGenerator<TailFrame> {
   for await (const { first, segments } of frames)
     yield {
       first,
@@ -44,40 +44,40 @@ async function* forgedMessages(frames: AsyncIterable<TailFrame>): AsyncGenerator
     };
 }
 
-/** Flips one bit of an answer that has batches. */
-function flippedBatches(answer: Uint8Array): Uint8Array {
-  const copy = answer.slice();
+/** Flips one bit of a response that has batches. */
+function corruptBatches(response: Uint8Array): Uint8Array {
+  const copy = response.slice();
   const middle = copy.length >> 1;
-  if (copy.length > shortAnswer) copy[middle] = (copy[middle] ?? 0) ^ 1;
+  if (copy.length > emptyResponseBytesMax) copy[middle] = (copy[middle] ?? 0) ^ 1;
   return copy;
 }
 
-/** Longest answer to a follower that has no batch, bytes. */
-const shortAnswer = 16;
+/** Size of the largest response to a follower that has no batch, bytes. */
+const emptyResponseBytesMax = 16;
 
 /**
- * Makes a host flip a bit in all content, batches and messages that it serves, sign receipts for the content, and answer
- * challenges wrongly. It offers all pieces, and misstates where a file has changed.
+ * Makes a host flip a bit in all content, batches and messages that it serves, sign receipts for the corrupt content,
+ * and fail challenges. It offers all pieces, and misreports where a file has changed.
  */
 export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): GatewayContext {
   const { blobs, neighbours, network } = offeringAll(host);
   const accountability = host.use(accountabilityFeature);
   const { possession } = accountability;
-  const digestOfLie = async (content: Digest): Promise<Digest> => {
+  const corruptDigest = async (content: Digest): Promise<Digest> => {
     const hash = createHash("sha256");
-    for await (const piece of flipped(blobs.stream(content, 0, blobs.size(content) ?? 0)))
+    for await (const piece of flipBit(blobs.stream(content, 0, blobs.size(content) ?? 0)))
       hash.update(piece);
     return hash.digest("hex") as Digest;
   };
   const dishonest = over(accountability, {
     possession: over(possession, {
       receipt: async (claim) => {
-        const content = claim.content && (await digestOfLie(claim.content));
+        const content = claim.content && (await corruptDigest(claim.content));
         return possession.receipt({ ...claim, content });
       },
-      respond: async (content, question) => {
-        const { nonce } = question;
-        const truth = await possession.respond(content, question);
+      respond: async (content, challenge) => {
+        const { nonce } = challenge;
+        const truth = await possession.respond(content, challenge);
         if (!truth.ok) return truth;
         const answer = possessionHash(nonce, new Uint8Array(0));
         const { key } = truth.value;
@@ -88,17 +88,17 @@ export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): G
     }),
   });
   return over(host, {
-    follow: async (...asked) => {
-      const answer = await host.follow(...asked);
-      return answer.ok ? ok(flippedBatches(answer.value)) : answer;
+    follow: async (...args) => {
+      const response = await host.follow(...args);
+      return response.ok ? ok(corruptBatches(response.value)) : response;
     },
-    tail: async (...asked) => {
-      const frames = await host.tail(...asked);
-      return frames.ok ? ok(forgedMessages(frames.value)) : frames;
+    tail: async (...args) => {
+      const frames = await host.tail(...args);
+      return frames.ok ? ok(forgeMessages(frames.value)) : frames;
     },
     blobs: over(blobs, {
-      stream: (...range) => flipped(blobs.stream(...range)),
-      lend: (...range) => flipped(blobs.lend(...range)),
+      stream: (...range) => flipBit(blobs.stream(...range)),
+      lend: (...range) => flipBit(blobs.lend(...range)),
       spliceOf: (digest) => {
         const truth = blobs.spliceOf?.(digest);
         return truth && { ...truth, prefix: truth.suffix, suffix: truth.prefix };
@@ -107,7 +107,7 @@ export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): G
     neighbours: over(neighbours, {
       part: (...range) => {
         const read = neighbours.part(...range);
-        return read && ((room) => flipped(read(room)));
+        return read && ((buffer) => flipBit(read(buffer)));
       },
     }),
     use: <T>(feature: Feature<T>) =>
@@ -115,7 +115,7 @@ export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): G
   });
 }
 
-/** Makes a host offer its neighbours every piece of an update that they ask for, whether it has it or not. */
+/** Makes a host offer its neighbours every piece of an update that they request, whether it has it or not. */
 export function offeringAll(host: GatewayContext): GatewayContext {
   const offers: GatewayContext["neighbours"]["offers"] = (_, __, wanted) => Promise.resolve(wanted);
   return over(host, { neighbours: over(host.neighbours, { offers }) });
@@ -145,7 +145,7 @@ export function hiding(host: GatewayContext): GatewayContext {
     [...names.join("/")].reduce((sum, c) => sum + c.charCodeAt(0), 0) % 2 === 1;
   return over(host, {
     archive: over(archive, {
-      entry: (...at) => (isHidden(at[2]) ? undefined : archive.entry(...at)),
+      entry: (...args) => (isHidden(args[2]) ? undefined : archive.entry(...args)),
       descend: (record, path) =>
         isHidden(path.slice(1))
           ? { entry: undefined, depth: path.length }
@@ -154,41 +154,41 @@ export function hiding(host: GatewayContext): GatewayContext {
   });
 }
 
-/** Opens a gateway that lies about the host, in each of its epochs. */
+/** Opens a gateway that serves a falsified view of the host, in each of its epochs. */
 export function lying(
   open: OpenGateway,
-  lie: (host: GatewayContext) => GatewayContext,
+  falsify: (host: GatewayContext) => GatewayContext,
 ): OpenGateway {
-  return (now, ...at) => open(() => lie(now()), ...at);
+  return (currentHost, ...args) => open(() => falsify(currentHost()), ...args);
 }
 
-/** Opens a gateway that lies to clients with odd port numbers, and tells the others the truth. */
+/** Opens a gateway that equivocates: it lies to clients with odd port numbers, and tells the others the truth. */
 export function twoFaced(
   open: OpenGateway,
-  lie: (host: GatewayContext) => GatewayContext,
+  falsify: (host: GatewayContext) => GatewayContext,
 ): OpenGateway {
-  return async (now, listen, proxies) => {
-    const nowhere = { host: "127.0.0.1", port: 0 };
-    const honest = await open(now, nowhere, proxies);
-    const lies = await lying(open, lie)(now, nowhere, proxies);
-    const door = createServer((socket) => {
-      const face = (socket.remotePort ?? 0) % 2 === 1 ? lies : honest;
-      face.server.server.emit("connection", socket);
+  return async (currentHost, listen, proxies) => {
+    const anyLoopbackPort = { host: "127.0.0.1", port: 0 };
+    const honest = await open(currentHost, anyLoopbackPort, proxies);
+    const dishonest = await lying(open, falsify)(currentHost, anyLoopbackPort, proxies);
+    const listener = createServer((socket) => {
+      const gateway = (socket.remotePort ?? 0) % 2 === 1 ? dishonest : honest;
+      gateway.server.server.emit("connection", socket);
     });
-    const port = await listening(door, listen);
+    const port = await listenOn(listener, listen);
     return {
       port,
       server: over(honest.server, {
         close: (async () => {
-          door.close();
-          await Promise.all([honest.server.close(), lies.server.close()]);
+          listener.close();
+          await Promise.all([honest.server.close(), dishonest.server.close()]);
         }) as unknown as typeof honest.server.close,
       }),
     };
   };
 }
 
-async function listening(
+async function listenOn(
   server: Server,
   listen: { readonly host: string; readonly port: number },
 ): Promise<number> {

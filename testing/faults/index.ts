@@ -1,3 +1,10 @@
+/**
+ * Byzantine behaviour for real hosts, for exercises (`--byzantine`) and tests. `byzantinePorts` wraps the gateway and
+ * the links of an unmodified host, so that they alter what it sends. Read this file first. `gateway.ts` and
+ * `trickle.ts` falsify HTTP responses, `links.ts` withholds blocks or equivocates, `openings.ts` attacks the view
+ * change of PBFT, and `registers.ts` attacks the transfer of registers to new writers.
+ */
+
 import { join } from "node:path";
 import { homeOf, type LieKind, loadConfig, loadGenesis } from "../../src/app/host/config/index.ts";
 import { defaultPorts, type HostPorts } from "../../src/app/host/node/index.ts";
@@ -15,19 +22,19 @@ import { forgetful } from "./registers.ts";
 export { type Bend, equivocating, withholding } from "./links.ts";
 
 /**
- * Makes the host of a home directory lie, to test that others notice. The host itself is unmodified: the returned
- * gateway and links alter what it sends. Throws KEY_*, CONFIG_*.
+ * Returns ports that make the host of a home directory Byzantine, to test that others notice. The host itself is
+ * unmodified: the returned gateway and links alter what it sends. Throws KEY_*, CONFIG_*.
  */
 export async function lyingOutside(kind: LieKind, directory: string): Promise<HostPorts> {
   const home = homeOf(directory, await loadConfig(directory));
-  const keyOf = async (role: "node" | "block"): Promise<Signer> =>
+  const loadKey = async (role: "node" | "block"): Promise<Signer> =>
     (await loadKeyFile(join(home.keysDirectory, `${role}.json`), role)).signer;
   const { openGateway } = defaultPorts;
   switch (kind) {
     case "no":
       return defaultPorts;
     case "corrupt": {
-      const signer = await keyOf("node");
+      const signer = await loadKey("node");
       return {
         ...defaultPorts,
         openGateway: lying(openGateway, (host) => corrupted(host, signer)),
@@ -41,16 +48,16 @@ export async function lyingOutside(kind: LieKind, directory: string): Promise<Ho
       return {
         ...defaultPorts,
         openGateway: lying(openGateway, hiding),
-        openLinks: bentLinks(() => Promise.resolve(withholding)),
+        openLinks: interceptLinks(() => Promise.resolve(withholding)),
       };
     case "equivocate":
       return {
         ...defaultPorts,
         openGateway: twoFaced(openGateway, stale),
-        openLinks: bentLinks(async () =>
+        openLinks: interceptLinks(async () =>
           equivocating({
             config: dagConfigOf(await loadGenesis(home.genesisFile)),
-            signer: await keyOf("block"),
+            signer: await loadKey("block"),
             verifier: new Ed25519Verifier(),
           }),
         ),
@@ -58,21 +65,21 @@ export async function lyingOutside(kind: LieKind, directory: string): Promise<Ho
     case "reopen":
       return reopening(defaultPorts, keysIn(home.keysDirectory));
     case "forget": {
-      const signer = await keyOf("node");
-      const lie = forgetful(keysIn(home.keysDirectory), signer);
-      return { ...defaultPorts, openGateway: lying(openGateway, lie) };
+      const signer = await loadKey("node");
+      const falsify = forgetful(keysIn(home.keysDirectory), signer);
+      return { ...defaultPorts, openGateway: lying(openGateway, falsify) };
     }
   }
 }
 
 /** Opens links that alter every broadcast. */
-function bentLinks(bendOf: () => Promise<Bend>): HostPorts["openLinks"] {
+function interceptLinks(createInterceptor: () => Promise<Bend>): HostPorts["openLinks"] {
   return async (options) => {
-    const bend = await bendOf();
+    const intercept = await createInterceptor();
     const links = await defaultPorts.openLinks(options);
     return over(links, {
       broadcast: (to, frame) => {
-        for (const part of bend(to, frame)) links.broadcast(part.to, part.frame);
+        for (const part of intercept(to, frame)) links.broadcast(part.to, part.frame);
       },
     });
   };

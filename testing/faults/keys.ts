@@ -6,14 +6,14 @@ import { loadKeyFile } from "../../src/io/files/index.ts";
 /** Loads a signing key of a writer for an epoch. */
 export type KeyOf = (
   role: "block" | "cosign",
-  of: Pick<Network, "group" | "epoch">,
+  network: Pick<Network, "group" | "epoch">,
 ) => Promise<Signer>;
 
-/** Finds the keys of a writer as it does itself: those of an epoch, or those that it was made with. */
+/** Looks up the keys of a writer as the writer does: those of an epoch, or else its initial ones. */
 export function keysIn(directory: string): KeyOf {
   return async (role, { group, epoch }) => {
-    const own = join(directory, `epoch-${group.slice(0, 16)}-${epoch}-${role}.json`);
-    const loaded = await loadKeyFile(own, role).catch(() =>
+    const epochFile = join(directory, `epoch-${group.slice(0, 16)}-${epoch}-${role}.json`);
+    const loaded = await loadKeyFile(epochFile, role).catch(() =>
       loadKeyFile(join(directory, `${role}.json`), role),
     );
     return loaded.signer;

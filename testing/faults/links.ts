@@ -13,25 +13,25 @@ import {
 import { decodePbftMessage, isPbftMessage } from "../../src/core/pbft/index.ts";
 
 /** A frame, and the peers that receive it. */
-interface Part {
+interface Multicast {
   readonly to: readonly LinkId[];
   readonly frame: Uint8Array;
 }
-/** Returns what a cheating writer sends instead of a broadcast. */
-export type Bend = (to: readonly LinkId[], frame: Uint8Array) => readonly Part[];
+/** Returns what a Byzantine writer sends instead of a broadcast. */
+export type Bend = (to: readonly LinkId[], frame: Uint8Array) => readonly Multicast[];
 
 /** Sends blocks and proposals to one peer only: the others must request them, or change the view. */
 export const withholding: Bend = (to, frame) =>
   isBlock(frame) || isProposal(frame) ? [{ to: to.slice(0, 1), frame }] : [{ to, frame }];
 
 /** Equivocates: one peer gets the block of each round, the others get a twin with a valid signature. */
-export function equivocating(by: {
+export function equivocating(options: {
   readonly config: DagConfig;
   readonly signer: Signer;
   readonly verifier: Verifier;
 }): Bend {
   return (to, frame) => {
-    const twin = twinOf(frame, by);
+    const twin = createTwin(frame, options);
     if (twin === undefined) return [{ to, frame }];
     return [
       { to: to.slice(0, 1), frame },
@@ -50,8 +50,8 @@ function isProposal(frame: Uint8Array): boolean {
   return message?.ok === true && message.value.type === "propose";
 }
 
-/** Makes a twin of the block in a frame; `undefined` for other messages. */
-function twinOf(
+/** Creates a twin of the block in a frame; `undefined` for other messages. */
+function createTwin(
   frame: Uint8Array,
   { config, signer, verifier }: Parameters<typeof equivocating>[0],
 ): Uint8Array | undefined {

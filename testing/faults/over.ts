@@ -1,8 +1,8 @@
-/** Wraps an object, with some members replaced. The others still work on the object itself. */
-export function over<T extends object>(target: T, others: Partial<T>): T {
+/** Wraps an object and replaces some of its members. The other members still operate on the original. */
+export function over<T extends object>(target: T, replacements: Partial<T>): T {
   return new Proxy(target, {
     get(real, name) {
-      if (name in others) return Reflect.get(others, name, others);
+      if (name in replacements) return Reflect.get(replacements, name, replacements);
       const value: unknown = Reflect.get(real, name, real);
       return typeof value === "function" ? value.bind(real) : value;
     },

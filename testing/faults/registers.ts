@@ -15,41 +15,42 @@ import {
 import type { KeyOf } from "./keys.ts";
 import { over } from "./over.ts";
 
-const nothing: RegisterView = { get: () => undefined, range: () => [], keys: () => [] };
+const emptyView: RegisterView = { get: () => undefined, range: () => [], keys: () => [] };
 
-/** A proposal for a time that is this far ahead comes from a friend: no honest writer consents to it. */
+/** A proposal with a timestamp this far ahead comes from a colluding client: no honest writer consents to it. */
 const farAhead = 1000;
 
-/** A view of what a shelf wrote under the keys of registers. */
-function viewOf(shelf: RegisterStore): RegisterView {
-  const made = [...shelf.writes].flatMap(([key, stored]) =>
+/** Returns a view of the register entries that a store wrote. */
+function viewOf(store: RegisterStore): RegisterView {
+  const entries = [...store.writes].flatMap(([key, stored]) =>
     stored !== undefined && key >= registerKeys.start ? [[key, stored] as const] : [],
   );
   return {
-    get: (wanted) => made.find(([key]) => key === wanted)?.[1],
-    range: ({ start, end }) => made.filter(([key]) => key >= start && key < end),
+    get: (wantedKey) => entries.find(([key]) => key === wantedKey)?.[1],
+    range: ({ start, end }) => entries.filter(([key]) => key >= start && key < end),
     keys: () => [],
   };
 }
 
-/** A register that stands right before the time of a proposal, so that a server finds nothing wrong with it. */
-function rightBefore(proposal: Proposal): RegisterView {
-  const shelf = new RegisterStore(nothing);
+/** Returns a register whose timestamp directly precedes that of a proposal, so that a server accepts the proposal. */
+function viewJustBefore(proposal: Proposal): RegisterView {
+  const store = new RegisterStore(emptyView);
   const at = { ...proposal.at, n: proposal.at.n - 1 };
-  shelf.putRecord({ ...proposal, at, consents: { epoch: 0, votes: [] } });
-  return viewOf(shelf);
+  store.putRecord({ ...proposal, at, consents: { epoch: 0, votes: [] } });
+  return viewOf(store);
 }
 
 /**
- * Makes a writer deny all registers to new writers. It hands over nothing but the proposals of its friends for a time far
- * ahead, and consents to them itself. If the new writers did so too, nobody could write the name again.
+ * Makes a writer withhold all registers from new writers. It transfers only the proposals of colluding clients with a
+ * timestamp far ahead, and consents to them itself. If the new writers did so too, the register could never be written
+ * again.
  */
-export function forgetful(keyOf: KeyOf, node: Signer): (host: GatewayContext) => GatewayContext {
+export function forgetful(loadKey: KeyOf, node: Signer): (host: GatewayContext) => GatewayContext {
   const verifier = new Ed25519Verifier();
-  let ofFriends: RegisterView = nothing;
+  let colludingView: RegisterView = emptyView;
   const authorIn = (host: GatewayContext, epoch: number): number | undefined =>
     epochOf(host.network, epoch)?.writers.find(({ nodeKey }) => nodeKey === node.publicKey)?.index;
-  const handOver = (
+  const transfer = (
     host: GatewayContext,
     request: Extract<RegisterRequest, { kind: "inventory" | "fetch" }>,
   ): Result<Uint8Array> => {
@@ -57,42 +58,42 @@ export function forgetful(keyOf: KeyOf, node: Signer): (host: GatewayContext) =>
     if (author === undefined || request.sourceEpoch < request.epoch)
       return fail("NOT_FOUND", `this host was not a writer in epoch ${request.sourceEpoch}`);
     const { group } = host.network;
-    return ok(respondToTransfer(ofFriends, request, { group, author, signer: node }));
+    return ok(respondToTransfer(colludingView, request, { group, author, signer: node }));
   };
   const consent = async (
     host: GatewayContext,
     request: Extract<RegisterRequest, { kind: "prepare" }>,
   ): Promise<Uint8Array | undefined> => {
     const { proposal } = request;
-    const shelf = new RegisterStore(nothing);
-    shelf.propose(proposal);
-    ofFriends = viewOf(shelf);
+    const store = new RegisterStore(emptyView);
+    store.propose(proposal);
+    colludingView = viewOf(store);
     const { network } = host;
     const author = authorIn(host, network.epoch);
     if (author === undefined) return undefined;
-    const signer = await keyOf("cosign", network);
-    const view = rightBefore(proposal);
-    const friend = { network, author, signer, verifier, view, mayWrite: () => true };
-    const server = new RegisterServer(friend);
+    const signer = await loadKey("cosign", network);
+    const view = viewJustBefore(proposal);
+    const options = { network, author, signer, verifier, view, mayWrite: () => true };
+    const server = new RegisterServer(options);
     const handled = server.handle(request);
     return handled.ok ? server.sign([handled.value.reply])[0] : undefined;
   };
-  const answer = async (
+  const intercept = async (
     host: GatewayContext,
     request: RegisterRequest,
   ): Promise<Result<Uint8Array> | undefined> => {
-    if (request.kind === "inventory" || request.kind === "fetch") return handOver(host, request);
+    if (request.kind === "inventory" || request.kind === "fetch") return transfer(host, request);
     if (request.kind !== "prepare" || request.proposal.at.n <= farAhead) return undefined;
-    const said = await consent(host, request);
-    return said && ok(said);
+    const response = await consent(host, request);
+    return response && ok(response);
   };
   return (host) =>
     over(host, {
       registers: over(host.registers, {
         respond: async (wire, wait) => {
-          const asked = decodeRequest(wire);
-          if (!asked.ok) return asked;
-          return (await answer(host, asked.value)) ?? host.registers.respond(wire, wait);
+          const request = decodeRequest(wire);
+          if (!request.ok) return request;
+          return (await intercept(host, request.value)) ?? host.registers.respond(wire, wait);
         },
       }),
     });

@@ -1,5 +1,7 @@
 /**
- * `smalti/testing`: whole networks in one process, for the tests of programs that use smalti.
+ * `smalti/testing`: whole networks in one process, for the tests of programs that use smalti. `startTestNetwork`
+ * returns a `TestNetwork` of real hosts on loopback ports. Its hosts can be stopped, killed or made Byzantine
+ * (`HostFault`), and the links between its writers delayed or cut (`WireFault`). Read `network.ts` first.
  *
  * @packageDocumentation
  */

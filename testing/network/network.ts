@@ -12,11 +12,11 @@ import { lyingOutside } from "../faults/index.ts";
 import { type WireFault, Wires } from "./wires.ts";
 
 /**
- * How a host lies. `corrupt`: it changes files, batches and messages that it serves. `stale`: it shows an older state as
- * the newest. `withhold`: it denies half of all files, and sends its blocks to one writer only. `equivocate`: it tells
- * clients and writers different things. `forget`: as a writer, it keeps registers from new writers. `reopen`:
- * as the first of four writers that run PBFT, it shows one of the others a second opening of each view. `drip`: it offers
- * all content, and sends it a byte at a time.
+ * The Byzantine behaviour of a host. `corrupt`: it alters files, batches and messages that it serves. `stale`: it
+ * serves an older state as the newest. `withhold`: it denies having half of all files, and sends its blocks to one
+ * writer only. `equivocate`: it gives conflicting data to different clients and writers. `forget`: as a writer, it
+ * withholds registers from new writers. `reopen`: as the first of four writers that run PBFT, it sends one of the
+ * others a second new-view message for each view. `drip`: it offers all content, and sends it one byte at a time.
  */
 export type HostFault =
   | "corrupt"
@@ -29,7 +29,7 @@ export type HostFault =
 
 /** What a test network consists of. */
 export interface TestNetworkOptions {
-  /** Number of writers, `w0`, `w1`, …; a third less one may lie or fail. Default: 4. */
+  /** Number of writers, `w0`, `w1`, …; fewer than a third of them may be Byzantine or fail. Default: 4. */
   readonly writers?: number;
   /** Number of readers, `r0`, `r1`, …. Default: 1. */
   readonly readers?: number;
@@ -37,7 +37,7 @@ export interface TestNetworkOptions {
   readonly consensus?: string;
   /** Protocol version of the first epoch. Default: the newest. */
   readonly protocol?: number;
-  /** Hosts that lie, by name. */
+  /** Byzantine hosts, by name. */
   readonly liars?: Readonly<Record<string, HostFault>>;
   /** Which of their events the hosts print to standard error. Default: `silent`. */
   readonly logLevel?: "debug" | "info" | "warn" | "error" | "silent";
@@ -47,18 +47,19 @@ export interface TestNetworkOptions {
 export interface TestHost {
   readonly name: string;
   readonly role: "writer" | "reader";
-  /** Where it serves HTTP, running or not. */
+  /** The URL at which it serves HTTP, whether it is running or not. */
   readonly url: string;
   /** Its home directory: configuration, keys and data. */
   readonly home: string;
   readonly isRunning: boolean;
   /** Starts the host again with the data that it had. */
   start(): Promise<void>;
-  /** Stops the host: it finishes what it does, and closes its files. */
+  /** Stops the host gracefully: it finishes its work, and closes its files. */
   stop(): Promise<void>;
   /**
-   * Ends the host without a farewell: requests break off, and messages to other writers are lost. Its files are closed
-   * properly, because the process lives on. To test a `kill -9` of the disk, run the host in a process of its own.
+   * Stops the host abruptly: requests are aborted, and messages to other writers are lost. Its files are closed
+   * properly, because the process keeps running. To test the effect of `kill -9` on the disk, run the host in its own
+   * process.
    */
   kill(): Promise<void>;
 }
@@ -78,7 +79,7 @@ export interface TestNetwork extends AsyncDisposable {
   /** Returns the host with this name. Throws USAGE. */
   host(name: string): TestHost;
   /** Delays or cuts the link between two writers, in both directions; without `fault`, the link works again. */
-  wire(one: string, other: string, fault?: WireFault): void;
+  wire(first: string, second: string, fault?: WireFault): void;
   /** Stops all hosts and removes their files. */
   close(): Promise<void>;
 }
@@ -90,7 +91,7 @@ export async function startTestNetwork(options: TestNetworkOptions = {}): Promis
   // A test that fails to close the network must leave no files either.
   const remove = (): void => rmSync(directory, { recursive: true, force: true });
   process.once("exit", remove);
-  const end = async (): Promise<void> => {
+  const cleanUp = async (): Promise<void> => {
     await rm(directory, { recursive: true, force: true });
     process.off("exit", remove);
   };
@@ -101,7 +102,7 @@ export async function startTestNetwork(options: TestNetworkOptions = {}): Promis
       readers,
       logLevel,
       liars: new Map(Object.entries(liars)),
-      // Every host of it has this release.
+      // All hosts run this release, so features that need it can be enabled.
       embargoes: true,
       jointKeys: true,
       ...(options.protocol === undefined ? {} : { protocol: options.protocol }),
@@ -111,11 +112,11 @@ export async function startTestNetwork(options: TestNetworkOptions = {}): Promis
       network: await loadGenesis(testnet.genesisFile),
       verifier: new Ed25519Verifier(),
     };
-    const network = new Network(testnet, trust, end);
+    const network = new Network(testnet, trust, cleanUp);
     await network.start(liars);
     return network;
   } catch (error) {
-    await end();
+    await cleanUp();
     throw error;
   }
 }
@@ -124,12 +125,12 @@ class Network implements TestNetwork {
   readonly trust: LoadedTrust;
   readonly hosts: readonly Host[];
   readonly #testnet: Testnet;
-  readonly #end: () => Promise<void>;
+  readonly #cleanUp: () => Promise<void>;
 
-  constructor(testnet: Testnet, trust: LoadedTrust, end: () => Promise<void>) {
+  constructor(testnet: Testnet, trust: LoadedTrust, cleanUp: () => Promise<void>) {
     this.#testnet = testnet;
     this.trust = trust;
-    this.#end = end;
+    this.#cleanUp = cleanUp;
     this.hosts = testnet.hosts.map((host) => new Host(host));
   }
 
@@ -156,39 +157,39 @@ class Network implements TestNetwork {
   async start(liars: Readonly<Record<string, HostFault>>): Promise<void> {
     const started = await Promise.allSettled(
       this.hosts.map(async (host) => {
-        const lie = liars[host.name];
-        if (lie !== undefined) host.around = await lyingOutside(lie, host.home);
+        const fault = liars[host.name];
+        if (fault !== undefined) host.around = await lyingOutside(fault, host.home);
         await host.start();
       }),
     );
-    const failed = started.find((one) => one.status === "rejected");
+    const failed = started.find((result) => result.status === "rejected");
     if (failed === undefined) return;
     await this.close();
     throw failed.reason;
   }
 
   host(name: string): Host {
-    const host = this.hosts.find((one) => one.name === name);
+    const host = this.hosts.find((candidate) => candidate.name === name);
     if (host !== undefined) return host;
-    const names = this.hosts.map((one) => one.name).join(", ");
+    const names = this.hosts.map((candidate) => candidate.name).join(", ");
     throw new CodedError("USAGE", `there is no host ${name}; the hosts are ${names}`);
   }
 
-  wire(one: string, other: string, fault?: WireFault): void {
-    const [there, back] = [this.host(one), this.host(other)];
-    there.wires.set(this.#authorOf(back), fault);
-    back.wires.set(this.#authorOf(there), fault);
+  wire(first: string, second: string, fault?: WireFault): void {
+    const [hostA, hostB] = [this.host(first), this.host(second)];
+    hostA.wires.set(this.#authorOf(hostB), fault);
+    hostB.wires.set(this.#authorOf(hostA), fault);
   }
 
   #authorOf({ name }: TestHost): Author {
-    const writer = this.trust.network.writers.find((one) => one.name === name);
+    const writer = this.trust.network.writers.find((candidate) => candidate.name === name);
     if (writer !== undefined) return writer.index;
     throw new CodedError("USAGE", `${name} is no writer: only writers have links to each other`);
   }
 
   async close(): Promise<void> {
     await Promise.all(this.hosts.map((host) => host.stop()));
-    await this.#end();
+    await this.#cleanUp();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -201,12 +202,12 @@ class Host implements TestHost {
   readonly role: "writer" | "reader";
   readonly url: string;
   readonly home: string;
-  /** The connections that the host opens: those of a liar, if it is one. */
+  /** The ports through which the host opens connections: Byzantine ones if it has a fault. */
   around: HostPorts = defaultPorts;
   wires = new Wires();
   #running: Promise<Awaited<ReturnType<typeof startNodeWithPorts>>> | undefined;
-  /** Cuts off the clients of the running host. */
-  #cutOff: () => void = () => undefined;
+  /** Closes the client connections of the running host. */
+  #closeConnections: () => void = () => undefined;
 
   constructor({ name, role, http, home }: TestnetHost) {
     this.name = name;
@@ -221,13 +222,13 @@ class Host implements TestHost {
 
   async start(): Promise<void> {
     this.wires.isDead = false;
-    const { around } = this;
+    const { around: ports } = this;
     this.#running ??= startNodeWithPorts(this.home, {
-      ...around,
-      openLinks: this.wires.over(around.openLinks),
+      ...ports,
+      openLinks: this.wires.over(ports.openLinks),
       openGateway: async (...options) => {
-        const gateway = await around.openGateway(...options);
-        this.#cutOff = () => gateway.server.server.closeAllConnections();
+        const gateway = await ports.openGateway(...options);
+        this.#closeConnections = () => gateway.server.server.closeAllConnections();
         return gateway;
       },
     });
@@ -247,7 +248,7 @@ class Host implements TestHost {
 
   async kill(): Promise<void> {
     this.wires.isDead = true;
-    this.#cutOff();
+    this.#closeConnections();
     await this.stop();
   }
 }

@@ -2,40 +2,40 @@ import type { HostPorts } from "../../src/app/host/node/index.ts";
 import type { Author, LinkId } from "../../src/core/base/index.ts";
 import { over } from "../faults/over.ts";
 
-/** What happens to messages on their way from one writer to another. */
+/** A fault of the link from one writer to another. */
 export interface WireFault {
-  /** Milliseconds that each message takes longer. */
+  /** Extra delay of each message, milliseconds. */
   readonly delayMs?: number;
   /** Holds all messages back until the fault is removed. */
   readonly isCut?: boolean;
 }
 
-/** The messages of one writer to its peers, which faults can delay or hold back. Their order stays. */
+/** The outgoing messages of one writer, which faults can delay or hold back. Their order is preserved. */
 export class Wires {
   readonly #faults = new Map<Author, WireFault>();
   readonly #queues = new Map<Author, { readonly atMs: number; readonly send: () => void }[]>();
   readonly #timers = new Set<NodeJS.Timeout>();
-  /** The writer died: it sends nothing more. */
+  /** The writer was killed: it sends nothing more. */
   isDead = false;
 
-  /** Sets what happens on the way to a peer; `undefined` removes the fault and delivers what was held back. */
+  /** Sets the fault of the link to a peer; `undefined` removes it and delivers what was held back. */
   set(peer: Author, fault: WireFault | undefined): void {
     if (fault === undefined) this.#faults.delete(peer);
     else this.#faults.set(peer, fault);
     this.#deliver(peer);
   }
 
-  /** Opens links that pass through these wires. */
+  /** Wraps `open`, so that its links are subject to these faults. */
   over(open: HostPorts["openLinks"]): HostPorts["openLinks"] {
     return async (options) => {
       const links = await open(options);
       return over(links, {
         send: (to, frame) => this.#send(to, () => links.send(to, frame)),
         broadcast: (to, frame) => {
-          const isSlow = ({ peer }: LinkId): boolean => this.#isSlow(peer);
-          const direct = to.filter((link) => !isSlow(link));
+          const mustQueue = ({ peer }: LinkId): boolean => this.#mustQueue(peer);
+          const direct = to.filter((link) => !mustQueue(link));
           if (!this.isDead && direct.length > 0) links.broadcast(direct, frame);
-          for (const link of to.filter(isSlow)) this.#send(link, () => links.send(link, frame));
+          for (const link of to.filter(mustQueue)) this.#send(link, () => links.send(link, frame));
         },
         close: () => {
           for (const timer of this.#timers) clearTimeout(timer);
@@ -46,34 +46,34 @@ export class Wires {
     };
   }
 
-  /** Whether a message to the peer has to wait, for a fault or behind others that wait. */
-  #isSlow(peer: Author): boolean {
+  /** Whether a message to the peer must be queued, because of a fault or behind other queued messages. */
+  #mustQueue(peer: Author): boolean {
     return this.#faults.has(peer) || (this.#queues.get(peer)?.length ?? 0) > 0;
   }
 
   #send({ peer }: LinkId, send: () => void): void {
     if (this.isDead) return;
-    if (!this.#isSlow(peer)) return send();
+    if (!this.#mustQueue(peer)) return send();
     const queue = this.#queues.get(peer) ?? [];
     this.#queues.set(peer, queue);
     queue.push({ atMs: performance.now() + (this.#faults.get(peer)?.delayMs ?? 0), send });
     this.#deliver(peer);
   }
 
-  /** Sends what has waited for long enough, and looks again when the next message has. */
+  /** Sends the messages that are due, and sets a timer for the next one. */
   #deliver(peer: Author): void {
     const queue = this.#queues.get(peer) ?? [];
     const fault = this.#faults.get(peer);
     if (fault?.isCut === true) return;
     for (let first = queue[0]; first !== undefined; first = queue[0]) {
       const waitMs = fault === undefined ? 0 : first.atMs - performance.now();
-      if (waitMs > 0) return this.#later(peer, waitMs);
+      if (waitMs > 0) return this.#deliverAfter(peer, waitMs);
       queue.shift();
       if (!this.isDead) first.send();
     }
   }
 
-  #later(peer: Author, ms: number): void {
+  #deliverAfter(peer: Author, ms: number): void {
     const timer = setTimeout(() => {
       this.#timers.delete(timer);
       this.#deliver(peer);
