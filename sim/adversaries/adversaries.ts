@@ -27,7 +27,7 @@ export const equivocator: Adversary = perBlock(
 
 const mutator = perBlock(
   "mutator",
-  "changes one small thing in some of its blocks and signs them again",
+  "changes one header field in some of its blocks and signs them again",
   (block, { world, writer }) => {
     if (!world.random.chance(0.3)) return undefined;
     const { header } = block;
@@ -135,14 +135,14 @@ const slowSender = perFrame("slow", "sends everything just before the others tim
 
 const withholder = perFrame(
   "withholder",
-  "sends nothing to a third of the writers, in turn",
+  "sends nothing to a rotating third of the writers",
   (_, { world, peer }) =>
     (Math.floor(world.scheduler.nowMs / 3000) + peer) % 3 === 0 ? [] : undefined,
 );
 
 const garbler = perFrame(
   "garbler",
-  "flips bits in frames, and cuts some short",
+  "flips bits in frames, and truncates some",
   (frame, { world }) => {
     if (!world.random.chance(0.1)) return undefined;
     const bytes = Buffer.from(frame);
@@ -201,7 +201,7 @@ const clockLiar: Adversary = {
 
 const amnesiac: Adversary = {
   name: "amnesiac",
-  says: "starts from an empty disk again and again, and signs old rounds anew",
+  says: "repeatedly restarts from an empty disk, and signs old rounds again",
   corrupt: (writer, world) => {
     const forget = async (): Promise<void> => {
       world.misdeed("amnesiac");

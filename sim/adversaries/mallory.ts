@@ -158,6 +158,9 @@ export class Mallory {
     if (expected === undefined || !host.isHonest) return;
     this.#world.sometimes(`mallory's update is ${outcome}`);
     if (!expected.outcomes.includes(outcome))
-      this.#world.check.fail("I15", `${expected.attack} of mallory became ${outcome}`);
+      this.#world.check.fail(
+        "I15",
+        `the malicious update "${expected.attack}" ended as ${outcome}`,
+      );
   }
 }

@@ -245,7 +245,7 @@ function findViolation(honest: readonly Instance[]): string | undefined {
     if (fork >= 0) return `writers ${author} and ${longest.author} differ at commit ${fork + 1}`;
     const missing = [1, 2, 3].filter((i) => !texts.includes(`by ${i}`));
     if (missing.length > 0) return `writer ${author} lacks the payload of ${missing.join(", ")}`;
-    if (!hasEvidence) return `writer ${author} has no proof against the twins`;
+    if (!hasEvidence) return `writer ${author} has no evidence against the twins`;
   }
   return undefined;
 }

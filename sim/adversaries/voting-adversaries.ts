@@ -77,7 +77,7 @@ function forgeProposal(
 
 const doubleProposer = perMessage(
   "double-proposer",
-  "shows odd and even writers different batches for one place",
+  "shows odd and even writers different batches for one index",
   {
     type: "propose",
     change: (original, context) => {
@@ -101,7 +101,7 @@ const partialProposer = perMessage(
   },
 );
 
-const skipper = perMessage("skipper", "leaves out every third place when it proposes", {
+const skipper = perMessage("skipper", "skips every third index when it proposes", {
   type: "propose",
   change: ({ vote }) => (vote.index % 3 === 0 ? [] : undefined),
 });
@@ -113,7 +113,7 @@ const lateProposer = perMessage("late-proposer", "proposes just before the other
 
 const inventiveProposer = perMessage(
   "inventive-proposer",
-  "proposes requests that nobody ever made",
+  "proposes requests that were never submitted",
   {
     type: "propose",
     change: (original, context) => {
@@ -127,7 +127,7 @@ const inventiveProposer = perMessage(
   },
 );
 
-const doubleVoter = perMessage("double-voter", "votes for two batches at one place", {
+const doubleVoter = perMessage("double-voter", "votes for two batches at one index", {
   type: "vote",
   change: (original, context) => {
     if (context.world.random.chance(0.5)) return undefined;
@@ -224,7 +224,7 @@ function withExtraMessages(
 
 const forcer = withExtraMessages(
   "forcer",
-  "demands one new view after the other",
+  "keeps requesting view changes",
   ({ world, author }, count) => {
     const config = pbftConfigOf(world.network);
     const { certificate: _, ...tip } = genesisTip(config);
@@ -239,7 +239,7 @@ const forcer = withExtraMessages(
 
 const nudger = withExtraMessages(
   "nudger",
-  "sends requests that are costly to answer",
+  "sends requests that are expensive to serve",
   ({ world }) => [
     { type: "nudge", until: 2 ** 40 },
     { type: "sync", after: 0 },

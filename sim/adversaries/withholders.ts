@@ -66,7 +66,7 @@ const divider = scriptedAdversary(
 
 const hoarder = scriptedAdversary(
   "hoarder",
-  "fills its room at some of the others with junk, then withholds from them blocks that all need",
+  "fills its quota of suspended blocks at some of the others with junk, then withholds from them blocks that all need",
   ({ puppet: scripted }) => {
     const isVictim = ({ ref }: Block, peer: Author): boolean =>
       (Math.floor(ref.round / 40) + peer) % 3 === 0;
@@ -94,7 +94,7 @@ const boundaryValues = [
 
 const sniper = scriptedAdversary(
   "sniper",
-  "signs blocks and votes with extreme numbers, to cause long loops and far look-ups",
+  "signs blocks and votes with extreme numbers, to cause long loops and distant lookups",
   ({ world, writer, puppet: scripted }) => {
     const votes = (): CommitVote[] => {
       const from = boundaryValues[world.random.below(boundaryValues.length)] ?? 0;
@@ -181,7 +181,7 @@ function withValue(message: PeerMessage, value: number, isRare: boolean): PeerMe
 
 const numerologist = perFrame(
   "numerologist",
-  "puts numbers at the edge of their range into the fields of its messages",
+  "puts boundary values into the fields of its messages",
   (frame, { world }) => {
     const message = decodeMessage(frame);
     if (!message.ok || !world.random.chance(0.3)) return undefined;
@@ -203,7 +203,7 @@ function fakeRefs(world: Realm, count: number, round: number): Ref[] {
 
 const filler: Adversary = {
   name: "filler",
-  says: "fills messages to their limits, and signs more faults than are kept against one host",
+  says: "fills messages to their limits, and causes more evidence than hosts keep against one offender",
   corrupt: (writer, world) => {
     let faultsLeft = limits.evidencePerHostMax + 2;
     through(writer, (frame, peer) => {
@@ -230,7 +230,7 @@ const burstEveryMs = 20;
 
 const flooder: Adversary = {
   name: "flooder",
-  says: "sends the smallest frames there are, in bursts of hundreds",
+  says: "sends the smallest possible frames, in bursts of hundreds",
   corrupt: (writer, world) => {
     const small = (["probe", "nudge", "probed"] as const).map((type) => encodeMessage({ type }));
     let sent = 0;

@@ -155,8 +155,8 @@ export class Check implements Checks {
     const before = this.#indices.get(text);
     this.#indices.set(text, index);
     if (before !== undefined && !this.#world.mayRepeat(text))
-      this.fail("I10", `"${text}" stands at ${before} and at ${index}`);
-    if (!this.#world.submitted.has(text)) this.fail("I3", `nobody submitted "${text}"`);
+      this.fail("I10", `"${text}" is ordered at ${before} and at ${index}`);
+    if (!this.#world.submitted.has(text)) this.fail("I3", `"${text}" was never submitted`);
   }
 
   /** I9: one root for each size. I6: a quorum of distinct cosigners. I12: no host regresses within one incarnation. */
@@ -277,7 +277,7 @@ export class Check implements Checks {
         if (tookMs > convictedWithinMs)
           this.fail(
             "I16",
-            `${host.id} has no proof against w${author} after ${tookMs} ms, ${id} has`,
+            `${host.id} has no evidence against w${author} after ${tookMs} ms, ${id} has`,
           );
       }
     }
@@ -301,7 +301,7 @@ export class Check implements Checks {
     if (signed?.author !== host.author) return;
     const { at: slot, digest, place: position } = signed;
     if (!this.#recordOnce(this.#signed, `${host.author}/${slot}`, digest))
-      this.fail("I4", `${host.id} signed two things for ${slot}`);
+      this.fail("I4", `${host.id} signed two statements for ${slot}`);
     this.#sentRound.set(host.id, Math.max(this.#sentRound.get(host.id) ?? 0, position));
   }
 

@@ -18,7 +18,7 @@ type OutgoingFrames = ReturnType<Outgoing>;
  */
 export const gatekeeper: Adversary = {
   name: "gatekeeper",
-  says: "keeps, delays or changes messages that it should pass on, and blames others",
+  says: "drops, delays or corrupts messages that it should relay, and blames others",
   corrupt: (writer, world) => {
     const { random } = world;
     const oldDigests: Digest[] = [];

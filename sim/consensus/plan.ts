@@ -339,10 +339,10 @@ export function describePlan(plan: Plan): string {
   return [
     `${n} writers (${plan.consensus === "dag" ? rule.name : plan.consensus}, f=${f}${c + k > 0 ? ` c=${c} k=${k}` : ""}), ${readers} readers`,
     writers.length + dishonest.length === 0
-      ? "nobody cheats"
+      ? "all hosts are honest"
       : [...writers, ...dishonest].join(", "),
-    ...(plan.isEpidemic ? ["messages are passed on"] : []),
-    ...(plan.hasMallory ? ["mallory publishes"] : []),
-    plan.troubles.size === 0 ? "no trouble" : [...plan.troubles].join(", "),
+    ...(plan.isEpidemic ? ["messages are relayed"] : []),
+    ...(plan.hasMallory ? ["a malicious publisher"] : []),
+    plan.troubles.size === 0 ? "no injected faults" : [...plan.troubles].join(", "),
   ].join("; ");
 }

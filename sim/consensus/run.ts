@@ -287,7 +287,7 @@ function checkConvergence(
     check.fail("I23", `hosts did not converge: ${summarise(hosts)}`);
   const behind = hosts.filter((host) => (host.head?.due.size ?? 0) < certified);
   if (behind.length > 0)
-    check.fail("I23", `${certified} leaves are certified, and not shown by: ${summarise(behind)}`);
+    check.fail("I23", `${certified} leaves are certified, but not served by: ${summarise(behind)}`);
   const counts = hosts.map((host) => host.machine?.state.messages ?? 0);
   if (counts.some((count) => count < messages || count > check.messages.length))
     check.fail(
@@ -297,7 +297,7 @@ function checkConvergence(
   check.everythingAcked();
   for (const { path, digest } of hosts[0]?.files() ?? [])
     if (!hosts.some((host) => host.blobs.has(digest)))
-      return check.fail("I8", `nobody has the content of ${path}`);
+      return check.fail("I8", `no host has the content of ${path}`);
 }
 
 function summarise(hosts: World["honest"]): string {

@@ -151,7 +151,7 @@ export class EpochDuties {
     if (writer === undefined || refounded === undefined) return;
     if (isContestDecided(state, refounded.document)) return;
     const members = new Set(network.writers.map(({ nodeKey }) => nodeKey));
-    const lost = defined(parent, "it was founded anew").network.writers.flatMap(
+    const lost = defined(parent, "a refounded network has a parent").network.writers.flatMap(
       ({ nodeKey, name }) => (members.has(nodeKey) ? [] : (world.reach(this.#host, name) ?? [])),
     );
     const survivor = lost.find(({ head }) =>

@@ -82,7 +82,7 @@ export class EpochHost implements EpochNode {
   }
 
   get network(): Network {
-    return defined(this.stage, "it runs").network;
+    return defined(this.stage, "the host is running").network;
   }
   get epoch(): number {
     return this.stage?.network.epoch ?? -1;
@@ -192,7 +192,7 @@ export class EpochHost implements EpochNode {
     const signed = epoch > 0 ? { epoch, writers: chosen.writers.length } : undefined;
     const rebuilder = { network: chosen, verifier, directory: home, signed };
     if ((await rebuildState(store, rebuilder))?.ok) return this.#open(store);
-    const position = defined<EpochPosition>(stage, "chosen while it opens");
+    const position = defined<EpochPosition>(stage, "the epoch is resolved while the store opens");
     const { newest } = position;
     const snapshot = unfinishedTransfer(store.state);
     if (snapshot !== undefined) await installSnapshot(store, { snapshot, newest });
@@ -240,8 +240,8 @@ export class EpochHost implements EpochNode {
 
   #runWriter(recovery: HostRecovery, carriedOver: readonly Submission[]): void {
     const { life: incarnation, network, world } = this;
-    const pair = defined(this.pair(network), "it has the keys of its epoch");
-    const author = defined(this.stage?.self, "a writer has its place");
+    const pair = defined(this.pair(network), "a writer has the keys of its epoch");
+    const author = defined(this.stage?.self, "a writer has an index");
     this.entered.add(network.epoch);
     const signer = (role: string) => world.signer(`${pair} ${role}`);
     this.writer = new WriterHost({
@@ -258,7 +258,7 @@ export class EpochHost implements EpochNode {
     });
     this.#writerLoop = new HostLoop({
       host: this.writer,
-      store: defined(this.store, "it is open"),
+      store: defined(this.store, "the store is open"),
       clock: this.#clock,
       perform: (effect) => incarnation === this.life && this.#perform(effect),
       onFatal: async (error) => void (incarnation === this.life && world.failed.push(error)),
@@ -375,7 +375,7 @@ export class EpochHost implements EpochNode {
     });
     this.#followerLoop = new HostLoop<FollowerInput, FollowerEffect>({
       host: this.follower,
-      store: defined(this.store, "it is open"),
+      store: defined(this.store, "the store is open"),
       clock: this.#clock,
       perform: (effect) => incarnation === this.life && this.#perform(effect),
       onFatal: async (error) => void (incarnation === this.life && world.failed.push(error)),
@@ -415,7 +415,7 @@ export class EpochHost implements EpochNode {
 
   /** Stores epoch-change proofs (hops), and moves to the newest epoch that they prove. */
   learn(hops: readonly Uint8Array[]): void {
-    const { newest } = defined(this.stage, "it runs");
+    const { newest } = defined(this.stage, "the host is running");
     const isFurther = keepWay(this, hops).epoch > newest.epoch;
     // The host leaves before the end of its epoch, so it cannot tell which of its submissions were ordered.
     this.world.died(this);

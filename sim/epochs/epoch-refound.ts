@@ -34,7 +34,7 @@ export function refound(
       : [];
   });
   const [best] = candidates.sort((a, b) => b.head.due.size - a.head.due.size);
-  const { network, state, head } = defined(best, "somebody was in the newest epoch");
+  const { network, state, head } = defined(best, "a survivor is in the newest epoch");
   const isUsable = verifyLastCheckpoint({ network, verifier: world.verifier }, head.note).ok;
   assert(isUsable, "an epoch that certified nothing begins with a checkpoint");
   const last = defined(new Archive(state, network).lastCommit(head), "a checkpoint has a commit");
@@ -59,11 +59,15 @@ export function refound(
   const [first, second] = world.administrators as [Signer, Signer];
   const wire = signRefounding(document, [first, second]);
   const trust = { network, verifier: world.verifier };
-  assert(!verifyHop(trust, signRefounding(document, [first])).ok, "one of three founds nothing");
+  assert(
+    !verifyHop(trust, signRefounding(document, [first])).ok,
+    "one administrator of three cannot refound",
+  );
   const founded = verifyHop(trust, wire);
   if (!founded.ok) throw new Error(founded.error.detail);
   const commit = decodeLeaf(last.leaf);
-  if (!commit.ok || commit.value.kind !== "commit") throw new Error("a commit's leaf");
+  if (!commit.ok || commit.value.kind !== "commit")
+    throw new Error("the last leaf is not a commit");
   const at = { commit: commit.value.index, size: head.due.size };
   const { refounded } = defined(founded.value.parent, "it follows the lost epoch").at;
   if (isLost) world.lost({ ...at, epoch });

@@ -51,7 +51,7 @@ export function snapshotFor(host: EpochNode, follower: EpochNode): EpochSnapshot
   const certified = local && certifiedSnapshotRecord(state, { epoch: local.epoch, size });
   if (host.store === undefined || local === undefined || certified?.digest !== local.digest)
     return undefined;
-  const { newest } = defined(follower.stage, "it runs");
+  const { newest } = defined(follower.stage, "the host is running");
   const snapshotCommit = epochOf(newest, local.epoch)?.parent?.at.commit.index ?? 0;
   return snapshotCommit > (follower.follower?.lastCommit.index ?? 0) + replayMax
     ? local
@@ -77,7 +77,7 @@ export async function copySnapshot(
 export function keepWay(host: EpochNode, hops: readonly Uint8Array[]): Network {
   const { state, head, stage } = host;
   const { verifier } = host.world;
-  let { newest } = defined(stage, "it runs");
+  let { newest } = defined(stage, "the host is running");
   for (const wire of hops) {
     const next = verifyHop({ network: newest, verifier }, wire);
     if (!next.ok || isRefoundingRefused(next.value, { state, note: head?.note, verifier })) break;

@@ -157,7 +157,7 @@ export class EpochWorld implements EpochRealm {
         (a, b) => (a === undefined || b.epoch > a.epoch ? b : a),
         undefined,
       ),
-      "somebody runs",
+      "a host is running",
     );
   }
 
@@ -383,7 +383,7 @@ export class EpochWorld implements EpochRealm {
     const startSize = network.parent?.at.size ?? 0;
     ledger.require(
       decoded.ok && decoded.value.checkpoint.epoch === network.epoch && size >= startSize,
-      `${host.name} took a checkpoint of another epoch`,
+      `${host.name} accepted a checkpoint of another epoch`,
     );
   }
 
@@ -399,7 +399,7 @@ export class EpochWorld implements EpochRealm {
       const other = seen.get(size) ?? { name, digest };
       seen.set(size, other);
       if (other.digest !== digest)
-        this.failed.push(`${name} has other entries than ${other.name} at leaf ${size}`);
+        this.failed.push(`${name} has different entries than ${other.name} at leaf ${size}`);
     }
   }
 

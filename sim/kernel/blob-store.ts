@@ -42,7 +42,7 @@ export class SimBlobStore implements BlobStore {
     if (this.has(digest)) return true;
     const key = `${digest}.${by}`;
     const before = this.#partial.get(key)?.subarray(0, size) ?? new Uint8Array(0);
-    if (offset > before.length) throw new Error(`only ${before.length} bytes are there`);
+    if (offset > before.length) throw new Error(`only ${before.length} bytes are stored`);
     const pieces = [before.subarray(0, offset)];
     for await (const piece of content) pieces.push(Uint8Array.from(piece));
     const bytes = Buffer.concat(pieces);
@@ -81,7 +81,7 @@ export class SimBlobStore implements BlobStore {
   async read(digest: Digest): Promise<Uint8Array> {
     const bytes = this.#blobs.get(digest);
     if (bytes === undefined)
-      throw new BlobError("BLOB_MISSING", digest, `blob ${digest} is not here`);
+      throw new BlobError("BLOB_MISSING", digest, `blob ${digest} is not stored`);
     return bytes;
   }
 

@@ -142,7 +142,8 @@ export class SimDisk implements FileSystem {
 
   async open(path: string, flags: number): Promise<OpenFile> {
     // I19: nothing is touched outside the data and key directories.
-    if (!/^\/(data|keys)\//.test(path)) throw new Error(`${path} is no place for a host's files`);
+    if (!/^\/(data|keys)\//.test(path))
+      throw new Error(`${path} is outside the data and key directories of a host`);
     const generation = this.#generation;
     let content = this.#files.get(path);
     if (content === undefined && (flags & constants.O_CREAT) === 0) throw ioError("ENOENT", path);

@@ -133,14 +133,14 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
   {
     number: 1,
     servers: 4,
-    design: "The client asks all servers and waits until all give the same answer.",
-    breaks: "One silent server stops everybody: the client never gets a result.",
+    design: "The client queries all servers and waits until all give the same response.",
+    breaks: "One silent server blocks everything: the client never gets a result.",
     play: (servers) => void servers.ask("C1", write("B"), { needed: 4, late: ["S4"] }),
   },
   {
     number: 2,
     servers: 3,
-    design: "Of 2f+1 servers, f+1 equal answers are enough.",
+    design: "Of 2f+1 servers, f+1 matching responses are enough.",
     breaks: "A client reads A after another one was told that B is written.",
     play: (servers) => {
       servers.ask("C1", write("B"), { needed: 2, late: ["S3"] });
@@ -150,7 +150,7 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
   {
     number: 3,
     servers: 4,
-    design: "Of 3f+1 servers, 2f+1 equal answers are enough. Two clients write at once.",
+    design: "Of 3f+1 servers, 2f+1 matching responses are enough. Two clients write at once.",
     breaks: "Two servers have B then C, two have C then B: no three ever agree again.",
     play: (servers) => {
       for (const server of ["S1", "S2"]) servers.give("C1", server, "B");
@@ -164,7 +164,7 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
     number: 4,
     servers: 4,
     design: "One server, the primary, numbers the requests. The others follow its order.",
-    breaks: "A lying primary gives them different orders: the servers diverge for ever.",
+    breaks: "A lying primary gives them different orders: the servers diverge forever.",
     play: (servers) => {
       for (const value of ["B", "C"]) servers.give("S1", "S2", value);
       for (const value of ["C", "B"])
@@ -175,9 +175,9 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
     number: 5,
     servers: 4,
     design:
-      "Servers compare what the primary said and act once 2f+1 agree. A new primary continues from what 2f+1 servers did.",
+      "Servers compare the primary's proposals and act once 2f+1 agree. A new primary continues from what 2f+1 servers did.",
     breaks:
-      "Only S2 had heard enough to execute B when the primary changed. The new one asks the others and gives B's place to C.",
+      "Only S2 had enough votes to execute B when the primary changed. The new one queries the others and gives B's slot to C.",
     play: (servers) => {
       servers.give("S1", "S2", "B");
       for (const server of ["S1", "S3", "S4"]) servers.give("S3", server, "C");

@@ -16,7 +16,7 @@ const labels: ReadonlyMap<number, string> = new Map([
   [messageKinds.ready, "ready"],
   [messageKinds.freshKeys, "new keys"],
   [messageKinds.erased, "erased"],
-  [messageKinds.transferred, "has all"],
+  [messageKinds.transferred, "has snapshot"],
 ]);
 
 interface Mark {
@@ -130,7 +130,7 @@ function render(world: RecordingWorld, span: Span): string {
   const parts = [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="12">`,
     `<rect width="${width}" height="${height}" fill="white"/>`,
-    `<text x="10" y="20" font-size="15">One epoch follows another: h4 takes the place of h0 while messages are ordered (grey ticks)</text>`,
+    `<text x="10" y="20" font-size="15">Epoch change: h4 replaces h0 while messages are ordered (grey ticks)</text>`,
     ...legend,
     ...world.messages
       .filter((atMs) => atMs >= span.fromMs)
@@ -156,7 +156,7 @@ function line([x1, y1]: Point, [x2, y2]: Point, colour: string, thickness: numbe
 }
 
 function drawLane(world: RecordingWorld, lane: string, { span, x, y }: LaneLayout): string[] {
-  const label = `<text x="8" y="${y + 4}" font-size="14">${lane === "order" ? "the order" : lane}</text>`;
+  const label = `<text x="8" y="${y + 4}" font-size="14">${lane === "order" ? "consensus" : lane}</text>`;
   const baseline = line(
     [x(span.fromMs), y],
     [x(span.toMs), y],

@@ -103,7 +103,7 @@ class Adversary {
       });
       this.#delayed = primary;
       this.turns++;
-      this.#world.note("trouble", primary, `${primary} is held up`);
+      this.#world.note("trouble", primary, `${primary} is delayed`);
       for (const { id } of this.#world.writers)
         if (id !== primary) this.#world.links.block(primary, id);
     }

@@ -56,7 +56,7 @@ function hold(atMs: number, from: Letter, to: readonly Letter[]): Step {
   return {
     atMs,
     host: from,
-    says: `what ${from} sends to ${to.join(", ")} is held up`,
+    says: `messages from ${from} to ${to.join(", ")} are delayed`,
     act: (driver) => {
       for (const recipient of to) driver.hold(from, recipient);
     },
@@ -67,7 +67,7 @@ function release(atMs: number, from: Letter, to: readonly Letter[]): Step {
   return {
     atMs,
     host: from,
-    says: `it reaches ${to.join(", ")}`,
+    says: `they reach ${to.join(", ")}`,
     act: (driver) => {
       for (const recipient of to) driver.release(from, recipient);
     },
@@ -114,7 +114,7 @@ const first: Situation = {
 
 const second: Situation = {
   number: 2,
-  title: "both suspect C; B changes its mind when A has decided already that C is dead",
+  title: "both suspect C; B changes its mind after A has already decided that C is dead",
   cheater: undefined,
   steps: [
     ...traffic(700, 3700, ["A", "D"]),
@@ -161,7 +161,8 @@ const third: Situation = {
 
 const fourth: Situation = {
   number: 4,
-  title: "B sends two different messages with one id, and both are taken before it is seen",
+  title:
+    "B sends two different messages with one id, and both are accepted before this is detected",
   cheater: "B",
   steps: [
     append(1000, "A", "from A"),
@@ -178,7 +179,8 @@ const fourth: Situation = {
 
 const fifth: Situation = {
   number: 5,
-  title: "C and D suspect A, which is only slow; B cheats; C learns it, D has all that it needs",
+  title:
+    "C and D suspect A, which is only slow; B equivocates; C detects it, and D has all that it needs",
   cheater: "B",
   steps: [
     ...traffic(700, 3100, ["C", "D"]),
@@ -198,7 +200,7 @@ const fifth: Situation = {
 
 const sixth: Situation = {
   number: 6,
-  title: "for D all is as in 5, but A has really failed: waiting longer would never end",
+  title: "D sees the same as in 5, but A has really failed: waiting longer would never end",
   cheater: undefined,
   steps: [
     ...traffic(700, 3700, ["C", "D"]),

@@ -40,6 +40,7 @@ export async function drawSpread(): Promise<string> {
     const tickX = x(startMs + i * step);
     return `<line x1="${tickX}" x2="${tickX}" y1="${top - 8}" y2="${height - 30}" stroke="#eeeeec"/><text x="${tickX}" y="${height - 14}" text-anchor="middle">${i * step}</text>`;
   });
-  const title = "one commit on its way from 4 writers (blue) to 64 readers (green), milliseconds";
+  const title =
+    "propagation of one commit from 4 writers (blue) to 64 readers (green), milliseconds";
   return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="11"><rect width="100%" height="100%" fill="#fff"/><text x="${left}" y="18">${title}</text>${ticks.join("")}${lines.join("")}${rows.join("")}</svg>\n`;
 }

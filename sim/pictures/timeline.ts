@@ -143,7 +143,7 @@ export class Timeline {
     const entry = (i: number, mark: string, name: string): string =>
       `<g transform="translate(${10 + i * 110} 32)">${mark}<text x="24">${name}</text></g>`;
     const marks = [
-      [`<rect x="6" y="-9" width="8" height="8" fill="${colours["block"]}"/>`, "made block"],
+      [`<rect x="6" y="-9" width="8" height="8" fill="${colours["block"]}"/>`, "new block"],
       [`<rect x="6" y="-9" width="8" height="8" fill="${leaderColour}"/>`, "leader\u2019s block"],
       [`<rect x="9" y="-10" width="2" height="9" fill="${noteColours.commit}"/>`, "decision"],
       [`<circle cx="10" cy="-5" r="4" fill="${noteColours.trouble}"/>`, "fault"],

@@ -241,7 +241,7 @@ class RegisterRun {
   async #lastReads(): Promise<string | undefined> {
     const { world } = this;
     /** Name → why its read did not end. */
-    const missing = new Map(names.map((name) => [name, "no answer"]));
+    const missing = new Map(names.map((name) => [name, "no response"]));
     for (const name of names) {
       const operation: ClientOperation = {
         name,
@@ -280,9 +280,10 @@ class RegisterRun {
         ({ kind, value }) => kind === "read" && value !== undefined && !written.has(value),
       );
       if (invented !== undefined)
-        return `${name} returned a value that nobody wrote: ${invented.value}`;
+        return `${name} returned a value that was never written: ${invented.value}`;
       const reordered = findOutOfOrder(observed);
-      if (reordered !== undefined) return `${name} went back: ${JSON.stringify(reordered)}`;
+      if (reordered !== undefined)
+        return `${name} returned to an older timestamp: ${JSON.stringify(reordered)}`;
       const operations: Operation[] = observed.map((entry) => ({ ...entry, isDone: true }));
       if (operations.length < 150 && !isLinearizable(operations))
         return `${name} is not linearizable: ${JSON.stringify(observed)}`;

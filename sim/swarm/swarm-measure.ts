@@ -93,13 +93,13 @@ export function drawSwarm(rows: readonly SwarmRow[]): string {
       isHostile: false,
     },
     {
-      name: "a writer, in trouble",
+      name: "a writer, under faults",
       colour: "#ce5c00",
       value: ({ writerMessages: n }: SwarmRow) => n,
       isHostile: true,
     },
     {
-      name: "if all asked the writers",
+      name: "if all polled the writers",
       colour: "#a40000",
       value: ({ readers }: SwarmRow) => readers / 4,
       isHostile: false,

@@ -72,7 +72,7 @@ describe("each adversary misbehaves, and the invariants hold", () => {
 });
 
 for (const consensus of consensusNames)
-  test(`control, ${consensus}: too many twins cause forks, which name their culprits`, async (t) => {
+  test(`control, ${consensus}: too many twins cause forks, which expose the offenders`, async (t) => {
     let forks = 0;
     let named = 0;
     for (let seed = 1; seed <= 8; seed++) {
@@ -91,7 +91,7 @@ for (const consensus of consensusNames)
       forks++;
       if (offenders.length === plan.corrupt.size) named++;
     }
-    t.diagnostic(`${forks} of 8 seeds fork; in ${named} of them both culprits are proven`);
+    t.diagnostic(`${forks} of 8 seeds fork; in ${named} of them both offenders are proven`);
     assert.ok(forks > 0, "no run forked");
     // If two views accepted different batches, each vote may have been honest.
     if (consensus === "dag") assert.equal(named, forks, "a fork exposes f + 1 writers");

@@ -61,7 +61,7 @@ class Scenario {
 
 describe("a writer returns while another one withholds blocks", () => {
   for (const adversary of isLong ? (["abstainer", "divider"] as const) : (["divider"] as const))
-    test(`${adversary}: it catches up, and the order continues without the cheater`, async () => {
+    test(`${adversary}: it catches up, and ordering continues without the adversary`, async () => {
       const scenario = new Scenario(adversary, 11);
       await scenario.start();
       await scenario.run(2000);
@@ -82,14 +82,14 @@ describe("a writer returns while another one withholds blocks", () => {
     });
 });
 
-describe("honest writers keep ordering while one cheats, and after it has left", () => {
+describe("honest writers keep ordering while one is Byzantine, and after it has left", () => {
   const all = ["abstainer", "sniper", "flooder", "divider", "hoarder", "filler"] as const;
   for (const adversary of isLong ? all : all.slice(0, 3))
     test(adversary, async () => {
       const scenario = new Scenario(adversary, 21);
       await scenario.start();
       await scenario.run(1500);
-      assert.ok((await scenario.orderedIn(4000)) > 8, "they order too little while it cheats");
+      assert.ok((await scenario.orderedIn(4000)) > 8, "they order too little while it attacks");
       scenario.cheaterLeaves();
       await scenario.run(1000);
       assert.ok((await scenario.orderedIn(3000)) > 5, "they order too little after it has left");

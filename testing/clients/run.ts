@@ -79,7 +79,7 @@ async function runCase(
     if (must === "get") return checkOutput(code, output, expected[path]);
     if (output.length > 0) return `printed ${output.length} bytes`;
     const [expectedCode, isRight] = must === "absent" ? ["1", code === 1] : ["2 or more", code > 1];
-    return isRight ? undefined : `ended with code ${code}, not with ${expectedCode}`;
+    return isRight ? undefined : `exited with code ${code} instead of ${expectedCode}`;
   } finally {
     for (const server of running) server.close();
   }
@@ -90,8 +90,8 @@ function checkOutput(
   output: Buffer,
   bytes: Uint8Array | undefined,
 ): string | undefined {
-  if (code !== 0) return `ended with code ${code}`;
-  return bytes !== undefined && output.equals(bytes) ? undefined : "printed other bytes";
+  if (code !== 0) return `exited with code ${code}`;
+  return bytes !== undefined && output.equals(bytes) ? undefined : "printed the wrong content";
 }
 
 interface RunOptions {

@@ -60,7 +60,7 @@ export class WorldServer {
     const bytes = this.#bytesAt(url, Buffer.concat(body));
     if (bytes === undefined) {
       response.writeHead(404, { "content-type": "application/json" });
-      response.end(JSON.stringify({ code: "NOT_FOUND", message: "nothing is there" }));
+      response.end(JSON.stringify({ code: "NOT_FOUND", message: "not found" }));
       return;
     }
     const [, start, end] = /^bytes=(\d+)-(\d*)$/.exec(request.headers.range ?? "") ?? [];

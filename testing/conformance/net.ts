@@ -220,7 +220,7 @@ export class ConformanceReader extends ConformanceHost {
   }
 
   take(range: object): void {
-    this.#loop?.push({ type: "news", source: "somebody", range, note: undefined });
+    this.#loop?.push({ type: "news", source: "a test", range, note: undefined });
   }
 
   #perform(effect: DelegatedEffect<FollowerEffect>): void {

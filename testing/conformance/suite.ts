@@ -118,7 +118,7 @@ export function conformance(
       }
     });
 
-    test("convinces a reader, starting at any index", async () => {
+    test("is verified by a reader, starting at any index", async () => {
       const net = await startNet(candidate, 22);
       await submitLoad(net, 10);
       await net.run(3000);
@@ -199,7 +199,7 @@ export function conformance(
       assert.ok(empty.ok && empty.value.batches.length === 0);
     });
 
-    test("gives an empty range while nothing is certified, which is no fault", async () => {
+    test("gives an empty range while nothing is certified, which is not a fault", async () => {
       const net = await startNet(candidate, 24);
       const range = await rangeFrom(net, firstWriter(net), 0);
       assert.ok(net.network.consensus.isEmptyRange(range));
@@ -291,7 +291,7 @@ function testLossyLinks(candidate: Candidate): void {
     for (const { host, author } of net.writers)
       for (const [name, { size, most }] of Object.entries(host?.vitals.bounds ?? {}))
         assert.ok(size <= most, `w${author} keeps ${size} of ${name}, not ${most}`);
-    assert.deepEqual(net.accused, [], "repetition is no misbehaviour");
+    assert.deepEqual(net.accused, [], "repetition is not misbehaviour");
   });
 }
 
@@ -352,7 +352,7 @@ function testCrashes(candidate: Candidate): void {
         assert.equal(victim.accepted.at(-1)?.index, firstWriter(net).accepted.at(-1)?.index);
       });
 
-    test("a writer that lost its disk gets the order from the others, and signs again", async () => {
+    test("a writer that lost its disk catches up from the others, and signs again", async () => {
       const net = await startNet(candidate, 200);
       await submitLoad(net, 10);
       await net.run(2000);

@@ -184,7 +184,7 @@ class Network implements TestNetwork {
   #authorOf({ name }: TestHost): Author {
     const writer = this.trust.network.writers.find((candidate) => candidate.name === name);
     if (writer !== undefined) return writer.index;
-    throw new CodedError("USAGE", `${name} is no writer: only writers have links to each other`);
+    throw new CodedError("USAGE", `${name} is not a writer: only writers have links to each other`);
   }
 
   async close(): Promise<void> {

@@ -5,7 +5,7 @@ import { cases } from "../../../testing/clients/index.ts";
 
 const duties = {
   get: "print the file",
-  absent: "say that provably nothing is there",
+  absent: "report it as provably absent",
   refuse: "refuse",
 } as const;
 
