@@ -1,6 +1,6 @@
-// Bundles what users get (dist/smalti): the command line, the library and the modules of their threads, with all
-// packages inside but those that `external` names. An installation is then small and has the versions that were tested,
-// and a process reads a dozen files at its start instead of a thousand.
+// Bundles what users install (dist/smalti): the command line, the library and their worker modules, with all packages
+// except those that `external` lists. An installation is then small and has the versions that were tested, and a
+// process reads a dozen files at startup instead of a thousand.
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -12,9 +12,9 @@ const out = join(root, "dist", "smalti");
 const read = (...path) => JSON.parse(readFileSync(join(root, ...path), "utf8"));
 
 /**
- * LMDB looks for its native module from the directory of its package. Bundled, it has none: an empty one with its name
- * stands in, from which Node finds the package with the binary. It is taken as CommonJS, since it evaluates code that
- * names its own variables, and those of an ES module are renamed.
+ * LMDB resolves its native module from the directory of its package. Bundled, it has none: an empty directory with its
+ * name stands in, from which Node finds the package with the binary. It is bundled as CommonJS, since it evaluates code
+ * that refers to its own variables, and the bundler renames those of an ES module.
  */
 const native = {
   name: "native",
@@ -22,7 +22,10 @@ const native = {
     onLoad({ filter: /[\\/]lmdb[\\/]dist[\\/]index\.cjs$/ }, ({ path }) => {
       const code = readFileSync(path, "utf8");
       const own = /let dirName = .*;/;
-      if (!own.test(code)) throw new Error(`${path} finds its native module in another way now`);
+      if (!own.test(code))
+        throw new Error(
+          `${path} has changed how it finds its native module; update scripts/bundle.mjs`,
+        );
       const contents = code.replace(own, 'let dirName = pathModule.join(__filename, "../lmdb");');
       return { contents, loader: "js" };
     });
@@ -32,7 +35,9 @@ const native = {
 /** Platforms for which the bundle has libsodium. On others, hosts use OpenSSL. */
 const sodiumPlatforms = ["linux-x64", "linux-arm64"];
 
-/** Takes libsodium from beside the bundle. A binary that is missing or does not load leaves the binding empty. */
+/**
+ * Loads libsodium from the directory of the bundle. A binary that is missing or does not load leaves the binding empty.
+ */
 const sodium = {
   name: "sodium",
   setup({ onLoad }) {
@@ -41,15 +46,15 @@ const sodium = {
 try {
   process.dlopen(module, require("node:path").join(__filename, file));
 } catch {
-  // The host uses OpenSSL, and says so when it starts.
+  // The host uses OpenSSL, and logs that when it starts.
 }`,
     }));
   },
 };
 
 /**
- * Parts of packages that hosts never run: the compilers of schemas and the test client of the HTTP server, and the traces
- * of the metrics. They would be a sixth of what each host reads at its start.
+ * Parts of packages that hosts never run: the schema compilers and the test client of the HTTP server, and the tracing
+ * of the metrics library. They would be a sixth of what each host reads at startup.
  */
 const unused = {
   name: "unused",
@@ -62,8 +67,8 @@ const unused = {
 };
 
 /**
- * Node computes all exports of a built-in module that is imported, and only the used ones if it is required. For these two,
- * that is a whole other HTTP client and all root certificates: a tenth of the start of a process on Node 22 and later.
+ * Node evaluates all exports of a built-in module that is imported, but only the used ones if it is required. For these
+ * two, that is a second HTTP client and all root certificates: a tenth of the startup time on Node 22 and later.
  */
 const required = {
   name: "required",
@@ -101,7 +106,7 @@ const shared = {
   logLevel: "warning",
 };
 
-/** Lists the bundled packages with their licences, as these require. */
+/** Lists the bundled packages with their licences, as the licences require. */
 function licences(inputs) {
   const packages = new Set();
   for (const path of Object.keys(inputs)) {
@@ -123,7 +128,7 @@ const forNode = {
   platform: "node",
   target: "node20",
   external: Object.keys(read("package.json").dependencies),
-  // What CommonJS packages expect.
+  // Globals that CommonJS packages expect.
   banner: {
     js: `import { createRequire as requireFrom } from "node:module";
 import { fileURLToPath as pathOf } from "node:url";
@@ -133,7 +138,7 @@ const __filename = pathOf(import.meta.url);`,
   alias: { lmdb: "./node_modules/lmdb/dist/index.cjs" },
   plugins: [native, sodium, unused, required],
 };
-// Each of these is one file, with nothing in it that only others need.
+// Each of these is a single file, without code that only other entry points need.
 await build({
   ...forNode,
   entryPoints: ["dist/src/cli/main.js"],
@@ -152,7 +157,7 @@ const server = await build({
     index: "dist/src/index.js",
     conformance: "dist/testing/conformance/index.js",
     testing: "dist/testing/network/index.js",
-    // Modules of threads. The code that starts them looks for them beside itself.
+    // Worker modules. The code that starts them looks for them in its own directory.
     "state-writer": "dist/src/io/storage/state-writer.js",
     "hash-file": "dist/src/app/client/trees/publish/hash-file.js",
     worker: "dist/sim/worker.js",
@@ -167,7 +172,7 @@ for (const platform of sodiumPlatforms)
     join(root, "node_modules/sodium-native/prebuilds", platform, "sodium-native.node"),
     join(out, "sodium", `${platform}.node`),
   );
-// `smalti/client`, for Node and for pages. Whoever bundles it drops what he does not use.
+// `smalti/client`, for Node and for browsers. An application's bundler drops the parts that it does not use.
 for (const platform of ["node", "browser"])
   await build({
     ...shared,

@@ -11,7 +11,7 @@ const { values } = parseArgs({
 });
 const [firstSeed, hours] = [Number(values.seed), Number(values.hours)];
 console.log(`seeds from ${firstSeed} on, for ${hours} h`);
-let toldMs = performance.now();
+let reportedMs = performance.now();
 const result = await campaign({
   jobs: seedsFrom(firstSeed, values.seeds === undefined ? undefined : Number(values.seeds)),
   forMs: hours * 3_600_000,
@@ -20,8 +20,8 @@ const result = await campaign({
       console.log(
         `FAILED seed ${seed.seed}: ${seed.plan}\n  ${seed.failure}\n  repeat: ${commandOf(seed, seed.options)}`,
       );
-    if (performance.now() - toldMs < 30_000) return;
-    toldMs = performance.now();
+    if (performance.now() - reportedMs < 30_000) return;
+    reportedMs = performance.now();
     console.log(`${done} seeds`);
   },
 });
@@ -31,7 +31,7 @@ const rows = (counts) =>
     .map(([name, count]) => `  ${String(count).padStart(6)}  ${name}`)
     .join("\n");
 console.log(
-  `\nstates reached (seeds):\n${rows(result.reached)}\n\ncheats (seeds):\n${rows(result.misdeeds)}`,
+  `\nstates reached (seeds):\n${rows(result.reached)}\n\nmisbehaviour (seeds):\n${rows(result.misdeeds)}`,
 );
 for (const failed of result.failures
   .filter(({ options }) => !options.epochs && !options.registers)

@@ -1,4 +1,4 @@
-// Builds the console as one page: script and style are inside, and a policy that allows no others.
+// Builds the console as one page, with inline script and style, and a content security policy that allows no others.
 import { createHash } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
@@ -30,7 +30,7 @@ export async function consoleText(shared, plugins = []) {
     "default-src 'none'",
     `script-src ${hashed(script)}`,
     `style-src ${hashed(style)}`,
-    // Any host of the network may be anywhere.
+    // The hosts of a network may have any address.
     "connect-src *",
     "img-src data:",
     "base-uri 'none'",

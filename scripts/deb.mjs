@@ -1,4 +1,4 @@
-// Makes a package for Debian that brings its own Node: npm run deb [-- --arch amd64|arm64] [--out DIRECTORY] [--fast]
+// Builds a Debian package that includes its own Node: npm run deb [-- --arch amd64|arm64] [--out DIRECTORY] [--fast]
 // As for Debian's own tools, DEBFULLNAME and DEBEMAIL name the maintainer.
 import { execFileSync } from "node:child_process";
 import {
@@ -23,13 +23,13 @@ const machines = {
   amd64: { cpu: "x64", strip: "x86_64-linux-gnu-strip", binutils: "binutils-x86-64-linux-gnu" },
   arm64: { cpu: "arm64", strip: "aarch64-linux-gnu-strip", binutils: "binutils-aarch64-linux-gnu" },
 };
-/** Modules of the bundle that run in threads. */
+/** Worker modules of the bundle. */
 const threads = ["hash-file", "state-writer", "worker"].map((name) => `dist/smalti/${name}.js`);
-/** Where the package has smalti. */
+/** Installation directory of smalti in the package. */
 const home = "usr/lib/smalti";
 const readJson = (path) => JSON.parse(readFileSync(join(root, path), "utf8"));
 
-/** Runs a tool, and returns its output. `debian` is the package that has it. */
+/** Runs a tool, and returns its output. `debian` is the package that provides it. */
 function run(tool, args, { debian = tool, cwd = root } = {}) {
   try {
     const stdio = ["ignore", "pipe", "inherit"];
@@ -49,7 +49,7 @@ function installNatives(work, cpu) {
   const packages = {};
   const dependencies = {};
   for (const [name, lock] of Object.entries(locks)) {
-    // npm would only leave out an optional package with a wrong hash.
+    // npm would silently skip an optional package with a wrong hash.
     const { optional: _, ...locked } = lock.packages[`node_modules/${name}`];
     packages[`node_modules/${name}`] = locked;
     dependencies[name] = locked.version;
@@ -58,7 +58,7 @@ function installNatives(work, cpu) {
   writeFileSync(join(work, "package.json"), JSON.stringify({ dependencies }));
   writeFileSync(join(work, "package-lock.json"), JSON.stringify(lock));
   const quiet = ["--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"];
-  // Packages for another machine need --force. npm still compares hashes.
+  // Packages for another architecture need --force. npm still compares hashes.
   run("npm", ["ci", "--force", ...quiet], { cwd: work });
   return join(work, "node_modules");
 }
@@ -79,7 +79,7 @@ async function filesNeeded() {
     ignoreAnnotations: true,
     platform: "node",
     format: "esm",
-    // Without these, esbuild takes files that are meant for bundlers, and that Node does not load.
+    // Without these, esbuild picks files that are meant for bundlers, and that Node does not load.
     conditions: ["node"],
     mainFields: ["main"],
     logLevel: "error",
@@ -91,7 +91,7 @@ async function filesNeeded() {
   ];
 }
 
-/** The directories of the packages to which some files belong. */
+/** Returns the directories of the packages to which the given files belong. */
 function packagesOf(files) {
   const found = files.flatMap((path) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path) ?? []);
   return [...new Set(found)].sort();
@@ -114,13 +114,13 @@ function copyright(packages) {
     readFileSync(join(root, "dist/smalti/LICENSES.txt"), "utf8"),
     ...packages.map(licenceOf),
   ];
-  // Debian has the text of this licence once, and packages refer to it.
+  // Debian ships the text of this licence once, and packages refer to it.
   const apache = /Apache License\s+Version 2\.0, January 2004[\s\S]*?END OF TERMS AND CONDITIONS/g;
   const reference = "Apache License, Version 2.0: /usr/share/common-licenses/Apache-2.0";
   return `${all.join(`\n\n${"─".repeat(80)}\n\n`)}\n`.replaceAll(apache, reference);
 }
 
-/** The files of the package: their paths, their content, and the mode of those that can be run. */
+/** The files of the package: their paths, their content, and the mode of the executable ones. */
 async function contents({ version, date, maintainer, natives, cpu }) {
   const debian = join(root, "packaging/debian");
   const files = await filesNeeded();
@@ -137,7 +137,7 @@ async function contents({ version, date, maintainer, natives, cpu }) {
   const about = { name: "smalti", version: readJson("package.json").version, type: "module" };
   return [
     ...needed.map((path) => [join(home, path), readFileSync(join(root, path))]),
-    // Without the first line, which asks for a Node on the PATH.
+    // Without the shebang line, which needs a Node on the PATH.
     [join(home, main), readFileSync(join(root, main), "utf8").replace(/^#!.*\n/, "")],
     [join(home, "package.json"), `${JSON.stringify(about)}\n`],
     [join(home, "node"), readFileSync(join(node, "bin/node")), 0o755],

@@ -1,4 +1,4 @@
-// Keeps a small network as a release wrote it, for test/app/store/released-homes.test.ts: node scripts/keep-home.mjs NAME MAIN.
+// Saves the home directories of a small network as a release wrote them, for test/app/store/released-homes.test.ts: node scripts/keep-home.mjs NAME MAIN.
 // MAIN is the built command line of that release (dist/smalti/main.js in its checkout), NAME its commit.
 import { execFileSync, spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -19,7 +19,7 @@ const smalti = (...args) =>
   execFileSync(process.execPath, [resolve(main), ...args], { env, cwd: work, encoding: "utf8" });
 const json = (...args) => JSON.parse(smalti(...args));
 
-// One writer: it needs no link, so the addresses in its genesis may be taken by others when it is opened again.
+// One writer: it needs no link, so the addresses in its genesis may be in use by others when it is opened again.
 const { hosts } = json("testnet", "--writers", "1", "--readers", "1", "-o", net, "--json");
 const running = hosts.map(({ home }) =>
   spawn(process.execPath, [resolve(main), "start", "--home", home], { env, stdio: "inherit" }),
@@ -29,7 +29,7 @@ const until = async (isTrue) => {
     if (await Promise.resolve(isTrue()).catch(() => false)) return;
     await sleep(100);
   }
-  throw new Error("the release does not get there");
+  throw new Error("timed out waiting for the hosts of the release");
 };
 const statuses = () =>
   Promise.all(hosts.map(async ({ http }) => (await fetch(`${http}/.smalti/status.json`)).json()));

@@ -1,4 +1,4 @@
-// Makes the manual page smalti(1) from the definitions of the command line.
+// Generates the manual page smalti(1) from the definitions of the command line.
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { Command, Help } from "commander";

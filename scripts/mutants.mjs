@@ -1,4 +1,4 @@
-// Plants bugs one by one in a copy of the build, and prints what detects each: simulated seeds first, then unit tests,
+// Mutation testing: plants bugs one by one in a copy of the build, and prints what detects each: simulated seeds first, then unit tests,
 // or a random walk.
 // npm run test:mutants [-- --only TEXT[,TEXT…]] [--from K] [--seeds N] [--by seeds|near|walk] [--list]
 // --from starts with the K-th bug. --by tries only seeds, the tests near a bug or random walks, and skips the run
@@ -33,7 +33,7 @@ const { values } = parseArgs({
 });
 const root = fileURLToPath(new URL("..", import.meta.url));
 const work = mkdtempSync(join(tmpdir(), "smalti-mutants-"));
-// Tests may read any file of the repository, so all are copied but the installed packages.
+// Tests may read any file of the repository, so everything is copied except the installed packages.
 for (const name of readdirSync(root))
   if (name !== "node_modules" && name !== ".git")
     cpSync(join(root, name), join(work, name), { recursive: true });
@@ -49,7 +49,7 @@ function plant({ file, find, put }) {
     whole.replace(find, () => put),
   );
   const { status, stderr } = spawnSync(process.execPath, ["--check", path], { encoding: "utf8" });
-  // Every test would notice that.
+  // A syntax error would fail every test, and so prove nothing.
   if (status !== 0) throw new Error(`${file} with "${put}" cannot be parsed: ${stderr}`);
   return () => writeFileSync(path, whole);
 }
@@ -91,12 +91,12 @@ function bySeeds(file) {
   if (ran.status !== 0)
     return {
       at: 1,
-      why: `the simulation ends: ${ran.stderr.split("\n").find((line) => /Error/.test(line)) ?? ran.stderr.slice(0, 80)}`,
+      why: `the simulation crashes: ${ran.stderr.split("\n").find((line) => /Error/.test(line)) ?? ran.stderr.slice(0, 80)}`,
     };
   return JSON.parse(ran.stdout.trim().split("\n").at(-1) ?? "null");
 }
 
-/** Takes the walks that once failed, then random ones. Returns the first that fails. */
+/** Runs the walks that once failed, then random ones. Returns the first that fails. */
 async function byWalk() {
   for (const args of [["--past"], ["--steps", "40", "--count", values.seeds]]) {
     const child = spawn(process.execPath, [join(work, "dist/test/machine/main.js"), ...args], {
@@ -145,7 +145,7 @@ async function byTests(file = undefined, named = undefined) {
   return redOf(all.filter((path) => !near.includes(path)));
 }
 
-/** Returns the first test of `files` that fails, if any. One that hangs, as a bug may cause, has failed. */
+/** Returns the first test of `files` that fails, if any. A test that hangs, which a bug may cause, counts as failed. */
 async function redOf(files) {
   const args = ["--test", "--test-reporter=tap", ...files];
   const stdio = ["ignore", "pipe", "ignore"];
@@ -156,7 +156,7 @@ async function redOf(files) {
     try {
       process.kill(-child.pid, "SIGKILL");
     } catch (error) {
-      // All of the group have ended.
+      // All processes of the group have exited.
       if (error.code !== "ESRCH") throw error;
     }
   };
@@ -171,7 +171,7 @@ async function redOf(files) {
   return red;
 }
 
-// Without a bug nothing may fail, else every verdict below is worthless.
+// Without a bug nothing may fail; otherwise every verdict below is worthless.
 if (!values.list && values.by === "all") {
   const found = bySeeds() ?? (await byTests());
   if (found !== undefined && found !== null)
@@ -184,17 +184,17 @@ const chosen = mutants
   .filter(({ says }) => wanted.some((text) => says.includes(text)));
 const rows = [];
 for (const [i, mutant] of chosen.entries()) {
-  const mends = [plant(mutant)];
-  // Further places, three words each, where the fault would be caught otherwise.
+  const undos = [plant(mutant)];
+  // Further edits, three strings each (file, text, replacement), for other checks that would mask the bug.
   const also = [...(mutant.also ?? [])];
   while (also.length > 0) {
     const [file, find, put] = also.splice(0, 3);
-    mends.push(plant({ file, find, put }));
+    undos.push(plant({ file, find, put }));
   }
   if (!values.list) {
     const isWalked = values.by === "walk" || (values.by === "all" && mutant.by === "walk");
-    const isPlayed = !isWalked && values.by !== "near" && mutant.test === undefined;
-    const seeds = isPlayed ? bySeeds(mutant.file) : null;
+    const isSimulated = !isWalked && values.by !== "near" && mutant.test === undefined;
+    const seeds = isSimulated ? bySeeds(mutant.file) : null;
     const isTested = seeds === null && values.by !== "seeds";
     const test = isTested
       ? await (isWalked ? byWalk() : byTests(mutant.file, mutant.test))
@@ -208,12 +208,12 @@ for (const [i, mutant] of chosen.entries()) {
     rows.push({ says: mutant.says, file: mutant.file, verdict });
     console.log(`${i + 1}/${chosen.length} ${mutant.says}: ${verdict.slice(0, 140)}`);
   }
-  for (const mend of mends.reverse()) mend();
+  for (const undo of undos.reverse()) undo();
 }
 rmSync(work, { recursive: true, force: true });
 const alive = rows.filter(({ verdict }) => verdict === "SURVIVES");
 console.log(
-  `\n${rows.length} bugs planted, ${rows.length - alive.length} noticed, ${alive.length} survive`,
+  `\n${rows.length} bugs planted, ${rows.length - alive.length} detected, ${alive.length} survive`,
 );
 for (const { says, file } of alive) console.log(`  survives: ${says} (${file})`);
 process.exit(alive.length === 0 ? 0 : 1);

@@ -1,10 +1,10 @@
-// A reporter of node:test for `scripts/test.mjs`: one object of JSON about the whole run.
+// A node:test reporter for `scripts/test.mjs`: prints one JSON object about the whole run.
 import { basename } from "node:path";
 
-/** Characters of an error that the closing lines repeat. */
+/** Number of characters of an error that the summary repeats. */
 const reasonMax = 1500;
 
-/** Adds the end of a test to the totals. */
+/** Adds the result of a test to the totals. */
 function add({ totals, skipped, files, failures }, isGood, { file, name, nesting, skip, details }) {
   files[file] ??= { ms: 0 };
   if (nesting === 0) files[file].ms += details.duration_ms;
@@ -17,7 +17,7 @@ function add({ totals, skipped, files, failures }, isGood, { file, name, nesting
   }
 }
 
-// biome-ignore lint/style/noDefaultExport: node:test takes no other
+// biome-ignore lint/style/noDefaultExport: node:test requires a default export
 export default async function* (events) {
   const all = { totals: { pass: 0, fail: 0 }, skipped: [], files: {}, failures: [] };
   for await (const { type, data } of events)

@@ -1,5 +1,5 @@
-// Draws the pictures of docs/background and docs/concepts from the simulated world: six situations, an epoch that follows another, designs
-// that fail, the spread of an update, and a network that is kept from deciding.
+// Draws the pictures of docs/background and docs/concepts from the simulation: six situations, an epoch change, designs
+// that fail, the propagation of an update, and a network that is prevented from deciding.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -23,7 +23,7 @@ for (const situation of situations) {
 }
 const epoch = join(concepts, "epoch.svg");
 writeFileSync(epoch, await drawEpoch());
-console.log(`${epoch}: one epoch follows another`);
+console.log(`${epoch}: an epoch change`);
 for (const attempt of attempts) {
   const file = join(directory, `attempt-${attempt.number}.svg`);
   writeFileSync(file, drawAttempt(attempt));
@@ -31,7 +31,7 @@ for (const attempt of attempts) {
 }
 const spread = join(concepts, "spread.svg");
 writeFileSync(spread, await drawSpread());
-console.log(`${spread}: one update comes to 64 readers`);
+console.log(`${spread}: one update reaches 64 readers`);
 const flp = join(directory, "flp.svg");
 writeFileSync(flp, (await playFlp("pbft")).svg);
 console.log(`${flp}: nothing is lost, and nothing is decided`);

@@ -1,4 +1,4 @@
-// Runs tests, and prints one closing line: `quick` (npm test), `all` (what it left out), `long` (everything, with all
+// Runs tests, and prints a one-line summary: `quick` (npm test), `all` (what it left out), `long` (everything, with all
 // cases), or `check` (types, lint, edges and unit tests).
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -21,11 +21,11 @@ const bin = (name) => join(root, "node_modules", ".bin", name);
 const work = mkdtempSync(join(tmpdir(), "smalti-test-"));
 const what = process.argv[2] ?? "quick";
 const isQuick = what === "quick" || what === "check";
-/** Time limit of a test file, ample for a busy machine. One that hangs is ended, and fails. */
+/** Time limit of a test file, ample for a busy machine. A file that hangs is killed, and fails. */
 const fileLimitMs = 20 * 60_000;
 const totals = { pass: 0, fail: 0 };
 const missing = new Set();
-/** What failed, for the closing lines: the output of a long run may be cut. */
+/** The failures, for the summary: the output of a long run may be truncated. */
 const failures = [];
 
 /** Runs commands in parallel, and prints the output of each in order. */
@@ -33,20 +33,20 @@ async function steps(...all) {
   const run = promisify(execFile);
   const ran = all.map(({ command, args }) =>
     run(command, args, { cwd: root, maxBuffer: 1 << 26 }).then(
-      ({ stdout, stderr }) => ({ isGood: true, said: stdout + stderr }),
+      ({ stdout, stderr }) => ({ isGood: true, output: stdout + stderr }),
       ({ stdout = "", stderr = "", message }) => ({
         isGood: false,
-        said: `${stdout}${stderr}\n${message}\n`,
+        output: `${stdout}${stderr}\n${message}\n`,
       }),
     ),
   );
   for (const [i, { title }] of all.entries()) {
-    const { isGood, said } = await ran[i];
-    console.log(`\n── ${title}\n${said.trim()}`);
+    const { isGood, output } = await ran[i];
+    console.log(`\n── ${title}\n${output.trim()}`);
     if (isGood) totals.pass++;
     else {
       totals.fail++;
-      failures.push({ name: title, reason: said.trim().slice(-1500) });
+      failures.push({ name: title, reason: output.trim().slice(-1500) });
     }
   }
 }
@@ -69,7 +69,7 @@ const env = {
   SMALTI_TESTS: isQuick ? "quick" : what,
 };
 
-/** Installs the binary of a Node, as the registry has it, and returns its path. */
+/** Installs a Node binary from the registry, and returns its path. */
 function nodeOf(version) {
   const into = join(work, `node-${version}`);
   const program = join(into, "node_modules", "node", "bin", "node");
@@ -82,7 +82,9 @@ function nodeOf(version) {
   return program;
 }
 
-/** Files that take longest, in this order. They start first, so that at the end no processor waits for one of them. */
+/**
+ * The slowest files, in this order. They start first, so that no processor is idle at the end while one of them runs.
+ */
 const longest = [
   ...[
     "joint-key",
@@ -105,7 +107,7 @@ const rank = (file) => {
   return place < 0 ? longest.length : place;
 };
 
-/** Deals files to `count` lists in turn. */
+/** Distributes files round-robin over `count` lists. */
 function dealt(files, count) {
   const lists = Array.from({ length: count }, () => []);
   for (const [i, file] of files.entries()) lists[i % lists.length].push(file);
@@ -119,13 +121,13 @@ const isIn = (folders) => (file) =>
 const isUnit = isIn(unitFolders);
 const isPure = isIn(unitFolders.slice(0, 2));
 
-/** These need a process of their own: importers replace the HTTP client that a bucket uses, and all tests draw ports. */
+/** These need their own process: importers replace the HTTP client that a bucket uses, and all tests allocate ports. */
 const alone = /\/(s3-bucket|free-ports)\.test\.js$/;
 const filesPerProcess = 8;
 
 /**
  * Unit tests share processes, since loading the modules takes longer than most of them: a few for the
- * core, which is pure, and one for every few other files. Tests with real processes need one of their own. Node runs files
+ * core, which is pure, and one forevery few other files. Tests with real processes need one of their own. Node runs files
  * in the order of their names.
  */
 function together(files) {
@@ -142,7 +144,7 @@ function together(files) {
     .map((list, i) => {
       const path = join(directory, `${String(i).padStart(3, "0")}-${basename(list[0])}.mjs`);
       const lines = list.map((file) => `await import(${JSON.stringify(join(root, file))});\n`);
-      // A process can hang for ever if its last test ends while V8 still compiles some of it (nodejs/node#54918).
+      // A process can hang forever if its last test ends while V8 still compiles some of it (nodejs/node#54918).
       lines.push('import { after } from "node:test";\n');
       lines.push("after(() => new Promise((done) => setTimeout(done, 300)));\n");
       writeFileSync(path, lines.join(""));
@@ -152,7 +154,7 @@ function together(files) {
 
 /**
  * Node 20 spends a quarter of the time of a test on optimising code that has run for the last time. If another thread does
- * that while the process ends, it can hang for ever (nodejs/node#54918).
+ * that while the process ends, it can hang forever (nodejs/node#54918).
  */
 function flagsOf(program) {
   const { stdout } = spawnSync(program, ["--version"], { encoding: "utf8" });
@@ -164,12 +166,12 @@ function flagsOf(program) {
 let runs = 0;
 
 /**
- * Runs test files. Returns how many tests passed and failed, and the failures. `say` gets the output.
- * `more`: variables of their environment. `isLast`: they have a low priority.
+ * Runs test files. Returns how many tests passed and failed, and the failures. `print` gets the output.
+ * `more`: extra environment variables. `isLast`: they run at a low priority.
  */
 async function run(
   files,
-  { program, scope, concurrency, say, more, isLast, flags = flagsOf(program) },
+  { program, scope, concurrency, print, more, isLast, flags = flagsOf(program) },
 ) {
   const summary = join(work, `summary-${runs++}.json`);
   const reporters = ["--test-reporter=spec", "--test-reporter-destination=stdout"];
@@ -189,7 +191,7 @@ async function run(
     env: { ...env, ...more, PATH: dirname(program) + delimiter + env.PATH, SMALTI_TESTS: scope },
   });
   if (isLast) setPriority(child.pid, constants.priority.PRIORITY_BELOW_NORMAL);
-  for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", say);
+  for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", print);
   const [status] = await once(child, "close");
   const tookS = Math.round((performance.now() - startedMs) / 1000);
   const { totals, skipped, files: ran, failures } = JSON.parse(readFileSync(summary, "utf8"));
@@ -197,7 +199,7 @@ async function run(
     for (const tool of tools.split(", ")) missing.add(tool);
   const longest = Object.entries(ran).sort(([, a], [, b]) => b.ms - a.ms);
   const times = longest.map(([file, { ms }]) => `${basename(file)} ${(ms / 1000).toFixed(0)}`);
-  say(`${tookS} s. Longest files, in seconds: ${times.slice(0, 10).join(", ")}\n`);
+  print(`${tookS} s. Longest files, in seconds: ${times.slice(0, 10).join(", ")}\n`);
   return {
     pass: totals.pass,
     fail: Math.max(totals.fail, status === 0 ? 0 : 1),
@@ -212,28 +214,28 @@ async function suite(title, files, options = {}) {
 
 /** Starts a suite. Returns a function that waits for its end, and prints its output. */
 function meanwhile(...one) {
-  const said = [];
-  const ran = suiteTo((text) => void said.push(text), one);
-  return () => ran.then(() => process.stdout.write(said.join("")));
+  const output = [];
+  const ran = suiteTo((text) => void output.push(text), one);
+  return () => ran.then(() => process.stdout.write(output.join("")));
 }
 
-/** Runs suites side by side, since each has times in which it only waits. Prints their output one after the other. */
+/** Runs suites concurrently, since each has periods in which it only waits. Prints their output one after the other. */
 async function sideBySide(first, ...others) {
   const ends = others.map((one) => meanwhile(...one));
   await suite(...first);
   for (const end of ends) await end();
 }
 
-async function suiteTo(say, [title, files, options = {}]) {
+async function suiteTo(print, [title, files, options = {}]) {
   if (files.length === 0) return;
-  say(`\n── ${title}\n`);
+  print(`\n── ${title}\n`);
   // One more than processors, since most tests also wait.
   const most = Math.min(8, availableParallelism() + 1);
   const how = {
     program: usualNode,
     scope: env.SMALTI_TESTS,
     concurrency: most,
-    say,
+    print,
     ...options,
   };
   const result = await run(files, how);
@@ -252,21 +254,24 @@ const slow = [
 /** Tests with real processes that find only what smaller tests or simulated seeds find too: `npm run test:long`. */
 const long =
   /\/(attack-matrix|consensus|damage|failover|hand-over|independent|lag|odd-trees|opinion|repute|situations|walk)\.test\.js$/;
-/** Tests that kill hosts, fill or damage their disks, or look at the clock. They do not run among many others. */
+/** Tests that kill hosts, fill or damage their disks, or depend on timing. They do not run among many others. */
 const killing = /\/(disk-full|failpoints|hand-over|kill|lag|power-cut|wiped)\.test\.js$/;
 
-/** Long computations, which ask little of Node. `npm run test:all` does not repeat them just for another version. */
+/**
+ * Long computations, which hardly depend on the version of Node. `npm run test:all` does not repeat them for another
+ * one.
+ */
 const computing = [
   /\/(agreeing|conformance|dag-order|faulty-leader|threshold-key|listener|pbft|register-attacks)\.test\.js$/,
   /\/(dag-mutants|evidence|threshold-signers|publisher-bounds|register-server)\.test\.js$/,
   /\/(dkg|embargo-resharing|execution-fuzz)\.test\.js$/,
 ];
 
-/** The ends of the range that `engines` promises. */
+/** The oldest and the newest version in the range that `engines` promises. */
 const [oldestNode, newestNode] = ["20.19.0", "26"];
-/** `npm test` has run on the Node at hand. What it leaves out runs on the newest, which takes a quarter less time. */
+/** `npm test` has run on the installed Node. What it leaves out runs on the newest, which takes a quarter less time. */
 const usualNode = what === "all" ? nodeOf(newestNode) : process.execPath;
-/** Hundreds of processes load the same code. Newer Nodes can keep it compiled. */
+/** Hundreds of processes load the same code. Newer versions of Node can cache the compiled code. */
 const manyProcesses = { more: { NODE_COMPILE_CACHE: join(work, "compiled") } };
 
 const small = unitFolders.flatMap((name) => testFiles(join("test", name)));
@@ -311,7 +316,7 @@ if (!isQuick)
       args: ["--emit", "none"],
     },
   );
-// Packing is over, which builds anew. These never look at the clock. They get the processors while the others wait.
+// Packing, which rebuilds, has finished. These do not depend on timing. They get the processors while the others wait.
 const computed = meanwhile(
   "the core with more cases, and simulated worlds",
   what === "all" ? [...included([...small.filter(isPure), ...simulated]), walks] : [],

@@ -21,7 +21,7 @@ const bundle = await rollup({
   external: /^node:/,
   plugins: [dts({ includeExternal: ["valibot"] })],
   onwarn: (warning, warn) => {
-    // Types that no door exports stay private on purpose.
+    // Types that no entry point exports stay private on purpose.
     if (!/references private shared type/.test(warning.message)) warn(warning);
   },
 });

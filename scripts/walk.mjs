@@ -1,6 +1,6 @@
-// Random walks over everything that people do with a network, in simulated time:
+// Random walks over all operations that users perform on a network, in simulated time:
 // npm run walk [-- --seed S] [--seeds N] [--steps K] [--minutes M] [--real]
-// A failing one is printed as commands; in simulated time it is shortened first. --minutes goes on for so long. --real
+// A failing walk is printed as commands; in simulated time it is shrunk first. --minutes runs for that long. --real
 // uses real processes, sockets and time.
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
@@ -20,12 +20,12 @@ const { values } = parseArgs({
 const numbers = [values.seed, values.seeds, values.steps, values.minutes].map(Number);
 const [first, count, steps, minutes] = numbers;
 if (!numbers.every((value, i) => Number.isSafeInteger(value) && value >= (i === 3 ? 0 : 1))) {
-  console.error("smalti: --seed, --seeds, --steps and --minutes take numbers from 1 on");
+  console.error("smalti: --seed, --seeds, --steps and --minutes take positive integers");
   process.exit(2);
 }
 if (values.real && minutes > 0) {
   console.error(
-    "smalti: --minutes is for simulated time; with --real, say how many walks: --seeds N",
+    "smalti: --minutes is for simulated time; with --real, set the number of walks with --seeds N",
   );
   process.exit(2);
 }
@@ -35,12 +35,15 @@ async function* onThisMachine() {
     yield { says: `seed ${seed}`, report: await report(walkOf(seed, steps), { ground: real }) };
 }
 
-/** Seeds that a process of a campaign takes. What Node keeps of ended networks goes with the process. */
+/**
+ * Seeds per process of a campaign. The memory that Node retains of finished networks is released when the process
+ * exits.
+ */
 const perProcess = 20;
 
 let next = first;
 
-/** Takes seeds in one process after another, until none are left. Each processor has such a lane. */
+/** Runs seeds in one process after another, until none are left. Each processor has one such lane. */
 async function* lane() {
   const last = minutes > 0 ? Number.POSITIVE_INFINITY : first + count;
   while (next < last) {
@@ -53,7 +56,7 @@ async function* lane() {
 
 const startedMs = performance.now();
 const total = { held: 0, simulatedMs: 0 };
-/** A walk counts as failed before it is shortened, since the time may be up meanwhile. */
+/** A walk counts as failed before it is shrunk, since the time may run out meanwhile. */
 const failed = new Set();
 const end = () => {
   const tookMin = (performance.now() - startedMs) / 60_000;
