@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { EpochReport } from "../../src/app/host/gateway/index.ts";
+import type { EpochReport } from "../../src/app/shared/api/index.ts";
 import { newestReport } from "../../src/cli/members/epoch-report.ts";
 
 const report = (epoch: number, nowMs: number, proposals: readonly string[] = []) =>

@@ -214,13 +214,6 @@ test("every module's index.ts opens with a comment", () => {
   );
 });
 
-test("hosts and clients check the types in JSON from other hosts", () => {
-  const [reader, index] = ["src/app/shared/http/request.ts", "src/app/shared/http/index.ts"];
-  for (const [path, text] of sources("src/app"))
-    if (path !== reader && path !== index)
-      assert.doesNotMatch(text, /\baskJson\b/, `${path}: ask with askFields`);
-});
-
 /** The exports of an `index.ts`, as [name, file]. */
 function exportsOf(index: string): (readonly [string, string])[] {
   const text = readFileSync(join(root, index), "utf8");

@@ -48,7 +48,7 @@ const answers = {
 };
 
 function declared(): Surface {
-  const found = librarySurface({ ...doors, answers: declarations("src/app/host/gateway") });
+  const found = librarySurface({ ...doors, answers: declarations("src/app/shared/api") });
   const { answers: types = [], ...library } = Object.fromEntries(found);
   return {
     ...library,

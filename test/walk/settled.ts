@@ -3,7 +3,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
-import type { EpochReport } from "../../src/app/host/gateway/index.ts";
+import type { EpochReport } from "../../src/app/shared/api/index.ts";
 import { lineageOf, type Network } from "../../src/core/committee/index.ts";
 import { until } from "../support/until.ts";
 import { isShareLie, type Model, type WalkHost, type World } from "./world.ts";

@@ -3,7 +3,7 @@ import { appendFile, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { EpochTrust, MirrorClient } from "../../src/app/client/trees/index.ts";
-import type { HostStatus } from "../../src/app/host/gateway/index.ts";
+import type { HostStatus } from "../../src/app/shared/api/index.ts";
 import type { LoadedTrust } from "../../src/app/shared/genesis/index.ts";
 import { defined, type Prng, protocolVersions } from "../../src/core/base/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";

@@ -1,6 +1,12 @@
-import * as v from "valibot";
 import type { EpochTrust } from "../../app/client/trees/index.ts";
-import { askJson, getBytes, getJsonObject, type JsonObject } from "../../app/shared/http/index.ts";
+import {
+  call,
+  commitsEndpoint,
+  type Timeline,
+  timelineEndpoint,
+  updateStatusEndpoint,
+} from "../../app/shared/api/index.ts";
+import type { JsonObject } from "../../app/shared/http/index.ts";
 import { CodedError, type Digest, limits } from "../../core/base/index.ts";
 import { read } from "../../core/codec/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
@@ -15,24 +21,10 @@ import {
 import { type CausalEvent, chainBetween, vectorClocks } from "../../core/time/index.ts";
 import { confirmedResponse } from "../lib/confirmed-response.ts";
 
-const timeSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0), v.maxValue(8.64e15));
-const indexSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
-const timelineSchema = v.object({
-  steps: v.array(
-    v.object({ what: v.picklist(["accepted", "held"]), by: v.string(), atMs: timeSchema }),
-  ),
-  doneMs: timeSchema,
-  endedBy: v.optional(v.string()),
-  in: v.object({ commit: indexSchema, payload: indexSchema }),
-});
-
-/** The steps that a finished update took through consensus, as `f + 1` writers report them. */
-export type UpdateTimeline = v.InferOutput<typeof timelineSchema>;
-
 /** Requests the timeline of an update from the writers. Throws NO_QUORUM. */
-export function fetchTimeline(id: Digest, network: Network): Promise<UpdateTimeline> {
-  return confirmedResponse(network, async (server, signal) =>
-    v.parse(timelineSchema, await askJson(`${server}/.smalti/v1/updates/${id}/way`, { signal })),
+export function fetchTimeline(id: Digest, network: Network): Promise<Timeline> {
+  return confirmedResponse(network, (server, signal) =>
+    call(server, timelineEndpoint, { id }, { signal }),
   );
 }
 
@@ -41,8 +33,12 @@ export function fetchTimeline(id: Digest, network: Network): Promise<UpdateTimel
  */
 export function fetchOutcome(id: string, network: Network): Promise<string | undefined> {
   return confirmedResponse(network, async (server, signal) => {
-    const url = `${server}/.smalti/v1/updates/${id}`;
-    const { state, outcome, receipt } = await getJsonObject(url, { signal });
+    const { state, outcome, receipt } = await call(
+      server,
+      updateStatusEndpoint,
+      { id },
+      { signal },
+    );
     if (state === "finished") return String(outcome);
     if (state !== "settled")
       throw new CodedError("NOT_FOUND", `${server} does not know this update`);
@@ -77,8 +73,8 @@ const batchesApartMax = 10 * limits.gcRounds;
  * the result needs no clock. Algorithms with a primary build each batch on the previous one. Throws NO_QUORUM.
  */
 export async function compareCausally(
-  a: UpdateTimeline,
-  b: UpdateTimeline,
+  a: Timeline,
+  b: Timeline,
   trust: EpochTrust,
 ): Promise<CausalRelation> {
   const withoutChain = (relation: Relation): CausalRelation => ({ relation, chain: [] });
@@ -115,7 +111,7 @@ export async function compareCausally(
   });
 }
 
-const positionKey = ({ in: { commit, payload } }: Pick<UpdateTimeline, "in">): string =>
+const positionKey = ({ in: { commit, payload } }: Pick<Timeline, "in">): string =>
   `${commit}/${payload}`;
 
 function networkAt(commit: number, newest: Network): Network {
@@ -130,8 +126,8 @@ async function fetchHeaders(
 ): Promise<readonly OutlinedCommit[]> {
   const outline: OutlinedCommit[] = [];
   for (let after = first - 1; after < last; ) {
-    const url = `${server}/.smalti/v1/commits?after=${after}&tell=headers`;
-    const decoded = read(await getBytes(url, limits.frameBytesMax), outlineShape, "commits");
+    const headers = await call(server, commitsEndpoint, { after, tell: "headers" });
+    const decoded = read(headers, outlineShape, "commits");
     const commits = decoded.ok ? decoded.value.filter(({ commit }) => commit !== undefined) : [];
     const next = commits.at(-1)?.commit?.index ?? after;
     outline.push(...commits);

@@ -5,7 +5,7 @@ import {
   type FileAvailability,
   sampleAvailability,
 } from "../../app/client/trees/index.ts";
-import { getJsonObject } from "../../app/shared/http/index.ts";
+import { call, statusEndpoint } from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, openClient, withOutput, withTrust } from "../lib/context.ts";
@@ -95,11 +95,10 @@ function fetchServedHeights({
 }: EpochTrust): Promise<readonly { readonly name: string; readonly height: number | undefined }[]> {
   return Promise.all(
     network.writers.map(async ({ name, http }) => {
-      const status = await getJsonObject(`${http}/.smalti/status.json`, { timeoutMs: 1500 }).catch(
+      const status = await call(http, statusEndpoint, {}, { timeoutMs: 1500 }).catch(
         () => undefined,
       );
-      const { height: served } = status ?? {};
-      return { name, height: Number.isSafeInteger(served) ? Number(served) : undefined };
+      return { name, height: status?.height };
     }),
   );
 }

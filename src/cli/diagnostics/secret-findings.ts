@@ -1,14 +1,13 @@
 import { isKeyLost } from "../../app/host/committee/index.ts";
+import type { EmbargoHealth, KeyHealth } from "../../app/shared/api/index.ts";
 import type { PublicKey } from "../../core/base/index.ts";
 import { epochOf, lineageOf, type Network } from "../../core/committee/index.ts";
 import { thresholdKeyHolders, unsealedTreeName } from "../../core/mirror/index.ts";
 import {
   confirmedRow,
-  type EmbargoRow,
   fetchEmbargoReports,
   fetchKeyReports,
   isConfirmed,
-  type KeyRow,
   type ReportSources,
   type ServerReports,
 } from "./secret-reports.ts";
@@ -62,7 +61,7 @@ function holdersText(network: Network, epoch: number): string {
 
 type FindingBody = Omit<SecretFinding, "subject">;
 
-function exposureFindings<Row extends Pick<KeyRow, "exposure">>(
+function exposureFindings<Row extends Pick<KeyHealth, "exposure">>(
   reports: ServerReports<Row>,
   { what, next }: { readonly what: string; readonly next: string },
 ): readonly FindingBody[] {
@@ -99,7 +98,7 @@ function exposureFindings<Row extends Pick<KeyRow, "exposure">>(
 }
 
 function unfinishedFindings(
-  reports: ServerReports<KeyRow>,
+  reports: ServerReports<KeyHealth>,
   network: Network,
 ): readonly FindingBody[] {
   const { writers, quorum } = network;
@@ -122,7 +121,7 @@ function unfinishedFindings(
 }
 
 /** Names of the hosts that have left the committee, and hold a key's fallback shares from earlier epochs. */
-function formerHolders(reports: ServerReports<KeyRow>, network: Network): readonly string[] {
+function formerHolders(reports: ServerReports<KeyHealth>, network: Network): readonly string[] {
   const currentKeys = new Set(network.writers.map(({ nodeKey }) => nodeKey));
   const holders = lineageOf(network)
     .filter(({ group }) => group === network.group)
@@ -134,7 +133,7 @@ function formerHolders(reports: ServerReports<KeyRow>, network: Network): readon
 }
 
 function unconfirmedFindings(
-  reports: ServerReports<KeyRow>,
+  reports: ServerReports<KeyHealth>,
   network: Network,
 ): readonly FindingBody[] {
   const unconfirmedBy = network.writers
@@ -154,7 +153,7 @@ function unconfirmedFindings(
 }
 
 function keyShareFindings(
-  reports: ServerReports<KeyRow>,
+  reports: ServerReports<KeyHealth>,
   network: Network,
 ): readonly FindingBody[] {
   const { name, publicKey } = reports.rows[0];
@@ -188,14 +187,14 @@ export async function keyFindings(sources: ReportSources): Promise<readonly Secr
 }
 
 /** Whether an embargo is still encrypted. */
-export const isStillEncrypted = ({ phase }: Pick<EmbargoRow, "phase">): boolean =>
+export const isStillEncrypted = ({ phase }: Pick<EmbargoHealth, "phase">): boolean =>
   phase === "sealed" || phase === "due";
 
-export const embargoText = ({ id, tree }: Pick<EmbargoRow, "id" | "tree">): string =>
+export const embargoText = ({ id, tree }: Pick<EmbargoHealth, "id" | "tree">): string =>
   `embargo ${id.slice(0, 16)} of ${unsealedTreeName(tree)}`;
 
 function embargoShareFindings(
-  reports: ServerReports<EmbargoRow>,
+  reports: ServerReports<EmbargoHealth>,
   network: Network,
 ): readonly FindingBody[] {
   if (isConfirmed(reports, ({ epoch = network.epoch }) => epoch >= network.epoch)) return [];

@@ -1,36 +1,14 @@
-import * as v from "valibot";
 import { requestQuorum } from "../../app/client/trees/index.ts";
-import { askJson } from "../../app/shared/http/index.ts";
-import { isDigest, isPublicKey, limits, type PublicKey } from "../../core/base/index.ts";
+import {
+  call,
+  type EmbargoHealth,
+  type Endpoint,
+  embargoHealthEndpoint,
+  type KeyHealth,
+  keyHealthEndpoint,
+  type NoParams,
+} from "../../app/shared/api/index.ts";
 import type { Network } from "../../core/committee/index.ts";
-import { isTreeName } from "../../core/mirror/index.ts";
-
-const natural = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
-
-/** Fields that earlier releases do not send are optional. */
-const keySchema = v.object({
-  name: v.pipe(v.string(), v.check(isTreeName)),
-  publicKey: v.optional(v.custom<PublicKey>(isPublicKey)),
-  epoch: natural,
-  waitsFor: v.optional(v.pipe(v.array(v.string()), v.maxLength(limits.committeeWritersMax))),
-  unconfirmed: v.optional(v.pipe(v.array(v.string()), v.maxLength(limits.committeeWritersMax))),
-  fallbackEpochs: v.optional(v.pipe(v.array(natural), v.maxLength(limits.committeeWritersMax))),
-  requestedMs: v.optional(natural),
-  exposure: v.optional(v.string()),
-});
-
-const embargoSchema = v.object({
-  id: v.custom<string>(isDigest),
-  tree: v.pipe(v.string(), v.check(isTreeName)),
-  phase: v.string(),
-  needs: natural,
-  mayAppear: v.boolean(),
-  epoch: v.optional(natural),
-  exposure: v.optional(v.string()),
-});
-
-export type KeyRow = v.InferOutput<typeof keySchema>;
-export type EmbargoRow = v.InferOutput<typeof embargoSchema>;
 
 /** What the servers report about one threshold key or embargo. None of it is verified. */
 export interface ServerReports<Row> {
@@ -70,13 +48,12 @@ const timeoutMs = 3000;
 async function fetchReports<Row>(
   { network, servers, enough = Math.min(network.faults.f + 1, servers.length) }: ReportSources,
   list: {
-    readonly path: string;
-    readonly parse: (json: unknown) => readonly Row[];
+    readonly endpoint: Endpoint<NoParams, readonly Row[]>;
     readonly idOf: (row: Row) => string;
   },
 ): Promise<readonly ServerReports<Row>[]> {
-  const responses = await requestQuorum(servers, async (server, signal) =>
-    list.parse(await askJson(`${server}/.smalti/v1/${list.path}`, { signal, timeoutMs })),
+  const responses = await requestQuorum(servers, (server, signal) =>
+    call(server, list.endpoint, {}, { signal, timeoutMs }),
   );
   const byId = new Map<string, [Row, ...Row[]]>();
   // A server counts once, however often it repeats a row.
@@ -88,18 +65,12 @@ async function fetchReports<Row>(
     .map((rows) => ({ rows, enough }));
 }
 
-const keysSchema = v.object({
-  keys: v.pipe(v.array(keySchema), v.maxLength(limits.thresholdKeysMax)),
-});
-const embargoesSchema = v.object({
-  embargoes: v.pipe(v.array(embargoSchema), v.maxLength(limits.embargoesMax)),
-});
-
 /** The threshold keys that enough servers list. */
-export function fetchKeyReports(sources: ReportSources): Promise<readonly ServerReports<KeyRow>[]> {
+export function fetchKeyReports(
+  sources: ReportSources,
+): Promise<readonly ServerReports<KeyHealth>[]> {
   return fetchReports(sources, {
-    path: "joint-keys",
-    parse: (json) => v.parse(keysSchema, json).keys,
+    endpoint: keyHealthEndpoint,
     idOf: ({ name, publicKey }) => `${name} ${publicKey}`,
   });
 }
@@ -107,10 +78,9 @@ export function fetchKeyReports(sources: ReportSources): Promise<readonly Server
 /** The embargoes that enough servers list. */
 export function fetchEmbargoReports(
   sources: ReportSources,
-): Promise<readonly ServerReports<EmbargoRow>[]> {
+): Promise<readonly ServerReports<EmbargoHealth>[]> {
   return fetchReports(sources, {
-    path: "embargoes",
-    parse: (json) => v.parse(embargoesSchema, json).embargoes,
+    endpoint: embargoHealthEndpoint,
     idOf: ({ id, tree }) => `${id} ${tree}`,
   });
 }

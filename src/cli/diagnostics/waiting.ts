@@ -1,6 +1,11 @@
-import * as v from "valibot";
 import { type EpochTrust, requestAny } from "../../app/client/trees/index.ts";
-import { askJson, getJsonObject } from "../../app/shared/http/index.ts";
+import {
+  type ClaimedWaitingUpdate,
+  call,
+  opinionReasonsEndpoint,
+  statusEndpoint,
+  waitingEndpoint,
+} from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { findDeadlocked, type WaitNode } from "../../core/time/index.ts";
 import {
@@ -23,25 +28,8 @@ export interface Explanation {
   readonly reasons: readonly Reason[];
 }
 
-const updateSchema = v.object({
-  id: v.string(),
-  tree: v.string(),
-  publisher: v.string(),
-  acceptedMs: v.number(),
-  heldBy: v.array(v.string()),
-  missingApprovals: v.number(),
-  lacks: v.optional(v.object({ path: v.optional(v.string()), digest: v.string() })),
-  isCompared: v.boolean(),
-  witness: v.optional(v.object({ state: v.string(), detail: v.string() })),
-  unsigned: v.optional(
-    v.object({ untilMs: v.optional(v.number()), problem: v.optional(v.string()) }),
-  ),
-  embargo: v.optional(v.string()),
-  forbidden: v.optional(v.string()),
-});
-const reportSchema = v.object({ updates: v.array(updateSchema) });
-type Update = v.InferOutput<typeof updateSchema>;
-type Report = v.InferOutput<typeof reportSchema>;
+type Update = ClaimedWaitingUpdate;
+type Report = { readonly updates: readonly Update[] };
 
 /** The writers' reports of pending updates. A writer that sent no valid report maps to `undefined`. */
 export interface PendingReports {
@@ -86,12 +74,8 @@ async function fetchReports(
   const results = await Promise.all(
     writers.map(async ({ name, http }) => {
       if (!up.has(name)) return [name, undefined] as const;
-      const url = `${http}/.smalti/v1/waiting`;
-      const json = await askJson<unknown>(url, { timeoutMs: timeoutMs.report }).catch(
-        () => undefined,
-      );
-      const parsed = v.safeParse(reportSchema, json);
-      return [name, parsed.success ? parsed.output : undefined] as const;
+      const report = call(http, waitingEndpoint, {}, { timeoutMs: timeoutMs.report });
+      return [name, await report.catch(() => undefined)] as const;
     }),
   );
   const valid = results.flatMap(([, report]) => report ?? []);
@@ -108,7 +92,7 @@ async function fetchReports(
 async function findResponsive({ network }: EpochTrust): Promise<ReadonlySet<string>> {
   const up = await Promise.all(
     network.writers.map(({ name, http }) =>
-      getJsonObject(`${http}/.smalti/status.json`, { timeoutMs: timeoutMs.status }).then(
+      call(http, statusEndpoint, {}, { timeoutMs: timeoutMs.status }).then(
         () => [name],
         () => [],
       ),
@@ -167,20 +151,14 @@ function confirmedFacts(
   };
 }
 
-const opinionsSchema = v.object({
-  reasons: v.array(v.object({ about: v.string(), opinion: v.string(), explained: v.string() })),
-});
-
 /** Requests the writers' opinions of one another from any one of them. */
 async function fetchOpinions(
   writers: readonly { readonly http: string }[],
 ): Promise<ReadonlyMap<string, string>> {
-  const { response } = await requestAny(
+  const { response: rows } = await requestAny(
     writers.map(({ http }) => http),
-    (server, signal) => askJson<unknown>(`${server}/.smalti/opinions.json`, { signal }),
-  ).catch(() => ({ response: undefined }));
-  const parsed = v.safeParse(opinionsSchema, response);
-  const rows = parsed.success ? parsed.output.reasons : [];
+    (server, signal) => call(server, opinionReasonsEndpoint, {}, { signal }),
+  ).catch(() => ({ response: [] }));
   return new Map(
     rows.flatMap(({ about, opinion, explained }) =>
       opinion === "ok" ? [] : [[about, explained] as const],

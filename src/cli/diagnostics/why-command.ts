@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 import { HttpRegisterTransport, RegisterClient } from "../../app/client/registers/index.ts";
 import { type EpochTrust, listEmbargoes } from "../../app/client/trees/index.ts";
+import type { Timeline } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, isDigest } from "../../core/base/index.ts";
 import { unsealedTreeName } from "../../core/mirror/index.ts";
@@ -10,13 +11,7 @@ import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { fetchEpochReport, loadNewestTrust } from "../members/change.ts";
 import { certifiedRules, unusableKeys } from "../threshold-keys/signing-obstacles.ts";
 import { splitTarget } from "../trees/reading.ts";
-import {
-  compareCausally,
-  fetchOutcome,
-  fetchTimeline,
-  isDone,
-  type UpdateTimeline,
-} from "./causality.ts";
+import { compareCausally, fetchOutcome, fetchTimeline, isDone } from "./causality.ts";
 import { embargoText, isStillEncrypted } from "./secret-findings.ts";
 import { embargoProblems } from "./stuck-releases.ts";
 import { type Explanation, explainUpdate, fetchStableReports, type Reason } from "./waiting.ts";
@@ -154,7 +149,7 @@ async function compare(
 }
 
 /** Formats the timeline of a finished update, with the last writer that it waited for. */
-function stepsText({ steps, doneMs, endedBy }: UpdateTimeline): readonly string[] {
+function stepsText({ steps, doneMs, endedBy }: Timeline): readonly string[] {
   const [first] = steps;
   if (first === undefined) return [];
   const after = (atMs: number): string => `+${((atMs - first.atMs) / 1000).toFixed(3)} s`;

@@ -1,13 +1,15 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Argument, type Command } from "commander";
 import { loadConfig } from "../../app/host/config/index.ts";
-import { askJson } from "../../app/shared/http/index.ts";
-import type { BlobsReport } from "../../io/ports/index.ts";
+import {
+  type BlobStoreReport,
+  blobStoreEndpoint,
+  call,
+  migrateBlobsEndpoint,
+} from "../../app/shared/api/index.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
 import { bytesText, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
-
-type Report = Pick<BlobsReport, "in"> & Partial<BlobsReport>;
 
 /** `smalti blobs`: shows where the running host stores its content, and moves it. */
 export function blobsCommand(program: Command): void {
@@ -34,14 +36,11 @@ export function blobsCommand(program: Command): void {
     .action(migrate);
 }
 
-async function requestReport(options: CommonOptions, target?: string): Promise<Report> {
+async function requestReport(options: CommonOptions, target?: string): Promise<BlobStoreReport> {
   const { admin } = await loadConfig(homeDirectory(options));
-  const post = {
-    method: "POST" as const,
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify({ in: target }),
-  };
-  return askJson<Report>(`http://${admin.listen}/blobs`, target === undefined ? {} : post);
+  const server = `http://${admin.listen}`;
+  if (target === undefined) return call(server, blobStoreEndpoint, {});
+  return call(server, migrateBlobsEndpoint, {}, { body: JSON.stringify({ in: target }) });
 }
 
 async function migrate(destination: string, options: CommonOptions): Promise<void> {
@@ -69,7 +68,7 @@ async function migrate(destination: string, options: CommonOptions): Promise<voi
     );
 }
 
-function printReport(report: Report, { output }: CommonOptions): void {
+function printReport(report: BlobStoreReport, { output }: CommonOptions): void {
   if (output === "json") return printJson(report);
   const { where = "", files = 0, bytes = 0, hereBytes = 0, waiting = 0, trouble } = report;
   if (where === "")

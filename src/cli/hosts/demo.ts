@@ -15,10 +15,15 @@ import {
   type Trust,
 } from "../../app/client/trees/index.ts";
 import { loadGenesis } from "../../app/host/config/index.ts";
-import type { HostStatus } from "../../app/host/gateway/index.ts";
 import { createTestnet, type Testnet, type TestnetHost } from "../../app/host/setup/index.ts";
+import {
+  call,
+  consoleRoute,
+  type HostStatus,
+  statusReportEndpoint,
+  urlAt,
+} from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { askJson } from "../../app/shared/http/index.ts";
 import { CodedError, limits } from "../../core/base/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import { loadKeyFile } from "../../io/files/index.ts";
@@ -72,9 +77,9 @@ class Demo {
   }
 
   async status(name: string): Promise<HostStatus | undefined> {
-    return askJson<HostStatus>(`${this.host(name).http}/.smalti/status.json`, {
-      timeoutMs: 2000,
-    }).catch(() => undefined);
+    return call(this.host(name).http, statusReportEndpoint, {}, { timeoutMs: 2000 }).catch(
+      () => undefined,
+    );
   }
 
   async startAll(): Promise<void> {
@@ -273,7 +278,7 @@ async function keepRunning(demo: Demo, net: Testnet): Promise<void> {
   );
   printLine("");
   printLine(`In a terminal:  node ${main} status --home ${net.directory}`);
-  printLine(`In a browser:   ${pc.bold(`${demo.host("r0").http}/.smalti/console.html`)}`);
+  printLine(`In a browser:   ${pc.bold(urlAt(demo.host("r0").http, consoleRoute, {}))}`);
 }
 
 async function run(source: string, { keep, consensus }: DemoOptions): Promise<void> {

@@ -1,7 +1,6 @@
 import type { Command } from "commander";
 import { loadConfig } from "../../app/host/config/index.ts";
-import type { CollectionReport } from "../../app/host/node/index.ts";
-import { askJson } from "../../app/shared/http/index.ts";
+import { call, collectGarbageEndpoint } from "../../app/shared/api/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
 import { bytesText, printJson, printLine, printTable } from "../lib/output.ts";
@@ -25,12 +24,8 @@ export function gcCommand(program: Command): void {
 async function collect(options: CommonOptions & { readonly dryRun?: boolean }): Promise<void> {
   const { admin, retain } = await loadConfig(homeDirectory(options));
   const isDry = options.dryRun === true;
-  const report = await askJson<CollectionReport>(`http://${admin.listen}/gc`, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify({ dry: isDry }),
-    timeoutMs,
-  });
+  const request = { body: JSON.stringify({ dry: isDry }), timeoutMs };
+  const report = await call(`http://${admin.listen}`, collectGarbageEndpoint, {}, request);
   if (options.output === "json") return printJson({ ...report, isDry });
   const { heights, blobs, removed, removedBytes, freedBytes, missing, fetched } = report;
   const more = heights.more.length === 0 ? "" : `, and ${heights.more.join(", ")}`;

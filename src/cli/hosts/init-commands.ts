@@ -11,9 +11,8 @@ import {
   splitEndpoint,
 } from "../../app/host/config/index.ts";
 import { createHome, genesisWriter } from "../../app/host/setup/index.ts";
+import { call, genesisEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError, formatJoinRequest, parseGenesis } from "../../app/shared/genesis/index.ts";
-import { getBytes } from "../../app/shared/http/index.ts";
-import { limits } from "../../core/base/index.ts";
 import { signJoinRequest } from "../../core/committee/index.ts";
 import { loadKeyFile, readUserText, replaceFile } from "../../io/files/index.ts";
 import {
@@ -114,7 +113,9 @@ async function initJoining(options: InitFlags, url: string): Promise<void> {
   const from = url.replace(/\/+$/, "");
   const home = homeOf(homeDirectory(options));
   const genesisText =
-    options.genesis === undefined ? await fetchGenesis(from) : await readUserText(options.genesis);
+    options.genesis === undefined
+      ? await call(from, genesisEndpoint, {})
+      : await readUserText(options.genesis);
   const source = options.genesis ?? from;
   const network = parseGenesis(genesisText, source);
   refuseUnreadableGenesis(network, { source, isFounding: false });
@@ -156,11 +157,6 @@ async function initJoining(options: InitFlags, url: string): Promise<void> {
 
 const adminSection = ({ admin }: InitFlags): Pick<ConfigInput, "admin"> =>
   admin === undefined ? {} : { admin: { listen: admin } };
-
-async function fetchGenesis(url: string): Promise<string> {
-  const bytes = await getBytes(`${url}/.smalti/genesis.json`, limits.syncBytesMax);
-  return Buffer.from(bytes).toString();
-}
 
 async function init(options: InitFlags): Promise<void> {
   refuseSecretAsGenesis(options.genesis);

@@ -4,8 +4,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import type { Trust } from "../../app/client/trees/index.ts";
 import { type Config, homeOf, loadConfig } from "../../app/host/config/index.ts";
-import type { HostStatus } from "../../app/host/gateway/index.ts";
-import { askJson } from "../../app/shared/http/index.ts";
+import {
+  call,
+  type HostStatus,
+  isMalformed,
+  readProtocolStatus,
+  statusReportEndpoint,
+} from "../../app/shared/api/index.ts";
 import type { FaultBudget } from "../../core/consensus/index.ts";
 import { loadKeyFile } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
@@ -19,7 +24,7 @@ import {
   withTrust,
 } from "../lib/context.ts";
 import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
-import { protocolLines, readProtocolStatus, targetVersion } from "../lib/protocol-text.ts";
+import { protocolLines, targetVersion } from "../lib/protocol-text.ts";
 import { crawlHosts, drawOverlay } from "../members/overlay-view.ts";
 import { warnIfWeak } from "./weak-committee.ts";
 
@@ -183,31 +188,14 @@ interface StatusRow {
 
 async function statusRow(server: string): Promise<StatusRow> {
   try {
-    const json = await askJson<unknown>(`${server}/.smalti/status.json`, { timeoutMs: 3000 });
-    return isStatus(json)
-      ? { server, status: json, error: undefined }
-      : { server, status: undefined, error: "the response is not a host status" };
+    const status = await call(server, statusReportEndpoint, {}, { timeoutMs: 3000 });
+    return { server, status, error: undefined };
   } catch (error) {
+    if (isMalformed(error))
+      return { server, status: undefined, error: "the response is not a host status" };
     const { cause } = error as { cause?: { code?: string } };
     return { server, status: undefined, error: cause?.code ?? (error as Error).message };
   }
-}
-
-/** Checks the types of the fields that the table needs: a server may send anything. */
-function isStatus(json: unknown): json is HostStatus {
-  if (typeof json !== "object" || json === null) return false;
-  const { moniker, role, stateDigest, peers, height, commit, note: remark } = json as HostStatus;
-  const texts: readonly unknown[] = [
-    moniker,
-    role,
-    stateDigest,
-    ...(Array.isArray(peers) ? peers : [0]),
-  ];
-  return (
-    texts.every((text) => typeof text === "string") &&
-    [height, commit].every((count) => typeof count === "number") &&
-    (remark === undefined || typeof remark === "string")
-  );
 }
 
 function showStatus(rows: readonly StatusRow[], isWatch: boolean): void {

@@ -1,5 +1,6 @@
 import { requestAny } from "../../app/client/trees/index.ts";
-import { getBytes, ServerError } from "../../app/shared/http/index.ts";
+import { blobEndpoint, call, urlAt } from "../../app/shared/api/index.ts";
+import { ServerError } from "../../app/shared/http/index.ts";
 import {
   type ChangeList,
   changesDigest,
@@ -13,9 +14,9 @@ export async function fetchChangeList(
   servers: readonly string[],
 ): Promise<{ readonly bytes: Uint8Array; readonly list: ChangeList }> {
   const { response } = await requestAny(servers, async (server, signal) => {
-    const url = `${server}/.smalti/blob/sha256/${changes.digest}`;
+    const url = urlAt(server, blobEndpoint, changes);
     const invalid = (detail: string): Error => new ServerError(url, 200, "WRONG_BYTES", detail);
-    const bytes = await getBytes(url, changes.bytes, { signal });
+    const bytes = await call(server, blobEndpoint, changes, { signal });
     if (changesDigest(bytes) !== changes.digest)
       throw invalid("the change list is not the one that the publisher signed");
     const list = decodeChanges(bytes);

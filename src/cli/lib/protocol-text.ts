@@ -1,13 +1,5 @@
-import * as v from "valibot";
-import type { ProtocolStatus } from "../../app/host/gateway/index.ts";
+import type { ProtocolStatus } from "../../app/shared/api/index.ts";
 import { protocolVersions } from "../../core/base/index.ts";
-import { protocolSchema } from "../members/epoch-report.ts";
-
-/** Reads the protocol versions in a host's status. Releases before 0.3.0 report none. */
-export function readProtocolStatus({ protocol }: { readonly protocol?: unknown }): ProtocolStatus {
-  const { oldest } = protocolVersions;
-  return v.is(protocolSchema, protocol) ? protocol : { version: oldest, supported: oldest };
-}
 
 /** Describes when an approved upgrade takes effect. */
 export function plannedUpgradeText(version: number): string {

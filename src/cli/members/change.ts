@@ -9,9 +9,15 @@ import {
   verifyAcrossEpochs,
   verifyReceipt,
 } from "../../app/client/trees/index.ts";
-import type { EpochReport } from "../../app/host/gateway/index.ts";
+import {
+  call,
+  type EpochReport,
+  epochEndpoint,
+  submitChangeEndpoint,
+  updateStatusEndpoint,
+} from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { askJson, ServerError } from "../../app/shared/http/index.ts";
+import { ServerError } from "../../app/shared/http/index.ts";
 import { CodedError, fromBase64, limits, type PublicKey } from "../../core/base/index.ts";
 import {
   type ChangeRecord,
@@ -35,7 +41,7 @@ import {
 import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { plannedUpgradeText } from "../lib/protocol-text.ts";
 import { parsePastedKey } from "../lib/public-key.ts";
-import { newestReport, readEpochReport } from "./epoch-report.ts";
+import { newestReport } from "./epoch-report.ts";
 
 /** Options of commands that administrators sign. */
 export interface SignerOptions extends CommonOptions {
@@ -74,14 +80,8 @@ export async function fetchEpochReport(
 }
 
 /** Requests the epoch report of one server. */
-export async function requestEpochReport(
-  server: string,
-  signal: AbortSignal,
-): Promise<EpochReport> {
-  const options = { timeoutMs: 5000, signal };
-  const report = readEpochReport(await askJson(`${server}/.smalti/epoch.json`, options));
-  if (report !== undefined) return report;
-  throw new ServerError(server, 200, "MALFORMED", "the response is not an epoch report");
+export function requestEpochReport(server: string, signal: AbortSignal): Promise<EpochReport> {
+  return call(server, epochEndpoint, {}, { timeoutMs: 5000, signal });
 }
 
 /**
@@ -195,15 +195,9 @@ async function submitAndAwait(
 ): Promise<boolean> {
   const { id, wire } = signed;
   const { epoch } = trust.network;
-  const headers = { "content-type": "application/octet-stream" };
   const servers = selectServers(options, trust);
   const submitTo = (server: string) =>
-    askJson(`${server}/.smalti/v1/changes`, {
-      method: "POST",
-      headers,
-      body: Buffer.from(wire),
-      timeoutMs: 5000,
-    });
+    call(server, submitChangeEndpoint, {}, { body: Buffer.from(wire), timeoutMs: 5000 });
   const first = await requestAny(servers, submitTo).catch((error: unknown) => {
     throw findRefusal(error, trust.network.faults.f + 1) ?? error;
   });
@@ -292,8 +286,10 @@ async function fetchOutcome(
   { trust, options }: Submission,
 ): Promise<Outcome | undefined> {
   const { response } = await requestAny(selectServers(options, trust), async (server) => {
-    const { state, receipt } = await askJson<{ state?: unknown; receipt?: unknown }>(
-      `${server}/.smalti/v1/updates/${id}`,
+    const { state, receipt } = await call(
+      server,
+      updateStatusEndpoint,
+      { id },
       { timeoutMs: 5000 },
     );
     if (state !== "settled") return { state };

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Command } from "commander";
 import * as v from "valibot";
-import type { EpochReport } from "../../app/host/gateway/index.ts";
+import type { EpochReport } from "../../app/shared/api/index.ts";
 import { algorithms, ConfigError, consensusOf } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import {

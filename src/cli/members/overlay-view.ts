@@ -1,5 +1,4 @@
-import type { NeighbourReport } from "../../app/host/gateway/index.ts";
-import { askJson } from "../../app/shared/http/index.ts";
+import { call, type NeighbourReport, neighboursEndpoint } from "../../app/shared/api/index.ts";
 
 /** Maximum number of hosts to visit, in total and concurrently. */
 const hostsMax = 500;
@@ -32,20 +31,8 @@ export async function crawlHosts(servers: readonly string[]): Promise<readonly C
   return [...seen.values()];
 }
 
-async function fetchReport(url: string): Promise<NeighbourReport | undefined> {
-  const request = askJson<Partial<NeighbourReport> | null>(`${url}/.smalti/neighbours.json`, {
-    timeoutMs: 3000,
-  });
-  const report = await request.catch(() => null);
-  const { writers, follows, neighbours, followers, places } = report ?? {};
-  const isReport =
-    [writers, follows].every(
-      (urls) => Array.isArray(urls) && urls.every((item) => typeof item === "string"),
-    ) &&
-    Array.isArray(neighbours) &&
-    neighbours.every((neighbour) => typeof neighbour?.url === "string") &&
-    [followers, places].every((count) => typeof count === "number");
-  return isReport ? (report as NeighbourReport) : undefined;
+function fetchReport(url: string): Promise<NeighbourReport | undefined> {
+  return call(url, neighboursEndpoint, {}, { timeoutMs: 3000 }).catch(() => undefined);
 }
 
 /** Draws the replication tree: each host is indented below its primary source. */

@@ -1,12 +1,17 @@
 import type { Command } from "commander";
-import * as v from "valibot";
 import { changePublisher, requestAny, type Trust } from "../../app/client/trees/index.ts";
+import {
+  approveEndpoint,
+  call,
+  pendingEndpoint,
+  policyReportEndpoint,
+} from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { askJson, ServerError } from "../../app/shared/http/index.ts";
 import { fromBase64, limits, type PublicKey } from "../../core/base/index.ts";
 import {
   embargoTerms,
   isTreePattern,
+  type Policy,
   readUpdate,
   type SignedUpdate,
   signApproval,
@@ -91,17 +96,6 @@ export function publisherCommands(program: Command): void {
     .action(approve);
 }
 
-interface PolicyResponse {
-  readonly publishers: readonly {
-    readonly key: string;
-    readonly name: string;
-    readonly trees: readonly string[];
-    readonly perHour?: number;
-    readonly untilMs?: number;
-    readonly approval?: { readonly needs: number; readonly of: readonly string[] };
-  }[];
-}
-
 async function list(options: CommonOptions): Promise<void> {
   const trust = await loadTrust(options);
   const policy = await fetchPolicy(options, trust);
@@ -122,9 +116,9 @@ async function list(options: CommonOptions): Promise<void> {
 }
 
 /** Requests the policy from any server. It is not verified. */
-async function fetchPolicy(options: CommonOptions, trust: Trust): Promise<PolicyResponse> {
+async function fetchPolicy(options: CommonOptions, trust: Trust): Promise<Policy> {
   const { response } = await requestAny(selectServers(options, trust), (server, signal) =>
-    askJson<PolicyResponse>(`${server}/.smalti/v1/policy`, { signal }),
+    call(server, policyReportEndpoint, {}, { signal }),
   );
   return response;
 }
@@ -151,7 +145,7 @@ async function warnOfLostRights(
 
 /** Warns about conditions of the earlier grant that the new one does not repeat, and therefore drops. */
 function warnOfDroppedConditions(
-  before: PolicyResponse["publishers"][number],
+  before: Policy["publishers"][number],
   options: RightsOptions,
 ): void {
   const { needs = 1, perHour, until } = options;
@@ -222,29 +216,16 @@ interface UnapprovedUpdate {
   readonly missing: number;
 }
 
-const pendingSchema = v.object({
-  pending: v.array(
-    v.object({
-      record: v.string(),
-      approvedBy: v.array(v.string()),
-      missingApprovals: v.number(),
-    }),
-  ),
-});
-
 /** Fetches the pending updates from any server. Omits those that no publisher signed for this network. */
 async function fetchPending(
   options: CommonOptions,
   trust: Trust,
 ): Promise<readonly UnapprovedUpdate[]> {
-  const { response } = await requestAny(selectServers(options, trust), async (server, signal) => {
-    const json = await askJson<unknown>(`${server}/.smalti/v1/pending`, { signal });
-    const parsed = v.safeParse(pendingSchema, json);
-    if (parsed.success) return parsed.output.pending;
-    throw new ServerError(server, 200, "MALFORMED", "the response is not a list of updates");
-  });
+  const { response } = await requestAny(selectServers(options, trust), (server, signal) =>
+    call(server, pendingEndpoint, {}, { signal }),
+  );
   const groups = groupsOf(trust.network);
-  return response.flatMap(({ record, approvedBy, missingApprovals: missing }) => {
+  return response.pending.flatMap(({ record, approvedBy, missingApprovals: missing }) => {
     const update = readUpdate(fromBase64(record) ?? new Uint8Array(0), groups, trust.verifier);
     return update.ok ? [{ update: update.value, approvedBy, missing }] : [];
   });
@@ -302,10 +283,7 @@ async function approve(text: string, options: CommonOptions): Promise<void> {
   for (const { path, leaf } of list.changes)
     printStderr(`${leaf === undefined ? "D" : "M"} ${record.tree}/${path}`);
   const body = Buffer.from(signApproval(id, signer));
-  const headers = { "content-type": "application/octet-stream" };
-  await requestAny(servers, (server) =>
-    askJson(`${server}/.smalti/v1/approvals`, { method: "POST", headers, body }),
-  );
+  await requestAny(servers, (server) => call(server, approveEndpoint, {}, { body }));
   if (options.output === "json") return printJson({ id, missing: missing - 1 });
   printLine(
     missing > 1

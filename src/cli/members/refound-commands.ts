@@ -4,8 +4,15 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { type EpochTrust, MarkFile } from "../../app/client/trees/index.ts";
 import { loadConfig } from "../../app/host/config/index.ts";
+import {
+  call,
+  refoundEndpoint,
+  refoundingBaseEndpoint,
+  resumeEpochEndpoint,
+  statusEndpoint,
+} from "../../app/shared/api/index.ts";
 import { algorithms, ConfigError } from "../../app/shared/genesis/index.ts";
-import { askJson, getBytes, getJsonObject, ServerError } from "../../app/shared/http/index.ts";
+import { ServerError } from "../../app/shared/http/index.ts";
 import { CodedError, limits } from "../../core/base/index.ts";
 import { bytes, exactBytes, fields, list, natural, read, text } from "../../core/codec/index.ts";
 import {
@@ -98,7 +105,7 @@ async function accept(options: CommonOptions): Promise<void> {
 
 async function resume(options: CommonOptions): Promise<void> {
   const { admin } = await loadConfig(homeDirectory(options));
-  await askJson(`http://${admin.listen}/epoch/resume`, { method: "POST" });
+  await call(`http://${admin.listen}`, resumeEpochEndpoint, {});
   printLine("this host takes part in consensus again once a quorum of its committee resumes");
 }
 
@@ -163,11 +170,11 @@ async function pollWriters({
 }: Network): Promise<{ readonly responding: number; readonly signing: readonly string[] }> {
   const responses = await Promise.all(
     writers.map(({ http }) =>
-      getJsonObject(`${http}/.smalti/status.json`, { timeoutMs: 3000 }).catch(() => undefined),
+      call(http, statusEndpoint, {}, { timeoutMs: 3000 }).catch(() => undefined),
     ),
   );
   const signs = (i: number): boolean =>
-    responses[i]?.["epoch"] === epoch && responses[i]["isSigning"] === true;
+    responses[i]?.epoch === epoch && responses[i].isSigning === true;
   return {
     responding: responses.filter((response) => response !== undefined).length,
     signing: writers.flatMap(({ name }, i) => (signs(i) ? [name] : [])),
@@ -260,7 +267,7 @@ async function fetchNewestBase(trust: EpochTrust, options: RefoundOptions): Prom
   const { network, verifier } = trust;
   const results = await Promise.allSettled(
     allServers(options, trust).map((server) =>
-      getBytes(`${server}/.smalti/v1/refounding`, 2 * limits.noteBytesMax, { timeoutMs: 5000 }),
+      call(server, refoundingBaseEndpoint, {}, { timeoutMs: 5000 }),
     ),
   );
   let best: ({ readonly size: number } & ReportedBase) | undefined;
@@ -362,11 +369,9 @@ async function announce(
   options: RefoundOptions,
 ): Promise<readonly { readonly server: string; readonly says: string }[]> {
   const servers = allServers(options, trust);
-  const headers = { "content-type": "application/octet-stream" };
   const body = Buffer.from(wire);
   const deliveries = servers.map(async (server) => {
-    const url = `${server}/.smalti/v1/refounding`;
-    const result = await askJson(url, { method: "POST", headers, body, timeoutMs: 5000 }).then(
+    const result = await call(server, refoundEndpoint, {}, { body, timeoutMs: 5000 }).then(
       () => "accepts it",
       (error: unknown) =>
         error instanceof ServerError ? `refuses: ${error.message}` : "no answer",

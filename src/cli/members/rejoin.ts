@@ -2,7 +2,6 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import * as v from "valibot";
 import {
   ApprovalNeededError,
   EpochTrust,
@@ -13,7 +12,16 @@ import {
   verifyAcrossEpochs,
   verifyReceipt,
 } from "../../app/client/trees/index.ts";
-import { askJson, ServerError } from "../../app/shared/http/index.ts";
+import {
+  admitGroupEndpoint,
+  call,
+  groupAdmittedEndpoint,
+  heightUpdatesEndpoint,
+  splitsEndpoint,
+  undefinedIfMalformed,
+  updateStatusEndpoint,
+} from "../../app/shared/api/index.ts";
+import { type JsonObject, ServerError } from "../../app/shared/http/index.ts";
 import { CodedError, type Digest, fromBase64 } from "../../core/base/index.ts";
 import { firstEpochOf } from "../../core/committee/index.ts";
 import { type ChangeList, type Leaf, readUpdate } from "../../core/mirror/index.ts";
@@ -22,7 +30,7 @@ import { fetchChangeList } from "../lib/change-list.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
 import { loadNewestTrust } from "./change.ts";
-import { fetchSplits, provenSplit } from "./splits-report.ts";
+import { provenSplit } from "./splits-report.ts";
 
 /** `smalti split rejoin`: submits to this group what the other one published since the split. */
 export async function rejoin(options: CommonOptions & { readonly other: string }): Promise<void> {
@@ -35,7 +43,7 @@ export async function rejoin(options: CommonOptions & { readonly other: string }
       "this network did not come from a split, so there is no other group",
     );
   const other = options.other.replace(/\/+$/, "");
-  const { network: group, groups } = await fetchSplits(other);
+  const { network: group, groups } = await call(other, splitsEndpoint, {});
   const sibling = groups
     .map((row) => provenSplit(row, { network: parent.network, verifier }))
     .find((split) => split.ok && split.value.group.group === group);
@@ -79,13 +87,10 @@ async function admitAt(
   writer: string,
   { group, wire }: Pick<SplitGroup, "group" | "wire">,
 ): Promise<void> {
-  const headers = { "content-type": "application/octet-stream" };
-  const url = `${writer}/.smalti/v1/origins`;
   const timeoutMs = 5000;
-  await askJson(url, { method: "POST", headers, body: wire, timeoutMs });
+  await call(writer, admitGroupEndpoint, {}, { body: wire, timeoutMs });
   for (const startedMs = Date.now(); Date.now() < startedMs + admitMs; await sleep(pollMs)) {
-    const { admitted } = await askJson<{ admitted: unknown }>(`${url}/${group}`, { timeoutMs });
-    if (admitted === true) return;
+    if (await call(writer, groupAdmittedEndpoint, { group }, { timeoutMs })) return;
   }
   throw new CodedError(
     "NO_QUORUM",
@@ -100,10 +105,6 @@ interface ListedHeight {
   readonly update: string;
 }
 
-const heightsSchema = v.object({
-  heights: v.array(v.object({ height: v.number(), update: v.string() })),
-});
-
 /** Page size of the list of heights; servers return no more. */
 const heightsPerPage = 1000;
 
@@ -114,11 +115,10 @@ export async function* heightsAfter(
 ): AsyncGenerator<ListedHeight> {
   for (let next = since + 1; next <= newest; ) {
     const below = Math.min(next + heightsPerPage, newest + 1);
-    const url = `${server}/.smalti/v1/heights?limit=${heightsPerPage}&below=${below}`;
-    const parsed = v.safeParse(heightsSchema, await askJson<unknown>(url));
-    const listed = new Map(
-      parsed.success ? parsed.output.heights.map((row) => [row.height, row]) : [],
+    const page = await call(server, heightUpdatesEndpoint, { limit: heightsPerPage, below }).catch(
+      undefinedIfMalformed,
     );
+    const listed = new Map(page?.heights.map((row) => [row.height, row]));
     for (; next < below; next++) {
       const row = listed.get(next);
       if (row === undefined)
@@ -167,9 +167,7 @@ async function resubmitOne(
   client: MirrorClient,
   { to, writers, from, other }: RejoinContext,
 ): Promise<Resubmitted | undefined> {
-  const { receipt } = await askJson<{ receipt?: { record?: unknown } }>(
-    `${other}/.smalti/v1/updates/${id}`,
-  );
+  const { receipt } = await call(other, updateStatusEndpoint, { id });
   const proven = await verifyAcrossEpochs(from, other, () => verifyReceipt(from, receipt));
   if (!proven.ok) throw new ServerError(other, 200, proven.error.code, proven.error.detail);
   if (proven.value.height !== height)
@@ -179,7 +177,7 @@ async function resubmitOne(
       "WRONG_PROOF",
       `the update ${id} did not produce height ${height}`,
     );
-  const wire = fromBase64(String(receipt?.record)) ?? new Uint8Array(0);
+  const wire = fromBase64(String((receipt as JsonObject)["record"])) ?? new Uint8Array(0);
   const update = readUpdate(wire, undefined, from.verifier);
   if (!update.ok) return undefined;
   const { record } = update.value;

@@ -2,8 +2,16 @@ import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
 import type { EpochTrust } from "../../app/client/trees/index.ts";
 import { loadConfig } from "../../app/host/config/index.ts";
+import {
+  call,
+  type Endpoint,
+  joinSplitEndpoint,
+  type NoParams,
+  proposeSplitEndpoint,
+  type SplitsResponse,
+  splitsEndpoint,
+} from "../../app/shared/api/index.ts";
 import { ConfigError, withSplit } from "../../app/shared/genesis/index.ts";
-import { askJson } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { describeGroup, networkAfterSplit } from "../../core/split/index.ts";
 import { readUserText, replaceFile } from "../../io/files/index.ts";
@@ -21,7 +29,7 @@ import {
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { loadNewestTrust } from "./change.ts";
 import { rejoin } from "./rejoin.ts";
-import { fetchSplits, provenSplit, type Split, type SplitsResponse } from "./splits-report.ts";
+import { provenSplit, type Split } from "./splits-report.ts";
 
 /** Commands for the worst case: no side has a quorum any more, and each operator chooses a group to continue with. */
 export function splitCommands(program: Command): void {
@@ -81,18 +89,18 @@ function coded(code: string, message: string): Error {
   return new CodedError(code, message);
 }
 
-async function postToAdminPort<T>(options: CommonOptions, path: string, body: object): Promise<T> {
+async function postToAdminPort<T>(
+  options: CommonOptions,
+  endpoint: Endpoint<NoParams, T>,
+  body: object,
+): Promise<T> {
   const config = await loadConfig(homeDirectory(options));
-  return askJson<T>(`http://${config.admin.listen}${path}`, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify(body),
-  });
+  return call(`http://${config.admin.listen}`, endpoint, {}, { body: JSON.stringify(body) });
 }
 
 async function propose(options: CommonOptions & { readonly with?: string }): Promise<void> {
   const body = options.with === undefined ? {} : { with: options.with };
-  const { id } = await postToAdminPort<{ id: string }>(options, "/split/propose", body);
+  const { id } = await postToAdminPort(options, proposeSplitEndpoint, body);
   if (options.output === "json") return printJson({ plan: id });
   printLine(`proposed plan ${id.slice(0, 16)}, and this host agrees to it`);
   printLine("it takes effect only once all writers of a side agree; their operators run:");
@@ -109,7 +117,7 @@ async function joinPlan(
     options.file === undefined
       ? { plan: await resolvePlanId(plan ?? "", options) }
       : { wire: await readPlanFile(options.file) };
-  const { id } = await postToAdminPort<{ id: string }>(options, "/split/join", body);
+  const { id } = await postToAdminPort(options, joinSplitEndpoint, body);
   if (options.output === "json") return printJson({ plan: id });
   printLine(
     `this host agrees to plan ${id.slice(0, 16)}, and signs it once all writers of its side agree`,
@@ -132,7 +140,7 @@ async function readPlanFile(file: string): Promise<string> {
 
 async function resolvePlanId(text: string, options: CommonOptions): Promise<string> {
   const config = await loadConfig(homeDirectory(options));
-  const { plans } = await fetchSplits(`http://${config.http.listen}`);
+  const { plans } = await call(`http://${config.http.listen}`, splitsEndpoint, {});
   const { id } = findByIdPrefix(plans, text, {
     idOf: (plan) => plan.id,
     what: "plan on this host",
@@ -151,7 +159,9 @@ async function collectSplits(options: CommonOptions): Promise<{
 }> {
   const trust = await loadNewestTrust(options);
   const responses = await Promise.allSettled(
-    selectServers(options, trust).map((server) => fetchSplits(server, { timeoutMs: 3000 })),
+    selectServers(options, trust).map((server) =>
+      call(server, splitsEndpoint, {}, { timeoutMs: 3000 }),
+    ),
   );
   const reports = responses.flatMap((response) =>
     response.status === "fulfilled" ? response.value : [],

@@ -1,46 +1,8 @@
-import * as v from "valibot";
 import type { Trust } from "../../app/client/trees/index.ts";
-import { askJson, ServerError } from "../../app/shared/http/index.ts";
+import type { SplitsResponse } from "../../app/shared/api/index.ts";
 import { fromBase64, type Result } from "../../core/base/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
 import { readGroup, type SplitGroup } from "../../core/split/index.ts";
-
-const text = v.string();
-const texts = v.array(text);
-
-const schema = v.object({
-  network: text,
-  plans: v.array(
-    v.object({
-      id: text,
-      size: v.number(),
-      height: v.number(),
-      sides: v.array(texts),
-      groups: texts,
-      joining: texts,
-      signed: texts,
-      founded: texts,
-      wire: text,
-    }),
-  ),
-  groups: v.array(v.object({ wire: text })),
-});
-
-/** A server's report on splits: its group, the plans that it knows, and the founding documents of groups. */
-export type SplitsResponse = v.InferOutput<typeof schema>;
-
-/** Requests a server's report on splits. The response is not verified. Throws ServerError. */
-export async function fetchSplits(
-  server: string,
-  options: { readonly timeoutMs?: number } = {},
-): Promise<SplitsResponse> {
-  const parsed = v.safeParse(
-    schema,
-    await askJson<unknown>(`${server}/.smalti/splits.json`, options),
-  );
-  if (parsed.success) return parsed.output;
-  throw new ServerError(server, 200, "MALFORMED", "the response is not a report of splits");
-}
 
 /** A group with the network from which it split. */
 export interface Split {

@@ -1,6 +1,6 @@
 import { type Command, Option } from "commander";
 import type { EpochTrust } from "../../app/client/trees/index.ts";
-import type { EpochReport } from "../../app/host/gateway/index.ts";
+import { type EpochReport, readProtocolStatus } from "../../app/shared/api/index.ts";
 import { CodedError, protocolVersions } from "../../core/base/index.ts";
 import {
   changeApprovers,
@@ -20,12 +20,7 @@ import {
 import { fetchListedMirrors } from "../lib/listed-mirrors.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { protocolFlag } from "../lib/protocol-flag.ts";
-import {
-  plannedUpgradeText,
-  protocolLines,
-  readProtocolStatus,
-  targetVersion,
-} from "../lib/protocol-text.ts";
+import { plannedUpgradeText, protocolLines, targetVersion } from "../lib/protocol-text.ts";
 import {
   fetchEpochReport,
   loadAdministratorKeys,

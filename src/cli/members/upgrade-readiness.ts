@@ -1,8 +1,8 @@
-import * as v from "valibot";
 import type { EpochTrust } from "../../app/client/trees/index.ts";
 import { configurationFault } from "../../app/host/config/index.ts";
-import { askJson, ServerError } from "../../app/shared/http/index.ts";
-import { fromBase64, isPublicKey, type PublicKey } from "../../core/base/index.ts";
+import { call, protocolsEndpoint, statusReleaseEndpoint } from "../../app/shared/api/index.ts";
+import { ServerError } from "../../app/shared/http/index.ts";
+import { fromBase64, type PublicKey } from "../../core/base/index.ts";
 import {
   type EpochConfiguration,
   lineageOf,
@@ -35,17 +35,6 @@ export interface WriterReadiness {
 }
 
 const requestOptions = { timeoutMs: 3000, deadlineMs: 5000 };
-const shortText = v.pipe(v.string(), v.maxLength(128));
-const nodeKey = v.custom<PublicKey>(isPublicKey);
-const statusSchema = v.object({
-  moniker: shortText,
-  nodeKey,
-  version: shortText,
-  protocol: v.optional(v.unknown()),
-});
-const announcementsSchema = v.object({
-  support: v.array(v.object({ version: v.number(), signature: shortText })),
-});
 
 /** Queries whether a server supports a protocol version. Never rejects. */
 export async function hostReadiness(server: string, version: number): Promise<HostReadiness> {
@@ -57,25 +46,19 @@ export async function hostReadiness(server: string, version: number): Promise<Ho
     support: undefined,
   };
   try {
-    const status = v.parse(
-      statusSchema,
-      await askJson(`${server}/.smalti/status.json`, requestOptions),
-    );
+    const status = await call(server, statusReleaseEndpoint, {}, requestOptions);
     const host = { ...unknownHost, name: status.moniker, nodeKey: status.nodeKey };
     const problem = `release ${status.version}`;
     if (status.protocol === undefined)
       return { ...host, predatesVersions: true, problem: version > 1 ? problem : undefined };
-    const { support } = v.parse(
-      announcementsSchema,
-      await askJson(`${server}/.smalti/v1/protocols`, requestOptions),
-    );
+    const { support } = await call(server, protocolsEndpoint, {}, requestOptions);
     const signature = fromBase64(
       support.find((entry) => entry.version === version)?.signature ?? "",
     );
     if (signature?.length !== 64) return { ...host, problem };
     return { ...host, problem: undefined, support: { nodeKey: status.nodeKey, signature } };
   } catch (error) {
-    const hasResponded = error instanceof v.ValiError || error instanceof ServerError;
+    const hasResponded = error instanceof ServerError;
     return {
       ...unknownHost,
       problem: `${hasResponded ? "no valid response" : "no response"} from ${server}`,

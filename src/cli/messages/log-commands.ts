@@ -2,7 +2,7 @@ import type { Command } from "commander";
 import { Appender, BroadcastReader } from "../../app/client/broadcast/index.ts";
 import { type Lie, refuseSecret } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { assert, type CodedError } from "../../core/base/index.ts";
+import type { CodedError } from "../../core/base/index.ts";
 import { loadKeyFile, newKey } from "../../io/files/index.ts";
 import {
   type CommonOptions,
@@ -55,9 +55,7 @@ async function* readLineBatches(input: AsyncIterable<Buffer>): AsyncGenerator<re
 }
 
 /** `smalti log append|tail`: writes to and reads from the totally ordered broadcast. */
-export function logCommands(program: Command): void {
-  const log = program.commands.find((command) => command.name() === "log");
-  assert(log !== undefined, "the log command exists");
+export function logCommands(log: Command): void {
   // `log` has options of its own. Those after a subcommand belong to the subcommand.
   log.enablePositionalOptions();
   withOutput(

@@ -7,13 +7,22 @@ import {
   type Trust,
 } from "../../app/client/trees/index.ts";
 import { loadConfig } from "../../app/host/config/index.ts";
-import type { ConvictionRow, EvidenceRow, OpinionsReport } from "../../app/host/gateway/index.ts";
+import {
+  type ConvictionRow,
+  call,
+  type EvidenceRow,
+  evidenceEndpoint,
+  evidenceListEndpoint,
+  type OpinionsReport,
+  opinionsEndpoint,
+  pardonEndpoint,
+  setOpinionEndpoint,
+  submitEvidenceEndpoint,
+} from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
-  askJson,
   extractCredentials,
   fanOut,
-  getBytes,
   OrderedSelector,
   ServerError,
 } from "../../app/shared/http/index.ts";
@@ -151,7 +160,7 @@ async function firstResponse<T>(
 
 function fetchOpinions(options: CommonOptions): Promise<OpinionsReport> {
   return firstResponse(options, (server) =>
-    askJson<OpinionsReport>(`${server}/.smalti/opinions.json`, { timeoutMs: 5000 }),
+    call(server, opinionsEndpoint, {}, { timeoutMs: 5000 }),
   );
 }
 
@@ -229,12 +238,8 @@ function printConsequences(host: string, { evidence }: ConvictionRow, leaves: bo
 
 async function setOpinion(host: string, opinion: string, options: CommonOptions): Promise<void> {
   const config = await loadConfig(homeDirectory(options));
-  const url = `http://${config.admin.listen}/opinion`;
-  await askJson(url, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify({ about: host, opinion }),
-  });
+  const body = JSON.stringify({ about: host, opinion });
+  await call(`http://${config.admin.listen}`, setOpinionEndpoint, {}, { body });
   printLine(
     opinion === "auto"
       ? `${host}: the failure detector decides`
@@ -258,7 +263,7 @@ async function appeal(
     return void (await proposeWithKeys({ kind: "pardon", ...terms }, [key], options));
   const pardon = signPardon({ group, administrator: key.publicKey, ...terms }, key.signer);
   const { id } = await firstResponse(options, (server) =>
-    post<{ id: string }>(`${server}/.smalti/v1/pardons`, pardon.wire),
+    call(server, pardonEndpoint, {}, { body: pardon.wire }),
   );
   if (options.output === "json") return printJson({ id, host, evidence });
   printLine(
@@ -282,23 +287,13 @@ async function provenAgainst(host: string, options: CommonOptions, trust: Trust)
   throw coded("VERIFICATION_FAILED", `the server's evidence is not a valid proof against ${host}`);
 }
 
-function post<T>(url: string, body: Uint8Array): Promise<T> {
-  return askJson<T>(url, {
-    method: "POST",
-    headers: { "content-type": "application/octet-stream" },
-    body,
-  });
-}
-
 // ── evidence ──
 
 function fetchEvidenceList(
   options: CommonOptions,
 ): Promise<{ readonly evidence: readonly EvidenceRow[] }> {
   return firstResponse(options, (server) =>
-    askJson<{ evidence: readonly EvidenceRow[] }>(`${server}/.smalti/evidence`, {
-      timeoutMs: 5000,
-    }),
+    call(server, evidenceListEndpoint, {}, { timeoutMs: 5000 }),
   );
 }
 
@@ -329,7 +324,7 @@ async function resolveEvidenceId(text: string, options: CommonOptions): Promise<
 async function fetchProof(text: string, options: CommonOptions): Promise<Uint8Array> {
   const id = await resolveEvidenceId(text, options);
   return firstResponse(options, (server) =>
-    getBytes(`${server}/.smalti/evidence/${id}`, limits.frameBytesMax),
+    call(server, evidenceEndpoint, { id }, { replyBytesMax: limits.frameBytesMax }),
   );
 }
 
@@ -426,7 +421,7 @@ async function submit(file: string, options: CommonOptions): Promise<void> {
   if (!verdict.ok)
     throw coded("VERIFICATION_FAILED", `the evidence is invalid: ${verdict.error.detail}`);
   const { id, detail } = await firstResponse(options, (server) =>
-    post<{ id: string; detail: string }>(`${server}/.smalti/v1/evidence`, wire),
+    call(server, submitEvidenceEndpoint, {}, { body: wire }),
   );
   if (options.output === "json") return printJson({ id, detail });
   printLine(`accepted: ${detail}`);

@@ -1,6 +1,7 @@
 import { spawn } from "node:child_process";
 import type { Command } from "commander";
 import { configureServer, consolePage, listenOn } from "../../app/host/gateway/index.ts";
+import { consoleRoute, genesisEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { authHeaderFor } from "../../app/shared/http/index.ts";
 import { readUserText } from "../../io/files/index.ts";
@@ -41,12 +42,10 @@ export function consoleCommand(program: Command): void {
       const genesis = await readUserText(genesisPath(options));
       const server = configureServer();
       consolePage(server);
-      server.get("/.smalti/genesis.json", (_, reply) =>
-        reply.type("application/json").send(genesis),
-      );
+      server.get(genesisEndpoint.route, (_, reply) => reply.type("application/json").send(genesis));
       const port = await listenOn(server, { host: "127.0.0.1", port: options.port ?? 0 });
       const from = encodeURIComponent(servers.join(","));
-      const url = `http://127.0.0.1:${port}/.smalti/console.html#from=${from}`;
+      const url = `http://127.0.0.1:${port}${consoleRoute.url({})}#from=${from}`;
       if (options.output === "json") printEvent({ event: "ready", url });
       else printLine(`${pc.green("ready")}: ${url}`);
       if (options.open) openInBrowser(url);

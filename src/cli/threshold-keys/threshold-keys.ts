@@ -1,7 +1,10 @@
-import * as v from "valibot";
 import { certifiedPolicy, type EpochTrust, requestAny } from "../../app/client/trees/index.ts";
-import { askJson, ServerError } from "../../app/shared/http/index.ts";
-import { CodedError, isPublicKey, type PublicKey } from "../../core/base/index.ts";
+import {
+  call,
+  type ListedThresholdKey,
+  thresholdKeysEndpoint,
+} from "../../app/shared/api/index.ts";
+import { CodedError, type PublicKey } from "../../core/base/index.ts";
 import { noRule } from "../../core/mirror/index.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
 
@@ -47,33 +50,13 @@ export async function fetchKeyByName(
   );
 }
 
-const rowsSchema = v.object({
-  keys: v.array(
-    v.object({
-      name: v.string(),
-      publicKey: v.optional(v.custom<PublicKey>(isPublicKey)),
-      createdS: v.number(),
-      epoch: v.number(),
-      certificate: v.optional(v.string()),
-      number: v.optional(v.string()),
-      open: v.number(),
-      waitsFor: v.optional(v.array(v.string())),
-    }),
-  ),
-});
-
-type Row = v.InferOutput<typeof rowsSchema>["keys"][number];
-
 /** Fetches one server's list of threshold keys. It is not verified. */
 export async function fetchKeyRows(
   options: CommonOptions,
   trust: EpochTrust,
-): Promise<readonly Row[]> {
-  const { response } = await requestAny(selectServers(options, trust), async (server, signal) => {
-    const json = await askJson<unknown>(`${server}/.smalti/v1/joint-keys`, { signal });
-    const parsed = v.safeParse(rowsSchema, json);
-    if (parsed.success) return parsed.output.keys;
-    throw new ServerError(server, 200, "MALFORMED", "the response is not a list of keys");
-  });
-  return response;
+): Promise<readonly ListedThresholdKey[]> {
+  const { response } = await requestAny(selectServers(options, trust), (server, signal) =>
+    call(server, thresholdKeysEndpoint, {}, { signal }),
+  );
+  return response.keys;
 }

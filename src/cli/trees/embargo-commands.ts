@@ -1,10 +1,6 @@
 import type { Command } from "commander";
-import {
-  changeEmbargo,
-  fetchReceipt,
-  type ListedEmbargo,
-  listEmbargoes,
-} from "../../app/client/trees/index.ts";
+import { changeEmbargo, fetchReceipt, listEmbargoes } from "../../app/client/trees/index.ts";
+import type { ListedEmbargo } from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { unsealedTreeName } from "../../core/mirror/index.ts";
 import { embargoProblems } from "../diagnostics/stuck-releases.ts";

@@ -3,12 +3,7 @@ import { stat } from "node:fs/promises";
 import { basename } from "node:path";
 import type { Command } from "commander";
 import { type MirrorClient, scanFile, type VerifiedHead } from "../../app/client/trees/index.ts";
-import {
-  getJsonObject,
-  isNatural,
-  type JsonObject,
-  objectsIn,
-} from "../../app/shared/http/index.ts";
+import { call, fileLocationsEndpoint, type LocationHint } from "../../app/shared/api/index.ts";
 import { CodedError, type Digest, isDigest } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import { openClient } from "../lib/context.ts";
@@ -74,8 +69,6 @@ async function resolveDigest(file: string): Promise<Digest> {
 const publishedName = (file: string): string =>
   basename(file).replace(/ ?\(\d+\)(?=\.[^.]*$|$)/, "");
 
-type Hint = { readonly path: string; readonly until: number | undefined };
-
 /** Request timeout. The first query makes a host index its files, which takes a few seconds per hundred thousand. */
 const indexingMs = 25_000;
 
@@ -88,14 +81,13 @@ async function locateFile(
   search: { readonly head: VerifiedHead; readonly digest: Digest; readonly name: string },
 ): Promise<{ readonly found: FileLocation | undefined; readonly named: readonly string[] }> {
   const { head, digest, name } = search;
-  const query = `sha256=${digest}&name=${encodeURIComponent(name)}`;
   const stop = new AbortController();
   setMaxListeners(0, stop.signal);
   const requestOptions = { timeoutMs: indexingMs, deadlineMs: indexingMs, signal: stop.signal };
   const pending = new Map(
     client.servers.map((server) => {
-      const request = getJsonObject(`${server}/.smalti/v1/places?${query}`, requestOptions);
-      return [server, request.then((response) => ({ server, response })).catch(() => ({ server }))];
+      const request = call(server, fileLocationsEndpoint, { sha256: digest, name }, requestOptions);
+      return [server, request.catch(() => undefined).then((response) => ({ server, response }))];
     }),
   );
   const named = new Set<string>();
@@ -103,21 +95,18 @@ async function locateFile(
   let responseCount = 0;
   try {
     while (pending.size > 0) {
-      const result: { server: string; response?: JsonObject } = await Promise.race(
-        pending.values(),
-      );
+      const result = await Promise.race(pending.values());
       pending.delete(result.server);
       if (result.response === undefined) continue;
       responseCount++;
       const found = await firstProven(client, {
         head,
         digest,
-        hints: parseHints(result.response, "places"),
+        hints: result.response.places,
       });
       if (found?.isNewest === true) return { found, named: [] };
       old ??= found;
-      for (const { path } of parseHints(result.response, "named"))
-        if (basename(path) === name) named.add(path);
+      for (const { path } of result.response.named) if (basename(path) === name) named.add(path);
     }
   } finally {
     stop.abort();
@@ -130,21 +119,12 @@ async function locateFile(
   return { found: old, named: [...named] };
 }
 
-/** Maximum number of locations to use from one server's response. */
-const hintsMax = 10;
-
-function parseHints(response: JsonObject, field: string): readonly Hint[] {
-  return objectsIn(response[field], hintsMax).flatMap(({ path, until }) =>
-    typeof path === "string" ? [{ path, until: isNatural(until) ? until : undefined }] : [],
-  );
-}
-
 async function firstProven(
   client: MirrorClient,
   search: {
     readonly head: VerifiedHead;
     readonly digest: Digest;
-    readonly hints: readonly Hint[];
+    readonly hints: readonly LocationHint[];
   },
 ): Promise<FileLocation | undefined> {
   const { head, digest, hints } = search;

@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 import { splitEndpoint } from "../../app/host/config/index.ts";
 import { openLight } from "../../app/host/light/index.ts";
+import { lightStatusRoute, urlAt } from "../../app/shared/api/index.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
@@ -54,7 +55,7 @@ export function lightCommand(program: Command): void {
       if (options.output === "json") printEvent({ event: "ready", url });
       else
         printLine(
-          `${pc.green("ready")}: ${url} serves verified trees; its status: ${url}/.smalti/light.json`,
+          `${pc.green("ready")}: ${url} serves verified trees; its status: ${urlAt(url, lightStatusRoute, {})}`,
         );
       await new Promise<void>((done) => {
         for (const signal of ["SIGTERM", "SIGINT"] as const) process.once(signal, () => done());

@@ -14,8 +14,8 @@ import {
   requestAny,
   walkLocal,
 } from "../../app/client/trees/index.ts";
+import { call, type HeightRow, heightsEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { askJson } from "../../app/shared/http/index.ts";
 import { limits } from "../../core/base/index.ts";
 import type { Leaf } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";
@@ -231,16 +231,9 @@ async function deleteExtraneous(
     await rmdir(join(directory, path)).catch(() => undefined);
 }
 
-interface HeightRow {
-  readonly height: number;
-  readonly tsMs: number;
-  readonly tree: string;
-  readonly update: string;
-}
-
 /** `smalti log`: lists published updates, and has the subcommands for ordered messages. */
 export function logCommand(program: Command): void {
-  withOutput(
+  const log = withOutput(
     withTrust(
       program
         .command("log [tree]")
@@ -254,10 +247,9 @@ export function logCommand(program: Command): void {
     .action(async (argument: string | undefined, options: CommonOptions & { number: number }) => {
       const tree = argument?.replace(/^\/+|\/+$/g, "") || undefined;
       const trust = await loadTrust(options);
-      const query = `limit=${options.number}${tree === undefined ? "" : `&tree=${encodeURIComponent(tree)}`}`;
       const { server, response: heights } = await requestAny(
         selectServers(options, trust),
-        (url, signal) => fetchHeights(`${url}/.smalti/v1/heights?${query}`, options.number, signal),
+        (url, signal) => fetchHeights(url, { tree, count: options.number }, signal),
       );
       if (options.output === "json") return printJson({ server, heights });
       if (heights.length === 0 && tree !== undefined)
@@ -274,21 +266,22 @@ export function logCommand(program: Command): void {
         ]),
       );
     });
-  logCommands(program);
+  logCommands(log);
 }
 
 /** Maximum number of pages for one listing. A dishonest host could return continuation cursors forever. */
 const heightPagesMax = 1000;
 
 /** Fetches the list of heights page by page: a host scans ten thousand heights per request, and returns a cursor. */
-async function fetchHeights(url: string, count: number, signal: AbortSignal): Promise<HeightRow[]> {
+async function fetchHeights(
+  server: string,
+  { tree, count }: { readonly tree: string | undefined; readonly count: number },
+  signal: AbortSignal,
+): Promise<HeightRow[]> {
   const heights: HeightRow[] = [];
   let below: number | undefined;
   for (let pages = 0; pages < heightPagesMax && heights.length < count; pages++) {
-    const more = below === undefined ? "" : `&below=${below}`;
-    const response = await askJson<{ heights: HeightRow[]; next?: number }>(`${url}${more}`, {
-      signal,
-    });
+    const response = await call(server, heightsEndpoint, { limit: count, tree, below }, { signal });
     heights.push(...response.heights);
     const isLower = below === undefined || (response.next ?? 0) < below;
     below = isLower ? response.next : undefined;

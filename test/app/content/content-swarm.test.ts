@@ -4,12 +4,12 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from "node:net";
 import { afterEach, describe, mock, type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../../sim/index.ts";
-import { ChunkSums } from "../../../src/app/client/trees/index.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
 import { ChunkedDownloads } from "../../../src/app/host/content/chunked-downloads.ts";
 import { ContentSwarm } from "../../../src/app/host/content/content-swarm.ts";
 import { ChangeLists, ContentFetcher, Offers } from "../../../src/app/host/content/index.ts";
 import { partBytes, piecesOf } from "../../../src/app/host/content/pieces.ts";
+import { ChunkSums } from "../../../src/app/shared/chunk-sums/index.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { changesDigest, chunksDigest, encodeChanges } from "../../../src/core/mirror/index.ts";

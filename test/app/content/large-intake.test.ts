@@ -9,9 +9,13 @@ import { describe, type TestContext, test } from "node:test";
 import { hashChunks as listOf } from "../../../src/app/client/trees/publish/hash-file.ts";
 import { ChunkedDownloads } from "../../../src/app/host/content/chunked-downloads.ts";
 import { LargeContent, LargeIntake } from "../../../src/app/host/content/index.ts";
-import { type NeighbourHost, neighbourRoutes } from "../../../src/app/host/discovery/index.ts";
 import { blobRoutes } from "../../../src/app/host/gateway/api/blob-routes.ts";
-import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
+import {
+  configureServer,
+  listenOn,
+  type NeighbourHost,
+  neighbourRoutes,
+} from "../../../src/app/host/gateway/index.ts";
 import { chunksDigest } from "../../../src/core/mirror/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";

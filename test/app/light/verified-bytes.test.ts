@@ -4,13 +4,10 @@ import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { describe, test } from "node:test";
-import {
-  ChunkSums,
-  type MirrorClient,
-  NoHonestServerError,
-} from "../../../src/app/client/trees/index.ts";
+import { type MirrorClient, NoHonestServerError } from "../../../src/app/client/trees/index.ts";
 import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
 import { verifiedBytes } from "../../../src/app/host/light/verified-bytes.ts";
+import { ChunkSums } from "../../../src/app/shared/chunk-sums/index.ts";
 import { type Digest, limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { chunksDigest } from "../../../src/core/mirror/index.ts";

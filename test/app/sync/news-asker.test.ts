@@ -32,7 +32,7 @@ test("a host that knows of later batches waits at no source that lacks them", as
     consumer: {
       protocol: network.consensus,
       progress: noProgress,
-      stage: "epoch=2",
+      stage: { group: "0".repeat(64) as never, epoch: 2, known: 2 },
       mayRequest: true,
       isReady: true,
       isBehind: true,

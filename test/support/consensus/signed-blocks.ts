@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { open, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
-import type { EvidenceRow } from "../../../src/app/host/gateway/index.ts";
+import type { EvidenceRow } from "../../../src/app/shared/api/index.ts";
 import { blockFromWire } from "../../../src/core/dag/index.ts";
 import type { HostProcess, Net } from "../hosts/net.ts";
 

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import type { LightStatus } from "../../../src/app/host/light/index.ts";
+import type { LightStatus } from "../../../src/app/shared/api/index.ts";
 import { endChild, endsWithUs } from "../children.ts";
 import { main } from "../cli.ts";
 import type { Net } from "./net.ts";

@@ -3,13 +3,13 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { HostStatus } from "../../../src/app/host/gateway/index.ts";
 import {
   createTestnet,
   type Testnet,
   type TestnetHost,
   type TestnetOptions,
 } from "../../../src/app/host/setup/index.ts";
+import type { HostStatus } from "../../../src/app/shared/api/index.ts";
 import { endsWithUs } from "../children.ts";
 import { main } from "../cli.ts";
 import { isQuick, thrifty } from "../scope.ts";

@@ -1,12 +1,12 @@
 import { appendFile, mkdir, mkdtemp, readFile, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import { createTestnet, type TestnetOptions } from "../../../src/app/host/setup/index.ts";
 import type {
   ConvictionRow,
   EvidenceRow,
   OpinionsReport,
-} from "../../../src/app/host/gateway/index.ts";
-import { createTestnet, type TestnetOptions } from "../../../src/app/host/setup/index.ts";
+} from "../../../src/app/shared/api/index.ts";
 import { type HostProcess, Net, until } from "./net.ts";
 
 const configOf = ({ host }: HostProcess): string => join(host.home, "config", "config.toml");

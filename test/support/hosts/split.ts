@@ -1,8 +1,8 @@
 import { copyFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { SplitsReport } from "../../../src/app/host/gateway/index.ts";
 import { createHome } from "../../../src/app/host/setup/index.ts";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
+import type { SplitsReport } from "../../../src/app/shared/api/index.ts";
 import { appendVia } from "./load.ts";
 import { HostProcess, type Net, type Ran, smalti, until } from "./net.ts";
 

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fetchVerified, genesisOf } from "../../../src/app/client/browser/index.ts";
-import type { EpochReport } from "../../../src/app/host/gateway/index.ts";
+import type { EpochReport } from "../../../src/app/shared/api/index.ts";
 import type { Got } from "../../support/clients/ecosystem.ts";
 import { ecosystems } from "../../support/clients/ecosystems.ts";
 import { joinerOf } from "../../support/hosts/joiner.ts";

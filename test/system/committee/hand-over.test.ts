@@ -4,7 +4,7 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import type { EpochReport } from "../../../src/app/host/gateway/index.ts";
+import type { EpochReport } from "../../../src/app/shared/api/index.ts";
 import { joinerOf } from "../../support/hosts/joiner.ts";
 import { readOrder } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";

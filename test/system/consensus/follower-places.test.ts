@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NeighbourReport } from "../../../src/app/host/gateway/index.ts";
-import { askJson } from "../../../src/app/shared/http/index.ts";
+import { call, neighboursEndpoint } from "../../../src/app/shared/api/index.ts";
 import { startNet, until } from "../../support/hosts/net.ts";
 
 test("a reader takes one place at a writer, however many epochs pass", async (t) => {
@@ -14,9 +13,7 @@ test("a reader takes one place at a writer, however many epochs pass", async (t)
       (await net.host("r0").tryStatus())?.epoch === epoch;
     await until(isThere, 60_000, `the reader is in epoch ${epoch}`);
   }
-  const reports = net.writers.map(({ http }) =>
-    askJson<NeighbourReport>(`${http}/.smalti/neighbours.json`),
-  );
+  const reports = net.writers.map(({ http }) => call(http, neighboursEndpoint, {}));
   const taken = (await Promise.all(reports)).map(({ followers }) => followers);
   assert.equal(Math.max(...taken), 1);
 });

@@ -3,8 +3,8 @@ import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import type { HostStatus } from "../../../src/app/host/gateway/index.ts";
 import { createTestnet } from "../../../src/app/host/setup/index.ts";
+import type { HostStatus } from "../../../src/app/shared/api/index.ts";
 import { Net, smalti, until } from "../../support/hosts/net.ts";
 
 /** What people see while the hosts of a new network start one after the other. */

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { loadGenesis } from "../../../src/app/host/config/index.ts";
-import type { HeadProof } from "../../../src/app/host/store/index.ts";
+import type { HeadProof } from "../../../src/app/shared/api/index.ts";
 import { Height, toBase64 } from "../../../src/core/base/index.ts";
 import {
   cosign,

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { homeOf } from "../../../src/app/host/config/index.ts";
-import type { MirrorRow } from "../../../src/app/host/gateway/index.ts";
+import type { MirrorRow } from "../../../src/app/shared/api/index.ts";
 import { appendVia } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, type Ran, smalti, until } from "../../support/hosts/net.ts";
 import {

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { CollectionReport } from "../../../src/app/host/node/index.ts";
+import type { CollectionReport } from "../../../src/app/shared/api/index.ts";
 import { type HostProcess, type Net, smalti, until } from "../../support/hosts/net.ts";
 import { startTuned } from "../../support/hosts/repute.ts";
 import { freshReader } from "../../support/hosts/split.ts";

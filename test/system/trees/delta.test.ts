@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { ChunkSums } from "../../../src/app/client/trees/index.ts";
+import { ChunkSums } from "../../../src/app/shared/chunk-sums/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { signFetchRequest } from "../../../src/core/mirror/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";

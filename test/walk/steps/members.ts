@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { EpochReport } from "../../../src/app/host/gateway/index.ts";
+import type { EpochReport } from "../../../src/app/shared/api/index.ts";
 import { limits, type Prng, protocolVersions } from "../../../src/core/base/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { until } from "../../support/until.ts";

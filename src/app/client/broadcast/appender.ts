@@ -1,16 +1,23 @@
 import { randomInt } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { CodedError, type Digest, defined, isDigest, limits } from "../../../core/base/index.ts";
+import {
+  CodedError,
+  type Digest,
+  defined,
+  limits,
+  type PublicKey,
+} from "../../../core/base/index.ts";
 import { type Segment, segmentOf } from "../../../core/consensus/index.ts";
 import { type Signer, sha256, sha256Bytes } from "../../../core/crypto/index.ts";
 import { messageKinds, numbersPerMs, signAppend } from "../../../core/mirror/index.ts";
 import {
-  getJsonObject,
-  isNatural,
-  type JsonObject,
-  linkedAbort,
-  ServerError,
-} from "../../shared/http/index.ts";
+  type AppendedRecord,
+  appendedEndpoint,
+  appendOnceEndpoint,
+  call,
+  urlAt,
+} from "../../shared/api/index.ts";
+import { linkedAbort, ServerError } from "../../shared/http/index.ts";
 import { quorumOf, sortByResponsiveness } from "../trees/index.ts";
 import { checkMessages, tailMessages } from "./broadcast-client.ts";
 
@@ -50,8 +57,7 @@ interface SignedBatch {
   readonly sequence: number;
   readonly id: Digest;
   readonly wire: Uint8Array;
-  /** URL path at which every host reports which record has this sequence number. */
-  readonly path: string;
+  readonly client: PublicKey;
 }
 
 /**
@@ -140,11 +146,11 @@ export class Appender {
     );
     const failedCall =
       repeats instanceof Error ? this.#failedCallsByError.get(repeats) : this.#lastFailedCall;
-    const call =
+    const progress =
       failedCall?.digest === digest ? failedCall : { digest, positions: [], sequence: undefined };
     this.#lastFailedCall = undefined;
     this.#queuedCalls++;
-    const positions = this.#queueTail.then(() => this.#appendAll(segments, call));
+    const positions = this.#queueTail.then(() => this.#appendAll(segments, progress));
     this.#queueTail = positions.catch(() => undefined).finally(() => this.#queuedCalls--);
     return positions;
   }
@@ -152,10 +158,10 @@ export class Appender {
   /** Appends the segments of a call that have no position yet. */
   async #appendAll(
     segments: readonly Segment[],
-    call: FailedCall,
+    progress: FailedCall,
   ): Promise<readonly BatchPosition[]> {
-    const positions = [...call.positions];
-    let { sequence } = call;
+    const positions = [...progress.positions];
+    let { sequence } = progress;
     try {
       while (positions.length < segments.length) {
         sequence ??= this.#nextSequence();
@@ -174,7 +180,7 @@ export class Appender {
       // A retry can never succeed with a sequence number that has other messages, or that the hosts have forgotten.
       const isSequenceSpent = /^(SEQUENCE_USED|OLD_SEQUENCE)$/.test((error as CodedError).code);
       const failedCall = {
-        digest: call.digest,
+        digest: progress.digest,
         positions,
         sequence: isSequenceSpent ? undefined : sequence,
       };
@@ -195,7 +201,7 @@ export class Appender {
     const { lengths, data } = segment;
     const client = signer.publicKey;
     const { id, wire } = signAppend({ group, client, sequence, lengths, data }, signer);
-    return { segment, sequence, id, wire, path: `/.smalti/v1/log/once/${client}/${sequence}` };
+    return { segment, sequence, id, wire, client };
   }
 
   /** Returns the writers, with unresponsive ones last. */
@@ -259,19 +265,12 @@ async function appendOnce(
   writer: string,
   writers: readonly string[],
 ): Promise<BatchPosition | "used"> {
-  const url = `${writer}/.smalti/v1/log/once`;
-  const headers = { "content-type": "application/octet-stream" };
-  const request = {
-    method: "POST",
-    body: batch.wire,
-    headers,
-    timeoutMs: writerTimeoutMs,
-  } as const;
-  const response = await getJsonObject(url, request);
+  const options = { body: batch.wire, timeoutMs: writerTimeoutMs };
+  const response = await call(writer, appendOnceEndpoint, {}, options);
   const votes = new Votes(batch, byzantineMax(writers) + 1);
   if (!(await votes.count(writer, response)))
     throw new ServerError(
-      url,
+      urlAt(writer, appendOnceEndpoint, {}),
       200,
       "UNEXPECTED_ANSWER",
       "the response has no position for the messages",
@@ -297,11 +296,12 @@ class Votes {
   }
 
   /** Counts a response. Returns false if it has no position, or if the host cannot return the messages there. */
-  async count(host: string, { index, count, record }: JsonObject): Promise<boolean> {
-    if (!isNatural(index) || !isNatural(count)) return false;
+  async count(host: string, reply: AppendedRecord | undefined): Promise<boolean> {
+    if (reply === undefined) return false;
+    const { index, count, record } = reply;
     const position = { index, count };
     const isOwn =
-      typeof record === "string" && isDigest(record)
+      record !== undefined
         ? record === this.#batch.id
         : await hasMessagesAt(host, position, this.#batch.segment);
     if (isOwn === undefined) return false;
@@ -345,7 +345,7 @@ async function hasMessagesAt(
  */
 async function awaitConfirmation(
   votes: Votes,
-  { path }: SignedBatch,
+  { client, sequence }: SignedBatch,
   hosts: readonly string[],
 ): Promise<Votes["agreed"]> {
   const stop = linkedAbort(undefined);
@@ -353,8 +353,10 @@ async function awaitConfirmation(
   const timer = setTimeout(() => stop.abort(), confirmTimeoutMs);
   const poll = async (host: string): Promise<void> => {
     while (!signal.aborted) {
-      const response = await getJsonObject(`${host}${path}`, { signal }).catch(() => undefined);
-      if (response !== undefined && (await votes.count(host, response))) break;
+      const response = await call(host, appendedEndpoint, { client, sequence }, { signal }).catch(
+        () => undefined,
+      );
+      if (await votes.count(host, response)) break;
       await sleep(confirmPollMs, undefined, { signal }).catch(() => undefined);
     }
     if (votes.agreed !== undefined) stop.abort();

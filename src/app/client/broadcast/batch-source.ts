@@ -1,9 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { CodedError, type Fault, fail, limits, ok, type Result } from "../../../core/base/index.ts";
+import { CodedError, type Fault, fail, ok, type Result } from "../../../core/base/index.ts";
 import { fields, read } from "../../../core/codec/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { AcceptedBatch, BatchPoint, BatchRange } from "../../../core/consensus/index.ts";
-import { getBytes, linkedAbort, ServerError } from "../../shared/http/index.ts";
+import { call, commitsEndpoint } from "../../shared/api/index.ts";
+import { linkedAbort, ServerError } from "../../shared/http/index.ts";
 import { type EpochTrust, NoHonestServerError, type ServerPool } from "../trees/index.ts";
 
 /** Maximum number of concurrent requests, and the milliseconds of silence after which another one starts (hedging). */
@@ -148,14 +149,13 @@ export class BatchSource {
   ): Promise<Result<BatchPollResult>> {
     const { group, epoch } = network;
     const newest = this.#trust.network;
-    const epochQuery = `group=${group}&epoch=${epoch}&known=${newest.group === group ? newest.epoch : epoch}`;
+    const known = newest.group === group ? newest.epoch : epoch;
     // With this `size`, the server never has a newer checkpoint to send.
-    const query = `after=${last.index}&size=999999999999999&${epochQuery}&wait=${wait}`;
+    const query = { after: last.index, size: 999_999_999_999_999, group, epoch, known, wait };
     const timeoutMs = (wait + graceS) * 1000;
     try {
-      const url = `${server}/.smalti/v1/commits?${query}`;
       const startedMs = performance.now();
-      const response = await getBytes(url, limits.frameBytesMax, { signal, timeoutMs });
+      const response = await call(server, commitsEndpoint, query, { signal, timeoutMs });
       this.#adapt(response.length, performance.now() - startedMs);
       return await this.#verifyResponse(server, response, { network, last });
     } catch (error) {

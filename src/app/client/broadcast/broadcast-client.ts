@@ -11,14 +11,15 @@ import {
 } from "../../../core/consensus/index.ts";
 import { messageKinds } from "../../../core/mirror/index.ts";
 import {
-  getBytes,
-  getJsonObject,
-  isNatural,
-  linkedAbort,
-  readFrames,
-  ServerError,
-  sendRequest,
-} from "../../shared/http/index.ts";
+  appendEndpoint,
+  call,
+  callStreaming,
+  policyEndpoint,
+  probe,
+  tailRoute,
+  urlAt,
+} from "../../shared/api/index.ts";
+import { linkedAbort, readFrames, ServerError } from "../../shared/http/index.ts";
 import { requestAny } from "../trees/index.ts";
 
 /** One message of the total order. */
@@ -61,17 +62,10 @@ export async function appendMessages(
 ): Promise<{ readonly index: number; readonly count: number }> {
   checkMessages(messages, limits.messageBytesMax);
   const body = encode(segmentValue(segmentOf(messageKinds.application, messages)));
-  const url = `${writer}/.smalti/v1/log`;
-  const headers = { "content-type": "application/octet-stream" };
-  const { index, count } = await getJsonObject(url, {
-    method: "POST",
-    body,
-    headers,
-    timeoutMs: 60_000,
-  });
-  if (isNatural(index) && isNatural(count)) return { index, count };
+  const position = await call(writer, appendEndpoint, {}, { body, timeoutMs: 60_000 });
+  if (position !== undefined) return { index: position.index, count: position.count };
   throw new ServerError(
-    url,
+    urlAt(writer, appendEndpoint, {}),
     200,
     "UNEXPECTED_ANSWER",
     "the response has no position for the messages",
@@ -105,10 +99,8 @@ async function* tailBatches(
   from: number,
   signal?: AbortSignal,
 ): AsyncGenerator<TailFrame> {
-  const { body } = await sendRequest(`${host}/.smalti/v1/log?from=${from}`, {
-    timeoutMs: streamIdleTimeoutMs,
-    ...(signal === undefined ? {} : { signal }),
-  });
+  const options = { timeoutMs: streamIdleTimeoutMs, ...(signal === undefined ? {} : { signal }) };
+  const { body } = await callStreaming(host, tailRoute, { from }, options);
   for await (const bytes of readFrames(body, limits.frameBytesMax)) {
     const frame = read(bytes, tailShape, "frame");
     if (!frame.ok) throw new ServerError(host, 200, frame.error.code, frame.error.detail);
@@ -203,8 +195,8 @@ async function* tailWhileHealthy(
   }
 }
 
-function checkHealth(server: string, signal?: AbortSignal): Promise<Uint8Array> {
+function checkHealth(server: string, signal?: AbortSignal): Promise<void> {
   const timeoutMs = healthCheckMs;
   const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
-  return getBytes(`${server}/.smalti/v1/policy`, limits.requestBytesMax, options);
+  return probe(server, policyEndpoint, options);
 }

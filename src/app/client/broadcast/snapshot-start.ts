@@ -1,10 +1,10 @@
-import { CodedError, defined, limits, ok, type Result } from "../../../core/base/index.ts";
+import { CodedError, defined, ok, type Result } from "../../../core/base/index.ts";
 import { epochOf, type SnapshotRef } from "../../../core/committee/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { readPiece, readSnapshotList, type SnapshotEntry } from "../../../core/mirror/index.ts";
 import { verifyOffer } from "../../../core/proof/index.ts";
 import { isListenerEntry, keySpaceInfo, Listener } from "../../../core/replica/index.ts";
-import { getBytes } from "../../shared/http/index.ts";
+import { call, snapshotOfferEndpoint, snapshotPieceEndpoint } from "../../shared/api/index.ts";
 import {
   type EpochTrust,
   invalidResponse,
@@ -59,7 +59,7 @@ async function fetchNewestOffer(
     requestSignal: AbortSignal,
   ): Promise<readonly Offer[]> => {
     const options = { timeoutMs: offerTimeoutMs, signal: requestSignal };
-    const wire = await getBytes(`${server}/.smalti/state`, 2 * limits.noteBytesMax, options);
+    const wire = await call(server, snapshotOfferEndpoint, {}, options);
     const offer = verifyOffer(trust, wire);
     return offer.ok ? [offer.value] : [];
   };
@@ -74,11 +74,8 @@ function fetchPiece(
 ): Promise<Uint8Array> {
   return pool.first("a piece of the certified state", async (server, requestSignal) => {
     signal.throwIfAborted();
-    const url = `${server}/.smalti/state/${digest}?bytes=${bytes}`;
-    const response = await getBytes(url, bytes, {
-      timeoutMs: pool.timeoutMs,
-      signal: requestSignal,
-    });
+    const options = { timeoutMs: pool.timeoutMs, signal: requestSignal };
+    const response = await call(server, snapshotPieceEndpoint, { digest, bytes }, options);
     return sha256(response) === digest
       ? ok(response)
       : invalidResponse("a piece of the state does not match its digest");

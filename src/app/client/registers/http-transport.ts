@@ -1,14 +1,13 @@
 import { randomBytes, randomInt } from "node:crypto";
-import { type Digest, limits, toHex } from "../../../core/base/index.ts";
+import { type Digest, toHex } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
-import { getBytes, ServerError } from "../../shared/http/index.ts";
+import { call, registersEndpoint } from "../../shared/api/index.ts";
+import { ServerError } from "../../shared/http/index.ts";
 import { EpochTrust, type Trust } from "../trees/index.ts";
 import { RegisterClient } from "./client.ts";
 import { RequestBatcher } from "./request-batcher.ts";
 import type { RegisterServerAddress, RegisterTransport } from "./transport.ts";
 
-/** Path at which writers serve register requests. */
-const registersPath = "/.smalti/v1/registers";
 /** Timeout of a request, in addition to its long-poll wait, milliseconds. */
 const timeoutMs = 5000;
 /** Shortest time between two polls of the bootstrap hosts, milliseconds. */
@@ -73,15 +72,19 @@ export class HttpRegisterTransport implements RegisterTransport {
     { signal, isLong = false, waitMs = 0, known }: Parameters<RegisterTransport["ask"]>[2],
   ): Promise<Uint8Array> {
     if (waitMs === 0 && !isLong) return this.#batcherFor(http).send(request, signal);
-    const url = `${http}${registersPath}?wait=${waitMs / 1000}&known=${known ?? ""}`;
-    return post(url, request, { timeoutMs: timeoutMs + waitMs, signal });
+    const params = { waitS: waitMs / 1000, known: known ?? "" };
+    return call(http, registersEndpoint, params, {
+      body: request,
+      timeoutMs: timeoutMs + waitMs,
+      signal,
+    });
   }
 
   #batcherFor(http: string): RequestBatcher {
     const batcher =
       this.#batchers.get(http) ??
       new RequestBatcher((body, isBatch) =>
-        post(`${http}${registersPath}${isBatch ? "?many" : ""}`, body, { timeoutMs }),
+        call(http, registersEndpoint, { isBatch }, { body, timeoutMs }),
       );
     this.#batchers.set(http, batcher);
     return batcher;
@@ -112,19 +115,5 @@ export function registersOf(
   return new RegisterClient({
     way: new HttpRegisterTransport(epochTrust, servers),
     verifier: trust.verifier,
-  });
-}
-
-function post(
-  url: string,
-  body: Uint8Array,
-  options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
-): Promise<Uint8Array> {
-  const headers = { "content-type": "application/octet-stream" };
-  return getBytes(url, limits.registerResponseBytesMax, {
-    method: "POST",
-    headers,
-    body,
-    ...options,
   });
 }

@@ -1,6 +1,6 @@
 import { CodedError } from "../../../core/base/index.ts";
 import { mGridSystem, type QuorumSystem, thresholdSystem } from "../../../core/quorum/index.ts";
-import { getJsonObject, isNatural } from "../../shared/http/index.ts";
+import { call, statusEndpoint } from "../../shared/api/index.ts";
 import { later } from "./http-transport.ts";
 import { callQuorum } from "./quorum-call.ts";
 
@@ -56,8 +56,8 @@ export async function pollMirrors(
 }
 
 async function fetchServedHeight(url: string, signal: AbortSignal): Promise<number> {
-  const { height } = await getJsonObject(`${url}/.smalti/status.json`, { signal });
-  if (!isNatural(height))
+  const { height } = await call(url, statusEndpoint, {}, { signal });
+  if (height === undefined)
     throw new CodedError("UNEXPECTED_ANSWER", `the status of ${url} has no height`);
   return height;
 }

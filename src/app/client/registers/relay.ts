@@ -2,14 +2,13 @@ import { randomBytes } from "node:crypto";
 import {
   type Digest,
   fail,
-  fromBase64,
   ok,
   type PublicKey,
   type Result,
   toHex,
 } from "../../../core/base/index.ts";
 import { type RegisterRecord, verifyReading } from "../../../core/register/index.ts";
-import { getJsonObject } from "../../shared/http/index.ts";
+import { call, registerEndpoint } from "../../shared/api/index.ts";
 import { type EpochTrust, verifyAcrossEpochs } from "../trees/index.ts";
 
 /** The record of a register, relayed by an untrusted host and proven by the writers' signatures. */
@@ -28,9 +27,12 @@ export async function readThroughRelay(
   { name, signal }: { readonly name: string; readonly signal?: AbortSignal },
 ): Promise<Result<RelayedRegister>> {
   const nonce = toHex(randomBytes(32)) as Digest;
-  const url = `${server}/.smalti/register/${name}?nonce=${nonce}`;
-  const { reading } = await getJsonObject(url, signal === undefined ? {} : { signal });
-  const wire = typeof reading === "string" ? fromBase64(reading) : undefined;
+  const wire = await call(
+    server,
+    registerEndpoint,
+    { name, nonce },
+    signal === undefined ? {} : { signal },
+  );
   if (wire === undefined) return fail("MALFORMED_PROOF", 'the response has no "reading" field');
   const verified = await verifyAcrossEpochs(trust, server, () =>
     verifyReading(trust, { name, nonce }, wire),

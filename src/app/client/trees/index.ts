@@ -22,14 +22,13 @@ export { type DurabilityReport, fetchDurabilityReport } from "./audit/durability
 export { requestSigned } from "./audit/served-receipt.ts";
 export {
   changeEmbargo,
-  type ListedEmbargo,
   listEmbargoes,
   type PublishedEmbargo,
   publishEmbargoed,
 } from "./publish/embargo.ts";
 export { LocalTreeError } from "./publish/local-error.ts";
 export { type LocalLeaf, scanDirectory, scanFile } from "./publish/local-tree.ts";
-export { claimedOverlap, fetchBlobSums, findOverlap, type ReadLocal } from "./publish/overlap.ts";
+export { claimedOverlap, findOverlap, type ReadLocal } from "./publish/overlap.ts";
 export {
   directoriesAbove,
   matchesLocalAfterPublish,
@@ -56,7 +55,6 @@ export type { PublishProgress } from "./publish/upload.ts";
 export { walkLocal } from "./publish/walk-local.ts";
 export type { WitnessStatus } from "./publish/witnesses.ts";
 export { findRefusal, requestAny, requestQuorum, sortByResponsiveness } from "./read/any-server.ts";
-export { ChunkSums } from "./read/chunk-sums.ts";
 export { type ChunkedFile, ContentClient } from "./read/content-client.ts";
 export { ExportError, type ExportResult, exportTree, isUnfinished } from "./read/export-tree.ts";
 export { AbsentError, MirrorClient } from "./read/mirror-client.ts";

@@ -1,9 +1,9 @@
-import { limits, type PublicKey } from "../../../core/base/index.ts";
+import type { PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { type AuditReport, readReport, signReport } from "../../../core/durability/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
-import { getBytes } from "../../shared/http/index.ts";
+import { auditReportEndpoint, call } from "../../shared/api/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 
 /** Time for which a report is cached before it is created or fetched again, milliseconds. */
@@ -68,9 +68,10 @@ export class AuditReports {
   /** Fetches the report of another writer. Returns it only if that writer signed it. */
   async #fetch(http: string, key: PublicKey): Promise<Uint8Array | undefined> {
     const { network, verifier } = this.#deps;
-    const url = `${http}/.smalti/v1/audits/${key}`;
     const options = { timeoutMs: 3000 };
-    const wire = await getBytes(url, limits.auditReportBytesMax, options).catch(() => undefined);
+    const wire = await call(http, auditReportEndpoint, { writer: key }, options).catch(
+      () => undefined,
+    );
     const report = wire && readReport(wire, { group: network.group, verifier });
     return report?.ok && report.value.by === key ? wire : undefined;
   }

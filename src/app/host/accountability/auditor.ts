@@ -6,13 +6,9 @@ import { type AuditOutcome, type DrawnFile, drawFile } from "../../../core/durab
 import { MirroredSet } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
+import { call, statusEndpoint } from "../../shared/api/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
-import {
-  getJsonObject,
-  isNatural,
-  type JsonObject,
-  type SsrfGuard,
-} from "../../shared/http/index.ts";
+import type { SsrfGuard } from "../../shared/http/index.ts";
 import type { Config } from "../config/index.ts";
 import type { ContentFetcher } from "../content/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
@@ -196,7 +192,8 @@ async function fetchHeight(
   { url, key }: SignedRecord,
   options: { readonly signal: AbortSignal; readonly ssrfGuard: SsrfGuard },
 ): Promise<number | undefined> {
-  const response = getJsonObject(`${url}/.smalti/status.json`, { timeoutMs, ...options });
-  const { nodeKey, height } = await response.catch((): JsonObject => ({}));
-  return nodeKey === key && isNatural(height) ? height : undefined;
+  const status = await call(url, statusEndpoint, {}, { timeoutMs, ...options }).catch(
+    () => undefined,
+  );
+  return status?.nodeKey === key ? status.height : undefined;
 }

@@ -5,20 +5,14 @@ import {
   judge,
   possessionHash,
 } from "../../../core/accountability/index.ts";
-import {
-  type Digest,
-  fromBase64,
-  isDigest,
-  isPublicKey,
-  Prng,
-  type PublicKey,
-} from "../../../core/base/index.ts";
+import { type Digest, Prng, type PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { EncodedChanges } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
+import { call, type PossessionReply, possessionEndpoint } from "../../shared/api/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
-import { getJsonObject, type JsonObject, type SsrfGuard } from "../../shared/http/index.ts";
+import type { SsrfGuard } from "../../shared/http/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 
 /** Shortest time between two challenges after publications, milliseconds. */
@@ -127,32 +121,30 @@ export class Challenger {
   ): Promise<ChallengeOutcome> {
     const { digest, bytes, start, at } = challenge;
     const nonce = randomBytes(32).toString("hex") as Digest;
-    const query = new URLSearchParams({ nonce });
-    if (start !== undefined) query.set("bytes", `${start}-${start + bytes.length}`);
-    if (at !== undefined) query.set("at", `${at.height}/${at.path}`);
-    const response = await getJsonObject(`${http}/.smalti/v1/possession/${digest}?${query}`, {
+    const part = start === undefined ? undefined : ([start, start + bytes.length] as const);
+    const options = {
       timeoutMs,
       ssrfGuard: this.#deps.neighbours.ssrfGuard,
       ...(signal === undefined ? {} : { signal }),
-    });
+    };
+    const response = await call(http, possessionEndpoint, { digest, nonce, part, at }, options);
     // A response under another key would convict that key instead of the challenged host.
-    if (response["key"] !== nodeKey) return { result: "unanswered" };
+    if (response.key !== nodeKey) return { result: "unanswered" };
     // A wrong response for a range proves nothing to third parties. It counts as no response.
     const verdict =
       start === undefined ? this.#judge({ digest, bytes, nonce }, response) : undefined;
     if (verdict instanceof Uint8Array) return { result: "wrong", proof: verdict };
-    const isRight = response["answer"] === possessionHash(nonce, bytes);
+    const isRight = response.answer === possessionHash(nonce, bytes);
     return { result: isRight && verdict !== false ? "right" : "unanswered" };
   }
 
   /** Returns the proof if the response is wrong, false if it has no valid signature, and true if it is right. */
   #judge(
     { digest, bytes, nonce }: ChallengeContent & { readonly nonce: Digest },
-    { key, answer, signature: text }: JsonObject,
+    { key, answer, signature }: PossessionReply,
   ): Uint8Array | boolean {
     const { network, verifier } = this.#deps;
-    const signature = typeof text === "string" ? fromBase64(text) : undefined;
-    if (!isPublicKey(key) || !isDigest(answer) || signature?.length !== 64) return false;
+    if (key === undefined || answer === undefined || signature?.length !== 64) return false;
     const claim = { group: network.group, key, content: digest, nonce, answer, signature };
     if (!isPossessionSigned(claim, verifier)) return false;
     const proof = encodeEvidence(network, { kind: "false-possession", claim, content: bytes });

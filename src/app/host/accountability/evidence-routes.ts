@@ -1,14 +1,21 @@
 import type { FastifyInstance } from "fastify";
 import { isDigest, isPublicKey, limits } from "../../../core/base/index.ts";
-import { FairLimiter } from "../../shared/async/index.ts";
 import {
-  bodyOf,
+  auditReportEndpoint,
+  evidenceEndpoint,
+  evidenceListEndpoint,
+  type MirrorsReport,
+  mirrorListRoute,
+  mirrorsEndpoint,
   type NeighbourReport,
+  opinionsEndpoint,
   type PossessionChallenge,
-  refuseCode,
-  runFairly,
-  sendResult,
-} from "../gateway/index.ts";
+  pardonEndpoint,
+  possessionEndpoint,
+  submitEvidenceEndpoint,
+} from "../../shared/api/index.ts";
+import { FairLimiter } from "../../shared/async/index.ts";
+import { bodyOf, refuseCode, runFairly, sendResult } from "../gateway/index.ts";
 import type { AuditReports } from "./audit-reports.ts";
 import type { EvidenceService } from "./evidence-service.ts";
 import type { MirrorList } from "./mirror-list.ts";
@@ -31,13 +38,13 @@ export function accountabilityRoutes(
   current: () => AccountabilityServices,
 ): void {
   mirrorRoutes(server, current);
-  server.get("/.smalti/opinions.json", async (_, reply) =>
+  server.get(opinionsEndpoint.route, async (_, reply) =>
     reply.header("cache-control", "no-store").send(await current().evidence.report()),
   );
-  server.get("/.smalti/evidence", (_, reply) =>
+  server.get(evidenceListEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send({ evidence: current().evidence.evidence() }),
   );
-  server.get("/.smalti/evidence/:id", (request, reply) => {
+  server.get(evidenceEndpoint.route, (request, reply) => {
     const { id } = request.params as { id: string };
     const wire = isDigest(id) ? current().evidence.proof(id) : undefined;
     if (wire === undefined) return refuseCode(reply, "NOT_FOUND", "this host has no such evidence");
@@ -47,15 +54,15 @@ export function accountabilityRoutes(
       .send(Buffer.from(wire));
   });
   server.post(
-    "/.smalti/v1/evidence",
+    submitEvidenceEndpoint.route,
     { bodyLimit: limits.evidenceBytesMax },
     async (request, reply) => sendResult(reply, await current().evidence.submit(bodyOf(request))),
   );
-  server.post("/.smalti/v1/pardons", async (request, reply) =>
+  server.post(pardonEndpoint.route, async (request, reply) =>
     sendResult(reply, current().evidence.pardon(bodyOf(request))),
   );
   const limiter = new FairLimiter(proofsAtOnce);
-  server.get("/.smalti/v1/possession/:digest", async (request, reply) => {
+  server.get(possessionEndpoint.route, async (request, reply) => {
     const { digest } = request.params as { digest: string };
     const challenge = parseChallenge(request.query as Record<string, unknown>);
     if (!isDigest(digest) || challenge === undefined)
@@ -65,7 +72,7 @@ export function accountabilityRoutes(
     );
     return sendResult(reply, proof);
   });
-  server.get("/.smalti/v1/audits/:writer", async (request, reply) => {
+  server.get(auditReportEndpoint.route, async (request, reply) => {
     const { writer } = request.params as { writer: string };
     const report = isPublicKey(writer) ? await current().audits.get(writer) : undefined;
     if (report === undefined)
@@ -79,17 +86,17 @@ export function accountabilityRoutes(
 
 /** Lists the hosts that serve this network. */
 function mirrorRoutes(server: FastifyInstance, current: () => AccountabilityServices): void {
-  server.get("/.smalti/mirrors.json", async (_, reply) => {
+  server.get(mirrorsEndpoint.route, async (_, reply) => {
     await current().mirrors.refresh();
     const known = current()
       .neighbours.report()
       .neighbours.filter(({ isMet }) => isMet);
     return reply
       .header("cache-control", "max-age=30")
-      .send({ mirrors: current().mirrors.rows(), known });
+      .send({ mirrors: current().mirrors.rows(), known } satisfies MirrorsReport);
   });
   // One URL per line, the format of apt's mirror lists. Mirrors with a known problem are left out.
-  server.get("/.smalti/mirrors.txt", (_, reply) => {
+  server.get(mirrorListRoute.route, (_, reply) => {
     const healthy = current()
       .mirrors.rows()
       .filter(({ problem }) => problem === undefined);

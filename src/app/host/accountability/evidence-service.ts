@@ -25,8 +25,13 @@ import {
   type Statement,
 } from "../../../core/opinion/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
+import type {
+  ConvictionRow,
+  EvidenceRow,
+  OpinionRow,
+  OpinionsReport,
+} from "../../shared/api/index.ts";
 import type { Config } from "../config/index.ts";
-import type { ConvictionRow, EvidenceRow, OpinionRow, OpinionsReport } from "../gateway/index.ts";
 import type { Role, WriterRole } from "../loop/index.ts";
 import type { Archive } from "../store/index.ts";
 

@@ -1,13 +1,17 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Author, isPublicKey, limits, type PublicKey } from "../../../core/base/index.ts";
+import type { Author, PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { opinionIn } from "../../../core/opinion/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
+import {
+  call,
+  checkpointEndpoint,
+  type MirrorRow,
+  statusEndpoint,
+} from "../../shared/api/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
-import { getBytes, getJsonObject, isNatural } from "../../shared/http/index.ts";
 import type { Config } from "../config/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
-import type { MirrorRow } from "../gateway/index.ts";
 import type { Role, WriterRole } from "../loop/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
@@ -85,16 +89,13 @@ export class MirrorList implements Service {
   async #fetchStatus(url: string, signal: AbortSignal): Promise<void> {
     const { group } = this.#deps.network;
     try {
-      const status = await getJsonObject(`${url}/.smalti/status.json`, { timeoutMs: 5000, signal });
-      const key = isPublicKey(status["nodeKey"]) ? status["nodeKey"] : undefined;
-      const height = isNatural(status["height"]) ? status["height"] : undefined;
-      const isSameNetwork = status["group"] === group && key !== undefined && height !== undefined;
+      const status = await call(url, statusEndpoint, {}, { timeoutMs: 5000, signal });
+      const { nodeKey: key, height } = status;
+      const isSameNetwork = status.group === group && key !== undefined && height !== undefined;
       const problem = isSameNetwork ? undefined : "it does not serve this network";
-      const { moniker } = status;
-      const name = typeof moniker === "string" ? moniker.slice(0, 64) : undefined;
+      const name = status.moniker?.slice(0, 64);
       const behind = height && Math.max(0, this.#deps.heads.servedHeight - height);
-      const note = getBytes(`${url}/.smalti/checkpoint`, limits.noteBytesMax, { signal });
-      const checkpoint = await note.then(String).catch(() => undefined);
+      const checkpoint = await call(url, checkpointEndpoint, {}, { signal }).catch(() => undefined);
       this.#statuses.set(url, { name, key, height, behind, checkpoint, problem });
     } catch (error) {
       const previous = this.#statuses.get(url);

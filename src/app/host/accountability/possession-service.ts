@@ -19,7 +19,7 @@ import { type Network, refoundingsOf } from "../../../core/committee/index.ts";
 import { parseTreePath } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import type { PossessionChallenge } from "../gateway/index.ts";
+import type { PossessionChallenge } from "../../shared/api/index.ts";
 import type { ContentManager } from "../retention/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";

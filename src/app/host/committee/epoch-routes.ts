@@ -2,6 +2,18 @@ import type { FastifyInstance } from "fastify";
 import { isDigest, limits } from "../../../core/base/index.ts";
 import { encode } from "../../../core/codec/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
+import {
+  contestEndpoint,
+  epochEndpoint,
+  hopsEndpoint,
+  protocolsEndpoint,
+  refoundEndpoint,
+  refoundingBaseEndpoint,
+  reportReadyEndpoint,
+  snapshotOfferEndpoint,
+  snapshotPieceEndpoint,
+  submitChangeEndpoint,
+} from "../../shared/api/index.ts";
 import { bodyOf, outflow, parseNatural, refuseCode, sendResult } from "../gateway/index.ts";
 import type { MembershipService } from "./membership-service.ts";
 import type { ProtocolAnnouncer } from "./protocol-announcer.ts";
@@ -20,7 +32,7 @@ interface EpochServices {
  * Serves the current and the next configuration, and the hops (epoch-change proofs). Accepts changes of the committee.
  */
 export function epochRoutes(server: FastifyInstance, current: () => EpochServices): void {
-  server.get("/.smalti/epochs", (request, reply) => {
+  server.get(hopsEndpoint.route, (request, reply) => {
     const { group = current().network.group, from = "0" } = request.query as Record<string, string>;
     const epoch = parseNatural(from);
     if (!isDigest(group) || epoch === undefined)
@@ -30,19 +42,19 @@ export function epochRoutes(server: FastifyInstance, current: () => EpochService
       .type("application/cbor")
       .send(Buffer.from(encode([...current().changes.hops(group, epoch)])));
   });
-  server.get("/.smalti/epoch.json", (_, reply) =>
+  server.get(epochEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send(current().changes.report()),
   );
-  server.get("/.smalti/v1/protocols", (_, reply) =>
+  server.get(protocolsEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send(current().protocols.announcements),
   );
   snapshotRoutes(server, current);
   refoundingRoutes(server, current);
   const options = { bodyLimit: limits.messageBytesMax };
-  server.post("/.smalti/v1/changes", options, (request, reply) =>
+  server.post(submitChangeEndpoint.route, options, (request, reply) =>
     sendResult(reply, current().changes.submitChange(bodyOf(request))),
   );
-  server.post("/.smalti/v1/ready", options, (request, reply) => {
+  server.post(reportReadyEndpoint.route, options, (request, reply) => {
     const result = current().changes.submitReady(bodyOf(request));
     return sendResult(reply, result.ok ? { ok: true, value: { ok: true } } : result);
   });
@@ -50,7 +62,7 @@ export function epochRoutes(server: FastifyInstance, current: () => EpochService
 
 /** Serves the snapshot with which an epoch began: its proof, its list of pieces, and the pieces. */
 function snapshotRoutes(server: FastifyInstance, current: () => EpochServices): void {
-  server.get("/.smalti/state", (_, reply) => {
+  server.get(snapshotOfferEndpoint.route, (_, reply) => {
     const offer = current().snapshots.offer();
     if (offer === undefined)
       return refuseCode(reply, "NOT_FOUND", "this host has no state snapshot");
@@ -59,7 +71,7 @@ function snapshotRoutes(server: FastifyInstance, current: () => EpochServices): 
       .type("application/cbor")
       .send(Buffer.from(offer));
   });
-  server.get("/.smalti/state/:digest", async (request, reply) => {
+  server.get(snapshotPieceEndpoint.route, async (request, reply) => {
     const { digest } = request.params as { digest: string };
     const bytes = parseNatural((request.query as { bytes?: string }).bytes);
     if (!isDigest(digest) || bytes === undefined || bytes > limits.snapshotListBytesMax)
@@ -74,7 +86,7 @@ function snapshotRoutes(server: FastifyInstance, current: () => EpochServices): 
 
 /** Serves what administrators need to refound a network whose committee is lost, and accepts their documents. */
 function refoundingRoutes(server: FastifyInstance, current: () => EpochServices): void {
-  server.get("/.smalti/v1/refounding", (_, reply) => {
+  server.get(refoundingBaseEndpoint.route, (_, reply) => {
     const base = current().refounding.base();
     if (base === undefined)
       return refuseCode(reply, "NOT_FOUND", "this host has no certified checkpoint");
@@ -84,10 +96,10 @@ function refoundingRoutes(server: FastifyInstance, current: () => EpochServices)
       .send(Buffer.from(base));
   });
   const options = { bodyLimit: 2 * limits.hopBytesMax };
-  server.post("/.smalti/v1/refounding", options, async (request, reply) =>
+  server.post(refoundEndpoint.route, options, async (request, reply) =>
     sendResult(reply, await current().refounding.accept(bodyOf(request))),
   );
-  server.post("/.smalti/v1/contest", options, (request, reply) =>
+  server.post(contestEndpoint.route, options, (request, reply) =>
     sendResult(reply, current().refounding.contest(bodyOf(request))),
   );
 }

@@ -1,8 +1,8 @@
 import { joinerOf, type Network } from "../../../core/committee/index.ts";
 import { encodeReady } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
+import { call, reportReadyEndpoint } from "../../shared/api/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
-import { getJsonObject } from "../../shared/http/index.ts";
 import type { Role } from "../loop/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
@@ -50,16 +50,9 @@ export class Joining implements Service {
     if (!this.#isAwaited || !this.#isCaughtUp) return;
     const { network, nodeKey, log } = this.#deps;
     const body = encodeReady(network, nodeKey.signer);
-    const headers = { "content-type": "application/octet-stream" };
     // Sent to all writers, since some may be faulty or offline. One honest writer is enough to get it ordered.
     const requests = network.writers.map(({ http }) =>
-      getJsonObject(`${http}/.smalti/v1/ready`, {
-        method: "POST",
-        headers,
-        body,
-        timeoutMs: 5000,
-        signal,
-      }),
+      call(http, reportReadyEndpoint, {}, { body, timeoutMs: 5000, signal }),
     );
     const results = await Promise.allSettled(requests);
     if (results.some(({ status }) => status === "fulfilled"))

@@ -29,8 +29,8 @@ import {
   readChange,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
+import type { EpochReport } from "../../shared/api/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
-import type { EpochReport } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 import { type Archive, readHops } from "../store/index.ts";
 import { protocolStatus } from "./protocol-announcer.ts";

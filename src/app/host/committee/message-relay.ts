@@ -1,7 +1,7 @@
 import { fail, ok, type Result } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
+import { call, type Endpoint, type NoParams } from "../../shared/api/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
-import { getJsonObject } from "../../shared/http/index.ts";
 import type { Role } from "../loop/index.ts";
 import { OncePerCommit } from "./once-per-commit.ts";
 
@@ -13,7 +13,7 @@ const forwardTimeoutMs = 2000;
 export interface RelayChannel {
   /** One of `messageKinds`. */
   readonly kind: number;
-  readonly path: string;
+  readonly endpoint: Endpoint<NoParams, unknown>;
   /** Different messages that one quota admits within `resubmitAfterMs`. */
   readonly messagesMax: number;
   /** Detail of the fault BUSY when a quota is used up. */
@@ -59,12 +59,11 @@ export class MessageRelay {
 
   /** Submits this host's own message to consensus. If this host cannot, forwards it to all writers. */
   async submit(name: string, body: Uint8Array, signal: AbortSignal): Promise<void> {
-    const { kind, path } = this.#channel;
+    const { kind, endpoint } = this.#channel;
     if (this.submitLocally(name, kind, body)) return;
-    const headers = { "content-type": "application/octet-stream" };
-    const options = { method: "POST", headers, body, timeoutMs: forwardTimeoutMs, signal } as const;
+    const options = { body, timeoutMs: forwardTimeoutMs, signal };
     await Promise.allSettled(
-      this.#deps.network.writers.map(({ http }) => getJsonObject(`${http}${path}`, options)),
+      this.#deps.network.writers.map(({ http }) => call(http, endpoint, {}, options)),
     );
   }
 

@@ -1,17 +1,9 @@
-import { type PublicKey, protocolVersions, toBase64 } from "../../../core/base/index.ts";
+import { protocolVersions, toBase64 } from "../../../core/base/index.ts";
 import { type Network, signSupport } from "../../../core/committee/index.ts";
 import type { MirrorState } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
+import type { ProtocolAnnouncements, ProtocolStatus } from "../../shared/api/index.ts";
 import { version as release } from "../config/index.ts";
-import type { ProtocolStatus } from "../gateway/index.ts";
-
-/** A host's signed announcements: `/.smalti/v1/protocols`. An upgrade change carries those of a quorum of writers. */
-interface ProtocolAnnouncements {
-  readonly nodeKey: PublicKey;
-  readonly release: string;
-  /** One signature, in base64, for each version to which a network can upgrade. */
-  readonly support: readonly { readonly version: number; readonly signature: string }[];
-}
 
 /** Announces the protocol versions that this host supports. It signs once, however many requests arrive. */
 export class ProtocolAnnouncer {

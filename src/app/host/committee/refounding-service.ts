@@ -11,8 +11,8 @@ import { epochOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { isAliveAfter, readRefounding, verifyHop } from "../../../core/proof/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
+import { call, checkpointEndpoint, contestEndpoint } from "../../shared/api/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
-import { getBytes, getJsonObject } from "../../shared/http/index.ts";
 import type { WriterRole } from "../loop/index.ts";
 import {
   type Archive,
@@ -165,17 +165,12 @@ export class RefoundingService implements Service {
       .filter((http) => !currentUrls.has(http));
     const options = { timeoutMs: 3000, signal };
     const notes = await Promise.all(
-      lostUrls.map((http) =>
-        getBytes(`${http}/.smalti/checkpoint`, limits.noteBytesMax, options).then(String, () => ""),
-      ),
+      lostUrls.map((http) => call(http, checkpointEndpoint, {}, options).catch(() => "")),
     );
     const note = notes.find((candidate) => isAliveAfter(network, candidate, verifier));
     if (signal.aborted || note === undefined || document === undefined) return;
-    const headers = { "content-type": "application/octet-stream" };
     const body = Buffer.from(encode([document, note]));
-    const requests = lostUrls.map((http) =>
-      getJsonObject(`${http}/.smalti/v1/contest`, { method: "POST", headers, body, ...options }),
-    );
+    const requests = lostUrls.map((http) => call(http, contestEndpoint, {}, { body, ...options }));
     await Promise.allSettled(requests);
     if (!signal.aborted) this.#contest(network, note);
   }

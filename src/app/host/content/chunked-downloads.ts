@@ -3,11 +3,11 @@ import { LRUCache } from "lru-cache";
 import { BoundedMap, type Digest, equalBytes, limits } from "../../../core/base/index.ts";
 import { chunksDigest } from "../../../core/mirror/index.ts";
 import { BlobError, type BlobStore } from "../../../io/ports/index.ts";
-import { ChunkSums } from "../../client/trees/index.ts";
+import { call, chunksEndpoint, partRoute, urlAt } from "../../shared/api/index.ts";
+import { ChunkSums } from "../../shared/chunk-sums/index.ts";
 import {
   defaultTimeoutMs,
   freeBuffer,
-  getBytes,
   getPieces,
   minBytesPerMs,
   ServerError,
@@ -202,7 +202,7 @@ export class ChunkedDownloads {
     if (download === undefined || missing === undefined) return 0;
     const [from, to] = missing;
     const { digest } = blob;
-    const url = `${source}/.smalti/v1/blobs/${digest}/part?bytes=${from}-${to}`;
+    const url = urlAt(source, partRoute, { digest, start: from, end: to });
     const deadlineMs = timeouts.timeoutMs + defaultTimeoutMs + (to - from) / minBytesPerMs;
     const options = {
       ...timeouts,
@@ -310,10 +310,8 @@ export class ChunkedDownloads {
     const { digest, size, chunks } = blob;
     if (this.#mismatches.get(claimKey(blob))?.has(source) === true) return undefined;
     const bytes = 32 * Math.ceil(size / chunkBytes);
-    const url = `${source}/.smalti/v1/blobs/${digest}/chunks`;
-    const list = new Uint8Array(
-      await getBytes(url, bytes, { ...timeouts, ssrfGuard: this.#ssrfGuard }),
-    );
+    const options = { ...timeouts, ssrfGuard: this.#ssrfGuard };
+    const list = new Uint8Array(await call(source, chunksEndpoint, { digest, bytes }, options));
     if (list.length === bytes && chunksDigest(list) === chunks) return list;
     this.#recordMismatch(claimKey(blob), source);
     return undefined;

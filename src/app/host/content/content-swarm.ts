@@ -2,7 +2,8 @@ import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type Digest, Prng } from "../../../core/base/index.ts";
 import { type PieceSource, rarestFirst } from "../../../core/broadcast/index.ts";
-import { getBytes, PeerBackoff, type SsrfGuard } from "../../shared/http/index.ts";
+import { call, offersEndpoint } from "../../shared/api/index.ts";
+import { PeerBackoff, type SsrfGuard } from "../../shared/http/index.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import {
   type BlobPart,
@@ -23,7 +24,6 @@ const bytesPerSource = 16 * 1024 * 1024;
 const retryMs = { firstMs: 100, maxMs: 3000 };
 /** For this many rounds, a source that failed to deliver is used only if the others offer little. */
 const suspectRounds = 4;
-const bitsMax = 65_536;
 /** Backoff for a source that did not deliver what it offered, milliseconds. */
 const sourceBackoff = { firstMs: 500, longestMs: 30_000 };
 /**
@@ -240,13 +240,8 @@ export class ContentSwarm {
     const last = wanted.at(-1)?.piece ?? 0;
     const bits = new Uint8Array(1 + (last >> 3));
     for (const { piece } of wanted) setBit(bits, piece);
-    return getBytes(`${source}/.smalti/v1/offers/${changes}?by=${this.#name}`, bitsMax, {
-      method: "POST",
-      headers: { "content-type": "application/octet-stream" },
-      body: bits,
-      timeoutMs,
-      ssrfGuard: this.#sources.ssrfGuard,
-    }).catch(() => {
+    const options = { body: bits, timeoutMs, ssrfGuard: this.#sources.ssrfGuard };
+    return call(source, offersEndpoint, { changes, by: this.#name }, options).catch(() => {
       this.#backoff.recordFailure(source);
       return undefined;
     });

@@ -19,6 +19,5 @@ export { LargeIntake } from "./large-intake.ts";
 export { LostBlobs } from "./lost-blobs.ts";
 export { missingBlobs } from "./missing-blobs.ts";
 export { Offers } from "./offers.ts";
-export { partBytes } from "./pieces.ts";
 export { RetryingTasks } from "./retrying-tasks.ts";
 export { putSpliced } from "./splice-blob.ts";

@@ -2,18 +2,13 @@ import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { CodedError, type Digest } from "../../../core/base/index.ts";
 import { BlobError, type BlobStore } from "../../../io/ports/index.ts";
-import {
-  claimedOverlap,
-  fetchBlobSums,
-  findOverlap,
-  type ReadLocal,
-} from "../../client/trees/index.ts";
+import { claimedOverlap, findOverlap, type ReadLocal } from "../../client/trees/index.ts";
+import { blobRoute, call, callStreaming, sumsEndpoint } from "../../shared/api/index.ts";
 import {
   borrowPieces,
   enforceMinimumRate,
   ServerError,
   type SsrfGuard,
-  sendRequest,
 } from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
@@ -167,7 +162,8 @@ export class LargeContent {
     }: { readonly base: Digest; readonly changedMax?: number } & SourceTimeouts,
   ): Promise<boolean> {
     const options = { signal: this.#signal, ...timeouts, ssrfGuard: this.#ssrfGuard };
-    const [sums, baseSize] = [await fetchBlobSums(source, digest, options), this.#blobs.size(base)];
+    const sums = await call(source, sumsEndpoint, { digest }, options);
+    const baseSize = this.#blobs.size(base);
     if (sums?.size !== size || baseSize === undefined) return false;
     const { prefix, suffix } =
       claimedOverlap(sums, { digest: base, size: baseSize }) ??
@@ -208,12 +204,8 @@ export class LargeContent {
   ): Promise<{ readonly body: IncomingMessage; readonly from: number }> {
     const isRange = (start > 0 && start < size) || end < size;
     const headers: Record<string, string> = isRange ? { range: `bytes=${start}-${end - 1}` } : {};
-    const { body, statusCode } = await sendRequest(`${source}/.smalti/blob/sha256/${digest}`, {
-      headers,
-      timeoutMs,
-      signal,
-      ssrfGuard: this.#ssrfGuard,
-    });
+    const options = { headers, timeoutMs, signal, ssrfGuard: this.#ssrfGuard };
+    const { body, statusCode } = await callStreaming(source, blobRoute, { digest }, options);
     return { body, from: isRange && statusCode === 206 ? start : 0 };
   }
 }

@@ -1,7 +1,7 @@
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../../core/base/index.ts";
 import type { BlobStore, PartialBlob } from "../../../io/ports/index.ts";
-import { ChunkSums } from "../../client/trees/index.ts";
+import { ChunkSums } from "../../shared/chunk-sums/index.ts";
 import { partBytes } from "./pieces.ts";
 
 /** Total size of the cached chunk lists, enough for 64 GiB of content, and how long each is cached. */

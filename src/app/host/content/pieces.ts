@@ -1,11 +1,12 @@
-import { type Digest, limits } from "../../../core/base/index.ts";
+import type { Digest } from "../../../core/base/index.ts";
 import type { ChangeList } from "../../../core/mirror/index.ts";
+import { partBytesMax } from "../../shared/api/index.ts";
 
 /**
  * Size of the parts of large blobs that are offered and requested separately, bytes. A part consists of whole chunks.
  * It is also the limit for one request.
  */
-export const partBytes: number = 8 * limits.blobChunkBytes;
+export const partBytes: number = partBytesMax;
 /** One offer covers this fraction of an update, in whole parts: at least one, and at most `partsMax`. */
 const share = { fraction: 1 / 4, partsMax: 4 };
 /** If an update would have more pieces than this, its large blobs are not split into parts. */

@@ -1,7 +1,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { discardBody, sendRequest } from "../../shared/http/index.ts";
+import { blobRoute, callStreaming } from "../../shared/api/index.ts";
+import { discardBody } from "../../shared/http/index.ts";
 
 /** Interval at which the other sources are polled, and the timeout of each poll, milliseconds. */
 const pollMs = 1000;
@@ -60,7 +61,7 @@ function anySourceHas(
 ): Promise<boolean> {
   const options = { method: "HEAD", timeoutMs: pollMs, signal } as const;
   const claims = sources.map(async (source) => {
-    discardBody((await sendRequest(`${source}/.smalti/blob/sha256/${digest}`, options)).body);
+    discardBody((await callStreaming(source, blobRoute, { digest }, options)).body);
     return true;
   });
   return Promise.any(claims).catch(() => false);

@@ -1,7 +1,8 @@
 import type { Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
+import { getBulk } from "../../shared/api/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
-import { getBulk, groupsOf, type SsrfGuard } from "../../shared/http/index.ts";
+import { groupsOf, type SsrfGuard } from "../../shared/http/index.ts";
 import { checkSize, isLocalFault, minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
 
 const blobsPerRequest = 512;

@@ -17,15 +17,14 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Signer, Verifier } from "../../../core/crypto/index.ts";
 import { AuditSchedule } from "../../../core/durability/index.ts";
 import { MirroredSet } from "../../../core/mirror/index.ts";
-import { getBytes, hostOf, isPrivateAddress, type SsrfGuard } from "../../shared/http/index.ts";
-import type { NeighbourReport } from "../gateway/index.ts";
+import { call, exchangeEndpoint, type NeighbourReport } from "../../shared/api/index.ts";
+import { hostOf, isPrivateAddress, type SsrfGuard } from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
 /** Timeout for a neighbour's response, milliseconds. */
 const timeoutMs = 5000;
 /** Interval at which this host signs its mirror record again, milliseconds. Others forget a record after an hour. */
 const renewMs = 1_500_000;
-const responseBytesMax = 65_536;
 
 /** What a host offers to others, from its configuration. */
 export interface MirrorOffer {
@@ -194,14 +193,13 @@ export class Neighbours {
   }
 
   #send({ url, message }: GossipRequest): Promise<Uint8Array> {
-    return getBytes(`${url}/.smalti/v1/exchange`, responseBytesMax, {
-      method: "POST",
-      headers: { "content-type": "application/octet-stream" },
+    const options = {
       body: message,
       timeoutMs,
       signal: this.#stop.signal,
       ssrfGuard: this.ssrfGuard,
-    });
+    };
+    return call(url, exchangeEndpoint, {}, options);
   }
 
   // ── SSRF guard for addresses that other hosts chose ──

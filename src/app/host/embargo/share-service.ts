@@ -5,7 +5,6 @@ import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   checkShareMessage,
   decodeSeal,
-  type Embargo,
   encodeShareKeys,
   type MirrorState,
   mayWrite,
@@ -14,6 +13,13 @@ import {
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
+import {
+  type EmbargoRow,
+  embargoesEndpoint,
+  type ShareKeysReport,
+  shareKeysEndpoint,
+  shareMessageEndpoint,
+} from "../../shared/api/index.ts";
 import { MessageRelay, type RelayChannel } from "../committee/index.ts";
 import { bodyOf, sendResult } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
@@ -21,7 +27,7 @@ import type { Role } from "../loop/index.ts";
 /** Messages about the shares of embargoes. Each embargo has its own quota. */
 export const shareChannel: RelayChannel = {
   kind: messageKinds.share,
-  path: "/.smalti/v1/shares",
+  endpoint: shareMessageEndpoint,
   messagesMax: 4 * limits.committeeWritersMax,
   busyDetail: "too many share messages are pending for this embargo; retry in a few seconds",
 };
@@ -38,18 +44,6 @@ interface ShareServiceDeps {
 /** Reports whether an ordered complaint may have revealed shares of an embargo. */
 interface Exposures {
   exposureOf(id: Digest): string;
-}
-
-/** An embargo in the response of `/.smalti/v1/embargoes`. */
-interface EmbargoRow extends Pick<Embargo, "tree" | "publisher" | "untilMs" | "phase" | "epoch"> {
-  readonly id: Digest;
-  /** Whether the publisher still has the right to the tree. */
-  readonly mayAppear: boolean;
-  /** Number of writers that have revealed their shares, and the number needed to decrypt. */
-  readonly shown: number;
-  readonly needs: number;
-  /** Until the embargo is decrypted: whether an ordered complaint may have revealed shares. */
-  readonly exposure?: string;
 }
 
 /** Lists the embargoes, and accepts share messages that writers of earlier epochs forward. */
@@ -94,8 +88,7 @@ export class ShareService {
     });
   }
 
-  /** The protocol version, and the writers' signed announcements of their share keys, base64. */
-  shareKeys(): { readonly protocol: number; readonly keys: readonly string[] } {
+  shareKeys(): ShareKeysReport {
     const { protocol, shareKeys } = this.#deps.role.state;
     return {
       protocol,
@@ -123,14 +116,14 @@ export class ShareService {
 
 /** Serves the embargoes and the share keys, and accepts share messages. */
 export function shareRoutes(server: FastifyInstance, current: () => ShareService): void {
-  server.get("/.smalti/v1/embargoes", (_, reply) =>
+  server.get(embargoesEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send({ embargoes: current().rows() }),
   );
-  server.get("/.smalti/v1/share-keys", (_, reply) =>
+  server.get(shareKeysEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send(current().shareKeys()),
   );
   const small = { bodyLimit: limits.messageBytesMax };
-  server.post(shareChannel.path, small, (request, reply) =>
+  server.post(shareMessageEndpoint.route, small, (request, reply) =>
     sendResult(reply, current().accept(bodyOf(request))),
   );
 }

@@ -7,9 +7,9 @@ import {
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
+import type { FileLocation, NamedFile } from "../../shared/api/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { ChangeLists } from "../content/index.ts";
-import type { FileLocation, NamedFile } from "../gateway/index.ts";
 import type { Archive } from "../store/index.ts";
 
 type Entries = [string, Uint8Array | undefined][];

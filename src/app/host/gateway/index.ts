@@ -2,44 +2,23 @@
  * The public HTTP service of a host. Read `server.ts` first, then `files/tree-routes.ts`. Routes see the host as a
  * `GatewayHost`, or as a `TreeHost` if they only serve files. Other services define their routes in their own modules.
  *
- * - `api/`: the routes below `/.smalti/`, and the types of their JSON.
+ * - `api/`: the routes below `/.smalti/`. `app/shared/api` declares them, and the types of their replies.
  * - `files/`: trees as static files; `hot-files.ts` and `bare-requests.ts` are the fast path for frequent requests.
  * - `pages/`: directory listings, the status page and the console.
  * - `limits/`: bounds on the time, memory and long polls that clients can use (`docs/protocol/outsiders.md`).
  */
 
-export type {
-  ConvictionRow,
-  EvidenceRow,
-  MirrorRow,
-  OpinionRow,
-  OpinionsReport,
-} from "./api/accountability-report.ts";
 export { blobRoutes } from "./api/blob-routes.ts";
-export type { EpochReport, ProtocolStatus } from "./api/epoch-report.ts";
-export { eventsRoute } from "./api/events-route.ts";
-export type {
-  AppendedRecord,
-  FileLocation,
-  FollowerPosition,
-  GatewayHost,
-  HostStatus,
-  NamedFile,
-  NeighbourReport,
-  PendingReport,
-  PossessionChallenge,
-  RegisterReport,
-  UnapprovedRow,
-  WitnessReport,
-} from "./api/host-api.ts";
+export { eventRoutes } from "./api/events-route.ts";
+export { fileLocationsRoute } from "./api/file-locations-route.ts";
+export type { GatewayHost } from "./api/host-api.ts";
 export { hostRoutes } from "./api/host-routes.ts";
 export { logRoutes } from "./api/log-routes.ts";
 export { messageRoutes } from "./api/message-routes.ts";
+export { type NeighbourHost, neighbourRoutes } from "./api/neighbour-routes.ts";
 export { skipRoute } from "./api/skip-route.ts";
-export type { PlanRow, SplitsReport } from "./api/split-report.ts";
 export { heightAt, snapshotsTree } from "./files/pinned.ts";
 export { signResponse } from "./files/sign-response.ts";
-export { sendThroughBuffer } from "./files/stream-response.ts";
 export type { TreeHost } from "./files/tree-host.ts";
 export { treeRoutes } from "./files/tree-routes.ts";
 export { clientOf, runFairly } from "./limits/fair-share.ts";

@@ -3,19 +3,12 @@ import { dirname, join } from "node:path";
 import * as v from "valibot";
 import type { Digest } from "../../../core/base/index.ts";
 import { checkReceipt, type Lie, requestSigned, type Trust } from "../../client/trees/index.ts";
-import { discardBody, sendRequest } from "../../shared/http/index.ts";
-
-/** The record of a server whose response failed verification. */
-export interface DishonestServerRow {
-  readonly server: string;
-  readonly code: string;
-  readonly detail: string;
-  readonly times: number;
-  /** When it last happened, POSIX milliseconds. */
-  readonly lastMs: number;
-  /** Whether another server accepted evidence that convicts it. */
-  readonly isProven: boolean;
-}
+import {
+  callStreaming,
+  type DishonestServerRow,
+  submitEvidenceEndpoint,
+} from "../../shared/api/index.ts";
+import { discardBody } from "../../shared/http/index.ts";
 
 const rowsSchema = v.array(
   v.object({
@@ -95,15 +88,9 @@ export class DishonestServers {
     const verdict = await checkReceipt(this.#trust, others, response.receipt);
     if (verdict.kind !== "wrong") return;
     const body = verdict.evidence;
-    const headers = { "content-type": "application/octet-stream" };
     const submissions = await Promise.allSettled(
       others.map(async (other) => {
-        const { body: responseBody } = await sendRequest(`${other}/.smalti/v1/evidence`, {
-          method: "POST",
-          headers,
-          body,
-        });
-        discardBody(responseBody);
+        discardBody((await callStreaming(other, submitEvidenceEndpoint, {}, { body })).body);
       }),
     );
     const row = this.#rows.get(server);

@@ -6,4 +6,4 @@
  * verified state, and `DishonestServers` records the servers that sent false responses.
  */
 
-export { type LightStatus, openLight } from "./light.ts";
+export { openLight } from "./light.ts";

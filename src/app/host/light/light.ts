@@ -7,8 +7,9 @@ import {
   type Trust,
   WritersClock,
 } from "../../client/trees/index.ts";
+import { apiPrefix, type LightStatus, lightStatusRoute } from "../../shared/api/index.ts";
 import { configureServer, listenOn, treeRoutes } from "../gateway/index.ts";
-import { type DishonestServerRow, DishonestServers } from "./dishonest-servers.ts";
+import { DishonestServers } from "./dishonest-servers.ts";
 import { HeadCache } from "./head-cache.ts";
 import { LightHost } from "./light-host.ts";
 
@@ -30,18 +31,6 @@ export interface LightOptions {
 export interface RunningLight {
   readonly port: number;
   close(): Promise<void>;
-}
-
-/** Status of the proxy, at `/.smalti/light.json`. */
-export interface LightStatus {
-  readonly group: string;
-  readonly height: number;
-  /** When a quorum last confirmed that height, POSIX seconds. */
-  readonly leaseS: number;
-  readonly servers: readonly { readonly url: string; readonly isAvoided: boolean }[];
-  readonly liars: readonly DishonestServerRow[];
-  /** Why there is no newer state. */
-  readonly problem: string | undefined;
 }
 
 /**
@@ -71,12 +60,12 @@ export async function openLight(options: LightOptions): Promise<RunningLight> {
   const heads = new HeadCache(client, maxAgeS, new WritersClock(trust, {}));
   const host = new LightHost({ client, heads, spool: tmpdir() });
   const server = configureServer();
-  server.get("/.smalti/light.json", (_, reply) =>
+  server.get(lightStatusRoute.route, (_, reply) =>
     reply
       .header("cache-control", "no-store")
       .send(buildStatus({ trust, client, heads, dishonest })),
   );
-  server.get("/.smalti/*", (_, reply) =>
+  server.get(`${apiPrefix}*`, (_, reply) =>
     reply.code(404).send({
       code: "NOT_FOUND",
       message: "this proxy serves only trees; send API requests to a writer or reader",
@@ -99,7 +88,7 @@ export async function openLight(options: LightOptions): Promise<RunningLight> {
 /** Gets the newest state before each request for a tree, and refuses the request if there is none. */
 function refreshBeforeRequests(server: FastifyInstance, host: LightHost): void {
   server.addHook("preHandler", async (request, reply) => {
-    if (request.raw.url?.startsWith("/.smalti/") === true) return;
+    if (request.raw.url?.startsWith(apiPrefix) === true) return;
     try {
       await host.prepare();
     } catch (error) {

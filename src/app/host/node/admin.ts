@@ -5,7 +5,22 @@ import Fastify, { type FastifyInstance, type FastifyReply } from "fastify";
 import { fail, fromBase64, isDigest, limits, type Result } from "../../../core/base/index.ts";
 import { leaseOf } from "../../../core/crypto/index.ts";
 import { opinions } from "../../../core/opinion/index.ts";
-import type { BlobsReport } from "../../../io/ports/index.ts";
+import {
+  adminStatusRoute,
+  type BlobStoreReport,
+  blobStoreEndpoint,
+  collectGarbageEndpoint,
+  healthRoute,
+  joinSplitEndpoint,
+  livenessRoute,
+  metricsRoute,
+  migrateBlobsEndpoint,
+  proposeSplitEndpoint,
+  readinessRoute,
+  resumeEpochEndpoint,
+  setOpinionEndpoint,
+  versionRoute,
+} from "../../shared/api/index.ts";
 import type { SplitService } from "../committee/index.ts";
 import { splitEndpoint, version } from "../config/index.ts";
 import { listenOn, withoutSchemas } from "../gateway/index.ts";
@@ -20,7 +35,7 @@ import {
 import type { HostContext } from "./host-context.ts";
 
 /** The report of a host without a bucket. */
-const onDisk: Pick<BlobsReport, "in"> = { in: "disk" };
+const onDisk: Pick<BlobStoreReport, "in"> = { in: "disk" };
 
 function sendResult(reply: FastifyReply, result: Result<unknown>): FastifyReply {
   if (result.ok) return reply.send({ ok: true, ...(result.value as object | undefined) });
@@ -45,23 +60,23 @@ export async function openAdmin(
       ? undefined
       : sendResult(reply.code(403), fail("FOREIGN_PAGE", reason));
   });
-  server.get("/healthz", (_, reply) => reply.send({ ok: true }));
-  server.get("/livez", (_, reply) => reply.send({ ok: true }));
-  server.get("/readyz", (_, reply) => {
+  server.get(healthRoute.route, (_, reply) => reply.send({ ok: true }));
+  server.get(livenessRoute.route, (_, reply) => reply.send({ ok: true }));
+  server.get(readinessRoute.route, (_, reply) => {
     const reason = notReadyReason(current());
     return reply
       .code(reason === undefined ? 200 : 503)
       .send(reason === undefined ? { ok: true } : { ok: false, why: reason });
   });
-  server.get("/version", (_, reply) => reply.send({ version }));
-  server.get("/status.json", (_, reply) => reply.send(current().gateway.status()));
-  server.get("/metrics", async (_, reply) => {
+  server.get(versionRoute.route, (_, reply) => reply.send({ version }));
+  server.get(adminStatusRoute.route, (_, reply) => reply.send(current().gateway.status()));
+  server.get(metricsRoute.route, async (_, reply) => {
     updateMetrics(current());
     metrics.convicted.set(current().gateway.use(accountabilityFeature).evidence.convicted().length);
     await updateDiskMetrics(current());
     return reply.type(metrics.registry.contentType).send(await metrics.registry.metrics());
   });
-  server.post("/opinion", (request, reply) => {
+  server.post(setOpinionEndpoint.route, (request, reply) => {
     const { about, opinion } = (request.body ?? {}) as { about?: unknown; opinion?: unknown };
     const validOpinion = opinions.find((candidate) => candidate === opinion);
     if (typeof about !== "string" || (validOpinion === undefined && opinion !== "auto"))
@@ -74,7 +89,7 @@ export async function openAdmin(
       current().gateway.use(accountabilityFeature).evidence.setOpinion(about, validOpinion),
     );
   });
-  server.post("/gc", (request) =>
+  server.post(collectGarbageEndpoint.route, (request) =>
     current()
       .gateway.use(retentionFeature)
       .collector.run({ isDry: (request.body as { dry?: unknown } | null)?.dry === true }),
@@ -87,19 +102,19 @@ export async function openAdmin(
 /** Routes for the operator's decisions on a refounding or a split. */
 function decisionRoutes(server: FastifyInstance, current: () => Epoch): void {
   const splits = (): SplitService => current().gateway.use(splitsFeature);
-  server.post("/epoch/resume", async (_, reply) => {
+  server.post(resumeEpochEndpoint.route, async (_, reply) => {
     const { gateway, storage } = current();
     const resumed = await gateway.use(epochsFeature).refounding.resume();
     await storage.store.state.flushed();
     return sendResult(reply, resumed);
   });
-  server.post("/split/propose", async (request, reply) => {
+  server.post(proposeSplitEndpoint.route, async (request, reply) => {
     const { with: name } = (request.body ?? {}) as { with?: unknown };
     if (name !== undefined && typeof name !== "string")
       return sendResult(reply, fail("BAD_REQUEST", "expected with: the name of a writer"));
     return sendResult(reply, await splits().propose(name));
   });
-  server.post("/split/join", async (request, reply) => {
+  server.post(joinSplitEndpoint.route, async (request, reply) => {
     const { plan, wire } = (request.body ?? {}) as { plan?: unknown; wire?: unknown };
     const bytes = typeof wire === "string" ? fromBase64(wire) : undefined;
     if (bytes !== undefined) return sendResult(reply, await splits().join(bytes));
@@ -113,8 +128,10 @@ function decisionRoutes(server: FastifyInstance, current: () => Epoch): void {
 
 /** Routes that report where the host's content is stored, and move it to the disk or to the bucket. */
 function blobRoutes(server: FastifyInstance, current: () => HostStore): void {
-  server.get("/blobs", (_, reply) => reply.send(current().blobs.cold?.report() ?? onDisk));
-  server.post("/blobs", async (request, reply) => {
+  server.get(blobStoreEndpoint.route, (_, reply) =>
+    reply.send(current().blobs.cold?.report() ?? onDisk),
+  );
+  server.post(migrateBlobsEndpoint.route, async (request, reply) => {
     const { in: target } = (request.body ?? {}) as { in?: unknown };
     const { blobs, state } = current();
     const { cold } = blobs;

@@ -20,8 +20,8 @@ import {
   splitRoutes,
   timeRoute,
 } from "../committee/index.ts";
-import type { NeighbourHost } from "../discovery/index.ts";
 import { ShareKeeper, ShareService, shareRoutes } from "../embargo/index.ts";
+import type { NeighbourHost } from "../gateway/index.ts";
 import {
   ApprovalService,
   PrefetchService,

@@ -5,9 +5,9 @@ import {
   type PendingUpdate,
 } from "../../../core/mirror/index.ts";
 import { BucketError } from "../../../io/ports/index.ts";
+import type { PendingReport } from "../../shared/api/index.ts";
 import { Offers } from "../content/index.ts";
-import type { NeighbourHost } from "../discovery/index.ts";
-import { type GatewayHost, heightAt, type PendingReport, traceFile } from "../gateway/index.ts";
+import { type GatewayHost, heightAt, type NeighbourHost, traceFile } from "../gateway/index.ts";
 import { newestSignedCheckpoint } from "../signing/index.ts";
 import { cachedList } from "./cached-list.ts";
 import type { FeatureLookup } from "./feature.ts";

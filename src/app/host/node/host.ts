@@ -1,11 +1,11 @@
 import { CodedError, defined } from "../../../core/base/index.ts";
 import type { Submission } from "../../../core/consensus/index.ts";
 import { signatureLibrary } from "../../../io/signatures/index.ts";
+import type { HostStatus } from "../../shared/api/index.ts";
 import { type Service, Supervisor } from "../../shared/async/index.ts";
 import { ConfigError, splitsIn } from "../../shared/genesis/index.ts";
 import { RoughtimeUdpServer } from "../committee/index.ts";
 import { type Config, homeOf, isWildcardAddress, splitEndpoint } from "../config/index.ts";
-import type { HostStatus } from "../gateway/index.ts";
 import { UploadService } from "../publishing/index.ts";
 import type { HostStore } from "../store/index.ts";
 import { openAdmin } from "./admin.ts";

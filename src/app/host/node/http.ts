@@ -1,17 +1,19 @@
 import type { FastifyInstance } from "fastify";
-import { type NeighbourHost, neighbourRoutes } from "../discovery/index.ts";
-import { type FileIndex, fileLocationsRoute } from "../file-index/index.ts";
+import type { FileIndex } from "../file-index/index.ts";
 import {
   blobRoutes,
   configureServer,
   consolePage,
-  eventsRoute,
+  eventRoutes,
+  fileLocationsRoute,
   type GatewayHost,
   hostRoutes,
   listenOn,
   logRoutes,
   messageRoutes,
   mirrorPages,
+  type NeighbourHost,
+  neighbourRoutes,
   signResponse,
   skipRoute,
   treeRoutes,
@@ -43,7 +45,7 @@ export async function openGateway(
   skipRoute(server, current);
   blobRoutes(server, current);
   messageRoutes(server, current);
-  eventsRoute(server, current);
+  eventRoutes(server, current);
   mirrorPages(server, current);
   consolePage(server);
   for (const feature of features) feature.routes?.(server, () => current().use(feature));

@@ -8,7 +8,6 @@
  */
 
 export { checkRoleKeys, SplitReachedError } from "../committee/index.ts";
-export type { CollectionReport } from "../retention/index.ts";
 export { blobStoreOptions } from "./bucket.ts";
 export type { Feature } from "./feature.ts";
 export { accountabilityFeature } from "./features.ts";

@@ -5,12 +5,12 @@ import type { Verifier } from "../../../core/crypto/index.ts";
 import type { MirrorEvent, MirrorState } from "../../../core/mirror/index.ts";
 import type { FollowerEffect, FollowerHost, FollowerInput } from "../../../core/replica/index.ts";
 import { fetchHops } from "../../client/trees/index.ts";
+import type { FollowedEpoch, OpinionRow } from "../../shared/api/index.ts";
 import { FairQueue, fetchingBytesMax, type Service } from "../../shared/async/index.ts";
 import { ServerError, type SsrfGuard } from "../../shared/http/index.ts";
 import { fetchSplitGroups, SplitReachedError, storeHops } from "../committee/index.ts";
 import type { Need } from "../content/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
-import type { OpinionRow } from "../gateway/index.ts";
 import { type DelegatedEffect, HostLoop, type ReaderRole } from "../loop/index.ts";
 import {
   type CommitConsumer,
@@ -294,7 +294,7 @@ export class Reader implements ReaderRole, Service {
         return reader.progress;
       },
       get stage() {
-        return reader.#stageQuery;
+        return reader.#followedEpoch;
       },
       get mayRequest() {
         return reader.#isStarted && !reader.isPaused && reader.#halted === undefined;
@@ -365,10 +365,10 @@ export class Reader implements ReaderRole, Service {
     return this.#opinions.rows();
   }
 
-  get #stageQuery(): string {
+  get #followedEpoch(): FollowedEpoch {
     const { group, epoch } = this.#storage.network;
     const known = this.#newest.group === group ? this.#newest.epoch : epoch;
-    return `group=${group}&epoch=${epoch}&known=${known}`;
+    return { group, epoch, known };
   }
 
   /** While content is behind the newest checkpoint, serves an older checkpoint whose content is complete. */

@@ -2,9 +2,9 @@ import { type Author, type PublicKey, toBase64 } from "../../../core/base/index.
 import type { Network } from "../../../core/committee/index.ts";
 import { decodeLeaf } from "../../../core/mirror/index.ts";
 import type { OpinionView } from "../../../core/replica/index.ts";
+import type { HostStatus } from "../../shared/api/index.ts";
 import { protocolStatus } from "../committee/index.ts";
 import { version } from "../config/index.ts";
-import type { HostStatus } from "../gateway/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { epochsFeature, timeFeature } from "./features.ts";
 import type { EpochContext } from "./roles.ts";

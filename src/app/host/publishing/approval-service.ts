@@ -7,8 +7,8 @@ import {
   readApproval,
   readUpdate,
 } from "../../../core/mirror/index.ts";
+import type { UnapprovedRow } from "../../shared/api/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
-import type { UnapprovedRow } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 
 /** An approval is not submitted again within this time, milliseconds. Each publisher has a quota of `approvalsMax`. */

@@ -1,6 +1,21 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { type Digest, isDigest, limits, ok } from "../../../core/base/index.ts";
 import type { Splice } from "../../../io/ports/index.ts";
+import {
+  approveEndpoint,
+  changePolicyEndpoint,
+  earlyFetchEndpoint,
+  missingBlobsEndpoint,
+  openUpdateEndpoint,
+  pendingEndpoint,
+  submitUpdateEndpoint,
+  timelineEndpoint,
+  uploadBlobsEndpoint,
+  uploadChangesEndpoint,
+  uploadLargeRoute,
+  uploadOffsetEndpoint,
+  waitingEndpoint,
+} from "../../shared/api/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
 import { borrowPieces } from "../../shared/http/index.ts";
 import { bodyOf, refuseCode, runFairly, sendResult } from "../gateway/index.ts";
@@ -18,8 +33,6 @@ type UploadHandler = (
   reply: FastifyReply,
 ) => Promise<FastifyReply>;
 
-const base = "/.smalti/v1/updates";
-
 /** The services behind the routes for publishers. */
 export interface PublishingServices {
   /** Only writers have one. */
@@ -36,7 +49,7 @@ export function publishRoutes(server: FastifyInstance, current: () => Publishing
     requireWriter(() => current().uploads, handle);
   const recordOptions = { bodyLimit: limits.messageBytesMax };
   server.post(
-    base,
+    openUpdateEndpoint.route,
     recordOptions,
     withUploads(async ({ uploads }, request, reply) => {
       const opened = await uploads.open(bodyOf(request));
@@ -44,35 +57,35 @@ export function publishRoutes(server: FastifyInstance, current: () => Publishing
       return sendResult(reply, opened.ok ? ok({ ...opened.value, writer }) : opened);
     }),
   );
-  server.post("/.smalti/v1/fetches", recordOptions, async (request, reply) =>
+  server.post(earlyFetchEndpoint.route, recordOptions, async (request, reply) =>
     sendResult(reply, await current().prefetch.fetch(bodyOf(request))),
   );
   server.post(
-    "/.smalti/v1/policy",
+    changePolicyEndpoint.route,
     recordOptions,
     withUploads(async (target, request, reply) =>
       sendResult(reply, await target.uploads.submitPolicy(bodyOf(request))),
     ),
   );
   server.get(
-    `${base}/:id/missing`,
+    missingBlobsEndpoint.route,
     withUploads(async ({ uploads, id }, _, reply) => {
       const missing = await uploads.missing(id, limits.bulkDigestsMax);
       return missing.ok ? reply.send({ missing: missing.value }) : sendResult(reply, missing);
     }),
   );
   server.post(
-    `${base}/:id/submit`,
+    submitUpdateEndpoint.route,
     withUploads(async ({ uploads, id }, _, reply) => sendResult(reply, await uploads.submit(id))),
   );
-  server.get("/.smalti/v1/pending", (_, reply) =>
+  server.get(pendingEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send({ pending: current().approvals.rows() }),
   );
-  server.get("/.smalti/v1/waiting", async (_, reply) =>
+  server.get(waitingEndpoint.route, async (_, reply) =>
     reply.header("cache-control", "no-store").send(await current().waiting.report()),
   );
   timelineRoute(server, () => current().timelines);
-  server.post("/.smalti/v1/approvals", recordOptions, (request, reply) =>
+  server.post(approveEndpoint.route, recordOptions, (request, reply) =>
     sendResult(reply, current().approvals.approve(bodyOf(request))),
   );
   contentRoutes(server, withUploads);
@@ -81,7 +94,7 @@ export function publishRoutes(server: FastifyInstance, current: () => Publishing
 function timelineRoute(server: FastifyInstance, current: () => TimelineService): void {
   // Each request reads many batches.
   const searches = new FairLimiter(1);
-  server.get(`${base}/:id/way`, async (request, reply) => {
+  server.get(timelineEndpoint.route, async (request, reply) => {
     const { id } = request.params as { id: string };
     if (!isDigest(id)) return refuseCode(reply, "BAD_REQUEST", "an id must be 64 hex digits");
     return sendResult(reply, await runFairly(request, searches, () => current().timeline(id)));
@@ -93,26 +106,26 @@ function contentRoutes(
   withUploads: (handle: UploadHandler) => Handler,
 ): void {
   server.put(
-    `${base}/:id/changes`,
+    uploadChangesEndpoint.route,
     withUploads(async ({ uploads, id }, request, reply) =>
       sendResult(reply, await uploads.putChanges(id, request.raw)),
     ),
   );
   server.post(
-    `${base}/:id/blobs`,
+    uploadBlobsEndpoint.route,
     withUploads(async ({ uploads, id }, request, reply) =>
       sendResult(reply, await uploads.putBlobs(id, request.raw)),
     ),
   );
   server.get(
-    `${base}/:id/blobs/:digest`,
+    uploadOffsetEndpoint.route,
     withUploads(async ({ uploads, id, digest }, _, reply) => {
       const offset = await uploads.offset(id, digest);
       return offset.ok ? reply.send({ offset: offset.value }) : sendResult(reply, offset);
     }),
   );
   server.put(
-    `${base}/:id/blobs/:digest`,
+    uploadLargeRoute.route,
     withUploads(async ({ uploads, id, digest }, request, reply) => {
       const offset = Number((request.query as { offset?: string }).offset ?? 0);
       if (!Number.isSafeInteger(offset) || offset < 0) {

@@ -6,25 +6,8 @@ import {
   messagesOf,
 } from "../../../core/consensus/index.ts";
 import { decodeLeaf, messageKinds, readHeld } from "../../../core/mirror/index.ts";
+import type { Timeline, TimelineStep } from "../../shared/api/index.ts";
 import type { Archive, HostStore } from "../store/index.ts";
-
-/** One step of an update, at an order time in POSIX milliseconds. */
-interface TimelineStep {
-  readonly what: "accepted" | "held";
-  /** The writer through which it was accepted, or that held it then. */
-  readonly by: string;
-  readonly atMs: number;
-}
-
-/** The timeline of an update, from its acceptance to its outcome: the response of `/.smalti/v1/updates/ID/way`. */
-interface Timeline {
-  readonly steps: readonly TimelineStep[];
-  readonly doneMs: number;
-  /** The last writer that it waited for; `undefined` if it waited for something else, such as a signature. */
-  readonly endedBy: string | undefined;
-  /** The batch that contains the update, and its index among the payloads that are not empty. */
-  readonly in: { readonly commit: number; readonly payload: number };
-}
 
 /** Leaves of the transparency log that one request may examine. Most updates finish within a few. */
 const leavesMax = 2000;

@@ -12,55 +12,15 @@ import {
   updateOf,
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
+import type {
+  MissingBlob,
+  WaitingReport,
+  WaitingUpdate,
+  WitnessReport,
+} from "../../shared/api/index.ts";
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ContentFetcher } from "../content/index.ts";
-import type { WitnessReport } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
-
-/** The first blob of an update that a writer is still fetching. */
-interface MissingBlob {
-  /** `undefined` if the writer lacks the change list itself. */
-  readonly path: string | undefined;
-  readonly digest: Digest;
-}
-
-/** An update that is accepted and neither published nor refused, and what it waits for. */
-interface WaitingUpdate {
-  readonly id: Digest;
-  readonly tree: string;
-  readonly publisher: PublicKey;
-  /** Order time at which it was accepted, POSIX milliseconds. */
-  readonly acceptedMs: number;
-  /** Writers that have ordered `held` for it. */
-  readonly heldBy: readonly string[];
-  /** How many more publishers must sign it. */
-  readonly missingApprovals: number;
-  /** What this writer is still fetching. */
-  readonly lacks?: MissingBlob;
-  /**
-   * False if this writer did not compare it with its store, because it is too large or too many updates are pending.
-   */
-  readonly isCompared: boolean;
-  /** What this writer found when it checked the source of the import. */
-  readonly witness?: WitnessReport;
-  /** Present while the writers have yet to sign its files: until when it waits for that, and why they cannot sign. */
-  readonly unsigned?: { readonly untilMs?: number; readonly problem?: string };
-  /** The embargo that released it. Such an update is never refused for a right that may return, and never expires. */
-  readonly embargo?: Digest;
-  /** The tree, or `TREE/path`, that the publisher of a released update may not write at present. */
-  readonly forbidden?: string;
-}
-
-/**
- * The response of `/.smalti/v1/waiting`: all pending updates. The replicated facts are those after one batch, so they
- * are the same on every host and never mix different moments. `lacks` and `witness` are local to this host.
- */
-interface WaitingReport {
-  readonly commit: number;
-  /** How many writers must hold an update. */
-  readonly needed: number;
-  readonly updates: readonly WaitingUpdate[];
-}
 
 /** Updates in one report, and bytes of the change lists of one publisher that it compares with the store. */
 const [rowsMax, comparedBytesMax] = [1000, 2_000_000];

@@ -6,10 +6,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { BoundedMap, CodedError, type Digest } from "../../../core/base/index.ts";
 import type { ChangeList, EncodedChanges, SignedUpdate } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
+import type { WitnessReport } from "../../shared/api/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { Claim, Mismatch, UpdateContent } from "../../shared/import/index.ts";
 import type { Config } from "../config/index.ts";
-import type { WitnessReport } from "../gateway/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
 /** Delays before a source that differed is checked again, milliseconds; the last one repeats. */

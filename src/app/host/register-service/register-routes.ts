@@ -1,5 +1,6 @@
 import type { FastifyInstance, FastifyReply } from "fastify";
 import { type Digest, isDigest, isRegisterName, limits } from "../../../core/base/index.ts";
+import { registerEndpoint, registerListRoute, registersEndpoint } from "../../shared/api/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
 import { bodyOf, clientOf, refuseCode, sendResult, Waiters } from "../gateway/index.ts";
 import type { RegisterService } from "./register-service.ts";
@@ -14,7 +15,7 @@ const concurrentListsMax = 1;
 export function registerRoutes(server: FastifyInstance, service: () => RegisterService): void {
   const waiters = new Waiters();
   const routeOptions = { bodyLimit: limits.registerResponseBytesMax };
-  server.post("/.smalti/v1/registers", routeOptions, (request, reply) =>
+  server.post(registersEndpoint.route, routeOptions, (request, reply) =>
     waiters.run(request, reply, async (wait) => {
       const { known, many } = request.query as { known?: string; many?: string };
       const longPoll = isDigest(known) ? { ...wait, known } : wait;
@@ -32,25 +33,29 @@ export function registerRoutes(server: FastifyInstance, service: () => RegisterS
   );
   const relay = new FairLimiter(concurrentRelaysMax);
   const lists = new FairLimiter(concurrentListsMax);
-  const sendRelayed = (reply: FastifyReply, work: () => Promise<object>): Promise<FastifyReply> =>
+  const relayed = (
+    reply: FastifyReply,
+    respond: () => Promise<FastifyReply>,
+  ): Promise<FastifyReply> =>
     relay.run(clientOf(reply.request), async () => {
+      reply.header("cache-control", "no-store");
       try {
-        return reply.header("cache-control", "no-store").send(await work());
+        return await respond();
       } catch (error) {
         const { code, message } = error as { code?: unknown; message?: unknown };
         if (typeof code !== "string") throw error;
         return refuseCode(reply, code, String(message));
       }
     });
-  server.get("/.smalti/registers.json", (request, reply) => {
+  server.get(registerListRoute.route, (request, reply) => {
     const { prefix = "" } = request.query as { prefix?: unknown };
     if (typeof prefix !== "string")
       return refuseCode(reply, "BAD_REQUEST", "give at most one prefix");
     return lists.run(clientOf(request), () =>
-      sendRelayed(reply, async () => ({ registers: await service().list(prefix) })),
+      relayed(reply, async () => reply.send({ registers: await service().list(prefix) })),
     );
   });
-  server.get("/.smalti/register/*", async (request, reply) => {
+  server.get(registerEndpoint.route, async (request, reply) => {
     const name = (request.params as { "*": string })["*"];
     const { nonce } = request.query as { nonce?: string };
     if (!isRegisterName(name) || (nonce !== undefined && !isDigest(nonce)))
@@ -59,6 +64,8 @@ export function registerRoutes(server: FastifyInstance, service: () => RegisterS
         "BAD_REQUEST",
         "the register name is invalid, or the nonce is not 64 hex digits",
       );
-    return sendRelayed(reply, () => service().read(name, nonce as Digest | undefined));
+    return relayed(reply, async () =>
+      reply.send(await service().read(name, nonce as Digest | undefined)),
+    );
   });
 }

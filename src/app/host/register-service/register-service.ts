@@ -24,10 +24,10 @@ import {
   RegisterClient,
 } from "../../client/registers/index.ts";
 import { EpochTrust } from "../../client/trees/index.ts";
+import type { RegisterReport } from "../../shared/api/index.ts";
 import type { Wait } from "../../shared/async/index.ts";
 import { type Service, YieldingQueue } from "../../shared/async/index.ts";
 import { loadRoleKeys } from "../committee/index.ts";
-import type { RegisterReport } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 import {
   RegisterReplica,

@@ -3,6 +3,7 @@ import { CodedError, type Digest } from "../../../core/base/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { blobsOf, type ChangeList, decodeLeaf, readUpdate } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
+import type { CollectionReport } from "../../shared/api/index.ts";
 import { every, runInSlices, type Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
 import type { ChangeLists, ContentFetcher } from "../content/index.ts";
@@ -19,20 +20,6 @@ import {
   selectRetainedHeights,
 } from "./retention.ts";
 import { walkTrees } from "./walk-trees.ts";
-
-/** Result of a collection, or of a dry run. */
-export interface CollectionReport {
-  readonly heights: { readonly newest: number; readonly from: number; readonly more: number[] };
-  readonly blobs: number;
-  readonly removed: number;
-  readonly removedBytes: number;
-  /** Bytes freed by compacting packs and deleting abandoned downloads. Removed large blobs are not included. */
-  readonly freedBytes: number;
-  /** Blobs of retained heights that were missing locally, and how many of them were fetched. */
-  readonly missing: number;
-  readonly fetched: number;
-  readonly seconds: number;
-}
 
 /** Steps of a walk before it yields to the event loop. */
 const stepsPerYield = 2000;

@@ -11,7 +11,6 @@ export { backfillChangeLists } from "./backfill.ts";
 export { certificateCopier } from "./certificate-copier.ts";
 export { ContentManager } from "./content-manager.ts";
 export { ContentRepair } from "./content-repair.ts";
-export type { CollectionReport } from "./garbage-collector.ts";
 export { GarbageCollector } from "./garbage-collector.ts";
 export { MirroredTrees } from "./mirrored-trees.ts";
 export { decodeRetained, isHeightRetained, type RetainedHeights } from "./retention.ts";

@@ -1,12 +1,5 @@
 import type { FastifyInstance } from "fastify";
-import {
-  type Digest,
-  fail,
-  limits,
-  type PublicKey,
-  type Result,
-  toBase64,
-} from "../../../core/base/index.ts";
+import { type Digest, fail, limits, type Result, toBase64 } from "../../../core/base/index.ts";
 import { type EpochConfiguration, epochOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
@@ -20,6 +13,11 @@ import {
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
+import {
+  type ThresholdKeyRow,
+  thresholdKeysEndpoint,
+  thresholdMessageEndpoint,
+} from "../../shared/api/index.ts";
 import { MessageRelay, type RelayChannel } from "../committee/index.ts";
 import { bodyOf, sendResult } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
@@ -28,7 +26,7 @@ import type { Archive } from "../store/index.ts";
 /** Messages about threshold keys: DKG, resharing and signing. Each sender has its own quota for each key. */
 export const thresholdKeyChannel: RelayChannel = {
   kind: messageKinds.joint,
-  path: "/.smalti/v1/joint-keys",
+  endpoint: thresholdMessageEndpoint,
   messagesMax: 16,
   busyDetail: "too many messages are pending for this key; retry in a few seconds",
 };
@@ -44,32 +42,6 @@ interface ThresholdKeyServiceDeps {
 /** Reports whether an ordered complaint may have revealed shares of a key. */
 interface Exposures {
   exposureOf(id: Digest): string;
-}
-
-/** A threshold key in the response of `/.smalti/v1/joint-keys`. */
-export interface ThresholdKeyRow {
-  readonly name: string;
-  /** Absent until the DKG has finished. */
-  readonly publicKey?: PublicKey;
-  readonly createdS: number;
-  /** The epoch whose writers can sign with it. */
-  readonly epoch: number;
-  /** The OpenPGP self-signature that binds the key to its name, base64. */
-  readonly certificate?: string;
-  /** The key ID of minisign and signify, if the key was imported from there; base64. */
-  readonly number?: string;
-  /** Number of unfinished signing requests. */
-  readonly open: number;
-  /** During a DKG or a resharing: the writers whose message is missing. */
-  readonly waitsFor?: readonly string[];
-  /** During the DKG: order time of the change that requested the key, POSIX milliseconds. */
-  readonly requestedMs?: number | undefined;
-  /** Whether an ordered complaint may have revealed shares. */
-  readonly exposure: string;
-  /** Once the current writers hold the key: those that have not confirmed their shares, if there are any. */
-  readonly unconfirmed?: readonly string[];
-  /** With `unconfirmed`: the epochs whose writers keep their shares meanwhile. */
-  readonly fallbackEpochs?: readonly number[];
 }
 
 /** Lists the threshold keys, and accepts resharing messages that writers of earlier epochs forward. */
@@ -181,11 +153,12 @@ export function thresholdKeyRoutes(
   server: FastifyInstance,
   current: () => ThresholdKeyService,
 ): void {
-  const { path } = thresholdKeyChannel;
-  server.get(path, (_, reply) =>
+  server.get(thresholdKeysEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send({ keys: current().rows() }),
   );
-  server.post(path, { bodyLimit: limits.messageBytesMax }, (request, reply) =>
-    sendResult(reply, current().accept(bodyOf(request))),
+  server.post(
+    thresholdMessageEndpoint.route,
+    { bodyLimit: limits.messageBytesMax },
+    (request, reply) => sendResult(reply, current().accept(bodyOf(request))),
   );
 }

@@ -35,6 +35,7 @@ import {
 } from "../../../core/mirror/index.ts";
 import { nodesAlongPath, type PathProof, type Refounding } from "../../../core/proof/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
+import type { HeadProof } from "../../shared/api/index.ts";
 import { decodeSkip } from "./known-skips.ts";
 import { readMirrorState } from "./stored-state.ts";
 
@@ -53,18 +54,6 @@ export type PinnedTrees = Pick<HeightRecord, "height" | "trees" | "tsMs">;
 /** The fields that a state leaf commits to, and the time at which its height was published. */
 type StateFields = Pick<HeightRecord, "height" | "trees" | "policy" | "tsMs">;
 type StateAtLeaf = StateFields & { readonly leafIndex: number };
-
-/** Proves that the state of a height is in a certified transparency log, as JSON. Binary fields are base64. */
-export interface HeadProof {
-  readonly height: number;
-  /** Canonical state body: height, trees, policy, configuration. */
-  readonly body: string;
-  readonly tsMs: number;
-  readonly leafIndex: number;
-  readonly leaf: string;
-  readonly proof: readonly string[];
-  readonly checkpoint: string;
-}
 
 /** Reads history from the state store: heights, checkpoints, proofs, outcomes of updates and convictions. */
 export class Archive {

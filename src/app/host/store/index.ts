@@ -8,7 +8,7 @@
  * - `recovery/`: rebuilding a lost state, and rewinding the state after a refounding.
  */
 
-export { Archive, type CertifiedHead, type HeadProof, type PinnedTrees } from "./archive.ts";
+export { Archive, type CertifiedHead, type PinnedTrees } from "./archive.ts";
 export { dataFormat, migrateData, readDataFormat, removeState } from "./data-format.ts";
 export {
   type ContestedRefounding,

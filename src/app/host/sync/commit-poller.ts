@@ -1,4 +1,4 @@
-import { type Fault, limits, type Result } from "../../../core/base/index.ts";
+import type { Fault, Result } from "../../../core/base/index.ts";
 import {
   type Broadcast,
   isAhead,
@@ -9,7 +9,8 @@ import {
 } from "../../../core/broadcast/index.ts";
 import { read } from "../../../core/codec/index.ts";
 import type { Protocol } from "../../../core/consensus/index.ts";
-import { getBytes, ServerError, type SsrfGuard } from "../../shared/http/index.ts";
+import { call, commitsEndpoint, type FollowedEpoch } from "../../shared/api/index.ts";
+import { ServerError, type SsrfGuard } from "../../shared/http/index.ts";
 import type { Neighbours } from "../discovery/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { type FollowResponse, followResponseShape } from "./follow-response.ts";
@@ -25,8 +26,8 @@ export interface CommitConsumer {
   readonly protocol: Protocol;
   /** This host's progress. */
   readonly progress: Progress;
-  /** Group and epoch that this host follows, as a URL query. */
-  readonly stage: string;
+  /** Group and epoch that this host follows. */
+  readonly stage: FollowedEpoch;
   /** Whether requests may be made now. */
   readonly mayRequest: boolean;
   /** Whether enough sources have responded since the start. */
@@ -160,19 +161,18 @@ export class CommitPoller {
   #fetch({ source, mode }: SourceRequest): Promise<Uint8Array> {
     const { progress, stage } = this.#consumer;
     const { commit, size, leaseS } = progress;
-    const after = `after=${commit}&size=${size}&lease=${leaseS}&${stage}`;
-    const progressQuery = mode === "lazy" ? "&tell=progress" : "";
-    const slotQuery =
-      mode === "now" || this.#followerName === undefined ? "" : `&by=${this.#followerName}`;
+    const position = { after: commit, size, lease: leaseS, ...stage };
+    const tell = mode === "lazy" ? "progress" : undefined;
+    const by = mode === "now" ? undefined : this.#followerName;
     // The first responses after a start should come at once: they show that the sources are up. Hosts that all lack the
     // same commits would wait for one another.
     const { isReady, isBehind } = this.#consumer;
     const wait = mode === "now" || !isReady || isBehind ? 0 : waitS;
-    const url = `${source}/.smalti/v1/commits?${after}&wait=${wait}${progressQuery}${slotQuery}`;
-    return getBytes(url, limits.frameBytesMax, {
+    const options = {
       signal: this.#stop.signal,
       timeoutMs: (wait + 15) * 1000,
       ssrfGuard: this.#ssrfGuard,
-    });
+    };
+    return call(source, commitsEndpoint, { ...position, wait, tell, by }, options);
   }
 }

@@ -1,11 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { limits, Prng } from "../../../core/base/index.ts";
+import { Prng } from "../../../core/base/index.ts";
 import { read } from "../../../core/codec/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { BatchPoint } from "../../../core/consensus/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
-import { getBytes, ServerError } from "../../shared/http/index.ts";
+import { call, commitsEndpoint } from "../../shared/api/index.ts";
+import { ServerError } from "../../shared/http/index.ts";
 import type { HostStore } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { followResponseShape } from "./follow-response.ts";
@@ -126,9 +127,8 @@ export class HistoryFetcher {
     const { network, point } = await this.#positionAfter(after);
     const { group, epoch, consensus } = network;
     const known = this.#epochs.at(-1)?.epoch ?? epoch;
-    const epochQuery = `group=${group}&epoch=${epoch}&known=${known}`;
-    const url = `${source}/.smalti/v1/commits?after=${after}&wait=0&${epochQuery}`;
-    const bytes = await getBytes(url, limits.frameBytesMax, { signal: this.#stop.signal }).catch(
+    const query = { after, wait: 0, group, epoch, known };
+    const bytes = await call(source, commitsEndpoint, query, { signal: this.#stop.signal }).catch(
       (error: unknown) => {
         if (error instanceof ServerError && error.code === "HISTORY_GONE") this.#pruned.add(source);
         throw error;

@@ -14,9 +14,9 @@ import {
   segmentOf,
 } from "../../../core/consensus/index.ts";
 import { type Appended, appendIdOf, appendOf, messageKinds } from "../../../core/mirror/index.ts";
+import type { AppendedRecord } from "../../shared/api/index.ts";
 import type { Notifier } from "../../shared/async/index.ts";
 import { LeastServedLimiter, Limiter } from "../../shared/async/index.ts";
-import type { AppendedRecord } from "../gateway/index.ts";
 import type { Archive, HostStore } from "../store/index.ts";
 
 /** Bytes of recent messages kept in memory for live subscribers. */

@@ -1,4 +1,4 @@
-import type { FollowerPosition } from "../gateway/index.ts";
+import type { FollowerPosition } from "../../shared/api/index.ts";
 import type { CertifiedHead } from "../store/index.ts";
 
 /** What a host can offer to a follower. */

@@ -1,11 +1,10 @@
 import { equalBytes } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { type Verifier, verifyNote } from "../../../core/crypto/index.ts";
-import { getBytes, type SsrfGuard } from "../../shared/http/index.ts";
+import { call, pastCheckpointEndpoint } from "../../shared/api/index.ts";
+import type { SsrfGuard } from "../../shared/http/index.ts";
 import type { Archive, CertifiedHead } from "../store/index.ts";
 import type { Heads } from "./heads.ts";
-
-const noteBytesMax = 65_536;
 
 /**
  * Returns an older checkpoint that a reader can serve while content of the newest one is missing. It asks `source` for
@@ -30,8 +29,8 @@ export async function fetchOlderHead(
   const due = archive.dueUpTo(servedHeight);
   if (due === undefined || due.height === 0 || due.size <= (heads.served?.due.size ?? 0))
     return undefined;
-  const url = `${source}/.smalti/checkpoint/${due.size}`;
-  const note = (await getBytes(url, noteBytesMax, { timeoutMs: 5000, ssrfGuard })).toString();
+  const options = { timeoutMs: 5000, ssrfGuard };
+  const note = await call(source, pastCheckpointEndpoint, { size: due.size }, options);
   const verified = verifyNote(note, { ...network, verifier });
   if (!verified.ok || !equalBytes(verified.value.checkpoint.root, due.root)) return undefined;
   return { due, note: verified.value.note };

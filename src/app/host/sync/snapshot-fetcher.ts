@@ -1,10 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { limits, Prng } from "../../../core/base/index.ts";
+import { Prng } from "../../../core/base/index.ts";
 import type { SnapshotRef } from "../../../core/committee/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { type Trust, verifyOffer } from "../../../core/proof/index.ts";
 import { requestQuorum } from "../../client/trees/index.ts";
-import { getBytes, PeerBackoff } from "../../shared/http/index.ts";
+import { call, snapshotOfferEndpoint, snapshotPieceEndpoint } from "../../shared/api/index.ts";
+import { PeerBackoff } from "../../shared/http/index.ts";
 import { type EpochSnapshot, readPieceList, type SnapshotFiles } from "../store/index.ts";
 
 /** The number of pieces that are requested concurrently. */
@@ -35,7 +36,7 @@ export async function newestOffer(
     signal: AbortSignal,
   ): Promise<readonly EpochSnapshot[]> => {
     const options = { timeoutMs: offerTimeoutMs, signal };
-    const wire = await getBytes(`${server}/.smalti/state`, 2 * limits.noteBytesMax, options);
+    const wire = await call(server, snapshotOfferEndpoint, {}, options);
     const offer = verifyOffer(trust, wire);
     return offer.ok ? [offer.value] : [];
   };
@@ -125,8 +126,8 @@ export class SnapshotFetcher {
     server: string,
     { digest, bytes }: SnapshotRef,
   ): Promise<Uint8Array | undefined> {
-    const url = `${server}/.smalti/state/${digest}?bytes=${bytes}`;
-    const response = await getBytes(url, bytes, { timeoutMs: 5000, signal: this.#signal }).catch(
+    const options = { timeoutMs: 5000, signal: this.#signal };
+    const response = await call(server, snapshotPieceEndpoint, { digest, bytes }, options).catch(
       () => undefined,
     );
     if (response === undefined) this.#backoff.recordFailure(server);

@@ -1,7 +1,8 @@
-import { BoundedMap, isPublicKey, type PublicKey } from "../../../core/base/index.ts";
+import { BoundedMap, type PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
+import { call, statusEndpoint } from "../../shared/api/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
-import { getJsonObject, type SsrfGuard } from "../../shared/http/index.ts";
+import type { SsrfGuard } from "../../shared/http/index.ts";
 
 /** Time after which a source whose key is still unknown is asked again, milliseconds. */
 const lookupRetryMs = 10_000;
@@ -36,9 +37,9 @@ export class SourceKeys {
   #lookUp(source: string): void {
     if (this.#recentLookups.begin(source) !== "new") return;
     const options = { timeoutMs: 5000, ssrfGuard: this.#ssrfGuard };
-    void getJsonObject(`${source}/.smalti/status.json`, options).then(
+    void call(source, statusEndpoint, {}, options).then(
       ({ nodeKey }) => {
-        if (isPublicKey(nodeKey)) this.#keys.set(source, nodeKey);
+        if (nodeKey !== undefined) this.#keys.set(source, nodeKey);
       },
       // Until a later call of `keyOf` asks again, the source counts as unconvicted.
       () => undefined,

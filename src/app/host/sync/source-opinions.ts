@@ -1,5 +1,5 @@
 import type { Opinion } from "../../../core/opinion/index.ts";
-import type { OpinionRow } from "../gateway/index.ts";
+import type { OpinionRow } from "../../shared/api/index.ts";
 
 /** A source that does not respond for this long is considered dead, milliseconds. */
 const deadAfterMs = 30_000;

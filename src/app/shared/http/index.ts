@@ -2,7 +2,7 @@
  * The HTTP client for untrusted servers. It bounds the size and the duration of responses.
  *
  * Read `request.ts` first: `sendRequest`, `getBytes`, `getJsonObject` and the bulk format. `exchange.ts` and
- * `one-buffer-agent.ts` are the transport below it.
+ * `one-buffer-agent.ts` are the transport below it. To call a route of a host, use `app/shared/api`.
  *
  * - `fanOut` sends a request to several hosts, with hedging.
  * - `PeerBackoff` applies exponential backoff to hosts that failed; `minimum-rate.ts` aborts slow transfers.
@@ -11,7 +11,7 @@
 
 export { borrowPieces, freeBuffer } from "./borrowed-buffers.ts";
 export { authHeaderFor, extractCredentials } from "./credentials.ts";
-export { discardBody } from "./exchange.ts";
+export { discardBody, type HttpResponse } from "./exchange.ts";
 export { fanOut, type HostSelector, OrderedSelector } from "./fan-out.ts";
 export {
   enforceMinimumRate,
@@ -22,12 +22,11 @@ export {
 } from "./minimum-rate.ts";
 export { PeerBackoff } from "./peer-backoff.ts";
 export {
-  askJson,
   type BulkItem,
+  type BulkOptions,
   bulkHeader,
   bulkHeaderBytes,
   defaultTimeoutMs,
-  getBulk,
   getBytes,
   getJsonObject,
   getPieces,
@@ -36,10 +35,12 @@ export {
   type JsonObject,
   linkedAbort,
   objectsIn,
+  parseJsonObject,
   type RequestOptions,
   readAll,
   readBulk,
   readFrames,
+  requestBulk,
   ServerError,
   type SsrfGuard,
   sendRequest,

@@ -212,7 +212,7 @@ function isJsonObject(value: unknown): value is JsonObject {
 }
 
 /** Parses a JSON object. Returns `undefined` for anything else. */
-function parseJsonObject(text: string): JsonObject | undefined {
+export function parseJsonObject(text: string): JsonObject | undefined {
   try {
     const value: unknown = JSON.parse(text);
     return isJsonObject(value) ? value : undefined;
@@ -240,13 +240,6 @@ export async function getJsonObject(
   const fields = parseJsonObject(bytes.toString());
   if (fields !== undefined) return fields;
   throw new ServerError(url, 200, "NOT_JSON", "the response is not a JSON object");
-}
-
-/**
- * Like {@link getJsonObject}, but does not check the types of the fields. Only for commands that print the response.
- */
-export async function askJson<T>(url: string, options: RequestOptions = {}): Promise<T> {
-  return (await getJsonObject(url, options)) as T;
 }
 
 /** One item of a bulk body: digest (32 bytes) · length u32 · bytes. */
@@ -345,23 +338,26 @@ export function* groupsOf<T>(items: Iterable<T>, count: number): Generator<Reado
   if (group.size > 0) yield group;
 }
 
+/** The limits of a bulk request. */
+export type BulkOptions = Pick<
+  RequestOptions,
+  "timeoutMs" | "deadlineMs" | "minimumRate" | "signal" | "ssrfGuard"
+>;
+
 /**
  * Requests many small items by digest from one server, up to 32 MiB. The server sends those that it has, each once,
  * within `deadlineMs`. The caller must verify the bytes. An item that was not requested is an error, but not proof of
  * misbehaviour.
  */
-// biome-ignore lint/complexity/useMaxParams: the server, the kind and the digests are all required
-export async function* getBulk(
-  base: string,
-  kind: "blobs" | "nodes",
-  digests: ReadonlySet<Digest>,
-  options: Pick<
-    RequestOptions,
-    "timeoutMs" | "deadlineMs" | "minimumRate" | "signal" | "ssrfGuard"
-  > = {},
+export async function* requestBulk(
+  url: string,
+  {
+    digests,
+    itemBytesMax,
+  }: { readonly digests: ReadonlySet<Digest>; readonly itemBytesMax: number },
+  options: BulkOptions,
 ): AsyncGenerator<BulkItem> {
   const { timeoutMs = defaultTimeoutMs, deadlineMs = 8 * defaultTimeoutMs, ssrfGuard } = options;
-  const url = `${base}/.smalti/v1/${kind}`;
   const stop = abortAfter(deadlineMs, options.signal);
   try {
     const { body } = await sendRequest(url, {
@@ -372,13 +368,7 @@ export async function* getBulk(
       ssrfGuard,
       signal: stop.signal,
     });
-    yield* requestedOnly(
-      readBulk(
-        withMinimumRate(body, options),
-        kind === "blobs" ? limits.packedBlobBytesMax : limits.requestBytesMax,
-      ),
-      { url, digests },
-    );
+    yield* requestedOnly(readBulk(withMinimumRate(body, options), itemBytesMax), { url, digests });
   } catch (error) {
     throw stop.causeOf(error);
   } finally {

@@ -1,7 +1,7 @@
 import type { Digest } from "../../../../core/base/index.ts";
 import type { Leaf } from "../../../../core/mirror/index.ts";
 import { type Trust, type VerifiedHead, verifyHead } from "../../../../core/proof/index.ts";
-import { getJsonObject } from "../../../shared/http/index.ts";
+import { call, headEndpoint } from "../../../shared/api/index.ts";
 import type { MirrorClient } from "../read/mirror-client.ts";
 import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { checkReceipt } from "../trust/evidence.ts";
@@ -74,7 +74,7 @@ async function fetchMirrorHead(
   mirror: string,
 ): Promise<{ readonly head: VerifiedHead | undefined; readonly problem: string | undefined }> {
   try {
-    const json = await getJsonObject(`${mirror}/.smalti/head`);
+    const json = await call(mirror, headEndpoint, {});
     const head = await verifyAcrossEpochs(trust, mirror, () => verifyHead(trust, json));
     return head.ok
       ? { head: head.value, problem: undefined }

@@ -1,11 +1,12 @@
-import { CodedError, type Digest, limits, type PublicKey } from "../../../../core/base/index.ts";
+import { CodedError, type Digest, type PublicKey } from "../../../../core/base/index.ts";
 import {
   type AuditedMirror,
   auditedMirrors,
   readReport,
 } from "../../../../core/durability/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
-import { fanOut, getBytes, OrderedSelector } from "../../../shared/http/index.ts";
+import { auditReportEndpoint, call } from "../../../shared/api/index.ts";
+import { fanOut, OrderedSelector } from "../../../shared/http/index.ts";
 
 /** Milliseconds to wait for a server's report. */
 const timeoutMs = 5000;
@@ -32,8 +33,8 @@ export async function fetchDurabilityReport(
         ...servers,
       ]),
       request: async (server, { signal }) => {
-        const url = `${server}/.smalti/v1/audits/${key}`;
-        const wire = await getBytes(url, limits.auditReportBytesMax, { timeoutMs, signal });
+        const options = { timeoutMs, signal };
+        const wire = await call(server, auditReportEndpoint, { writer: key }, options);
         const report = readReport(wire, { group, verifier });
         if (report.ok && report.value.by === key) return report.value;
         throw new CodedError("WRONG_ANSWER", "the response is not a valid report of that writer");

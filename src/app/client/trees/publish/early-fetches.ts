@@ -2,7 +2,7 @@ import { setMaxListeners } from "node:events";
 import { type Digest, limits } from "../../../../core/base/index.ts";
 import type { Signer } from "../../../../core/crypto/index.ts";
 import { signFetchRequest, type UpdateRecord } from "../../../../core/mirror/index.ts";
-import { getJsonObject } from "../../../shared/http/index.ts";
+import { call, earlyFetchEndpoint } from "../../../shared/api/index.ts";
 import type { Plan } from "./plan.ts";
 
 /** Minimum file size in bytes. Writers fetch smaller files quickly enough after the update is ordered. */
@@ -58,14 +58,8 @@ export class EarlyFetches {
     if (size === undefined || from.length > limits.nameBytesMax) return;
     const requestFetch = async (writer: string): Promise<boolean> => {
       const request = { ...this.#record, atMs: Date.now(), digest, size, from };
-      const { complete } = await getJsonObject(`${writer}/.smalti/v1/fetches`, {
-        method: "POST",
-        timeoutMs,
-        signal: this.#stop.signal,
-        headers: { "content-type": "application/octet-stream" },
-        body: signFetchRequest(request, this.#signer),
-      });
-      return complete === true;
+      const body = signFetchRequest(request, this.#signer);
+      return call(writer, earlyFetchEndpoint, {}, { body, timeoutMs, signal: this.#stop.signal });
     };
     for (const [writer, previous] of this.#queues) {
       this.#queues.set(

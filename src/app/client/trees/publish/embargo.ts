@@ -3,22 +3,13 @@ import { createReadStream } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { Readable } from "node:stream";
-import {
-  CodedError,
-  type Digest,
-  defined,
-  isDigest,
-  isPublicKey,
-  limits,
-  type PublicKey,
-} from "../../../../core/base/index.ts";
+import { CodedError, type Digest, defined } from "../../../../core/base/index.ts";
 import type { Signer } from "../../../../core/crypto/index.ts";
 import {
   type Change,
   changesDigest,
   encodeChanges,
   fingerprint,
-  isTreeName,
   type Leaf,
   newEmbargo,
   releasedMark,
@@ -28,12 +19,12 @@ import {
   signUpdate,
 } from "../../../../core/mirror/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
+import { call, embargoesEndpoint, type ListedEmbargo } from "../../../shared/api/index.ts";
 import {
   ciphertextBytes,
   type EmbargoBlob,
   encryptEmbargo,
 } from "../../../shared/embargo-cipher/index.ts";
-import { getJsonObject, isNatural, objectsIn } from "../../../shared/http/index.ts";
 import { requestQuorum } from "../read/any-server.ts";
 import { fileChangedError, toLocalTreeError } from "./local-error.ts";
 import { type LocalLeaf, scanDirectory } from "./local-tree.ts";
@@ -212,21 +203,6 @@ interface ErrorWithCode {
   readonly code?: unknown;
 }
 
-/** An embargo, as the hosts list it. */
-export interface ListedEmbargo {
-  readonly id: Digest;
-  /** The tree that holds the ciphertext. */
-  readonly tree: string;
-  readonly publisher: PublicKey;
-  readonly untilMs: number;
-  readonly phase: string;
-  /** The number of writers that have revealed their key share, and the number needed. */
-  readonly shown: number;
-  readonly needs: number;
-  /** Whether the publisher may still publish to the tree. */
-  readonly mayAppear: boolean;
-}
-
 /**
  * Lists the embargoes that f + 1 servers report, so that one of these is honest; all that respond, if they are fewer.
  */
@@ -234,10 +210,9 @@ export async function listEmbargoes(
   { network }: Trust,
   servers: readonly string[],
 ): Promise<readonly ListedEmbargo[]> {
-  const responses = await requestQuorum(servers, async (server, signal) => {
-    const response = await getJsonObject(`${server}/.smalti/v1/embargoes`, { signal });
-    return objectsIn(response["embargoes"], limits.embargoesMax).filter(isListedEmbargo);
-  });
+  const responses = await requestQuorum(servers, (server, signal) =>
+    call(server, embargoesEndpoint, {}, { signal }),
+  );
   const needed = Math.min(network.faults.f + 1, responses.length);
   const keyOf = ({ id, tree, publisher }: ListedEmbargo): string => `${id} ${tree} ${publisher}`;
   const reports = new Map<string, ListedEmbargo[]>();
@@ -254,17 +229,6 @@ function mostFrequent(rows: readonly ListedEmbargo[]): ListedEmbargo {
   const variants = rows.map(({ phase, untilMs, mayAppear }) => `${phase} ${untilMs} ${mayAppear}`);
   const votes = variants.map((key) => variants.filter((other) => other === key).length);
   return defined(rows[votes.indexOf(Math.max(...votes))], "at least one server listed the embargo");
-}
-
-function isListedEmbargo(
-  row: Readonly<Record<string, unknown>>,
-): row is Readonly<Record<string, unknown>> & ListedEmbargo {
-  const { id, tree, publisher, untilMs, phase, shown, needs, mayAppear } = row;
-  // Much later times cannot be formatted as a date.
-  const areNumbers = [untilMs, shown, needs].every((value) => isNatural(value) && value < 2 ** 48);
-  const hasIdentity = typeof tree === "string" && isTreeName(tree) && isPublicKey(publisher);
-  const hasStatus = typeof phase === "string" && typeof mayAppear === "boolean";
-  return isDigest(id) && hasIdentity && areNumbers && hasStatus;
 }
 
 /** Changes the release time of an embargo. If `untilMs` is undefined, withdraws it and deletes its ciphertext. */

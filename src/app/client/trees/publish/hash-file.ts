@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { open } from "node:fs/promises";
 import { type Digest, limits } from "../../../../core/base/index.ts";
-import { ChunkSums } from "../read/chunk-sums.ts";
+import { ChunkSums } from "../../../shared/chunk-sums/index.ts";
 
 const chunkBytes = limits.blobChunkBytes;
 

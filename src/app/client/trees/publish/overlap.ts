@@ -1,65 +1,9 @@
 import { crc32 } from "node:zlib";
-import { type Digest, fromBase64, limits } from "../../../../core/base/index.ts";
-import {
-  getJsonObject,
-  isNatural,
-  type JsonObject,
-  objectsIn,
-  type RequestOptions,
-} from "../../../shared/http/index.ts";
-
-/**
- * Checksums (CRC-32) of the chunks of a blob, as a server claims them. They are a hint where to look for equal bytes,
- * not a proof: a blob assembled with their help must still match its digest.
- */
-export interface BlobSums {
-  /** Bytes. */
-  readonly size: number;
-  readonly chunkBytes: number;
-  readonly sums: readonly number[];
-  /** An earlier blob, and the overlap with it that the server found. */
-  readonly splice?: (Overlap & { readonly digest: string }) | undefined;
-}
-
-/** Number of leading and trailing bytes that two blobs share. */
-export interface Overlap {
-  readonly prefix: number;
-  readonly suffix: number;
-}
+import { type Digest, limits } from "../../../../core/base/index.ts";
+import type { BlobSums, Overlap } from "../../../shared/api/index.ts";
 
 /** Reads bytes `start` to `end` (exclusive) of a local blob. They are valid until the next call. */
 export type ReadLocal = (start: number, end: number) => Promise<Uint8Array>;
-
-const chunkBounds = { min: 4096, max: 16 * 1024 * 1024 };
-
-/**
- * Fetches the checksums of a blob from a server. Returns `undefined` if the response is malformed.
- *
- * @throws {ServerError} if the server has none; it may not have the blob yet
- */
-export async function fetchBlobSums(
-  server: string,
-  digest: Digest,
-  options: Pick<RequestOptions, "timeoutMs" | "signal" | "ssrfGuard"> = {},
-): Promise<BlobSums | undefined> {
-  return parseSums(await getJsonObject(`${server}/.smalti/v1/blobs/${digest}/sums`, options));
-}
-
-function parseSums({ size, chunkBytes, sums, splice }: JsonObject): BlobSums | undefined {
-  if (!isNatural(size) || !isNatural(chunkBytes) || typeof sums !== "string") return undefined;
-  if (chunkBytes < chunkBounds.min || chunkBytes > chunkBounds.max) return undefined;
-  const bytes = fromBase64(sums);
-  if (bytes?.length !== 4 * Math.ceil(size / chunkBytes)) return undefined;
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const list = Array.from({ length: bytes.length / 4 }, (_, i) => view.getUint32(4 * i));
-  return { size, chunkBytes, sums: list, splice: parseSplice(splice) };
-}
-
-function parseSplice(value: unknown): BlobSums["splice"] {
-  const { digest, prefix, suffix } = objectsIn([value], 1)[0] ?? {};
-  const isValid = typeof digest === "string" && isNatural(prefix) && isNatural(suffix);
-  return isValid ? { digest, prefix, suffix } : undefined;
-}
 
 /**
  * Maximum number of bytes that a claimed overlap may leave out. A chunk comparison also misses up to one chunk at each

@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import * as v from "valibot";
-import { type Digest, isPublicKey, type PublicKey } from "../../../../core/base/index.ts";
+import type { Digest } from "../../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../../core/committee/index.ts";
 import { type Policy, policyDigest } from "../../../../core/mirror/index.ts";
 import type { Trust, VerifiedHead } from "../../../../core/proof/index.ts";
-import { getJsonObject, ServerError } from "../../../shared/http/index.ts";
+import { call, policyEndpoint, undefinedIfMalformed } from "../../../shared/api/index.ts";
+import { ServerError } from "../../../shared/http/index.ts";
 import { requestAny } from "../read/any-server.ts";
 import { MirrorClient } from "../read/mirror-client.ts";
 import { NoHonestServerError } from "../read/server-pool.ts";
@@ -12,27 +12,6 @@ import { NoHonestServerError } from "../read/server-pool.ts";
 /** Milliseconds to retry while no server returns the certified policy: another administrator may be changing it. */
 const timeoutMs = 5000;
 const pauseMs = 100;
-
-const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
-const key = v.custom<PublicKey>(isPublicKey);
-const approval = v.pipe(
-  v.object({ needs: count, of: v.array(key) }),
-  v.check(({ needs, of }) => needs <= of.length),
-);
-const policySchema = v.object({
-  version: count,
-  administrators: v.array(key),
-  publishers: v.array(
-    v.object({
-      key,
-      name: v.string(),
-      trees: v.array(v.string()),
-      perHour: v.optional(count),
-      untilMs: v.optional(count),
-      approval: v.optional(approval),
-    }),
-  ),
-});
 
 /**
  * Returns the version of the certified policy, or 0, the version of the genesis, if no server proves a state. A single
@@ -91,14 +70,13 @@ async function fetchPolicyFrom(
   { certified, network }: { readonly certified: Digest; readonly network: Network },
   signal: AbortSignal,
 ): Promise<Policy> {
-  const json = await getJsonObject(`${server}/.smalti/v1/policy`, { signal });
-  const parsed = v.safeParse(policySchema, json);
-  if (parsed.success) {
+  const claimed = await call(server, policyEndpoint, {}, { signal }).catch(undefinedIfMalformed);
+  if (claimed !== undefined) {
     // A certified state is at most one epoch behind, and each attempt hashes the whole policy.
     const recentEpochs = lineageOf(network).slice(-2);
     const known = recentEpochs.map(({ configuration }) => configuration.administrators);
-    for (const administrators of [parsed.output.administrators, ...known]) {
-      const policy = { ...parsed.output, administrators };
+    for (const administrators of [claimed.administrators, ...known]) {
+      const policy = { ...claimed, administrators };
       if (policyDigest(policy) === certified) return policy;
     }
   }

@@ -1,6 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { CodedError, type Digest, isDigest, toBase64 } from "../../../../core/base/index.ts";
+import { CodedError, type Digest, toBase64 } from "../../../../core/base/index.ts";
 import type { Signer } from "../../../../core/crypto/index.ts";
 import {
   changesDigest,
@@ -12,12 +12,13 @@ import {
 } from "../../../../core/mirror/index.ts";
 import { type Trust, type VerifiedReceipt, verifyReceipt } from "../../../../core/proof/index.ts";
 import {
-  fanOut,
-  getJsonObject,
-  OrderedSelector,
-  objectsIn,
-  ServerError,
-} from "../../../shared/http/index.ts";
+  call,
+  changePolicyEndpoint,
+  newestUpdateEndpoint,
+  updateStatusEndpoint,
+  urlAt,
+} from "../../../shared/api/index.ts";
+import { fanOut, OrderedSelector, ServerError } from "../../../shared/http/index.ts";
 import { agreedRefusal, requestAny, sortByResponsiveness } from "../read/any-server.ts";
 import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { EarlyFetches } from "./early-fetches.ts";
@@ -324,12 +325,14 @@ async function pollReceipt(
   server: string,
   { id, signal }: { readonly id: Digest; readonly signal: AbortSignal },
 ): Promise<Pick<Published, "receipt" | "verified"> | number> {
-  const { state, receipt, missingApprovals } = await getJsonObject(
-    `${server}/.smalti/v1/updates/${id}?wait=${waitS}`,
-    { timeoutMs: (waitS + 10) * 1000, signal },
+  const options = { timeoutMs: (waitS + 10) * 1000, signal };
+  const { state, receipt, missingApprovals } = await call(
+    server,
+    updateStatusEndpoint,
+    { id, waitS },
+    options,
   );
-  if (state !== "settled")
-    return state === "pending" && typeof missingApprovals === "number" ? missingApprovals : 0;
+  if (state !== "settled") return state === "pending" ? missingApprovals : 0;
   const verified = await verifyAcrossEpochs(trust, server, () => verifyReceipt(trust, receipt));
   if (!verified.ok)
     throw new ServerError(
@@ -367,12 +370,16 @@ export async function fetchNewestReceipt(
   tree: string,
 ): Promise<Pick<Published, "receipt" | "verified">> {
   const { response } = await requestAny(servers, async (server, signal) => {
-    const url = `${server}/.smalti/v1/heights?limit=1&tree=${encodeURIComponent(tree)}`;
-    const [newest] = objectsIn((await getJsonObject(url, { signal }))["heights"], 1);
-    const id = newest?.["update"];
-    const settled = isDigest(id) ? await pollReceipt(trust, server, { id, signal }) : 0;
+    const params = { limit: 1, tree };
+    const id = await call(server, newestUpdateEndpoint, params, { signal });
+    const settled = id === undefined ? 0 : await pollReceipt(trust, server, { id, signal });
     if (typeof settled === "number" || settled.verified.tree !== tree)
-      throw new ServerError(url, 404, "NOT_FOUND", `it has no receipt for ${tree}`);
+      throw new ServerError(
+        urlAt(server, newestUpdateEndpoint, params),
+        404,
+        "NOT_FOUND",
+        `it has no receipt for ${tree}`,
+      );
     return settled;
   });
   return response;
@@ -416,13 +423,7 @@ export async function changePublisher(options: {
     trust,
     { writers, id: change.id },
     async (writer, signal) => {
-      const headers = { "content-type": "application/octet-stream" };
-      await getJsonObject(`${writer}/.smalti/v1/policy`, {
-        method: "POST",
-        body: change.wire,
-        headers,
-        signal,
-      });
+      await call(writer, changePolicyEndpoint, {}, { body: change.wire, signal });
     },
   );
   if (published.verified.outcome !== "published")

@@ -1,11 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import {
-  CodedError,
-  fromBase64,
-  hasRule,
-  limits,
-  type PublicKey,
-} from "../../../../core/base/index.ts";
+import { CodedError, hasRule, type PublicKey } from "../../../../core/base/index.ts";
 import {
   announcedRecipients,
   isRegistryComplete,
@@ -13,7 +7,8 @@ import {
   type ShareKeys,
 } from "../../../../core/mirror/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
-import { getJsonObject, isNatural, ServerError } from "../../../shared/http/index.ts";
+import { call, shareKeysEndpoint } from "../../../shared/api/index.ts";
+import { ServerError } from "../../../shared/http/index.ts";
 import { requestQuorum } from "../read/any-server.ts";
 import { EpochTrust } from "../trust/epoch-trust.ts";
 
@@ -79,16 +74,12 @@ async function fetchRegistryFrom(
   signal: AbortSignal,
 ): Promise<RegistryResponse> {
   try {
-    const { protocol, keys } = await getJsonObject(`${server}/.smalti/v1/share-keys`, { signal });
-    const listed: readonly unknown[] = Array.isArray(keys)
-      ? keys.slice(0, limits.committeeWritersMax)
-      : [];
-    const verified = listed.flatMap((text) => {
-      const wire = typeof text === "string" ? fromBase64(text) : undefined;
-      const parsed = wire && readShareKeys(wire, { group: network.group, verifier });
-      return parsed?.ok === true ? [parsed.value] : [];
+    const { protocol, keys } = await call(server, shareKeysEndpoint, {}, { signal });
+    const verified = keys.flatMap((wire) => {
+      const parsed = readShareKeys(wire, { group: network.group, verifier });
+      return parsed.ok ? [parsed.value] : [];
     });
-    return { protocol: isNatural(protocol) ? protocol : 1, keys: verified };
+    return { protocol, keys: verified };
   } catch (error) {
     // Released hosts lack the route.
     if (error instanceof ServerError && error.status === 404) return { protocol: 1, keys: [] };

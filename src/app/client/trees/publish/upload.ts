@@ -1,20 +1,29 @@
 import { closeSync, openSync, readSync } from "node:fs";
 import { open } from "node:fs/promises";
-import { type Digest, InvariantError, isDigest, limits } from "../../../../core/base/index.ts";
+import { type Digest, InvariantError, limits } from "../../../../core/base/index.ts";
 import type { SignedUpdate } from "../../../../core/mirror/index.ts";
+import {
+  call,
+  callStreaming,
+  missingBlobsEndpoint,
+  openUpdateEndpoint,
+  submitUpdateEndpoint,
+  sumsEndpoint,
+  type UploadPosition,
+  uploadBlobsEndpoint,
+  uploadChangesEndpoint,
+  uploadLargeRoute,
+  uploadOffsetEndpoint,
+} from "../../../shared/api/index.ts";
 import { forEachConcurrent } from "../../../shared/async/index.ts";
 import {
   bulkHeaderBytes,
   discardBody,
-  getJsonObject,
-  isNatural,
-  objectsIn,
   ServerError,
-  sendRequest,
   writeBulkHeader,
 } from "../../../shared/http/index.ts";
 import type { EarlyFetches } from "./early-fetches.ts";
-import { fetchBlobSums, findOverlap, type ReadLocal } from "./overlap.ts";
+import { findOverlap, type ReadLocal } from "./overlap.ts";
 
 /** Progress of publishing an update. */
 export interface PublishProgress {
@@ -35,15 +44,14 @@ const concurrentUploads = 2;
 /** Milliseconds that a writer may take to make content durable, or to get an update ordered. */
 export const settleTimeoutMs = 120_000;
 
-/** A writer that receives an upload, and the URL of the update there. */
+/** A writer that receives an upload. */
 interface Target {
   readonly writer: string;
-  readonly url: string;
   readonly onLarge: (digest: Digest) => void;
   readonly signal: AbortSignal;
 }
 
-type Address = Pick<Target, "url" | "signal">;
+type Address = Pick<Target, "writer" | "signal">;
 
 /** Uploads one signed update and its content to a writer. After a failover, the next writer gets whatever it lacks. */
 export class Upload {
@@ -83,32 +91,20 @@ export class Upload {
       signal,
     }: { readonly early?: Pick<EarlyFetches, "received">; readonly signal: AbortSignal },
   ): Promise<void> {
-    const base = `${writer}/.smalti/v1/updates`;
-    const binary = { "content-type": "application/octet-stream" };
-    const { state, writer: name } = await getJsonObject(base, {
-      method: "POST",
-      body: this.#update.wire,
-      headers: binary,
-      signal,
-    });
+    const { id, wire } = this.#update;
+    const requestOptions = { body: wire, signal };
+    const { state, writer: name } = await call(writer, openUpdateEndpoint, {}, requestOptions);
     if (state === "ordered") return;
-    const url = `${base}/${this.#update.id}`;
-    const stream = { "content-type": "application/vnd.smalti.stream" };
     if (state === "needs-changes") {
-      await getJsonObject(`${url}/changes`, {
-        method: "PUT",
-        body: this.#changes,
-        headers: stream,
-        timeoutMs: settleTimeoutMs,
-        signal,
-      });
+      const options = { body: this.#changes, timeoutMs: settleTimeoutMs, signal };
+      await call(writer, uploadChangesEndpoint, { id }, options);
     }
     // Hosts of earlier releases do not report their name.
     const onLarge: Target["onLarge"] = (digest) => {
-      if (typeof name === "string") early?.received(name, digest);
+      if (name !== undefined) early?.received(name, digest);
     };
-    await this.#sendMissing({ url, writer, onLarge, signal });
-    await getJsonObject(`${url}/submit`, { method: "POST", signal });
+    await this.#sendMissing({ writer, onLarge, signal });
+    await call(writer, submitUpdateEndpoint, { id }, { signal });
     this.#onProgress({
       phase: "order",
       doneBytes: this.doneBytes,
@@ -119,13 +115,10 @@ export class Upload {
 
   /** Sends what the writer lacks, each blob once. Fails if the writer requests anything else. */
   async #sendMissing(target: Target): Promise<void> {
-    const { url, writer, signal } = target;
+    const { writer, signal } = target;
     const unsent = new Set(this.#files.keys());
     for (;;) {
-      const response = await getJsonObject(`${url}/missing`, { signal });
-      const missing = objectsIn(response["missing"], limits.bulkDigestsMax).flatMap(
-        ({ digest, size }) => (isDigest(digest) && isNatural(size) ? [{ digest, size }] : []),
-      );
+      const missing = await call(writer, missingBlobsEndpoint, { id: this.#update.id }, { signal });
       if (missing.length === 0) return;
       if (!missing.every(({ digest }) => unsent.delete(digest)))
         throw new ServerError(
@@ -139,7 +132,7 @@ export class Upload {
   }
 
   async #send(target: Target, missing: readonly { digest: Digest; size: number }[]): Promise<void> {
-    const { url, writer, onLarge, signal } = target;
+    const { writer, onLarge, signal } = target;
     const totalBytes = this.doneBytes + missing.reduce((sum, { size }) => sum + size, 0);
     const report = (bytes: number): void => {
       this.doneBytes += bytes;
@@ -149,14 +142,8 @@ export class Upload {
     await forEachConcurrent(splitIntoBatches(small), concurrentUploads, async (batch) => {
       const buffer = this.#buffers.pop() ?? Buffer.allocUnsafeSlow(bulkBytes);
       const body = this.#encodeBulk(batch, buffer);
-      const headers = { "content-type": "application/vnd.smalti.stream" };
-      await getJsonObject(`${url}/blobs`, {
-        method: "POST",
-        body,
-        headers,
-        timeoutMs: settleTimeoutMs,
-        signal,
-      });
+      const options = { body, timeoutMs: settleTimeoutMs, signal };
+      await call(writer, uploadBlobsEndpoint, { id: this.#update.id }, options);
       // Only after a success: after a failure the buffer may still be in transit.
       this.#buffers.push(buffer);
       report(batch.reduce((sum, { size }) => sum + size, 0));
@@ -187,22 +174,27 @@ export class Upload {
 
   /** Uploads a large file. Resumes an interrupted upload, and sends only the delta against an older version. */
   async #sendLarge(
-    { url, signal }: Address,
+    { writer, signal }: Address,
     blob: { digest: Digest; size: number },
     report: (bytes: number) => void,
   ): Promise<void> {
     const { digest, size } = blob;
-    const { offset } = await getJsonObject(`${url}/blobs/${digest}`, { signal });
+    const offset = await call(
+      writer,
+      uploadOffsetEndpoint,
+      { id: this.#update.id, digest },
+      { signal },
+    );
     const base = this.#bases.get(digest);
     if (
       offset === 0 &&
       base !== undefined &&
-      (await this.#sendDelta({ url, signal }, { ...blob, base }, report))
+      (await this.#sendDelta({ writer, signal }, { ...blob, base }, report))
     )
       return;
-    const start = isNatural(offset) && offset < size ? offset : 0;
+    const start = offset !== undefined && offset < size ? offset : 0;
     await this.#sendRange(
-      { url: `${url}/blobs/${digest}?offset=${start}`, signal },
+      { writer, signal, position: { offset: start } },
       digest,
       { start, end: size },
       report,
@@ -214,16 +206,19 @@ export class Upload {
    * result.
    */
   async #sendDelta(
-    { url, signal }: Address,
+    { writer, signal }: Address,
     { digest, size, base }: { digest: Digest; size: number; base: Digest },
     report: (bytes: number) => void,
   ): Promise<boolean> {
-    const sums = await fetchBlobSums(new URL(url).origin, base, { signal }).catch(
-      (error: unknown) => {
-        if (error instanceof ServerError) return undefined;
-        throw error;
-      },
-    );
+    const sums = await call(
+      new URL(writer).origin,
+      sumsEndpoint,
+      { digest: base },
+      { signal },
+    ).catch((error: unknown) => {
+      if (error instanceof ServerError) return undefined;
+      throw error;
+    });
     if (sums === undefined) return false;
     const handle = await open(this.#file(digest));
     let buffer = Buffer.alloc(0);
@@ -237,14 +232,9 @@ export class Upload {
     );
     if (prefix + suffix === 0) return false;
     const part = { start: prefix, end: size - suffix };
-    const query = `base=${base}&prefix=${prefix}&suffix=${suffix}`;
+    const position = { base, prefix, suffix };
     try {
-      await this.#sendRange(
-        { url: `${url}/blobs/${digest}?${query}`, signal },
-        digest,
-        part,
-        report,
-      );
+      await this.#sendRange({ writer, signal, position }, digest, part, report);
       return true;
     } catch (error) {
       if (error instanceof ServerError && error.status < 500) return false;
@@ -254,21 +244,15 @@ export class Upload {
 
   // biome-ignore lint/complexity/useMaxParams: where to, and which bytes of which file
   async #sendRange(
-    { url, signal }: Address,
+    { writer, signal, position }: Address & { readonly position: UploadPosition },
     digest: Digest,
     range: { readonly start: number; readonly end: number },
     report: (bytes: number) => void,
   ): Promise<void> {
     const body = readRange(this.#file(digest), range, report);
-    const headers = { "content-type": "application/vnd.smalti.stream" };
-    const { body: response } = await sendRequest(url, {
-      method: "PUT",
-      body,
-      headers,
-      timeoutMs: settleTimeoutMs,
-      signal,
-    });
-    discardBody(response);
+    const params = { id: this.#update.id, digest, position };
+    const options = { body, timeoutMs: settleTimeoutMs, signal };
+    discardBody((await callStreaming(writer, uploadLargeRoute, params, options)).body);
   }
 }
 

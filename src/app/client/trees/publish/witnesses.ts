@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import * as v from "valibot";
 import { CodedError, type Digest } from "../../../../core/base/index.ts";
-import { getJsonObject } from "../../../shared/http/index.ts";
+import { call, updateWitnessEndpoint } from "../../../shared/api/index.ts";
 
 /** One writer's report on an imported update, which waits until enough writers have verified it against its source. */
 export interface WitnessStatus {
@@ -37,28 +36,15 @@ const pollMs = 300;
 /** Milliseconds after which running checks no longer extend the wait. A large archive may take hours. */
 const waitMsMax = 2 * 3_600_000;
 
-const responseSchema = v.variant("state", [
-  v.object({ state: v.picklist(["finished", "settled"]) }),
-  v.object({
-    state: v.literal("pending"),
-    witness: v.optional(
-      v.object({
-        state: v.picklist(["looking", "seen", "refused", "not-asked"]),
-        detail: v.string(),
-      }),
-    ),
-  }),
-]);
-
 /** Queries one writer. It counts as silent if it does not know the update, or if its response is malformed. */
 async function fetchWitnessReport(writer: string, id: Digest): Promise<WitnessStatus> {
-  const url = `${writer}/.smalti/v1/updates/${id}`;
-  const json = await getJsonObject(url, { timeoutMs: 5000 }).catch(() => undefined);
-  const response = v.safeParse(responseSchema, json);
-  if (!response.success) return { writer, state: "silent", detail: "" };
-  if (response.output.state !== "pending") return { writer, state: "done", detail: "" };
+  const response = await call(writer, updateWitnessEndpoint, { id }, { timeoutMs: 5000 }).catch(
+    () => undefined,
+  );
+  if (response === undefined) return { writer, state: "silent", detail: "" };
+  if (response.state !== "pending") return { writer, state: "done", detail: "" };
   // The writer is still fetching the content.
-  const { state, detail } = response.output.witness ?? { state: "looking", detail: "" };
+  const { state, detail } = response.witness ?? { state: "looking", detail: "" };
   return { writer, state, detail };
 }
 

@@ -1,5 +1,6 @@
-import { CodedError, limits } from "../../../../core/base/index.ts";
-import { fanOut, getBytes, OrderedSelector, ServerError } from "../../../shared/http/index.ts";
+import { CodedError } from "../../../../core/base/index.ts";
+import { headEndpoint, probe } from "../../../shared/api/index.ts";
+import { fanOut, OrderedSelector, ServerError } from "../../../shared/http/index.ts";
 import { quorumOf } from "./server-pool.ts";
 
 /** Milliseconds after which the request also goes to the next server. */
@@ -108,7 +109,7 @@ export async function sortByResponsiveness(servers: readonly string[]): Promise<
 async function ping(server: string, signal: AbortSignal): Promise<void> {
   const options = { timeoutMs: pingMs, signal };
   try {
-    await getBytes(`${server}/.smalti/head`, limits.requestBytesMax, options);
+    await probe(server, headEndpoint, options);
   } catch (error) {
     if (!(error instanceof ServerError && error.status >= 400)) throw error;
   }

@@ -6,13 +6,14 @@ import {
   type Result,
 } from "../../../../core/base/index.ts";
 import { chunksDigest, type Leaf } from "../../../../core/mirror/index.ts";
+import { blobEndpoint, call, chunksEndpoint, urlAt } from "../../../shared/api/index.ts";
+import { ChunkSums } from "../../../shared/chunk-sums/index.ts";
 import {
   type BulkItem,
   defaultTimeoutMs,
   getBytes,
   ServerError,
 } from "../../../shared/http/index.ts";
-import { ChunkSums } from "./chunk-sums.ts";
 import { fetchBulk } from "./fetch-bulk.ts";
 import { isBlob } from "./is-blob.ts";
 import { type BlobSink, downloadRemainder } from "./large-blob.ts";
@@ -86,12 +87,19 @@ export class ContentClient {
     return this.pool.first<Uint8Array>(
       `the chunks of ${file.digest.slice(0, 16)}…`,
       async (server) => {
-        const url = `${server}/.smalti/v1/blobs/${file.digest}/chunks`;
-        const list = new Uint8Array(await getBytes(url, bytes, { timeoutMs: this.pool.timeoutMs }));
+        const params = { digest: file.digest, bytes };
+        const list = new Uint8Array(
+          await call(server, chunksEndpoint, params, { timeoutMs: this.pool.timeoutMs }),
+        );
         if (list.length === bytes && chunksDigest(list) === file.chunks)
           return { ok: true, value: list };
         // The publisher chose the digest of the list. It may be wrong although the server is honest.
-        throw new ServerError(url, 404, "OTHER_CHUNKS", "its chunk list does not match the tree");
+        throw new ServerError(
+          urlAt(server, chunksEndpoint, params),
+          404,
+          "OTHER_CHUNKS",
+          "its chunk list does not match the tree",
+        );
       },
     );
   }
@@ -108,12 +116,13 @@ export class ContentClient {
     const start = first * limits.blobChunkBytes;
     const end = Math.min(file.size, (first + count) * limits.blobChunkBytes);
     return this.pool.first<Uint8Array>(`a part of ${file.digest.slice(0, 16)}…`, async (server) => {
-      const url = `${server}/.smalti/blob/sha256/${file.digest}`;
+      const params = { digest: file.digest, bytes: end - start };
+      const url = urlAt(server, blobEndpoint, params);
       const headers = { range: `bytes=${start}-${end - 1}` };
       const { timeoutMs } = this.pool;
       const minimumRate = this.pool.firstTryOf(server);
       const deadlineMs = this.pool.msFor(end - start);
-      const bytes = await getBytes(url, end - start, {
+      const bytes = await call(server, blobEndpoint, params, {
         headers,
         timeoutMs,
         deadlineMs,

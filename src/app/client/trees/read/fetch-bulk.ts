@@ -1,6 +1,7 @@
 import { type Digest, limits, type Result } from "../../../../core/base/index.ts";
 import { nodeDigest, readNode } from "../../../../core/mirror/index.ts";
-import { type BulkItem, getBulk, groupsOf, ServerError } from "../../../shared/http/index.ts";
+import { getBulk } from "../../../shared/api/index.ts";
+import { type BulkItem, groupsOf, ServerError } from "../../../shared/http/index.ts";
 import { isBlob } from "./is-blob.ts";
 import { invalidResponse, type ServerPool } from "./server-pool.ts";
 

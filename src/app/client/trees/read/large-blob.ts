@@ -1,11 +1,7 @@
 import type { Hash } from "node:crypto";
 import type { Digest } from "../../../../core/base/index.ts";
-import {
-  enforceMinimumRate,
-  type MinimumRate,
-  ServerError,
-  sendRequest,
-} from "../../../shared/http/index.ts";
+import { blobRoute, callStreaming } from "../../../shared/api/index.ts";
+import { enforceMinimumRate, type MinimumRate, ServerError } from "../../../shared/http/index.ts";
 
 /** Destination of a large blob. */
 export interface BlobSink {
@@ -35,8 +31,7 @@ export async function downloadRemainder(
   let offset = await sink.offset();
   if (offset >= blob.size) return undefined;
   const headers: Record<string, string> = offset > 0 ? { range: `bytes=${offset}-` } : {};
-  const url = `${server}/.smalti/blob/sha256/${blob.digest}`;
-  const { body, statusCode } = await sendRequest(url, { headers });
+  const { body, statusCode } = await callStreaming(server, blobRoute, blob, { headers });
   if (offset > 0 && statusCode !== 206) {
     body.destroy();
     return "ignored the Range header";

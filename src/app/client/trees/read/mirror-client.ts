@@ -1,4 +1,4 @@
-import { CodedError, type Digest, limits, type Result } from "../../../../core/base/index.ts";
+import { CodedError, type Digest, type Result } from "../../../../core/base/index.ts";
 import {
   type Difference,
   type DirectoryStore,
@@ -24,13 +24,14 @@ import {
   writePathProof,
 } from "../../../../core/proof/index.ts";
 import {
-  fanOut,
-  getBytes,
-  getJsonObject,
-  isNatural,
-  OrderedSelector,
-  ServerError,
-} from "../../../shared/http/index.ts";
+  call,
+  consistencyEndpoint,
+  headEndpoint,
+  heightAtEndpoint,
+  proofEndpoint,
+  urlAt,
+} from "../../../shared/api/index.ts";
+import { fanOut, OrderedSelector, ServerError } from "../../../shared/http/index.ts";
 import { additionsOf, rootOfLeaves } from "../publish/local-root.ts";
 import { EpochTrust, verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { findConvicted } from "../trust/evidence.ts";
@@ -144,10 +145,9 @@ export class MirrorClient extends ContentClient {
    * old; {@link newestHead} checks its freshness.
    */
   head(height?: number): Promise<VerifiedHead> {
-    const query = height === undefined ? "" : `?height=${height}`;
     const description = height === undefined ? "the newest state" : `the state at height ${height}`;
     return this.#requestSmall(description, async (server, options) => {
-      const json = await getJsonObject(`${server}/.smalti/head${query}`, options);
+      const json = await call(server, headEndpoint, { height }, options);
       return verifyAcrossEpochs(this.#trust, server, () => verifyHead(this.#trust, json, height));
     });
   }
@@ -234,7 +234,7 @@ export class MirrorClient extends ContentClient {
 
   async #fetchHead(server: string, signal: AbortSignal): Promise<ReceivedHead> {
     const timeoutMs = this.pool.timeoutMs / 3;
-    const json = await getJsonObject(`${server}/.smalti/head`, { timeoutMs, signal });
+    const json = await call(server, headEndpoint, {}, { timeoutMs, signal });
     const verified = await verifyAcrossEpochs(this.#trust, server, () =>
       verifyHead(this.#trust, json),
     );
@@ -252,13 +252,13 @@ export class MirrorClient extends ContentClient {
     const newest = known ?? (await this.newestHead());
     if (newest.tsMs <= tsMs) return newest.height;
     return this.#requestSmall<number>("the height at a time", async (server, options) => {
-      const url = `${server}/.smalti/v1/height-at?ms=${Math.floor(tsMs)}`;
-      const { height } = await getJsonObject(url, options);
-      if (!isNatural(height)) return invalidResponse("returned no height");
+      const height = await call(server, heightAtEndpoint, { tsMs }, options);
+      if (height === undefined) return invalidResponse("returned no height");
       if (height >= newest.height || (height > 0 && (await this.head(height)).tsMs > tsMs))
         return invalidResponse("returned a later height");
       if ((await this.head(height + 1)).tsMs > tsMs) return { ok: true, value: height };
       // An honest server that lags behind gives its own newest height.
+      const url = urlAt(server, heightAtEndpoint, { tsMs });
       throw new ServerError(url, 404, "NOT_FOUND", "the server does not know the height yet");
     });
   }
@@ -267,9 +267,8 @@ export class MirrorClient extends ContentClient {
 
   /** Returns a verified proof of the entry at `TREE/path` at a height. */
   proof(path: string, height: number): Promise<string> {
-    const url = `/.smalti/proof/${height}/${path.split("/").map(encodeURIComponent).join("/")}`;
     return this.#requestSmall(`a proof of ${path}`, async (server, options) => {
-      const text = proofText(await getBytes(`${server}${url}`, limits.proofBytesMax, options));
+      const text = proofText(await call(server, proofEndpoint, { height, path }, options));
       if (!text.ok) return text;
       const check = () => checkPathProof(this.#trust, text.value);
       const proven = await verifyAcrossEpochs(this.#trust, server, check);
@@ -287,12 +286,10 @@ export class MirrorClient extends ContentClient {
    * newest).
    */
   consistency(from: number, to?: number): Promise<string> {
-    const query = to === undefined ? "" : `?to=${to}`;
     return this.#requestSmall(
       `a consistency proof from log size ${from}`,
       async (server, options) => {
-        const url = `${server}/.smalti/consistency/${from}${query}`;
-        const text = proofText(await getBytes(url, limits.proofBytesMax, options));
+        const text = proofText(await call(server, consistencyEndpoint, { from, to }, options));
         if (!text.ok) return text;
         const check = () => checkConsistency(this.#trust, text.value);
         const checked = await verifyAcrossEpochs(this.#trust, server, check);
@@ -382,11 +379,10 @@ export class MirrorClient extends ContentClient {
     path: string,
     { height, trees }: Pick<VerifiedHead, "height" | "trees">,
   ): Promise<void> {
-    const url = `/.smalti/proof/${height}/${path.split("/").map(encodeURIComponent).join("/")}`;
     await this.#requestSmall<undefined>(
       `the directories above ${path}`,
       async (server, options) => {
-        const bytes = await getBytes(`${server}${url}`, limits.proofBytesMax, options);
+        const bytes = await call(server, proofEndpoint, { height, path }, options);
         const text = proofText(bytes);
         const parsed = text.ok ? readPathProof(text.value) : text;
         if (!parsed.ok) return parsed;

@@ -10,7 +10,8 @@ import {
   requestTime,
   type TimeInterval,
 } from "../../../../core/time/index.ts";
-import { fanOut, getBytes, OrderedSelector } from "../../../shared/http/index.ts";
+import { call, timeEndpoint } from "../../../shared/api/index.ts";
+import { fanOut, OrderedSelector } from "../../../shared/http/index.ts";
 
 /** How far a writer's clock is ahead of this machine's. */
 export interface HostClock {
@@ -42,7 +43,6 @@ export interface ClockReading {
   readonly responses: readonly ReportedResponse[];
 }
 
-const responseBytesMax = 4096;
 /** Timeouts in milliseconds, for one writer and for all. The total is at least half a timeout per writer. */
 const [timeoutMs, totalTimeoutMs] = [700, 3000];
 
@@ -136,13 +136,7 @@ async function readWriterClock(
 }
 
 function postTimeRequest(http: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-  return getBytes(`${http}/.smalti/v1/time`, responseBytesMax, {
-    method: "POST",
-    body,
-    signal,
-    timeoutMs,
-    headers: { "content-type": "application/octet-stream" },
-  });
+  return call(http, timeEndpoint, {}, { body, signal, timeoutMs });
 }
 
 function shuffled<T>(items: readonly T[]): readonly T[] {

@@ -2,7 +2,8 @@ import { limits } from "../../../../core/base/index.ts";
 import { bytes, list, read } from "../../../../core/codec/index.ts";
 import type { Network } from "../../../../core/committee/index.ts";
 import { type Trust, verifyHop } from "../../../../core/proof/index.ts";
-import { getBytes, type RequestOptions } from "../../../shared/http/index.ts";
+import { call, hopsEndpoint } from "../../../shared/api/index.ts";
+import type { RequestOptions } from "../../../shared/http/index.ts";
 
 /** A verified hop (epoch-change proof) between two epochs. */
 export interface VerifiedHop {
@@ -25,8 +26,8 @@ export async function fetchHops(
   const hops: VerifiedHop[] = [];
   let { network } = trust;
   for (;;) {
-    const url = `${server}/.smalti/epochs?group=${network.group}&from=${network.epoch}`;
-    const response = await getBytes(url, limits.syncBytesMax, { timeoutMs: 5000, ...options });
+    const params = { group: network.group, from: network.epoch };
+    const response = await call(server, hopsEndpoint, params, { timeoutMs: 5000, ...options });
     const wires = read(response, hopsShape, "hops");
     const countBefore = hops.length;
     for (const wire of wires.ok ? wires.value : []) {

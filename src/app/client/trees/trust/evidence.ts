@@ -26,13 +26,8 @@ import {
   type Trust,
   verifyHead,
 } from "../../../../core/proof/index.ts";
-import {
-  fanOut,
-  getBulk,
-  getBytes,
-  getJsonObject,
-  OrderedSelector,
-} from "../../../shared/http/index.ts";
+import { call, evidenceEndpoint, getBulk, headEndpoint } from "../../../shared/api/index.ts";
+import { fanOut, OrderedSelector } from "../../../shared/http/index.ts";
 import { verifyAcrossEpochs } from "./epoch-trust.ts";
 
 /** Fetches from one server the proof of the state at a height, and the directory nodes along a path. */
@@ -41,7 +36,7 @@ async function fetchStateProof(
   trust: Trust,
   target: { readonly height: number; readonly path: readonly string[] },
 ): Promise<StateProof | undefined> {
-  const json = await getJsonObject(`${server}/.smalti/head?height=${target.height}`);
+  const json = await call(server, headEndpoint, { height: target.height });
   const head = await verifyAcrossEpochs(trust, server, () =>
     verifyHead(trust, json, target.height),
   );
@@ -153,8 +148,7 @@ export async function findConvicted(
       const server = serverOf.get(key);
       const deadlineMs = endMs - performance.now();
       if (server === undefined || convicted.has(server) || deadlineMs <= 0) continue;
-      const url = `${reporter}/.smalti/evidence/${evidence}`;
-      const wire = await getBytes(url, limits.evidenceBytesMax, { deadlineMs }).catch(
+      const wire = await call(reporter, evidenceEndpoint, { id: evidence }, { deadlineMs }).catch(
         () => undefined,
       );
       const detail = wire && provenOffence(wire, trust, key);

@@ -1,5 +1,6 @@
 import { type ProvenSkip, skipsPerPage, verifySkips } from "../../../../core/proof/index.ts";
-import { getJsonObject, ServerError } from "../../../shared/http/index.ts";
+import { call, skipsEndpoint } from "../../../shared/api/index.ts";
+import { ServerError } from "../../../shared/http/index.ts";
 import type { EpochTrust } from "./epoch-trust.ts";
 
 /** Time for one response, milliseconds. A source that hangs delays a start by this much. */
@@ -45,8 +46,8 @@ async function fetchPage(
   { trust, from, signal }: SkipQuery,
 ): Promise<readonly ProvenSkip[] | undefined> {
   const options = { timeoutMs: responseTimeoutMs, ...(signal === undefined ? {} : { signal }) };
-  const url = `${server}/.smalti/v1/skips?from=${from}`;
-  const page = await getJsonObject(url, { ...options, deadlineMs: responseTimeoutMs });
+  const requestOptions = { ...options, deadlineMs: responseTimeoutMs };
+  const page = await call(server, skipsEndpoint, { from }, requestOptions);
   let proven = verifySkips(trust, page, from);
   if (!proven.ok && proven.error.code === "OTHER_EPOCH") {
     await trust.advance(server, options);

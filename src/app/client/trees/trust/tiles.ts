@@ -1,5 +1,6 @@
 import { consistencyProof, type HashReader, nodeHash } from "../../../../core/crypto/index.ts";
-import { getBytes, type RequestOptions, ServerError } from "../../../shared/http/index.ts";
+import { call, tileEndpoint, urlAt } from "../../../shared/api/index.ts";
+import { type RequestOptions, ServerError } from "../../../shared/http/index.ts";
 
 /** Hashes in a full tile (C2SP tlog-tiles). */
 const tileWidth = 256;
@@ -49,8 +50,8 @@ export async function consistencyFromTiles(
       return consistencyProof(from, to, read);
     } catch (error) {
       if (!(error instanceof MissingTileError)) throw error;
-      const url = `${server}/.smalti/tile/${error.path}`;
-      const tile = await getBytes(url, tileWidth * hashBytes, options);
+      const url = urlAt(server, tileEndpoint, { path: error.path });
+      const tile = await call(server, tileEndpoint, { path: error.path }, options);
       const width = Number(/\.p\/(\d+)$/.exec(error.path)?.[1] ?? tileWidth);
       if (tile.length !== width * hashBytes)
         throw new ServerError(url, 200, "MALFORMED", `the tile has ${tile.length} bytes`);

@@ -21,8 +21,8 @@ import {
   type SplitPlan,
 } from "../../../../core/split/index.ts";
 import type { StateStore } from "../../../../io/ports/index.ts";
+import type { PlanRow, SplitsReport } from "../../../shared/api/index.ts";
 import type { Config } from "../../config/index.ts";
-import type { PlanRow, SplitsReport } from "../../gateway/index.ts";
 import type { Role, WriterRole } from "../../loop/index.ts";
 import { type Archive, readMirrorState, readSplits } from "../../store/index.ts";
 import type { Heads } from "../../sync/index.ts";

@@ -2,6 +2,7 @@ import type { FastifyInstance } from "fastify";
 import type { Result } from "../../../../core/base/index.ts";
 import { type Delegation, delegate, respondWithTime } from "../../../../core/time/index.ts";
 import { type LoadedKey, newKey } from "../../../../io/files/index.ts";
+import { timeEndpoint } from "../../../shared/api/index.ts";
 import { bodyOf, sendResult } from "../../gateway/index.ts";
 
 /** Validity of one delegated key, and how far the clock may be set back meanwhile; seconds. */
@@ -33,7 +34,7 @@ export class RoughtimeService {
 
 /** Serves Roughtime over HTTP. */
 export function timeRoute(server: FastifyInstance, current: () => RoughtimeService): void {
-  server.post("/.smalti/v1/time", (request, reply) =>
+  server.post(timeEndpoint.route, (request, reply) =>
     sendResult(reply.header("cache-control", "no-store"), current().respond(bodyOf(request))),
   );
 }

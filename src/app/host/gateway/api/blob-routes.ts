@@ -1,5 +1,12 @@
 import type { FastifyInstance, FastifyRequest } from "fastify";
 import { type Digest, isDigest, limits, toBase64 } from "../../../../core/base/index.ts";
+import {
+  blobRoute,
+  bulkBlobsRoute,
+  bulkNodesRoute,
+  chunksEndpoint,
+  sumsEndpoint,
+} from "../../../shared/api/index.ts";
 import { bulkHeader } from "../../../shared/http/index.ts";
 import { sendBlob } from "../files/send-blob.ts";
 import { clientOf } from "../limits/fair-share.ts";
@@ -13,7 +20,7 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
   const chunkLists = new ChunkLists();
   server.route({
     method: ["GET", "HEAD"],
-    url: "/.smalti/blob/sha256/:digest",
+    url: blobRoute.route,
     handler: async (request, reply) => {
       const { digest } = request.params as { digest: string };
       const size = isDigest(digest) ? currentHost().blobs.size(digest) : undefined;
@@ -26,7 +33,7 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
       return sendBlob({ host: currentHost(), request, reply }, { digest, size });
     },
   });
-  server.get("/.smalti/v1/blobs/:digest/sums", async (request, reply) => {
+  server.get(sumsEndpoint.route, async (request, reply) => {
     const { digest } = request.params as { digest: string };
     const size = isDigest(digest) ? currentHost().blobs.size(digest) : undefined;
     const checksums = isDigest(digest) ? await currentHost().blobs.sums(digest) : undefined;
@@ -38,7 +45,7 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
       .header("cache-control", "no-store")
       .send({ size, chunkBytes, sums: toBase64(sums), splice });
   });
-  server.get("/.smalti/v1/blobs/:digest/chunks", async (request, reply) => {
+  server.get(chunksEndpoint.route, async (request, reply) => {
     const { digest } = request.params as { digest: string };
     // The chunk list of an incomplete blob is only the publisher's claim, so it must not be cached.
     const isStored = isDigest(digest) && currentHost().blobs.has(digest);
@@ -53,7 +60,7 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
       .type("application/octet-stream")
       .send(Buffer.from(list));
   });
-  server.post("/.smalti/v1/blobs", async (request, reply) => {
+  server.post(bulkBlobsRoute.route, async (request, reply) => {
     const digests = parseDigests(request);
     if (digests === undefined)
       return refuseCode(
@@ -64,7 +71,7 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
     reply.type("application/octet-stream");
     return sendPieces(request, reply, bulkBlobs(currentHost(), digests));
   });
-  server.post("/.smalti/v1/nodes", async (request, reply) => {
+  server.post(bulkNodesRoute.route, async (request, reply) => {
     const digests = parseDigests(request);
     if (digests === undefined)
       return refuseCode(

@@ -1,7 +1,7 @@
 import { BoundedMap, type Digest } from "../../../../core/base/index.ts";
 import type { BlobStore } from "../../../../io/ports/index.ts";
-import { ChunkSums } from "../../../client/trees/index.ts";
 import { FairLimiter } from "../../../shared/async/index.ts";
+import { ChunkSums } from "../../../shared/chunk-sums/index.ts";
 
 /** The number of cached lists. Each takes 32 bytes per chunk. */
 const cachedMax = 64;

@@ -1,6 +1,7 @@
 import { Readable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FastifyInstance } from "fastify";
+import { eventsRoute } from "../../../shared/api/index.ts";
 import { Waiters } from "../limits/waiters.ts";
 import { parseNatural } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
@@ -15,9 +16,9 @@ const missedMax = 1000;
 const pollsPerHeartbeat = 10;
 
 /** Streams new heights, convictions and epochs as server-sent events (`EventSource`). */
-export function eventsRoute(server: FastifyInstance, currentHost: () => Host): void {
+export function eventRoutes(server: FastifyInstance, currentHost: () => Host): void {
   const waiters = new Waiters();
-  server.get("/.smalti/v1/events", (request, reply) => {
+  server.get(eventsRoute.route, (request, reply) => {
     const stop = new AbortController();
     // A stream ends if another one needs its slot. Its client reconnects automatically.
     const release = waiters.enter(request.ip, () => stop.abort());

@@ -1,26 +1,40 @@
 import type { FastifyInstance } from "fastify";
 import { isDigest } from "../../../../core/base/index.ts";
+import {
+  commitsEndpoint,
+  type FollowerPosition,
+  genesisEndpoint,
+  type HeadProof,
+  type HeadReply,
+  type HeightRow,
+  type HeightsPage,
+  headEndpoint,
+  heightAtEndpoint,
+  heightsEndpoint,
+  policyEndpoint,
+  statusEndpoint,
+  updateStatusEndpoint,
+} from "../../../shared/api/index.ts";
 import { FairLimiter } from "../../../shared/async/index.ts";
-import type { HeadProof } from "../../store/index.ts";
 import { clientOf, runFairly, waitForFairShare } from "../limits/fair-share.ts";
 import { Waiters } from "../limits/waiters.ts";
 import { parseNatural, refuseCode, sendBytes } from "../responses.ts";
-import type { FollowerPosition, GatewayHost } from "./host-api.ts";
+import type { GatewayHost } from "./host-api.ts";
 import { updateStatus } from "./receipt.ts";
 
 /** Serves the genesis, the status, the head and the commits of a host, and the outcome of updates. */
 export function hostRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
-  server.get("/.smalti/genesis.json", (_, reply) =>
+  server.get(genesisEndpoint.route, (_, reply) =>
     reply.type("application/json").send(currentHost().genesisText),
   );
-  server.get("/.smalti/status.json", (_, reply) =>
+  server.get(statusEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send(currentHost().status()),
   );
   headRoute(server, currentHost);
   followRoute(server, currentHost);
   historyRoutes(server, currentHost);
   const waiters = new Waiters();
-  server.get("/.smalti/v1/updates/:id", async (request, reply) => {
+  server.get(updateStatusEndpoint.route, async (request, reply) => {
     const { id } = request.params as { id: string };
     if (!isDigest(id))
       return refuseCode(reply, "BAD_REQUEST", "an update ID must be 64 hex digits");
@@ -34,7 +48,7 @@ export function hostRoutes(server: FastifyInstance, currentHost: () => GatewayHo
 
 function headRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
   const waiters = new Waiters();
-  server.get("/.smalti/head", async (request, reply) => {
+  server.get(headEndpoint.route, async (request, reply) => {
     const query = request.query as { height?: string; after?: string };
     return waiters.run(request, reply, async (wait) => {
       const after = parseNatural(query.after);
@@ -53,9 +67,11 @@ function headRoute(server: FastifyInstance, currentHost: () => GatewayHost): voi
             : `this host does not serve height ${height}`,
         );
       const { evidence } = currentHost();
-      return reply
-        .header("cache-control", "no-store")
-        .send({ ...proof, host: evidence.key, convicted: evidence.convicted() });
+      return reply.header("cache-control", "no-store").send({
+        ...proof,
+        host: evidence.key,
+        convicted: evidence.convicted(),
+      } satisfies HeadReply);
     });
   });
 }
@@ -71,7 +87,7 @@ function headProof(host: GatewayHost, height: number | undefined): HeadProof | u
 function followRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
   const waiters = new Waiters();
   const outlines = new FairLimiter(1);
-  server.get("/.smalti/v1/commits", async (request, reply) => {
+  server.get(commitsEndpoint.route, async (request, reply) => {
     const query = request.query as Readonly<Record<string, string | undefined>>;
     const [commit, size] = [parseNatural(query["after"]), parseNatural(query["size"] ?? "0")];
     const leaseS =
@@ -131,8 +147,8 @@ function heightsBelow(
   host: GatewayHost,
   below: number,
   { tree, limit }: { readonly tree: string | undefined; readonly limit: number },
-): { readonly heights: readonly object[]; readonly next?: number } {
-  const heights: object[] = [];
+): HeightsPage {
+  const heights: HeightRow[] = [];
   let scanned = 0;
   for (const record of host.archive.heights(below)) {
     if (heights.length >= limit || scanned++ >= heightsScannedMax)
@@ -145,21 +161,21 @@ function heightsBelow(
 }
 
 function historyRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
-  server.get("/.smalti/v1/heights", (request, reply) => {
+  server.get(heightsEndpoint.route, (request, reply) => {
     const query = request.query as { tree?: string; below?: string; limit?: string };
     const limit = Math.min(parseNatural(query.limit) ?? 50, 1000);
     const below = parseNatural(query.below) ?? currentHost().servedHeight + 1;
     const page = heightsBelow(currentHost(), below, { tree: query.tree, limit });
     return reply.header("cache-control", "no-store").send(page);
   });
-  server.get("/.smalti/v1/height-at", async (request, reply) => {
+  server.get(heightAtEndpoint.route, async (request, reply) => {
     const tsMs = parseNatural((request.query as { ms?: string }).ms);
     if (tsMs === undefined)
       return refuseCode(reply, "BAD_REQUEST", "ms must be a time in POSIX milliseconds");
     const height = await currentHost().heightAt(tsMs);
     return reply.header("cache-control", "no-store").send({ height });
   });
-  server.get("/.smalti/v1/policy", (_, reply) => {
+  server.get(policyEndpoint.route, (_, reply) => {
     const { version, administrators, publishers } = currentHost().policy;
     return reply.header("cache-control", "no-store").send({ version, administrators, publishers });
   });

@@ -3,6 +3,15 @@ import { bigEndian } from "../../../../core/base/index.ts";
 import { consistencyProof } from "../../../../core/crypto/index.ts";
 import { parseTreePath } from "../../../../core/mirror/index.ts";
 import { writeConsistency, writePathProof } from "../../../../core/proof/index.ts";
+import {
+  checkpointEndpoint,
+  consistencyEndpoint,
+  logCheckpointRoute,
+  logTileRoute,
+  pastCheckpointEndpoint,
+  proofEndpoint,
+  tileEndpoint,
+} from "../../../shared/api/index.ts";
 import { parseNatural, refuseCode } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
 
@@ -12,12 +21,12 @@ const immutable = "public, max-age=31536000, immutable";
 
 /** Serves the transparency log as files (C2SP tlog-tiles), and proofs that can be verified offline. */
 export function logRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
-  server.get("/.smalti/checkpoint", (_, reply) => {
+  server.get(checkpointEndpoint.route, (_, reply) => {
     const { head } = currentHost();
     if (head === undefined) return refuseCode(reply, "NOT_FOUND", "no checkpoint is certified yet");
     return sendNote(reply, head.note, "max-age=5");
   });
-  server.get("/.smalti/checkpoint/:size", (request, reply) => {
+  server.get(pastCheckpointEndpoint.route, (request, reply) => {
     const size = parseNatural((request.params as { size: string }).size);
     const note = size === undefined ? undefined : currentHost().archive.checkpoint(size);
     if (note === undefined)
@@ -25,14 +34,13 @@ export function logRoutes(server: FastifyInstance, currentHost: () => GatewayHos
     return sendNote(reply, note, immutable);
   });
   // The same log for standard transparency-log tools, which expect a signature by the log's own key.
-  server.get("/.smalti/log/checkpoint", (_, reply) => {
+  server.get(logCheckpointRoute.route, (_, reply) => {
     const note = currentHost().signedCheckpoint();
     if (note !== undefined) return sendNote(reply, note, "max-age=5");
     const detail = "the log has no key of its own; create one with: smalti key sign NAME --log";
     return refuseCode(reply, "NOT_FOUND", detail);
   });
-  for (const route of ["/.smalti/tile/*", "/.smalti/log/tile/*"])
-    tileRoute(server, route, currentHost);
+  for (const { route } of [tileEndpoint, logTileRoute]) tileRoute(server, route, currentHost);
   proofRoutes(server, currentHost);
 }
 
@@ -93,7 +101,7 @@ function readTile(host: GatewayHost, { level, index, width }: Tile): Uint8Array[
 }
 
 function proofRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
-  server.get("/.smalti/proof/:height/*", (request, reply) => {
+  server.get(proofEndpoint.route, (request, reply) => {
     const { height: text, "*": path } = request.params as { height: string; "*": string };
     const height = parseNatural(text);
     const names = parseTreePath(path.replace(/\/$/, ""));
@@ -110,7 +118,7 @@ function proofRoutes(server: FastifyInstance, currentHost: () => GatewayHost): v
       .type("text/plain; charset=utf-8")
       .send(writePathProof(proof));
   });
-  server.get("/.smalti/consistency/:from", (request, reply) => {
+  server.get(consistencyEndpoint.route, (request, reply) => {
     const query = request.query as { to?: string };
     const from = parseNatural((request.params as { from: string }).from);
     const { head, archive } = currentHost();

@@ -9,6 +9,12 @@ import {
   segmentValue,
 } from "../../../../core/consensus/index.ts";
 import { messageKinds } from "../../../../core/mirror/index.ts";
+import {
+  appendEndpoint,
+  appendedEndpoint,
+  appendOnceEndpoint,
+  tailRoute,
+} from "../../../shared/api/index.ts";
 import { Waiters } from "../limits/waiters.ts";
 import { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
@@ -17,7 +23,8 @@ import type { GatewayHost } from "./host-api.ts";
 export function messageRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   recordPositionRoute(server, currentHost);
   const waiters = new Waiters();
-  server.post("/.smalti/v1/log", { bodyLimit: limits.appendBytesMax }, async (request, reply) => {
+  const options = { bodyLimit: limits.appendBytesMax };
+  server.post(appendEndpoint.route, options, async (request, reply) => {
     if (!mayAppend(currentHost(), request)) return refuseAppend(reply);
     const segment = read(bodyOf(request), segmentShape, "segment");
     if (!segment.ok) return sendResult(reply, segment);
@@ -28,14 +35,14 @@ export function messageRoutes(server: FastifyInstance, currentHost: () => Gatewa
     return sendResult(reply, await currentHost().append(segment.value));
   });
   server.post(
-    "/.smalti/v1/log/once",
+    appendOnceEndpoint.route,
     { bodyLimit: limits.messageBytesMax },
     async (request, reply) => {
       if (!mayAppend(currentHost(), request)) return refuseAppend(reply);
       return sendResult(reply, await currentHost().appendOnce(bodyOf(request)));
     },
   );
-  server.get("/.smalti/v1/log", async (request, reply) => {
+  server.get(tailRoute.route, async (request, reply) => {
     const { from } = request.query as { from?: string };
     const start = parseNatural(from ?? "0");
     if (start === undefined) return refuseCode(reply, "BAD_REQUEST", "from must be an index");
@@ -54,7 +61,7 @@ export function messageRoutes(server: FastifyInstance, currentHost: () => Gatewa
 
 /** Serves the positions of numbered records, so that a client need not trust the writer that accepted them. */
 function recordPositionRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
-  server.get("/.smalti/v1/log/once/:client/:sequence", async (request, reply) => {
+  server.get(appendedEndpoint.route, async (request, reply) => {
     const { client, sequence } = request.params as { client: string; sequence: string };
     const number = parseNatural(sequence);
     if (!isPublicKey(client) || number === undefined)

@@ -1,38 +1,6 @@
 import { type Digest, toBase64 } from "../../../../core/base/index.ts";
-import type { OutcomeCode } from "../../../../core/mirror/index.ts";
-import type { HeadProof } from "../../store/index.ts";
-import type { GatewayHost, WitnessReport } from "./host-api.ts";
-
-/**
- * The outcome of an update with its proof: the publisher's record, its leaf, the inclusion of that leaf in a checkpoint
- * that a quorum cosigned, and the resulting state if the update was published. The genesis alone is enough to verify
- * it.
- */
-interface Receipt {
-  readonly version: 1;
-  readonly id: Digest;
-  readonly outcome: OutcomeCode;
-  readonly height: number;
-  readonly conflicts: readonly string[];
-  /** The record as its publisher signed it, base64. */
-  readonly record: string;
-  readonly leafIndex: number;
-  readonly leaf: string;
-  readonly proof: readonly string[];
-  readonly checkpoint: string;
-  readonly state: HeadProof | undefined;
-}
-
-export type UpdateStatus =
-  | {
-      readonly state: "unknown" | "pending" | "finished";
-      readonly id: Digest;
-      readonly outcome?: OutcomeCode;
-      /** Only while the update is pending. */
-      readonly heldBy?: readonly string[];
-      readonly witness?: WitnessReport;
-    }
-  | { readonly state: "settled"; readonly id: Digest; readonly receipt: Receipt };
+import type { UpdateReceipt, UpdateStatus } from "../../../shared/api/index.ts";
+import type { GatewayHost } from "./host-api.ts";
 
 /** Returns the receipt of an update once its outcome is certified, and its progress before. */
 export function updateStatus(host: GatewayHost, id: Digest): UpdateStatus {
@@ -47,7 +15,7 @@ export function updateStatus(host: GatewayHost, id: Digest): UpdateStatus {
     return { state: "finished", id, outcome: outcome.outcome };
   }
   const state = outcome.height > 0 ? host.archive.proof(outcome.height, head) : undefined;
-  const receipt: Receipt = {
+  const receipt: UpdateReceipt = {
     version: 1,
     id,
     outcome: outcome.outcome,

@@ -2,12 +2,13 @@ import type { FastifyInstance } from "fastify";
 import { toBase64 } from "../../../../core/base/index.ts";
 import { encodeLeaf } from "../../../../core/mirror/index.ts";
 import { skipsPerPage } from "../../../../core/proof/index.ts";
+import { skipsEndpoint } from "../../../shared/api/index.ts";
 import { parseNatural, refuseCode } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
 
 /** Lists the parts of batches that execution skipped, each with its inclusion proof under the newest checkpoint. */
 export function skipRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
-  server.get("/.smalti/v1/skips", (request, reply) => {
+  server.get(skipsEndpoint.route, (request, reply) => {
     const from = parseNatural((request.query as { from?: string }).from ?? "0");
     if (from === undefined)
       return refuseCode(reply, "BAD_REQUEST", "from must be an index in the log");

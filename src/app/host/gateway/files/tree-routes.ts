@@ -2,6 +2,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import Negotiator from "negotiator";
 import { BoundedMap, type Digest, limits } from "../../../../core/base/index.ts";
 import { type Entry, MissingNodeError } from "../../../../core/mirror/index.ts";
+import { apiPrefix, treeFileRoute } from "../../../shared/api/index.ts";
 import { FairLimiter } from "../../../shared/async/index.ts";
 import { PieceHashes } from "../api/piece-hashes.ts";
 import { clientOf, runFairly } from "../limits/fair-share.ts";
@@ -43,7 +44,7 @@ export function treeRoutes(
   const hot = new HotFiles(server, currentHost);
   server.route({
     method: ["GET", "HEAD"],
-    url: "/*",
+    url: treeFileRoute.route,
     handler: (request, reply) =>
       serveWithRetry(currentHost, {
         responses,
@@ -58,11 +59,7 @@ export function treeRoutes(
   });
   // Refuses other methods before any body is parsed.
   server.addHook("onRequest", async (request, reply) => {
-    if (
-      request.method === "GET" ||
-      request.method === "HEAD" ||
-      request.url.startsWith("/.smalti/")
-    )
+    if (request.method === "GET" || request.method === "HEAD" || request.url.startsWith(apiPrefix))
       return;
     return refuse(
       reply.header("allow", "GET, HEAD"),

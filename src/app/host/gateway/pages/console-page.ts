@@ -3,6 +3,7 @@ import { promisify } from "node:util";
 import { brotliCompress, gzip } from "node:zlib";
 import type { FastifyInstance } from "fastify";
 import Negotiator from "negotiator";
+import { consoleRoute } from "../../../shared/api/index.ts";
 
 type Encoding = "br" | "gzip" | "identity";
 
@@ -25,7 +26,7 @@ export function consolePage(server: FastifyInstance): void {
     cache.set(encoding, page);
     return page;
   };
-  server.get("/.smalti/console.html", async (request, reply) => {
+  server.get(consoleRoute.route, async (request, reply) => {
     const offered: readonly Encoding[] = ["br", "gzip", "identity"];
     const [preferred] = new Negotiator(request).encodings([...offered]);
     const encoding = offered.find((candidate) => candidate === preferred) ?? "identity";

@@ -1,4 +1,5 @@
 import type { NamedEntry } from "../../../../core/mirror/index.ts";
+import { consoleRoute } from "../../../shared/api/index.ts";
 import type { ListingPage } from "../files/listings.ts";
 import { dateText, escapeHtml, htmlPage } from "./page.ts";
 
@@ -48,8 +49,8 @@ export function directoryPage(page: ListedDirectory): string {
   const isRoot = names.length === 0 || (names.length === 1 && names[0]?.startsWith("@") === true);
   const path = names.filter((name) => !name.startsWith("@")).join("/");
   const intro = isRoot
-    ? `<p>Every mirror of this network serves these files. To verify that, <a href="${rootHref}.smalti/console.html" rel="nofollow">check whether the mirrors agree</a>.</p>`
-    : `<p>To download and verify this directory: <kbd>smalti get ${escapeHtml(shellQuote(path))}</kbd>. To verify a file that you already have, <a href="${rootHref}.smalti/console.html#file" rel="nofollow">drop it into the console</a>.</p>`;
+    ? `<p>Every mirror of this network serves these files. To verify that, <a href="${rootHref}${consoleRoute.url({}).slice(1)}" rel="nofollow">check whether the mirrors agree</a>.</p>`
+    : `<p>To download and verify this directory: <kbd>smalti get ${escapeHtml(shellQuote(path))}</kbd>. To verify a file that you already have, <a href="${rootHref}${consoleRoute.url({}).slice(1)}#file" rel="nofollow">drop it into the console</a>.</p>`;
   const parent =
     names.length === 0 ? "" : '<tr><td><a href="../">../</a></td><td></td><td></td></tr>';
   const rows = entries.map((entry) => row(entry, changedMs)).join("\n");

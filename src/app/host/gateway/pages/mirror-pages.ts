@@ -1,13 +1,13 @@
 import type { FastifyInstance } from "fastify";
 import { leaseOf } from "../../../../core/crypto/index.ts";
-import type { MirrorRow } from "../api/accountability-report.ts";
+import { type MirrorRow, statusPageRoute, traceRoute } from "../../../shared/api/index.ts";
 import type { GatewayHost } from "../api/host-api.ts";
 import { refuseCode } from "../responses.ts";
 import { dateText, escapeHtml, htmlPage, pagePolicy } from "./page.ts";
 
 /** Serves an HTML status page, and a trace file like those of Debian's mirrors. */
 export function mirrorPages(server: FastifyInstance, currentHost: () => GatewayHost): void {
-  server.get("/.smalti/status.html", async (_, reply) => {
+  server.get(statusPageRoute.route, async (_, reply) => {
     await currentHost().mirrors.refresh();
     return reply
       .header("cache-control", "max-age=30")
@@ -15,10 +15,14 @@ export function mirrorPages(server: FastifyInstance, currentHost: () => GatewayH
       .type("text/html; charset=utf-8")
       .send(statusPage(currentHost()));
   });
-  server.get("/.smalti/trace/:host", (request, reply) => {
+  server.get(traceRoute.route, (request, reply) => {
     const { moniker } = currentHost().status();
     if ((request.params as { host: string }).host !== moniker)
-      return refuseCode(reply, "NOT_FOUND", `this host's trace is /.smalti/trace/${moniker}`);
+      return refuseCode(
+        reply,
+        "NOT_FOUND",
+        `this host's trace is ${traceRoute.url({ host: moniker })}`,
+      );
     return reply
       .header("cache-control", "max-age=60")
       .type("text/plain; charset=utf-8")

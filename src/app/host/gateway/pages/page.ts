@@ -1,5 +1,6 @@
 import { createHash } from "node:crypto";
 import { invisibleCharacter } from "../../../../core/base/index.ts";
+import { consoleRoute, statusPageRoute } from "../../../shared/api/index.ts";
 
 const invisibleCharacters = new RegExp(`(?![\\n\\t])(?:${invisibleCharacter})`, "gu");
 
@@ -70,7 +71,7 @@ export function htmlPage(page: {
   return `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">
 <title>${title}</title><link rel="icon" href="data:,"><style>${style}</style></head><body>
-<header><b>smalti</b> <span>served by ${moniker}</span><nav><a href="${up}.smalti/console.html" rel="nofollow">Do the mirrors agree?</a> <a href="${up}.smalti/status.html" rel="nofollow">Status</a></nav></header>
+<header><b>smalti</b> <span>served by ${moniker}</span><nav><a href="${up}${consoleRoute.url({}).slice(1)}" rel="nofollow">Do the mirrors agree?</a> <a href="${up}${statusPageRoute.url({}).slice(1)}" rel="nofollow">Status</a></nav></header>
 ${body}
 <script>${script}</script></body></html>
 `;

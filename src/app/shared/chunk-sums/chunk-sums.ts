@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { limits } from "../../../../core/base/index.ts";
+import { limits } from "../../../core/base/index.ts";
 
 /** Computes the SHA-256 of each chunk of a byte stream. */
 export class ChunkSums {

@@ -1,14 +1,28 @@
 import type { FastifyInstance } from "fastify";
-import { type Digest, isDigest } from "../../../core/base/index.ts";
-import { refuseCode } from "../gateway/index.ts";
-import type { FileIndex } from "./file-index.ts";
+import { type Digest, isDigest } from "../../../../core/base/index.ts";
+import {
+  type FileLocation,
+  type FileLocations,
+  fileLocationsEndpoint,
+  type NamedFile,
+} from "../../../shared/api/index.ts";
+import { refuseCode } from "../responses.ts";
+
+/** An index of the published files. */
+interface FileLookup {
+  /** Waits up to `waitMs` for the index. Resolves with whether it is complete. */
+  ready(waitMs: number): Promise<boolean>;
+  find(sha256: Digest): readonly FileLocation[];
+  findByName(name: string): readonly NamedFile[];
+  readonly small: NamedFile | undefined;
+}
 
 /** How long a request waits for the index, milliseconds: a lookup, and a request for just any small file. */
 const [lookupWaitMs, sampleWaitMs] = [20_000, 2000];
 
 /** Serves the locations of published files, by digest and by name. */
-export function fileLocationsRoute(server: FastifyInstance, currentIndex: () => FileIndex): void {
-  server.get("/.smalti/v1/places", async (request, reply) => {
+export function fileLocationsRoute(server: FastifyInstance, currentIndex: () => FileLookup): void {
+  server.get(fileLocationsEndpoint.route, async (request, reply) => {
     const { sha256, name } = request.query as { sha256?: unknown; name?: unknown };
     if (sha256 !== undefined && !isDigest(sha256))
       return refuseCode(reply, "BAD_REQUEST", "sha256 must be 64 lower-case hex digits");
@@ -25,9 +39,9 @@ export function fileLocationsRoute(server: FastifyInstance, currentIndex: () => 
 }
 
 function lookUp(
-  files: FileIndex,
+  files: FileLookup,
   { sha256, name }: { readonly sha256: Digest | undefined; readonly name: unknown },
-): object {
+): FileLocations {
   return {
     places: sha256 === undefined ? [] : files.find(sha256),
     named: typeof name === "string" && name !== "" ? files.findByName(name) : [],

@@ -1,22 +1,20 @@
 import type { FastifyInstance, FastifyReply } from "fastify";
-import { type Digest, isDigest, limits, type Result } from "../../../core/base/index.ts";
-import type { PartReader } from "../content/index.ts";
-import { partBytes } from "../content/index.ts";
+import { type Digest, isDigest, limits, type Result } from "../../../../core/base/index.ts";
 import {
-  bodyOf,
-  isLoopback,
+  exchangeEndpoint,
   type NeighbourReport,
-  originOf,
-  refuseCode,
-  sendResult,
-  sendThroughBuffer,
-} from "../gateway/index.ts";
+  neighboursEndpoint,
+  offerBytesMax,
+  offersEndpoint,
+  partBytesMax,
+  partRoute,
+} from "../../../shared/api/index.ts";
+import { sendThroughBuffer } from "../files/stream-response.ts";
+import { originOf } from "../limits/waiters.ts";
+import { bodyOf, isLoopback, refuseCode, sendResult } from "../responses.ts";
 
 /** Size limit of a gossip message with the maximum number of mirror records, bytes. */
 const exchangeBytesMax = 1024 + limits.mirrorRecordsAtOnce * (limits.mirrorRecordBytesMax + 8);
-
-/** Size limit of the bitmap of wanted pieces of an update, bytes. */
-const bitsMax = 65_536;
 
 /** What the hosts of a network exchange outside consensus. */
 export interface NeighbourHost {
@@ -38,7 +36,11 @@ export interface NeighbourHost {
   /**
    * Returns a reader for bytes of a blob that is stored or still arriving. `undefined` if they have not arrived yet.
    */
-  part(digest: Digest, start: number, end: number): PartReader | undefined;
+  part(
+    digest: Digest,
+    start: number,
+    end: number,
+  ): ((buffer: Buffer) => AsyncGenerator<Uint8Array>) | undefined;
   /** Returns the SHA-256 of each chunk of a blob that is still arriving, or of a stored one if that list is cached. */
   chunksOf(digest: Digest): Uint8Array | undefined;
   /** Returns which hosts this one knows, and which it follows. */
@@ -48,7 +50,7 @@ export interface NeighbourHost {
 /** Serves what hosts exchange outside consensus: progress, known hosts, and content that is still arriving. */
 export function neighbourRoutes(server: FastifyInstance, currentHost: () => NeighbourHost): void {
   const options = { bodyLimit: exchangeBytesMax };
-  server.post("/.smalti/v1/exchange", options, (request, reply): FastifyReply => {
+  server.post(exchangeEndpoint.route, options, (request, reply): FastifyReply => {
     const response = currentHost().respond(bodyOf(request));
     if (!response.ok) return sendResult(reply, response);
     return reply
@@ -56,7 +58,7 @@ export function neighbourRoutes(server: FastifyInstance, currentHost: () => Neig
       .type("application/cbor")
       .send(Buffer.from(response.value));
   });
-  server.post("/.smalti/v1/offers/:changes", { bodyLimit: bitsMax }, async (request, reply) => {
+  server.post(offersEndpoint.route, { bodyLimit: offerBytesMax }, async (request, reply) => {
     const { changes } = request.params as { changes: string };
     const { by = request.ip } = request.query as { by?: string };
     const requester = by.slice(0, 64);
@@ -72,16 +74,16 @@ export function neighbourRoutes(server: FastifyInstance, currentHost: () => Neig
       .type("application/octet-stream")
       .send(Buffer.from(offered));
   });
-  server.get("/.smalti/v1/blobs/:digest/part", async (request, reply) => {
+  server.get(partRoute.route, async (request, reply) => {
     const { digest } = request.params as { digest: string };
     const { bytes } = request.query as { bytes?: string };
     const [, start, end] = /^(\d{1,15})-(\d{1,15})$/.exec(String(bytes)) ?? [];
     const [from, to] = [Number(start), Number(end)];
-    if (!isDigest(digest) || !(from < to) || to - from > partBytes)
+    if (!isDigest(digest) || !(from < to) || to - from > partBytesMax)
       return refuseCode(
         reply,
         "BAD_REQUEST",
-        `bytes must be START-END, and span at most ${partBytes} bytes`,
+        `bytes must be START-END, and span at most ${partBytesMax} bytes`,
       );
     const part = currentHost().part(digest, from, to);
     if (part === undefined)
@@ -89,7 +91,7 @@ export function neighbourRoutes(server: FastifyInstance, currentHost: () => Neig
     reply.header("cache-control", "no-store").type("application/octet-stream");
     return sendThroughBuffer(request, reply.header("content-length", to - from), part);
   });
-  server.get("/.smalti/neighbours.json", (_, reply) =>
+  server.get(neighboursEndpoint.route, (_, reply) =>
     reply.header("cache-control", "no-store").send(currentHost().report()),
   );
 }

@@ -1,0 +1,152 @@
+// File content and directory nodes, by digest.
+
+import { type Digest, limits, ok } from "../../../core/base/index.ts";
+import {
+  type BulkItem,
+  type BulkOptions,
+  isNatural,
+  type JsonObject,
+  objectsIn,
+  requestBulk,
+} from "../http/index.ts";
+import { type Endpoint, type NoParams, query, type Route, urlAt } from "./endpoint.ts";
+import { bytesIn, jsonBytesMax, mapObject } from "./parse.ts";
+
+/** Returns the content with this SHA-256, or a range of it. Also accepts `HEAD`. */
+export const blobRoute: Route<{ readonly digest: Digest }> = {
+  method: "GET",
+  route: "/.smalti/blob/sha256/:digest",
+  url: ({ digest }) => `/.smalti/blob/sha256/${digest}`,
+};
+
+/** The same, for a blob or a range of at most `bytes` that is read into memory. */
+export const blobEndpoint: Endpoint<
+  { readonly digest: Digest; readonly bytes: number },
+  Uint8Array
+> = {
+  ...blobRoute,
+  replyBytesMax: ({ bytes }) => bytes,
+  parse: ok,
+};
+
+/** Takes `{ digests }`. Returns the small blobs among them that the host has, as bulk items. */
+export const bulkBlobsRoute: Route<NoParams> = {
+  method: "POST",
+  route: "/.smalti/v1/blobs",
+  url: () => "/.smalti/v1/blobs",
+  requestType: "application/json",
+};
+
+/** Takes `{ digests }`. Returns the directory nodes among them that the host has, as bulk items. */
+export const bulkNodesRoute: Route<NoParams> = {
+  method: "POST",
+  route: "/.smalti/v1/nodes",
+  url: () => "/.smalti/v1/nodes",
+  requestType: "application/json",
+};
+
+/** Requests many small blobs or directory nodes from one server; see `requestBulk`. The caller must verify the bytes. */
+// biome-ignore lint/complexity/useMaxParams: the server, the kind and the digests are all required
+export function getBulk(
+  server: string,
+  kind: "blobs" | "nodes",
+  digests: ReadonlySet<Digest>,
+  options: BulkOptions = {},
+): AsyncGenerator<BulkItem> {
+  const [route, itemBytesMax] =
+    kind === "blobs"
+      ? [bulkBlobsRoute, limits.packedBlobBytesMax]
+      : [bulkNodesRoute, limits.requestBytesMax];
+  return requestBulk(urlAt(server, route, {}), { digests, itemBytesMax }, options);
+}
+
+/** Returns the SHA-256 of each chunk of a blob, 32 bytes each. `bytes` is the expected length of that list. */
+export const chunksEndpoint: Endpoint<
+  { readonly digest: Digest; readonly bytes: number },
+  Uint8Array
+> = {
+  method: "GET",
+  route: "/.smalti/v1/blobs/:digest/chunks",
+  url: ({ digest }) => `/.smalti/v1/blobs/${digest}/chunks`,
+  replyBytesMax: ({ bytes }) => bytes,
+  parse: ok,
+};
+
+/**
+ * Checksums (CRC-32) of the chunks of a blob, as a server claims them. They are a hint where to look for equal bytes,
+ * not a proof: a blob assembled with their help must still match its digest.
+ */
+export interface BlobSums {
+  /** Bytes. */
+  readonly size: number;
+  readonly chunkBytes: number;
+  readonly sums: readonly number[];
+  /** An earlier blob, and the overlap with it that the server found. */
+  readonly splice?: (Overlap & { readonly digest: string }) | undefined;
+}
+
+/** Number of leading and trailing bytes that two blobs share. */
+export interface Overlap {
+  readonly prefix: number;
+  readonly suffix: number;
+}
+
+/** Smallest and largest chunk that a server may claim, bytes. */
+const chunkBounds = { min: 4096, max: 16_777_216 };
+
+function readSums({ size, chunkBytes, sums, splice }: JsonObject): BlobSums | undefined {
+  if (!isNatural(size) || !isNatural(chunkBytes)) return undefined;
+  if (chunkBytes < chunkBounds.min || chunkBytes > chunkBounds.max) return undefined;
+  const bytes = bytesIn(sums);
+  if (bytes?.length !== 4 * Math.ceil(size / chunkBytes)) return undefined;
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const list = Array.from({ length: bytes.length / 4 }, (_, i) => view.getUint32(4 * i));
+  return { size, chunkBytes, sums: list, splice: readSplice(splice) };
+}
+
+function readSplice(value: unknown): BlobSums["splice"] {
+  const { digest, prefix, suffix } = objectsIn([value], 1)[0] ?? {};
+  const isValid = typeof digest === "string" && isNatural(prefix) && isNatural(suffix);
+  return isValid ? { digest, prefix, suffix } : undefined;
+}
+
+/**
+ * Returns the checksums of a large blob, with `sums` as u32 big-endian in base64. Clients get `undefined` if they are
+ * malformed.
+ */
+export const sumsEndpoint: Endpoint<{ readonly digest: Digest }, BlobSums | undefined> = {
+  method: "GET",
+  route: "/.smalti/v1/blobs/:digest/sums",
+  url: ({ digest }) => `/.smalti/v1/blobs/${digest}/sums`,
+  replyBytesMax: jsonBytesMax,
+  parse: (body) => mapObject(body, readSums),
+};
+
+/** The longest range of {@link partRoute}, bytes. */
+export const partBytesMax: number = 8 * limits.blobChunkBytes;
+
+/** Returns the bytes of a large blob from `start` to before `end`, even while the rest is still arriving. */
+export const partRoute: Route<{
+  readonly digest: Digest;
+  readonly start: number;
+  readonly end: number;
+}> = {
+  method: "GET",
+  route: "/.smalti/v1/blobs/:digest/part",
+  url: ({ digest, start, end }) => `/.smalti/v1/blobs/${digest}/part?bytes=${start}-${end}`,
+};
+
+/** Size limit of a bitmap of the pieces of an update, bytes. */
+export const offerBytesMax = 65_536;
+
+/** Takes a bitmap of the wanted pieces of an update. Returns a bitmap of those that the host `by` may fetch now. */
+export const offersEndpoint: Endpoint<
+  { readonly changes: Digest; readonly by: string },
+  Uint8Array
+> = {
+  method: "POST",
+  route: "/.smalti/v1/offers/:changes",
+  url: ({ changes, by }) => `/.smalti/v1/offers/${changes}${query({ by })}`,
+  replyBytesMax: () => offerBytesMax,
+  parse: ok,
+};
