@@ -18,8 +18,8 @@ test("only a waiting key create without --allow-absent advises that flag", () =>
 
 test("only key create --allow-absent may name an unfinished key", () => {
   refuseRepeat(repeat, false);
-  assert.throws(() => refuseRepeat(repeat, true), /there is a key k already/);
-  assert.throws(() => refuseRepeat(create, false), /still making key k.*--allow-absent/);
+  assert.throws(() => refuseRepeat(repeat, true), /key k already exists/);
+  assert.throws(() => refuseRepeat(create, false), /still generating key k.*--allow-absent/);
   for (const request of imports)
-    assert.throws(() => refuseRepeat(request, false), /still making key k; see: smalti key ls$/);
+    assert.throws(() => refuseRepeat(request, false), /still generating key k; see: smalti key ls$/);
 });

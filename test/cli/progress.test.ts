@@ -103,7 +103,7 @@ describe("progress where standard error is no terminal", () => {
       progress.stop();
     });
     assert.deepEqual(lines, [
-      "upload: still at work (9.0 MiB of 200.0 MiB, 921.6 KiB/s, 4 min left)",
+      "upload: in progress (9.0 MiB of 200.0 MiB, 921.6 KiB/s, 4 min left)",
       "upload: ended after 3 min (200.0 MiB of 200.0 MiB)",
     ]);
   });

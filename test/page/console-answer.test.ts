@@ -41,17 +41,17 @@ const silent = (...names: readonly string[]): Record<string, HostState> =>
 
 describe("the console says whether the hosts agree, and what to do", () => {
   const rows: readonly (readonly [string, NetworkView, title: RegExp, next: RegExp])[] = [
-    ["being asked", { ...viewOf(), isDone: false }, /^Asking six hosts…$/, /^$/],
+    ["being asked", { ...viewOf(), isDone: false }, /^Querying six hosts…$/, /^$/],
     ["no answer", viewOf(silent("w0", "w1", "w2", "w3", "r0", "r1")), /cannot tell/, /connection/],
-    ["a fork", { ...viewOf(), isFork: true }, /^No\. Stop relying/, /Keep the proofs/],
+    ["a fork", { ...viewOf(), isFork: true }, /^No\. Stop relying/, /Save the evidence/],
     ["nothing published", viewOf({}, "none"), /^Nothing is published yet/, /smalti publish/],
     ["height 0", viewOf({}, 0), /^Nothing is published yet/, /smalti publish/],
-    ["two writers away", viewOf(silent("w1", "w2")), /nothing new is accepted/, /Start w1 or w2/],
-    ["three away", viewOf(silent("w1", "w2", "w3")), /nothing new/, /Start w1, w2 and w3 again/],
-    ["a liar is needed", viewOf({ w3: "wrong", w1: "silent" }), /new files need w3/, /Start w1/],
+    ["two writers away", viewOf(silent("w1", "w2")), /no updates can be published/, /Restart w1 or w2/],
+    ["three away", viewOf(silent("w1", "w2", "w3")), /no updates/, /Restart w1, w2 and w3/],
+    ["a liar is needed", viewOf({ w3: "wrong", w1: "silent" }), /depends on w3/, /Restart w1/],
     ["liars", viewOf({ w3: "wrong", r1: "wrong" }), /^Yes, although w3 and r1 lied/, /replace w3/],
     ["a lying reader", viewOf({ r1: "wrong" }), /^Yes, although r1 lied/, /^$/],
-    ["somebody away", viewOf({ w1: "silent", r1: "late" }), /^Yes, all but w1 and r1/, /Start w1/],
+    ["somebody away", viewOf({ w1: "silent", r1: "late" }), /^Yes, all but w1 and r1/, /Restart w1/],
     ["all well", viewOf(), /^Yes, all six hosts\.$/, /^$/],
   ];
   for (const [name, view, title, next] of rows)
@@ -64,7 +64,7 @@ describe("the console says whether the hosts agree, and what to do", () => {
   test("it says who confirmed the state, when, and how many more may fail", () => {
     assert.equal(
       summarise(viewOf(), nowMs).text,
-      "State 3, confirmed 41 seconds ago by w0, w1 and w2. One of the four writers may fail or lie without harm.",
+      "Height 3, confirmed 41 seconds ago by w0, w1 and w2. One of the four writers may fail or lie without harm.",
     );
     assert.match(summarise(viewOf({ w1: "silent" }), nowMs).text, /w1 did, so no other may\.$/);
   });

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import { test } from "node:test";
 import { Auditor } from "../../../src/app/host/accountability/auditor.ts";
 import { Challenger } from "../../../src/app/host/accountability/challenger.ts";
@@ -16,15 +17,11 @@ for (const [name, { isFound }] of Object.entries(slow))
       begin = resolve;
     });
     const url = await serveFor(t, () => begin());
-    const due = [{ key: "mirror", url }];
+    const lookup = t.mock.method(dns, "lookup", () => begin());
+    const due = [{ key: "mirror", url: isFound ? url : url.replace("127.0.0.1", "localhost") }];
     const parts = {
       neighbours: {
         roll: { takeDue: () => due.pop(), recordOutcome: assert.fail, forget: assert.fail },
-        mayReach: () => {
-          if (isFound) return Promise.resolve(true);
-          begin();
-          return new Promise(() => undefined);
-        },
       },
       archive: { isConvicted: () => false },
       writer: { push: () => assert.fail() },
@@ -37,6 +34,7 @@ for (const [name, { isFound }] of Object.entries(slow))
     const end = new AbortController();
     auditor.start(end.signal);
     await begun;
+    assert.equal(lookup.mock.callCount(), isFound ? 0 : 1);
     const startedMs = performance.now();
     end.abort();
     await auditor.stop();

@@ -12,7 +12,7 @@ test("a host that joined by snapshot pauses while no source has a file", async (
   const errors: string[] = [];
   const log = { error: ({ reason }: { reason: string }) => void errors.push(reason) };
   const notifier = new Notifier();
-  const errands = new RetryingTasks({ notifier, log, fatal: assert.fail } as never);
+  const tasks = new RetryingTasks({ notifier, log, fatal: assert.fail } as never);
   let rounds = 0;
   let ended: Promise<void> = Promise.resolve();
   const completion = new Completion({
@@ -25,7 +25,7 @@ test("a host that joined by snapshot pauses while no source has a file", async (
       return 1;
     },
     retry: (what: string, work: () => Promise<void>) => {
-      ended = errands.run(what, work);
+      ended = tasks.run(what, work);
       return ended;
     },
   } as never);

@@ -73,7 +73,7 @@ describe("an embargo that ended", () => {
   test("that ends too early, or names a file twice, gives what was right until there", async () => {
     const stream = await sealed();
     await open([stream.subarray(0, 1_000_000)]);
-    assert.match(warnings.join(), /ends too early/);
+    assert.match(warnings.join(), /is truncated/);
     assert.ok(blobs.has(sha256(contents[1] ?? key)) && !blobs.has(sha256(contents[3] ?? key)));
     const half = stream.subarray(0, 900_000);
     await open([half, half]);

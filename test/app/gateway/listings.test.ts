@@ -91,9 +91,9 @@ describe("listings", () => {
 
   test("a page states its share of the names, links to the next page, and escapes names", () => {
     const page = directoryPage({ ...about, entries: [{ name, entry }], total: 7, more: name });
-    assert.match(page, /1 of 7 names in state 3, published 1970-01-01 00:00/);
+    assert.match(page, /1 of 7 entries at height 3, published 1970-01-01 00:00/);
     assert.ok(page.includes(`href="?after=${encodeURIComponent(name)}"`));
-    assert.ok(page.includes(`href="../../@2/t/${encodeURIComponent(name)}/"`), "the state before");
+    assert.ok(page.includes(`href="../../@2/t/${encodeURIComponent(name)}/"`), "the previous height");
     assert.ok(!page.includes("<b>&") && !page.includes("<i>"));
   });
 

@@ -49,7 +49,7 @@ test("a response takes one place for each chunk that it holds in memory", () => 
   const enter = (bytes: number) => outflow.enter("192.0.2.1", () => undefined, bytes);
   const large = enter(8 << 20);
   assert.notEqual(large, undefined);
-  assert.equal(enter(8 << 20), undefined, "32 places of 40 are taken");
+  assert.equal(enter(8 << 20), undefined, "32 slots of 40 are taken");
   assert.notEqual(enter(2 << 20), undefined);
   assert.equal(enter(0), undefined);
   large?.release();

@@ -47,7 +47,7 @@ describe("sending a blob from reused buffers", () => {
   beforeEach(async () => {
     [open, begun, gate] = [0, 0, Promise.resolve()];
     const blobs = { has: () => true, lend, stream: lend };
-    const host = { blobs, liar: {}, refetchBlob: () => undefined } as unknown as TreeHost;
+    const host = { blobs, refetchBlob: () => undefined } as unknown as TreeHost;
     server = configureServer();
     server.get("/", (request, reply) =>
       sendBlob({ host, request, reply }, { digest, size: pieces * pieceBytes }),

@@ -109,7 +109,7 @@ describe("one HTTP exchange", () => {
     answer = (_, response) => {
       for (let i = 0; i < 100; i++) response.writeProcessing();
     };
-    await assert.rejects(getBytes(url(), 10), /interim answers only/);
+    await assert.rejects(getBytes(url(), 10), /only interim \(1xx\)/);
   });
 
   test("only a body of a stated length is read in large pieces: others may take long to parse", async () => {
@@ -226,7 +226,11 @@ describe("one HTTP exchange", () => {
     for (const [i, silence] of silences.entries()) {
       answer = silence;
       const asked = sendRequest(url(), { timeoutMs }).then(({ body }) => collected(body));
-      await assert.rejects(asked, /within 500 ms|aborted/, `silence ${i}`);
+      await assert.rejects(
+        asked,
+        /(no response within|no data for) 500 ms|aborted/,
+        `silence ${i}`,
+      );
     }
   });
 
@@ -238,7 +242,7 @@ describe("one HTTP exchange", () => {
         await sleep(timeoutMs / 5);
       }
     };
-    await assert.rejects(sendRequest(url(), { timeoutMs }), /no answer within 500 ms/);
+    await assert.rejects(sendRequest(url(), { timeoutMs }), /no response within 500 ms/);
   });
 
   test("a time-out of zero means no time-out", async () => {
@@ -280,8 +284,8 @@ describe("one HTTP exchange", () => {
     answer = ({ socket }) => {
       socket.write("HTTP/1.1 101 Switching\r\nconnection: upgrade\r\nupgrade: x\r\n\r\n");
     };
-    await assert.rejects(sendRequest(url()), /without an answer/);
-    await assert.rejects(sendRequest(url(), { method: "POST", body: "x" }), /without an answer/);
+    await assert.rejects(sendRequest(url()), /without a response/);
+    await assert.rejects(sendRequest(url(), { method: "POST", body: "x" }), /without a response/);
   });
 
   test("the upload stops once the server has answered", async () => {
@@ -316,7 +320,7 @@ describe("one HTTP exchange", () => {
     };
     const { body } = await sendRequest(url(), { timeoutMs });
     await sleep(3 * timeoutMs);
-    await assert.rejects(collected(body), /no byte within 500 ms/);
+    await assert.rejects(collected(body), /no data for 500 ms/);
   });
 
   test("a dropped endless response ends the connection", async () => {

@@ -233,7 +233,7 @@ describe("apt archives as they are", () => {
     assert.equal(await outcome(), installed);
     const good = await readFile(inline, "utf8");
     await writeFile(inline, good.replace("Suite: s", "Suite: t"));
-    await assert.rejects(outcome(), /does not fit the Release file/);
+    await assert.rejects(outcome(), /does not match the Release file/);
     await writeFile(inline, "<html>Please log in</html>");
     await assert.rejects(outcome(), /no signature was found \(is it a login/);
     await sign("signed", user("other"));

@@ -379,11 +379,11 @@ describe("git import", () => {
     };
     await answering(
       (_, response) => response.writeHead(301, { location: "/y.git" }).end(),
-      /has another address.*with .git at its end/,
+      /has another address.*append \.git/,
     );
     await answering(
       (_, response) => response.writeHead(401, { "www-authenticate": 'Basic realm="x"' }).end(),
-      /asks for a password, or does not exist/,
+      /requires a password, or does not exist/,
     );
   });
 });

@@ -70,7 +70,7 @@ describe("what web servers answer", () => {
       void response.writeHead(302, { location: `${request.url}0` }).end("moved here");
     await assert.rejects(imported(moved), /more than 5 redirects/);
     const choices: Handler = (_, response) => void response.writeHead(300).end("choose");
-    await assert.rejects(imported(choices), /HTTP 300 without an address/);
+    await assert.rejects(imported(choices), /HTTP 300 without a valid Location/);
     for (const status of [202, 204, 206, 226])
       await assert.rejects(
         imported((_, response) => void response.writeHead(status).end()),
@@ -210,7 +210,7 @@ describe("what web servers answer", () => {
     assert.equal(text, "there");
     await assert.rejects(
       imported((_, response) => void response.writeHead(429, { "retry-after": "7200" }).end()),
-      /HTTP 429; it asks to come back in 120 minutes/,
+      /HTTP 429; .*retry in 120 minutes/,
     );
   });
 
@@ -225,7 +225,7 @@ describe("what web servers answer", () => {
     } as const;
     await assert.rejects(
       source.witness([{ path: "f", leaf }], {} as never),
-      /come back in 1 minutes/,
+      /retry in 1 minute/,
     );
   });
 
@@ -241,7 +241,7 @@ describe("what web servers answer", () => {
   test("a server that asks for a password is told apart from one without the file", async () => {
     await assert.rejects(
       imported((_, response) => void response.writeHead(401).end()),
-      /HTTP 401; it asks for a password/,
+      /HTTP 401; .*requires a password/,
     );
   });
 
@@ -298,7 +298,7 @@ describe("what web servers answer", () => {
           void response.writeHead(200, html).end(`<a rel="next" href="?after=${pages++}">more</a>`),
         { listing: `<a rel="next" href="?after=x">more</a>` },
       ),
-      /has more than 1000 parts/,
+      /has more than 1000 pages/,
     );
   });
 

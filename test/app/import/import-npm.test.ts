@@ -120,7 +120,7 @@ describe("imports from npm registries", () => {
       const packument = await now.packument("a");
       assert.equal(packument["dist-tags"]["latest"], latest);
       assert.deepEqual(await now.doubts(), []);
-      assert.equal(now.notes.includes(`a: latest names ${latest} here`), latest !== "3.0.0");
+      assert.equal(now.notes.includes(`a: latest points to ${latest} in this mirror`), latest !== "3.0.0");
     }
     const now = await imported({ packages: ["a@1.0.0", "a@1.9.0"] });
     const page = await readFile(join(now.tree, "a/index.json"), "utf8");
@@ -259,7 +259,7 @@ describe("imports from npm registries", () => {
     await assert.rejects(imported({ lock }), /e-1\.0\.0\.tgz does not have .* the lock file gives/);
     const { "node_modules/g": only } = packages;
     await writeFile(lock, JSON.stringify({ packages: { "node_modules/g": only } }));
-    await assert.rejects(imported({ lock }), /name packages of the registry/);
+    await assert.rejects(imported({ lock }), /no packages from the registry were selected/);
     await writeFile(lock, "# yarn lockfile v1");
     await assert.rejects(imported({ lock }), /is not JSON; --lock takes the package-lock\.json/);
   });

@@ -293,7 +293,7 @@ describe("imports from Python package indices", () => {
       assert.ok(now.html.includes(`#${algorithm}=${right}`));
       assert.deepEqual(await now.doubts(), []);
       serve(`<a href="/f/${name}#${algorithm}=${"0".repeat(right.length)}">${name}</a>`, [name]);
-      await assert.rejects(imported("demo"), /is not what its index says/);
+      await assert.rejects(imported("demo"), /does not match the hash in its index/);
     }
   });
 

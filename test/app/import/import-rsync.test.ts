@@ -225,7 +225,7 @@ describe("rsync import", () => {
     };
     await through(measure, async (at) => {
       const { directory, paths, notes } = await imported(staging, at);
-      isAnew = notes.some((note) => note.includes("could not continue"));
+      isAnew = notes.some((note) => note.includes("could not resume"));
       assert.deepEqual(paths, ["large"]);
       assert.ok(content.equals(await readFile(join(directory, "large"))));
     });

@@ -180,7 +180,7 @@ describe("imports", () => {
     await assert.rejects(
       async () =>
         (await openSource({ kind: "http", url: `${upstream.url}/none` })).fetch(staging, {}),
-      /nothing is there/,
+      /none\/: not found/,
     );
     await assert.rejects(async () => openSource({ kind: "http", url: "file:///etc" }), SourceError);
   });
@@ -212,7 +212,7 @@ describe("imports", () => {
     );
     const whole = await readFile(join(archive, "apt/pool/main/demo_1.0_all.deb"));
     upstream.lies.set("/apt/pool/main/demo_1.0_all.deb", Buffer.alloc(whole.length));
-    await assert.rejects(source.fetch(join(work, "apt-lie"), {}), /is not what its index says/);
+    await assert.rejects(source.fetch(join(work, "apt-lie"), {}), /does not match the hash in its index/);
     upstream.lies.clear();
     const release = await readFile(join(archive, "apt/dists/stable/InRelease"), "utf8");
     upstream.lies.set(

@@ -57,7 +57,7 @@ describe("which addresses an import may reach", () => {
       const http = await openSource({ kind: "http", url: `${source}/${name}` });
       await assert.rejects(
         http.fetch(join(work, name), {}),
-        /within this network; to allow it: --also/,
+        /a private address; .*--also/,
       );
       assert.equal(asked, 0);
     });

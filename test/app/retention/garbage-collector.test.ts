@@ -28,7 +28,7 @@ test("a collection requested during a dry run really removes the blobs", async (
     heads: { servedHeight: 1 },
     role: { state: empty },
     archive: { height: () => undefined },
-    content: { height: 1, retainer: { keep: () => undefined } },
+    content: { height: 1, retainer: { setRetained: () => undefined } },
     fetcher: { fetchAvailable: async () => 0 },
     config: { retain: { heights: "1", daily: 0, monthly: 0 } },
   } as never;

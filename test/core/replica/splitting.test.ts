@@ -367,13 +367,13 @@ describe("agreeing on a split", () => {
 
   test("a host signs only a plan that starts at its newest certified checkpoint", () => {
     const rows = [
-      [undefined, /nothing is certified/],
+      [undefined, /no certified checkpoint/],
       [pointOf(5), /caught up/],
-      [pointOf(7), /propose anew/],
-      [{ ...pointOf(6), root: logOf(5).root }, /another one here/],
-      [{ ...pointOf(6), height: 7 }, /another one here/],
-      [{ ...pointOf(6), commit: { ...stateThere.commit, index: 8 } }, /another one here/],
-      [{ ...pointOf(6), tsMs: 1 }, /another one here/],
+      [pointOf(7), /propose a new plan/],
+      [{ ...pointOf(6), root: logOf(5).root }, /a different state/],
+      [{ ...pointOf(6), height: 7 }, /a different state/],
+      [{ ...pointOf(6), commit: { ...stateThere.commit, index: 8 } }, /a different state/],
+      [{ ...pointOf(6), tsMs: 1 }, /a different state/],
     ] as const;
     for (const [certified, why] of rows) {
       const host = four.boot(Author(0));

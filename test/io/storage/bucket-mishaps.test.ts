@@ -98,11 +98,11 @@ describe("mishaps with a bucket lose nothing", () => {
     const other = { bucket: new LastingBucket() };
     await during(async (store) => {
       for (const digest of all.slice(0, 2))
-        await assert.rejects(store.read(digest), /put \[blobs\] s3 back as it was/);
+        await assert.rejects(store.read(digest), /restore the previous \[blobs\] s3/);
     }, other);
     await during((store) => areReadable(store, all));
     await loseIndex();
-    await assert.rejects(during(settled, other), /put \[blobs\] s3 back as it was/);
+    await assert.rejects(during(settled, other), /restore the previous \[blobs\] s3/);
     await during((store) => areReadable(store, all));
   });
 
@@ -151,7 +151,7 @@ describe("mishaps with a bucket lose nothing", () => {
     bucket.files.delete("owner");
     await rm(join(work, "a", "blobs", "owner"));
     const other = { bucket: new LastingBucket() };
-    assert.match(await during(troubleOf, other), /put \[blobs\] s3 back as it was/);
+    assert.match(await during(troubleOf, other), /restore the previous \[blobs\] s3/);
     await during(async (store) => {
       await areReadable(store, all);
       await settled(store);
