@@ -21,5 +21,8 @@ test("only key create --allow-absent may name an unfinished key", () => {
   assert.throws(() => refuseRepeat(repeat, true), /key k already exists/);
   assert.throws(() => refuseRepeat(create, false), /still generating key k.*--allow-absent/);
   for (const request of imports)
-    assert.throws(() => refuseRepeat(request, false), /still generating key k; see: smalti key ls$/);
+    assert.throws(
+      () => refuseRepeat(request, false),
+      /still generating key k; see: smalti key ls$/,
+    );
 });

@@ -23,7 +23,7 @@ function offered(...words: readonly string[]): readonly string[] {
   return text.split("\n").filter((line) => line !== "");
 }
 
-test("bash completes verbs, subcommands, options and their choices", () => {
+test("bash completes commands, subcommands, options and their choices", () => {
   assert.deepEqual(offered("publi"), ["publish", "publisher"]);
   assert.deepEqual(offered("publisher", "gr"), ["grant"]);
   assert.deepEqual(offered("publisher", "grant", "--gen"), ["--genesis"]);

@@ -46,12 +46,22 @@ describe("the console says whether the hosts agree, and what to do", () => {
     ["a fork", { ...viewOf(), isFork: true }, /^No\. Stop relying/, /Save the evidence/],
     ["nothing published", viewOf({}, "none"), /^Nothing is published yet/, /smalti publish/],
     ["height 0", viewOf({}, 0), /^Nothing is published yet/, /smalti publish/],
-    ["two writers away", viewOf(silent("w1", "w2")), /no updates can be published/, /Restart w1 or w2/],
+    [
+      "two writers away",
+      viewOf(silent("w1", "w2")),
+      /no updates can be published/,
+      /Restart w1 or w2/,
+    ],
     ["three away", viewOf(silent("w1", "w2", "w3")), /no updates/, /Restart w1, w2 and w3/],
     ["a liar is needed", viewOf({ w3: "wrong", w1: "silent" }), /depends on w3/, /Restart w1/],
     ["liars", viewOf({ w3: "wrong", r1: "wrong" }), /^Yes, although w3 and r1 lied/, /replace w3/],
     ["a lying reader", viewOf({ r1: "wrong" }), /^Yes, although r1 lied/, /^$/],
-    ["somebody away", viewOf({ w1: "silent", r1: "late" }), /^Yes, all but w1 and r1/, /Restart w1/],
+    [
+      "somebody away",
+      viewOf({ w1: "silent", r1: "late" }),
+      /^Yes, all but w1 and r1/,
+      /Restart w1/,
+    ],
     ["all well", viewOf(), /^Yes, all six hosts\.$/, /^$/],
   ];
   for (const [name, view, title, next] of rows)

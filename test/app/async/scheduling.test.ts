@@ -23,7 +23,7 @@ test("between two long pieces, the event loop does other work", async () => {
     if (one.length === 1 && i > 0) assert.equal(done[i - 1], "other work", done.join(", "));
 });
 
-test("whoever received least is next, and then who waited longest", async () => {
+test("the client that received least is next, and then the one that waited longest", async () => {
   const turns = new LeastServedLimiter(1);
   const order: string[] = [];
   let open: () => void = () => undefined;

@@ -122,7 +122,7 @@ describe("an appender and real hosts", () => {
     return "";
   }
 
-  /** Appends a text. Returns what is at the place that was acknowledged. */
+  /** Appends a text. Returns what is at the acknowledged position. */
   async function appended(appender: Appender, text: string): Promise<string> {
     const [place] = await appender.append([Buffer.from(text)]);
     return messageAt(place?.index ?? -1);

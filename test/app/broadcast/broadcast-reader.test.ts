@@ -206,7 +206,7 @@ describe("servers that withhold messages", () => {
     return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   }
 
-  test("one hangs, one has no news, one refuses, one drips: a fifth is asked", async () => {
+  test("one hangs, one has no new commits, one refuses, one trickles: a fifth is asked", async () => {
     const net = await startTestNetwork({ writers: 1, readers: 0 });
     try {
       const [honest = ""] = net.writers;
@@ -228,7 +228,7 @@ describe("servers that withhold messages", () => {
     }
   });
 
-  test("three that lag wait for news: a fourth has some", { timeout: 15_000 }, async () => {
+  test("three that lag wait for new commits: a fourth has some", { timeout: 15_000 }, async () => {
     const net = await startTestNetwork({ writers: 1, readers: 0 });
     try {
       const [honest = ""] = net.writers;
@@ -250,16 +250,16 @@ describe("servers that withhold messages", () => {
     }
   });
 
-  test("a server that is down for long does not end a reader that waits for news", async () => {
+  test("a server that is down for long does not end a reader that waits for new commits", async () => {
     const net = await startTestNetwork({ writers: 1, readers: 0 });
-    let isPatient: () => void = () => undefined;
-    const patient = new Promise<void>((resolve) => {
-      isPatient = resolve;
+    let onRetried: () => void = () => undefined;
+    const retried = new Promise<void>((resolve) => {
+      onRetried = resolve;
     });
     let asked = 0;
     const down = await serve((_, answer) => {
       // It is asked again every second, and all servers may fail for ten.
-      if (++asked === 14) isPatient();
+      if (++asked === 14) onRetried();
       answer.writeHead(500).end();
     });
     try {
@@ -268,7 +268,7 @@ describe("servers that withhold messages", () => {
       const reader = new BroadcastReader({ trust: net.trust, servers: [honest, down] });
       await read(reader, 1);
       const next = read(reader, 1);
-      await Promise.race([patient, next]);
+      await Promise.race([retried, next]);
       await appendMessages(honest, bytesOf(["two"]));
       assert.deepEqual((await next).map(textOf), ["two"]);
     } finally {

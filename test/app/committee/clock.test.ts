@@ -31,7 +31,7 @@ import { castOf } from "../../support/mirror/evidence-cast.ts";
 
 const cast = castOf(4, { isReal: true });
 const yearMs = 365 * 86_400_000;
-/** Stands for the clock of a writer that never answers. Questions to it are not counted. */
+/** The clock of a writer that never responds. Requests to it are not counted. */
 const hangs = -1;
 
 describe("the clocks of four writers", () => {
@@ -47,13 +47,13 @@ describe("the clocks of four writers", () => {
     const writers = await Promise.all(
       cast.network.writers.map(async (writer, i) => {
         const nodeKey = { signer: cast.signer(`w${i} node`) } as LoadedKey;
-        const desk = new RoughtimeService({ nodeKey });
+        const service = new RoughtimeService({ nodeKey });
         const server = createServer(async (request, response) => {
           const by = ahead[i];
           await onQuestion();
           if (by === hangs) return;
           asked++;
-          const said = desk.respond(await buffer(request), Date.now() + (by ?? 0));
+          const said = service.respond(await buffer(request), Date.now() + (by ?? 0));
           if (by === undefined || !said.ok) response.writeHead(503).end();
           else response.end(said.value);
         });
@@ -126,7 +126,7 @@ describe("the clocks of four writers", () => {
     assert.ok(Math.abs((told[0] ?? 0) - wrongMs) < 5000);
   });
 
-  test("after somebody has set a wrong clock right, it is compared again", async (t) => {
+  test("after an operator corrects a wrong clock, it is compared again", async (t) => {
     const real = Date.now.bind(Date);
     let wrongMs = 600_000;
     t.mock.method(Date, "now", () => real() + wrongMs);

@@ -7,13 +7,13 @@ import { eraseUnneededKeys, loadSavedShares } from "../../../src/app/host/commit
 import { saveShare } from "../../../src/app/host/committee/saved-shares.ts";
 import { defined } from "../../../src/core/base/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
-import { JointWorld, timeUp, Writer } from "../../support/mirror/threshold-world.ts";
+import { ThresholdWorld, timeUp, Writer } from "../../support/mirror/threshold-world.ts";
 
 const yearMs = 365 * 86_400_000;
 
 /** A network with a key, just after its first epoch, and the key directory of its first writer. */
-async function afterEpoch(t: TestContext, change = (world: JointWorld) => world.writers) {
-  const world = new JointWorld(4);
+async function afterEpoch(t: TestContext, change = (world: ThresholdWorld) => world.writers) {
+  const world = new ThresholdWorld(4);
   world.change({ kind: "joint-key", name: "k" });
   world.talk();
   const writer = defined(world.writers[0], "writer");

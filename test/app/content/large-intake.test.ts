@@ -145,9 +145,9 @@ test("parts are sent right through shared buffers, of a stored blob and of an ar
   const host: Pick<NeighbourHost, "part"> = {
     part: (...asked) => {
       const read = arriving.read(...asked) ?? assert.fail("the part is here");
-      return (room) => {
-        buffers.add(room);
-        return read(room);
+      return (buffer) => {
+        buffers.add(buffer);
+        return read(buffer);
       };
     },
   };

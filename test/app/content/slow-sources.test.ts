@@ -114,7 +114,7 @@ function drip(response: ServerResponse): void {
   response.once("close", () => clearInterval(timer));
 }
 
-/** Starts a source of {@link small}. It sends so many of the blobs asked for, and then ends or drips. */
+/** Starts a source of {@link small}. It sends this many of the requested blobs, then ends or trickles. */
 async function sourceOf(t: TestContext, most: number, then: "ends" | "drips") {
   const asked: number[] = [];
   const server = createServer(async (request, response) => {
@@ -144,7 +144,7 @@ async function fetchFrom(near: string, writer: string): Promise<void> {
   assert.ok([...small.keys()].every((digest) => blobs.has(digest)));
 }
 
-test("a neighbour that drips is left for a writer, and what it sent is kept", {
+test("a neighbour that trickles is dropped for a writer, and what it sent is kept", {
   timeout: 14_000,
 }, async (t) => {
   const [near, writer] = [await sourceOf(t, 1, "drips"), await sourceOf(t, 40, "ends")];
@@ -164,7 +164,7 @@ test("a neighbour that gives a good part at a time spares the writers", async (t
   assert.deepEqual(writer.asked, []);
 });
 
-test("a client leaves a server that drips for the next one", { timeout: 14_000 }, async (t) => {
+test("a client drops a server that trickles for the next one", { timeout: 14_000 }, async (t) => {
   const sources = [await sourceOf(t, 1, "drips"), await sourceOf(t, 40, "ends")];
   const client = new ContentClient({ servers: sources.map(({ url }) => url) });
   for await (const { digest, bytes } of client.smallBlobs(small.keys()))
@@ -231,14 +231,14 @@ test("the only source that has a blob gets its time, however long the others tak
   assert.deepEqual([parts.blobs.has(digestOf(bytes)), line.asked], [true, 2]);
 });
 
-test("a writer leaves one that drips as another one gets the content, step by step", {
+test("a writer drops a source that trickles as another one gets the content, step by step", {
   timeout: 14_000,
 }, async (t) => {
   const hint = (await sourceOf(t, 0, "drips")).url;
   const all = [...small];
   let has = 0;
   const other = createServer(async (request, response) => {
-    // Each time that somebody looks, the publisher has uploaded another half.
+    // At each poll, the publisher has uploaded another half.
     if (request.method === "HEAD") has += all.length / 2;
     const asked =
       request.method === "HEAD" ? [] : ((await json(request)) as { digests: Digest[] }).digests;
@@ -291,15 +291,15 @@ async function fetchOne(
   assert.ok(parts.blobs.has(digestOf(one)));
 }
 
-// Without turns, a source that drips is left after 15 s. The shorter time-out below would notice that.
+// Without the budget, a source that trickles is dropped after 15 s. The shorter time-out below would notice that.
 describe("slow writers take turns", { concurrency: true, timeout: 30_000 }, () => {
-  test("one that is slow to answer gets its turn, although the first one drips", async (t) => {
+  test("a source that is slow to respond is tried, although the first one trickles", async (t) => {
     const [hint, honest] = [await claimant(t, drip), await claimant(t, afterSilence(1500))];
     await fetchOne(t, [hint, honest]);
     assert.ok(hint.asked <= 3, `${hint.asked} requests`);
   });
 
-  test("one that drips does not keep the turn that it took from an honest one", {
+  test("a source that trickles does not keep its precedence over an honest one", {
     timeout: 14_000,
   }, async (t) => {
     await fetchOne(t, [await claimant(t, afterSilence(1500)), await claimant(t, drip)]);
@@ -317,7 +317,7 @@ describe("slow writers take turns", { concurrency: true, timeout: 30_000 }, () =
   });
 });
 
-test("a client on a slow line tries two servers, although each answer that it leaves has brought something", async (t) => {
+test("a client on a slow link tries two servers, although each aborted response delivered some data", async (t) => {
   const all = Array.from({ length: 150 }, (_, i) => bytesOf(i, 1000));
   const line = await slowLineTo(t, all);
   const missing = new Set(all.map(digestOf));

@@ -6,11 +6,11 @@ import { configureServer, listenOn } from "../../../src/app/host/gateway/index.t
 import { limits } from "../../../src/core/base/index.ts";
 
 const atOnce = 16;
-/** `atOnce` such pages take all places. */
+/** `atOnce` such pages take all slots. */
 const page = Buffer.alloc((limits.httpFlowsMax / atOnce) * limits.blobChunkBytes, "x");
 const request = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 
-test("unread long responses are bounded, and release their places once the client leaves", {
+test("unread long responses are bounded, and release their slots once the client leaves", {
   timeout: 10_000,
 }, async () => {
   const server = configureServer();

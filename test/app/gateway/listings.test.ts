@@ -93,7 +93,10 @@ describe("listings", () => {
     const page = directoryPage({ ...about, entries: [{ name, entry }], total: 7, more: name });
     assert.match(page, /1 of 7 entries at height 3, published 1970-01-01 00:00/);
     assert.ok(page.includes(`href="?after=${encodeURIComponent(name)}"`));
-    assert.ok(page.includes(`href="../../@2/t/${encodeURIComponent(name)}/"`), "the previous height");
+    assert.ok(
+      page.includes(`href="../../@2/t/${encodeURIComponent(name)}/"`),
+      "the previous height",
+    );
     assert.ok(!page.includes("<b>&") && !page.includes("<i>"));
   });
 

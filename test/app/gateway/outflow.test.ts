@@ -20,7 +20,7 @@ test("the more large responses are open, the less of each is in memory", () => {
   );
 });
 
-test("if all places are taken, the busiest address loses a stalled response", () => {
+test("if all slots are taken, the busiest address loses a stalled response", () => {
   let now = 0;
   const outflow = new Outflow(4, () => now);
   const cut: string[] = [];
@@ -44,7 +44,7 @@ test("if all places are taken, the busiest address loses a stalled response", ()
   assert.equal(enter("203.0.113.5", "e"), undefined);
 });
 
-test("a response takes one place for each chunk that it holds in memory", () => {
+test("a response takes one slot for each chunk that it holds in memory", () => {
   const outflow = new Outflow(40, () => 0);
   const enter = (bytes: number) => outflow.enter("192.0.2.1", () => undefined, bytes);
   const large = enter(8 << 20);

@@ -4,7 +4,7 @@ import { originOf, Waiters } from "../../../src/app/host/gateway/limits/waiters.
 import { Notifier } from "../../../src/app/shared/async/notifier.ts";
 
 describe("waiting requests", () => {
-  test("if all places are taken, the busiest address loses its oldest request", () => {
+  test("if all slots are taken, the busiest address loses its oldest request", () => {
     const waiters = new Waiters(10);
     const ended: string[] = [];
     const enter = (ip: string, name: string) => waiters.enter(ip, () => ended.push(name));

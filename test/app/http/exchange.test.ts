@@ -54,7 +54,7 @@ describe("one HTTP exchange", () => {
     return assert.rejects(sendRequest(url(), { timeoutMs }), { name: "ServerError", status: 500 });
   });
 
-  test("a stream may send each piece from the same memory, and a lent piece is freed", async () => {
+  test("a stream may send each piece from the same memory, and a borrowed buffer is freed", async () => {
     const sent = randomBytes(24 << 20);
     const pieces: Uint8Array[] = [];
     answer = async (request, response) => {
@@ -65,12 +65,12 @@ describe("one HTTP exchange", () => {
       }
       response.end(String(Buffer.concat(copies).equals(sent)));
     };
-    async function* fromOneRoom(): AsyncGenerator<Uint8Array> {
-      const room = Buffer.alloc(8 << 20);
-      for (let at = 0; at < sent.length; at += room.length)
-        yield room.fill(sent.subarray(at, at + room.length));
+    async function* fromOneBuffer(): AsyncGenerator<Uint8Array> {
+      const buffer = Buffer.alloc(8 << 20);
+      for (let at = 0; at < sent.length; at += buffer.length)
+        yield buffer.fill(sent.subarray(at, at + buffer.length));
     }
-    const { body } = await sendRequest(url(), { method: "PUT", body: fromOneRoom() });
+    const { body } = await sendRequest(url(), { method: "PUT", body: fromOneBuffer() });
     assert.equal(await collected(body), "true");
     assert.ok(pieces.reduce((sum, { length }) => sum + length, 0) < sent.length / 2);
   });

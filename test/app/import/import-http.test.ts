@@ -189,7 +189,7 @@ describe("what web servers answer", () => {
     }
   });
 
-  test("a transfer that always breaks off at the same place fails", async () => {
+  test("a transfer that always breaks off at the same offset fails", async () => {
     let asked = 0;
     await assert.rejects(
       imported((_, response) => {
@@ -223,10 +223,7 @@ describe("what web servers answer", () => {
       size: 1,
       executable: false,
     } as const;
-    await assert.rejects(
-      source.witness([{ path: "f", leaf }], {} as never),
-      /retry in 1 minute/,
-    );
+    await assert.rejects(source.witness([{ path: "f", leaf }], {} as never), /retry in 1 minute/);
   });
 
   test("403 for a single file counts as missing, and is told", async () => {

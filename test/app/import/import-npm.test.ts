@@ -120,7 +120,10 @@ describe("imports from npm registries", () => {
       const packument = await now.packument("a");
       assert.equal(packument["dist-tags"]["latest"], latest);
       assert.deepEqual(await now.doubts(), []);
-      assert.equal(now.notes.includes(`a: latest points to ${latest} in this mirror`), latest !== "3.0.0");
+      assert.equal(
+        now.notes.includes(`a: latest points to ${latest} in this mirror`),
+        latest !== "3.0.0",
+      );
     }
     const now = await imported({ packages: ["a@1.0.0", "a@1.9.0"] });
     const page = await readFile(join(now.tree, "a/index.json"), "utf8");

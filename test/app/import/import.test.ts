@@ -212,7 +212,10 @@ describe("imports", () => {
     );
     const whole = await readFile(join(archive, "apt/pool/main/demo_1.0_all.deb"));
     upstream.lies.set("/apt/pool/main/demo_1.0_all.deb", Buffer.alloc(whole.length));
-    await assert.rejects(source.fetch(join(work, "apt-lie"), {}), /does not match the hash in its index/);
+    await assert.rejects(
+      source.fetch(join(work, "apt-lie"), {}),
+      /does not match the hash in its index/,
+    );
     upstream.lies.clear();
     const release = await readFile(join(archive, "apt/dists/stable/InRelease"), "utf8");
     upstream.lies.set(

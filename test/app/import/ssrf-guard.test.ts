@@ -55,10 +55,7 @@ describe("which addresses an import may reach", () => {
   for (const name of ["address", "name", "v6", "decimal"])
     test(`a redirect to the local machine is not followed: ${name}`, async () => {
       const http = await openSource({ kind: "http", url: `${source}/${name}` });
-      await assert.rejects(
-        http.fetch(join(work, name), {}),
-        /a private address; .*--also/,
-      );
+      await assert.rejects(http.fetch(join(work, name), {}), /a private address; .*--also/);
       assert.equal(asked, 0);
     });
 

@@ -31,7 +31,7 @@ test("the publisher with the most open updates loses its least recently used one
   assert.ok(open.has(id("more 299")) && !open.has(id("greedy 0")));
 });
 
-test("an update with many blobs takes several places", () => {
+test("an update with many blobs takes several slots", () => {
   const open = new Map([[id("honest"), openOf("alice")]]);
   for (let i = 0; i < 20; i++) {
     open.set(id(`large ${i}`), openOf("mallory", 1_000_000));
@@ -52,16 +52,16 @@ test("updates that wait for the order are not evicted, even if no other fits", (
   assert.ok(!freeUploadSlot(open, ordered));
 });
 
-test("a shared room bounds what each cause takes, and the total", () => {
-  const room = new Quota<string>({ own: 4, all: 10 });
-  assert.ok(room.reserve("a", 4));
-  assert.ok(!room.reserve("a", 1));
-  assert.ok(room.reserve("b", 4));
-  assert.ok(!room.reserve("c", 3));
-  assert.ok(room.reserve("c", 2));
-  room.release("a", 4);
-  assert.ok(!room.reserve("d", 5), "more than its own share");
-  assert.ok(room.reserve("d", 4));
+test("a quota bounds what each cause takes, and the total", () => {
+  const quota = new Quota<string>({ own: 4, all: 10 });
+  assert.ok(quota.reserve("a", 4));
+  assert.ok(!quota.reserve("a", 1));
+  assert.ok(quota.reserve("b", 4));
+  assert.ok(!quota.reserve("c", 3));
+  assert.ok(quota.reserve("c", 2));
+  quota.release("a", 4);
+  assert.ok(!quota.reserve("d", 5), "more than its own share");
+  assert.ok(quota.reserve("d", 4));
 });
 
 test("tasks of one cause start in order up to a total size, and delay no other cause", async () => {

@@ -38,17 +38,17 @@ test("an update submitted while the epoch ends is refused, not reported as order
   const blobs = {
     has: () => true,
     read: async () => bytes,
-    // The epoch ends while the desk looks for the content.
+    // The epoch ends while the service looks for the content.
     size: (digest: string) => {
       if (digest === content) whyNot = { code: "STOPPED", detail: "the host is stopping" };
       return digest === content ? 7 : bytes.length;
     },
   } as unknown as BlobStore;
   const parts = { network, blobs, intake: blobs, writer, lists: new ChangeLists(blobs) };
-  const desk = new UploadService(verifier, () => parts);
-  const opened = await desk.open(update.wire);
+  const service = new UploadService(verifier, () => parts);
+  const opened = await service.open(update.wire);
   assert.ok(opened.ok && opened.value.state === "open");
-  const submitted = await desk.submit(update.id);
+  const submitted = await service.submit(update.id);
   assert.ok(!submitted.ok && submitted.error.code === "STOPPED");
   assert.deepEqual(ordered, []);
   whyNot = undefined;
@@ -64,8 +64,8 @@ test("the content of an update in the order is taken, although a new update woul
   const writer = { state, hasOutcome: () => false } as unknown as UploadWriter;
   const blobs = { has: () => false, size: () => undefined } as unknown as BlobStore;
   const parts = { network, blobs, intake: blobs, writer, lists: new ChangeLists(blobs) };
-  const desk = new UploadService(verifier, () => parts);
-  assert.equal((await desk.open(update.wire)).ok, false);
+  const service = new UploadService(verifier, () => parts);
+  assert.equal((await service.open(update.wire)).ok, false);
   pending.set(update.id, {});
-  assert.equal((await desk.open(update.wire)).ok, true);
+  assert.equal((await service.open(update.wire)).ok, true);
 });

@@ -205,7 +205,7 @@ test("after a storage error, a host acknowledges no write any more", async () =>
     const proposal = net.propose("alice", name, 1, "v");
     const record = net.record(proposal, net.consents(proposal, all));
     const request = { kind: "write", epoch: 0, nonce: "1".repeat(64), record } as RegisterRequest;
-    await hosts.desks[0]?.respond(encodeRequest(request));
+    await hosts.replicas[0]?.respond(encodeRequest(request));
   };
   await assert.rejects(write("x"), /no space/);
   store.flushed = flushed;
@@ -229,7 +229,7 @@ describe("the hand-over to a new committee while one old member lies", () => {
 
   async function handedOver(net: RegisterServers, lie: Lie): Promise<SimStateStore | undefined> {
     const hosts = await takeOver(net, lie);
-    await until(() => hosts.desks[4]?.isReady === true);
+    await until(() => hosts.replicas[4]?.isReady === true);
     await hosts.stop();
     return hosts.stores[4];
   }
@@ -299,7 +299,7 @@ describe("the hand-over to a new committee while one old member lies", () => {
     hosts.mayWrite = false;
     await hosts.enter(net.network, all);
     await hosts.enter(nextOf(net.network, [4, 5, 6, 7]), [...all, 4]);
-    await until(() => hosts.desks[4]?.isReady === true);
+    await until(() => hosts.replicas[4]?.isReady === true);
     await hosts.stop();
     const kept = [...(hosts.stores[4]?.range({ start: "p/", end: "r0" }) ?? [])];
     assert.deepEqual(kept, []);
@@ -315,7 +315,7 @@ describe("the hand-over to a new committee while one old member lies", () => {
       return { ...network, parent: { ...parent, at: { ...parent.at, refounded } } };
     };
     const asked = new Map<number, number>();
-    // Two of four members are gone for good. The other new ones are there, and have nothing.
+    // Two of four members are gone permanently. The other new ones are there, and have nothing.
     const isGone: Lie = (author) => {
       asked.set(author, (asked.get(author) ?? 0) + 1);
       return author === 2 || author === 3 ? new Error("gone") : undefined;
@@ -323,13 +323,13 @@ describe("the hand-over to a new committee while one old member lies", () => {
     const hosts = await takeOver(net, isGone, lost);
     await until(() => heldAt(hosts.stores[4], "x") !== undefined);
     while (hosts.nowMs <= 30_000) {
-      assert.equal(hosts.desks[4]?.isReady, false);
-      // The second question shows that the first was answered.
+      assert.equal(hosts.replicas[4]?.isReady, false);
+      // The second request shows that the first was answered.
       const before = new Map(asked);
       await until(() => [5, 6, 7].every((i) => (asked.get(i) ?? 0) > (before.get(i) ?? 0) + 1));
       hosts.nowMs += 4000;
     }
-    await until(() => hosts.desks[4]?.isReady === true);
+    await until(() => hosts.replicas[4]?.isReady === true);
     await hosts.stop();
   });
 });
@@ -342,11 +342,11 @@ describe("successive committees", () => {
     await hosts.enter(net.network, all);
     const next = nextOf(net.network, [4, 5, 6, 7]);
     await hosts.enter(next, [...all, 4, 5, 6]);
-    await until(() => [4, 5, 6].every((i) => hosts.desks[i]?.isReady === true));
-    for (const i of all) await hosts.desks[i]?.removeAll();
+    await until(() => [4, 5, 6].every((i) => hosts.replicas[i]?.isReady === true));
+    for (const i of all) await hosts.replicas[i]?.removeAll();
     assert.equal(heldAt(hosts.stores[0], "x"), undefined);
     await hosts.enter(next, [7]);
-    await until(() => hosts.desks[7]?.isReady === true);
+    await until(() => hosts.replicas[7]?.isReady === true);
     await hosts.stop();
     assert.equal(text(heldAt(hosts.stores[7], "x")), "v");
   });
@@ -363,7 +363,9 @@ describe("successive committees", () => {
     const of = { epoch: 3, nonce: "1".repeat(64), after: "" };
     const about = (epoch: number): Uint8Array =>
       encodeRequest({ kind: "inventory", sourceEpoch: epoch, ...of } as RegisterRequest);
-    const said = await Promise.all([0, 1, 2].map((epoch) => hosts.desks[0]?.respond(about(epoch))));
+    const said = await Promise.all(
+      [0, 1, 2].map((epoch) => hosts.replicas[0]?.respond(about(epoch))),
+    );
     const codes = said.map((answer) => (answer?.ok === true ? "" : answer?.error.code));
     assert.deepEqual(codes, ["", "NOT_FOUND", "NOT_READY"]);
     await hosts.stop();
@@ -380,9 +382,9 @@ describe("successive committees", () => {
     assert.ok(store !== undefined);
     const { flushed } = store;
     store.flushed = () => new Promise(() => undefined);
-    void hosts.desks[0]?.removeAll();
+    void hosts.replicas[0]?.removeAll();
     store.flushed = flushed;
-    const reborn = hosts.deskOf(store, 0);
+    const reborn = hosts.openReplica(store, 0);
     await reborn.enter(next, { isIntact: true });
     assert.deepEqual(
       [...store.range({ start: "b/", end: "r0" })].map(([key]) => key),

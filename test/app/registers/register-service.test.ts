@@ -34,7 +34,7 @@ const unreachable: RegisterTransport = {
   below: () => 0,
 };
 
-function deskOf(store: StateStore, author = 0): RegisterReplica {
+function openReplica(store: StateStore, author = 0): RegisterReplica {
   const node = signer(`node ${author}`);
   const of = { store, verifier, node, transport: unreachable, nowMs: () => 0 };
   return new RegisterReplica({ ...of, mayWrite: () => true });
@@ -74,7 +74,7 @@ const isPending = async (promise: Promise<unknown>): Promise<boolean> => {
   return (await Promise.race([promise, "pending"])) === "pending";
 };
 
-describe("the register desk of a host", () => {
+describe("the register service of a host", () => {
   test("a register's write and reads wait for the disk, and other reads do not", async () => {
     const memory = new SimStateStore(() => undefined);
     let busy: Promise<void> = Promise.resolve();
@@ -87,41 +87,41 @@ describe("the register desk of a host", () => {
       frozen: () => memory.frozen(),
       close: () => memory.close(),
     };
-    const desk = deskOf(store);
-    await desk.enter(net.network, seatIn(net.network));
+    const replica = openReplica(store);
+    await replica.enter(net.network, seatIn(net.network));
     let sync: () => void = () => undefined;
     busy = new Promise((done) => {
       sync = done;
     });
-    const written = desk.respond(write());
-    const seen = desk.respond(read());
+    const written = replica.respond(write());
+    const seen = replica.respond(read());
     assert.ok(await isPending(written), "the write was acknowledged too early");
     assert.ok(await isPending(seen), "the value was returned too early");
-    const other = desk.respond(encodeRequest({ kind: "read", epoch: 0, nonce, name: "notice" }));
+    const other = replica.respond(encodeRequest({ kind: "read", epoch: 0, nonce, name: "notice" }));
     assert.ok(!(await isPending(other)));
     // A write that began in an epoch is not acknowledged after its end.
     const next = nextOf(net.network);
-    const entered = desk.enter(next, seatIn(next));
+    const entered = replica.enter(next, seatIn(next));
     sync();
     await entered;
     const came = await written;
     assert.ok(!came.ok && came.error.code === "OTHER_EPOCH");
-    const old = await desk.respond(read());
+    const old = await replica.respond(read());
     assert.ok(
       !old.ok && old.error.code === "OTHER_EPOCH",
       "a request for an ended epoch is refused",
     );
-    assert.ok((await desk.respond(read(1))).ok);
+    assert.ok((await replica.respond(read(1))).ok);
   });
 
   test("a write whose epoch ends while it waits for a change has no effect", async () => {
     const store = new SimStateStore(() => undefined);
-    const desk = deskOf(store);
-    await desk.enter(net.network, seatIn(net.network));
+    const replica = openReplica(store);
+    await replica.enter(net.network, seatIn(net.network));
     const stop = new AbortController();
-    const written = desk.respond(write(), { ms: 60_000, signal: stop.signal });
+    const written = replica.respond(write(), { ms: 60_000, signal: stop.signal });
     const next = nextOf(net.network);
-    await desk.enter(next, seatIn(next));
+    await replica.enter(next, seatIn(next));
     stop.abort();
     const came = await written;
     assert.ok(!came.ok && came.error.code === "OTHER_EPOCH");
@@ -134,47 +134,47 @@ describe("the register desk of a host", () => {
       [4, false],
     ] as const) {
       const { network } = new RegisterServers(writers);
-      const desk = deskOf(new SimStateStore(() => undefined));
-      await desk.enter(network, { ...seatIn(network), isIntact: false });
+      const replica = openReplica(new SimStateStore(() => undefined));
+      await replica.enter(network, { ...seatIn(network), isIntact: false });
       await setImmediate();
-      assert.equal(desk.isReady, isReady, `${writers} writers`);
-      await desk.stop();
+      assert.equal(replica.isReady, isReady, `${writers} writers`);
+      await replica.stop();
     }
   });
 
   test("a host hands over registers only if it is complete and has left the epoch", async () => {
     const store = new SimStateStore(() => undefined);
-    const desk = deskOf(store);
+    const replica = openReplica(store);
     const inventory = (epoch: number, sourceEpoch: number): Uint8Array =>
       encodeRequest({ kind: "inventory", epoch, nonce, sourceEpoch, after: "" });
-    await desk.enter(net.network, seatIn(net.network));
-    const early = await desk.respond(inventory(1, 0));
+    await replica.enter(net.network, seatIn(net.network));
+    const early = await replica.respond(inventory(1, 0));
     assert.ok(!early.ok && early.error.code === "BEHIND");
     const next = nextOf(net.network);
-    await desk.enter(next, seatIn(next));
-    const given = await desk.respond(inventory(1, 0));
+    await replica.enter(next, seatIn(next));
+    const given = await replica.respond(inventory(1, 0));
     const reply = given.ok ? decodeReply(given.value) : given;
     assert.ok(reply.ok && reply.value.author === 0);
-    const lost = deskOf(new SimStateStore(() => undefined));
+    const lost = openReplica(new SimStateStore(() => undefined));
     await lost.enter(next, { ...seatIn(next), isIntact: false });
     for (const request of [inventory(1, 0), read(1)]) {
       const refused = await lost.respond(request);
       assert.ok(!refused.ok && refused.error.code === "NOT_READY");
     }
     await lost.stop();
-    const stranger = await desk.respond(inventory(1, 5));
+    const stranger = await replica.respond(inventory(1, 5));
     assert.ok(!stranger.ok && stranger.error.code === "NOT_FOUND");
   });
 
   test("a host that left the committee deletes its registers once others have them", async () => {
     const store = new SimStateStore(() => undefined);
-    const desk = deskOf(store);
-    await desk.enter(net.network, seatIn(net.network));
-    assert.ok((await desk.respond(write())).ok);
-    await desk.removeAll();
+    const replica = openReplica(store);
+    await replica.enter(net.network, seatIn(net.network));
+    assert.ok((await replica.respond(write())).ok);
+    await replica.removeAll();
     assert.ok([...store.range({ start: "", end: "~" })].length > 2, "a writer keeps its registers");
-    await desk.enter(nextOf(net.network), { isIntact: true });
-    await desk.removeAll();
+    await replica.enter(nextOf(net.network), { isIntact: true });
+    await replica.removeAll();
     const left = [...store.range({ start: "", end: "~" })].map(([key]) => key);
     assert.deepEqual(left, ["m/periods"]);
   });
@@ -184,15 +184,15 @@ describe("the register desk of a host", () => {
     after(() => rm(directory, { recursive: true, force: true }));
     for (const life of [1, 2]) {
       const store = await openStateStore(directory);
-      const desk = deskOf(store);
-      await desk.enter(net.network, seatIn(net.network));
-      if (life === 1) assert.ok((await desk.respond(write())).ok);
+      const replica = openReplica(store);
+      await replica.enter(net.network, seatIn(net.network));
+      if (life === 1) assert.ok((await replica.respond(write())).ok);
       const browse: RegisterRequest = { kind: "browse", epoch: 0, nonce, prefix: "", after: "" };
-      const page = await desk.respond(encodeRequest(browse));
+      const page = await replica.respond(encodeRequest(browse));
       assert.ok(page.ok && Buffer.from(page.value).includes("4711"));
-      const odd = await desk.respond(Uint8Array.of(1, 2, 3));
+      const odd = await replica.respond(Uint8Array.of(1, 2, 3));
       assert.ok(!odd.ok && /MALFORMED|NOT_CANONICAL/.test(odd.error.code));
-      await desk.stop();
+      await replica.stop();
       await store.close();
     }
   });

@@ -18,7 +18,7 @@ test("files that lack signatures are kept up to a limit: all of the first groups
   assert.deepEqual(kept.toSorted(), first.toSorted());
 });
 
-test("all files are kept if there is room, and one group always", () => {
+test("all files are kept if they fit, and one group always", () => {
   assert.equal([...filled(paths.length).groups.values()].flat().length, paths.length);
   const one = new DueGroups<string>(1);
   one.add("a", ["a", "b", "c"]);

@@ -15,12 +15,12 @@ import {
   stateKeys,
   writeRule,
 } from "../../../src/core/mirror/index.ts";
-import { JointWorld, timeUp } from "../../support/mirror/threshold-world.ts";
+import { ThresholdWorld, timeUp } from "../../support/mirror/threshold-world.ts";
 import { until } from "../../support/until.ts";
 
 /** Hosts with files that were there before the writers had to sign them. */
 class Before {
-  readonly world = new JointWorld(4);
+  readonly world = new ThresholdWorld(4);
   readonly #contents = new Map<Digest, Uint8Array>();
   /** Paths of which the log complains. */
   readonly complaints: string[] = [];
@@ -116,7 +116,7 @@ class Before {
   }
 }
 
-test("a file that somebody replaces while the writers sign the old one stays new", async () => {
+test("a file that a publisher replaces while the writers sign the old one stays new", async () => {
   const before = new Before();
   const { world } = before;
   before.publish(before.change("a", "old"), before.change("b", "old"));

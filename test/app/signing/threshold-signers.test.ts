@@ -13,7 +13,7 @@ import {
   stateKeys,
 } from "../../../src/core/mirror/index.ts";
 import { cpuMs } from "../../support/cpu-time.ts";
-import { JointHosts } from "../../support/mirror/threshold-hosts.ts";
+import { ThresholdHosts } from "../../support/mirror/threshold-hosts.ts";
 import { verifier } from "../../support/mirror/threshold-world.ts";
 import { draws, whenAll } from "../../support/scope.ts";
 import { until } from "../../support/until.ts";
@@ -21,11 +21,11 @@ import { until } from "../../support/until.ts";
 const deleted = ({ path }: Change): Change => ({ path, leaf: undefined, expect: "anything" });
 
 describe("writers that sign together", () => {
-  let hosts: JointHosts;
+  let hosts: ThresholdHosts;
   const isThere = (path: string) => async () => hosts.files.has(path);
 
   beforeEach(async () => {
-    hosts = new JointHosts();
+    hosts = new ThresholdHosts();
     await hosts.start();
     await hosts.makeKey("archive");
   });
@@ -169,7 +169,7 @@ describe("writers that sign together", () => {
 });
 
 test("updates that one writer cannot sign yet do not hold up others", async () => {
-  const hosts = new JointHosts();
+  const hosts = new ThresholdHosts();
   try {
     await hosts.start();
     await hosts.makeKey("archive");

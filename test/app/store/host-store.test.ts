@@ -184,7 +184,7 @@ describe("recovery of what a host has signed", () => {
     assert.equal(await joinedPlan(), join.plan);
   });
 
-  test("a record in one place, as earlier releases wrote it, is copied to the other", async () => {
+  test("a record in one location, as earlier releases wrote it, is copied to the other", async () => {
     await joining((await opened()).store);
     disk.remove("/keys/joined-split");
     assert.equal(await joinedPlan(), join.plan);

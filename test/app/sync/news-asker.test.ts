@@ -20,7 +20,7 @@ test("a host that knows of later batches waits at no source that lacks them", as
     createServer(({ url = "" }, response) => {
       asked.add(i);
       if (asked.size === 2) events.emit("both");
-      // Otherwise the request stays open, as if news could still come.
+      // Otherwise the request stays open, as if new commits could still arrive.
       if (new URL(url, "http://host").searchParams.get("wait") === "0") response.end(nothing);
     }).listen(0, "127.0.0.1"),
   );

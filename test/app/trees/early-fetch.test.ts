@@ -171,7 +171,7 @@ test("a writer fetches two files at a time for a publisher, eight in all, and no
     convicted: new Set([Author(3)]),
   };
   const running: ((isComplete: boolean) => void)[] = [];
-  const desk = new PrefetchService({
+  const service = new PrefetchService({
     network,
     verifier,
     writer: { state, submitFault: undefined },
@@ -186,7 +186,9 @@ test("a writer fetches two files at a time for a publisher, eight in all, and no
       tree: "demo",
       atMs: Date.now(),
     };
-    const said = await desk.fetch(signFetchRequest({ ...about, ...blob, from: nameOf(from) }, key));
+    const said = await service.fetch(
+      signFetchRequest({ ...about, ...blob, from: nameOf(from) }, key),
+    );
     return said.ok ? "done" : said.error.code;
   };
   assert.equal(await ask(0, 3), "BAD_REQUEST");

@@ -26,7 +26,7 @@ import { signStatement } from "../../../src/core/opinion/index.ts";
 import { encodeGroup, encodePlan, readGroup, signJoin } from "../../../src/core/split/index.ts";
 import { createKeyFile } from "../../../src/io/files/index.ts";
 import { ScriptedServer } from "../../support/http/scripted-server.ts";
-import { misdeeds } from "../../support/mirror/evidence-cases.ts";
+import { misbehaviours } from "../../support/mirror/evidence-cases.ts";
 import { castOf, digestOf, logOf, noteOf } from "../../support/mirror/evidence-cast.ts";
 import { type Printed, printed } from "../../support/printed.ts";
 
@@ -165,7 +165,7 @@ describe("commands that query lying servers", () => {
   });
 
   test("a pardon is signed only if the proof is against the named host", async () => {
-    const proof = encodeEvidence(network, misdeeds.equivocation(cast));
+    const proof = encodeEvidence(network, misbehaviours.equivocation(cast));
     const evidence = evidenceId(proof);
     const key = network.writers[1]?.nodeKey;
     const row = { key, evidence, role: "writer", kind: "equivocation", count: 1, pardon: "" };

@@ -13,7 +13,7 @@ import { fail, ok } from "../../../src/core/base/index.ts";
 import { encode } from "../../../src/core/codec/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { answerHeads, certifiedHeads, Servers, timeOf } from "../../support/http/served-heads.ts";
-import { misdeeds } from "../../support/mirror/evidence-cases.ts";
+import { misbehaviours } from "../../support/mirror/evidence-cases.ts";
 import { castOf, digestOf } from "../../support/mirror/evidence-cast.ts";
 import { hopChain } from "../../support/mirror/hop-chain.ts";
 
@@ -62,7 +62,7 @@ test("concurrent requests for the newest state store it once", async () => {
 });
 
 describe("a conviction", () => {
-  const wire = encodeEvidence(network, misdeeds["contradicting-checkpoint"](cast));
+  const wire = encodeEvidence(network, misbehaviours["contradicting-checkpoint"](cast));
   const key = network.writers[1]?.nodeKey;
   const accusing = (...evidence: string[]): object => ({
     convicted: evidence.map((one) => ({ key, evidence: one })),

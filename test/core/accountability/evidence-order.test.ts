@@ -24,7 +24,7 @@ import {
 import { type Opinion, opinionIn, signStatement } from "../../../src/core/opinion/index.ts";
 import { initialState, mirrorConfigOf } from "../../../src/core/replica/index.ts";
 import { PendingEvidence } from "../../../src/core/replica/pending-evidence.ts";
-import { misdeeds } from "../../support/mirror/evidence-cases.ts";
+import { misbehaviours } from "../../support/mirror/evidence-cases.ts";
 import {
   blockOf,
   castOf,
@@ -129,8 +129,8 @@ describe("ordered evidence", () => {
     assert.deepEqual([replica.record()?.leaf, replica.record()?.evidence], [place, id]);
   });
 
-  test("every kind of evidence convicts its culprit, and makes a checkpoint due", () => {
-    for (const evidence of Object.values(misdeeds)) {
+  test("every kind of evidence convicts its offender, and makes a checkpoint due", () => {
+    for (const evidence of Object.values(misbehaviours)) {
       const one = new Replica().run(report(wireOf(evidence(cast))));
       const due = one.events.find((event) => event.type === "checkpoint-due");
       assert.ok(due?.type === "checkpoint-due");
@@ -191,7 +191,7 @@ describe("ordered evidence", () => {
 
   test("evidence that is false, too long or for another network is ignored", () => {
     const other = castOf(4, { name: "another" });
-    const abroad = encodeEvidence(other.network, misdeeds.equivocation(other));
+    const abroad = encodeEvidence(other.network, misbehaviours.equivocation(other));
     const bent = Uint8Array.from(twins(1, 5));
     bent[bent.length - 1] = (bent.at(-1) ?? 0) ^ 1;
     replica.run(report(abroad), report(bent), report(Buffer.from("no evidence")));

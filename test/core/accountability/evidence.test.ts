@@ -15,7 +15,7 @@ import { equalBytes, flagDays } from "../../../src/core/base/index.ts";
 import { encode, type Value } from "../../../src/core/codec/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { type DagMisbehaviour, dag } from "../../../src/core/dag/index.ts";
-import { honestWorks, joinOf, misdeeds } from "../../support/mirror/evidence-cases.ts";
+import { honestWorks, joinOf, misbehaviours } from "../../support/mirror/evidence-cases.ts";
 import {
   blockOf,
   type Cast,
@@ -31,8 +31,9 @@ import {
 } from "../../support/mirror/evidence-cast.ts";
 
 const cast = castOf();
-const kinds = Object.keys(misdeeds) as readonly (keyof typeof misdeeds)[];
-const deed = (kind: keyof typeof misdeeds, by: Cast): Evidence => misdeeds[kind](by);
+const kinds = Object.keys(misbehaviours) as readonly (keyof typeof misbehaviours)[];
+const evidenceOf = (kind: keyof typeof misbehaviours, by: Cast): Evidence =>
+  misbehaviours[kind](by);
 
 test("the test data has evidence of every kind", () => {
   assert.deepEqual([...evidenceKinds(dag.misbehaviours).values()].sort(), [...kinds].sort());
@@ -41,15 +42,15 @@ test("the test data has evidence of every kind", () => {
 const verdictOf = (evidence: Evidence, { network, court }: Cast = cast) =>
   judge(encodeEvidence(network, evidence), court);
 
-/** A generous limit: the cost of evidence is its place in the order, not its bytes. */
+/** A generous limit: the cost of evidence is its position in the order, not its bytes. */
 const wireBytesMax = 4096;
 
 describe("every kind of evidence", () => {
   for (const kind of kinds) {
-    test(`${kind}: evidence convicts the culprit, offline and with the genesis alone`, (t) => {
+    test(`${kind}: evidence convicts the offender, offline and with the genesis alone`, (t) => {
       for (const isReal of [false, true]) {
         const by = castOf(4, { isReal });
-        const wire = encodeEvidence(by.network, deed(kind, by));
+        const wire = encodeEvidence(by.network, evidenceOf(kind, by));
         const verdict = judge(wire, by.court);
         assert.ok(verdict.ok, verdict.ok ? "" : verdict.error.detail);
         assert.equal(verdict.value.kind, kind);
@@ -63,7 +64,7 @@ describe("every kind of evidence", () => {
     });
 
     test(`${kind}: evidence decodes to itself, and has one encoding`, () => {
-      const wire = encodeEvidence(cast.network, deed(kind, cast));
+      const wire = encodeEvidence(cast.network, evidenceOf(kind, cast));
       const decoded = decodeEvidence(wire, dag.misbehaviours);
       assert.ok(decoded.ok);
       assert.equal(decoded.value.id, evidenceId(wire));
@@ -78,12 +79,12 @@ describe("every kind of evidence", () => {
     });
 
     test(`${kind}: evidence proves nothing in another network or with invalid signatures`, () => {
-      const wire = encodeEvidence(cast.network, deed(kind, cast));
+      const wire = encodeEvidence(cast.network, evidenceOf(kind, cast));
       const other = castOf(4, { name: "another" });
       const elsewhere = judge(wire, other.court);
       assert.equal(elsewhere.ok ? "" : elsewhere.error.code, "WRONG_GROUP");
       // The same proof, encoded for the other network. All signed bytes contain the group.
-      const moved = verdictOf(deed(kind, cast), other);
+      const moved = verdictOf(evidenceOf(kind, cast), other);
       assert.equal(moved.ok, false);
       const unsigned = judge(wire, { ...cast.court, verifier: { verify: () => false } });
       assert.equal(unsigned.ok, false);
@@ -91,7 +92,7 @@ describe("every kind of evidence", () => {
   }
 
   test("a pair in the wrong order is refused, so that each offence has one id", () => {
-    const evidence = misdeeds.equivocation(cast);
+    const evidence = misbehaviours.equivocation(cast);
     assert.ok(evidence.kind === "consensus");
     const { author, epoch, round, first, second } = evidence.proof as Twins;
     const inWrongOrder = [first, second].sort((a, b) => (a.body < b.body ? 1 : -1));
@@ -316,8 +317,8 @@ test("an answer from before a refounding convicts nobody, where the heights were
 
 describe("valid evidence with changed bytes", () => {
   for (const kind of kinds) {
-    test(`${kind}: changes convict the same culprit of the same offence, or nobody`, () => {
-      const wire = encodeEvidence(cast.network, deed(kind, cast));
+    test(`${kind}: changes convict the same offender of the same offence, or nobody`, () => {
+      const wire = encodeEvidence(cast.network, evidenceOf(kind, cast));
       const truth = judge(wire, cast.court);
       assert.ok(truth.ok);
       fc.assert(
@@ -333,7 +334,7 @@ describe("valid evidence with changed bytes", () => {
     });
 
     test(`${kind}: every bit of every signature counts`, () => {
-      const evidence = deed(kind, cast);
+      const evidence = evidenceOf(kind, cast);
       for (const signature of signaturesIn(evidence)) {
         for (const bit of [0, 255, 511]) {
           const at = bit >> 3;
@@ -374,7 +375,7 @@ describe("valid evidence with changed bytes", () => {
   });
 });
 
-/** The signatures by which the culprit convicts itself. */
+/** The signatures by which the offender convicts itself. */
 function signaturesIn(evidence: Evidence): readonly Uint8Array[] {
   switch (evidence.kind) {
     case "consensus": {

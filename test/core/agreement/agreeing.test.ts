@@ -151,7 +151,7 @@ test("a quorum that one of them sees in time reaches all, however many signature
     for (const one of hide(3, padding)) assert.equal(outcomeOf(one)?.[5], "hidden");
 });
 
-test("whoever hears too little in the second round knows that its decisions are worth nothing", () => {
+test("a writer that receives too few messages in the second round knows that its decisions are worth nothing", () => {
   const all = [0, 1, 2, 3].map((i) => participantOf(ceremonyOf(4), i, `value ${i}`));
   for (const isDeaf of [false, true]) {
     const said = all.flatMap((one) => one.message() ?? []);
@@ -163,7 +163,7 @@ test("whoever hears too little in the second round knows that its decisions are 
   );
 });
 
-test("whoever sends two values is convicted by them", () => {
+test("a writer that sends two values is convicted by them", () => {
   const ceremony = ceremonyOf(4);
   const honest = [0, 1, 2].map((i) => participantOf(ceremony, i, `value ${i}`));
   const twins = ["a", "b"].map((text) => participantOf(ceremony, 3, text));

@@ -288,7 +288,7 @@ describe("the sources that a reader follows", () => {
     assert.ok(!following.isStale(nowS * 1000) && following.isStale((nowS + 200) * 1000));
   });
 
-  test("one source sends news, and the other only announces them", () => {
+  test("one source sends new commits, and the other only announces them", () => {
     const { following, asks } = begun();
     assert.deepEqual(
       asks.map(({ mode }) => mode),
@@ -349,7 +349,7 @@ describe("the sources that a reader follows", () => {
     assert.ok(next.length === 2 && next.every((source) => source.startsWith("r")), `${next}`);
   });
 
-  test("a reader asks a writer once its neighbours brought no news for 150 s", () => {
+  test("a reader asks a writer once its neighbours delivered no new commits for 150 s", () => {
     let misled = 0;
     const following = new PlumtreeBroadcast({
       anchors,
@@ -371,7 +371,7 @@ describe("the sources that a reader follows", () => {
 });
 
 describe("serving many hosts", () => {
-  test("places: many followers from one address cannot keep others away", () => {
+  test("follower slots: many followers from one address cannot keep others away", () => {
     const places = new FollowerSlots(4);
     for (const name of ["a", "b", "c", "d"]) assert.ok(places.take(name, "crowd", 0));
     assert.ok(!places.take("e", "crowd", 1000));

@@ -358,7 +358,7 @@ describe("the next epoch", () => {
     assert.ok(areKeysUnused(configuration, around, { blockKey: key("q"), cosignKey: z }));
   });
 
-  test("an ending epoch waits for new keys of all remaining writers, but not for ever", () => {
+  test("an ending epoch waits for new keys of all remaining writers, but not forever", () => {
     const ending = { ...emptyMembership, endingMs: tsMs };
     const next = { ...configuration, epoch: 5, members: configuration.members.slice(1) };
     const staying = configuration.members.slice(1).map(({ nodeKey }) => nodeKey);
@@ -417,7 +417,7 @@ describe("the next epoch", () => {
   });
 });
 
-test("a new epoch keeps planned changes, and maps convictions to the writers' new places", () => {
+test("a new epoch keeps planned changes, and maps convictions to the writers' new indices", () => {
   const made = networkOf(
     {
       name: "x",

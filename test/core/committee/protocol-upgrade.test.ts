@@ -209,7 +209,7 @@ describe("the protocol version", () => {
     assert.equal(networks[0]?.group, first.group);
   });
 
-  test("stays when somebody adds a publisher to the genesis by hand", () => {
+  test("stays when an operator adds a publisher to the genesis by hand", () => {
     const json = JSON.parse(formatGenesis({ ...genesis, protocol: 2 }));
     const added = { key: key("publisher"), name: "p", trees: ["*"] };
     const lists = [

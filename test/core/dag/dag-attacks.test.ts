@@ -321,8 +321,8 @@ test("each writer's blocks that wait for parents are bounded in bytes", () => {
   );
 });
 
-test("a full waiting room evicts the highest round and keeps the lowest", () => {
-  const room = new SuspendedBlocks(4, () => undefined);
+test("a full set of suspended blocks evicts the highest round and keeps the lowest", () => {
+  const suspended = new SuspendedBlocks(4, () => undefined);
   const config = configOf(three);
   const block = (round: number): VerifiedBlock => {
     const parents = [3, 0, 1, 2].map((author): Ref => {
@@ -331,12 +331,12 @@ test("a full waiting room evicts the highest round and keeps the lowest", () => 
     return forge(config, { author: 3, round, parents });
   };
   const first = block(2);
-  room.suspend(first, first.header.parents);
+  suspended.suspend(first, first.header.parents);
   for (let round = 3; round <= limits.suspendedBlocksMax + 2; round++) {
     const next = block(round);
-    room.suspend(next, next.header.parents);
+    suspended.suspend(next, next.header.parents);
   }
-  assert.ok(room.has(refKey(first.ref)), "the lowest round stays");
+  assert.ok(suspended.has(refKey(first.ref)), "the lowest round stays");
 });
 
 test("a segment that the machine accepts never makes an invalid block", () => {

@@ -185,7 +185,7 @@ test("a round recorded in the guard is not signed again, even if the log lacks i
   assert.equal(machine.signedRound, 1);
 });
 
-test("a host halts for good if a quorum certifies another commit than its own", () => {
+test("a host halts permanently if a quorum certifies another commit than its own", () => {
   const config = configOf(three);
   const machine = machineOf(config, 0, { ...freshRecovery, maySign: false });
   const rounds = fullRounds(config, 8);

@@ -14,7 +14,7 @@ import {
 } from "../../support/consensus/dag-forge.ts";
 import { ruleOf } from "../../support/consensus/dag-world.ts";
 
-test("a block that references an own block before it is signed does not wait for ever", () => {
+test("a block that references an own block before it is signed does not wait forever", () => {
   const config = configOf(ruleOf("three", 4, 1), { leadersPerRound: 1 });
   const [first = []] = fullRounds(config, 1);
   const others = first.filter(({ ref }) => ref.author !== 1);

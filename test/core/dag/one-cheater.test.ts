@@ -174,12 +174,12 @@ describe("memory that a cheater fills", () => {
 
   test("an ancestor of another writer's block waits, even if its author's share is full", () => {
     const gone: string[] = [];
-    const room = new SuspendedBlocks(4, (ref) => gone.push(refKey(ref)));
+    const suspended = new SuspendedBlocks(4, (ref) => gone.push(refKey(ref)));
     for (let i = 0; i < 400; i++) {
       const one = junk(3, 2 + (i % 3));
-      room.suspend(one, one.header.parents);
+      suspended.suspend(one, one.header.parents);
     }
-    assert.ok(room.fullness <= 1 && gone.length > 100, "junk is bounded");
+    assert.ok(suspended.fullness <= 1 && gone.length > 100, "junk is bounded");
     // An honest block descends from a chain of the cheater's blocks.
     let parents = [0, 1, 2, 3].map((author) => invented(20, author));
     const chain: VerifiedBlock[] = [];
@@ -190,27 +190,29 @@ describe("memory that a cheater fills", () => {
     }
     const honest = block(1, 40, parents);
     for (const next of [honest, ...chain.toReversed()]) {
-      room.suspend(next, next.header.parents);
-      assert.ok(room.has(refKey(next.ref)), `round ${next.ref.round} is parked`);
+      suspended.suspend(next, next.header.parents);
+      assert.ok(suspended.has(refKey(next.ref)), `round ${next.ref.round} is parked`);
     }
     assert.ok(
-      room.missing().some((ref) => ref.round === 20),
+      suspended.missing().some((ref) => ref.round === 20),
       "the missing ancestors are requested",
     );
     for (let i = 0; i < 400; i++) {
       const one = junk(3, 2 + (i % 3));
-      room.suspend(one, one.header.parents);
+      suspended.suspend(one, one.header.parents);
     }
     for (const next of [honest, ...chain])
-      assert.ok(room.has(refKey(next.ref)), "more junk does not evict them");
+      assert.ok(suspended.has(refKey(next.ref)), "more junk does not evict them");
   });
 
   test("a full share keeps its lowest rounds, in whatever order blocks arrive", () => {
-    const room = new SuspendedBlocks(4, () => undefined);
+    const suspended = new SuspendedBlocks(4, () => undefined);
     const parked = Array.from({ length: 400 }, (_, i) => junk(1, i % 2 === 0 ? 500 - i : 100 + i));
-    for (const one of parked) room.suspend(one, one.header.parents);
-    const here = parked.filter((one) => room.has(refKey(one.ref))).map(({ ref }) => ref.round);
-    const gone = parked.filter((one) => !room.has(refKey(one.ref))).map(({ ref }) => ref.round);
+    for (const one of parked) suspended.suspend(one, one.header.parents);
+    const here = parked.filter((one) => suspended.has(refKey(one.ref))).map(({ ref }) => ref.round);
+    const gone = parked
+      .filter((one) => !suspended.has(refKey(one.ref)))
+      .map(({ ref }) => ref.round);
     assert.ok(here.length > 100 && gone.length > 50);
     assert.ok(
       Math.max(...here) <= Math.min(...gone),
@@ -219,14 +221,14 @@ describe("memory that a cheater fills", () => {
   });
 
   test("missing blocks are requested on behalf of each author in turn", () => {
-    const room = new SuspendedBlocks(4, () => undefined);
+    const suspended = new SuspendedBlocks(4, () => undefined);
     for (let i = 0; i < 140; i++) {
       const one = junk(3, 2);
-      room.suspend(one, one.header.parents);
+      suspended.suspend(one, one.header.parents);
     }
     const honest = junk(1, 50);
-    room.suspend(honest, honest.header.parents);
-    const first = room.missing().slice(0, limits.fetchRefsMax).map(refKey);
+    suspended.suspend(honest, honest.header.parents);
+    const first = suspended.missing().slice(0, limits.fetchRefsMax).map(refKey);
     for (const parent of honest.header.parents)
       assert.ok(
         first.includes(refKey(parent)),
@@ -315,7 +317,7 @@ describe("frames that a cheater sends", () => {
     assert.ok(driven.effects.some(({ type }) => type === "disconnect"));
   });
 
-  test("a host answers a limited number of small questions of a peer", () => {
+  test("a host answers a limited number of small requests from a peer", () => {
     const driven = new Driven(0).meet();
     for (let i = 0; i < 2000; i++) driven.hear(3, { type: "probe" });
     const answers = driven.said.filter(({ type }) => type === "probed").length;

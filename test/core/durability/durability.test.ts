@@ -140,7 +140,7 @@ describe("copies", () => {
     assert.equal(countCopies(mirrors, { tree: "data", path: "2026/may" }).newest, 3);
   });
 
-  test("property: as many mirrors with room take on a tree as copies are missing", () => {
+  test("property: as many mirrors with capacity adopt a tree as copies are missing", () => {
     const names = fc.uniqueArray(fc.integer({ min: 0, max: 99 }), { minLength: 1, maxLength: 12 });
     fc.assert(
       fc.property(names, fc.integer({ min: 1, max: 8 }), fc.nat(3), (ids, copies, full) => {

@@ -38,7 +38,7 @@ describe("appended messages are ordered once", () => {
     state = initialState(network);
   });
 
-  /** Executes a batch. Returns for each record its place as `FIRST+COUNT`, or `none` if it was refused. */
+  /** Executes a batch. Returns for each record its position as `FIRST+COUNT`, or `none` if it was refused. */
   function run(wires: readonly (Uint8Array | OrderedMessage)[], applications = 0): string[] {
     const index = state.commit.index + 1;
     const messages = wires.map(
@@ -63,7 +63,7 @@ describe("appended messages are ordered once", () => {
   const wireOf = (sequence: number, texts = ["m"], by = client): Uint8Array =>
     signAppend(recordOf(sequence, texts, by), by).wire;
 
-  test("a repeated record keeps its place, after the plain messages of its commit", () => {
+  test("a repeated record keeps its position, after the plain messages of its commit", () => {
     assert.deepEqual(run([wireOf(0, ["a", "b"]), wireOf(0, ["a", "b"]), wireOf(1)], 3), [
       "3+2",
       "3+2 again",
@@ -143,7 +143,7 @@ describe("appended messages are ordered once", () => {
       // In a quiet network, the order is behind the clocks.
       const first = wireOf(numberAt(state.tsMs + 30_000));
       assert.deepEqual(run([first]), ["0+1"]);
-      // Somebody makes keys until one of them takes this client's slot.
+      // An attacker generates keys until one of them takes this client's slot.
       state = { ...state, appends: limits.appendersMax, tsMs: state.tsMs + 60_000 };
       assert.deepEqual(run([wireOf(1, ["m"], signer("made up"))]), ["1+1"]);
       assert.equal(data.get(stateKeys.appender(client.publicKey)), undefined, "it is forgotten");

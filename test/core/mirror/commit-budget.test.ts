@@ -11,7 +11,7 @@ describe("what one commit may publish", () => {
 
   test("a commit publishes one longest list per publisher, and refuses the others as busy", () => {
     const replica = new Replica(admin, [alice, bob]);
-    // These updates claim lists of almost 256 MiB. Those that get room turn out to be malformed.
+    // These updates claim lists of almost 256 MiB. Those within the budget turn out to be malformed.
     const tooLong = limits.changeListBytesMax - 1000;
     const of = (signer: Signer, count: number) =>
       Array.from({ length: count }, () => update(replica, signer, [put("a", "1")], { tooLong }));
@@ -23,10 +23,10 @@ describe("what one commit may publish", () => {
     assert.deepEqual(replica.outcomes(), ["malformed", "busy", "busy", "malformed", "busy"]);
     const later = update(replica, alice, [put("a", "1")]);
     replica.run([later.message, ...[0, 1, 2].map((author) => held(author, later.id))]);
-    assert.equal(replica.outcomes().at(-1), "published", "the next commit has room again");
+    assert.equal(replica.outcomes().at(-1), "published", "the next commit has a new budget");
   });
 
-  test("all publishers of a commit share the room of two; the next commit has room again", () => {
+  test("all publishers of a commit share the budget of two; the next commit has a new budget", () => {
     const signers = Array.from({ length: 4 }, (_, i) => fakeSigner(`p${i}`));
     const replica = new Replica(admin, signers);
     const tooLong = limits.changeListBytesMax - 1000;
@@ -38,11 +38,11 @@ describe("what one commit may publish", () => {
   });
 
   test("the number of changes is bounded, not only the bytes", () => {
-    const room = new PublishingBudget();
-    assert.ok(room.takeChanges(alice.publicKey, limits.changesMax));
-    assert.ok(!room.takeChanges(alice.publicKey, 1));
-    assert.ok(room.takeChanges(bob.publicKey, limits.changesMax));
-    assert.ok(!room.takeChanges(admin.publicKey, 1));
-    assert.ok(room.takeBytes(alice.publicKey, 7));
+    const budget = new PublishingBudget();
+    assert.ok(budget.takeChanges(alice.publicKey, limits.changesMax));
+    assert.ok(!budget.takeChanges(alice.publicKey, 1));
+    assert.ok(budget.takeChanges(bob.publicKey, limits.changesMax));
+    assert.ok(!budget.takeChanges(admin.publicKey, 1));
+    assert.ok(budget.takeBytes(alice.publicKey, 7));
   });
 });

@@ -24,9 +24,9 @@ import { blame, deriveShareKey, noRecipient } from "../../../src/core/secret/ind
 import { newKey } from "../../../src/io/files/index.ts";
 import { signedBy, type Twist, withWrongShares } from "../../support/mirror/threshold-lies.ts";
 import {
-  JointWorld,
   jointLies,
   lying,
+  ThresholdWorld,
   timeUp,
   verifier,
   Writer,
@@ -38,17 +38,17 @@ const silent = () => undefined;
 const honest = (word: Uint8Array) => word;
 
 function founded(options = {}) {
-  const world = new JointWorld(4, 1, options);
+  const world = new ThresholdWorld(4, 1, options);
   world.change({ kind: "joint-key", name });
   world.talk();
   return world;
 }
 
-const writerOf = (world: JointWorld, i: number) => defined(world.writers[i], "writer");
-const keyOf = (world: JointWorld) => defined(world.state.thresholdKeys.get(name), "key");
-const sharings = (world: JointWorld) => readSharings(name, { get: (key) => world.get(key) });
-const kindsIn = (world: JointWorld) => new Set(world.history.map(({ body }) => body.kind));
-const codes = (events: ReturnType<JointWorld["order"]>) =>
+const writerOf = (world: ThresholdWorld, i: number) => defined(world.writers[i], "writer");
+const keyOf = (world: ThresholdWorld) => defined(world.state.thresholdKeys.get(name), "key");
+const sharings = (world: ThresholdWorld) => readSharings(name, { get: (key) => world.get(key) });
+const kindsIn = (world: ThresholdWorld) => new Set(world.history.map(({ body }) => body.kind));
+const codes = (events: ReturnType<ThresholdWorld["order"]>) =>
   events.flatMap((event) => (event.type === "ignored" ? [event.code] : []));
 const message = (
   bytes: Uint8Array,
@@ -65,7 +65,7 @@ const cheating =
     says.kind === "deals" ? withWrongShares(word, victims) : says;
 
 /** What a writer has to send now. */
-function pending(world: JointWorld, writer: Writer) {
+function pending(world: ThresholdWorld, writer: Writer) {
   const { configuration } = world.network;
   const view = { state: world.state, get: (key: string) => world.get(key), configuration };
   return [...writer.holder.poll(view, [])].flatMap(
@@ -74,13 +74,13 @@ function pending(world: JointWorld, writer: Writer) {
 }
 
 /** Orders the messages of a liar before those of the others, so that its dealing is used. */
-function liarFirst(world: JointWorld, liar: Writer) {
+function liarFirst(world: ThresholdWorld, liar: Writer) {
   world.order(...pending(world, liar).map((bytes) => message(bytes)));
   world.talk();
 }
 
 /** The names of the writers that the evidence of a world convicts. */
-function culprits({ events, network, writers }: JointWorld) {
+function culprits({ events, network, writers }: ThresholdWorld) {
   const names = events.flatMap((event) => {
     if (event.type !== "false-part") return [];
     const evidence = encodeEvidence(network, {
@@ -155,7 +155,7 @@ describe("a blame message", () => {
   });
 
   it("about a right share convicts its sender, and changes nothing", () => {
-    const world = new JointWorld(4);
+    const world = new ThresholdWorld(4);
     const liar = writerOf(world, 3);
     liar.lie = silent;
     world.change({ kind: "joint-key", name });
@@ -262,7 +262,7 @@ describe("a writer that is away", () => {
   });
 
   it("asks for a batch if empty commits have passed the time at which a session finishes", () => {
-    const world = new JointWorld(4);
+    const world = new ThresholdWorld(4);
     const present = world.writers.slice(1);
     const { holder } = writerOf(world, 1);
     world.change({ kind: "joint-key", name, allowsAbsent: true });
@@ -283,8 +283,8 @@ describe("a writer that is away", () => {
     assert.deepEqual(holder.overdue, []);
   });
 
-  it("keeps a new key from being created on the word of a possible liar", () => {
-    const world = new JointWorld(4);
+  it("keeps a new key from being created on the claim of a possibly faulty writer", () => {
+    const world = new ThresholdWorld(4);
     const [away, liar] = [writerOf(world, 0), writerOf(world, 3)];
     [away.lie, liar.lie] = [silent, lying(cheating(1), world)];
     world.change({ kind: "joint-key", name });
@@ -302,7 +302,7 @@ describe("a writer that is away", () => {
 
 describe("a key that waits for a silent writer", () => {
   it("is finished once administrators allow that, and is not begun again", () => {
-    const world = new JointWorld(4, 1, { silent: [0] });
+    const world = new ThresholdWorld(4, 1, { silent: [0] });
     writerOf(world, 0).lie = silent;
     world.change({ kind: "joint-key", name });
     world.talk();
@@ -355,7 +355,7 @@ describe("share keys", () => {
   });
 
   it("are announced once, by their own writer, for this network", () => {
-    const world = new JointWorld(4, 1, { silent: [0, 1] });
+    const world = new ThresholdWorld(4, 1, { silent: [0, 1] });
     const key = defined([...writerOf(world, 0).keys.values()][0], "key");
     const announce = (group = world.network.group, author = 0, seed = key.seed) =>
       codes(
@@ -372,7 +372,7 @@ describe("share keys", () => {
 
 describe("an imported key", () => {
   function imported(
-    world: JointWorld,
+    world: ThresholdWorld,
     recipients: Parameters<typeof dealImportedKey>[2]["recipients"],
   ) {
     const owned = newKey();
@@ -385,7 +385,7 @@ describe("an imported key", () => {
     world.talk();
     return world.state.thresholdKeys.get(name)?.publicKey === owned.publicKey;
   }
-  const announced = ({ state, network }: JointWorld) =>
+  const announced = ({ state, network }: ThresholdWorld) =>
     defined(
       announcedRecipients(
         { shareKeys: state.shareKeys, configuration: network.configuration },
@@ -395,7 +395,7 @@ describe("an imported key", () => {
     );
 
   it("is encrypted to the announced keys, and to no others", () => {
-    const world = new JointWorld(4);
+    const world = new ThresholdWorld(4);
     assert.ok(!imported(world, announced(world).with(0, newKey().publicKey)));
     assert.ok(!imported(world, announced(world).with(0, noRecipient).with(1, noRecipient)));
     assert.ok(!imported(world, announced(world).with(0, noRecipient)), "a liar would be needed");
@@ -403,7 +403,7 @@ describe("an imported key", () => {
   });
 
   it("from a released command is reshared to the share keys at once", () => {
-    const world = new JointWorld(4);
+    const world = new ThresholdWorld(4);
     assert.ok(imported(world, undefined) && world.sign(name, "text"));
     assert.equal(keyOf(world).round, 2);
   });
@@ -411,7 +411,7 @@ describe("an imported key", () => {
 
 describe("protocol version 1", () => {
   it("ignores the messages and the evidence of version 2, as released hosts do", () => {
-    const world = new JointWorld(4);
+    const world = new ThresholdWorld(4);
     const liar = writerOf(world, 3);
     world.change({ kind: "joint-key", name });
     liar.lie = lying(jointLies["deals what it does not know"], world);

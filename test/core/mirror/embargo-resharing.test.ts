@@ -20,8 +20,8 @@ import {
 import { noRecipient } from "../../../src/core/secret/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
 import {
-  JointWorld,
   startMs,
+  ThresholdWorld,
   timeUp,
   verifier,
   Writer,
@@ -30,14 +30,14 @@ import {
 const hourMs = 3_600_000;
 const link = { path: "0", leaf: { kind: "link", target: "x" }, expect: "anything" } as const;
 
-const announced = ({ state, network }: JointWorld) =>
+const announced = ({ state, network }: ThresholdWorld) =>
   announcedRecipients(
     { shareKeys: state.shareKeys, configuration: network.configuration },
     "embargo",
   );
 
 /** Publishes an embargo for these keys, and returns the outcome. */
-function embargo(world: JointWorld, recipients: readonly PublicKey[] | undefined) {
+function embargo(world: ThresholdWorld, recipients: readonly PublicKey[] | undefined) {
   const { group, configuration } = world.network;
   const { publicKey: publisher, signer } = world.publisher;
   const update = (tree: string, terms: Uint8Array) =>
@@ -48,13 +48,13 @@ function embargo(world: JointWorld, recipients: readonly PublicKey[] | undefined
   return world.publish(update(tree, terms)).find((event) => event.type === "finished")?.outcome;
 }
 
-function sealOf(world: JointWorld) {
+function sealOf(world: ThresholdWorld) {
   const [id, state] = defined([...world.state.embargoes][0], "embargo");
   return { ...state, ...decodeSeal(defined(world.get(stateKeys.seal(id)), "seal")) };
 }
 
 /** The holder with this index, and its block key. */
-function holder(world: JointWorld, index: number) {
+function holder(world: ThresholdWorld, index: number) {
   const { context, epoch, shares, holders, recipients } = sealOf(world);
   const blockKey = defined(holders.keys[index - 1], "holder");
   const key = defined(
@@ -66,14 +66,14 @@ function holder(world: JointWorld, index: number) {
   return [{ group: world.network.group, context, epoch, index, share, hasShareKey }, key] as const;
 }
 
-const reshared = (world: JointWorld, number: number, recipients = announced(world)) =>
+const reshared = (world: ThresholdWorld, number: number, recipients = announced(world)) =>
   signResharing(...holder(world, number), {
     to: world.network.configuration,
     recipients,
     random: randomBytes,
   });
 
-function order(world: JointWorld, ...wires: Uint8Array[]) {
+function order(world: ThresholdWorld, ...wires: Uint8Array[]) {
   return world.order(
     ...wires.map((bytes) => ({ author: Author(0), kind: messageKinds.share, bytes })),
   );
@@ -82,7 +82,7 @@ function order(world: JointWorld, ...wires: Uint8Array[]) {
 const codes = (events: ReturnType<typeof order>) =>
   events.flatMap((event) => (event.type === "ignored" ? [event.code] : []));
 
-function opens(world: JointWorld, ...numbers: number[]) {
+function opens(world: ThresholdWorld, ...numbers: number[]) {
   world.nowMs += hourMs;
   world.order(timeUp);
   const shown = numbers.map((number) => signReveal(...holder(world, number), randomBytes));
@@ -91,7 +91,7 @@ function opens(world: JointWorld, ...numbers: number[]) {
 
 describe("the shares of an embargo", () => {
   it("are encrypted to the announced keys of a quorum, and to no others", () => {
-    const world = new JointWorld(4);
+    const world = new ThresholdWorld(4);
     const keys = defined(announced(world), "keys");
     assert.equal(embargo(world, keys.with(0, newKey().publicKey)), "expired");
     assert.equal(embargo(world, keys.with(0, noRecipient).with(1, noRecipient)), "expired");
@@ -100,7 +100,7 @@ describe("the shares of an embargo", () => {
   });
 
   it("from a released publisher move to the embargo keys in the next epoch", () => {
-    const world = new JointWorld(4);
+    const world = new ThresholdWorld(4);
     assert.equal(embargo(world, undefined), "published");
     world.follow(world.writers);
     const toBlockKeys = signResharing(...holder(world, 1), {
@@ -114,7 +114,7 @@ describe("the shares of an embargo", () => {
   });
 
   it("are combined only from dealings for the same keys", () => {
-    const world = new JointWorld(4);
+    const world = new ThresholdWorld(4);
     embargo(world, announced(world));
     world.follow(world.writers, world.writers.slice(1));
     const [first, stale] = [reshared(world, 1), reshared(world, 2)];
@@ -127,7 +127,7 @@ describe("the shares of an embargo", () => {
   });
 
   it("cannot be opened with a proof about another key", () => {
-    const world = new JointWorld(4);
+    const world = new ThresholdWorld(4);
     embargo(world, announced(world));
     world.nowMs += hourMs;
     world.order(timeUp);
@@ -138,7 +138,7 @@ describe("the shares of an embargo", () => {
   });
 
   it("name no keys in protocol version 1, which released hosts could not decode", () => {
-    const world = new JointWorld(4, 1, { protocol: 1 });
+    const world = new ThresholdWorld(4, 1, { protocol: 1 });
     const blockKeys = world.network.writers.map(({ blockKey }) => blockKey);
     assert.equal(embargo(world, blockKeys), "malformed");
     assert.equal(embargo(world, undefined), "published");
@@ -150,7 +150,7 @@ describe("the shares of an embargo", () => {
 describe("a false share from a writer that was replaced", () => {
   for (const protocol of [1, 2])
     it(`convicts that host and not its successor, in protocol version ${protocol}`, () => {
-      const world = new JointWorld(4, 1, { protocol });
+      const world = new ThresholdWorld(4, 1, { protocol });
       embargo(world, announced(world));
       const liar = defined(world.writers[3], "writer");
       world.follow(world.writers.with(3, new Writer("new", () => world.network.group)));

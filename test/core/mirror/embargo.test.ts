@@ -295,7 +295,7 @@ describe("an embargo", () => {
       ordered: { protocol: 1, tsMs: startMs },
     });
     assert.ok(verdict.ok && verdict.value.kind === "false-share");
-    // An honest word proves nothing.
+    // An honest message proves nothing.
     const word = readShareMessage(honest.bytes);
     assert.ok(word.ok);
     const slander = encodeEvidence(mirror.network, { kind: "false-share", message: word.value });
@@ -308,7 +308,7 @@ describe("an embargo", () => {
     );
   });
 
-  it("is void, and names its publisher, if that sealed something else than own updates", () => {
+  it("is void, and names its publisher, if that encrypted something other than its own updates", () => {
     const other = newKey();
     const foreign = (mirror: Mirror) => {
       const mine = mirror.update("alpha", link("a"), releasedMark);
@@ -378,7 +378,7 @@ describe("an embargo", () => {
     assert.ok(events.some((event) => event.type === "accepted" && event.update.id === release.id));
   });
 
-  it("needs no room, and takes nobody's", () => {
+  it("needs no quota, and uses no other publisher's", () => {
     const mirror = new Mirror();
     const { release, update } = embargoed(mirror);
     mirror.publish(1, update);
@@ -428,7 +428,7 @@ describe("an embargo", () => {
     const { terms } = embargoed(mirror);
     const on = (tree: string, embargo: Uint8Array) =>
       mirror.publish(1, mirror.update(tree, link("0"), embargo));
-    // Whoever copies the shares of a foreign embargo cannot have them opened at another time, or for another tree.
+    // A publisher that copies another embargo's shares cannot have them decrypted at another time, or for another tree.
     assert.equal(on("alpha~89abcdef", terms), "malformed");
     assert.equal(on("alpha", terms), "malformed");
     assert.equal(on(sealedTree, randomBytes(20)), "malformed");

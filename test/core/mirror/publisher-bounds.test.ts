@@ -164,13 +164,13 @@ describe("a publisher's share", () => {
     );
   const of = (name: string, n: number): string[] => Array<string>(n).fill(name);
 
-  test("a publisher with a full share gets no room, and others do", () => {
+  test("a publisher with a full share is refused, and others are not", () => {
     const pending = open(of("greedy", limits.pendingPerPublisherMax));
     assert.deepEqual(decideAdmission(key("greedy"), [...pending.values()]), { isAdmitted: false });
     assert.deepEqual(decideAdmission(key("alice"), [...pending.values()]), { isAdmitted: true });
   });
 
-  test("if all room is taken, the busiest publisher's newest update makes room", () => {
+  test("if the quota is full, the busiest publisher's newest update is evicted", () => {
     const many = Array.from({ length: 16 }, (_, i) => of(`greedy ${i}`, 256)).flat();
     const pending = open(many);
     assert.equal(pending.size, limits.pendingUpdatesMax);

@@ -23,27 +23,27 @@ import {
   writeRule,
 } from "../../../src/core/mirror/index.ts";
 import {
-  JointWorld,
   jointLies,
   lying,
+  ThresholdWorld,
   timeUp,
   verifier,
   Writer,
 } from "../../support/mirror/threshold-world.ts";
 import { draws } from "../../support/scope.ts";
 
-function founded(n = 4, seed = 1): JointWorld {
-  const world = new JointWorld(n, seed);
+function founded(n = 4, seed = 1): ThresholdWorld {
+  const world = new ThresholdWorld(n, seed);
   world.change({ kind: "joint-key", name: "archive" });
   world.talk();
   return world;
 }
 
-const keyOf = (world: JointWorld): PublicKey =>
+const keyOf = (world: ThresholdWorld): PublicKey =>
   defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key");
 
 /** Node keys of those whom the evidence of a world convicts. */
-function convicted({ events, network }: JointWorld): ReadonlySet<PublicKey> {
+function convicted({ events, network }: ThresholdWorld): ReadonlySet<PublicKey> {
   const found = events.flatMap((event) => {
     if (event.type !== "false-part") return [];
     const { message, subject } = event;
@@ -60,7 +60,7 @@ function convicted({ events, network }: JointWorld): ReadonlySet<PublicKey> {
   return new Set(found);
 }
 
-describe("a joint key", () => {
+describe("a threshold key", () => {
   it("is made by the writers, named by the policy, and signs", () => {
     const world = founded();
     const key = keyOf(world);
@@ -100,7 +100,7 @@ describe("a joint key", () => {
   for (const [name, twist] of Object.entries(jointLies))
     it(`is made, used and handed over while a writer ${name}`, () => {
       for (let seed = 1; seed <= draws(1, 3, 3); seed++) {
-        const world = new JointWorld(4, seed);
+        const world = new ThresholdWorld(4, seed);
         const liar = defined(world.writers[seed % 4], "writer");
         liar.lie = lying(twist, world);
         world.change({ kind: "joint-key", name: "archive", allowsAbsent: true });
@@ -115,22 +115,22 @@ describe("a joint key", () => {
       }
     });
 
-  it("convicts whoever lies so that others can see it", () => {
+  it("convicts a writer whose misbehaviour others can verify", () => {
     const seen = ["deals a wrong share", "complains of the honest", "gives a wrong part"] as const;
     for (const name of seen) {
-      const world = new JointWorld(4, 7);
+      const world = new ThresholdWorld(4, 7);
       const liar = defined(world.writers[0], "writer");
       liar.lie = lying(jointLies[name], world);
       world.change({ kind: "joint-key", name: "archive", allowsAbsent: true });
       world.talk();
-      // Whoever answers last does not take part.
+      // The writer that responds last does not take part.
       for (let i = 0; i < 4; i++) world.sign("archive", `${i}`);
       assert.deepEqual([...convicted(world)], [liar.node.publicKey], name);
     }
   });
 
   it("takes nothing more from a dealer that lied", () => {
-    const world = new JointWorld(4);
+    const world = new ThresholdWorld(4);
     const liar = defined(world.writers[2], "writer");
     const twist = lying(jointLies["deals a wrong share"], world);
     let dealt: Uint8Array | undefined;
@@ -169,7 +169,7 @@ describe("a joint key", () => {
     const world = founded();
     const refused = world.change({ kind: "joint-key", name: "archive" });
     assert.ok(refused.some((event) => event.type === "finished" && event.outcome === "refused"));
-    const alone = new JointWorld(1);
+    const alone = new ThresholdWorld(1);
     const outcome = alone.change({ kind: "joint-key", name: "archive" });
     assert.ok(outcome.some((event) => event.type === "finished" && event.outcome === "refused"));
     assert.equal(thresholdKeyHolders(alone.network.configuration).threshold, 1);
@@ -249,7 +249,7 @@ describe("an update with files that the writers sign", () => {
   });
 
   /** A world in which such an update waits. */
-  function waiting(timeoutS?: number): { readonly world: JointWorld; readonly id: Digest } {
+  function waiting(timeoutS?: number): { readonly world: ThresholdWorld; readonly id: Digest } {
     const world = founded();
     const path = ["dists", "*", "Release"];
     const rule = writeRule({ form: "openpgp", tree: "debian", path, timeoutS });
@@ -268,7 +268,7 @@ describe("an update with files that the writers sign", () => {
     return { world, id: update.id };
   }
 
-  const filesOf = ({ state, data }: JointWorld): readonly string[] => {
+  const filesOf = ({ state, data }: ThresholdWorld): readonly string[] => {
     const directories = new DirectoryStore(
       (root) => data.get(stateKeys.node(root)),
       () => undefined,
@@ -279,7 +279,7 @@ describe("an update with files that the writers sign", () => {
   };
 
   /** Has the writers sign an update, with these changes. */
-  function signWith(world: JointWorld, id: Digest, changes: readonly Change[]): void {
+  function signWith(world: ThresholdWorld, id: Digest, changes: readonly Change[]): void {
     const bytes = encodeChanges({ tree: "debian", baseHeight: 0, changes });
     const digest = changesDigest(bytes);
     world.lists.set(digest, bytes);

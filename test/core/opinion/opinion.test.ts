@@ -30,7 +30,7 @@ class Trial {
     return this;
   }
 
-  /** Plays rounds at a fixed pace. The host's block of each arrives `lateSinceMs` after the next round began. */
+  /** Plays rounds at a fixed rate. The host's block of each arrives `lateSinceMs` after the next round began. */
   rounds(from: number, to: number, { everyMs = 10_000, lateSinceMs = 0 } = {}): this {
     for (let round = from; round <= to; round++) {
       this.see(round * everyMs, { type: "round", round: round + 1 });

@@ -46,7 +46,7 @@ function proposal(): PbftMessage {
   return { type: "propose", batch: wire, vote, ...aside };
 }
 
-/** Tells writer 1 what writer 0 says. Returns when it then asks questions of a type in ten seconds, milliseconds. */
+/** Sends writer 1 a message of writer 0. Returns the times in milliseconds of its requests of a type, over ten seconds. */
 function askedMs(type: "fetch" | "sync", said: readonly PbftMessage[], onItsWayMs = 0): number[] {
   const writer = network.consensus.participant({
     author: Author(1),

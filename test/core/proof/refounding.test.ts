@@ -196,7 +196,7 @@ describe("what a host acknowledges about a refounding is durable", () => {
   const { network, document } = lost();
   /** A store that makes nothing durable by itself. */
   const idleStore = (): SimStateStore => new SimStateStore(() => undefined);
-  const deskOn = (state: SimStateStore): RefoundingService => {
+  const serviceOn = (state: SimStateStore): RefoundingService => {
     const parts = { network, verifier, heads: {}, store: { state }, advanceEpoch: () => undefined };
     return new RefoundingService(
       parts as unknown as ConstructorParameters<typeof RefoundingService>[0],
@@ -206,7 +206,7 @@ describe("what a host acknowledges about a refounding is durable", () => {
   test("the document of the administrators", async () => {
     const state = idleStore();
     const wire = signRefounding(document, [anna, ben]);
-    assert.ok((await deskOn(state).accept(wire)).ok);
+    assert.ok((await serviceOn(state).accept(wire)).ok);
     state.restore(state.backup());
     assert.deepEqual([...readHops(state, network, network.epoch)], [wire]);
   });
@@ -215,7 +215,7 @@ describe("what a host acknowledges about a refounding is durable", () => {
     const state = idleStore();
     storeContest(state, { document: network.group, note: document.note, signers: [] });
     await state.flushed();
-    assert.ok((await deskOn(state).resume()).ok);
+    assert.ok((await serviceOn(state).resume()).ok);
     state.restore(state.backup());
     assert.equal(readContest(state), undefined);
   });

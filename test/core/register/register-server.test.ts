@@ -402,7 +402,7 @@ describe("Alice and Bob share a file on servers of which one is malicious", () =
     }
   });
 
-  test("a server repeats an old answer to Bob: it lacks the nonce of his question", () => {
+  test("a server repeats an old response to Bob: it lacks the nonce of his request", () => {
     const {
       net,
       records: [old],

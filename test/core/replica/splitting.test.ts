@@ -18,7 +18,7 @@ import {
   type SplitPlan,
   signJoin,
 } from "../../../src/core/split/index.ts";
-import { misdeeds } from "../../support/mirror/evidence-cases.ts";
+import { misbehaviours } from "../../support/mirror/evidence-cases.ts";
 import { castOf, digestOf, logOf, noteOf } from "../../support/mirror/evidence-cast.ts";
 
 const cast = castOf();
@@ -147,7 +147,7 @@ describe("a plan to split", () => {
   });
 
   test("a plan leaves out exactly the members that it convicts", () => {
-    const wire = encodeEvidence(network, misdeeds.equivocation(cast));
+    const wire = encodeEvidence(network, misbehaviours.equivocation(cast));
     const evidence = [wire];
     assert.equal(codeOf(planOf({ evidence })), "WRONG_SIDES");
     const without1 = { sides: sidesOf([0], [2, 3]) };

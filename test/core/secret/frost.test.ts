@@ -182,7 +182,7 @@ describe("signatures of a committee", () => {
     assert.throws(() => next.sign(message, [1, 2, 3, 6, 7]));
   });
 
-  it("name whoever gave a wrong part", () => {
+  it("name the signer of a wrong signature share", () => {
     const { shares, coefficients, key } = founded(4, 3);
     const made = new Map(
       [1, 2, 3].map((place) => [place, newNonces(shares[place - 1] ?? 0n, randomBytes)]),
@@ -238,7 +238,7 @@ describe("a dealt number", () => {
     assert.equal(pair.open(flat, 2), undefined);
   });
 
-  it("convicts a dealer of a wrong share, and whoever complains of a right one", () => {
+  it("convicts a dealer of a wrong share, and a holder that complains of a valid one", () => {
     const wrong = {
       ...dealt,
       shares: dealt.shares.map((one, i) =>

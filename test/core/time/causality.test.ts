@@ -6,33 +6,33 @@ import { type CausalEvent, chainBetween, vectorClocks } from "../../../src/core/
 
 /** Draws what some authors did, each after it had seen some of what the others did. */
 function draw(random: Prng): CausalEvent[] {
-  const deeds: CausalEvent[] = [];
+  const events: CausalEvent[] = [];
   const last = new Map<number, CausalEvent>();
   for (let i = 0; i < 40; i++) {
     const author = random.below(5);
     const own = last.get(author);
-    const seen = deeds.filter(() => random.below(8) === 0);
+    const seen = events.filter(() => random.below(8) === 0);
     const parents = [...(own === undefined ? [] : [own]), ...seen];
     const round = 1 + Math.max(0, ...parents.map((one) => one.round)) + random.below(2);
-    const deed = { key: `${i}`, author, round, parents: parents.map(({ key }) => key) };
-    deeds.push(deed);
-    last.set(author, deed);
+    const event = { key: `${i}`, author, round, parents: parents.map(({ key }) => key) };
+    events.push(event);
+    last.set(author, event);
   }
-  return deeds;
+  return events;
 }
 
 test("A happened before B exactly if its vector clock is smaller, and then its round is smaller too", () => {
   let [before, apart] = [0, 0];
   for (let seed = 1; seed <= 200; seed++) {
-    const deeds = draw(new Prng(seed));
-    const clocks = vectorClocks(deeds);
-    const byKey = new Map(deeds.map((deed) => [deed.key, deed]));
+    const events = draw(new Prng(seed));
+    const clocks = vectorClocks(events);
+    const byKey = new Map(events.map((event) => [event.key, event]));
     // The definition: there is a chain of references from B to A.
     const causes = new Map<string, Set<string>>();
-    for (const { key, parents } of deeds)
+    for (const { key, parents } of events)
       causes.set(key, new Set(parents.flatMap((one) => [one, ...(causes.get(one) ?? [])])));
-    for (const a of deeds)
-      for (const b of deeds) {
+    for (const a of events)
+      for (const b of events) {
         const isCause = causes.get(b.key)?.has(a.key) === true;
         const [one, other] = [clocks.get(a.key), clocks.get(b.key)];
         assert.ok(one !== undefined && other !== undefined);
@@ -43,8 +43,8 @@ test("A happened before B exactly if its vector clock is smaller, and then its r
           [chain[0], chain.at(-1)],
           isCause || a === b ? [a, b] : [undefined, undefined],
         );
-        for (const [i, deed] of chain.entries())
-          assert.ok(i === 0 || deed.parents.includes(chain[i - 1]?.key ?? ""));
+        for (const [i, event] of chain.entries())
+          assert.ok(i === 0 || event.parents.includes(chain[i - 1]?.key ?? ""));
         before += Number(isCause);
         apart += Number(a !== b && !isCause && !happenedBefore(other, one));
       }

@@ -110,7 +110,7 @@ describe("clocks that agree", () => {
         }[kind as "right"];
         const saidMs = nowMs + off;
         nowMs += random.below(300);
-        // As the client computes it: the answer was made between its question and now, and is right to 100 ms.
+        // As the client computes it: the response was made between its request and now, and is right to 100 ms.
         return { fromMs: saidMs - 100 - (nowMs + wrongMs), toMs: saidMs + 100 - sentMs };
       });
       const agreed = agreedInterval(truths, f);

@@ -83,7 +83,7 @@ describe("blob store", () => {
     }
   });
 
-  test("a lent piece stays intact until the second next one is read", async () => {
+  test("a borrowed buffer stays intact until the second next one is read", async () => {
     await putSmall(small);
     // Seven chunks, read in two stretches, the second of three chunks.
     const long = Buffer.from(
@@ -97,7 +97,7 @@ describe("blob store", () => {
       [5, 5],
     ] as const) {
       let [at, before]: [number, Uint8Array] = [start, new Uint8Array(0)];
-      const rooms = new Set<ArrayBufferLike>();
+      const buffers = new Set<ArrayBufferLike>();
       for await (const piece of store.lend(digestOf(long), { start, end })) {
         assert.deepEqual(
           Buffer.from(before),
@@ -107,10 +107,10 @@ describe("blob store", () => {
         assert.deepEqual(Buffer.from(piece), long.subarray(at, at + piece.length));
         before = piece;
         at += piece.length;
-        rooms.add(piece.buffer);
+        buffers.add(piece.buffer);
       }
       assert.equal(at, end);
-      assert.ok(rooms.size <= 2);
+      assert.ok(buffers.size <= 2);
     }
     for await (const piece of store.lend(digestOf(small), { start: 2, end: 7 }))
       assert.deepEqual(Buffer.from(piece), small.subarray(2, 7));

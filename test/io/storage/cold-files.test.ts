@@ -87,7 +87,7 @@ test("a file that is read while its space is freed stays", async (t) => {
     assert.ok(await read(store, blob));
     const isRead = new Promise<boolean>((resolve, reject) => {
       const { blocks } = statSync(path);
-      // The disk space is about to be freed, and waits for the index. Now somebody reads another part of the file.
+      // The disk space is about to be freed, and waits for the index. Now a client reads another part of the file.
       onSync = async () => {
         onSync = undefined;
         read(store, blob, 8 * 2 ** 20).then(resolve, reject);

@@ -22,8 +22,8 @@ test("the cache bounds its memory, and evicts the least recently used blob", () 
 
 test("caching a small view does not keep its large buffer alive", () => {
   const recent = new RecentBlobs();
-  const room = Buffer.alloc(1 << 20, 7);
-  recent.set(digestOf(1), room.subarray(5, 105));
+  const buffer = Buffer.alloc(1 << 20, 7);
+  recent.set(digestOf(1), buffer.subarray(5, 105));
   assert.equal(recent.get(digestOf(1))?.buffer.byteLength, 100);
   const whole = new Uint8Array(1000);
   recent.set(digestOf(2), whole);

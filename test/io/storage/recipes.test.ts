@@ -72,7 +72,7 @@ describe("a large blob that differs little from a stored one", () => {
     await rm(directory, { recursive: true, force: true });
   });
 
-  test("takes the room of its new bytes, and outlives the versions before it", async () => {
+  test("takes the space of its new bytes, and outlives the versions before it", async () => {
     const second = await insert(first, 600_000);
     const third = await insert(second, 5);
     assert.ok((await stat(fileOf(third, ".recipe"))).size < 2100);

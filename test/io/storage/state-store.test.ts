@@ -201,7 +201,7 @@ describe("state store", () => {
     assert.deepEqual(taken, [0, 0, 1, 2, 2, 2]);
   });
 
-  test("the index of blobs knows the newest places, however many there are", () => {
+  test("the index of blobs knows the newest locations, however many there are", () => {
     const index = new BlobIndex(store);
     const digestOf = (n: number) => n.toString(16).padStart(64, "0") as Digest;
     const all = (size: number) =>
@@ -215,7 +215,7 @@ describe("state store", () => {
     }
   });
 
-  test("the index finds most places of a large update in its cache, and later those of the next", (t) => {
+  test("the index finds most locations of a large update in its cache, and later those of the next", (t) => {
     const index = new BlobIndex(store);
     const digests = Array.from(
       { length: 70_000 },

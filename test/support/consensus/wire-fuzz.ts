@@ -104,7 +104,7 @@ export function plainMessages(): PeerMessage[] {
   ];
 }
 
-/** Mutates a value in one place. */
+/** Mutates a value at one position. */
 function mutate(value: Value, random: Prng): Value {
   if (typeof value === "number") return numbers[random.below(numbers.length)] ?? 0;
   if (value instanceof Uint8Array) return mutateBytes(value, random);

@@ -53,7 +53,7 @@ const author = Author(1);
 type Kind = DagMisbehaviour["kind"] | Exclude<Evidence["kind"], "consensus">;
 
 /** Evidence of each kind against writer 1. */
-export const misdeeds: Readonly<Record<Kind, (cast: Cast) => Evidence>> = {
+export const misbehaviours: Readonly<Record<Kind, (cast: Cast) => Evidence>> = {
   equivocation: (cast) =>
     ofDag({
       kind: "equivocation",
@@ -196,7 +196,7 @@ function signaturesOf(cast: Cast, other: Cast) {
   return { bodies: [...halves, ...joins, elsewhere], roots: [...roots, rootElsewhere] };
 }
 
-/** Evidence made only from honest signatures. Whoever it convicts is framed. */
+/** Evidence made only from honest signatures. Any host that it convicts is framed. */
 export function honestWorks(cast: Cast, other: Cast): fc.Arbitrary<Evidence> {
   const { bodies, roots } = signaturesOf(cast, other);
   const receipts = honestReceipts(cast);

@@ -26,7 +26,7 @@ import {
   stateKeys,
 } from "../../../src/core/mirror/index.ts";
 import { until } from "../until.ts";
-import { JointWorld } from "./threshold-world.ts";
+import { ThresholdWorld } from "./threshold-world.ts";
 
 type Writes = [string, Uint8Array | undefined][];
 
@@ -79,9 +79,9 @@ interface Host {
  * Four writers that sign together: the real parts of running hosts, over the real execution. They share the content, and
  * what they say is ordered every few milliseconds.
  */
-export class JointHosts {
+export class ThresholdHosts {
   readonly #data = new Data();
-  readonly world = new JointWorld(4, 1, { data: this.#data });
+  readonly world = new ThresholdWorld(4, 1, { data: this.#data });
   readonly blobs = new Blobs(this.world.lists);
   readonly complaints: string[] = [];
   /** Time that each writer needs to read a list of changes, milliseconds. */

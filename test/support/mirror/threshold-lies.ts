@@ -28,7 +28,7 @@ interface Writer {
 }
 
 /** What a liar sees of its network. */
-interface JointWorld {
+interface ThresholdWorld {
   readonly network: Network;
   readonly history: readonly SignedThresholdMessage[];
   sharesOf(writer: Writer, name: string): readonly bigint[];
@@ -152,7 +152,7 @@ export const jointLies = {
 } as const satisfies Record<string, Twist>;
 
 /** Has a writer send what a lie makes of its messages. */
-export function lying(twist: Twist, world: JointWorld) {
+export function lying(twist: Twist, world: ThresholdWorld) {
   return (wire: Uint8Array, _: string, writer: Writer): Uint8Array | undefined => {
     const read = readThresholdMessage(wire);
     assert.ok(read.ok);
@@ -171,7 +171,7 @@ export function lying(twist: Twist, world: JointWorld) {
 export function signedBy(
   writer: Writer,
   word: ThresholdMessage,
-  { network }: JointWorld,
+  { network }: ThresholdWorld,
 ): Uint8Array {
   const { members } = (epochOf(network, word.epoch) ?? network).configuration;
   const key = writer.keys.get(defined(members[word.index - 1], "member").blockKey);

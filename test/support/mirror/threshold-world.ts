@@ -125,8 +125,8 @@ interface WorldOptions {
   readonly silent?: readonly number[];
 }
 
-/** The state machine of a network, and what its writers say about joint keys. */
-export class JointWorld {
+/** The state machine of a network, and its writers' messages about threshold keys. */
+export class ThresholdWorld {
   readonly administrator: Key = newKey();
   readonly publisher: Key = newKey();
   readonly data: Map<string, Uint8Array>;
@@ -251,7 +251,7 @@ export class JointWorld {
       if (said.length === 0 && !this.writers.some(({ holder }) => holder.finishesAtMs < Infinity))
         return;
       const before = this.#words;
-      // Some words come later.
+      // Some messages arrive later.
       this.order(...this.random.shuffled(said).filter(() => this.random.below(4) > 0), timeUp);
       const isStill = this.#words === before;
       idle = isStill ? idle + 1 : 0;
@@ -294,7 +294,7 @@ export class JointWorld {
     return signaturesFor(want, { get: (key) => this.data.get(key), state: this.state });
   }
 
-  /** Signs one message with a joint key, and checks the signature as anybody would. */
+  /** Signs one message with a threshold key, and checks the signature as anybody would. */
   sign(key: string, text: string): boolean {
     const message = Buffer.from(text);
     const want = { key, payload: { kind: "messages", messages: [message] } } as const;
@@ -308,7 +308,7 @@ export class JointWorld {
     );
   }
 
-  /** Begins the next epoch with these writers, who have new block keys. Others go on saying what is due. */
+  /** Begins the next epoch with these writers, who have new block keys. Others keep submitting pending messages. */
   follow(writers: readonly Writer[], announcing = writers): void {
     this.writers = [...new Set([...writers, ...this.writers])];
     const members = writers.map(({ member }) => member);

@@ -89,7 +89,7 @@ export function nextOf(network: Network, numbers: readonly number[]): Network {
 /** Hosts with registers, which send requests to one another and enter epochs on command. */
 export class RegisterHosts {
   readonly stores: readonly SimStateStore[];
-  readonly desks: readonly RegisterReplica[];
+  readonly replicas: readonly RegisterReplica[];
   readonly founders: RegisterServers;
   /** The lies of the first committee's members to hosts that take over their registers. */
   lie: Lie = () => undefined;
@@ -103,10 +103,10 @@ export class RegisterHosts {
       { length: count },
       (_, i) => founders.stores[i] ?? new SimStateStore(() => undefined),
     );
-    this.desks = this.stores.map((store, i) => this.deskOf(store, i));
+    this.replicas = this.stores.map((store, i) => this.openReplica(store, i));
   }
 
-  deskOf(store: SimStateStore, i: number): RegisterReplica {
+  openReplica(store: SimStateStore, i: number): RegisterReplica {
     const transport: RegisterTransport = {
       network: this.founders.network,
       ask: async ({ name }, wire) => {
@@ -115,7 +115,7 @@ export class RegisterHosts {
         if (said instanceof Error) throw said;
         if (said !== undefined)
           return signedBy(this.founders.network, { author, role: "node" }, { request, body: said });
-        const answer = await this.desks[author]?.respond(wire);
+        const answer = await this.replicas[author]?.respond(wire);
         if (answer?.ok !== true) throw refused(answer?.error.code ?? "");
         return answer.value;
       },
@@ -137,12 +137,12 @@ export class RegisterHosts {
       const author = network.writers.find(({ nodeKey }) => nodeKey === publicKey)?.index;
       const key = network.epoch === 0 ? `cosign ${i}` : `cosign ${i} ${network.epoch}`;
       const writer = author === undefined ? undefined : { author, signer: signer(key) };
-      await this.desks[i]?.enter(network, { writer, isIntact });
+      await this.replicas[i]?.enter(network, { writer, isIntact });
     }
   }
 
   async stop(): Promise<void> {
-    for (const desk of this.desks) await desk.stop();
+    for (const replica of this.replicas) await replica.stop();
   }
 }
 

@@ -7,7 +7,7 @@ import type { BlobStore } from "../../../src/io/ports/index.ts";
 /** A blob store under test. */
 export interface BlobWorld {
   readonly store: BlobStore;
-  /** Waits until every finished blob is at its final place. */
+  /** Waits until every finished blob is at its final location. */
   settle(): Promise<void>;
 }
 

@@ -19,7 +19,7 @@ const errorOf = (code: string): string => xml(`<Error><Code>${code}</Code></Erro
 /** An S3 service in memory. It checks no signature. */
 export class MemoryBucket {
   readonly objects = new Map<string, Buffer>();
-  /** Names of objects that somebody deleted, or tried to while the bucket was away. */
+  /** Names of objects whose deletion was requested, even while the bucket was unavailable. */
   readonly deleted: string[] = [];
   fault: BucketFault | undefined;
   /** Upload → its parts, by their numbers. */

@@ -18,13 +18,13 @@ import {
   readGroup,
   signJoin,
 } from "../../../../src/core/split/index.ts";
-import { misdeeds } from "../evidence-cases.ts";
+import { misbehaviours } from "../evidence-cases.ts";
 import { type Cast, noteOf } from "../evidence-cast.ts";
 import { signAgain } from "./mutate.ts";
 import { type FuzzWorld, verifier } from "./world.ts";
 import { messageOf } from "./writers.ts";
 
-/** The keys of a committee under the names that the misdeeds use: `w1 block`. */
+/** The keys of a committee under the names that the evidence cases use: `w1 block`. */
 function castOf({ dice }: FuzzWorld, network: Network): Cast {
   const signer: Cast["signer"] = (name) => {
     const [writer = "", role] = name.split(" ");
@@ -48,11 +48,11 @@ export function accuse(
   return messageOf(world, ["evidence", encodeEvidence(named, evidence)]);
 }
 
-/** A misdeed of any kind, signed by a writer of any epoch. */
-export function misdeed(world: FuzzWorld): OrderedMessage {
+/** Misbehaviour of any kind, signed by a writer of any epoch. */
+export function misbehaviour(world: FuzzWorld): OrderedMessage {
   const { dice } = world;
   const network = dice.oneOf(...lineageOf(world.network).filter(({ faults }) => faults.n > 1));
-  const evidence = dice.oneOf(...Object.values(misdeeds))(castOf(world, network));
+  const evidence = dice.oneOf(...Object.values(misbehaviours))(castOf(world, network));
   return accuse(world, evidence, network);
 }
 
@@ -62,7 +62,7 @@ export function falseShares(world: FuzzWorld): readonly OrderedMessage[] {
   const { epoch, writers } = network;
   const index = 1 + world.dice.below(writers.length);
   const cast = castOf(world, network);
-  const [share, part] = [misdeeds["false-share"](cast), misdeeds["false-part"](cast)];
+  const [share, part] = [misbehaviours["false-share"](cast), misbehaviours["false-part"](cast)];
   assert.ok(share.kind === "false-share" && part.kind === "false-part");
   return [
     messageOf(world, ["share", encodeShareMessage({ ...share.message, epoch, index })]),

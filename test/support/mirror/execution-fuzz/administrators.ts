@@ -159,7 +159,7 @@ export function pardon(world: FuzzWorld): OrderedMessage {
   return messageOf(world, ["pardon", signPardon({ ...pardonOf(world), ...by }, signer).wire]);
 }
 
-/** Refounds the network at its present state. Some of the old writers stay, in other places and with new keys. */
+/** Refounds the network at its present state. Some of the old writers stay, at other indices and with new keys. */
 export function refound(world: FuzzWorld): void {
   const { dice, network, nowMs } = world;
   const staying = dice.shuffled(network.configuration.members).slice(0, dice.below(3));

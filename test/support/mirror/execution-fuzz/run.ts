@@ -9,7 +9,7 @@ import {
   type OrderedMessage,
   signedSource,
 } from "../../../../src/core/mirror/index.ts";
-import { accuse, falseShares, misdeed, opinion, slander, split } from "./accusers.ts";
+import { accuse, falseShares, misbehaviour, opinion, slander, split } from "./accusers.ts";
 import { change, jointGrant, pardon, policy, refound, signingRule } from "./administrators.ts";
 import { Mutator, signAgain } from "./mutate.ts";
 import { Publishers } from "./publishers.ts";
@@ -92,7 +92,7 @@ class Run {
       [3, () => policy(world)],
       [3, () => pardon(world)],
       [3, () => opinion(world)],
-      [5, () => misdeed(world)],
+      [5, () => misbehaviour(world)],
       [6, () => falseShares(world)],
       [8, () => this.#slander()],
       [12, () => this.#replay()],
