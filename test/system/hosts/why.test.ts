@@ -3,7 +3,8 @@ import { randomBytes } from "node:crypto";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import type { CausalRelation, UpdateTimeline } from "../../../src/cli/diagnostics/causality.ts";
+import type { Timeline } from "../../../src/app/shared/api/index.ts";
+import type { CausalRelation } from "../../../src/cli/diagnostics/causality.ts";
 import {
   confirmedUpdates,
   explainUpdate,
@@ -124,7 +125,7 @@ async function publishThrough(
 async function compare(
   a: string,
   b: string,
-): Promise<CausalRelation & { readonly ways: readonly [UpdateTimeline, UpdateTimeline] }> {
+): Promise<CausalRelation & { readonly ways: readonly [Timeline, Timeline] }> {
   return JSON.parse(await net.must("why", a, "--before", b, "-o", "json"));
 }
 
