@@ -10,6 +10,7 @@ import { loadConfig } from "../../app/host/config/index.ts";
 import {
   type ConvictionRow,
   call,
+  convictionsEndpoint,
   type EvidenceRow,
   evidenceEndpoint,
   evidenceListEndpoint,
@@ -276,7 +277,9 @@ async function appeal(
  * both belong to that host. Throws NOTHING_TO_PARDON, VERIFICATION_FAILED.
  */
 async function provenAgainst(host: string, options: CommonOptions, trust: Trust): Promise<Verdict> {
-  const { convicted } = await fetchOpinions(options);
+  const { convicted } = await firstResponse(options, (server) =>
+    call(server, convictionsEndpoint, {}, { timeoutMs: 5000 }),
+  );
   const conviction = convicted.find((row) => row.host === host || row.key === host);
   if (conviction === undefined || conviction.pardon !== "")
     throw coded("NOTHING_TO_PARDON", `${host} is not convicted, or was pardoned already`);

@@ -73,13 +73,15 @@ export interface OpinionsReport {
 const opinionRowsSchema = () =>
   v.array(v.object({ about: v.string(), opinion: v.string(), explained: v.string() }));
 
+const convictionsSchema = () => v.array(v.object({ host: v.string(), evidence: v.string() }));
+
 const opinionsSchema = () =>
   v.object({
     writers: field.texts(),
     matrix: v.object({}),
     reasons: opinionRowsSchema(),
     own: opinionRowsSchema(),
-    convicted: v.array(v.object({ host: v.string(), evidence: v.string() })),
+    convicted: convictionsSchema(),
     leaving: field.texts(),
   });
 
@@ -90,6 +92,13 @@ export const opinionsEndpoint: Endpoint<NoParams, OpinionsReport> = {
   url: () => "/.smalti/opinions.json",
   replyBytesMax: jsonBytesMax,
   parse: (body) => parseReport(body, opinionsSchema(), "a report of opinions"),
+};
+
+/** Only the convicted hosts. */
+export const convictionsEndpoint: Endpoint<NoParams, Pick<OpinionsReport, "convicted">> = {
+  ...opinionsEndpoint,
+  parse: (body) =>
+    parseReport(body, v.object({ convicted: convictionsSchema() }), "a report of opinions"),
 };
 
 /** Only the reasons of the ordered opinions; none if they are malformed. */

@@ -20,8 +20,8 @@ import type { HeadProof } from "./state.ts";
 const updatePath = (id: string): string => `/.smalti/v1/updates/${encodeURIComponent(id)}`;
 
 /**
- * Takes a signed update, and starts or resumes its upload. Returns its `id`, the `state` of the upload, such as `needs-
- * changes` or `ordered`, and the name of the `writer`, which earlier releases omit.
+ * Takes a signed update, and starts or resumes its upload. Returns its `id`, the `state` of the upload, such as
+ * `needs-changes` or `ordered`, and the name of the `writer`, which earlier releases omit.
  */
 export const openUpdateEndpoint: Endpoint<
   NoParams,
