@@ -65,7 +65,7 @@ describe("readers that sign wrong answers", () => {
     for (const path of ["a.txt", "sub/b.txt", "none", "sub/none/x", "a%2Etxt"]) {
       const ran = await collect(url("r2", path));
       assert.equal(ran.code, 0, `${path}: ${ran.stdout}${ran.stderr}`);
-      assert.match(ran.stdout, /^right/, path);
+      assert.match(ran.stdout, /^correct: /, path);
     }
   });
 

@@ -173,7 +173,7 @@ async function createFor(t: TestContext, options: Omit<TestnetOptions, "director
 test("a founder whose genesis has a later version waits for its upgrade", async (t) => {
   const net = await createFor(t, { writers: 1, readers: 0, protocol: laterVersion });
   await startAll(net);
-  await assertTooOld(net.host("w0"), /upgrade smalti to a release that supports it/);
+  await assertTooOld(net.host("w0"), /upgrade to a release that supports it/);
   await restart(net.host("w0"), laterRelease);
   await publishFile(net, "text");
   assert.equal(await net.must("cat", "files/text"), "text");
