@@ -12,7 +12,7 @@ import {
 } from "../src/core/pbft/index.ts";
 import { loadKeyFile } from "../src/io/files/index.ts";
 import { Links } from "../src/io/transport/links.ts";
-import { type Bend, equivocating, withholding } from "../testing/faults/index.ts";
+import { type BroadcastInterceptor, equivocating, withholding } from "../testing/faults/index.ts";
 
 /**
  * Runs a writer that cheats: the unmodified program, except for what it sends on its links. The first argument is the
@@ -35,7 +35,7 @@ async function cheat(): Promise<Links["broadcast"]> {
   };
 }
 
-async function bendOf(): Promise<Bend> {
+async function bendOf(): Promise<BroadcastInterceptor> {
   if (kind === "withhold") return withholding;
   if (kind !== "equivocate")
     throw new Error(`unknown cheat "${kind}"; use slow, withhold or equivocate`);
@@ -47,7 +47,7 @@ async function bendOf(): Promise<Bend> {
 }
 
 /** Shows one peer its true vote and the others a vote for another batch. A peer that gets a vote alone gets both. */
-function doubleVoting(network: Network, signer: Signer): Bend {
+function doubleVoting(network: Network, signer: Signer): BroadcastInterceptor {
   const config = pbftConfigOf(network);
   const twinOf = (frame: Uint8Array): Uint8Array | undefined => {
     const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;

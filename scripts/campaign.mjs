@@ -31,7 +31,7 @@ const rows = (counts) =>
     .map(([name, count]) => `  ${String(count).padStart(6)}  ${name}`)
     .join("\n");
 console.log(
-  `\nstates reached (seeds):\n${rows(result.reached)}\n\nmisbehaviour (seeds):\n${rows(result.misdeeds)}`,
+  `\nstates reached (seeds):\n${rows(result.reached)}\n\nmisbehaviour (seeds):\n${rows(result.misbehaviours)}`,
 );
 for (const failed of result.failures
   .filter(({ options }) => !options.epochs && !options.registers)

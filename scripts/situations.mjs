@@ -8,15 +8,15 @@ import {
   drawAttempt,
   drawEpoch,
   drawSpread,
-  play,
-  playFlp,
+  runFlp,
+  runSituation,
   situations,
 } from "../dist/sim/index.js";
 
 const directory = fileURLToPath(new URL("../docs/background", import.meta.url));
 const concepts = join(directory, "..", "concepts");
 for (const situation of situations) {
-  const { svg } = await play(situation);
+  const { svg } = await runSituation(situation);
   const file = join(directory, `situation-${situation.number}.svg`);
   writeFileSync(file, svg);
   console.log(`${file}: ${situation.title}`);
@@ -33,5 +33,5 @@ const spread = join(concepts, "spread.svg");
 writeFileSync(spread, await drawSpread());
 console.log(`${spread}: one update reaches 64 readers`);
 const flp = join(directory, "flp.svg");
-writeFileSync(flp, (await playFlp("pbft")).svg);
+writeFileSync(flp, (await runFlp("pbft")).svg);
 console.log(`${flp}: nothing is lost, and nothing is decided`);

@@ -1,5 +1,5 @@
 import { describePlan, type PlanOptions, planOf } from "./consensus/plan.ts";
-import { inThreads } from "./threads.ts";
+import { runInThreads } from "./threads.ts";
 
 /** A seed, and the parts of its plan that are fixed instead of drawn at random. */
 export interface Job {
@@ -15,7 +15,7 @@ export interface SeedReport {
   readonly heights: number;
   readonly trace: string;
   readonly reached: readonly string[];
-  readonly misdeeds: readonly string[];
+  readonly misbehaviours: readonly string[];
 }
 
 /** The result of one seed. */
@@ -31,7 +31,7 @@ export interface CampaignResult {
   readonly failures: readonly SeedResult[];
   /** State → number of seeds that reached it. */
   readonly reached: ReadonlyMap<string, number>;
-  readonly misdeeds: ReadonlyMap<string, number>;
+  readonly misbehaviours: ReadonlyMap<string, number>;
 }
 
 /** A job to run. The second run of a seed carries the trace of the first. */
@@ -59,16 +59,16 @@ export async function campaign(options: {
   const endMs = startedMs + (options.forMs ?? Number.POSITIVE_INFINITY);
   const tally = new Tally();
   const nextRun = (): Run | undefined => {
-    const rerun = tally.again.pop();
+    const rerun = tally.reruns.pop();
     if (rerun !== undefined || performance.now() > endMs) return rerun;
     const next = options.jobs.next();
     return next.done === true ? undefined : next.value;
   };
-  await inThreads<Run, SeedReport>(nextRun, (run, report) => {
+  await runInThreads<Run, SeedReport>(nextRun, (run, report) => {
     const result = tally.count(run, toResult(run, report));
     if (result !== undefined) options.onSeed?.(result, tally.seeds);
   });
-  const { seeds, simulatedMs, failures, reached, misdeeds: misbehaviours } = tally;
+  const { seeds, simulatedMs, failures, reached, misbehaviours } = tally;
   const wallS = (performance.now() - startedMs) / 1000;
   return {
     seeds,
@@ -76,12 +76,12 @@ export async function campaign(options: {
     wallS,
     failures,
     reached,
-    misdeeds: misbehaviours,
+    misbehaviours,
   };
 }
 
 /** Defaults for the counters of a report, for worlds that do not count them. */
-export const nothing = { messages: 0, heights: 0, reached: [], misdeeds: [] } as const;
+export const emptyReport = { messages: 0, heights: 0, reached: [], misbehaviours: [] } as const;
 
 function toResult({ seed, options }: Job, report: SeedReport | Error): SeedResult {
   const plan = planOf(seed, options);
@@ -96,7 +96,7 @@ function toResult({ seed, options }: Job, report: SeedReport | Error): SeedResul
   };
   if (!(report instanceof Error)) return { ...details, ...report };
   const failure = `crash of the simulation: ${report.stack}`;
-  return { ...details, ...nothing, failure, simulatedMs: 0, trace: "" };
+  return { ...details, ...emptyReport, failure, simulatedMs: 0, trace: "" };
 }
 
 /** Aggregates the results of seeds, and schedules their second runs. */
@@ -105,12 +105,12 @@ class Tally {
   simulatedMs = 0;
   readonly failures: SeedResult[] = [];
   readonly reached = new Map<string, number>();
-  readonly misdeeds = new Map<string, number>();
-  readonly again: Run[] = [];
+  readonly misbehaviours = new Map<string, number>();
+  readonly reruns: Run[] = [];
 
   /** Counts a result. Returns it, or undefined if it comes from a second run that is equal to the first. */
   count({ firstTrace }: Run, result: SeedResult): SeedResult | undefined {
-    const { seed, options, trace, failure, reached, misdeeds: misbehaviours } = result;
+    const { seed, options, trace, failure, reached, misbehaviours } = result;
     if (firstTrace === trace) return undefined;
     if (firstTrace !== undefined) {
       const mismatch = { ...result, failure: "D: two runs of the same seed differ" };
@@ -120,9 +120,10 @@ class Tally {
     this.seeds++;
     this.simulatedMs += result.simulatedMs;
     if (failure !== undefined) this.failures.push(result);
-    else if (runsTwice(seed)) this.again.push({ seed, options, firstTrace: trace });
+    else if (runsTwice(seed)) this.reruns.push({ seed, options, firstTrace: trace });
     for (const state of reached) this.reached.set(state, (this.reached.get(state) ?? 0) + 1);
-    for (const name of misbehaviours) this.misdeeds.set(name, (this.misdeeds.get(name) ?? 0) + 1);
+    for (const name of misbehaviours)
+      this.misbehaviours.set(name, (this.misbehaviours.get(name) ?? 0) + 1);
     return result;
   }
 }

@@ -11,7 +11,7 @@
  */
 
 export { adversaries } from "./adversaries/adversaries.ts";
-export { malloryTricks } from "./adversaries/mallory.ts";
+export { publisherAttacks } from "./adversaries/mallory.ts";
 export { allSchedules } from "./adversaries/schedules.ts";
 export {
   type CampaignResult,
@@ -26,20 +26,20 @@ export { Liveness } from "./consensus/liveness.ts";
 export { decodeMessage, encodeMessage, type PeerMessage } from "./consensus/messages.ts";
 export {
   type AdversaryName,
+  adversariesAgainst,
   adversaryNames,
   type ConsensusName,
-  cheatsAgainst,
   committeeSizes,
   consensusNames,
   describePlan,
-  type HostFault,
+  type FaultKind,
+  faultKinds,
+  type HostDiskFault,
   type Plan,
   type PlanOptions,
   planOf,
-  type Trouble,
-  troubles,
 } from "./consensus/plan.ts";
-export type { Note } from "./consensus/realm.ts";
+export type { SimEvent } from "./consensus/realm.ts";
 export { type Outcome, runPlan } from "./consensus/run.ts";
 export { commandOf, shrink } from "./consensus/shrink.ts";
 export { World } from "./consensus/world.ts";
@@ -48,7 +48,7 @@ export { refound } from "./epochs/epoch-refound.ts";
 export { type EpochOutcome, runEpochs } from "./epochs/epoch-run.ts";
 export { EpochWorld } from "./epochs/epoch-world.ts";
 export { SimBlobStore } from "./kernel/blob-store.ts";
-export { signaturesOf } from "./kernel/crypto.ts";
+export { createSignatures } from "./kernel/crypto.ts";
 export { diskFaults, SimDisk } from "./kernel/disk.ts";
 export { isLinearizable, type Operation } from "./kernel/linearizable.ts";
 export { SimNetwork } from "./kernel/network.ts";
@@ -57,18 +57,18 @@ export { neverReached } from "./kernel/sometimes.ts";
 export { SimStateStore } from "./kernel/stores.ts";
 export { attempts, drawAttempt, Servers } from "./pictures/attempts.ts";
 export { drawEpoch } from "./pictures/epoch-picture.ts";
-export { playFlp, type Undecided } from "./pictures/flp.ts";
-export { type Played, play, situationDetector } from "./pictures/play.ts";
+export { type FlpResult, runFlp } from "./pictures/flp.ts";
+export { runSituation, type SituationResult, situationDetector } from "./pictures/play.ts";
 export {
   type Letter,
   letters,
   type Situation,
-  type Stage,
+  type SituationDriver,
   situations,
 } from "./pictures/situations.ts";
 export { drawSpread } from "./pictures/swarm-picture.ts";
 export { Timeline } from "./pictures/timeline.ts";
-export { RegisterRogue, registerTricks } from "./registers/register-rogue.ts";
+export { ByzantineRegisterClient, registerAttacks } from "./registers/register-rogue.ts";
 export { type RegisterOutcome, runRegisters } from "./registers/register-run.ts";
 export { RegisterWorld } from "./registers/register-world.ts";
 export { Swarm, type SwarmOptions } from "./swarm/swarm.ts";

@@ -12,7 +12,7 @@ const jobsPerThread = 200;
  * Runs jobs in as many threads as there are cores (`worker.ts`), until `nextJob` returns undefined. `onEnd` gets each
  * job with its result, or with the error that ended its thread; a new thread then continues.
  */
-export async function inThreads<Job, Result>(
+export async function runInThreads<Job, Result>(
   nextJob: () => Job | undefined,
   onEnd: (job: Job, result: Result | Error) => void,
 ): Promise<void> {

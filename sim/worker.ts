@@ -1,6 +1,6 @@
 import { parentPort } from "node:worker_threads";
 import { runSchedules, type SchedulesJob } from "./adversaries/schedules.ts";
-import { type Job, nothing, type SeedReport } from "./campaign.ts";
+import { emptyReport, type Job, type SeedReport } from "./campaign.ts";
 import { planOf } from "./consensus/plan.ts";
 import { runPlan } from "./consensus/run.ts";
 import { runEpochs } from "./epochs/epoch-run.ts";
@@ -20,28 +20,20 @@ function runJob(job: Job): Promise<SeedReport> {
 
 async function runConsensusJob({ seed, options }: Job): Promise<SeedReport> {
   const outcome = await runPlan(planOf(seed, options));
-  const {
-    failure,
-    simulatedMs,
-    trace,
-    reached,
-    misdeeds: misbehaviours,
-    messages,
-    heights,
-  } = outcome;
-  const states = { reached: [...reached.keys()], misdeeds: [...misbehaviours.keys()] };
+  const { failure, simulatedMs, trace, reached, misbehaviours, messages, heights } = outcome;
+  const states = { reached: [...reached.keys()], misbehaviours: [...misbehaviours.keys()] };
   return { failure, simulatedMs, trace, messages, heights, ...states };
 }
 
 async function runRegisterJob({ seed }: Job): Promise<SeedReport> {
   const { violation: failure, simulatedMs, trace, operations, drawn } = await runRegisters(seed);
   const reached = [...drawn].map((kind) => `registers: ${kind}`);
-  return { ...nothing, failure, simulatedMs, trace, messages: operations, reached };
+  return { ...emptyReport, failure, simulatedMs, trace, messages: operations, reached };
 }
 
 async function runEpochJob({ seed, options }: Job): Promise<SeedReport> {
   const outcome = await runEpochs(seed, options.consensus);
   const { violation: failure, simulatedMs, trace, acknowledged, drawn } = outcome;
   const reached = [...drawn].map((kind) => `epochs: ${kind}`);
-  return { ...nothing, failure, simulatedMs, trace, messages: acknowledged, reached };
+  return { ...emptyReport, failure, simulatedMs, trace, messages: acknowledged, reached };
 }

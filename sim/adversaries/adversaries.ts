@@ -1,20 +1,20 @@
 import { type Author, Round } from "../../src/core/base/index.ts";
 import { type Block, blockFromWire, nameOf, type VerifiedBlock } from "../../src/core/dag/index.ts";
 import { isPbftMessage } from "../../src/core/pbft/index.ts";
-import { gatekeeper } from "../consensus/gatekeeper.ts";
+import { relayAdversary } from "../consensus/gatekeeper.ts";
 import { decodeMessage, encodeMessage } from "../consensus/messages.ts";
 import {
   type Adversary,
-  frameOf,
+  blockFrame,
+  interceptOutgoing,
   ownBlock,
   perBlock,
   perFrame,
   randomDigest,
-  through,
 } from "./adversary.ts";
-import { forged, recosigned } from "./forge.ts";
-import { voters } from "./voting-adversaries.ts";
-import { withholders } from "./withholders.ts";
+import { forgeBlock, forgeCosignature } from "./forge.ts";
+import { votingAdversaries } from "./voting-adversaries.ts";
+import { livenessAdversaries } from "./withholders.ts";
 
 export const equivocator: Adversary = perBlock(
   "equivocator",
@@ -22,7 +22,13 @@ export const equivocator: Adversary = perBlock(
   (block, { world, writer, peer }) =>
     peer % 2 === 0
       ? undefined
-      : [{ frame: frameOf(forged({ world, writer }, block, { tsMs: block.header.tsMs + 1 })) }],
+      : [
+          {
+            frame: blockFrame(
+              forgeBlock({ world, writer }, block, { tsMs: block.header.tsMs + 1 }),
+            ),
+          },
+        ],
 );
 
 const mutator = perBlock(
@@ -44,7 +50,7 @@ const mutator = perBlock(
       { group: randomDigest(world) },
     ];
     const change = changes[world.random.below(changes.length)] ?? {};
-    return [{ frame: frameOf(forged({ world, writer }, block, change)) }];
+    return [{ frame: blockFrame(forgeBlock({ world, writer }, block, change)) }];
   },
 );
 
@@ -56,7 +62,7 @@ const inventor = perBlock(
     const parents = block.header.parents.map((parent, i) =>
       i === 1 ? { ...parent, digest: randomDigest(world) } : parent,
     );
-    return [{ frame: frameOf(forged({ world, writer }, block, { parents })) }];
+    return [{ frame: blockFrame(forgeBlock({ world, writer }, block, { parents })) }];
   },
 );
 
@@ -69,7 +75,7 @@ const voter = perBlock(
       ...vote,
       digest: randomDigest(world),
     }));
-    return [{ frame: frameOf(forged({ world, writer }, block, { commitVotes })) }];
+    return [{ frame: blockFrame(forgeBlock({ world, writer }, block, { commitVotes })) }];
   },
 );
 
@@ -85,16 +91,16 @@ const futurist = perBlock(
         round: Round(round - 1),
         digest: randomDigest(world),
       }));
-      return { frame: frameOf(forged({ world, writer }, block, { round, parents })) };
+      return { frame: blockFrame(forgeBlock({ world, writer }, block, { round, parents })) };
     });
-    return [{ frame: frameOf(block) }, ...junk];
+    return [{ frame: blockFrame(block) }, ...junk];
   },
 );
 
 /** Forges blocks in the name of others, references them as parents, and adds them to its responses. */
 const impostor: Adversary = {
   name: "impostor",
-  says: "forges blocks in the name of others, and builds on them",
+  description: "forges blocks in the name of others, and builds on them",
   corrupt: (writer, world) => {
     const forgeries: Block[] = [];
     const imitate = (block: VerifiedBlock): Block => {
@@ -104,12 +110,12 @@ const impostor: Adversary = {
       const decoded = wire && blockFromWire(wire);
       const real = decoded?.ok ? decoded.value : undefined;
       if (own === undefined || real === undefined) return block;
-      const fake = forged({ world, writer }, real, { tsMs: real.header.tsMs + 1 });
+      const fake = forgeBlock({ world, writer }, real, { tsMs: real.header.tsMs + 1 });
       forgeries.push(fake);
       const parents = block.header.parents.map((ref) => (ref === victim ? fake.ref : ref));
-      return forged({ world, writer }, block, { parents });
+      return forgeBlock({ world, writer }, block, { parents });
     };
-    through(writer, (frame) => {
+    interceptOutgoing(writer, (frame) => {
       const message = decodeMessage(frame);
       if (message.ok && message.value.type === "blocks") {
         const wires = [...message.value.wires, ...forgeries.slice(-20).map(({ wire }) => wire)];
@@ -117,8 +123,8 @@ const impostor: Adversary = {
       }
       const block = ownBlock(writer, frame);
       if (block === undefined || !world.random.chance(0.1)) return [{ frame }];
-      world.misdeed("impostor");
-      return [{ frame: frameOf(imitate(block)) }];
+      world.countMisbehaviour("impostor");
+      return [{ frame: blockFrame(imitate(block)) }];
     });
   },
 };
@@ -154,14 +160,14 @@ const garbler = perFrame(
 
 const replayer: Adversary = {
   name: "replayer",
-  says: "sends old frames again",
+  description: "sends old frames again",
   corrupt: (writer, world) => {
     const recorded: Uint8Array[] = [];
-    through(writer, (frame) => {
+    interceptOutgoing(writer, (frame) => {
       if (recorded.length < 500) recorded.push(frame);
       else recorded[world.random.below(500)] = frame;
       if (!world.random.chance(0.2)) return [{ frame }];
-      world.misdeed("replayer");
+      world.countMisbehaviour("replayer");
       return [{ frame }, { frame: recorded[world.random.below(recorded.length)] ?? frame }];
     });
   },
@@ -173,26 +179,26 @@ const miscosigner = perFrame(
   (frame, { world, writer }) => {
     const message = decodeMessage(frame);
     if (!message.ok || message.value.type !== "cosignature") return undefined;
-    return [{ frame: recosigned(world, writer, message.value) }];
+    return [{ frame: forgeCosignature(world, writer, message.value) }];
   },
 );
 
 const falseHolder: Adversary = {
   name: "false-holder",
-  says: "claims to hold content that it never fetched",
+  description: "claims to hold content that it never fetched",
   corrupt: (writer, world) => {
-    writer.isHeldFalsely = true;
-    world.misdeed("false-holder");
+    writer.votesWithoutContent = true;
+    world.countMisbehaviour("false-holder");
   },
 };
 
 const clockLiar: Adversary = {
   name: "clock-liar",
-  says: "has a clock that jumps and is up to a day off",
+  description: "has a clock that jumps and is up to a day off",
   corrupt: (writer, world) => {
     const jump = (): void => {
       writer.skewMs = (world.random.below(2001) - 1000) * 86_400;
-      world.misdeed("clock-liar");
+      world.countMisbehaviour("clock-liar");
       world.scheduler.after(2000 + world.random.below(4000), jump);
     };
     jump();
@@ -201,12 +207,12 @@ const clockLiar: Adversary = {
 
 const amnesiac: Adversary = {
   name: "amnesiac",
-  says: "repeatedly restarts from an empty disk, and signs old rounds again",
+  description: "repeatedly restarts from an empty disk, and signs old rounds again",
   corrupt: (writer, world) => {
     const forget = async (): Promise<void> => {
-      world.misdeed("amnesiac");
+      world.countMisbehaviour("amnesiac");
       writer.crash("kill");
-      writer.loseAll();
+      writer.wipeDisk();
       await writer.install();
       await writer.boot();
       world.scheduler.after(5000 + world.random.below(5000), () => void forget());
@@ -218,14 +224,18 @@ const amnesiac: Adversary = {
 /** Two copies of one identity (Twins, Bano et al. 2020). A schedule decides which writers see which copy. */
 const twins: Adversary = {
   name: "twins",
-  says: "runs two copies with one key, and shows each half of the others a different one",
+  description: "runs two copies with one key, and shows each half of the others a different one",
   corrupt: (writer, world) => {
     const twin = world.addTwin(writer);
-    const { far: twinSide } = world;
+    const { twinSide } = world;
     const isTwin = (peer: Author): boolean =>
       world.plan.corrupt.get(peer)?.startsWith("twins") === true;
-    through(writer, (frame, peer) => (twinSide.has(peer) && !isTwin(peer) ? [] : [{ frame }]));
-    through(twin, (frame, peer) => (twinSide.has(peer) || isTwin(peer) ? [{ frame }] : []));
+    interceptOutgoing(writer, (frame, peer) =>
+      twinSide.has(peer) && !isTwin(peer) ? [] : [{ frame }],
+    );
+    interceptOutgoing(twin, (frame, peer) =>
+      twinSide.has(peer) || isTwin(peer) ? [{ frame }] : [],
+    );
     const repartition = (): void => {
       const honest = world.writers.filter(({ isHonest }) => isHonest);
       for (const { author } of world.random
@@ -236,14 +246,14 @@ const twins: Adversary = {
         for (const byzantine of world.plan.corrupt.keys())
           world.links.ban(world.writers[byzantine]?.id ?? "", author, 20);
       }
-      world.misdeed("twins");
-      world.divided();
+      world.countMisbehaviour("twins");
+      world.onSidesChanged();
       world.scheduler.after(2000 + world.random.below(6000), repartition);
     };
     // All twins follow one schedule: they collude.
     const [first] = world.plan.corrupt.keys();
     if (first === writer.author) world.scheduler.after(500, repartition);
-    else world.misdeed("twins");
+    else world.countMisbehaviour("twins");
   },
 };
 
@@ -264,7 +274,7 @@ export const adversaries: readonly Adversary[] = [
   falseHolder,
   clockLiar,
   amnesiac,
-  ...withholders,
-  ...voters,
-  gatekeeper,
+  ...livenessAdversaries,
+  ...votingAdversaries,
+  relayAdversary,
 ];

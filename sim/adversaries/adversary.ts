@@ -5,15 +5,15 @@ import type { SimWriter } from "../consensus/host.ts";
 import { decodeMessage, encodeMessage } from "../consensus/messages.ts";
 import type { Outgoing } from "../consensus/outgoing.ts";
 import type { AdversaryName } from "../consensus/plan.ts";
-import type { Realm } from "../consensus/realm.ts";
+import type { WorldContext } from "../consensus/realm.ts";
 
 /** One kind of Byzantine behaviour. In every other respect the writer runs the unmodified host. */
 export interface Adversary {
   readonly name: AdversaryName;
   /** What the adversary does, in one sentence. */
-  readonly says: string;
+  readonly description: string;
   /** Turns a writer into this adversary. Called before the writer starts. */
-  readonly corrupt: (writer: SimWriter, world: Realm) => void;
+  readonly corrupt: (writer: SimWriter, world: WorldContext) => void;
 }
 
 type OutgoingFrames = ReturnType<Outgoing>;
@@ -26,20 +26,20 @@ export function ownBlock(writer: SimWriter, frame: Uint8Array): VerifiedBlock | 
   return block.ok && block.value.ref.author === writer.author ? block.value : undefined;
 }
 
-export function frameOf(block: Block): Uint8Array {
+export function blockFrame(block: Block): Uint8Array {
   return encodeMessage({ type: "block", wire: block.wire });
 }
 
 /** Returns what an adversary sends to a peer instead of a frame or block; `undefined` leaves it unchanged. */
 export type Mutation<T> = (
   original: T,
-  context: { readonly world: Realm; readonly writer: SimWriter; readonly peer: Author },
+  context: { readonly world: WorldContext; readonly writer: SimWriter; readonly peer: Author },
 ) => OutgoingFrames | undefined;
 
 /**
  * Adds an interceptor for the outgoing frames of a writer. It runs after earlier ones, so adversaries can be combined.
  */
-export function through(writer: { outgoing: Outgoing }, next: Outgoing): void {
+export function interceptOutgoing(writer: { outgoing: Outgoing }, next: Outgoing): void {
   const previous = writer.outgoing;
   writer.outgoing = (frame, peer) =>
     previous(frame, peer).flatMap((outgoing) =>
@@ -58,12 +58,12 @@ export function perFrame(
 ): Adversary {
   return {
     name,
-    says: description,
+    description,
     corrupt: (writer, world) => {
-      through(writer, (frame, peer) => {
+      interceptOutgoing(writer, (frame, peer) => {
         const changed = change(frame, { world, writer, peer });
         if (changed === undefined) return [{ frame }];
-        world.misdeed(name);
+        world.countMisbehaviour(name);
         return changed;
       });
     },
@@ -82,5 +82,5 @@ export function perBlock(
   });
 }
 
-export const randomDigest = (world: Realm): Digest =>
+export const randomDigest = (world: WorldContext): Digest =>
   Digest(sha256(Buffer.from(`${world.random.next()}`)));

@@ -9,11 +9,11 @@ import {
 } from "../../src/core/dag/index.ts";
 import type { SimWriter } from "../consensus/host.ts";
 import { encodeMessage, type PeerMessage } from "../consensus/messages.ts";
-import type { Realm } from "../consensus/realm.ts";
+import type { WorldContext } from "../consensus/realm.ts";
 
 /** Returns a copy of a block with a changed header, signed with the Byzantine writer's key. */
-export function forged(
-  { world, writer }: { readonly world: Realm; readonly writer: SimWriter },
+export function forgeBlock(
+  { world, writer }: { readonly world: WorldContext; readonly writer: SimWriter },
   block: Block,
   change: Partial<Header>,
 ): Block {
@@ -32,8 +32,8 @@ export function forged(
 }
 
 /** Returns a copy of a cosignature message that signs a false root. */
-export function recosigned(
-  world: Realm,
+export function forgeCosignature(
+  world: WorldContext,
   writer: SimWriter,
   message: Extract<PeerMessage, { type: "cosignature" }>,
 ): Uint8Array {
@@ -48,12 +48,12 @@ export function recosigned(
 
 /** Returns a copy of a block with another payload, and a header that matches it. */
 export function withPayload(
-  forger: { readonly world: Realm; readonly writer: SimWriter },
+  forger: { readonly world: WorldContext; readonly writer: SimWriter },
   block: Block,
   payload: Uint8Array,
 ): Block {
   const { segments } = block.header.payload;
   const payloadRef = { digest: sha256(payload), bytes: payload.length, segments };
-  const { header, ref, signed } = forged(forger, block, { payload: payloadRef });
+  const { header, ref, signed } = forgeBlock(forger, block, { payload: payloadRef });
   return { ...block, header, ref, signed, payload, wire: wireOf(signed, payload) };
 }

@@ -9,8 +9,8 @@ import {
   signUpdate,
 } from "../../src/core/mirror/index.ts";
 import type { SimWriter } from "../consensus/host.ts";
-import { malloryRights } from "../consensus/plan.ts";
-import type { Named } from "../consensus/realm.ts";
+import { maliciousPublisherRights } from "../consensus/plan.ts";
+import type { HostInfo } from "../consensus/realm.ts";
 import type { World } from "../consensus/world.ts";
 
 type Finished = Extract<MirrorEvent, { type: "finished" }>;
@@ -22,11 +22,11 @@ interface Attack {
   readonly signer?: string;
   readonly changes: (count: number) => readonly Change[];
   /** Bytes by which the update overstates the length of its change list. */
-  readonly more?: number;
+  readonly extraBytes?: number;
   /** How much of the content the receiving writer gets; all by default. */
-  readonly isKept?: "all" | "list" | "nothing";
+  readonly uploads?: "all" | "list" | "nothing";
   /** Submits the same update to all writers instead of one. */
-  readonly isResharing?: boolean;
+  readonly isSentToAll?: boolean;
   readonly outcomes: readonly Outcome[];
 }
 
@@ -54,26 +54,30 @@ const unexecuted = ["busy", "expired", "over-quota"] as const;
 const attacks: Readonly<Record<string, Attack>> = {
   "a list that nobody has": {
     changes: (count) => [put(`lost ${count}`)],
-    isKept: "nothing",
+    uploads: "nothing",
     outcomes: unexecuted,
   },
   "content that nobody has": {
     changes: () => [{ ...put("a"), leaf: { ...absentFile, executable: false } }],
-    isKept: "list",
+    uploads: "list",
     outcomes: unexecuted,
   },
   "many deep paths": {
     changes: () => Array.from({ length: 300 }, (_, i) => put(`${i + 100}/${deepPath}`)),
     outcomes: ["malformed", ...unexecuted],
   },
-  "a false length": { changes: () => [put("a")], more: 7, outcomes: ["malformed", ...unexecuted] },
+  "a false length": {
+    changes: () => [put("a")],
+    extraBytes: 7,
+    outcomes: ["malformed", ...unexecuted],
+  },
   "one list in many updates": {
     changes: () => [put("same")],
     outcomes: ["published", ...unexecuted],
   },
   "what another one sent": {
     changes: (count) => [put(`again ${count}`)],
-    isResharing: true,
+    isSentToAll: true,
     outcomes: ["published", ...unexecuted],
   },
   "a tree of others": {
@@ -88,10 +92,10 @@ const attacks: Readonly<Record<string, Attack>> = {
   },
 };
 
-export const malloryTricks = Object.keys(attacks);
+export const publisherAttacks = Object.keys(attacks);
 
 /** A malicious publisher with rights to one tree. Its updates try to waste the resources of the hosts. */
-export class Mallory {
+export class MaliciousPublisher {
   readonly #world: World;
   readonly #random: Prng;
   readonly #expected = new Map<
@@ -114,9 +118,9 @@ export class Mallory {
   }
 
   async #attack(): Promise<void> {
-    const name = malloryTricks[this.#random.below(malloryTricks.length)] ?? "";
+    const name = publisherAttacks[this.#random.below(publisherAttacks.length)] ?? "";
     const attack = attacks[name];
-    const available = this.#world.writers.filter((writer) => writer.takes);
+    const available = this.#world.writers.filter((writer) => writer.acceptsRequests);
     if (attack === undefined || available.length === 0) return;
     const { update, bytes } = this.#sign(attack);
     const target = available[this.#random.below(available.length)];
@@ -124,20 +128,21 @@ export class Mallory {
     this.#expected.set(update.id, { attack: name, outcomes: attack.outcomes });
     await this.#upload(target, { digest: update.record.changes.digest, bytes }, attack);
     // Bypasses the writer's admission checks, as a Byzantine writer would.
-    for (const writer of attack.isResharing === true ? available : [target]) writer.order(update);
-    this.#world.misdeed(`publisher: ${name}`);
+    for (const writer of attack.isSentToAll === true ? available : [target])
+      writer.submitUpdate(update);
+    this.#world.countMisbehaviour(`publisher: ${name}`);
   }
 
   #sign(attack: Attack): { readonly update: SignedUpdate; readonly bytes: Uint8Array } {
     const { signatures, network, plan } = this.#world;
     const signer: Signer = signatures.signer(attack.signer ?? "mallory");
-    const tree = attack.tree ?? malloryRights.tree;
+    const tree = attack.tree ?? maliciousPublisherRights.tree;
     const bytes = encodeChanges({ tree, baseHeight: 0, changes: attack.changes(this.#count) });
     const record = {
       group: network.group,
       publisher: signer.publicKey,
       tree,
-      changes: { digest: changesDigest(bytes), bytes: bytes.length + (attack.more ?? 0) },
+      changes: { digest: changesDigest(bytes), bytes: bytes.length + (attack.extraBytes ?? 0) },
       nonce: sha256(Buffer.from(`mallory ${this.#count++} ${plan.seed}`)).slice(0, 32),
     };
     return { update: signUpdate(record, signer), bytes };
@@ -146,14 +151,14 @@ export class Mallory {
   async #upload(
     target: SimWriter,
     list: { readonly digest: Digest; readonly bytes: Uint8Array },
-    { isKept: uploads = "all" }: Attack,
+    { uploads = "all" }: Attack,
   ): Promise<void> {
     if (uploads !== "nothing") await target.blobs.putSmall([list]);
     if (uploads === "all") await target.blobs.putSmall([{ digest: leaf.digest, bytes: content }]);
   }
 
   /** I15: an update may only end in an outcome that its attack allows. */
-  finished(host: Named, { id, outcome }: Finished): void {
+  onFinished(host: HostInfo, { id, outcome }: Finished): void {
     const expected = this.#expected.get(id);
     if (expected === undefined || !host.isHonest) return;
     this.#world.sometimes(`mallory's update is ${outcome}`);

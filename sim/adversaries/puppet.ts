@@ -19,40 +19,40 @@ import {
 import type { HostInput } from "../../src/core/replica/index.ts";
 import type { SimWriter } from "../consensus/host.ts";
 import { decodeMessage, encodeMessage } from "../consensus/messages.ts";
-import type { Realm } from "../consensus/realm.ts";
+import type { WorldContext } from "../consensus/realm.ts";
 
 /** How a scripted writer deviates from an honest one. All its blocks are validly signed. */
-export interface Strings {
+export interface Script {
   /** Whether a peer gets one of this writer's own blocks, pushed or on request. */
-  readonly shows: (block: Block, peer: Author) => boolean;
+  readonly sendsTo: (block: Block, peer: Author) => boolean;
   readonly votes: (round: number) => readonly CommitVote[];
   /** Junk that it sends to a peer just before a block. */
   readonly junk: (block: Block, peer: Author) => readonly Block[];
   /** Whether it creates a block in a round. */
-  readonly takesPart: (round: number) => boolean;
+  readonly participates: (round: number) => boolean;
   /** Whether it leaves this author's block of this round out of its parents. */
-  readonly shuns: (author: Author, round: number) => boolean;
+  readonly ignores: (author: Author, round: number) => boolean;
 }
 
 /** Counts each block of a scripted writer as misbehaviour. */
 interface MisbehaviourCounter {
-  readonly acts: () => void;
+  readonly onMisbehaviour: () => void;
 }
 
 /**
  * A Byzantine writer that runs no real host. It creates blocks, so that others may come to depend on them, and responds
  * to probes and fetches, but never orders, cosigns or serves anything else. Its script decides who sees which block.
  */
-export class Puppet {
+export class ScriptedWriter {
   readonly #writer: SimWriter;
-  readonly #world: Realm;
-  readonly #script: Strings & MisbehaviourCounter;
+  readonly #world: WorldContext;
+  readonly #script: Script & MisbehaviourCounter;
   readonly #links = new Map<Author, { session: number; hasHandshake: boolean }>();
   readonly #blocks = new Map<string, VerifiedBlock>();
   readonly #rounds = new Map<number, Map<Author, Ref>>();
   readonly #ownBlocks: Block[] = [];
 
-  constructor(writer: SimWriter, world: Realm, script: Strings & MisbehaviourCounter) {
+  constructor(writer: SimWriter, world: WorldContext, script: Script & MisbehaviourCounter) {
     this.#writer = writer;
     this.#world = world;
     this.#script = script;
@@ -62,12 +62,12 @@ export class Puppet {
     return dagConfigOf(this.#world.network);
   }
 
-  hear(input: HostInput): void {
+  onInput(input: HostInput): void {
     if (input.type === "peer-down") this.#links.delete(input.peer);
     if (input.type === "peer-up") {
       this.#links.set(input.peer, { session: input.session, hasHandshake: false });
       const { group, epoch } = this.#config;
-      const noProgress = { lastCommit: 0, newestOfYou: undefined, newestOfMe: undefined };
+      const noProgress = { lastCommit: 0, recipientNewest: undefined, senderNewest: undefined };
       this.#send(
         input.peer,
         encodeMessage({ type: "hello", group, epoch, fromRound: 0, ...noProgress }),
@@ -99,7 +99,7 @@ export class Puppet {
   #onFetch(peer: Author, refs: readonly Ref[]): void {
     const blocks = refs.flatMap((ref) => this.#blocks.get(refKey(ref)) ?? []);
     const visible = blocks.filter(
-      (block) => block.ref.author !== this.#writer.author || this.#script.shows(block, peer),
+      (block) => block.ref.author !== this.#writer.author || this.#script.sendsTo(block, peer),
     );
     const wires = visible.map(({ wire }) => wire);
     if (wires.length > 0) this.#send(peer, encodeMessage({ type: "blocks", wires }));
@@ -136,12 +136,12 @@ export class Puppet {
     if (newest >= round) return;
     const hasPrevious = this.#rounds.get(round - 1)?.has(this.#writer.author);
     if (hasPrevious !== true && round > 1 && newest < round - 1) this.#propose(round - 1);
-    if (!this.#script.takesPart(round)) return;
-    const block = this.make(round, this.#parents(round), this.#script.votes(round));
+    if (!this.#script.participates(round)) return;
+    const block = this.signBlock(round, this.#parents(round), this.#script.votes(round));
     if (block === undefined) return;
     this.#ownBlocks.push(block);
     this.#store(block as VerifiedBlock);
-    this.#script.acts();
+    this.#script.onMisbehaviour();
     for (const peer of this.#links.keys()) this.#sendBlock(peer, block);
   }
 
@@ -149,7 +149,7 @@ export class Puppet {
     if (this.#links.get(peer)?.hasHandshake !== true) return;
     for (const junk of this.#script.junk(block, peer))
       this.#send(peer, encodeMessage({ type: "block", wire: junk.wire }));
-    if (this.#script.shows(block, peer))
+    if (this.#script.sendsTo(block, peer))
       this.#send(peer, encodeMessage({ type: "block", wire: block.wire }));
   }
 
@@ -172,11 +172,11 @@ export class Puppet {
   /** Returns the blocks of a round that it uses as parents. */
   #refsAt(round: number): Ref[] {
     const refs = [...(this.#rounds.get(round)?.values() ?? [])];
-    return refs.filter(({ author }) => !this.#script.shuns(author, round));
+    return refs.filter(({ author }) => !this.#script.ignores(author, round));
   }
 
   /** Signs a block. Returns `undefined` if it has too few parents to be valid. */
-  make(
+  signBlock(
     round: number,
     parents: readonly Ref[],
     commitVotes: readonly CommitVote[] = [],
@@ -207,7 +207,7 @@ export class Puppet {
    * Signs blocks whose parents do not exist, in eight rounds from `fromRound` on. They fill a peer's buffer of
    * suspended blocks.
    */
-  inventions(count: number, fromRound: number): Block[] {
+  signOrphans(count: number, fromRound: number): Block[] {
     const { n } = this.#config.rule;
     const blocks: Block[] = [];
     for (let i = 0; i < count; i++) {
@@ -218,7 +218,7 @@ export class Puppet {
         digest: Digest(sha256(Buffer.from(`${this.#world.random.next()}`))),
       })).filter(({ author }) => author !== this.#writer.author);
       const own = { ...parents[0], author: this.#writer.author } as Ref;
-      const block = this.make(round, [own, ...parents]);
+      const block = this.signBlock(round, [own, ...parents]);
       if (block !== undefined) blocks.push(block);
     }
     return blocks;

@@ -1,5 +1,5 @@
-import { inThreads } from "../threads.ts";
-import { mirrored, splitsPerRound, TwinsScenario, twinsConfig } from "./twins.ts";
+import { runInThreads } from "../threads.ts";
+import { splitsPerRound, swapCopies, TwinsScenario, twinsConfig } from "./twins.ts";
 
 const rounds = 4;
 const schedules = splitsPerRound ** rounds;
@@ -40,7 +40,7 @@ export function runSchedules({ from, leaders, twin, every }: SchedulesJob): Sche
   for (let schedule = from; schedule < Math.min(from + schedulesPerJob, schedules); schedule++) {
     const splits = decodeSchedule(schedule);
     if (schedule % every !== 0) continue;
-    if (encodeSchedule(splits.map(mirrored)) < schedule) continue;
+    if (encodeSchedule(splits.map(swapCopies)) < schedule) continue;
     run++;
     const { failure } = new TwinsScenario(config, splits, twin).run();
     if (failure !== undefined)
@@ -61,7 +61,7 @@ export async function allSchedules(options: Omit<SchedulesJob, "from">): Promise
     from += schedulesPerJob;
     return { ...options, from: from - schedulesPerJob };
   };
-  await inThreads<SchedulesJob, SchedulesResult>(nextJob, (_, result) => {
+  await runInThreads<SchedulesJob, SchedulesResult>(nextJob, (_, result) => {
     if (result instanceof Error) throw result;
     run += result.run;
     failures.push(...result.failures);

@@ -38,7 +38,7 @@ interface Delivery {
   readonly to: number;
   readonly from: number;
   readonly block: VerifiedBlock;
-  readonly how: "pushed" | "fetched";
+  readonly delivery: "pushed" | "fetched";
 }
 
 interface Instance {
@@ -46,8 +46,8 @@ interface Instance {
   readonly machine: DagMachine;
   readonly digests: Digest[];
   readonly texts: string[];
-  isWoken: boolean;
-  isAccuser: boolean;
+  hasTimer: boolean;
+  hasEvidence: boolean;
   violation: string | undefined;
 }
 
@@ -72,7 +72,7 @@ function sideOf(split: number, instance: number): number {
 }
 
 /** Returns the split with the two copies exchanged. */
-export function mirrored(split: number): number {
+export function swapCopies(split: number): number {
   const [first, second] = [split & 1, (split >> 3) & 1];
   return (split & 0b0110) | second | (first << 3);
 }
@@ -112,8 +112,8 @@ export class TwinsScenario {
       machine,
       digests: [],
       texts: [],
-      isWoken: false,
-      isAccuser: false,
+      hasTimer: false,
+      hasEvidence: false,
       violation: undefined,
     };
   }
@@ -153,11 +153,11 @@ export class TwinsScenario {
       this.#deliver(next);
       if (this.#hasProgress && this.#isOver) return false;
     }
-    const due = this.#instances.flatMap((instance, i) => (instance.isWoken ? [i] : []));
+    const due = this.#instances.flatMap((instance, i) => (instance.hasTimer ? [i] : []));
     if (due.length > 0) {
       this.#nowMs += timeoutMs;
       for (const i of due) {
-        (this.#instances[i] as Instance).isWoken = false;
+        (this.#instances[i] as Instance).hasTimer = false;
         this.#step(i, { type: "tick" });
       }
       if (this.#queue.length > 0) return true;
@@ -168,7 +168,7 @@ export class TwinsScenario {
     return this.#queue.length > 0;
   }
 
-  #deliver({ to, from, block, how: delivery }: Delivery): void {
+  #deliver({ to, from, block, delivery }: Delivery): void {
     const sender = this.#instances[from]?.author ?? Author(0);
     this.#step(to, { type: "block", block, from: sender, delivery }, from);
   }
@@ -187,7 +187,7 @@ export class TwinsScenario {
         for (const ref of effect.refs) this.#fetch(i, ref, from);
         return;
       case "wake":
-        instance.isWoken = true;
+        instance.hasTimer = true;
         return;
       case "accept":
         this.#hasProgress = true;
@@ -197,7 +197,7 @@ export class TwinsScenario {
         return;
       case "equivocation":
         this.#hasProgress = true;
-        instance.isAccuser = true;
+        instance.hasEvidence = true;
         return;
       case "violation":
         instance.violation = effect.detail;
@@ -211,7 +211,7 @@ export class TwinsScenario {
     const split = this.#splits[block.ref.round - 1 - emptyRounds];
     for (const [to, { author }] of this.#instances.entries()) {
       if (author === block.ref.author) continue;
-      const delivery: Delivery = { to, from, block, how: "pushed" };
+      const delivery: Delivery = { to, from, block, delivery: "pushed" };
       const isPartitioned = split !== undefined && sideOf(split, from) !== sideOf(split, to);
       if (isPartitioned) this.#delayed.push(delivery);
       else this.#queue.push(delivery);
@@ -223,7 +223,7 @@ export class TwinsScenario {
     for (const from of [referrer, ...this.#instances.keys()]) {
       const block = this.#instances[from]?.machine.block(ref);
       if (block === undefined) continue;
-      return void this.#queue.push({ to, from, block, how: "fetched" });
+      return void this.#queue.push({ to, from, block, delivery: "fetched" });
     }
   }
 
@@ -239,7 +239,7 @@ export class TwinsScenario {
  */
 function findViolation(honest: readonly Instance[]): string | undefined {
   const longest = honest.reduce((a, b) => (b.digests.length > a.digests.length ? b : a));
-  for (const { author, digests, texts, isAccuser: hasEvidence, violation } of honest) {
+  for (const { author, digests, texts, hasEvidence, violation } of honest) {
     if (violation !== undefined) return `writer ${author}: ${violation}`;
     const fork = digests.findIndex((digest, i) => digest !== longest.digests[i]);
     if (fork >= 0) return `writers ${author} and ${longest.author} differ at commit ${fork + 1}`;

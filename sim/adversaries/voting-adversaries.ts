@@ -13,13 +13,13 @@ import {
   voteBytes,
 } from "../../src/core/pbft/index.ts";
 import type { AdversaryName } from "../consensus/plan.ts";
-import type { Realm } from "../consensus/realm.ts";
-import { type Adversary, perFrame, randomDigest, through } from "./adversary.ts";
+import type { WorldContext } from "../consensus/realm.ts";
+import { type Adversary, interceptOutgoing, perFrame, randomDigest } from "./adversary.ts";
 
 type MessageOfType<T extends PbftMessage["type"]> = Extract<PbftMessage, { readonly type: T }>;
 
 interface Context {
-  readonly world: Realm;
+  readonly world: WorldContext;
   readonly author: Author;
   readonly peer: Author;
 }
@@ -184,19 +184,19 @@ const hider = perMessage("hider", "leaves a view and hides what was prepared in 
  */
 const reopener: Adversary = {
   name: "reopener",
-  says: "opens a view with one view change too few, or with an old justification",
+  description: "opens a view with one view change too few, or with an old justification",
   corrupt: (writer, world) => {
-    let first: MessageOfType<"opening"> | undefined;
-    through(writer, (frame) => {
+    let first: MessageOfType<"new-view"> | undefined;
+    interceptOutgoing(writer, (frame) => {
       const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
-      if (!message?.ok || message.value.type !== "opening") return [{ frame }];
-      world.misdeed("reopener");
-      const { opening } = message.value;
+      if (!message?.ok || message.value.type !== "new-view") return [{ frame }];
+      world.countMisbehaviour("reopener");
+      const { newView } = message.value;
       first ??= message.value;
-      const outdated = { ...first.opening, view: opening.view };
-      const incomplete = { ...opening, changes: opening.changes.slice(1), certificate: undefined };
+      const outdated = { ...first.newView, view: newView.view };
+      const incomplete = { ...newView, changes: newView.changes.slice(1), certificate: undefined };
       const forgery = world.random.chance(0.5) ? outdated : incomplete;
-      return [{ frame: encodePbftMessage({ type: "opening", opening: forgery }) }, { frame }];
+      return [{ frame: encodePbftMessage({ type: "new-view", newView: forgery }) }, { frame }];
     });
   },
 };
@@ -209,12 +209,12 @@ function withExtraMessages(
 ): Adversary {
   return {
     name,
-    says: description,
+    description,
     corrupt: (writer, world) => {
       let count = 0;
-      through(writer, (frame, peer) => {
+      interceptOutgoing(writer, (frame, peer) => {
         if (!isPbftMessage(frame) || !world.random.chance(0.3)) return [{ frame }];
-        world.misdeed(name);
+        world.countMisbehaviour(name);
         const extra = extraMessages({ world, author: writer.author, peer }, ++count);
         return [{ frame }, ...extra.map((message) => ({ frame: encodePbftMessage(message) }))];
       });
@@ -250,19 +250,19 @@ const nudger = withExtraMessages(
 /** Withholds its requests from half of the others. */
 const doubleAsker: Adversary = {
   name: "double-asker",
-  says: "gives some writers a request that others never get",
+  description: "gives some writers a request that others never get",
   corrupt: (writer, world) => {
-    through(writer, (frame, peer) => {
+    interceptOutgoing(writer, (frame, peer) => {
       const message = isPbftMessage(frame) ? decodePbftMessage(frame) : undefined;
       if (!message?.ok || message.value.type !== "request" || peer % 2 === 0) return [{ frame }];
-      world.misdeed("double-asker");
+      world.countMisbehaviour("double-asker");
       return [];
     });
   },
 };
 
 /** Adversaries for PBFT and the collector algorithm. */
-export const voters: readonly Adversary[] = [
+export const votingAdversaries: readonly Adversary[] = [
   doubleProposer,
   partialProposer,
   skipper,

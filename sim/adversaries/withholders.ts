@@ -9,42 +9,49 @@ import {
 import type { SimWriter } from "../consensus/host.ts";
 import { decodeMessage, encodeMessage, type PeerMessage } from "../consensus/messages.ts";
 import type { AdversaryName } from "../consensus/plan.ts";
-import type { Realm } from "../consensus/realm.ts";
-import { type Adversary, frameOf, ownBlock, perFrame, randomDigest, through } from "./adversary.ts";
+import type { WorldContext } from "../consensus/realm.ts";
+import {
+  type Adversary,
+  blockFrame,
+  interceptOutgoing,
+  ownBlock,
+  perFrame,
+  randomDigest,
+} from "./adversary.ts";
 import { withPayload } from "./forge.ts";
-import { Puppet, type Strings } from "./puppet.ts";
+import { type Script, ScriptedWriter } from "./puppet.ts";
 
 /** Adversaries that attack liveness: they withhold what others need, and send what is expensive to process. */
 
 interface ScriptContext {
   readonly writer: SimWriter;
-  readonly world: Realm;
-  readonly puppet: () => Puppet;
+  readonly world: WorldContext;
+  readonly scripted: () => ScriptedWriter;
 }
 
 function scriptedAdversary(
   name: AdversaryName,
   description: string,
-  createScript: (context: ScriptContext) => Partial<Strings>,
+  createScript: (context: ScriptContext) => Partial<Script>,
 ): Adversary {
   return {
     name,
-    says: description,
+    description,
     corrupt: (writer, world) => {
-      const context: ScriptContext = { writer, world, puppet: () => scripted };
-      const script: Strings = {
-        shows: () => true,
+      const context: ScriptContext = { writer, world, scripted: () => scripted };
+      const script: Script = {
+        sendsTo: () => true,
         votes: () => [],
         junk: () => [],
-        takesPart: () => true,
-        shuns: () => false,
+        participates: () => true,
+        ignores: () => false,
         ...createScript(context),
       };
-      const scripted: Puppet = new Puppet(writer, world, {
+      const scripted: ScriptedWriter = new ScriptedWriter(writer, world, {
         ...script,
-        acts: () => world.misdeed(name),
+        onMisbehaviour: () => world.countMisbehaviour(name),
       });
-      writer.puppet = scripted;
+      writer.scripted = scripted;
     },
   };
 }
@@ -60,23 +67,23 @@ const divider = scriptedAdversary(
   "divider",
   "shows its blocks to one half of the others only",
   () => ({
-    shows: ({ ref }, peer) => (Math.floor(ref.round / 20) + peer) % 2 === 0,
+    sendsTo: ({ ref }, peer) => (Math.floor(ref.round / 20) + peer) % 2 === 0,
   }),
 );
 
 const hoarder = scriptedAdversary(
   "hoarder",
   "fills its quota of suspended blocks at some of the others with junk, then withholds from them blocks that all need",
-  ({ puppet: scripted }) => {
+  ({ scripted }) => {
     const isVictim = ({ ref }: Block, peer: Author): boolean =>
       (Math.floor(ref.round / 40) + peer) % 3 === 0;
     return {
       junk: (block, peer) => {
         if (!isVictim(block, peer) || block.ref.round % 10 !== 0) return [];
         const fromRound = Math.max(2, block.ref.round - 20);
-        return scripted().inventions(limits.suspendedBlocksMax / 3, fromRound);
+        return scripted().signOrphans(limits.suspendedBlocksMax / 3, fromRound);
       },
-      shows: (block, peer) => !isVictim(block, peer),
+      sendsTo: (block, peer) => !isVictim(block, peer),
     };
   },
 );
@@ -95,7 +102,7 @@ const boundaryValues = [
 const sniper = scriptedAdversary(
   "sniper",
   "signs blocks and votes with extreme numbers, to cause long loops and distant lookups",
-  ({ world, writer, puppet: scripted }) => {
+  ({ world, writer, scripted }) => {
     const votes = (): CommitVote[] => {
       const from = boundaryValues[world.random.below(boundaryValues.length)] ?? 0;
       const first = Math.max(1, Math.min(from, Number.MAX_SAFE_INTEGER - limits.commitVotesMax));
@@ -114,7 +121,7 @@ const sniper = scriptedAdversary(
         author,
         digest: randomDigest(world),
       }));
-      const block = scripted().make(round, [genesisRef(config, writer.author), ...parents]);
+      const block = scripted().signBlock(round, [genesisRef(config, writer.author), ...parents]);
       return block === undefined ? [] : [block];
     };
     return {
@@ -123,7 +130,7 @@ const sniper = scriptedAdversary(
         ref.round % 8 === 0
           ? boundaryValues.filter((round) => round > 1 && round < 2 ** 32).flatMap(blocksAtRound)
           : [],
-      takesPart: (round) => round % 16 < 12,
+      participates: (round) => round % 16 < 12,
     };
   },
 );
@@ -141,17 +148,17 @@ const kinds = [
 
 const reticent: Adversary = {
   name: "reticent",
-  says: "never sends some kinds of messages to some of the others",
+  description: "never sends some kinds of messages to some of the others",
   corrupt: (writer, world) => {
     const withheld = new Set<string>();
     for (const kind of kinds)
       for (const { author } of world.writers)
         if (world.random.chance(kind === "block" || kind === "hello" ? 0.15 : 0.4))
           withheld.add(`${kind} ${author}`);
-    through(writer, (frame, peer) => {
+    interceptOutgoing(writer, (frame, peer) => {
       const message = decodeMessage(frame);
       if (!message.ok || !withheld.has(`${message.value.type} ${peer}`)) return [{ frame }];
-      world.misdeed("reticent");
+      world.countMisbehaviour("reticent");
       return [];
     });
   },
@@ -192,7 +199,7 @@ const numerologist = perFrame(
 );
 
 /** Returns `count` references to blocks that do not exist. */
-function fakeRefs(world: Realm, count: number, round: number): Ref[] {
+function fakeRefs(world: WorldContext, count: number, round: number): Ref[] {
   const { n } = world.network.faults;
   return Array.from({ length: count }, (_, i) => ({
     round: Round(Math.min(round + (i % 8), 2 ** 32 - 1)),
@@ -203,13 +210,14 @@ function fakeRefs(world: Realm, count: number, round: number): Ref[] {
 
 const filler: Adversary = {
   name: "filler",
-  says: "fills messages to their limits, and causes more evidence than hosts keep against one offender",
+  description:
+    "fills messages to their limits, and causes more evidence than hosts keep against one offender",
   corrupt: (writer, world) => {
     let faultsLeft = limits.evidencePerHostMax + 2;
-    through(writer, (frame, peer) => {
+    interceptOutgoing(writer, (frame, peer) => {
       const block = ownBlock(writer, frame);
       if (block === undefined || !world.random.chance(0.1)) return [{ frame }];
-      world.misdeed("filler");
+      world.countMisbehaviour("filler");
       const { round } = block.ref;
       const extra = [
         { type: "fetch", refs: fakeRefs(world, limits.fetchRefsMax, round) },
@@ -221,7 +229,7 @@ const filler: Adversary = {
       // An undecodable payload, sized so that the evidence against it only just fits the limit for ordering.
       const payload = Buffer.alloc(limits.evidenceBytesMax - 1024 - world.random.below(512), 0xff);
       const invalid = withPayload({ world, writer }, block, payload);
-      return [{ frame }, ...frames, { frame: frameOf(invalid) }];
+      return [{ frame }, ...frames, { frame: blockFrame(invalid) }];
     });
   },
 };
@@ -230,17 +238,17 @@ const burstEveryMs = 20;
 
 const flooder: Adversary = {
   name: "flooder",
-  says: "sends the smallest possible frames, in bursts of hundreds",
+  description: "sends the smallest possible frames, in bursts of hundreds",
   corrupt: (writer, world) => {
     const small = (["probe", "nudge", "probed"] as const).map((type) => encodeMessage({ type }));
     let sent = 0;
     const nextMs = new Map<Author, number>();
-    through(writer, (frame, peer) => {
+    interceptOutgoing(writer, (frame, peer) => {
       const { nowMs } = world.scheduler;
       if (++sent % 20 !== 0 || nowMs < (nextMs.get(peer) ?? 0)) return [{ frame }];
       // Without this pause, two flooders would respond to each other's bursts forever.
       nextMs.set(peer, nowMs + burstEveryMs);
-      world.misdeed("flooder");
+      world.countMisbehaviour("flooder");
       const burst = Array.from({ length: 300 }, (_, i) => ({ frame: small[i % 3] ?? frame }));
       return [{ frame }, ...burst];
     });
@@ -251,7 +259,7 @@ const truant = scriptedAdversary(
   "truant",
   "makes a block only in every fifth round, and on time",
   () => ({
-    takesPart: (round) => round % 5 === 0,
+    participates: (round) => round % 5 === 0,
   }),
 );
 
@@ -259,19 +267,19 @@ const shunner = scriptedAdversary(
   "shunner",
   "is always punctual, but never builds on the first leader of a round",
   ({ writer, world }) => ({
-    shuns: (author, round) =>
+    ignores: (author, round) =>
       author === round % world.network.writers.length && author !== writer.author,
   }),
 );
 
 const boaster: Adversary = {
   name: "boaster",
-  says: "claims to be far ahead, and reconnects to claim it again",
+  description: "claims to be far ahead, and reconnects to claim it again",
   corrupt: (writer, world) => {
-    through(writer, (frame) => {
+    interceptOutgoing(writer, (frame) => {
       const message = decodeMessage(frame);
       if (!message.ok || message.value.type !== "hello") return [{ frame }];
-      world.misdeed("boaster");
+      world.countMisbehaviour("boaster");
       return [{ frame: encodeMessage({ ...message.value, lastCommit: Number.MAX_SAFE_INTEGER }) }];
     });
     const reconnect = (): void => {
@@ -283,7 +291,7 @@ const boaster: Adversary = {
   },
 };
 
-export const withholders: readonly Adversary[] = [
+export const livenessAdversaries: readonly Adversary[] = [
   abstainer,
   divider,
   hoarder,

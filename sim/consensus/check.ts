@@ -16,9 +16,9 @@ import {
 import { isPbftMessage } from "../../src/core/pbft/index.ts";
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { StorageError } from "../../src/io/ports/index.ts";
-import { decodeMessage, unwrapped } from "./messages.ts";
-import type { Checks, Named, NamedWriter, Proof, Realm } from "./realm.ts";
-import { placeKnown, signedIn, vouchedIn } from "./votes-seen.ts";
+import { decodeMessage, unwrapRelayed } from "./messages.ts";
+import type { HostInfo, HostObserver, ProvenOffence, WorldContext, WriterInfo } from "./realm.ts";
+import { countSigners, lastSignedPosition, readSignedStatement } from "./votes-seen.ts";
 
 type Finished = Extract<MirrorEvent, { type: "finished" }>;
 type Height = Extract<MirrorEvent, { type: "height" }>["record"];
@@ -52,14 +52,14 @@ function* messagesOfKind(
 }
 
 /** Bounds on the clocks of honest hosts: the offset in milliseconds, and the drift as a fraction of elapsed time. */
-export const worstClock = { skewMs: 60_000, drift: 0.1 };
+export const clockErrorMax = { skewMs: 60_000, drift: 0.1 };
 
 /** After one host finds evidence, all hosts must convict the offender within this time, milliseconds. */
 const convictedWithinMs = 10_000;
 
 /** Compares everything that honest hosts do with one canonical history (`docs/internals/invariants.md`). */
-export class Check implements Checks {
-  readonly #world: Realm;
+export class InvariantChecker implements HostObserver {
+  readonly #world: WorldContext;
   readonly #commits: Digest[] = [];
   readonly #stateAt = new Map<number, string>();
   readonly #roots = new Map<number, string>();
@@ -80,7 +80,7 @@ export class Check implements Checks {
   readonly acked = new Map<string, number>();
   readonly published = new Set<Digest>();
   /** Writers that evidence accuses. */
-  readonly culprits = new Set<Author>();
+  readonly offenders = new Set<Author>();
   readonly #discoveries: {
     readonly id: string;
     readonly incarnation: number;
@@ -92,7 +92,7 @@ export class Check implements Checks {
   slowestProofMs = 0;
   failure: string | undefined;
 
-  constructor(world: Realm) {
+  constructor(world: WorldContext) {
     this.#world = world;
   }
 
@@ -112,10 +112,10 @@ export class Check implements Checks {
   }
 
   /** I1, I2: every honest log is a prefix of one canonical log. I22: no commit is later than all honest clocks. */
-  accepted(host: Named, { index, digest, tsMs }: AcceptedBatch): void {
+  accepted(host: HostInfo, { index, digest, tsMs }: AcceptedBatch): void {
     if (!host.isHonest) return;
     const { epochMs, scheduler } = this.#world;
-    const latestMs = epochMs + scheduler.nowMs * (1 + worstClock.drift) + worstClock.skewMs;
+    const latestMs = epochMs + scheduler.nowMs * (1 + clockErrorMax.drift) + clockErrorMax.skewMs;
     if (tsMs > latestMs)
       this.fail("I22", `commit ${index} has time ${tsMs}, later than every honest clock`);
     const known = this.#commits[index - 1];
@@ -129,7 +129,7 @@ export class Check implements Checks {
 
   /** I2: every host has the same message at the same index. I3: a client submitted it. I10: each message once. */
   executed(
-    host: Named,
+    host: HostInfo,
     batch: AcceptedBatch,
     position: {
       readonly firstMessage: number;
@@ -160,7 +160,7 @@ export class Check implements Checks {
   }
 
   /** I9: one root for each size. I6: a quorum of distinct cosigners. I12: no host regresses within one incarnation. */
-  certified(host: Named, due: DueRecord, note: string): void {
+  certified(host: HostInfo, due: DueRecord, note: string): void {
     if (!host.isHonest) return;
     if (!this.#recordOnce(this.#roots, due.size, Buffer.from(due.root).toString("hex")))
       this.fail("I9", `${host.id} certified a different root of size ${due.size}`);
@@ -168,19 +168,19 @@ export class Check implements Checks {
     const { verifier } = this.#world.signatures;
     const verified = verifyNote(note, { origin, epoch: 0, cosigners, quorum, verifier });
     if (!verified.ok) this.fail("I6", `${host.id} certified ${due.size}: ${verified.error.detail}`);
-    const incarnation = `${host.id}/${host.life}`;
+    const incarnation = `${host.id}/${host.incarnation}`;
     const before = this.#certifiedSize.get(incarnation) ?? 0;
     this.#certifiedSize.set(incarnation, due.size);
     if (due.size < before) this.fail("I12", `${host.id} went back from ${before} to ${due.size}`);
   }
 
   /** I6: more than f distinct writers vouch for the commit, so an honest one does. I1: it is the canonical commit. */
-  certificate(host: Named, certificate: Certificate): void {
+  certificate(host: HostInfo, certificate: Certificate): void {
     if (!host.isHonest) return;
     const key = Buffer.from(certificate.bytes).toString("base64");
     if (this.#certificates.has(key)) return;
     this.#certificates.add(key);
-    const vouched = vouchedIn(certificate, this.#world);
+    const vouched = countSigners(certificate, this.#world);
     if (vouched === undefined) return this.fail("I6", `${host.id} keeps an unreadable certificate`);
     const { index, digest, writers } = vouched;
     if (writers <= this.#world.network.faults.f)
@@ -194,7 +194,7 @@ export class Check implements Checks {
   }
 
   /** I9: every height is the same at all hosts, and heights have no gaps. */
-  height(host: Named, record: Height): void {
+  height(host: HostInfo, record: Height): void {
     if (!host.isHonest) return;
     const text = JSON.stringify([
       record.height,
@@ -212,7 +212,7 @@ export class Check implements Checks {
       );
   }
 
-  finished(host: Named, { id, outcome, height }: Finished): void {
+  finished(host: HostInfo, { id, outcome, height }: Finished): void {
     if (!host.isHonest) return;
     if (outcome === "published" && !this.published.has(id)) {
       this.published.add(id);
@@ -230,22 +230,22 @@ export class Check implements Checks {
   }
 
   /** I15: evidence accuses only writers that the simulation made Byzantine. */
-  evidence(host: Named, evidence: Proof): void {
+  evidence(host: HostInfo, evidence: ProvenOffence): void {
     if (!host.isHonest) return;
     const { author, offence, detail } = evidence;
     if (author === undefined) return this.fail("I15", `${host.id}: a reader is accused: ${detail}`);
-    this.culprits.add(author);
+    this.offenders.add(author);
     this.#world.sometimes(`evidence: ${offence.split(" ")[0]}`);
     if (!this.#world.isByzantine(author))
       this.fail("I15", `${host.id} accuses an honest writer: ${detail}`);
   }
 
   /** Records that a host found evidence, which may not be ordered yet. */
-  found(host: Named, evidence: Verdict): void {
+  found(host: HostInfo, evidence: Verdict): void {
     this.evidence(host, evidence);
     // Evidence that is too large to be ordered convicts only at the host that found it.
     if (!host.isHonest || evidence.author === undefined || !fitsOrder(evidence.wire)) return;
-    const { life: incarnation, id } = host;
+    const { incarnation, id } = host;
     this.#discoveries.push({
       id,
       incarnation,
@@ -255,7 +255,7 @@ export class Check implements Checks {
   }
 
   /** Records that ordered evidence convicted a writer at this host. */
-  convicted(host: Named, evidence: Proof): void {
+  convicted(host: HostInfo, evidence: ProvenOffence): void {
     this.evidence(host, evidence);
     const key = `${host.id} ${evidence.author}`;
     if (!this.#convictedMs.has(key)) this.#convictedMs.set(key, this.#world.scheduler.nowMs);
@@ -265,11 +265,13 @@ export class Check implements Checks {
    * I16: evidence that a healed host found convicts at all healed hosts, within ten seconds of its discovery or of the
    * healing, whichever is later. Evidence from an earlier incarnation does not count: the host may have forgotten it.
    */
-  allProven(hosts: readonly Named[], healedMs: number): void {
+  checkConvictions(hosts: readonly HostInfo[], healedMs: number): void {
     const { nowMs } = this.#world.scheduler;
     for (const { id, incarnation, author, atMs } of this.#discoveries) {
       const fromMs = Math.max(atMs, healedMs);
-      const isSameIncarnation = hosts.some((host) => host.id === id && host.life === incarnation);
+      const isSameIncarnation = hosts.some(
+        (host) => host.id === id && host.incarnation === incarnation,
+      );
       if (!isSameIncarnation || nowMs < fromMs + convictedWithinMs) continue;
       for (const host of hosts) {
         const tookMs = (this.#convictedMs.get(`${host.id} ${author}`) ?? nowMs + 1) - fromMs;
@@ -284,28 +286,28 @@ export class Check implements Checks {
   }
 
   /** I15: no honest host bans an honest writer. */
-  disconnected(host: Named, peer: Author, code: string): void {
+  disconnected(host: HostInfo, peer: Author, code: string): void {
     this.#world.sometimes(`disconnected: ${code.split(":")[0]}`);
     if (host.isHonest && !this.#world.isByzantine(peer))
       this.fail("I15", `${host.id} banned the honest writer ${peer}: ${code}`);
   }
 
   /** I4: no honest key signs two statements for one slot, even across restarts. */
-  sent(host: NamedWriter, frame: Uint8Array): void {
+  sent(host: WriterInfo, frame: Uint8Array): void {
     // A broadcast passes the same frame for each peer.
     if (frame === this.#lastFrame) return;
     this.#lastFrame = frame;
-    const inner = unwrapped(frame);
+    const inner = unwrapRelayed(frame);
     if (!isPbftMessage(inner)) this.#checkCosignature(host, inner);
-    const signed = signedIn(inner);
+    const signed = readSignedStatement(inner);
     if (signed?.author !== host.author) return;
-    const { at: slot, digest, place: position } = signed;
+    const { slot, digest, position } = signed;
     if (!this.#recordOnce(this.#signed, `${host.author}/${slot}`, digest))
       this.fail("I4", `${host.id} signed two statements for ${slot}`);
     this.#sentRound.set(host.id, Math.max(this.#sentRound.get(host.id) ?? 0, position));
   }
 
-  #checkCosignature(host: NamedWriter, frame: Uint8Array): void {
+  #checkCosignature(host: WriterInfo, frame: Uint8Array): void {
     const message = decodeMessage(frame);
     if (!message.ok)
       return this.fail("I4", `${host.id} sent an unreadable message: ${message.error.code}`);
@@ -320,7 +322,7 @@ export class Check implements Checks {
    * I7, I25: everything that a host sent is on its disk, or the host knows that it may not sign. I26: it can prove what
    * it knows to be certified.
    */
-  recovered(host: NamedWriter, recovery: HostRecovery): void {
+  recovered(host: WriterInfo, recovery: HostRecovery): void {
     if (!host.isHonest) return;
     const [proven, certified] = [host.head?.due.size ?? 0, recovery.certified?.size ?? 0];
     if (proven < certified)
@@ -329,13 +331,13 @@ export class Check implements Checks {
         `${host.id} knows that ${certified} leaves are certified, and proves ${proven}`,
       );
     const sent = this.#sentRound.get(host.id) ?? 0;
-    const known = placeKnown(recovery, host.author);
+    const known = lastSignedPosition(recovery, host.author);
     if (!recovery.maySign) return this.#world.sometimes("a host that may not sign after a restart");
     if (known < sent && !this.#world.mayForget(host))
       this.fail("I7", `${host.id} sent round ${sent}; its disk knows of ${known} and would sign`);
   }
 
-  halted(host: Named, error: unknown): void {
+  halted(host: HostInfo, error: unknown): void {
     const text = error instanceof Error ? `${error.message}\n${error.stack}` : String(error);
     if (error instanceof StorageError) {
       this.#world.sometimes(`stopped: ${error.code}`);
@@ -347,7 +349,7 @@ export class Check implements Checks {
   }
 
   /** I9: at one commit all honest hosts have the same replicated state, byte for byte. */
-  image(host: Named, commit: number, image: string): void {
+  checkState(host: HostInfo, commit: number, image: string): void {
     if (!this.#recordOnce(this.#stateAt, commit, image)) {
       const other = this.#stateAt.get(commit)?.split("\n") ?? [];
       const lines = image.split("\n");
@@ -357,7 +359,7 @@ export class Check implements Checks {
   }
 
   /** I8: every acknowledged message is at the index that its client was given. */
-  everythingAcked(): void {
+  checkAcknowledged(): void {
     for (const [text, index] of this.acked)
       if (this.messages[index] !== text) this.fail("I8", `"${text}" was acknowledged at ${index}`);
   }

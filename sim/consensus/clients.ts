@@ -44,7 +44,7 @@ export class Clients {
   }
 
   #pickWriter(): SimWriter | undefined {
-    const available = this.#world.writers.filter((writer) => writer.takes);
+    const available = this.#world.writers.filter((writer) => writer.acceptsRequests);
     return available[this.#random.below(Math.max(1, available.length))];
   }
 
@@ -70,7 +70,9 @@ export class Clients {
     const { group } = network;
     const record = { group, client: signer.publicKey, sequence: this.#count++, lengths, data };
     const { wire } = signAppend(record, signer);
-    const recipients = writers.filter((writer) => writer.takes && writer.appendOnce(wire));
+    const recipients = writers.filter(
+      (writer) => writer.acceptsRequests && writer.appendOnce(wire),
+    );
     const [first] = recipients;
     if (first === undefined) return;
     // No single writer is responsible for it: it must be ordered once, whichever writers are Byzantine.
@@ -102,7 +104,7 @@ export class Clients {
       ...files.map(({ blob }) => blob),
       { digest: record.changes.digest, bytes },
     ]);
-    return writer.order(update) === undefined ? undefined : update.id;
+    return writer.submitUpdate(update) === undefined ? undefined : update.id;
   }
 
   /** Draws one to three files. Some changes expect their path to be absent, although the client has not checked. */

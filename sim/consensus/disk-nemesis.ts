@@ -1,6 +1,6 @@
 import type { Prng } from "../../src/core/base/index.ts";
 import type { SimWriter } from "./host.ts";
-import type { Trouble } from "./plan.ts";
+import type { FaultKind } from "./plan.ts";
 import type { World } from "./world.ts";
 
 /**
@@ -34,7 +34,7 @@ export class DiskNemesis {
     return items[this.#random.below(Math.max(1, items.length))];
   }
 
-  harm(kind: Trouble): void {
+  inject(kind: FaultKind): void {
     if (kind === "disk-errors") this.#failDisk(this.#pick(this.#world.honestWriters));
     else this.#injectDataLoss(kind, this.#pick(this.#lossyWriters));
   }
@@ -44,7 +44,7 @@ export class DiskNemesis {
     if (host === undefined) return;
     const world = this.#world;
     const what = this.#pick(["eio", "enospc", "short"] as const) ?? "eio";
-    world.blameDisk(host, "failed");
+    world.recordDiskFault(host, "failed");
     host.disk.plan({ step: 1 + this.#random.below(20), what });
     this.#note(`disk: ${what}`, host);
     world.scheduler.after(3000 + this.#random.below(5000), () => {
@@ -55,20 +55,20 @@ export class DiskNemesis {
   }
 
   /** Injects a fault that uses up one of the f tolerated faults: synced data is lost, or an identity runs twice. */
-  #injectDataLoss(kind: Trouble, host: SimWriter | undefined): void {
+  #injectDataLoss(kind: FaultKind, host: SimWriter | undefined): void {
     if (host === undefined) return;
     const world = this.#world;
     switch (kind) {
       case "backups":
-        world.blameDisk(host, "forgot");
+        world.recordDiskFault(host, "forgot");
         return this.#backup(host);
       case "doubles":
         if (!host.isHonest) return;
         this.#note("started a second time elsewhere", host);
         world.sometimes("started twice");
-        return world.double(host);
+        return world.startDuplicate(host);
       case "lying-syncs":
-        world.blameDisk(host, "forgot");
+        world.recordDiskFault(host, "forgot");
         this.#note("syncs do nothing", host);
         host.disk.isLying = true;
         this.#restartLater(host, 1000 + this.#random.below(4000));
@@ -76,12 +76,12 @@ export class DiskNemesis {
         host.isHonest = false;
         return;
       case "misdirections":
-        world.blameDisk(host, "lost");
+        world.recordDiskFault(host, "lost");
         this.#note("a write lands elsewhere", host);
         host.disk.plan({ step: 1 + this.#random.below(20), what: "misdirected" });
         return this.#restartLater(host, 1000 + this.#random.below(4000));
       case "rot":
-        world.blameDisk(host, "lost");
+        world.recordDiskFault(host, "lost");
         this.#note("a bit rots", host);
         host.crash("power");
         host.disk.rot(this.#pick(["log/", "guard"]) ?? "log/", this.#random);
@@ -97,11 +97,11 @@ export class DiskNemesis {
    */
   #wipe(host: SimWriter): void {
     const keepsGuard = this.#random.chance(0.5);
-    this.#world.blameDisk(host, keepsGuard ? "lost" : "forgot");
+    this.#world.recordDiskFault(host, keepsGuard ? "lost" : "forgot");
     this.#note(keepsGuard ? "log lost" : "disk lost", host);
     host.crash("power");
     if (keepsGuard) host.disk.remove("/data/log");
-    else host.loseAll();
+    else host.wipeDisk();
     this.#restartLater(host, 0);
   }
 
@@ -114,7 +114,7 @@ export class DiskNemesis {
     });
     scheduler.after(afterMs + 200 + this.#random.below(3000), () => void host.boot());
     scheduler.after(afterMs + 4000, () => {
-      if (host.halted !== undefined) this.#world.giveEmptyDisk(host);
+      if (host.halted !== undefined) this.#world.replaceDisk(host);
     });
   }
 

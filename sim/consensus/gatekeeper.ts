@@ -7,7 +7,7 @@ import {
   type RelayMessage,
 } from "../../src/core/broadcast/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
-import { type Adversary, randomDigest, through } from "../adversaries/adversary.ts";
+import { type Adversary, interceptOutgoing, randomDigest } from "../adversaries/adversary.ts";
 import type { Outgoing } from "./outgoing.ts";
 
 type OutgoingFrames = ReturnType<Outgoing>;
@@ -16,9 +16,9 @@ type OutgoingFrames = ReturnType<Outgoing>;
  * Drops, delays or corrupts the messages that it should relay. It requests announced messages as if others had lost
  * them, announces old or non-existent messages, and asks others to relay messages in circles.
  */
-export const gatekeeper: Adversary = {
+export const relayAdversary: Adversary = {
   name: "gatekeeper",
-  says: "drops, delays or corrupts messages that it should relay, and blames others",
+  description: "drops, delays or corrupts messages that it should relay, and blames others",
   corrupt: (writer, world) => {
     const { random } = world;
     const oldDigests: Digest[] = [];
@@ -35,10 +35,10 @@ export const gatekeeper: Adversary = {
         ? [toFrame({ type: "relayed", ...relayed, to })]
         : [{ frame }, { frame }];
     };
-    through(writer, (frame) => {
+    interceptOutgoing(writer, (frame) => {
       const message = isRelayMessage(frame) ? decodeRelayMessage(frame) : undefined;
       if (message?.ok !== true || message.value.type !== "relayed") return announce(frame);
-      world.misdeed("gatekeeper");
+      world.countMisbehaviour("gatekeeper");
       if (oldDigests.length < 50) oldDigests.push(sha256(message.value.frame));
       return misuse(frame, message.value);
     });

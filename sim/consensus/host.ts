@@ -13,7 +13,7 @@ import { type HostInput, WriterHost } from "../../src/core/replica/index.ts";
 import { createGuard } from "../../src/io/files/index.ts";
 import { failOnSkip } from "../kernel/no-skips.ts";
 import type { Outgoing } from "./outgoing.ts";
-import type { Realm } from "./realm.ts";
+import type { WorldContext } from "./realm.ts";
 import { home, SimHost } from "./sim-host.ts";
 
 /**
@@ -39,18 +39,18 @@ export class SimWriter extends SimHost {
   /** Applied to every outgoing frame. Adversaries replace it. */
   outgoing: Outgoing = (frame) => [{ frame }];
   /** A scripted Byzantine writer that runs instead of the host. */
-  puppet: { hear(input: HostInput): void } | undefined;
+  scripted: { onInput(input: HostInput): void } | undefined;
   /** A second copy of this identity behind the same links. It receives everything that this one receives. */
   twin: SimWriter | undefined;
   /** The copy whose links this one uses, if it has none of its own. */
-  linksOf: SimWriter | undefined;
+  linkOwner: SimWriter | undefined;
   /** The failure detector with which it judges the others. */
   detector: DetectorChoice = defaultDetector;
   /** Whether it sends availability votes (`held`) for updates whose content it does not have. */
-  isHeldFalsely = false;
+  votesWithoutContent = false;
 
   constructor(
-    world: Realm,
+    world: WorldContext,
     options: {
       readonly id: string;
       readonly author: Author;
@@ -74,15 +74,15 @@ export class SimWriter extends SimHost {
   }
 
   protected async start(incarnation: number): Promise<void> {
-    if (this.puppet !== undefined) return this.#attach(incarnation);
+    if (this.scripted !== undefined) return this.#attach(incarnation);
     const { network, plan } = this.world;
-    const { store, isGuardWhole } = await this.open();
+    const { store, isGuardIntact } = await this.open();
     const recovery = await store.recover(network, {
-      isGuardWhole,
+      isGuardIntact,
       self: this.author,
       genesisFile: "genesis.json",
     });
-    if (incarnation !== this.life) return;
+    if (incarnation !== this.incarnation) return;
     this.store = store;
     this.#votedHeld.clear();
     this.world.check.recovered(this, recovery);
@@ -96,8 +96,8 @@ export class SimWriter extends SimHost {
       view: this.view,
       pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
       detector: this.detector,
-      isPublishing: plan.isPublishing,
-      leaseEveryMs: plan.isPublishing ? 5000 : 60_000,
+      isPublishing: plan.publishesOpinions,
+      leaseEveryMs: plan.publishesOpinions ? 5000 : 60_000,
       spreading: {
         mode: this.#isRelaying ? "epidemic" : "direct",
         from: relayThresholds[plan.consensus],
@@ -111,10 +111,10 @@ export class SimWriter extends SimHost {
       store,
       clock: this.clock,
       perform: (effect) => {
-        if (incarnation === this.life) this.#perform(effect);
+        if (incarnation === this.incarnation) this.#perform(effect);
       },
       onFatal: async (error) => {
-        if (incarnation === this.life) this.fatal(error);
+        if (incarnation === this.incarnation) this.fatal(error);
       },
     });
     this.#attach(incarnation);
@@ -126,18 +126,18 @@ export class SimWriter extends SimHost {
 
   /** Whether it relays. Other adversaries alter their messages, which must reach their peers as they are. */
   get #isRelaying(): boolean {
-    const { isEpidemic, corrupt } = this.world.plan;
+    const { isRelaying, corrupt } = this.world.plan;
     const isRelayAdversary = corrupt.get(this.author)?.includes("gatekeeper") === true;
-    return isEpidemic && (this.isHonest || isRelayAdversary);
+    return isRelaying && (this.isHonest || isRelayAdversary);
   }
 
   #attach(incarnation: number): void {
-    if (this.linksOf !== undefined) return;
+    if (this.linkOwner !== undefined) return;
     const guarded =
       <A extends unknown[]>(callback: (...args: A) => void) =>
       (...args: A): void =>
         this.whenAwake(() => {
-          if (incarnation === this.life) callback(...args);
+          if (incarnation === this.incarnation) callback(...args);
         });
     this.world.links.attach({
       id: this.id,
@@ -158,11 +158,11 @@ export class SimWriter extends SimHost {
    * Both copies receive everything. Only in a partitioned network does each receive just the messages of its own side.
    */
   #receive(input: HostInput, isFromTwin = false): void {
-    const { twin, puppet: scripted } = this;
-    if (scripted !== undefined) return scripted.hear(input);
+    const { twin, scripted } = this;
+    if (scripted !== undefined) return scripted.onInput(input);
     if (twin === undefined) return this.#push(input);
-    if (input.type === "message" && this.world.isDivided) {
-      const isTwinSide = this.world.far.has(input.peer) || isFromTwin;
+    if (input.type === "message" && this.world.isPartitioned) {
+      const isTwinSide = this.world.twinSide.has(input.peer) || isFromTwin;
       return (isTwinSide ? twin : this).#push(input);
     }
     this.#push(input);
@@ -197,7 +197,7 @@ export class SimWriter extends SimHost {
       case "mirror":
         return this.#onMirror(effect.event);
       case "execution-paused":
-        return this.#push({ type: "changes-here" });
+        return this.#push({ type: "changes-stored" });
       case "changes-needed":
         return void this.#fetchForExecution(effect.changes);
       default:
@@ -209,22 +209,22 @@ export class SimWriter extends SimHost {
   transmit({ peer, session }: LinkId, frame: Uint8Array): void {
     if (this.isHonest) this.world.check.sent(this, frame);
     for (const { frame: sent, extraMs } of this.outgoing(frame, peer))
-      this.world.links.send(this.linksOf?.id ?? this.id, peer, {
+      this.world.links.send(this.linkOwner?.id ?? this.id, peer, {
         frame: sent,
-        isFromTwin: this.linksOf !== undefined,
+        isFromTwin: this.linkOwner !== undefined,
         session,
         extraMs: extraMs ?? 0,
       });
   }
 
   async #serve(effect: LogRequest): Promise<void> {
-    const { store, life: incarnation } = this;
+    const { store, incarnation } = this;
     if (store === undefined) return;
     try {
       const frame = await store.answer(effect, (name) => this.#host?.recent(name));
-      if (incarnation === this.life) this.transmit(effect.link, frame);
+      if (incarnation === this.incarnation) this.transmit(effect.link, frame);
     } catch (error) {
-      this.unreadable(error);
+      this.onUnreadable(error);
     }
   }
 
@@ -235,11 +235,11 @@ export class SimWriter extends SimHost {
         return void this.#fetchAndVote(event.update);
       case "finished":
         this.#votedHeld.delete(event.id);
-        return this.told(event);
+        return this.reportFinished(event);
       case "height":
         return this.world.check.height(this, event.record);
       case "convicted":
-        return this.convicted(event.conviction);
+        return this.reportConviction(event.conviction);
       default:
         return;
     }
@@ -248,7 +248,7 @@ export class SimWriter extends SimHost {
   async #fetchAndVote(update: SignedUpdate | undefined): Promise<void> {
     if (update === undefined || this.#votedHeld.has(update.id)) return;
     const { id, record } = update;
-    if (!this.isHeldFalsely && !(await this.bring(record.changes))) return;
+    if (!this.votesWithoutContent && !(await this.fetchChanges(record.changes))) return;
     if (this.#votedHeld.has(id) || this.#host === undefined || !this.#host.state.pending.has(id))
       return;
     this.#votedHeld.add(id);
@@ -256,18 +256,18 @@ export class SimWriter extends SimHost {
   }
 
   async #fetchForExecution(changes: ChangesRef): Promise<void> {
-    if (await this.bring(changes)) this.#push({ type: "changes-here" });
+    if (await this.fetchChanges(changes)) this.#push({ type: "changes-stored" });
   }
 
   /** The operator of this host sets an opinion on a writer, or withdraws it with `undefined`. */
-  decide(about: Author, opinion: Opinion | undefined): void {
-    this.#push({ type: "operator-says", about, opinion });
+  setOpinion(about: Author, opinion: Opinion | undefined): void {
+    this.#push({ type: "operator-opinion", about, opinion });
   }
 
   // ── client requests ──
 
   /** Whether the writer accepts a client's request now. */
-  get takes(): boolean {
+  get acceptsRequests(): boolean {
     return (
       this.isUp &&
       !this.isPaused &&
@@ -287,12 +287,12 @@ export class SimWriter extends SimHost {
   }
 
   /** Submits a signed update. Returns its ticket, or `undefined` if it is refused. */
-  order(update: SignedUpdate): number | undefined {
+  submitUpdate(update: SignedUpdate): number | undefined {
     return this.#submit(segmentOf(messageKinds.update, [update.wire]));
   }
 
   #submit(segment: Segment): number | undefined {
-    if (!this.takes) return undefined;
+    if (!this.acceptsRequests) return undefined;
     const ticket = this.#nextTicket++;
     this.#push({ type: "submit", ticket, segment });
     return ticket;

@@ -47,7 +47,7 @@ export class Liveness {
   }
 
   /** Called after every event. */
-  look(): void {
+  check(): void {
     const { nowMs } = this.#world.scheduler;
     if (Math.floor(nowMs / 1000) > this.#second) this.#endSecond(Math.floor(nowMs / 1000));
     this.#checkProgress(nowMs);
@@ -71,7 +71,7 @@ export class Liveness {
     const { check, plan, submittedMs } = this.#world;
     for (; this.#checkedCount < check.messages.length; this.#checkedCount++)
       this.#onOrdered(check.messages[this.#checkedCount] ?? "", nowMs);
-    if (!plan.isCalm || nowMs >= plan.stormMs) return;
+    if (!plan.isByzantineOnly || nowMs >= plan.stormMs) return;
     for (const [text, atMs] of submittedMs) {
       const sinceMs = Math.max(atMs, startupMs);
       if (nowMs <= sinceMs + orderedWithinMs) return;

@@ -50,12 +50,12 @@ export function encodeMessage(message: PeerMessage): Uint8Array {
 }
 
 /** Returns the original broadcast frame if `frame` relays one, and otherwise `frame` itself. */
-export function unwrapped(frame: Uint8Array): Uint8Array {
+export function unwrapRelayed(frame: Uint8Array): Uint8Array {
   const message = isRelayMessage(frame) ? decodeRelayMessage(frame) : undefined;
   return message?.ok && message.value.type === "relayed" ? message.value.frame : frame;
 }
 
-/** Decodes one frame from a peer. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Decodes one frame from a peer. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeMessage(frame: Uint8Array): Result<PeerMessage> {
   if (isRelayMessage(frame)) return decodeRelayMessage(frame);
   return isDagMessage(frame) ? decodeDagMessage(frame) : decodeHostMessage(frame);

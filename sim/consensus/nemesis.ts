@@ -1,8 +1,8 @@
 import type { Prng } from "../../src/core/base/index.ts";
-import { worstClock } from "./check.ts";
+import { clockErrorMax } from "./check.ts";
 import { DiskNemesis } from "./disk-nemesis.ts";
 import type { SimWriter } from "./host.ts";
-import type { Trouble } from "./plan.ts";
+import type { FaultKind } from "./plan.ts";
 import type { World } from "./world.ts";
 
 /**
@@ -23,10 +23,10 @@ export class Nemesis {
   }
 
   start(): void {
-    for (const kind of this.#world.plan.troubles) this.#repeat(kind);
+    for (const kind of this.#world.plan.faultKinds) this.#repeat(kind);
   }
 
-  #repeat(kind: Trouble): void {
+  #repeat(kind: FaultKind): void {
     const meanMs = meanIntervalsMs[kind];
     if (meanMs === undefined) return;
     this.#world.scheduler.after(meanMs * (0.3 + this.#random.below(1400) / 1000), () => {
@@ -44,7 +44,7 @@ export class Nemesis {
     return items[this.#random.below(Math.max(1, items.length))];
   }
 
-  #actions(): Readonly<Partial<Record<Trouble, () => void>>> {
+  #actions(): Readonly<Partial<Record<FaultKind, () => void>>> {
     const { honest, honestWriters } = this.#world;
     return {
       crashes: () => this.#crashAndRestart(this.#pick(honest), "kill"),
@@ -60,9 +60,9 @@ export class Nemesis {
     };
   }
 
-  #inject(kind: Trouble): void {
+  #inject(kind: FaultKind): void {
     const action = this.#actions()[kind];
-    if (action === undefined) this.#disks.harm(kind);
+    if (action === undefined) this.#disks.inject(kind);
     else action();
   }
 
@@ -73,12 +73,12 @@ export class Nemesis {
 
   #changeDelays(): void {
     const { links } = this.#world;
-    links.weather = {
-      ...links.weather,
+    links.conditions = {
+      ...links.conditions,
       delayMs: this.#pick([1, 20, 100, 300]) ?? 10,
       tail: this.#random.chance(0.5) ? 0.01 : 0,
     };
-    this.#note(`delay ${links.weather.delayMs} ms`);
+    this.#note(`delay ${links.conditions.delayMs} ms`);
   }
 
   #pause(host: World["honest"][number] | undefined): void {
@@ -181,14 +181,14 @@ export class Nemesis {
   /** Makes a writer's clock jump: it is then off by up to a minute and drifts by up to a tenth. */
   #skew(host: SimWriter | undefined): void {
     if (host === undefined) return;
-    host.skewMs = this.#random.below(2 * worstClock.skewMs + 1) - worstClock.skewMs;
-    host.drift = worstClock.drift * ((this.#random.below(201) - 100) / 100);
+    host.skewMs = this.#random.below(2 * clockErrorMax.skewMs + 1) - clockErrorMax.skewMs;
+    host.drift = clockErrorMax.drift * ((this.#random.below(201) - 100) / 100);
     this.#note(`clock off by ${(host.skewMs / 1000).toFixed(0)} s`, host.id);
   }
 }
 
 /** Mean milliseconds between two faults of a kind. Clogs and cuts are missing: the network conditions cause them. */
-const meanIntervalsMs: Readonly<Partial<Record<Trouble, number>>> = {
+const meanIntervalsMs: Readonly<Partial<Record<FaultKind, number>>> = {
   crashes: 4000,
   "power-cuts": 5000,
   blackouts: 12_000,

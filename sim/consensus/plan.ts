@@ -3,10 +3,10 @@ import type { FaultBudget } from "../../src/core/consensus/index.ts";
 import { commitRule, type RuleName } from "../../src/core/dag/index.ts";
 import { lies } from "../adversaries/lies.ts";
 import type { DiskPlan } from "../kernel/disk.ts";
-import type { Weather } from "../kernel/network.ts";
+import type { NetworkConditions } from "../kernel/network.ts";
 
 /** Kinds of injected fault. A seed turns each on or off; shrinking turns them off one by one. */
-export const troubles = [
+export const faultKinds = [
   "crashes",
   "power-cuts",
   "blackouts",
@@ -27,7 +27,7 @@ export const troubles = [
   "misdirections",
   "doubles",
 ] as const;
-export type Trouble = (typeof troubles)[number];
+export type FaultKind = (typeof faultKinds)[number];
 
 /** Adversaries for the DAG; `adversaries.ts` describes each. */
 export const adversaryNames = [
@@ -103,7 +103,7 @@ export type AdversaryName =
   | (typeof relayNames)[number];
 
 /** Returns the adversaries that apply to an algorithm. */
-export function cheatsAgainst(consensus: ConsensusName): readonly AdversaryName[] {
+export function adversariesAgainst(consensus: ConsensusName): readonly AdversaryName[] {
   return [...drawableAdversaries(consensus), ...relayNames];
 }
 
@@ -112,7 +112,7 @@ function drawableAdversaries(consensus: ConsensusName): readonly AdversaryName[]
 }
 
 /** Tree and hourly quota of the malicious publisher. It submits more updates than that. */
-export const malloryRights = { tree: "gamma", perHour: 8 };
+export const maliciousPublisherRights = { tree: "gamma", perHour: 8 };
 
 /** Everything that a seed decides before the first event. */
 export interface Plan {
@@ -126,11 +126,11 @@ export interface Plan {
   /** Byzantine writer → names of its adversaries, joined by `+`. */
   readonly corrupt: ReadonlyMap<number, string>;
   /** Byzantine writers are the only fault. Then requests must be ordered in bounded time throughout. */
-  readonly isCalm: boolean;
+  readonly isByzantineOnly: boolean;
   /** Dishonest reader → name of its behaviour in `lies.ts`. */
   readonly liars: ReadonlyMap<number, string>;
-  readonly troubles: ReadonlySet<Trouble>;
-  readonly weather: Weather;
+  readonly faultKinds: ReadonlySet<FaultKind>;
+  readonly conditions: NetworkConditions;
   /** Mean duration of a disk sync, milliseconds. */
   readonly syncMs: number;
   /** Mean time between two client requests, milliseconds. */
@@ -141,22 +141,22 @@ export interface Plan {
   readonly healMs: number;
   readonly isRealCrypto: boolean;
   /** Honest writers relay large messages for one another. */
-  readonly isEpidemic: boolean;
+  readonly isRelaying: boolean;
   /** A malicious publisher takes part (`malicious-publisher.ts`). */
-  readonly hasMallory: boolean;
+  readonly hasMaliciousPublisher: boolean;
   /** Writers publish their opinions. Only a third of the seeds: each statement causes rounds that cost time. */
-  readonly isPublishing: boolean;
+  readonly publishesOpinions: boolean;
   /** After a power cut, the power fails again while the host starts. */
   readonly isPowerUnstable: boolean;
   /**
    * For a while before the network heals, one writer fewer is up than a quorum needs. Nothing new may be accepted then.
    */
-  readonly isShort: boolean;
-  readonly fault: HostFault | undefined;
+  readonly losesQuorum: boolean;
+  readonly fault: HostDiskFault | undefined;
 }
 
 /** The fault of a crash-matrix run, at the n-th durable step of a host's first incarnation. */
-export interface HostFault extends DiskPlan {
+export interface HostDiskFault extends DiskPlan {
   /** Name of the host: `w0`, `r1`. */
   readonly host: string;
 }
@@ -200,12 +200,12 @@ function pick<T>(random: Prng, items: readonly T[]): T {
 export interface PlanOptions {
   readonly n?: number;
   readonly adversary?: string;
-  readonly off?: readonly Trouble[];
+  readonly off?: readonly FaultKind[];
   readonly stormMs?: number;
   /** Number of Byzantine writers, whatever the commit rule tolerates. More than f are the control experiment. */
   readonly cheats?: number;
   readonly readers?: number;
-  readonly fault?: HostFault;
+  readonly fault?: HostDiskFault;
   /** A world of epochs (`epoch-run.ts`) or of registers (`register-run.ts`), which draws everything else itself. */
   readonly epochs?: true;
   readonly registers?: true;
@@ -238,7 +238,7 @@ export function planOf(seed: number, options: PlanOptions = {}): Plan {
   const drawnReaders = random.below(3);
   const readers = options.readers ?? drawnReaders;
   const liars = drawLiars(random, readers);
-  const drawnKinds = troubles.filter(() => random.chance(0.3) && !isByzantineOnly);
+  const drawnKinds = faultKinds.filter(() => random.chance(0.3) && !isByzantineOnly);
   const enabled = new Set(drawnKinds.filter((kind) => !options.off?.includes(kind)));
   const isLarge = n > 7;
   // With this constant the seeds of the corpus run as they did when they failed.
@@ -251,19 +251,19 @@ export function planOf(seed: number, options: PlanOptions = {}): Plan {
     leaders: 1 + random.below(Math.min(n, 4)),
     readers,
     corrupt,
-    isCalm: isByzantineOnly || (corrupt.size > 0 && enabled.size === 0),
+    isByzantineOnly: isByzantineOnly || (corrupt.size > 0 && enabled.size === 0),
     liars,
-    troubles: enabled,
-    weather: drawConditions(random, enabled),
+    faultKinds: enabled,
+    conditions: drawConditions(random, enabled),
     syncMs: pick(random, [0.5, 3, 10]),
     everyMs: options.fault === undefined ? pick(random, requestsEveryMs) : 700,
     stormMs: options.stormMs ?? (isLarge ? 10_000 : 25_000),
     healMs: 35_000,
     isRealCrypto: random.chance(0.01),
-    isEpidemic: isRelaying,
-    isShort: random.chance(0.1) && options.fault === undefined,
-    hasMallory: new Prng(seed ^ 0xbad).chance(0.3) && options.fault === undefined,
-    isPublishing: lateRandom.chance(1 / 3),
+    isRelaying,
+    losesQuorum: random.chance(0.1) && options.fault === undefined,
+    hasMaliciousPublisher: new Prng(seed ^ 0xbad).chance(0.3) && options.fault === undefined,
+    publishesOpinions: lateRandom.chance(1 / 3),
     isPowerUnstable: lateRandom.chance(0.5),
     fault: options.fault,
   };
@@ -320,7 +320,7 @@ function drawLiars(random: Prng, readers: number): Map<number, string> {
   return liars;
 }
 
-function drawConditions(random: Prng, enabled: ReadonlySet<Trouble>): Weather {
+function drawConditions(random: Prng, enabled: ReadonlySet<FaultKind>): NetworkConditions {
   return {
     delayMs: pick(random, [1, 10, 30, 80]),
     tail: random.chance(0.3) ? 0.002 : 0,
@@ -341,8 +341,8 @@ export function describePlan(plan: Plan): string {
     writers.length + dishonest.length === 0
       ? "all hosts are honest"
       : [...writers, ...dishonest].join(", "),
-    ...(plan.isEpidemic ? ["messages are relayed"] : []),
-    ...(plan.hasMallory ? ["a malicious publisher"] : []),
-    plan.troubles.size === 0 ? "no injected faults" : [...plan.troubles].join(", "),
+    ...(plan.isRelaying ? ["messages are relayed"] : []),
+    ...(plan.hasMaliciousPublisher ? ["a malicious publisher"] : []),
+    plan.faultKinds.size === 0 ? "no injected faults" : [...plan.faultKinds].join(", "),
   ].join("; ");
 }

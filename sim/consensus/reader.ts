@@ -28,11 +28,11 @@ export class SimReader extends SimHost {
     const { network, signatures } = this.world;
     const { store } = await this.open();
     const recovery = await store.recover(network, {
-      isGuardWhole: true,
+      isGuardIntact: true,
       self: undefined,
       genesisFile: "genesis.json",
     });
-    if (incarnation !== this.life) return;
+    if (incarnation !== this.incarnation) return;
     this.store = store;
     this.#host = new FollowerHost({
       network,
@@ -45,10 +45,10 @@ export class SimReader extends SimHost {
       store,
       clock: this.clock,
       perform: (effect) => {
-        if (incarnation === this.life) this.#perform(effect, incarnation);
+        if (incarnation === this.incarnation) this.#perform(effect, incarnation);
       },
       onFatal: async (error) => {
-        if (incarnation === this.life) this.fatal(error);
+        if (incarnation === this.incarnation) this.fatal(error);
       },
     });
     this.#loop.push({ type: "start" });
@@ -66,25 +66,26 @@ export class SimReader extends SimHost {
   #perform(effect: DelegatedEffect<FollowerEffect>, incarnation: number): void {
     switch (effect.type) {
       case "changes-needed":
-        return void this.bring(effect.changes).then((isFetched) => {
-          if (isFetched && incarnation === this.life) this.#loop?.push({ type: "changes-here" });
+        return void this.fetchChanges(effect.changes).then((isFetched) => {
+          if (isFetched && incarnation === this.incarnation)
+            this.#loop?.push({ type: "changes-stored" });
         });
       case "execution-paused":
-        return this.#loop?.push({ type: "changes-here" });
+        return this.#loop?.push({ type: "changes-stored" });
       case "batches-needed":
         return void this.readBack(effect).then((batches) => {
-          if (batches !== undefined && incarnation === this.life)
+          if (batches !== undefined && incarnation === this.incarnation)
             this.#loop?.push({ type: "batches", batches });
         });
-      case "news-taken":
+      case "commits-processed":
         if (effect.fault !== undefined)
           this.world.sometimes(`a source refused: ${effect.fault.code}`);
         return this.#onProcessed();
       case "mirror":
         failOnSkip(effect.event);
-        if (effect.event.type === "finished") this.told(effect.event);
+        if (effect.event.type === "finished") this.reportFinished(effect.event);
         if (effect.event.type === "height") this.world.check.height(this, effect.event.record);
-        if (effect.event.type === "convicted") this.convicted(effect.event.conviction);
+        if (effect.event.type === "convicted") this.reportConviction(effect.event.conviction);
         return;
       default:
         this.performShared(effect);
@@ -96,20 +97,20 @@ export class SimReader extends SimHost {
     this.later(hadCommits ? 0 : pollMs, () => {
       const before = this.lastIndex;
       void this.#poll(incarnation).then(() => {
-        if (incarnation === this.life) this.#pollLater(incarnation, this.lastIndex > before);
+        if (incarnation === this.incarnation) this.#pollLater(incarnation, this.lastIndex > before);
       });
     });
   }
 
   async #poll(incarnation: number): Promise<void> {
-    const bytes = await this.world.news(this, this.lastIndex, this.head?.due.size ?? 0);
+    const bytes = await this.world.fetchCommits(this, this.lastIndex, this.head?.due.size ?? 0);
     const host = this.#host;
-    if (bytes === undefined || incarnation !== this.life || host === undefined) return;
-    const response = this.readNews(bytes);
+    if (bytes === undefined || incarnation !== this.incarnation || host === undefined) return;
+    const response = this.decodeFollowResponse(bytes);
     if (response === undefined) return this.world.sometimes("an unreadable answer refused");
     await new Promise<void>((done) => {
       this.#onProcessed = done;
-      this.#loop?.push({ type: "news", source: "a neighbour", ...response });
+      this.#loop?.push({ type: "commits", source: "a neighbour", ...response });
     });
   }
 }

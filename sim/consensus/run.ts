@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { limits, Prng } from "../../src/core/base/index.ts";
 import { dagConfigOf } from "../../src/core/dag/index.ts";
 import type { WriterVitals } from "../../src/core/replica/index.ts";
-import { Mallory } from "../adversaries/mallory.ts";
+import { MaliciousPublisher } from "../adversaries/mallory.ts";
 import { Clients } from "./clients.ts";
 import type { SimWriter } from "./host.ts";
 import { Liveness } from "./liveness.ts";
@@ -30,7 +30,7 @@ export interface Outcome {
   /** Peak traffic of an honest writer in one simulated second, per peer. */
   readonly busiest: { readonly frames: number; readonly bytes: number };
   readonly reached: ReadonlyMap<string, number>;
-  readonly misdeeds: ReadonlyMap<string, number>;
+  readonly misbehaviours: ReadonlyMap<string, number>;
   /** Writers that evidence accuses. */
   readonly culprits: readonly number[];
   /** Equal for equal executions. */
@@ -64,7 +64,7 @@ export async function runPlan(plan: Plan, watch?: (world: World) => void): Promi
   const world = new World(plan);
   const trace = createHash("sha256");
   const { scheduler, check, links } = world;
-  links.weather = { ...plan.weather };
+  links.conditions = { ...plan.conditions };
   watch?.(world);
   const previous = links.onFrame;
   links.onFrame = (event) => {
@@ -74,22 +74,22 @@ export async function runPlan(plan: Plan, watch?: (world: World) => void): Promi
   // More Byzantine writers than the commit rule tolerates: this run should fork, and then prove who is to blame.
   const isControl = plan.corrupt.size > plan.rule.budget.f;
   const clients = new Clients(world, new Prng(world.random.next()));
-  const publisher = new Mallory(world, new Prng(plan.seed ^ 0xbad));
+  const publisher = new MaliciousPublisher(world, new Prng(plan.seed ^ 0xbad));
   world.onFinished = (host, event) => {
-    clients.paths.finished(host, event);
-    publisher.finished(host, event);
+    clients.paths.onFinished(host, event);
+    publisher.onFinished(host, event);
   };
-  world.onAcknowledged = (host, text) => clients.paths.acknowledged(host, text);
+  world.onAcknowledged = (host, text) => clients.paths.onAcknowledged(host, text);
   const nemesis = new Nemesis(world, new Prng(world.random.next()), plan.stormMs);
   planDiskFault(world);
   await world.start();
   nemesis.start();
   clients.start(plan.everyMs, plan.stormMs);
-  if (plan.hasMallory) publisher.start(maliciousUpdateEveryMs, plan.stormMs);
+  if (plan.hasMaliciousPublisher) publisher.start(maliciousUpdateEveryMs, plan.stormMs);
   const liveness = new Liveness(world);
   const afterEach = (): boolean => {
     checkBounds(world);
-    liveness.look();
+    liveness.check();
     return check.failure === undefined || isControl;
   };
   await scheduler.run(plan.stormMs, afterEach);
@@ -111,8 +111,8 @@ export async function runPlan(plan: Plan, watch?: (world: World) => void): Promi
     slowestOrderMs: liveness.slowestMs,
     busiest: liveness.busiest,
     reached: world.reached,
-    misdeeds: world.misdeeds,
-    culprits: [...check.culprits].sort((a, b) => a - b),
+    misbehaviours: world.misbehaviours,
+    culprits: [...check.offenders].sort((a, b) => a - b),
     trace: trace.digest("hex").slice(0, 16),
   };
 }
@@ -122,7 +122,7 @@ function planDiskFault(world: World): void {
   const { fault } = world.plan;
   const host = world.hosts.find(({ id }) => id === fault?.host);
   if (fault === undefined || host === undefined) return;
-  world.blameDisk(host, "failed");
+  world.recordDiskFault(host, "failed");
   host.firstFault = fault;
   host.disk.onFault = () => world.sometimes("the planned fault");
   const restart = (): void => {
@@ -174,14 +174,14 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
   const { scheduler, links, plan } = world;
   const { n, f } = world.network.faults;
   links.heal();
-  const spare = Math.max(0, f - world.faulty);
+  const spare = Math.max(0, f - world.faultyCount);
   const core = world.random
     .shuffled(world.honestWriters)
     .slice(0, Math.max(n - f, world.honestWriters.length - spare));
   for (const host of world.honest) host.disk.heal();
   for (const host of world.honestWriters) if (!core.includes(host)) shutDown(host);
   const hosts = [...core, ...world.readers.filter((reader) => reader.isHonest)];
-  if (plan.isShort) await runWithoutQuorum(world, clients, { core, afterEach });
+  if (plan.losesQuorum) await runWithoutQuorum(world, clients, { core, afterEach });
   for (const host of hosts) void host.boot();
   await scheduler.run(scheduler.nowMs + 6000, afterEach);
   const healedMs = scheduler.nowMs;
@@ -192,7 +192,7 @@ async function heal(world: World, clients: Clients, afterEach: () => boolean): P
   const messages = world.check.messages.length;
   await scheduler.run(endMs, afterEach);
   if (world.check.failure === undefined) checkConvergence(world, hosts, { certified, messages });
-  world.check.allProven(hosts, healedMs);
+  world.check.checkConvictions(hosts, healedMs);
 }
 
 /**
@@ -214,7 +214,7 @@ async function runWithoutQuorum(world: World, clients: Clients, phase: HealedPha
   const accepted = submitted.find((text) => text !== undefined && check.messages.includes(text));
   if (accepted !== undefined) check.fail("I6", `${minority.length} writers accepted "${accepted}"`);
   world.sometimes("a writer too few");
-  for (const writer of others) writer.isCancelled = writer.isHonest && !phase.core.includes(writer);
+  for (const writer of others) writer.isRetired = writer.isHonest && !phase.core.includes(writer);
   for (const writer of others) void writer.boot();
 }
 
@@ -230,7 +230,7 @@ function smallestQuorum(network: World["network"]): number {
 
 function shutDown(writer: SimWriter): void {
   writer.crash("kill");
-  writer.isCancelled = true;
+  writer.isRetired = true;
 }
 
 /**
@@ -262,11 +262,11 @@ async function requireProgress(world: World, clients: Clients, phase: HealedPhas
  * tells the operator to.
  */
 function submitMore(world: World, clients: Clients, core: readonly SimWriter[]): void {
-  const available = core.filter((writer) => writer.takes);
+  const available = core.filter((writer) => writer.acceptsRequests);
   const [first] = world.random.shuffled(available);
   if (first !== undefined) clients.publishNew(first);
   for (const writer of [...available, ...available]) clients.append(writer);
-  for (const host of core) if (host.halted !== undefined) world.giveEmptyDisk(host);
+  for (const host of core) if (host.halted !== undefined) world.replaceDisk(host);
 }
 
 /**
@@ -280,7 +280,7 @@ function checkConvergence(
 ): void {
   for (const host of hosts) {
     if (host.machine === undefined) return check.fail("I23", `${host.id} is down: ${host.halted}`);
-    check.image(host, host.storedCommit, host.state.image());
+    check.checkState(host, host.storedCommit, host.state.image());
   }
   const commits = hosts.map((host) => host.machine?.state.commit.index ?? 0);
   if (Math.max(...commits) - Math.min(...commits) > commitGapMax)
@@ -294,7 +294,7 @@ function checkConvergence(
       "I8",
       `${messages} messages are ordered, not ${counts.join(" ")}: ${summarise(hosts)}`,
     );
-  check.everythingAcked();
+  check.checkAcknowledged();
   for (const { path, digest } of hosts[0]?.files() ?? [])
     if (!hosts.some((host) => host.blobs.has(digest)))
       return check.fail("I8", `no host has the content of ${path}`);

@@ -3,7 +3,7 @@ import { sha256 } from "../../src/core/crypto/index.ts";
 import type { Change, MirrorEvent } from "../../src/core/mirror/index.ts";
 import { isLinearizable, type Operation } from "../kernel/linearizable.ts";
 import type { SimWriter } from "./host.ts";
-import type { Named } from "./realm.ts";
+import type { HostInfo } from "./realm.ts";
 import type { World } from "./world.ts";
 
 /** A file of an update, with its content. */
@@ -26,8 +26,8 @@ type MutableOperation = { -readonly [K in keyof Operation]: Operation[K] };
 
 /** An operation without a response yet. Its client is connected to one incarnation of one writer. */
 interface PendingOperation {
-  readonly via: SimWriter;
-  readonly life: number;
+  readonly writer: SimWriter;
+  readonly incarnation: number;
   readonly path: string;
   readonly operation: MutableOperation;
 }
@@ -73,7 +73,7 @@ export class SharedPaths {
       isDone: true,
     };
     this.#histories.get(path)?.push(operation);
-    return { via: writer, life: writer.life, path, operation };
+    return { writer, incarnation: writer.incarnation, path, operation };
   }
 
   #read(writer: SimWriter, path: string): void {
@@ -99,14 +99,16 @@ export class SharedPaths {
    * Removes and returns the operation that a response completes. Undefined if the writer is Byzantine, or has crashed
    * meanwhile and lost its client.
    */
-  #takePending(host: Named, key: string): PendingOperation | undefined {
+  #takePending(host: HostInfo, key: string): PendingOperation | undefined {
     const pending = this.#pending.get(key);
-    if (pending === undefined || pending.via.id !== host.id) return undefined;
+    if (pending === undefined || pending.writer.id !== host.id) return undefined;
     this.#pending.delete(key);
-    return host.isHonest && pending.via.life === pending.life ? pending : undefined;
+    return host.isHonest && pending.writer.incarnation === pending.incarnation
+      ? pending
+      : undefined;
   }
 
-  finished(host: Named, { id, outcome }: Finished): void {
+  onFinished(host: HostInfo, { id, outcome }: Finished): void {
     const pending = this.#takePending(host, id);
     if (pending === undefined || (outcome !== "published" && outcome !== "conflict")) return;
     pending.operation.responded = ++this.#logicalTime;
@@ -114,10 +116,10 @@ export class SharedPaths {
     this.#world.sometimes(`a register ${pending.operation.kind} ended: ${outcome}`);
   }
 
-  acknowledged(host: Named, text: string): void {
+  onAcknowledged(host: HostInfo, text: string): void {
     const pending = this.#takePending(host, text);
     if (pending === undefined) return;
-    pending.operation.value = pending.via.contentAt(tree, pending.path) as Digest | undefined;
+    pending.operation.value = pending.writer.contentAt(tree, pending.path) as Digest | undefined;
     pending.operation.responded = ++this.#logicalTime;
     this.#world.sometimes("a register read through the order");
   }

@@ -1,5 +1,5 @@
 import { campaign, type Job } from "../campaign.ts";
-import { type Plan, type PlanOptions, planOf, type Trouble } from "./plan.ts";
+import { type FaultKind, type Plan, type PlanOptions, planOf } from "./plan.ts";
 
 /** The smallest form of a failing seed that was found. */
 interface ShrinkResult {
@@ -20,7 +20,7 @@ export async function shrink({ seed, options }: Job): Promise<ShrinkResult | und
     if (failure !== undefined && invariantOf(failure) === invariantOf(best.failure))
       best = { options: next, failure };
   };
-  for (const kind of planOf(seed, options).troubles)
+  for (const kind of planOf(seed, options).faultKinds)
     await attempt({ ...best.options, off: [...(best.options.off ?? []), kind] });
   for (const stormMs of [20_000, 10_000, 5000]) await attempt({ ...best.options, stormMs });
   return best;
@@ -49,7 +49,7 @@ export function commandOf(plan: Pick<Plan, "seed">, options: PlanOptions): strin
   if (options.readers !== undefined) parts.push(`--readers ${options.readers}`);
   const { fault } = options;
   if (fault !== undefined) parts.push(`--fault ${fault.what}@${fault.host}:${fault.step}`);
-  const off: readonly Trouble[] = options.off ?? [];
+  const off: readonly FaultKind[] = options.off ?? [];
   if (off.length > 0) parts.push(`--off ${off.join(",")}`);
   return parts.join(" ");
 }

@@ -25,18 +25,18 @@ import type { OpinionView } from "../../src/core/replica/index.ts";
 import { SimBlobStore } from "../kernel/blob-store.ts";
 import { type DiskPlan, SimDisk } from "../kernel/disk.ts";
 import { SimStateStore } from "../kernel/stores.ts";
-import type { Proof, Realm } from "./realm.ts";
+import type { ProvenOffence, WorldContext } from "./realm.ts";
 
 export const home = "/data";
 
 /** A host's HTTP response to a follower: certified commits, and a signed checkpoint if it has a newer one. */
-export interface News {
+export interface SimFollowResponse {
   readonly range: BatchRange;
   readonly note: string | undefined;
 }
 
 const followResponseShape =
-  ({ rangeShape }: Pick<Protocol, "rangeShape">): Shape<News> =>
+  ({ rangeShape }: Pick<Protocol, "rangeShape">): Shape<SimFollowResponse> =>
   (value, what) => {
     const [range, note] = fields(2)(value, what);
     return {
@@ -48,7 +48,7 @@ const followResponseShape =
 /** Common part of simulated writers and readers: a disk, the stores on it, and restarts. */
 export abstract class SimHost {
   readonly id: string;
-  readonly world: Realm;
+  readonly world: WorldContext;
   readonly disk: SimDisk;
   readonly state: SimStateStore;
   readonly blobs = new SimBlobStore();
@@ -60,7 +60,7 @@ export abstract class SimHost {
   isHonest: boolean;
   isUp = false;
   /** Permanently down: {@link boot} does nothing. */
-  isCancelled = false;
+  isRetired = false;
   /** Stopped by a signal. Events that happen meanwhile reach it when it resumes. */
   isPaused = false;
   readonly #deferred: (() => void)[] = [];
@@ -72,14 +72,14 @@ export abstract class SimHost {
   head: CertifiedHead | undefined;
   store: HostStore | undefined;
   /** Increases at every start and every crash. Callbacks of an earlier incarnation are ignored. */
-  life = 0;
+  incarnation = 0;
   readonly #changes = new Map<Digest, EncodedChanges>();
   readonly #accepted = new Map<number, AcceptedBatch>();
   /** Error of its clock, milliseconds, and the growth of that error per millisecond. */
   skewMs = 0;
   drift = 0;
 
-  constructor(world: Realm, id: string, isHonest: boolean) {
+  constructor(world: WorldContext, id: string, isHonest: boolean) {
     this.world = world;
     this.id = id;
     this.isHonest = isHonest;
@@ -98,22 +98,22 @@ export abstract class SimHost {
 
   /** Starts the host from its disk. */
   async boot(): Promise<void> {
-    if (this.isUp || this.isCancelled) return;
+    if (this.isUp || this.isRetired) return;
     this.isUp = true;
     this.world.note("up", this.id, "starts");
     this.halted = undefined;
-    const incarnation = ++this.life;
+    const incarnation = ++this.incarnation;
     if (this.firstFault !== undefined) this.disk.plan(this.firstFault);
     this.firstFault = undefined;
     try {
       await this.start(incarnation);
     } catch (error) {
-      if (incarnation === this.life) this.fatal(error);
+      if (incarnation === this.incarnation) this.fatal(error);
     }
   }
 
   /** Replaces its disk with an empty one. */
-  loseAll(): void {
+  wipeDisk(): void {
     this.disk.remove(home);
     this.state.clear();
     this.blobs.clear();
@@ -152,10 +152,10 @@ export abstract class SimHost {
 
   /** Runs after `ms` milliseconds unless this incarnation has ended. Returns a function that cancels it. */
   protected later(ms: number, run: () => void): () => void {
-    const { life: incarnation } = this;
+    const { incarnation } = this;
     return this.world.scheduler.after(ms, () =>
       this.whenAwake(() => {
-        if (incarnation === this.life) run();
+        if (incarnation === this.incarnation) run();
       }),
     );
   }
@@ -165,7 +165,7 @@ export abstract class SimHost {
     return Math.floor(this.world.epochMs + nowMs * (1 + this.drift) + this.skewMs);
   }
 
-  protected async open(): Promise<{ readonly store: HostStore; readonly isGuardWhole: boolean }> {
+  protected async open(): Promise<{ readonly store: HostStore; readonly isGuardIntact: boolean }> {
     const { disk, state, blobs } = this;
     await disk.mkdir("/keys");
     const opened = await openHostStore(home, {
@@ -188,7 +188,7 @@ export abstract class SimHost {
     if (this.isUp) {
       this.isUp = false;
       this.world.note("down", this.id, cause);
-      this.life++;
+      this.incarnation++;
       this.stopRunning();
     }
     this.isPaused = false;
@@ -247,7 +247,7 @@ export abstract class SimHost {
       case "state":
         return true;
       case "dropped":
-        this.world.droppedAt(this, effect.code);
+        this.world.reportDropped(this, effect.code);
         return true;
       default:
         return false;
@@ -255,7 +255,7 @@ export abstract class SimHost {
   }
 
   /** Tells the checks and waiting clients how an update ended at this host. */
-  protected told(event: Extract<MirrorEvent, { type: "finished" }>): void {
+  protected reportFinished(event: Extract<MirrorEvent, { type: "finished" }>): void {
     this.world.check.finished(this, event);
     this.world.onFinished(this, event);
   }
@@ -266,12 +266,12 @@ export abstract class SimHost {
   }
 
   /** Records that ordered evidence convicted a host. */
-  protected convicted(evidence: Proof): void {
+  protected reportConviction(evidence: ProvenOffence): void {
     this.world.check.convicted(this, evidence);
     this.#noteEvidence(evidence);
   }
 
-  #noteEvidence(evidence: Proof): void {
+  #noteEvidence(evidence: ProvenOffence): void {
     this.#noteOnce(`proof of ${evidence.offence.split(" ")[0]} by w${evidence.author}`);
   }
 
@@ -283,24 +283,24 @@ export abstract class SimHost {
   }
 
   /** Fetches a change list and all blobs that it references. Returns false if this incarnation ended meanwhile. */
-  protected async bring(ref: { readonly digest: Digest }): Promise<boolean> {
-    const { life: incarnation } = this;
+  protected async fetchChanges(ref: { readonly digest: Digest }): Promise<boolean> {
+    const { incarnation } = this;
     if (!(await this.#fetchBlob(ref.digest))) return false;
     const encoded = new EncodedChanges(await this.blobs.read(ref.digest));
     const list = runToEnd(encoded.read());
     if (list.ok)
       for (const digest of blobsOf(list.value).keys())
         if (!(await this.#fetchBlob(digest))) return false;
-    if (incarnation !== this.life) return false;
+    if (incarnation !== this.incarnation) return false;
     this.#changes.set(ref.digest, encoded);
     return true;
   }
 
   async #fetchBlob(digest: Digest): Promise<boolean> {
-    const { life: incarnation } = this;
-    const isAlive = (): boolean => incarnation === this.life && this.isUp;
+    const { incarnation } = this;
+    const isAlive = (): boolean => incarnation === this.incarnation && this.isUp;
     while (isAlive() && !this.blobs.has(digest)) {
-      const bytes = await this.world.content(this, digest);
+      const bytes = await this.world.fetchContent(this, digest);
       if (isAlive() && bytes !== undefined) await this.#storeBlob(digest, bytes);
       if (!this.blobs.has(digest)) await this.world.scheduler.sleep(200 + this.random.below(500));
     }
@@ -350,16 +350,16 @@ export abstract class SimHost {
   }
 
   /** Encodes the response to a follower that has the commits up to `after` and a checkpoint of `size`. */
-  async answer(after: number, size: number): Promise<Uint8Array | undefined> {
-    const { life: incarnation, store } = this;
+  async serveFollower(after: number, size: number): Promise<Uint8Array | undefined> {
+    const { incarnation, store } = this;
     if (store === undefined || !this.isUp || this.isPaused) return undefined;
     try {
       const range = await store.batches.range(after);
-      if (incarnation !== this.life) return undefined;
+      if (incarnation !== this.incarnation) return undefined;
       const note = (this.head?.due.size ?? 0) > size ? (this.head?.note ?? null) : null;
       return encode([this.world.network.consensus.rangeValue(range), note]);
     } catch (error) {
-      return this.unreadable(error);
+      return this.onUnreadable(error);
     }
   }
 
@@ -367,7 +367,7 @@ export abstract class SimHost {
    * Handles a record that cannot be read. The host does not serve it and continues, since other hosts have it. Without
    * a disk fault this fails the run.
    */
-  protected unreadable(error: unknown): undefined {
+  protected onUnreadable(error: unknown): undefined {
     if (this.world.hadDiskFault(this)) this.world.sometimes("a damaged record was not served");
     else this.world.check.halted(this, error);
   }
@@ -377,15 +377,15 @@ export abstract class SimHost {
     readonly after: number;
     readonly until: number;
   }): Promise<readonly AcceptedBatch[] | undefined> {
-    const { life: incarnation, store } = this;
+    const { incarnation, store } = this;
     this.world.sometimes("batches were read back from the log");
     const batches = await store?.batches
       .batches(range.after, range.until)
-      .catch((error) => this.unreadable(error));
-    return incarnation === this.life ? (batches ?? []) : undefined;
+      .catch((error) => this.onUnreadable(error));
+    return incarnation === this.incarnation ? (batches ?? []) : undefined;
   }
 
-  protected readNews(bytes: Uint8Array): News | undefined {
+  protected decodeFollowResponse(bytes: Uint8Array): SimFollowResponse | undefined {
     const response = read(bytes, followResponseShape(this.world.network.consensus), "answer");
     return response.ok ? response.value : undefined;
   }

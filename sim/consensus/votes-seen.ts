@@ -16,36 +16,36 @@ import {
 } from "../../src/core/pbft/index.ts";
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { decodeMessage } from "./messages.ts";
-import type { Realm } from "./realm.ts";
+import type { WorldContext } from "./realm.ts";
 
 /** A signed statement. An honest writer signs only one for each slot. */
-export interface Signed {
+export interface SignedStatement {
   readonly author: Author;
   /** Name of the slot: a round of the DAG, or the phase, view and index of a vote. */
-  readonly at: string;
+  readonly slot: string;
   readonly digest: string;
   /** Round, or index of a batch. It increases as the writer signs. */
-  readonly place: number;
+  readonly position: number;
 }
 
 /** Returns the signed statement in a frame, whatever the algorithm is. */
-export function signedIn(frame: Uint8Array): Signed | undefined {
+export function readSignedStatement(frame: Uint8Array): SignedStatement | undefined {
   if (isPbftMessage(frame)) {
     const message = decodePbftMessage(frame);
     if (!message.ok || !("vote" in message.value)) return undefined;
     const { author, phase, view, index, digest } = message.value.vote;
-    return { author, at: `${phase} ${view} ${index}`, digest, place: index };
+    return { author, slot: `${phase} ${view} ${index}`, digest, position: index };
   }
   const message = decodeMessage(frame);
   if (!message.ok || message.value.type !== "block") return undefined;
   const block = blockFromWire(message.value.wire);
   if (!block.ok) return undefined;
   const { author, round, digest } = block.value.ref;
-  return { author, at: `${round}`, digest, place: round };
+  return { author, slot: `${round}`, digest, position: round };
 }
 
 /** Returns the highest round or index that a host signed according to its disk. */
-export function placeKnown({ guard, records }: HostRecovery, author: Author): number {
+export function lastSignedPosition({ guard, records }: HostRecovery, author: Author): number {
   const positions = records.map((record) => {
     // The write-ahead log has the proposals of a primary because the host voted for them.
     if ("kind" in record) return record.kind === "proposed" ? (record.name?.place ?? 0) : 0;
@@ -59,9 +59,9 @@ export function placeKnown({ guard, records }: HostRecovery, author: Author): nu
  * Returns the commit that a certificate is for and how many writers of this network vouch for it, or `undefined` if it
  * cannot be read.
  */
-export function vouchedIn(
+export function countSigners(
   { bytes }: Certificate,
-  { network, signatures }: Pick<Realm, "network" | "signatures">,
+  { network, signatures }: Pick<WorldContext, "network" | "signatures">,
 ): { readonly index: number; readonly digest: string; readonly writers: number } | undefined {
   const { verifier } = signatures;
   if (network.configuration.consensus.algorithm !== "dag") {

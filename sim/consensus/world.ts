@@ -12,29 +12,29 @@ import type { MirrorEvent } from "../../src/core/mirror/index.ts";
 import { collector, pbft } from "../../src/core/pbft/index.ts";
 import { adversaries } from "../adversaries/adversaries.ts";
 import { lies } from "../adversaries/lies.ts";
-import { type Signatures, signaturesOf } from "../kernel/crypto.ts";
+import { createSignatures, type Signatures } from "../kernel/crypto.ts";
 import { SimNetwork } from "../kernel/network.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
-import { Check } from "./check.ts";
+import { InvariantChecker } from "./check.ts";
 import { SimWriter } from "./host.ts";
-import { malloryRights, type Plan } from "./plan.ts";
+import { maliciousPublisherRights, type Plan } from "./plan.ts";
 import { SimReader } from "./reader.ts";
-import type { Named, NamedWriter, Note, Realm } from "./realm.ts";
+import type { HostInfo, SimEvent, WorldContext, WriterInfo } from "./realm.ts";
 
 const treeNames = ["alpha", "beta"];
 
 /** The world of one seed: hosts, network, clock, and everything that the checks must know about them. */
-export class World implements Realm {
+export class World implements WorldContext {
   readonly plan: Plan;
   readonly random: Prng;
   readonly scheduler = new Scheduler();
   readonly signatures: Signatures;
   readonly network: Network;
   readonly links: SimNetwork;
-  readonly check: Check;
+  readonly check: InvariantChecker;
   readonly writers: SimWriter[] = [];
   readonly twins: SimWriter[] = [];
-  readonly far = new Set<Author>();
+  readonly twinSide = new Set<Author>();
   readonly readers: SimReader[] = [];
   readonly epochMs = 1_700_000_000_000;
   /** Client message → writer that received it. Empty for messages with sequence numbers, which go to all writers. */
@@ -43,14 +43,14 @@ export class World implements Realm {
    * Message that an honest writer accepted and that is not ordered yet → when it was accepted, virtual milliseconds.
    */
   readonly submittedMs = new Map<string, number>();
-  onFinished: (host: Named, event: Extract<MirrorEvent, { type: "finished" }>) => void = () =>
+  onFinished: (host: HostInfo, event: Extract<MirrorEvent, { type: "finished" }>) => void = () =>
     undefined;
-  onAcknowledged: (host: Named, text: string) => void = () => undefined;
+  onAcknowledged: (host: HostInfo, text: string) => void = () => undefined;
   /** Called when an honest host drops an input. */
   onDropped: (code: string) => void = () => undefined;
   readonly reached = new Map<string, number>();
-  readonly misdeeds = new Map<string, number>();
-  onNote: (note: Note) => void = () => undefined;
+  readonly misbehaviours = new Map<string, number>();
+  onNote: (note: SimEvent) => void = () => undefined;
   readonly #diskFaults = new Set<string>();
   readonly #lossy = new Set<string>();
   readonly #forgetful = new Set<string>();
@@ -60,10 +60,10 @@ export class World implements Realm {
   constructor(plan: Plan) {
     this.plan = plan;
     this.random = new Prng(plan.seed ^ 0x5eed);
-    this.signatures = signaturesOf(plan.isRealCrypto);
+    this.signatures = createSignatures(plan.isRealCrypto);
     this.network = this.#makeNetwork();
     this.links = new SimNetwork(this.scheduler, new Prng(this.random.next()));
-    this.check = new Check(this);
+    this.check = new InvariantChecker(this);
     for (let i = 0; i < plan.n; i++)
       this.writers.push(this.#makeWriter(`w${i}`, i, !plan.corrupt.has(i)));
     for (let i = 0; i < plan.readers; i++)
@@ -106,7 +106,7 @@ export class World implements Realm {
         administrators: [this.signatures.signer("administrator").publicKey],
         publishers: [
           { key: publisher, name: "publisher", trees: treeNames },
-          ...(plan.hasMallory ? [this.#maliciousPublisher] : []),
+          ...(plan.hasMaliciousPublisher ? [this.#maliciousPublisher] : []),
         ],
       },
       [dag, pbft, collector],
@@ -117,7 +117,12 @@ export class World implements Realm {
 
   get #maliciousPublisher(): Network["genesis"]["publishers"][number] {
     const { publicKey: key } = this.signatures.signer("mallory");
-    return { key, name: "mallory", trees: [malloryRights.tree], perHour: malloryRights.perHour };
+    return {
+      key,
+      name: "mallory",
+      trees: [maliciousPublisherRights.tree],
+      perHour: maliciousPublisherRights.perHour,
+    };
   }
 
   signersOf(author: Author): { readonly block: Signer; readonly cosign: Signer } {
@@ -132,7 +137,7 @@ export class World implements Realm {
     return new SimWriter(this, { id, author, isHonest, signers: this.signersOf(author) });
   }
 
-  get isDivided(): boolean {
+  get isPartitioned(): boolean {
     return this.plan.corrupt.size > this.network.faults.f;
   }
 
@@ -140,11 +145,12 @@ export class World implements Realm {
    * With more twins than the commit rule tolerates, partitions the honest writers by the copies that they see. The
    * checks must then detect a fork.
    */
-  divided(): void {
-    if (!this.isDivided) return;
+  onSidesChanged(): void {
+    if (!this.isPartitioned) return;
     for (const a of this.honestWriters) {
       for (const b of this.honestWriters) {
-        if (this.far.has(a.author) === this.far.has(b.author)) this.links.unblock(a.id, b.id);
+        if (this.twinSide.has(a.author) === this.twinSide.has(b.author))
+          this.links.unblock(a.id, b.id);
         else this.links.block(a.id, b.id);
       }
     }
@@ -153,7 +159,7 @@ export class World implements Realm {
   /**
    * Starts a writer a second time from a copy of its disk, as an operator might. From then on it counts as Byzantine.
    */
-  double(writer: SimWriter): void {
+  startDuplicate(writer: SimWriter): void {
     const copy = this.addTwin(writer);
     copy.disk.restore(writer.disk.backup());
     copy.state.restore(writer.state.backup());
@@ -163,10 +169,10 @@ export class World implements Realm {
   }
 
   /** Adds a second copy of a Byzantine writer: its own disk, the same keys, the same links. */
-  addTwin({ id, author }: NamedWriter): SimWriter {
+  addTwin({ id, author }: WriterInfo): SimWriter {
     const writer = this.writers[author];
     const twin = this.#makeWriter(`${id}'`, author, false);
-    twin.linksOf = writer;
+    twin.linkOwner = writer;
     if (writer !== undefined) writer.twin = twin;
     this.twins.push(twin);
     return twin;
@@ -189,7 +195,7 @@ export class World implements Realm {
   }
 
   /** Number of writers that count as faulty: Byzantine ones, and those whose disks lost synced data. */
-  get faulty(): number {
+  get faultyCount(): number {
     return this.writers.filter((writer) => !writer.isHonest || this.#lossy.has(writer.id)).length;
   }
 
@@ -215,23 +221,23 @@ export class World implements Realm {
     this.reached.set(state, (this.reached.get(state) ?? 0) + 1);
   }
 
-  droppedAt(host: Named, code: string): void {
+  reportDropped(host: HostInfo, code: string): void {
     if (host.isHonest) this.onDropped(code);
   }
 
-  note(kind: Note["kind"], host: string | undefined, text: string): void {
+  note(kind: SimEvent["kind"], host: string | undefined, text: string): void {
     this.onNote({ atMs: this.scheduler.nowMs, kind, host, text });
   }
 
-  misdeed(name: string): void {
-    this.misdeeds.set(name, (this.misdeeds.get(name) ?? 0) + 1);
+  countMisbehaviour(name: string): void {
+    this.misbehaviours.set(name, (this.misbehaviours.get(name) ?? 0) + 1);
   }
 
   /**
    * Records that a host's disk failed, which allows the host to stop. Lost data uses up one of the faults that the rule
    * tolerates. A host that `forgot` may not know that it must not sign.
    */
-  blameDisk(host: Named, damage: "failed" | "lost" | "forgot"): void {
+  recordDiskFault(host: HostInfo, damage: "failed" | "lost" | "forgot"): void {
     this.#diskFaults.add(host.id);
     if (damage !== "failed") this.#lossy.add(host.id);
     if (damage === "forgot") this.#forgetful.add(host.id);
@@ -241,18 +247,18 @@ export class World implements Realm {
    * Restarts a halted host with an empty disk, as the error message for a damaged disk tells the operator to. Applies
    * only to disks that did lose data.
    */
-  giveEmptyDisk(host: SimWriter): void {
+  replaceDisk(host: SimWriter): void {
     if (host.isUp || !this.#lossy.has(host.id)) return;
     this.sometimes("a damaged disk was refused");
-    host.loseAll();
+    host.wipeDisk();
     void host.boot();
   }
 
-  hadDiskFault(host: Named): boolean {
+  hadDiskFault(host: HostInfo): boolean {
     return this.#diskFaults.has(host.id);
   }
 
-  mayForget(host: Named): boolean {
+  mayForget(host: HostInfo): boolean {
     return this.#forgetful.has(host.id);
   }
 
@@ -263,7 +269,7 @@ export class World implements Realm {
   // ── plain HTTP between hosts ──
 
   /** Fetches content by hash from a random host that has it. A dishonest host may return other bytes. */
-  async content(requester: Named, digest: Digest): Promise<Uint8Array | undefined> {
+  async fetchContent(requester: HostInfo, digest: Digest): Promise<Uint8Array | undefined> {
     const holders = this.hosts.filter(
       (host) => host.isUp && host.id !== requester.id && host.blobs.has(digest),
     );
@@ -283,19 +289,23 @@ export class World implements Realm {
   }
 
   /** Fetches certified commits from a random host that is up. */
-  async news(requester: Named, after: number, size: number): Promise<Uint8Array | undefined> {
+  async fetchCommits(
+    requester: HostInfo,
+    after: number,
+    size: number,
+  ): Promise<Uint8Array | undefined> {
     const sources = this.hosts.filter((host) => host.isUp && host.id !== requester.id);
     const source = sources[this.random.below(Math.max(1, sources.length))];
     await this.scheduler.sleep(this.links.delayMs());
     if (source === undefined || this.links.isCut(source.id, requester.id)) return undefined;
-    const bytes = await source.answer(after, size);
+    const bytes = await source.serveFollower(after, size);
     await this.scheduler.sleep(this.links.delayMs());
     return bytes === undefined || source.isHonest
       ? bytes
       : this.#falsify(source.id, requester, bytes);
   }
 
-  #falsify(id: string, requester: Named, response: Uint8Array): Uint8Array {
+  #falsify(id: string, requester: HostInfo, response: Uint8Array): Uint8Array {
     const name = id.startsWith("r") ? this.plan.liars.get(Number(id.slice(1))) : "flipped";
     const lie = lies[name ?? ""];
     if (lie === undefined || this.random.chance(0.5)) return response;
@@ -303,8 +313,8 @@ export class World implements Realm {
     this.#firstResponses.set(id, first);
     const old = this.#oldResponses.get(id) ?? response;
     if (this.random.chance(0.2)) this.#oldResponses.set(id, response);
-    this.misdeed(`reader ${name}`);
+    this.countMisbehaviour(`reader ${name}`);
     const isEven = this.hosts.findIndex((host) => host.id === requester.id) % 2 === 0;
-    return lie({ answer: response, first, old, isEven }, this.random);
+    return lie({ response, first, old, isEven }, this.random);
   }
 }

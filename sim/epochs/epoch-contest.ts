@@ -12,16 +12,16 @@ const stopMs = 60_000;
  * old one. Returns false if there are fewer than three new hosts, or if a writer is down: the committee may then really
  * be lost.
  */
-export async function refoundTheLiving(world: EpochWorld): Promise<boolean> {
+export async function refoundLiveCommittee(world: EpochWorld): Promise<boolean> {
   const { network } = world.newest;
   // The others must make progress, which a Byzantine writer does not help with. So that writer, if any, is cut off.
-  const byzantine = world.turncoat?.host.name;
+  const byzantine = world.replayer?.host.name;
   const names = network.writers.map(({ name }) => name);
   const [isolated, ...members] = names
     .toSorted((a, b) => Number(b === byzantine) - Number(a === byzantine))
     .map((name) => world.host(name));
   const joining = world.hosts
-    .filter(({ life: incarnation, isBurnt: isDestroyed }) => incarnation === 0 && !isDestroyed)
+    .filter(({ incarnation, isDestroyed }) => incarnation === 0 && !isDestroyed)
     .slice(0, 3);
   const isLost = members.some(({ writer }) => writer === undefined);
   if (isLost || isolated?.writer === undefined || joining.length < 3) return false;
@@ -47,7 +47,7 @@ export async function refoundTheLiving(world: EpochWorld): Promise<boolean> {
 
 /** The operators choose the old network. Hosts that joined the other one are discarded. */
 async function chooseOldNetwork(world: EpochWorld, members: readonly EpochHost[]): Promise<void> {
-  for (const host of world.strayed) host.burn();
+  for (const host of world.branchedHosts) host.destroy();
   for (const host of members) {
     decideContest(host.state);
     host.crash("kill");

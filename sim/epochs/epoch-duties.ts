@@ -21,7 +21,7 @@ import { mirrorConfigOf } from "../../src/core/replica/index.ts";
 import type { EpochNode } from "./epoch-realm.ts";
 
 /** What a host does around an epoch change, as the services of a real host do (`src/app/host/node`). */
-export class EpochDuties {
+export class EpochServices {
   readonly #host: EpochNode;
   #announcedMs: number | undefined;
   #hasErased = false;
@@ -42,9 +42,9 @@ export class EpochDuties {
    * snapshot.
    */
   async #makeSnapshot(): Promise<void> {
-    const { store, life: incarnation, world } = this.#host;
+    const { store, incarnation, world } = this.#host;
     const ended = store?.takeEnded();
-    const isStopped = (): boolean => incarnation !== this.#host.life;
+    const isStopped = (): boolean => incarnation !== this.#host.incarnation;
     if (store === undefined || ended === undefined) return;
     const control = { isStopped, pause: () => world.scheduler.sleep(1) };
     const snapshot = await createSnapshot(ended, store, control).catch(() => undefined);
@@ -54,40 +54,43 @@ export class EpochDuties {
       const { transferred } = writer?.state.membership ?? {};
       if (stage?.self === undefined || transferred?.has(stage.self) === true) return;
       if (writer?.vitals.isSigning === true)
-        this.#host.order(messageKinds.transferred, encodeTransferred(snapshot.epoch, snapshot));
+        this.#host.submitControl(
+          messageKinds.transferred,
+          encodeTransferred(snapshot.epoch, snapshot),
+        );
       world.later(this.#host, 2000, announce);
     };
     announce();
   }
 
   /** Submits a message when the epoch's time is up. In an idle network, order time does not advance without one. */
-  endByTime(): void {
-    const { network, world, life: incarnation } = this.#host;
+  scheduleTimeUp(): void {
+    const { network, world, incarnation } = this.#host;
     const { lengthMs } = network.configuration;
     if (lengthMs === 0 || this.#host.writer === undefined) return;
     const remainingMs = network.startMs + lengthMs - world.nowMs;
     const config = mirrorConfigOf(network, world.verifier);
     world.later(this.#host, Math.max(2000, remainingMs), () => {
       const { writer } = this.#host;
-      if (incarnation !== this.#host.life || writer === undefined) return;
+      if (incarnation !== this.#host.incarnation || writer === undefined) return;
       if (endsAt(writer.state, { config, tsMs: world.nowMs }))
-        this.#host.order(messageKinds.timeUp, encodeTimeUp(network.epoch));
-      this.endByTime();
+        this.#host.submitControl(messageKinds.timeUp, encodeTimeUp(network.epoch));
+      this.scheduleTimeUp();
     });
   }
 
   /** Announces that this host is ready, if a planned change awaits it as a joining writer. */
-  sayReady(): void {
+  announceReady(): void {
     const { follower, member, network, world, name } = this.#host;
     const { planned, ready } = follower?.state.membership ?? { planned: [], ready: new Set() };
     const isAwaited = planned.some(({ change }) => joinerOf(change)?.nodeKey === member.nodeKey);
     if (ready.has(member.nodeKey) || !isAwaited) return;
     const wire = encodeReady(network, world.signer(`${name} node`));
-    world.orderAnywhere(messageKinds.ready, wire);
+    world.submitToAll(messageKinds.ready, wire);
   }
 
   /** Announces new keys if the epoch is ending, and erases the old ones once the next epoch has begun. */
-  look({ endingMs, next }: Pick<Membership, "endingMs" | "next">): void {
+  reconcile({ endingMs, next }: Pick<Membership, "endingMs" | "next">): void {
     if (endingMs !== undefined && next === undefined && endingMs !== this.#announcedMs) {
       this.#announcedMs = endingMs;
       this.#announceKeys();
@@ -103,7 +106,7 @@ export class EpochDuties {
     this.#host.keys.add(pair);
     const subject = { group: network.group, epoch, nodeKey: member.nodeKey };
     const keys = { block: world.signer(`${pair} block`), cosign: world.signer(`${pair} cosign`) };
-    this.#host.order(messageKinds.freshKeys, encodeFreshKeys(subject, keys));
+    this.#host.submitControl(messageKinds.freshKeys, encodeFreshKeys(subject, keys));
   }
 
   #scheduleEndingTimeout(endingMs: number, inMs: number): void {
@@ -111,7 +114,7 @@ export class EpochDuties {
     world.later(this.#host, inMs, () => {
       const membership = this.#host.writer?.state.membership;
       if (membership?.endingMs !== endingMs || membership.next !== undefined) return;
-      this.#host.order(messageKinds.timeUp, encodeTimeUp(epoch));
+      this.#host.submitControl(messageKinds.timeUp, encodeTimeUp(epoch));
       this.#scheduleEndingTimeout(endingMs, 2000);
     });
   }
@@ -123,12 +126,12 @@ export class EpochDuties {
     if (network.epoch === 0 || !hasBegun || this.#hasErased) return;
     this.#hasErased = true;
     this.eraseOld();
-    this.#host.order(messageKinds.erased, encodeErased(network.epoch));
+    this.#host.submitControl(messageKinds.erased, encodeErased(network.epoch));
   }
 
   /** Erases the keys of past epochs, unless the present epoch uses them too. */
   eraseOld(): void {
-    const { network, keys, member, world, isHoarder: keepsOldKeys } = this.#host;
+    const { network, keys, member, world, keepsOldKeys } = this.#host;
     if (keepsOldKeys) return;
     const blockKeys = ({ writers }: Network): readonly string[] =>
       writers.filter(({ nodeKey }) => nodeKey === member.nodeKey).map(({ blockKey }) => blockKey);
@@ -144,7 +147,7 @@ export class EpochDuties {
    * Probes for running writers of the committee that the administrators declared lost. If one runs, both sides get the
    * refounding document and stop ordering.
    */
-  lookForTheLost(): void {
+  probeLostCommittee(): void {
     const { network, world, state, writer } = this.#host;
     const { parent } = network;
     const refounded = parent?.at.refounded;
@@ -152,7 +155,8 @@ export class EpochDuties {
     if (isContestDecided(state, refounded.document)) return;
     const members = new Set(network.writers.map(({ nodeKey }) => nodeKey));
     const lost = defined(parent, "a refounded network has a parent").network.writers.flatMap(
-      ({ nodeKey, name }) => (members.has(nodeKey) ? [] : (world.reach(this.#host, name) ?? [])),
+      ({ nodeKey, name }) =>
+        members.has(nodeKey) ? [] : (world.findReachable(this.#host, name) ?? []),
     );
     const survivor = lost.find(({ head }) =>
       isAliveAfter(network, head?.note ?? "", world.verifier),

@@ -11,9 +11,7 @@ export function forgeWithOldKeys(world: EpochWorld): void {
   const { network } = world.newest;
   // A writer that did not announce new keys in time keeps its old ones, so they are not retired.
   const inUse = new Set(network.cosigners.map(({ key }) => key));
-  const pairs = world.hosts.flatMap(({ keys, isBurnt: isDestroyed }) =>
-    isDestroyed ? [] : [...keys],
-  );
+  const pairs = world.hosts.flatMap(({ keys, isDestroyed }) => (isDestroyed ? [] : [...keys]));
   for (const past of lineageOf(network).slice(0, -1)) {
     const size = 1_000_000 + past.epoch;
     const checkpoint = { origin: past.origin, epoch: past.epoch, size, root: new Uint8Array(32) };

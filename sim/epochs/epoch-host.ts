@@ -35,22 +35,22 @@ import { SimBlobStore } from "../kernel/blob-store.ts";
 import { SimDisk } from "../kernel/disk.ts";
 import { failOnSkip } from "../kernel/no-skips.ts";
 import { SimStateStore } from "../kernel/stores.ts";
-import { EpochDuties } from "./epoch-duties.ts";
-import { type EpochNode, type EpochRealm, memberOf } from "./epoch-realm.ts";
-import { copySnapshot, keepWay, snapshotFor, tellOf } from "./epoch-transfer.ts";
+import { EpochServices } from "./epoch-duties.ts";
+import { type EpochNode, type EpochWorldContext, memberOf } from "./epoch-realm.ts";
+import { copySnapshot, respondToFollower, snapshotFor, storeHops } from "./epoch-transfer.ts";
 
 const home = "/data";
 
 /** A host that runs through several epochs: the unmodified state machines, loop and store, on a disk that can fail. */
 export class EpochHost implements EpochNode {
   readonly name: string;
-  readonly world: EpochRealm;
+  readonly world: EpochWorldContext;
   readonly disk: SimDisk;
   readonly state: SimStateStore;
   readonly blobs = new SimBlobStore();
   /** Names of the key pairs on its disk, which are synced on creation, and the epochs in which it has signed. */
   readonly keys = new Set<string>();
-  readonly entered = new Set<number>();
+  readonly signedEpochs = new Set<number>();
   stage: EpochPosition | undefined;
   store: HostStore | undefined;
   writer: WriterHost | undefined;
@@ -58,16 +58,16 @@ export class EpochHost implements EpochNode {
   head: EpochNode["head"];
   #writerLoop: HostLoop | undefined;
   #followerLoop: HostLoop<FollowerInput, FollowerEffect> | undefined;
-  life = 0;
+  incarnation = 0;
   isUp = false;
-  isBurnt = false;
-  isHoarder = false;
+  isDestroyed = false;
+  keepsOldKeys = false;
   #isReopening = false;
-  readonly #services = new EpochDuties(this);
+  readonly #services = new EpochServices(this);
   /** Name of the key pair in the genesis or in its request to join. */
   readonly #firstPair: string;
 
-  constructor(world: EpochRealm, name: string) {
+  constructor(world: EpochWorldContext, name: string) {
     this.world = world;
     this.name = name;
     this.#firstPair = `${name} 0`;
@@ -91,17 +91,17 @@ export class EpochHost implements EpochNode {
     return this.writer ?? this.follower;
   }
   async boot(): Promise<void> {
-    if (this.isUp || this.isBurnt) return;
+    if (this.isUp || this.isDestroyed) return;
     this.isUp = true;
     await this.disk.mkdir(home);
-    if (this.life === 0) await createGuard(`${home}/guard`, this.disk);
+    if (this.incarnation === 0) await createGuard(`${home}/guard`, this.disk);
     await this.#begin(undefined, []);
   }
 
   crash(cause: "kill" | "power"): void {
     if (!this.isUp) return;
     this.isUp = false;
-    this.world.died(this);
+    this.world.voidSubmissions(this);
     this.#isReopening = false;
     this.#stopRunning();
     if (cause === "kill") return this.disk.kill();
@@ -110,13 +110,13 @@ export class EpochHost implements EpochNode {
   }
 
   /** Destroys the host with its disk and its keys. */
-  burn(): void {
+  destroy(): void {
     this.crash("kill");
-    this.isBurnt = true;
+    this.isDestroyed = true;
   }
 
   #stopRunning(): void {
-    this.life++;
+    this.incarnation++;
     this.store = undefined;
     void this.#writerLoop?.stop();
     void this.#followerLoop?.stop();
@@ -128,24 +128,27 @@ export class EpochHost implements EpochNode {
   }
 
   async #begin(previous: HostStore | undefined, carriedOver: readonly Submission[]): Promise<void> {
-    const incarnation = ++this.life;
+    const incarnation = ++this.incarnation;
     const { world } = this;
     try {
-      const { store, isGuardWhole, stage } = await this.#open(previous);
-      if (incarnation !== this.life) return;
+      const { store, isGuardIntact, stage } = await this.#open(previous);
+      if (incarnation !== this.incarnation) return;
       const { network } = stage;
       const self = readContest(store.state) === undefined ? stage.self : undefined;
       const isNewEpoch = readGroupEpoch(store.state)?.epoch !== network.epoch;
       const hasSignedElsewhere =
-        self !== undefined && network.epoch > 0 && isNewEpoch && this.entered.has(network.epoch);
+        self !== undefined &&
+        network.epoch > 0 &&
+        isNewEpoch &&
+        this.signedEpochs.has(network.epoch);
       const recovery = await store.recover(network, {
-        isGuardWhole,
+        isGuardIntact,
         self,
         genesisFile: "genesis.json",
         hasSignedElsewhere,
         isAway: self !== stage.self,
       });
-      if (incarnation !== this.life) return;
+      if (incarnation !== this.incarnation) return;
       if (isEpochFinished(store.state, stage)) return await this.#begin(store, carriedOver);
       this.store = store;
       this.stage = stage;
@@ -153,17 +156,17 @@ export class EpochHost implements EpochNode {
       this.#services.begin();
       // A host that left the committee no longer orders anything, so its clients' pending requests fail.
       if (self !== undefined) return this.#runWriter(recovery, carriedOver);
-      world.died(this);
+      world.voidSubmissions(this);
       if (network === stage.newest) this.#services.eraseOld();
       this.#runFollower(recovery);
     } catch (error) {
-      if (incarnation === this.life && this.isUp) world.failed.push(error);
+      if (incarnation === this.incarnation && this.isUp) world.failed.push(error);
     }
   }
 
   async #open(
     previous: HostStore | undefined,
-  ): Promise<{ store: HostStore; isGuardWhole: boolean; stage: EpochPosition }> {
+  ): Promise<{ store: HostStore; isGuardIntact: boolean; stage: EpochPosition }> {
     let stage: EpochPosition | undefined;
     const { verifier, genesis: chosen } = this.world;
     const { nodeKey } = this.member;
@@ -188,7 +191,7 @@ export class EpochHost implements EpochNode {
           )
         : await reopenHostStore(previous, guardName);
     const { store } = opened;
-    const epoch = Math.max(0, ...this.entered);
+    const epoch = Math.max(0, ...this.signedEpochs);
     const signed = epoch > 0 ? { epoch, writers: chosen.writers.length } : undefined;
     const rebuilder = { network: chosen, verifier, directory: home, signed };
     if ((await rebuildState(store, rebuilder))?.ok) return this.#open(store);
@@ -202,11 +205,11 @@ export class EpochHost implements EpochNode {
 
   /** Installs another host's snapshot, if this host is far behind it. */
   async #installSnapshotFrom(other: EpochHost): Promise<boolean> {
-    const { life: incarnation, store } = this;
+    const { incarnation, store } = this;
     const snapshot = snapshotFor(other, this);
     if (store === undefined || other.store === undefined || snapshot === undefined) return false;
     const isComplete = await copySnapshot(snapshot, other.store, store);
-    if (incarnation !== this.life || !isComplete) return !isComplete;
+    if (incarnation !== this.incarnation || !isComplete) return !isComplete;
     await scheduleInstall(store, snapshot);
     this.#reopen({ keepsSubmissions: false });
     return true;
@@ -218,12 +221,12 @@ export class EpochHost implements EpochNode {
   };
 
   get #clock(): LoopClock {
-    const { life: incarnation, world } = this;
+    const { incarnation, world } = this;
     return {
       nowMs: () => world.nowMs,
       elapsedMs: () => world.scheduler.nowMs,
       after: (ms, callback) =>
-        world.scheduler.after(ms, () => incarnation === this.life && callback()),
+        world.scheduler.after(ms, () => incarnation === this.incarnation && callback()),
       arrived: () => Promise.resolve(),
     };
   }
@@ -231,7 +234,7 @@ export class EpochHost implements EpochNode {
   // ── a writer ──
 
   /** Returns the name of the key pair that `network` lists for this host. */
-  pair(network: Network): string | undefined {
+  keyPairIn(network: Network): string | undefined {
     const entry = network.writers.find(({ nodeKey }) => nodeKey === this.member.nodeKey);
     return [...this.keys].find(
       (pair) => this.world.signer(`${pair} block`).publicKey === entry?.blockKey,
@@ -239,10 +242,10 @@ export class EpochHost implements EpochNode {
   }
 
   #runWriter(recovery: HostRecovery, carriedOver: readonly Submission[]): void {
-    const { life: incarnation, network, world } = this;
-    const pair = defined(this.pair(network), "a writer has the keys of its epoch");
+    const { incarnation, network, world } = this;
+    const pair = defined(this.keyPairIn(network), "a writer has the keys of its epoch");
     const author = defined(this.stage?.self, "a writer has an index");
-    this.entered.add(network.epoch);
+    this.signedEpochs.add(network.epoch);
     const signer = (role: string) => world.signer(`${pair} ${role}`);
     this.writer = new WriterHost({
       network,
@@ -260,13 +263,13 @@ export class EpochHost implements EpochNode {
       host: this.writer,
       store: defined(this.store, "the store is open"),
       clock: this.#clock,
-      perform: (effect) => incarnation === this.life && this.#perform(effect),
-      onFatal: async (error) => void (incarnation === this.life && world.failed.push(error)),
+      perform: (effect) => incarnation === this.incarnation && this.#perform(effect),
+      onFatal: async (error) => void (incarnation === this.incarnation && world.failed.push(error)),
     });
     this.push({ type: "start" });
     for (const submission of carriedOver) this.push({ type: "submit", ...submission });
     world.connect(this);
-    this.#services.endByTime();
+    this.#services.scheduleTimeUp();
     this.#reconcile();
   }
 
@@ -282,7 +285,7 @@ export class EpochHost implements EpochNode {
     return true;
   }
 
-  order(kind: number, wire: Uint8Array): void {
+  submitControl(kind: number, wire: Uint8Array): void {
     this.push({ type: "submit", ticket: 0, segment: segmentOf(kind, [wire]) });
   }
 
@@ -290,15 +293,15 @@ export class EpochHost implements EpochNode {
     const { world } = this;
     switch (effect.type) {
       case "send":
-        return world.carry(this, effect.link.peer, effect.frame);
+        return world.sendFrame(this, effect.link.peer, effect.frame);
       case "broadcast":
-        for (const { peer } of effect.links) world.carry(this, peer, effect.frame);
+        for (const { peer } of effect.links) world.sendFrame(this, peer, effect.frame);
         return;
       case "serve-records":
       case "serve-range":
         return void this.store
           ?.answer(effect, (name) => this.writer?.recent(name))
-          .then((frame) => world.carry(this, effect.link.peer, frame));
+          .then((frame) => world.sendFrame(this, effect.link.peer, frame));
       case "disconnect":
         return world.ban(this, effect.peer);
       case "batches-needed":
@@ -316,8 +319,8 @@ export class EpochHost implements EpochNode {
         world.certified(this, effect.due, effect.note);
         return queueMicrotask(() => this.#reconcile());
       case "execution-paused":
-        this.push({ type: "changes-here" });
-        return this.#followerLoop?.push({ type: "changes-here" });
+        this.push({ type: "changes-stored" });
+        return this.#followerLoop?.push({ type: "changes-stored" });
       case "mirror":
         failOnSkip(effect.event);
         if (effect.event.type === "epoch-ended") world.ended(this, effect.event.next);
@@ -334,7 +337,7 @@ export class EpochHost implements EpochNode {
     if (state === undefined) return;
     const isOver = state.membership.next !== undefined && this.head?.due.size === state.log.size;
     if (isOver || this.follower?.isAtEnd === true) return this.#reopen();
-    if (this.writer !== undefined) this.#services.look(state.membership);
+    if (this.writer !== undefined) this.#services.reconcile(state.membership);
   }
 
   #reopen(options = { keepsSubmissions: true }): void {
@@ -346,10 +349,10 @@ export class EpochHost implements EpochNode {
     this.#isReopening = true;
     const [writerLoop, followerLoop] = [this.#writerLoop, this.#followerLoop];
     this.#stopRunning();
-    const { life: incarnation } = this;
+    const { incarnation } = this;
     void (async () => {
       await (writerLoop ?? followerLoop)?.stop();
-      if (incarnation !== this.life || !this.isUp) return;
+      if (incarnation !== this.incarnation || !this.isUp) return;
       const unprocessed = (writerLoop?.takeUnprocessed() ?? []).filter(
         (input) => input.type === "submit",
       );
@@ -364,7 +367,7 @@ export class EpochHost implements EpochNode {
   // ── a follower ──
 
   #runFollower(recovery: HostRecovery): void {
-    const { life: incarnation, network, world } = this;
+    const { incarnation, network, world } = this;
     const until = this.stage?.until;
     this.follower = new FollowerHost({
       network,
@@ -377,33 +380,33 @@ export class EpochHost implements EpochNode {
       host: this.follower,
       store: defined(this.store, "the store is open"),
       clock: this.#clock,
-      perform: (effect) => incarnation === this.life && this.#perform(effect),
-      onFatal: async (error) => void (incarnation === this.life && world.failed.push(error)),
+      perform: (effect) => incarnation === this.incarnation && this.#perform(effect),
+      onFatal: async (error) => void (incarnation === this.incarnation && world.failed.push(error)),
     });
     this.#followerLoop.push({ type: "start" });
   }
 
   /** Polls another host for new commits. A writer only wants to know whether there is a later epoch. */
-  async ask(other: EpochHost): Promise<void> {
-    const { life: incarnation, stage } = this;
+  async poll(other: EpochHost): Promise<void> {
+    const { incarnation, stage } = this;
     if (stage === undefined || !this.isUp || readContest(this.state) !== undefined) return;
     const { network, newest } = stage;
     const commit = this.follower?.lastCommit.index ?? Number.MAX_SAFE_INTEGER;
-    const response = await tellOf(other, {
+    const response = await respondToFollower(other, {
       group: network.group,
       epoch: network.epoch,
       known: newest.epoch,
       commit,
     });
-    if (incarnation !== this.life) return;
-    if (response.kind === "hops") return this.learn(response.hops);
+    if (incarnation !== this.incarnation) return;
+    if (response.kind === "hops") return this.applyHops(response.hops);
     if (this.follower !== undefined && (await this.#installSnapshotFrom(other))) return;
     if (response.kind === "news") {
       const { range, note } = response;
-      this.#followerLoop?.push({ type: "news", source: other.name, range, note });
+      this.#followerLoop?.push({ type: "commits", source: other.name, range, note });
     }
-    this.#services.sayReady();
-    this.#services.lookForTheLost();
+    this.#services.announceReady();
+    this.#services.probeLostCommittee();
   }
 
   contest(refounding: ContestedRefounding): void {
@@ -414,11 +417,11 @@ export class EpochHost implements EpochNode {
   }
 
   /** Stores epoch-change proofs (hops), and moves to the newest epoch that they prove. */
-  learn(hops: readonly Uint8Array[]): void {
+  applyHops(hops: readonly Uint8Array[]): void {
     const { newest } = defined(this.stage, "the host is running");
-    const isFurther = keepWay(this, hops).epoch > newest.epoch;
+    const isFurther = storeHops(this, hops).epoch > newest.epoch;
     // The host leaves before the end of its epoch, so it cannot tell which of its submissions were ordered.
-    this.world.died(this);
+    this.world.voidSubmissions(this);
     if (isFurther) this.#reopen({ keepsSubmissions: false });
   }
 }

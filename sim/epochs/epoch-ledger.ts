@@ -71,7 +71,13 @@ export class EpochLedger {
   }
 
   /** Discards everything after this commit and log size. Returns the discarded messages. */
-  cut({ commit, size }: { readonly commit: number; readonly size: number }): readonly string[] {
+  truncate({
+    commit,
+    size,
+  }: {
+    readonly commit: number;
+    readonly size: number;
+  }): readonly string[] {
     const lost: string[] = [];
     for (const [index, { texts }] of this.#batches) {
       if (index <= commit) continue;
@@ -89,7 +95,7 @@ export class EpochLedger {
     for (const [index, batch] of this.#batches) other.#batches.set(index, batch);
     for (const [text, index] of this.#batchIndices) other.#batchIndices.set(text, index);
     for (const [size, root] of this.#roots) other.#roots.set(size, root);
-    other.cut(position);
+    other.truncate(position);
     return other;
   }
 }

@@ -16,8 +16,8 @@ import type { Scheduler } from "../kernel/scheduler.ts";
 /** A host as its services and the epoch simulation see it. */
 export interface EpochNode {
   readonly name: string;
-  readonly world: EpochRealm;
-  readonly life: number;
+  readonly world: EpochWorldContext;
+  readonly incarnation: number;
   readonly epoch: number;
   readonly network: Network;
   readonly stage: EpochPosition | undefined;
@@ -29,18 +29,18 @@ export interface EpochNode {
   readonly state: StateStore;
   readonly keys: Set<string>;
   /** Byzantine behaviour: it keeps the keys that it claims to have erased. */
-  readonly isHoarder: boolean;
+  readonly keepsOldKeys: boolean;
   readonly head: CertifiedHead | undefined;
   push(input: HostInput): void;
-  order(kind: number, wire: Uint8Array): void;
+  submitControl(kind: number, wire: Uint8Array): void;
   /** Tells the host that two networks have one name. It orders nothing until its operator decides. */
   contest(refounding: ContestedRefounding): void;
   /** Returns the name of the key pair that `network` lists for this host. */
-  pair(network: Network): string | undefined;
+  keyPairIn(network: Network): string | undefined;
 }
 
 /** The epoch simulation as its hosts see it. */
-export interface EpochRealm {
+export interface EpochWorldContext {
   readonly scheduler: Scheduler;
   readonly random: Prng;
   readonly genesis: Network;
@@ -53,18 +53,18 @@ export interface EpochRealm {
   connect(host: EpochNode): void;
   ban(host: EpochNode, peer: Author): void;
   disconnect(host: EpochNode): void;
-  reach(from: EpochNode, name: string): EpochNode | undefined;
-  carry(from: EpochNode, to: Author, frame: Uint8Array): void;
-  orderAnywhere(kind: number, wire: Uint8Array): void;
+  findReachable(from: EpochNode, name: string): EpochNode | undefined;
+  sendFrame(from: EpochNode, to: Author, frame: Uint8Array): void;
+  submitToAll(kind: number, wire: Uint8Array): void;
   /** Voids what was submitted through this host: it no longer has to be ordered. */
-  died(host: EpochNode): void;
+  voidSubmissions(host: EpochNode): void;
   accepted(host: EpochNode, batch: AcceptedBatch): void;
   certified(host: EpochNode, due: DueRecord, note: string): void;
   ended(host: EpochNode, next: EpochConfiguration): void;
 }
 
 /** Returns a host as the genesis or its request to join describes it. `pair` names its key pair. */
-export function memberOf(world: EpochRealm, name: string, pair: string): Member {
+export function memberOf(world: EpochWorldContext, name: string, pair: string): Member {
   return {
     name,
     nodeKey: world.signer(`${name} node`).publicKey,

@@ -49,7 +49,7 @@ export function refound(
   const others = [...new Set([...joining, ...readers])];
   const requests = others
     .slice(0, Math.max(joining.length, 4 - staying.length))
-    .map((host) => world.joinOf(host));
+    .map((host) => world.joinRequestFor(host));
   const members = [...staying, ...requests.map(({ member }) => member)];
   const size = resizeCommittee(network.configuration, members.length, network.algorithms);
   if (!size.ok) throw new Error(size.error.detail);
@@ -70,7 +70,7 @@ export function refound(
     throw new Error("the last leaf is not a commit");
   const at = { commit: commit.value.index, size: head.due.size };
   const { refounded } = defined(founded.value.parent, "it follows the lost epoch").at;
-  if (isLost) world.lost({ ...at, epoch });
+  if (isLost) world.discardAfter({ ...at, epoch });
   else world.branch(defined(refounded, "administrators founded it").document, at);
-  for (const host of survivors) if (host.epoch === epoch) host.learn([wire]);
+  for (const host of survivors) if (host.epoch === epoch) host.applyHops([wire]);
 }

@@ -1,11 +1,11 @@
 import { Prng } from "../../src/core/base/index.ts";
 import { encodeReady, messageKinds } from "../../src/core/mirror/index.ts";
 import { type ConsensusName, consensusNames } from "../consensus/plan.ts";
-import { refoundTheLiving } from "./epoch-contest.ts";
+import { refoundLiveCommittee } from "./epoch-contest.ts";
 import { forgeWithOldKeys } from "./epoch-forger.ts";
 import type { EpochHost } from "./epoch-host.ts";
 import { refound } from "./epoch-refound.ts";
-import { Turncoat } from "./epoch-turncoat.ts";
+import { EpochReplayer } from "./epoch-turncoat.ts";
 import { consensusFor, EpochWorld } from "./epoch-world.ts";
 
 /** The result of one seed. */
@@ -29,8 +29,8 @@ const convergeMs = 90_000;
  */
 export async function runEpochs(seed: number, consensus?: ConsensusName): Promise<EpochOutcome> {
   const run = new EpochRun(seed, consensus);
-  await run.troubles();
-  await run.calm();
+  await run.runFaultPhase();
+  await run.runHealedPhase();
   const { world, drawn } = run;
   const [violation] = world.failed;
   return {
@@ -65,10 +65,10 @@ class EpochRun {
     this.#random = new Prng(seed ^ 0xe90c);
   }
 
-  async troubles(): Promise<void> {
+  async runFaultPhase(): Promise<void> {
     const { world } = this;
     await world.boot();
-    world.everyHostAsks(150);
+    world.startPolling(150);
     this.#generateLoad();
     this.#corruptWriter();
     const boundaries = 3 + this.#random.below(4);
@@ -101,11 +101,11 @@ class EpochRun {
     const draw = this.#random.below(3);
     if (draw !== 0)
       this.#runScenario("a writer keeps the keys that it says it erased", () => {
-        writer.isHoarder = true;
+        writer.keepsOldKeys = true;
       });
     if (draw !== 1)
       this.#runScenario("a writer says again what it said an epoch ago", () => {
-        world.turncoat = new Turncoat(writer);
+        world.replayer = new EpochReplayer(writer);
       });
   }
 
@@ -113,7 +113,7 @@ class EpochRun {
     const { world } = this;
     this.#heal();
     await world.run(20_000);
-    if (await refoundTheLiving(world))
+    if (await refoundLiveCommittee(world))
       this.drawn.add("the network is founded anew while its committee lives");
   }
 
@@ -124,11 +124,11 @@ class EpochRun {
     const { network } = world.newest;
     const members = network.writers.map(({ name }) => world.host(name));
     const destroyed = members.slice(0, network.faults.f + 1 + this.#random.below(2));
-    const fresh = world.hosts.filter((host) => host.life === 0 && !host.isBurnt);
+    const fresh = world.hosts.filter((host) => host.incarnation === 0 && !host.isDestroyed);
     const joining = fresh.slice(0, destroyed.length);
-    for (const host of destroyed) host.burn();
+    for (const host of destroyed) host.destroy();
     await world.run(this.#random.below(3000));
-    const survivors = world.hosts.filter(({ isUp, isBurnt: isDestroyed }) => isUp && !isDestroyed);
+    const survivors = world.hosts.filter(({ isUp, isDestroyed }) => isUp && !isDestroyed);
     for (const host of joining) void host.boot();
     refound(world, survivors, { joining });
     this.drawn.add("the committee is lost, and the network founded anew");
@@ -158,7 +158,9 @@ class EpochRun {
     const { world } = this;
     const { network } = world.newest;
     const members = network.writers.map(({ name }) => world.host(name));
-    const candidates = world.hosts.filter((host) => !members.includes(host) && host.life === 0);
+    const candidates = world.hosts.filter(
+      (host) => !members.includes(host) && host.incarnation === 0,
+    );
     const draw = this.#random.below(5);
     if (draw === 4) {
       this.drawn.add("another rule");
@@ -183,7 +185,7 @@ class EpochRun {
         this.#announceEarly(joiner),
       );
     else void joiner.boot();
-    const join = world.joinOf(joiner);
+    const join = world.joinRequestFor(joiner);
     if (draw === 1) {
       this.drawn.add("a writer joins");
       world.change({ kind: "add", join });
@@ -207,7 +209,7 @@ class EpochRun {
     const { world } = this;
     const signer = world.signer(`${joiner.name} node`);
     world.scheduler.after(1000, () =>
-      world.orderAnywhere(messageKinds.ready, encodeReady(world.newest.network, signer)),
+      world.submitToAll(messageKinds.ready, encodeReady(world.newest.network, signer)),
     );
     world.scheduler.after(5000 + this.#random.below(15_000), () => void joiner.boot());
   }
@@ -266,18 +268,19 @@ class EpochRun {
 
   #heal(): void {
     this.world.heal();
-    for (const host of this.world.hosts) if (host.life > 0 && !host.isBurnt) void host.boot();
+    for (const host of this.world.hosts)
+      if (host.incarnation > 0 && !host.isDestroyed) void host.boot();
   }
 
   /** Ends all faults. All hosts must reach the same epoch, and every accepted message must be ordered once. */
-  async calm(): Promise<void> {
+  async runHealedPhase(): Promise<void> {
     const { world } = this;
     this.#isBusy = false;
     const isDone = (): boolean => {
       const { epoch, network, machine } = world.newest;
       const { erased } = machine?.state.membership ?? { erased: new Set() };
       // A Byzantine writer may have been destroyed before the others learned that it erased its keys.
-      const surviving = network.writers.filter(({ name }) => !world.host(name).isBurnt);
+      const surviving = network.writers.filter(({ name }) => !world.host(name).isDestroyed);
       if (epoch > 0 && !surviving.every(({ index }) => erased.has(index))) return false;
       const up = world.hosts.filter(({ isUp }) => isUp);
       return up.every((host) => host.epoch === epoch) && world.unordered.length === 0;
@@ -286,7 +289,7 @@ class EpochRun {
       this.#heal();
       await world.run(1000);
       if (ms > 5000 && isDone()) {
-        world.compare();
+        world.compareStates();
         forgeWithOldKeys(world);
         return;
       }

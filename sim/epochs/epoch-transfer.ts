@@ -17,23 +17,23 @@ import { verifyHop } from "../../src/core/proof/index.ts";
 import type { EpochNode } from "./epoch-realm.ts";
 
 /** The response to a follower: new commits, or the epoch-change proofs (hops) that lead out of its epoch. */
-export type Told =
+export type EpochFollowResponse =
   | { readonly kind: "news"; readonly range: BatchRange; readonly note: string | undefined }
   | { readonly kind: "hops"; readonly hops: readonly Uint8Array[] }
   | { readonly kind: "nothing" };
 
 /** Returns the response of a host to a follower. */
-export async function tellOf(
+export async function respondToFollower(
   host: EpochNode,
   request: Parameters<typeof followerEpochFault>[1],
-): Promise<Told> {
-  const { store, life: incarnation, isUp, stage } = host;
+): Promise<EpochFollowResponse> {
+  const { store, incarnation, isUp, stage } = host;
   if (store === undefined || !isUp || stage === undefined) return { kind: "nothing" };
   const { network } = stage;
   if (followerEpochFault(network, request) !== undefined)
     return { kind: "hops", hops: [...readHops(host.state, network, request.known)] };
   const range = await store.batches.range(request.commit);
-  if (incarnation !== host.life) return { kind: "nothing" };
+  if (incarnation !== host.incarnation) return { kind: "nothing" };
   const isSameEpoch = request.epoch === network.epoch;
   return { kind: "news", range, note: isSameEpoch ? host.head?.note : undefined };
 }
@@ -74,7 +74,7 @@ export async function copySnapshot(
 }
 
 /** Stores the epoch-change proofs that a host accepts. Returns the newest network to which they lead. */
-export function keepWay(host: EpochNode, hops: readonly Uint8Array[]): Network {
+export function storeHops(host: EpochNode, hops: readonly Uint8Array[]): Network {
   const { state, head, stage } = host;
   const { verifier } = host.world;
   let { newest } = defined(stage, "the host is running");

@@ -4,7 +4,7 @@ import type { EpochNode } from "./epoch-realm.ts";
 const recordedMax = 200;
 
 /** A Byzantine writer: with each frame it also replays one from the previous epoch. */
-export class Turncoat {
+export class EpochReplayer {
   readonly host: EpochNode;
   #epoch = 0;
   #recorded: Uint8Array[] = [];
@@ -16,7 +16,7 @@ export class Turncoat {
   }
 
   /** Returns the old frame to send right after `frame`, if there is one. */
-  beside(from: EpochNode, frame: Uint8Array): Uint8Array | undefined {
+  replayAfter(from: EpochNode, frame: Uint8Array): Uint8Array | undefined {
     if (from !== this.host) return undefined;
     if (from.epoch !== this.#epoch) {
       this.#epoch = from.epoch;

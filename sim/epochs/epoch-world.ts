@@ -20,12 +20,12 @@ import {
 import { collector, pbft, votingGenesisSettings } from "../../src/core/pbft/index.ts";
 import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
-import { signaturesOf } from "../kernel/crypto.ts";
+import { createSignatures } from "../kernel/crypto.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { EpochHost } from "./epoch-host.ts";
 import { EpochLedger, storedLogSize } from "./epoch-ledger.ts";
-import type { EpochNode, EpochRealm } from "./epoch-realm.ts";
-import type { Turncoat } from "./epoch-turncoat.ts";
+import type { EpochNode, EpochWorldContext } from "./epoch-realm.ts";
+import type { EpochReplayer } from "./epoch-turncoat.ts";
 
 const startMs = 1_700_000_000_000;
 
@@ -45,14 +45,14 @@ interface RefoundingPosition {
 }
 
 /** A network of many hosts, some of which are the committee of each epoch, with its clock and its invariants. */
-export class EpochWorld implements EpochRealm {
+export class EpochWorld implements EpochWorldContext {
   readonly scheduler = new Scheduler();
   readonly random: Prng;
   readonly genesis: Network;
   readonly hosts: readonly EpochHost[];
   /** Errors that stopped a host, and violated invariants. */
   readonly failed: unknown[] = [];
-  readonly #signatures = signaturesOf(false);
+  readonly #signatures = createSignatures(false);
   /** Pairs of hosts that cannot reach each other. */
   readonly #partitioned = new Set<string>();
   readonly #lastMs = new Map<string, number>();
@@ -73,7 +73,7 @@ export class EpochWorld implements EpochRealm {
   readonly #lost: RefoundingPosition[] = [];
   readonly #trace = createHash("sha256");
   /** A writer that replays its messages of past epochs. */
-  turncoat: Turncoat | undefined;
+  replayer: EpochReplayer | undefined;
 
   /** Number of epochs whose end some host executed. */
   get epochs(): number {
@@ -149,9 +149,7 @@ export class EpochWorld implements EpochRealm {
 
   /** A host in the newest epoch that any host has reached. */
   get newest(): EpochHost {
-    const up = this.hosts.filter(
-      ({ stage, isBurnt: isDestroyed }) => stage !== undefined && !isDestroyed,
-    );
+    const up = this.hosts.filter(({ stage, isDestroyed }) => stage !== undefined && !isDestroyed);
     return defined(
       up.reduce<EpochHost | undefined>(
         (a, b) => (a === undefined || b.epoch > a.epoch ? b : a),
@@ -172,20 +170,21 @@ export class EpochWorld implements EpochRealm {
   }
 
   /** Makes every host poll a random other one for new commits, at this interval in milliseconds. */
-  everyHostAsks(everyMs: number): void {
+  startPolling(everyMs: number): void {
     this.scheduler.after(everyMs, () => {
       for (const host of this.hosts) {
         const other = this.hosts[this.random.below(this.hosts.length)];
-        if (other !== undefined && other !== host && !this.isCut(host, other)) void host.ask(other);
+        if (other !== undefined && other !== host && !this.isCut(host, other))
+          void host.poll(other);
       }
-      this.everyHostAsks(everyMs);
+      this.startPolling(everyMs);
     });
   }
 
   later(host: EpochNode, ms: number, run: () => void): void {
-    const { life: incarnation } = host;
+    const { incarnation } = host;
     this.scheduler.after(ms, () => {
-      if (incarnation === host.life) run();
+      if (incarnation === host.incarnation) run();
     });
   }
 
@@ -206,7 +205,7 @@ export class EpochWorld implements EpochRealm {
   }
 
   /** Returns a host by its name, if it is up and `from` can reach it. */
-  reach(from: EpochNode, name: string): EpochNode | undefined {
+  findReachable(from: EpochNode, name: string): EpochNode | undefined {
     const host = this.host(name);
     return host.isUp && !this.isCut(from, host) ? host : undefined;
   }
@@ -252,7 +251,7 @@ export class EpochWorld implements EpochRealm {
   /** Frames that writers sent to one another. */
   frames = 0;
 
-  carry(from: EpochNode, to: Author, frame: Uint8Array): void {
+  sendFrame(from: EpochNode, to: Author, frame: Uint8Array): void {
     this.frames++;
     const target = this.writers.find(
       ({ stage, epoch }) => stage?.self === to && epoch === from.epoch,
@@ -268,7 +267,7 @@ export class EpochWorld implements EpochRealm {
     );
     this.#lastMs.set(link, atMs);
     this.#trace.update(`${link} ${atMs} ${frame.length};`);
-    const old = this.turncoat?.beside(from, frame);
+    const old = this.replayer?.replayAfter(from, frame);
     this.scheduler.after(atMs - this.scheduler.nowMs, () => {
       if (session === undefined || this.#links.get(pair) !== session) return;
       target.push({ type: "message", peer: source, frame });
@@ -278,8 +277,8 @@ export class EpochWorld implements EpochRealm {
 
   // ── requests ──
 
-  orderAnywhere(kind: number, wire: Uint8Array): void {
-    for (const writer of this.writers) writer.order(kind, wire);
+  submitToAll(kind: number, wire: Uint8Array): void {
+    for (const writer of this.writers) writer.submitControl(kind, wire);
   }
 
   /** Submits a change through all writers. Two of three administrators must sign it. */
@@ -287,13 +286,13 @@ export class EpochWorld implements EpochRealm {
     const nonce = (++this.#nonce).toString(16).padStart(32, "0");
     const untilMs = this.nowMs + 1_000_000;
     const record = { group: this.genesis.group, nonce, untilMs, change };
-    this.orderAnywhere(
+    this.submitToAll(
       messageKinds.change,
       signChange(record, this.administrators.slice(0, signers)).wire,
     );
   }
 
-  joinOf({ member, name }: EpochHost): Extract<CommitteeChange, { kind: "add" }>["join"] {
+  joinRequestFor({ member, name }: EpochHost): Extract<CommitteeChange, { kind: "add" }>["join"] {
     const key = (role: string) => this.signer(`${name} 0 ${role}`);
     const keys = { node: this.signer(`${name} node`), block: key("block"), cosign: key("cosign") };
     return signJoinRequest(this.genesis.group, member, keys);
@@ -310,9 +309,9 @@ export class EpochWorld implements EpochRealm {
   }
 
   /** Discards everything after the position from which the network is refounded. Other batches may follow it now. */
-  lost(position: RefoundingPosition): void {
+  discardAfter(position: RefoundingPosition): void {
     this.#lost.push(position);
-    for (const text of this.#ledger.cut(position)) this.acknowledged.delete(text);
+    for (const text of this.#ledger.truncate(position)) this.acknowledged.delete(text);
     this.#pending.clear();
   }
 
@@ -333,12 +332,12 @@ export class EpochWorld implements EpochRealm {
   }
 
   /** Hosts that joined the second network, or are about to. */
-  get strayed(): readonly EpochHost[] {
+  get branchedHosts(): readonly EpochHost[] {
     return this.hosts.filter(({ stage }) => this.#ledgerIn(stage?.newest) !== this.#ledger);
   }
 
   /** Voids what was submitted through a host that stopped: it no longer has to be ordered. */
-  died(host: EpochNode): void {
+  voidSubmissions(host: EpochNode): void {
     this.#runs.set(host, (this.#runs.get(host) ?? 0) + 1);
   }
 
@@ -388,7 +387,7 @@ export class EpochWorld implements EpochRealm {
   }
 
   /** Hosts with logs of the same size have the same replicated entries. */
-  compare(): void {
+  compareStates(): void {
     const seen = new Map<number, { readonly name: string; readonly digest: string }>();
     for (const { name, isUp, state } of this.hosts) {
       const size = isUp ? storedLogSize(state) : undefined;

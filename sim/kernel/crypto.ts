@@ -47,6 +47,6 @@ function ed25519Signatures(): Signatures {
 }
 
 /** Returns Ed25519 signatures if `isReal`, and otherwise the much faster keyed hashes. */
-export function signaturesOf(isReal: boolean): Signatures {
+export function createSignatures(isReal: boolean): Signatures {
   return isReal ? ed25519Signatures() : keyedHashSignatures;
 }

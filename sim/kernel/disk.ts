@@ -12,7 +12,7 @@ interface Content {
   durable: Buffer;
   durableSize: number;
   /** Smallest size since the last sync. If a truncation survives a power cut, only this many durable bytes remain. */
-  leastSize: number;
+  minSize: number;
   /** Sectors written since the last sync. */
   readonly dirty: Set<number>;
 }
@@ -53,7 +53,7 @@ function createContent(bytes: Buffer): Content {
     size: bytes.length,
     durable: Buffer.from(bytes),
     durableSize: bytes.length,
-    leastSize: bytes.length,
+    minSize: bytes.length,
     dirty: new Set(),
   };
 }
@@ -180,7 +180,7 @@ export class SimDisk implements FileSystem {
           for (let i = Math.floor(length / sectorBytes); i * sectorBytes < content.size; i++)
             content.dirty.add(i);
           content.size = length;
-          content.leastSize = Math.min(content.leastSize, length);
+          content.minSize = Math.min(content.minSize, length);
         }),
       stat: async () => ({ size: content.size }),
       datasync: async () => {
@@ -262,7 +262,7 @@ export class SimDisk implements FileSystem {
     content.bytes[offset] = (content.bytes[offset] ?? 0) ^ (1 << random.below(8));
     content.durable = Buffer.from(content.bytes.subarray(0, content.size));
     content.durableSize = content.size;
-    content.leastSize = content.size;
+    content.minSize = content.size;
     return true;
   }
 
@@ -325,7 +325,7 @@ function captureUnsynced(content: Content): SyncImage {
 function completeSync(content: Content, { size, sectors }: SyncImage): void {
   content.durable = grow(content.durable, size).fill(0, size, content.durableSize);
   content.durableSize = size;
-  content.leastSize = Math.min(size, content.size);
+  content.minSize = Math.min(size, content.size);
   for (const [i, sector] of sectors) {
     sector.copy(content.durable, i * sectorBytes);
     if (sectorOf(content, i).equals(sector)) content.dirty.delete(i);
@@ -337,7 +337,7 @@ function completeSync(content: Content, { size, sectors }: SyncImage): void {
  * survives or not, independently of the sectors: a file that was rewritten may be empty.
  */
 function applyPowerCut(content: Content, random: Prng): void {
-  const { dirty, size, durableSize, leastSize: minSize } = content;
+  const { dirty, size, durableSize, minSize } = content;
   const isTruncated = minSize < durableSize && random.chance(0.5);
   const durable = content.durable.subarray(0, isTruncated ? minSize : durableSize);
   const fate = random.below(4);
@@ -366,6 +366,6 @@ function applyPowerCut(content: Content, random: Prng): void {
   content.size = remaining.length;
   content.durable = Buffer.from(remaining);
   content.durableSize = remaining.length;
-  content.leastSize = remaining.length;
+  content.minSize = remaining.length;
   dirty.clear();
 }

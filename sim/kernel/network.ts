@@ -20,7 +20,7 @@ interface Link {
   /** Direction `from>to` → arrival time of its last frame. */
   readonly lastMs: Map<string, number>;
   /** Sender → frames that a blocked path holds back, in order. */
-  readonly held: Map<string, FrameInFlight[]>;
+  readonly queued: Map<string, FrameInFlight[]>;
 }
 
 interface FrameInFlight extends Payload {
@@ -34,7 +34,7 @@ interface Payload {
 }
 
 /** Conditions of the network. They may change at any time. */
-export interface Weather {
+export interface NetworkConditions {
   /** Mean one-way delay, milliseconds. */
   delayMs: number;
   /** Probability of an additional delay of up to one second. */
@@ -47,13 +47,13 @@ export interface Weather {
   bandwidth: number;
 }
 
-const healthy: Weather = { delayMs: 10, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
+const healthy: NetworkConditions = { delayMs: 10, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
 
 /** A link that stays blocked for this long breaks, milliseconds. */
 const idleTimeoutMs = 5000;
 
 /** A frame in flight, for timelines and checks. */
-export interface Sighting {
+export interface FrameEvent {
   readonly from: string;
   readonly to: string;
   readonly frame: Uint8Array;
@@ -73,8 +73,8 @@ export class SimNetwork {
   readonly #links = new Map<string, Link>();
   /** Directions `from>to` that carry nothing. */
   readonly #blocked = new Set<string>();
-  weather: Weather = { ...healthy };
-  onFrame: (event: Sighting) => void = () => undefined;
+  conditions: NetworkConditions = { ...healthy };
+  onFrame: (event: FrameEvent) => void = () => undefined;
   onDelivered: (from: string, to: string, frame: Uint8Array) => void = () => undefined;
   frames = 0;
 
@@ -107,7 +107,7 @@ export class SimNetwork {
 
   heal(): void {
     this.#blocked.clear();
-    this.weather = { ...healthy };
+    this.conditions = { ...healthy };
     const ids = [...this.#endpoints.keys()];
     for (const [i, a] of ids.entries()) for (const b of ids.slice(i + 1)) this.#dial(a, b, 10);
   }
@@ -142,7 +142,7 @@ export class SimNetwork {
   #transmit(link: Link, inFlight: FrameInFlight, extraMs: number): void {
     const { from, to, frame } = inFlight;
     this.frames++;
-    const { clog, cut, bandwidth } = this.weather;
+    const { clog, cut, bandwidth } = this.conditions;
     if (this.#random.chance(cut)) return this.#break(link);
     const direction = `${from}>${to}`;
     const clogMs = this.#random.chance(clog) ? this.#random.below(5000) : 0;
@@ -158,12 +158,12 @@ export class SimNetwork {
     const { generation } = link;
     this.#scheduler.after(atMs - this.#scheduler.nowMs, () => {
       if (link.generation !== generation) return;
-      const queued = link.held.get(inFlight.from) ?? [];
+      const queued = link.queued.get(inFlight.from) ?? [];
       // A blocked path holds its frames in order. They arrive once it is free, unless the link breaks.
       if (queued.length === 0 && !this.#isBlocked(inFlight.from, inFlight.to))
         return this.#deliver(inFlight);
       queued.push(inFlight);
-      link.held.set(inFlight.from, queued);
+      link.queued.set(inFlight.from, queued);
       if (queued.length === 1) this.#release(link, inFlight.from);
     });
   }
@@ -172,7 +172,7 @@ export class SimNetwork {
     const { generation } = link;
     this.#scheduler.after(100, () => {
       if (link.generation !== generation) return;
-      const queued = link.held.get(from) ?? [];
+      const queued = link.queued.get(from) ?? [];
       for (let next = queued[0]; next !== undefined; next = queued[0]) {
         if (link.generation !== generation) return;
         if (this.#isBlocked(next.from, next.to)) return this.#release(link, from);
@@ -190,7 +190,7 @@ export class SimNetwork {
 
   /** Draws a one-way delay, milliseconds. */
   delayMs(): number {
-    const { delayMs, tail } = this.weather;
+    const { delayMs, tail } = this.conditions;
     const u = (this.#random.below(1_000_000) + 1) / 1_000_001;
     return (
       delayMs * (0.5 - 0.5 * Math.log(u)) +
@@ -212,7 +212,7 @@ export class SimNetwork {
     const key = ends.join("-");
     let link = this.#links.get(key);
     if (link === undefined) {
-      link = { ends, generation: 0, isUp: false, lastMs: new Map(), held: new Map() };
+      link = { ends, generation: 0, isUp: false, lastMs: new Map(), queued: new Map() };
       this.#links.set(key, link);
     }
     return link;
@@ -235,7 +235,7 @@ export class SimNetwork {
   #break(link: Link, redialMs = 100): void {
     if (!link.isUp) return;
     link.isUp = false;
-    link.held.clear();
+    link.queued.clear();
     link.generation++;
     const [a, b] = link.ends;
     for (const [self, other] of [

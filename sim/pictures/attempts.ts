@@ -10,7 +10,7 @@ export interface Attempt {
   /** What goes wrong, in a sentence. */
   readonly breaks: string;
   /** Executes the run on `servers`, which record it. */
-  readonly play: (servers: Servers) => void;
+  readonly run: (servers: Servers) => void;
 }
 
 /** A message as it is drawn. `untilMs` is undefined if it never arrives. */
@@ -19,14 +19,14 @@ export interface Arrow {
   readonly to: string;
   readonly atMs: number;
   readonly untilMs: number | undefined;
-  readonly says: string;
+  readonly label: string;
   readonly isLie: boolean;
 }
 
 /** The result of a request. `value` is undefined if too few servers agreed. */
-export interface Answer {
+export interface RequestResult {
   readonly client: string;
-  readonly asked: string;
+  readonly request: string;
   readonly value: string | undefined;
 }
 
@@ -38,7 +38,7 @@ type Request = { readonly kind: "write"; readonly value: string } | { readonly k
  */
 export class Servers {
   readonly arrows: Arrow[] = [];
-  readonly answers: Answer[] = [];
+  readonly results: RequestResult[] = [];
   readonly #values: Map<string, string[]>;
   #nowMs = 0;
 
@@ -58,16 +58,16 @@ export class Servers {
   #arrow(
     from: string,
     to: string,
-    options: Pick<Arrow, "says" | "isLie"> & { arrives: boolean },
+    options: Pick<Arrow, "label" | "isLie"> & { arrives: boolean },
   ): void {
-    const { says: label, isLie, arrives } = options;
+    const { label, isLie, arrives } = options;
     const atMs = this.#nowMs;
     this.arrows.push({
       from,
       to,
       atMs,
       untilMs: arrives ? atMs + 40 : undefined,
-      says: label,
+      label,
       isLie,
     });
   }
@@ -76,7 +76,7 @@ export class Servers {
    * Sends a client's request to all servers. Returns the first value that `needed` of them report. The request does not
    * reach the servers in `late`. `lies` maps a server to what it reports instead of the truth.
    */
-  ask(
+  request(
     client: string,
     request: Request,
     options: {
@@ -91,26 +91,26 @@ export class Servers {
     let decided: string | undefined;
     for (const name of this.names) {
       const arrives = !late.includes(name);
-      this.#arrow(client, name, { says: description, isLie: false, arrives });
+      this.#arrow(client, name, { label: description, isLie: false, arrives });
       if (!arrives) continue;
       if (request.kind === "write") this.#values.get(name)?.push(request.value);
       const truth = this.history(name).at(-1) ?? "";
       const reported = lies[name] ?? truth;
       this.#nowMs += 10;
-      this.#arrow(name, client, { says: reported, isLie: reported !== truth, arrives: true });
+      this.#arrow(name, client, { label: reported, isLie: reported !== truth, arrives: true });
       const count = (votes.get(reported) ?? 0) + 1;
       votes.set(reported, count);
       if (count >= needed) decided ??= reported;
     }
     this.#nowMs += 90;
-    this.answers.push({ client, asked: description, value: decided });
+    this.results.push({ client, request: description, value: decided });
     return decided;
   }
 
   /** Delivers one write to one server, so that a run can order writes differently at each. */
-  give(client: string, server: string, value: string): void {
+  deliverWrite(client: string, server: string, value: string): void {
     const isLie = client === "S1" && server !== "S2";
-    this.#arrow(client, server, { says: `write ${value}`, isLie, arrives: true });
+    this.#arrow(client, server, { label: `write ${value}`, isLie, arrives: true });
     this.#values.get(server)?.push(value);
     this.#nowMs += 12;
   }
@@ -135,16 +135,16 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
     servers: 4,
     design: "The client queries all servers and waits until all give the same response.",
     breaks: "One silent server blocks everything: the client never gets a result.",
-    play: (servers) => void servers.ask("C1", write("B"), { needed: 4, late: ["S4"] }),
+    run: (servers) => void servers.request("C1", write("B"), { needed: 4, late: ["S4"] }),
   },
   {
     number: 2,
     servers: 3,
     design: "Of 2f+1 servers, f+1 matching responses are enough.",
     breaks: "A client reads A after another one was told that B is written.",
-    play: (servers) => {
-      servers.ask("C1", write("B"), { needed: 2, late: ["S3"] });
-      servers.ask("C2", { kind: "read" }, { needed: 2, late: ["S2"], lies: { S1: "A" } });
+    run: (servers) => {
+      servers.request("C1", write("B"), { needed: 2, late: ["S3"] });
+      servers.request("C2", { kind: "read" }, { needed: 2, late: ["S2"], lies: { S1: "A" } });
     },
   },
   {
@@ -152,12 +152,12 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
     servers: 4,
     design: "Of 3f+1 servers, 2f+1 matching responses are enough. Two clients write at once.",
     breaks: "Two servers have B then C, two have C then B: no three ever agree again.",
-    play: (servers) => {
-      for (const server of ["S1", "S2"]) servers.give("C1", server, "B");
-      for (const server of ["S3", "S4"]) servers.give("C2", server, "C");
-      for (const server of ["S1", "S2"]) servers.give("C2", server, "C");
-      for (const server of ["S3", "S4"]) servers.give("C1", server, "B");
-      servers.ask("C3", { kind: "read" }, { needed: 3 });
+    run: (servers) => {
+      for (const server of ["S1", "S2"]) servers.deliverWrite("C1", server, "B");
+      for (const server of ["S3", "S4"]) servers.deliverWrite("C2", server, "C");
+      for (const server of ["S1", "S2"]) servers.deliverWrite("C2", server, "C");
+      for (const server of ["S3", "S4"]) servers.deliverWrite("C1", server, "B");
+      servers.request("C3", { kind: "read" }, { needed: 3 });
     },
   },
   {
@@ -165,10 +165,10 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
     servers: 4,
     design: "One server, the primary, numbers the requests. The others follow its order.",
     breaks: "A lying primary gives them different orders: the servers diverge forever.",
-    play: (servers) => {
-      for (const value of ["B", "C"]) servers.give("S1", "S2", value);
+    run: (servers) => {
+      for (const value of ["B", "C"]) servers.deliverWrite("S1", "S2", value);
       for (const value of ["C", "B"])
-        for (const server of ["S3", "S4"]) servers.give("S1", server, value);
+        for (const server of ["S3", "S4"]) servers.deliverWrite("S1", server, value);
     },
   },
   {
@@ -178,9 +178,9 @@ export const attempts: readonly (Attempt & { readonly servers: number })[] = [
       "Servers compare the primary's proposals and act once 2f+1 agree. A new primary continues from what 2f+1 servers did.",
     breaks:
       "Only S2 had enough votes to execute B when the primary changed. The new one queries the others and gives B's slot to C.",
-    play: (servers) => {
-      servers.give("S1", "S2", "B");
-      for (const server of ["S1", "S3", "S4"]) servers.give("S3", server, "C");
+    run: (servers) => {
+      servers.deliverWrite("S1", "S2", "B");
+      for (const server of ["S1", "S3", "S4"]) servers.deliverWrite("S3", server, "C");
     },
   },
 ];
@@ -193,7 +193,7 @@ export function drawAttempt({
   design,
   breaks,
   servers,
-  play: run,
+  run,
 }: (typeof attempts)[number]): string {
   const cluster = new Servers(servers);
   run(cluster);
@@ -207,7 +207,7 @@ export function drawAttempt({
     (lane) =>
       `<text x="10" y="${y(lane) + 4}">${lane}</text><line x1="${leftPx}" x2="${width - 20}" y1="${y(lane)}" y2="${y(lane)}" stroke="black"/>`,
   );
-  const arrows = cluster.arrows.map(({ from, to, atMs, untilMs, says: label, isLie }) => {
+  const arrows = cluster.arrows.map(({ from, to, atMs, untilMs, label, isLie }) => {
     const colour = untilMs === undefined ? colours.lost : isLie ? colours.lie : colours.message;
     const end = {
       x: x(untilMs ?? atMs + 25),

@@ -31,7 +31,8 @@ class RecordingWorld extends EpochWorld {
   /** Times at which a first host accepted new application messages. */
   readonly messages: number[] = [];
   /** When each host became a writer of an epoch. */
-  readonly parts: { readonly atMs: number; readonly host: string; readonly epoch: number }[] = [];
+  readonly memberships: { readonly atMs: number; readonly host: string; readonly epoch: number }[] =
+    [];
   readonly #seen = new Set<string>();
 
   mark(lane: string, text: string): void {
@@ -42,11 +43,11 @@ class RecordingWorld extends EpochWorld {
 
   override connect(node: EpochNode): void {
     super.connect(node);
-    const isKnown = this.parts.some(
+    const isKnown = this.memberships.some(
       ({ host, epoch }) => host === node.name && epoch === node.epoch,
     );
     if (!isKnown)
-      this.parts.push({ atMs: this.scheduler.nowMs, host: node.name, epoch: node.epoch });
+      this.memberships.push({ atMs: this.scheduler.nowMs, host: node.name, epoch: node.epoch });
   }
 
   override accepted(host: EpochNode, batch: AcceptedBatch): void {
@@ -85,7 +86,7 @@ class RecordingWorld extends EpochWorld {
 export async function drawEpoch(seed = 3): Promise<string> {
   const world = new RecordingWorld(seed);
   await world.boot();
-  world.everyHostAsks(50);
+  world.startPolling(50);
   const load = (): void => {
     world.send();
     world.scheduler.after(25, load);
@@ -97,7 +98,7 @@ export async function drawEpoch(seed = 3): Promise<string> {
   const nodeKey = world.host("h0").member.nodeKey;
   const fromMs = world.scheduler.nowMs;
   world.mark("order", "replace h0 by h4");
-  world.change({ kind: "replace", nodeKey, join: world.joinOf(joiner) });
+  world.change({ kind: "replace", nodeKey, join: world.joinRequestFor(joiner) });
   while (world.newest.machine?.state.membership.ready.size === 0) await world.run(20);
   await world.run(250);
   world.mark("order", "end the epoch");
@@ -163,7 +164,7 @@ function drawLane(world: RecordingWorld, lane: string, { span, x, y }: LaneLayou
     colours.follows,
     lane === "order" ? 1 : 3,
   );
-  const memberships = world.parts.filter(({ host }) => host === lane);
+  const memberships = world.memberships.filter(({ host }) => host === lane);
   const drawn = memberships.map(({ atMs, epoch }) => {
     const until = epoch === 0 ? leaveTimeMs(world, lane) : span.toMs;
     const colour = epoch === 0 ? colours.before : colours.after;
@@ -174,7 +175,7 @@ function drawLane(world: RecordingWorld, lane: string, { span, x, y }: LaneLayou
 
 /** Returns when a writer of the first epoch left it. */
 function leaveTimeMs(world: RecordingWorld, lane: string): number {
-  const next = world.parts.find(({ host, epoch }) => host === lane && epoch === 1);
+  const next = world.memberships.find(({ host, epoch }) => host === lane && epoch === 1);
   const closed = world.marks.find(({ text }) => text === "closing checkpoint");
   return next?.atMs ?? closed?.atMs ?? world.scheduler.nowMs;
 }

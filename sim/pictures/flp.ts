@@ -1,12 +1,12 @@
 import { leadersOf } from "../../src/core/dag/index.ts";
 import { ownBlock } from "../adversaries/adversary.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
-import { planOf, troubles } from "../consensus/plan.ts";
+import { faultKinds, planOf } from "../consensus/plan.ts";
 import { World } from "../consensus/world.ts";
 import { Timeline } from "./timeline.ts";
 
 /** A network of four writers in which no host fails and no message is lost. */
-const faultFree = { n: 4, off: troubles, cheats: 0, readers: 0 } as const;
+const faultFree = { n: 4, off: faultKinds, cheats: 0, readers: 0 } as const;
 /** Delay of a message that the adversary does not hold back, milliseconds. */
 const delayMs = 10;
 /** Interval at which the adversary checks who the primary is, milliseconds. Shorter than the delay of a message. */
@@ -15,7 +15,7 @@ const pollMs = 2;
 const leaderTimeoutMs = 250;
 
 /** How long an algorithm was kept from deciding, and how it recovered. */
-export interface Undecided {
+export interface FlpResult {
   readonly consensus: ConsensusName;
   /** Time without a decision although no message was lost, milliseconds. */
   readonly undecidedMs: number;
@@ -34,7 +34,7 @@ export interface Undecided {
  * sees everything, but it neither drops nor forges messages. It delays those of one host at a time, the current leader,
  * until the others have timed out on that host. So nothing is decided for `forMs`. Then delays are bounded.
  */
-export async function playFlp(consensus: ConsensusName, forMs = 8000): Promise<Undecided> {
+export async function runFlp(consensus: ConsensusName, forMs = 8000): Promise<FlpResult> {
   const plan = planOf(1, { ...faultFree, consensus });
   const rule = { name: "three", budget: { n: 4, f: 1, c: 0, k: 0 } } as const;
   const world = new World({
@@ -42,10 +42,10 @@ export async function playFlp(consensus: ConsensusName, forMs = 8000): Promise<U
     rule,
     leaders: 1,
     corrupt: new Map(),
-    isShort: false,
+    losesQuorum: false,
     syncMs: 1,
   });
-  world.links.weather = { delayMs, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
+  world.links.conditions = { delayMs, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
   const timeline = new Timeline({ fromMs: 850, toMs: 2450 });
   timeline.watch(world);
   const { scheduler, check, writers } = world;

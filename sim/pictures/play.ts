@@ -9,9 +9,9 @@ import {
 import { equivocator } from "../adversaries/adversaries.ts";
 import type { SimWriter } from "../consensus/host.ts";
 import { decodeMessage } from "../consensus/messages.ts";
-import { planOf, troubles } from "../consensus/plan.ts";
+import { faultKinds, planOf } from "../consensus/plan.ts";
 import { World } from "../consensus/world.ts";
-import { type Letter, letters, type Situation, type Stage } from "./situations.ts";
+import { type Letter, letters, type Situation, type SituationDriver } from "./situations.ts";
 import { Timeline } from "./timeline.ts";
 
 /** A failure detector with short timeouts, so that a situation fits into one picture. */
@@ -24,7 +24,7 @@ export const situationDetector: DetectorChoice = {
 };
 
 /** Result of a situation. */
-export interface Played {
+export interface SituationResult {
   /** Undefined if all invariants held. */
   readonly failure: string | undefined;
   /** Correct host → messages that it ordered: the canonical order, cut to the number that the host has. */
@@ -42,7 +42,7 @@ export interface Played {
 const indexOf = (letter: Letter): number => letters.indexOf(letter);
 const idOf = (letter: Letter): string => `w${indexOf(letter)}`;
 
-class SimDriver implements Stage {
+class SimDriver implements SituationDriver {
   readonly #world: World;
   readonly writers: readonly SimWriter[];
 
@@ -72,13 +72,13 @@ class SimDriver implements Stage {
   }
 
   decide(host: Letter, about: Letter, opinion: "suspected" | "dead"): void {
-    this.#writer(host).decide(Author(indexOf(about)), opinion);
+    this.#writer(host).setOpinion(Author(indexOf(about)), opinion);
   }
 
   fail(host: Letter): void {
     const writer = this.#writer(host);
     writer.crash("kill");
-    writer.isCancelled = true;
+    writer.isRetired = true;
   }
 
   opinion(host: Letter, about: Letter): Opinion | undefined {
@@ -88,23 +88,23 @@ class SimDriver implements Stage {
 }
 
 function createWorld(situation: Situation): World {
-  const plan = planOf(situation.number, { n: 4, off: troubles, cheats: 0, readers: 0 });
+  const plan = planOf(situation.number, { n: 4, off: faultKinds, cheats: 0, readers: 0 });
   const corrupt = new Map<number, string>();
   const rule = { name: "three", budget: { n: 4, f: 1, c: 0, k: 0 } } as const;
-  const drawn = { ...plan, corrupt, rule, leaders: 4, isShort: false, syncMs: 1 };
-  const world = new World({ ...drawn, isPublishing: true, isEpidemic: false });
+  const drawn = { ...plan, corrupt, rule, leaders: 4, losesQuorum: false, syncMs: 1 };
+  const world = new World({ ...drawn, publishesOpinions: true, isRelaying: false });
   for (const writer of world.writers) writer.detector = situationDetector;
-  const equivocating = situation.cheater && world.writers[indexOf(situation.cheater)];
+  const equivocating = situation.equivocator && world.writers[indexOf(situation.equivocator)];
   if (equivocating !== undefined) {
     equivocating.isHonest = false;
     equivocator.corrupt(equivocating, world);
   }
-  world.links.weather = { delayMs: 20, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
+  world.links.conditions = { delayMs: 20, tail: 0, clog: 0, cut: 0, bandwidth: 1e6 };
   return world;
 }
 
 /** Runs one situation in the simulated world, with unmodified hosts and no random faults. */
-export async function play(situation: Situation): Promise<Played> {
+export async function runSituation(situation: Situation): Promise<SituationResult> {
   const world = createWorld(situation);
   const names = new Map(letters.map((letter) => [idOf(letter), letter]));
   const timeline = new Timeline(situation.window, { kinds: ["block", "blocks", "fetch"], names });
@@ -115,10 +115,10 @@ export async function play(situation: Situation): Promise<Played> {
   const { scheduler, check } = world;
   for (const step of situation.steps)
     scheduler.after(step.atMs, () => {
-      world.note("trouble", idOf(step.host), step.says);
+      world.note("trouble", idOf(step.host), step.description);
       step.act(driver);
     });
-  for (const expected of situation.looks)
+  for (const expected of situation.expectedOpinions)
     scheduler.after(expected.atMs, () => {
       const opinion = driver.opinion(expected.host, expected.about);
       if (opinion === undefined || !expected.opinions.includes(opinion))

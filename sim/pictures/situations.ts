@@ -3,7 +3,7 @@ export type Letter = "A" | "B" | "C" | "D";
 export const letters: readonly Letter[] = ["A", "B", "C", "D"];
 
 /** Runs the steps of a situation: in the simulated world, or on real processes. */
-export interface Stage {
+export interface SituationDriver {
   /** A client sends a message to a host. */
   append(host: Letter, text: string): void;
   /** Holds back everything that `from` sends to `to`. */
@@ -17,9 +17,9 @@ export interface Stage {
 
 interface Step {
   readonly atMs: number;
-  readonly says: string;
+  readonly description: string;
   readonly host: Letter;
-  readonly act: (driver: Stage) => void;
+  readonly act: (driver: SituationDriver) => void;
 }
 
 /** Opinion that a host must have of another one at `atMs`. Otherwise the situation did not occur. */
@@ -35,9 +35,9 @@ export interface Situation {
   readonly number: number;
   readonly title: string;
   /** Equivocates from the beginning: half of the others get another block for each round. */
-  readonly cheater: Letter | undefined;
+  readonly equivocator: Letter | undefined;
   readonly steps: readonly Step[];
-  readonly looks: readonly ExpectedOpinion[];
+  readonly expectedOpinions: readonly ExpectedOpinion[];
   /** Hosts that must end with the same sequence. */
   readonly correct: readonly Letter[];
   /** Messages that the sequence must contain. */
@@ -49,14 +49,19 @@ export interface Situation {
 const others = (host: Letter): readonly Letter[] => letters.filter((letter) => letter !== host);
 
 function append(atMs: number, host: Letter, text: string): Step {
-  return { atMs, host, says: `${host} gets "${text}"`, act: (driver) => driver.append(host, text) };
+  return {
+    atMs,
+    host,
+    description: `${host} gets "${text}"`,
+    act: (driver) => driver.append(host, text),
+  };
 }
 
 function hold(atMs: number, from: Letter, to: readonly Letter[]): Step {
   return {
     atMs,
     host: from,
-    says: `messages from ${from} to ${to.join(", ")} are delayed`,
+    description: `messages from ${from} to ${to.join(", ")} are delayed`,
     act: (driver) => {
       for (const recipient of to) driver.hold(from, recipient);
     },
@@ -67,7 +72,7 @@ function release(atMs: number, from: Letter, to: readonly Letter[]): Step {
   return {
     atMs,
     host: from,
-    says: `they reach ${to.join(", ")}`,
+    description: `they reach ${to.join(", ")}`,
     act: (driver) => {
       for (const recipient of to) driver.release(from, recipient);
     },
@@ -78,7 +83,7 @@ function declareDead(atMs: number, host: Letter, about: Letter): Step {
   return {
     atMs,
     host,
-    says: `${host} decides: ${about} is dead`,
+    description: `${host} decides: ${about} is dead`,
     act: (driver) => driver.decide(host, about, "dead"),
   };
 }
@@ -96,7 +101,7 @@ function traffic(fromMs: number, toMs: number, hosts: readonly Letter[]): readon
 const first: Situation = {
   number: 1,
   title: "two updates are first seen in opposite orders",
-  cheater: undefined,
+  equivocator: undefined,
   steps: [
     hold(900, "A", ["C"]),
     hold(900, "B", ["D"]),
@@ -105,7 +110,7 @@ const first: Situation = {
     release(1500, "A", ["C"]),
     release(1500, "B", ["D"]),
   ],
-  looks: [],
+  expectedOpinions: [],
   correct: letters,
   ordered: ["from A", "from B"],
   endMs: 4000,
@@ -115,7 +120,7 @@ const first: Situation = {
 const second: Situation = {
   number: 2,
   title: "both suspect C; B changes its mind after A has already decided that C is dead",
-  cheater: undefined,
+  equivocator: undefined,
   steps: [
     ...traffic(700, 3700, ["A", "D"]),
     hold(900, "C", others("C")),
@@ -124,7 +129,7 @@ const second: Situation = {
     release(2500, "C", ["B"]),
     release(3400, "C", ["A", "D"]),
   ],
-  looks: [
+  expectedOpinions: [
     { atMs: 2000, host: "A", about: "C", opinions: ["suspected"] },
     { atMs: 2000, host: "B", about: "C", opinions: ["suspected"] },
     { atMs: 3300, host: "A", about: "C", opinions: ["dead"] },
@@ -139,7 +144,7 @@ const second: Situation = {
 const third: Situation = {
   number: 3,
   title: "A and B share their opinion on C, yet only B refuses the late update",
-  cheater: undefined,
+  equivocator: undefined,
   steps: [
     declareDead(700, "A", "C"),
     declareDead(700, "B", "C"),
@@ -149,7 +154,7 @@ const third: Situation = {
     append(1000, "D", "from D"),
     release(1700, "C", ["B"]),
   ],
-  looks: [
+  expectedOpinions: [
     { atMs: 1000, host: "A", about: "C", opinions: ["dead"] },
     { atMs: 1000, host: "B", about: "C", opinions: ["dead"] },
   ],
@@ -163,14 +168,14 @@ const fourth: Situation = {
   number: 4,
   title:
     "B sends two different messages with one id, and both are accepted before this is detected",
-  cheater: "B",
+  equivocator: "B",
   steps: [
     append(1000, "A", "from A"),
     append(1000, "B", "from B"),
     append(1000, "C", "from C"),
     append(1800, "D", "from D"),
   ],
-  looks: [],
+  expectedOpinions: [],
   correct: ["A", "C", "D"],
   ordered: ["from A", "from C", "from D"],
   endMs: 4500,
@@ -181,14 +186,14 @@ const fifth: Situation = {
   number: 5,
   title:
     "C and D suspect A, which is only slow; B equivocates; C detects it, and D has all that it needs",
-  cheater: "B",
+  equivocator: "B",
   steps: [
     ...traffic(700, 3100, ["C", "D"]),
     hold(900, "A", others("A")),
     append(1000, "A", "late, from A"),
     release(2800, "A", others("A")),
   ],
-  looks: [
+  expectedOpinions: [
     { atMs: 2400, host: "C", about: "A", opinions: ["suspected", "dead"] },
     { atMs: 2400, host: "D", about: "A", opinions: ["suspected", "dead"] },
   ],
@@ -201,17 +206,17 @@ const fifth: Situation = {
 const sixth: Situation = {
   number: 6,
   title: "D sees the same as in 5, but A has really failed: waiting longer would never end",
-  cheater: undefined,
+  equivocator: undefined,
   steps: [
     ...traffic(700, 3700, ["C", "D"]),
     {
       atMs: 900,
       host: "A",
-      says: "A fails",
+      description: "A fails",
       act: (driver) => driver.fail("A"),
     },
   ],
-  looks: [
+  expectedOpinions: [
     { atMs: 3500, host: "C", about: "A", opinions: ["suspected", "dead"] },
     { atMs: 3500, host: "D", about: "A", opinions: ["suspected", "dead"] },
   ],

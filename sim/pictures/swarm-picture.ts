@@ -18,8 +18,9 @@ export async function drawSpread(): Promise<string> {
   }
   const [startMs, commit] = [swarm.nowMs, swarm.publish()];
   await swarm.run(5000);
-  const deliveries = swarm.ways.filter((delivery) => delivery.commit === commit);
-  const receivedMs = (host: (typeof swarm.hosts)[number]): number => host.cameMs.get(commit) ?? 0;
+  const deliveries = swarm.deliveries.filter((delivery) => delivery.commit === commit);
+  const receivedMs = (host: (typeof swarm.hosts)[number]): number =>
+    host.receivedMs.get(commit) ?? 0;
   const hosts = swarm.hosts.toSorted((a, b) => receivedMs(a) - receivedMs(b));
   const lastMs = Math.max(...hosts.map(receivedMs)) - startMs;
   const x = (ms: number): string =>

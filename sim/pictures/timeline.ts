@@ -1,9 +1,9 @@
 import { blockFromWire, leadersOf } from "../../src/core/dag/index.ts";
 import { decodePbftMessage, isPbftMessage } from "../../src/core/pbft/index.ts";
 import { decodeMessage } from "../consensus/messages.ts";
-import type { Note } from "../consensus/realm.ts";
+import type { SimEvent } from "../consensus/realm.ts";
 import type { World } from "../consensus/world.ts";
-import type { Sighting } from "../kernel/network.ts";
+import type { FrameEvent } from "../kernel/network.ts";
 
 const width = 1600;
 const rowPx = 56;
@@ -29,7 +29,7 @@ const colours: Readonly<Record<string, string>> = {
   garbage: "#cc0000",
 };
 
-const noteColours: Readonly<Record<Note["kind"], string>> = {
+const noteColours: Readonly<Record<SimEvent["kind"], string>> = {
   up: "#4e9a06",
   down: "#cc0000",
   commit: "#204a87",
@@ -39,7 +39,7 @@ const noteColours: Readonly<Record<Note["kind"], string>> = {
   published: "#4e9a06",
 };
 
-interface DrawnFrame extends Sighting {
+interface DrawnFrame extends FrameEvent {
   readonly type: string;
 }
 
@@ -55,7 +55,7 @@ interface CreatedBlock {
 const leaderColour = "#f57900";
 
 /** A simpler picture: only some kinds of messages, without their details, and other names for hosts. */
-export interface TimelineChoice {
+export interface TimelineFilter {
   readonly kinds: readonly string[];
   readonly names: ReadonlyMap<string, string>;
 }
@@ -64,14 +64,14 @@ export interface TimelineChoice {
 export class Timeline {
   readonly #frames: DrawnFrame[] = [];
   readonly #blocks = new Map<string, CreatedBlock>();
-  readonly notes: Note[] = [];
+  readonly notes: SimEvent[] = [];
   readonly #remarks = new Map<string | undefined, { readonly x: number; readonly isUp: boolean }>();
   readonly #window: { readonly fromMs: number; readonly toMs: number };
   #hosts: readonly { readonly id: string; readonly isHonest: boolean }[] = [];
 
-  readonly #filter: TimelineChoice | undefined;
+  readonly #filter: TimelineFilter | undefined;
 
-  constructor(window: { readonly fromMs: number; readonly toMs: number }, filter?: TimelineChoice) {
+  constructor(window: { readonly fromMs: number; readonly toMs: number }, filter?: TimelineFilter) {
     this.#window = window;
     this.#filter = filter;
   }
@@ -90,7 +90,7 @@ export class Timeline {
     world.onNote = (note) => this.notes.push(note);
   }
 
-  #recordBlock({ writers }: World, { from, sentMs }: Sighting, wire: Uint8Array): void {
+  #recordBlock({ writers }: World, { from, sentMs }: FrameEvent, wire: Uint8Array): void {
     const block = blockFromWire(wire);
     if (!block.ok || writers[block.value.ref.author]?.id !== from) return;
     const { round, author, digest } = block.value.ref;
@@ -211,7 +211,7 @@ export class Timeline {
     return `<line x1="${x1.toFixed(1)}" y1="${y1}" x2="${x2.toFixed(1)}" y2="${y2}" stroke="${colour}" stroke-width="0.8" opacity="0.6"><title>${escapeXml(`${type} ${from} to ${to}, ${(arrivesMs - sentMs).toFixed(1)} ms`)}</title></line><circle cx="${x2.toFixed(1)}" cy="${y2}" r="1.6" fill="${colour}"/>`;
   }
 
-  #mark({ atMs, kind, host, text }: Note): string[] {
+  #mark({ atMs, kind, host, text }: SimEvent): string[] {
     const x = this.#x(atMs).toFixed(1);
     const colour = noteColours[kind];
     const label = `<title>${escapeXml(`${(atMs / 1000).toFixed(3)} s: ${text}`)}</title>`;

@@ -18,13 +18,13 @@ import type { StateStore } from "../../src/io/ports/index.ts";
 import { SimStateStore } from "../kernel/stores.ts";
 
 /** The world as register hosts see it. */
-export interface RegisterRealm {
+export interface RegisterWorldContext {
   readonly random: Prng;
   readonly verifier: Verifier;
   readonly nowMs: number;
   signer(name: string): Signer;
   network(epoch: number): Network;
-  wayOf(
+  createTransport(
     name: string,
     knownEpoch: () => number,
     onEpoch: (epoch: number) => void,
@@ -50,7 +50,7 @@ export type RegisterLie = (typeof registerLies)[number];
 const forgedNames = ["debian/stable", "notice", "lease"];
 
 /** A response, or the code of a refusal. */
-export type Said = Uint8Array | { readonly refused: string };
+export type RegisterResponse = Uint8Array | { readonly refused: string };
 
 /**
  * One host: an unmodified register replica on a simulated disk that can lose power, or a Byzantine server with the same
@@ -58,18 +58,18 @@ export type Said = Uint8Array | { readonly refused: string };
  */
 export class RegisterHost {
   readonly name: string;
-  readonly #world: RegisterRealm;
+  readonly #world: RegisterWorldContext;
   readonly store: SimStateStore;
   #replica: RegisterReplica | undefined;
   #byzantine: { readonly behaviour: RegisterLie; readonly view: RegisterView } | undefined;
-  life = 0;
+  incarnation = 0;
   epoch = 0;
   /** The first epoch of which it is a member. */
   joined: number | undefined;
   /** The keys of epochs below this one are erased. */
   readonly erasedBelow = { epoch: 0 };
 
-  constructor(world: RegisterRealm, name: string) {
+  constructor(world: RegisterWorldContext, name: string) {
     this.#world = world;
     this.name = name;
     this.store = new SimStateStore(() => undefined);
@@ -79,7 +79,7 @@ export class RegisterHost {
     return this.#replica !== undefined || this.#byzantine !== undefined;
   }
 
-  get isLiar(): boolean {
+  get isByzantine(): boolean {
     return this.#byzantine !== undefined;
   }
 
@@ -107,9 +107,9 @@ export class RegisterHost {
   /** Starts from the disk. `isIntact`: the disk lost nothing. */
   async boot(epoch: number, isIntact = true): Promise<void> {
     const { signer, verifier } = this.#world;
-    const incarnation = ++this.life;
+    const incarnation = ++this.incarnation;
     this.epoch = epoch;
-    const transport = this.#world.wayOf(
+    const transport = this.#world.createTransport(
       this.name,
       () => this.epoch,
       () => undefined,
@@ -126,8 +126,8 @@ export class RegisterHost {
   }
 
   /** Enters all epochs up to `epoch` in order, and erases the keys of those that it leaves. */
-  async comeTo(epoch: number): Promise<void> {
-    if (this.life === 0) await this.boot(this.joined ?? epoch);
+  async advanceTo(epoch: number): Promise<void> {
+    if (this.incarnation === 0) await this.boot(this.joined ?? epoch);
     while (this.epoch < epoch && this.isUp) {
       this.epoch++;
       await this.#enter(this.epoch, true);
@@ -147,7 +147,7 @@ export class RegisterHost {
    */
   #storeFor(incarnation: number): StateStore {
     const { store } = this;
-    const isOver = (): boolean => incarnation !== this.life;
+    const isOver = (): boolean => incarnation !== this.incarnation;
     return {
       get: (key) => store.get(key),
       range: (range) => store.range(range),
@@ -164,13 +164,13 @@ export class RegisterHost {
   }
 
   crash(): void {
-    this.life++;
+    this.incarnation++;
     this.#replica = undefined;
     this.store.powerCut(this.#world.random);
   }
 
   /** Turns the host into a Byzantine server that has its state and keys. */
-  turn(behaviour: RegisterLie): void {
+  corrupt(behaviour: RegisterLie): void {
     const isFrozen = behaviour === "frozen" || behaviour === "misleading";
     const stored = new Map(isFrozen ? this.store.backup() : []);
     for (const name of behaviour === "forging" ? forgedNames : [])
@@ -178,7 +178,7 @@ export class RegisterHost {
     const sorted = [...stored].sort(([a], [b]) => (a < b ? -1 : 1));
     const get = (key: string): Uint8Array | undefined =>
       behaviour === "misleading" ? this.#mislead(key, stored) : stored.get(key);
-    this.life++;
+    this.incarnation++;
     this.#replica = undefined;
     this.#byzantine = {
       behaviour,
@@ -229,14 +229,17 @@ export class RegisterHost {
     return scratch.writes;
   }
 
-  async answer(wire: Uint8Array): Promise<Said | undefined> {
+  async respond(wire: Uint8Array): Promise<RegisterResponse | undefined> {
     if (this.#byzantine !== undefined) return this.#respondFalsely(wire, this.#byzantine);
     if (this.#replica === undefined) return { refused: "ECONNREFUSED" };
     const response = await this.#replica.respond(wire);
     return response.ok ? response.value : { refused: response.error.code };
   }
 
-  #respondToTransfer(request: Parameters<typeof respondToTransfer>[1], view: RegisterView): Said {
+  #respondToTransfer(
+    request: Parameters<typeof respondToTransfer>[1],
+    view: RegisterView,
+  ): RegisterResponse {
     const { group } = this.#world.network(0);
     const signer = this.#world.signer(`${this.name} node`);
     return respondToTransfer(view, request, {
@@ -250,7 +253,7 @@ export class RegisterHost {
   #respondFalsely(
     wire: Uint8Array,
     { behaviour, view }: { behaviour: RegisterLie; view: RegisterView },
-  ): Said | undefined {
+  ): RegisterResponse | undefined {
     const request = decodeRequest(wire);
     if (behaviour === "silent" || !request.ok) return undefined;
     const query = request.value;

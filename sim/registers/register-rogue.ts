@@ -12,7 +12,7 @@ import {
 } from "../../src/core/register/index.ts";
 
 /** Attacks of a Byzantine client. "Time" is the timestamp of a register. The names appear in the JSON output. */
-export const registerTricks = [
+export const registerAttacks = [
   "two values for one time",
   "a write to one writer alone",
   "a time far ahead",
@@ -23,7 +23,7 @@ type Vote = readonly [number, Uint8Array];
 const emptyFields = { base: undefined, rivals: [] };
 
 /** A Byzantine client with the right to write. It talks to each server separately and ignores the protocol. */
-export class RegisterRogue {
+export class ByzantineRegisterClient {
   readonly #transport: RegisterTransport;
   readonly #signer: Signer;
   readonly #verifier: Verifier;
@@ -35,17 +35,17 @@ export class RegisterRogue {
    */
   readonly #farAhead = new Map<string, Proposal>();
   /** Describes a safety violation: a quorum consented to two values for one timestamp, or to a timestamp far ahead. */
-  forked: string | undefined;
+  violation: string | undefined;
 
   /** `signed` gets every proposal that it signs, since any of them may end up written. */
   constructor(options: {
-    readonly way: RegisterTransport;
+    readonly transport: RegisterTransport;
     readonly signer: Signer;
     readonly verifier: Verifier;
     readonly random: Prng;
     readonly signed: (proposal: Proposal) => void;
   }) {
-    this.#transport = options.way;
+    this.#transport = options.transport;
     this.#signer = options.signer;
     this.#verifier = options.verifier;
     this.#random = options.random;
@@ -53,7 +53,7 @@ export class RegisterRogue {
   }
 
   /** Runs one attack on a register whose newest timestamp is about `n`. */
-  async play(attack: (typeof registerTricks)[number], name: string, n: number): Promise<void> {
+  async attack(attack: (typeof registerAttacks)[number], name: string, n: number): Promise<void> {
     const { writers } = this.#transport.network;
     const all = writers.map(({ index }) => Number(index));
     if (attack === "two values for one time") return this.#equivocate(name, n + 1, all);
@@ -65,7 +65,7 @@ export class RegisterRogue {
     const record = this.#record(proposal, await this.#collectConsents(proposal, all));
     if (record === undefined) return;
     const target = [this.#random.below(all.length)];
-    if (isFar) this.forked ??= `${name} was written at time ${record.at.n}`;
+    if (isFar) this.violation ??= `${name} was written at time ${record.at.n}`;
     else if (attack === "a write to one writer alone") await this.#write(record, target);
     else {
       this.#withheld.push(record);
@@ -83,7 +83,7 @@ export class RegisterRogue {
     const certified = [this.#record(proposalA, first), this.#record(proposalB, second)].flatMap(
       (record) => record ?? [],
     );
-    if (certified.length === 2) this.forked ??= `${name} has two values for time ${n}`;
+    if (certified.length === 2) this.violation ??= `${name} has two values for time ${n}`;
     for (const record of certified) await this.#write(record, all.slice(0, 1));
   }
 

@@ -7,7 +7,7 @@ import {
 } from "../../src/core/register/index.ts";
 import { isLinearizable, type Operation } from "../kernel/linearizable.ts";
 import { registerLies } from "./register-host.ts";
-import { RegisterRogue, registerTricks } from "./register-rogue.ts";
+import { ByzantineRegisterClient, registerAttacks } from "./register-rogue.ts";
 import { RegisterWorld } from "./register-world.ts";
 
 /** An operation of a client, with its result. */
@@ -41,8 +41,8 @@ const convergeMs = 60_000;
  */
 export async function runRegisters(seed: number): Promise<RegisterOutcome> {
   const run = new RegisterRun(seed);
-  await run.troubles();
-  const violation = (await run.calm()) ?? run.check();
+  await run.runFaultPhase();
+  const violation = (await run.runHealedPhase()) ?? run.check();
   const { world, drawn, history } = run;
   return {
     epochs: world.newest.epoch,
@@ -77,10 +77,10 @@ class RegisterRun {
     return isDrawn;
   }
 
-  async troubles(): Promise<void> {
+  async runFaultPhase(): Promise<void> {
     const { world } = this;
     await world.boot();
-    if (this.#draw("lost messages", 0.5)) world.lost = 1 + this.#random.below(30);
+    if (this.#draw("lost messages", 0.5)) world.lossPerThousand = 1 + this.#random.below(30);
     world.delayMs = 1 + this.#random.below(20);
     const clients = 2 + this.#random.below(4);
     for (let i = 0; i < clients; i++) void this.#runClient(i);
@@ -102,12 +102,12 @@ class RegisterRun {
     const victim = members[this.#random.below(members.length)];
     const behaviour = registerLies[this.#random.below(registerLies.length)] ?? "silent";
     this.drawn.add(`it is ${behaviour}`);
-    victim?.turn(behaviour);
+    victim?.corrupt(behaviour);
   }
 
   #crash(): void {
     const { world } = this;
-    const up = world.membersOf(world.newest).filter((host) => host.isUp && !host.isLiar);
+    const up = world.membersOf(world.newest).filter((host) => host.isUp && !host.isByzantine);
     const victim = up[this.#random.below(up.length)];
     victim?.crash();
     world.scheduler.after(this.#random.below(3000), () => void victim?.boot(world.newest.epoch));
@@ -117,7 +117,7 @@ class RegisterRun {
     const { world } = this;
     for (const host of world
       .membersOf(world.newest)
-      .filter((candidate) => candidate.isUp && !candidate.isLiar)) {
+      .filter((candidate) => candidate.isUp && !candidate.isByzantine)) {
       host.crash();
       world.scheduler.after(this.#random.below(500), () => void host.boot(world.newest.epoch));
     }
@@ -128,7 +128,9 @@ class RegisterRun {
     const { world } = this;
     const current = world.membersOf(world.newest);
     const others = this.#random.shuffled(
-      world.hosts.filter((host) => !current.includes(host) && !host.isLiar && host.life === 0),
+      world.hosts.filter(
+        (host) => !current.includes(host) && !host.isByzantine && host.incarnation === 0,
+      ),
     );
     const kinds = ["the same writers", "one is replaced", "nobody stays", "two are replaced"];
     const kind = kinds[this.#random.below(kinds.length)] ?? "";
@@ -178,8 +180,8 @@ class RegisterRun {
   /** Runs a Byzantine client. Each proposal that it signs may have been written, at any time from then on. */
   async #runByzantineClient(): Promise<void> {
     const { world } = this;
-    const attacker = new RegisterRogue({
-      way: world.clientWay(),
+    const attacker = new ByzantineRegisterClient({
+      transport: world.clientTransport(),
       signer: world.signer("rogue"),
       verifier: world.verifier,
       random: this.#random,
@@ -199,15 +201,16 @@ class RegisterRun {
     while (this.#isBusy) {
       await world.sleep(this.#random.below(1500));
       const name = names[this.#random.below(names.length)] ?? "notice";
-      const attack = registerTricks[this.#random.below(registerTricks.length)] ?? registerTricks[0];
+      const attack =
+        registerAttacks[this.#random.below(registerAttacks.length)] ?? registerAttacks[0];
       this.drawn.add(attack);
       const seen = this.history.filter((entry) => entry.name === name && entry.at.n < 2 ** 30);
-      await attacker.play(
+      await attacker.attack(
         attack,
         name,
         Math.max(0, ...seen.map(({ at }) => at.n)) - this.#random.below(2),
       );
-      this.#violation = attacker.forked;
+      this.#violation = attacker.violation;
     }
   }
 
@@ -220,10 +223,10 @@ class RegisterRun {
   }
 
   /** Ends all faults. Then every member must become ready and every operation must end. */
-  async calm(): Promise<string | undefined> {
+  async runHealedPhase(): Promise<string | undefined> {
     const { world } = this;
     this.#isBusy = false;
-    world.lost = 0;
+    world.lossPerThousand = 0;
     for (let ms = 0; ms < convergeMs; ms += 500) {
       await world.run(500);
       const { epoch } = world.newest;

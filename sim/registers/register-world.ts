@@ -8,24 +8,24 @@ import { CodedError, type Digest, defined, Prng, toHex } from "../../src/core/ba
 import { type Network, networkOf, successorOf } from "../../src/core/committee/index.ts";
 import type { Signer, Verifier } from "../../src/core/crypto/index.ts";
 import { dag, dagGenesisSettings } from "../../src/core/dag/index.ts";
-import { signaturesOf } from "../kernel/crypto.ts";
+import { createSignatures } from "../kernel/crypto.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
-import { RegisterHost, type RegisterRealm } from "./register-host.ts";
+import { RegisterHost, type RegisterWorldContext } from "./register-host.ts";
 
 const startMs = 1_700_000_000_000;
 
 /**
  * A simulation of registers only: hosts that serve them in successive epochs, and links that lose and delay messages.
  */
-export class RegisterWorld implements RegisterRealm {
+export class RegisterWorld implements RegisterWorldContext {
   readonly scheduler = new Scheduler();
   readonly random: Prng;
   readonly hosts: readonly RegisterHost[];
-  readonly #signatures = signaturesOf(false);
+  readonly #signatures = createSignatures(false);
   readonly #networks: Network[] = [];
   readonly #trace = createHash("sha256");
   /** Messages lost per thousand. */
-  lost = 0;
+  lossPerThousand = 0;
   delayMs = 5;
 
   constructor(seed: number, { founders = 4, others = 8 } = {}) {
@@ -131,24 +131,24 @@ export class RegisterWorld implements RegisterRealm {
     this.note(`epoch ${epoch}: ${members.map(({ name }) => name).join(" ")}`);
     for (const host of members) host.joined ??= epoch;
     for (const host of this.hosts.filter(({ joined }) => joined !== undefined))
-      this.scheduler.after(this.random.below(withinMs), () => void host.comeTo(epoch));
+      this.scheduler.after(this.random.below(withinMs), () => void host.advanceTo(epoch));
   }
 
   /** A client that knows the first epoch and learns of later ones from the servers, or never if `isPinned`. */
   client(options: { readonly isPinned?: boolean } = {}): RegisterClient {
-    const transport = this.clientWay(options);
+    const transport = this.clientTransport(options);
     return new RegisterClient({ way: transport, verifier: this.verifier, nowMs: () => this.nowMs });
   }
 
-  clientWay({ isPinned = false } = {}): RegisterTransport {
+  clientTransport({ isPinned = false } = {}): RegisterTransport {
     let knownEpoch = 0;
     const onEpoch = (epoch: number): void => {
       if (!isPinned) knownEpoch = Math.max(knownEpoch, epoch);
     };
-    return this.wayOf("client", () => knownEpoch, onEpoch);
+    return this.createTransport("client", () => knownEpoch, onEpoch);
   }
 
-  wayOf(
+  createTransport(
     name: string,
     knownEpoch: () => number,
     onEpoch: (epoch: number) => void,
@@ -190,10 +190,10 @@ export class RegisterWorld implements RegisterRealm {
       signal.addEventListener("abort", () => reject(new CodedError("ABORTED", "called off")));
     });
     aborted.catch(() => undefined);
-    const isLost = (): boolean => this.random.below(1000) < this.lost;
+    const isLost = (): boolean => this.random.below(1000) < this.lossPerThousand;
     await this.sleep(this.#delay());
     if (isLost()) return aborted;
-    const response = await this.host(server.name).answer(request);
+    const response = await this.host(server.name).respond(request);
     await this.sleep(this.#delay());
     if (response === undefined || isLost()) return aborted;
     if (response instanceof Uint8Array) {

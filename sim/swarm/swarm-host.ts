@@ -27,7 +27,7 @@ export interface SwarmWorld {
   readonly nowMs: number;
   readonly random: Prng;
   readonly signatures: Signatures;
-  readonly anchors: readonly { readonly url: string; readonly key: PublicKey }[];
+  readonly bootstrapPeers: readonly { readonly url: string; readonly key: PublicKey }[];
   after(ms: number, run: () => void): () => void;
   exchange(from: SwarmHost, request: NonNullable<ReturnType<Gossip["due"]>>): void;
   follow(from: SwarmHost, request: SourceRequest): void;
@@ -35,9 +35,9 @@ export interface SwarmWorld {
 
 /** A follower whose request waits for new commits (long polling). */
 interface WaitingFollower {
-  readonly by: SwarmHost;
+  readonly follower: SwarmHost;
   readonly isLazy: boolean;
-  readonly answer: (result: SourceResult, progress: Progress) => void;
+  readonly respond: (result: SourceResult, progress: Progress) => void;
 }
 
 /** Followers that a host accepts at once, and the time that a request waits for new commits, milliseconds. */
@@ -58,7 +58,7 @@ export class SwarmHost {
   isUp = false;
   progress = noProgress;
   /** Commit → when the host received it, virtual milliseconds. */
-  readonly cameMs = new Map<number, number>();
+  readonly receivedMs = new Map<number, number>();
   /** Totals of what it sent. */
   readonly sent = { messages: 0, bytes: 0 };
   #record: SignedRecord | undefined;
@@ -71,7 +71,7 @@ export class SwarmHost {
     this.name = name;
     this.kind = kind;
     this.url = `http://${name}.example`;
-    const { signatures, random, anchors, group } = world;
+    const { signatures, random, bootstrapPeers, group } = world;
     const signer = signatures.signer(name);
     this.key = signer.publicKey;
     const hasSources = kind !== "writer" && kind !== "sybil";
@@ -81,20 +81,20 @@ export class SwarmHost {
       verifier: signatures.verifier,
       random,
       secret: Buffer.from(sha256(Buffer.from(`secret ${name}`)), "hex"),
-      anchors: () => anchors.filter(({ url }) => url !== this.url),
-      isAnchor: () => kind === "writer",
+      bootstrapPeers: () => bootstrapPeers.filter(({ url }) => url !== this.url),
+      isBootstrapPeer: () => kind === "writer",
       ownRecord: () => this.record,
       progress: () => this.progress,
       onClaim: (url, progress) => {
         if (!hasSources) return;
         this.following.onClaim(url, progress, world.nowMs);
-        this.look();
+        this.poll();
       },
       // Sybils contact only one another.
       mayContact: (url) => kind !== "sybil" || url.includes("sybil"),
     });
     this.following = new PlumtreeBroadcast({
-      anchors: anchors.map(({ url }) => url),
+      bootstrapPeers: bootstrapPeers.map(({ url }) => url),
       neighbours: () => this.gossip.sources,
       onWithheld: () => this.gossip.renew(),
       random,
@@ -126,13 +126,13 @@ export class SwarmHost {
 
   start(): void {
     this.isUp = true;
-    this.look();
+    this.poll();
   }
 
   stop(): void {
     this.isUp = false;
     this.#cancelWake();
-    for (const { answer: respond } of this.#waiting) respond("silent", noProgress);
+    for (const { respond } of this.#waiting) respond("silent", noProgress);
     this.#waiting.clear();
   }
 
@@ -140,16 +140,16 @@ export class SwarmHost {
   advance(progress: Progress): void {
     if (!isAhead(progress, this.progress)) return;
     this.progress = progress;
-    this.cameMs.set(progress.commit, this.#world.nowMs);
+    this.receivedMs.set(progress.commit, this.#world.nowMs);
     this.following.onProgress(progress);
     if (this.kind === "mute" || this.kind === "sybil") return;
     for (const waiting of this.#waiting)
-      waiting.answer(waiting.isLazy ? { ahead: progress } : "news", progress);
+      waiting.respond(waiting.isLazy ? { ahead: progress } : "delivered", progress);
     this.#waiting.clear();
   }
 
   /** Sends the requests that are due, and schedules the next wake-up. */
-  look(): void {
+  poll(): void {
     if (!this.isUp) return;
     const { nowMs } = this.#world;
     const request = this.gossip.due(nowMs);
@@ -157,25 +157,30 @@ export class SwarmHost {
     for (const request of this.following.due(nowMs)) this.#world.follow(this, request);
     this.#cancelWake();
     const nextMs = Math.min(this.gossip.wakeMs, this.following.wakeMs(nowMs));
-    this.#cancelWake = this.#world.after(Math.max(1, nextMs - nowMs), () => this.look());
+    this.#cancelWake = this.#world.after(Math.max(1, nextMs - nowMs), () => this.poll());
   }
 
   /** Responds to a follower at once, or when there are new commits. */
-  followed(follower: SwarmHost, { mode }: SourceRequest, respond: WaitingFollower["answer"]): void {
+  onFollowRequest(
+    follower: SwarmHost,
+    { mode }: SourceRequest,
+    respond: WaitingFollower["respond"],
+  ): void {
     const { kind, progress } = this;
     if (kind === "idle") return respond("full", noProgress);
     if (mode !== "now" && !this.#slots.take(follower.name, follower.name, this.#world.nowMs))
       return respond("full", progress);
     if (kind === "boaster")
-      return respond(mode === "lazy" ? { ahead: overstate(progress) } : "nothing", progress);
+      return respond(mode === "lazy" ? { ahead: overstate(progress) } : "empty", progress);
     const isMute = kind === "mute" || kind === "sybil";
     const hasNewCommits = !isMute && isAhead(progress, follower.progress);
-    if (hasNewCommits) return respond(mode === "lazy" ? { ahead: progress } : "news", progress);
-    if (mode === "now") return respond("nothing", progress);
-    const waiting = { by: follower, isLazy: mode === "lazy", answer: respond };
+    if (hasNewCommits)
+      return respond(mode === "lazy" ? { ahead: progress } : "delivered", progress);
+    if (mode === "now") return respond("empty", progress);
+    const waiting = { follower, isLazy: mode === "lazy", respond };
     this.#waiting.add(waiting);
     this.#world.after(waitMs, () => {
-      if (this.#waiting.delete(waiting)) respond("nothing", this.progress);
+      if (this.#waiting.delete(waiting)) respond("empty", this.progress);
     });
   }
 }

@@ -118,11 +118,11 @@ export function drawSwarm(rows: readonly SwarmRow[]): string {
   });
   const ticks = [...new Set(rows.map(({ readers }) => readers))].map(
     (n) =>
-      `<text x="${x(n).toFixed(1)}" y="${height - margin.bottom + 20}" text-anchor="middle">${n}</text>`,
+      `<text x="${x(n).toFixed(1)}" y="${height - margin.bottom + 20}" text-bootstrapPeer="middle">${n}</text>`,
   );
   const levels = [1, 10, 100, 1000].map(
     (n) =>
-      `<line x1="${margin.left}" x2="${width - margin.right}" y1="${y(n).toFixed(1)}" y2="${y(n).toFixed(1)}" stroke="#d3d7cf"/><text x="${margin.left - 8}" y="${(y(n) + 4).toFixed(1)}" text-anchor="end">${n}</text>`,
+      `<line x1="${margin.left}" x2="${width - margin.right}" y1="${y(n).toFixed(1)}" y2="${y(n).toFixed(1)}" stroke="#d3d7cf"/><text x="${margin.left - 8}" y="${(y(n) + 4).toFixed(1)}" text-bootstrapPeer="end">${n}</text>`,
   );
-  return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="12"><rect width="100%" height="100%" fill="#fff"/><text x="${margin.left}" y="18">messages that a host sends for one update</text>${levels.join("")}${ticks.join("")}<text x="${width - margin.right}" y="${height - 10}" text-anchor="end">readers</text>${drawn.join("")}</svg>\n`;
+  return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="12"><rect width="100%" height="100%" fill="#fff"/><text x="${margin.left}" y="18">messages that a host sends for one update</text>${levels.join("")}${ticks.join("")}<text x="${width - margin.right}" y="${height - 10}" text-bootstrapPeer="end">readers</text>${drawn.join("")}</svg>\n`;
 }

@@ -6,7 +6,7 @@ import type {
   SourceResult,
 } from "../../src/core/broadcast/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
-import { signaturesOf } from "../kernel/crypto.ts";
+import { createSignatures } from "../kernel/crypto.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { SwarmHost, type SwarmKind, type SwarmWorld } from "./swarm-host.ts";
 
@@ -27,7 +27,7 @@ export interface SwarmOptions {
 }
 
 /** Delivery of a commit to a host that did not have it. */
-export interface SwarmWay {
+export interface SwarmDelivery {
   readonly from: SwarmHost;
   readonly to: SwarmHost;
   readonly commit: number;
@@ -40,21 +40,21 @@ export class Swarm implements SwarmWorld {
   readonly group = sha256(Buffer.from("swarm"));
   readonly scheduler = new Scheduler();
   readonly random: Prng;
-  readonly signatures = signaturesOf(false);
+  readonly signatures = createSignatures(false);
   readonly hosts: readonly SwarmHost[];
-  readonly anchors: SwarmWorld["anchors"];
+  readonly bootstrapPeers: SwarmWorld["bootstrapPeers"];
   readonly #byUrl: ReadonlyMap<string, SwarmHost>;
   readonly #loss: number;
   #height = 0;
   /** First delivery of each commit to each host. */
-  readonly ways: SwarmWay[] = [];
+  readonly deliveries: SwarmDelivery[] = [];
   /** Whether two hosts reach each other. Replace it to partition the network. */
-  hears: (from: SwarmHost, to: SwarmHost) => boolean = () => true;
+  canReach: (from: SwarmHost, to: SwarmHost) => boolean = () => true;
 
   constructor({ seed, readers, loss = 0, kinds = {} }: SwarmOptions) {
     this.random = new Prng(seed);
     this.#loss = loss;
-    this.anchors = [0, 1, 2, 3].map((i) => ({
+    this.bootstrapPeers = [0, 1, 2, 3].map((i) => ({
       url: `http://w${i}.example`,
       key: this.signatures.signer(`w${i}`).publicKey,
     }));
@@ -63,7 +63,7 @@ export class Swarm implements SwarmWorld {
     );
     const all = [...others, ...Array<SwarmKind>(readers - others.length).fill("honest")];
     this.hosts = [
-      ...this.anchors.map((_, i) => new SwarmHost(this, `w${i}`, "writer")),
+      ...this.bootstrapPeers.map((_, i) => new SwarmHost(this, `w${i}`, "writer")),
       ...this.random
         .shuffled(all)
         .map((kind, i) => new SwarmHost(this, `${kind === "sybil" ? "sybil" : "r"}${i}`, kind)),
@@ -109,7 +109,7 @@ export class Swarm implements SwarmWorld {
   #arrives(from: SwarmHost, to: SwarmHost, bytes: number): boolean {
     from.sent.messages++;
     from.sent.bytes += bytes;
-    return to.isUp && this.hears(from, to) && !this.random.chance(this.#loss);
+    return to.isUp && this.canReach(from, to) && !this.random.chance(this.#loss);
   }
 
   get #delayMs(): number {
@@ -121,7 +121,7 @@ export class Swarm implements SwarmWorld {
     const deliver = (response: Uint8Array | undefined, ms: number): void => {
       this.after(ms, () => {
         from.gossip.onResponse(request, response, this.nowMs);
-        from.look();
+        from.poll();
       });
     };
     if (to === undefined || !this.#arrives(from, to, request.message.length))
@@ -140,34 +140,34 @@ export class Swarm implements SwarmWorld {
     if (!isDelivered) {
       this.after(timeoutMs, () => {
         from.following.onResult(request, "silent", this.nowMs);
-        from.look();
+        from.poll();
       });
       return;
     }
     this.after(this.#delayMs, () =>
-      to.followed(from, request, (result, progress) =>
+      to.onFollowRequest(from, request, (result, progress) =>
         this.#respond({ from: to, to: from }, { request, result, progress }),
       ),
     );
   }
 
   #respond(
-    { from, to }: Pick<SwarmWay, "from" | "to">,
+    { from, to }: Pick<SwarmDelivery, "from" | "to">,
     {
       request,
       result,
       progress,
     }: { request: SourceRequest; result: SourceResult; progress: Progress },
   ): void {
-    const [hasNewCommits, sentMs] = [result === "news", this.nowMs];
+    const [hasNewCommits, sentMs] = [result === "delivered", this.nowMs];
     const isLost = !this.#arrives(from, to, hasNewCommits ? commitsBytes : requestBytes);
     this.after(isLost ? timeoutMs : this.#delayMs, () => {
       const { commit } = progress;
       if (!isLost && hasNewCommits && commit > to.progress.commit)
-        this.ways.push({ from, to, sentMs, atMs: this.nowMs, commit });
+        this.deliveries.push({ from, to, sentMs, atMs: this.nowMs, commit });
       if (!isLost && hasNewCommits) to.advance(progress);
       to.following.onResult(request, isLost ? "silent" : result, this.nowMs);
-      to.look();
+      to.poll();
     });
   }
 
@@ -175,7 +175,7 @@ export class Swarm implements SwarmWorld {
   spread(commit: number): { readonly lastMs: number; readonly missing: number } {
     const { honest } = this;
     const reached = honest.filter(({ progress }) => progress.commit >= commit);
-    const times = reached.map(({ cameMs: receivedMs }) => receivedMs.get(commit) ?? 0);
+    const times = reached.map(({ receivedMs }) => receivedMs.get(commit) ?? 0);
     return { lastMs: Math.max(0, ...times), missing: honest.length - reached.length };
   }
 }

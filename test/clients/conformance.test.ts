@@ -111,7 +111,7 @@ describe("a client that leaves out a check", () => {
       );
       const [found] = await testClient(["python3", file], {
         only: (name) => name === noticed,
-        limitMs: 12_000,
+        timeoutMs: 12_000,
       });
       assert.ok(found?.fault !== undefined, `${noticed}: nobody noticed it`);
     });

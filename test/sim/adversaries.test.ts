@@ -3,12 +3,12 @@ import { describe, test } from "node:test";
 import {
   type AdversaryName,
   adversaries,
+  adversariesAgainst,
   adversaryNames,
-  cheatsAgainst,
   consensusNames,
+  faultKinds,
   planOf,
   runPlan,
-  troubles,
 } from "../../sim/index.ts";
 import { isLong } from "../support/scope.ts";
 
@@ -30,11 +30,11 @@ const atViewChanges: readonly string[] = ["mixer", "hider", "reopener"];
 
 describe("each adversary misbehaves, and the invariants hold", () => {
   test("every adversary name has an implementation", () => {
-    const names = new Set([...adversaryNames, ...cheatsAgainst("pbft")]);
+    const names = new Set([...adversaryNames, ...adversariesAgainst("pbft")]);
     assert.deepEqual(adversaries.map(({ name }) => name).sort(), [...names].sort());
   });
 
-  for (const { name, says: description } of adversaries) {
+  for (const { name, description } of adversaries) {
     test(`${name}: ${description}`, async () => {
       const seen: string[] = [];
       // Blocks are large enough to be relayed.
@@ -44,7 +44,7 @@ describe("each adversary misbehaves, and the invariants hold", () => {
         [2, isDag ? "dag" : "collector"],
       ] as const;
       for (const [seed, consensus] of isLong || !isDag ? worlds : worlds.slice(0, 1)) {
-        const options = { n: 4, adversary: name, off: troubles, stormMs: 8000, consensus };
+        const options = { n: 4, adversary: name, off: faultKinds, stormMs: 8000, consensus };
         const plan = planOf(seed, options);
         // Some adversaries act only as leader, so they lead first. Others act only when the view changes.
         const isLater = atViewChanges.includes(name) || name === "double-voter";
@@ -60,7 +60,7 @@ describe("each adversary misbehaves, and the invariants hold", () => {
         });
         assert.equal(outcome.failure, undefined, `seed ${seed}`);
         assert.ok(
-          (outcome.misdeeds.get(name) ?? 0) > 0,
+          (outcome.misbehaviours.get(name) ?? 0) > 0,
           `seed ${seed}: the adversary did not misbehave`,
         );
         seen.push(...outcome.reached.keys());
@@ -80,7 +80,7 @@ for (const consensus of consensusNames)
         n: 4,
         adversary: "twins",
         cheats: 2,
-        off: troubles,
+        off: faultKinds,
         stormMs: 15_000,
         consensus,
       };

@@ -12,7 +12,7 @@ test("seeds of every kind of world run twice", () => {
 
 test("writers publish their opinions in a third of the worlds with one committee", () => {
   const one = jobs.filter(({ options }) => !options.epochs && !options.registers);
-  const publishing = one.filter(({ seed, options }) => planOf(seed, options).isPublishing);
+  const publishing = one.filter(({ seed, options }) => planOf(seed, options).publishesOpinions);
   assert.ok(Math.abs(publishing.length / one.length - 1 / 3) < 0.05);
   assert.deepEqual(kindsOf(publishing), kindsOf(one));
 });

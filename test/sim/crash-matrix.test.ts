@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { campaign, commandOf, diskFaults, type Job, troubles } from "../../sim/index.ts";
+import { campaign, commandOf, diskFaults, faultKinds, type Job } from "../../sim/index.ts";
 import { isLong } from "../support/scope.ts";
 
 /** Steps of the first start and the first rounds (all of them in a long run), and some much later. */
@@ -27,7 +27,7 @@ for (const { host, description, steps } of rows) {
         .filter((_, k) => isLong || (i + k) % 2 === 0)
         .map((step): Job => {
           const fault = { host, step, what };
-          const options = { n: 4, cheats: 0, readers: 1, off: troubles, stormMs: 5000, fault };
+          const options = { n: 4, cheats: 0, readers: 1, off: faultKinds, stormMs: 5000, fault };
           return { seed: step, options };
         }),
     );

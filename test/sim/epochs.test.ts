@@ -34,7 +34,7 @@ describe("changing the epoch", () => {
   test("all writers get new keys, and a new epoch rejects signatures of old ones", async () => {
     const world = new EpochWorld(71);
     await world.boot();
-    world.everyHostAsks(150);
+    world.startPolling(150);
     world.send();
     await world.run(1000);
     const [first] = world.writers;
@@ -88,7 +88,7 @@ describe("changing the epoch", () => {
   test("an epoch ends although one writer is silent, and that writer follows later", async () => {
     const world = new EpochWorld(72);
     await world.boot();
-    world.everyHostAsks(150);
+    world.startPolling(150);
     const silent = world.host("h3");
     silent.crash("kill");
     world.change({ kind: "end-epoch" });
@@ -105,13 +105,13 @@ describe("changing the epoch", () => {
   test("a new writer that crashes after announcing readiness stops no epoch", async () => {
     const world = new EpochWorld(73);
     await world.boot();
-    world.everyHostAsks(150);
+    world.startPolling(150);
     const joiner = world.host("h4");
     void joiner.boot();
     world.change({
       kind: "replace",
       nodeKey: world.host("h0").member.nodeKey,
-      join: world.joinOf(joiner),
+      join: world.joinRequestFor(joiner),
     });
     for (let i = 0; i < 100 && world.newest.machine?.state.membership.ready.size === 0; i++)
       await world.run(100);
@@ -127,14 +127,14 @@ describe("changing the epoch", () => {
   test("all founders are replaced one by one, and the log continues", async () => {
     const world = new EpochWorld(74);
     await world.boot();
-    world.everyHostAsks(100);
+    world.startPolling(100);
     for (let i = 0; i < 4; i++) {
       const joiner = world.host(`h${i + 4}`);
       void joiner.boot();
       world.change({
         kind: "replace",
         nodeKey: world.host(`h${i}`).member.nodeKey,
-        join: world.joinOf(joiner),
+        join: world.joinRequestFor(joiner),
       });
       for (let k = 0; k < 100 && world.newest.machine?.state.membership.ready.size === 0; k++) {
         world.send();
@@ -155,7 +155,7 @@ describe("changing the epoch", () => {
   test("a hop with any altered part is refused", async () => {
     const world = new EpochWorld(75);
     await world.boot();
-    world.everyHostAsks(150);
+    world.startPolling(150);
     world.change({ kind: "end-epoch" });
     await untilEpoch(world, 1);
     const { genesis: network, verifier } = world;
@@ -213,7 +213,7 @@ describe("an old committee that is compromised later", () => {
   }> {
     const world = new EpochWorld(81);
     await world.boot();
-    world.everyHostAsks(150);
+    world.startPolling(150);
     world.send();
     await world.run(1000);
     const before = world.newest.network;
@@ -275,7 +275,7 @@ describe("costs and effects of an epoch", () => {
       world.hosts.slice(2, 4),
       world.hosts.slice(4, 6),
     ];
-    for (const host of lost) host.burn();
+    for (const host of lost) host.destroy();
     for (const host of joining) void host.boot();
     const executedSize = Math.max(...survivors.map(({ machine }) => machine?.state.log.size ?? 0));
     // They executed more, but do not know it to be certified. They would not give up what they know to be certified.
@@ -292,21 +292,21 @@ describe("costs and effects of an epoch", () => {
       [...survivors, ...joining].map((host) => [host.epoch, host.writer !== undefined]),
       Array(4).fill([epoch, true]),
     );
-    world.compare();
+    world.compareStates();
     assert.deepEqual(world.failed, []);
   }
 
   test("a host that executed more than the refounded network includes drops the rest", async () => {
     const world = new EpochWorld(91);
     await world.boot();
-    world.everyHostAsks(100);
+    world.startPolling(100);
     const client = world.signer("client");
     const { group } = world.genesis;
     for (let sequence = 0; sequence < 30; sequence++) {
       world.send();
       const content = { lengths: Uint8Array.of(1, 0, 0, 0), data: Uint8Array.of(sequence) };
       const record = { group, client: client.publicKey, sequence, ...content };
-      world.orderAnywhere(messageKinds.append, signAppend(record, client).wire);
+      world.submitToAll(messageKinds.append, signAppend(record, client).wire);
       await world.run(200);
     }
     await refoundBehind(world);
@@ -315,7 +315,7 @@ describe("costs and effects of an epoch", () => {
   test("a crashed host with an older snapshot drops what a refounding excludes", async () => {
     const world = new EpochWorld(92);
     await world.boot();
-    world.everyHostAsks(100);
+    world.startPolling(100);
     for (const epoch of [1, 2]) {
       world.change({ kind: "end-epoch" });
       await untilEpoch(world, epoch);
@@ -331,7 +331,7 @@ describe("costs and effects of an epoch", () => {
   test("an idle network changes its epoch with at most 20 n² messages", async () => {
     const world = new EpochWorld(82);
     await world.boot();
-    world.everyHostAsks(100);
+    world.startPolling(100);
     await world.run(2000);
     const before = world.frames;
     world.change({ kind: "end-epoch" });
@@ -345,7 +345,7 @@ describe("costs and effects of an epoch", () => {
   test("all writers make the same snapshot, and a late host starts from it", async () => {
     const world = new EpochWorld(83);
     await world.boot();
-    world.everyHostAsks(100);
+    world.startPolling(100);
     for (let i = 0; i < 60; i++) {
       world.send();
       await world.run(50);

@@ -1,6 +1,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { type AdversaryName, Clients, Liveness, planOf, troubles, World } from "../../sim/index.ts";
+import {
+  type AdversaryName,
+  Clients,
+  faultKinds,
+  Liveness,
+  planOf,
+  World,
+} from "../../sim/index.ts";
 import { limits, Prng } from "../../src/core/base/index.ts";
 import { isLong } from "../support/scope.ts";
 
@@ -11,18 +18,18 @@ class Scenario {
   readonly liveness: Liveness;
 
   constructor(adversary: AdversaryName, seed: number) {
-    const plan = planOf(seed, { n: 4, adversary, off: troubles, readers: 1 });
-    const weather = { ...plan.weather, delayMs: 5 };
+    const plan = planOf(seed, { n: 4, adversary, off: faultKinds, readers: 1 });
+    const conditions = { ...plan.conditions, delayMs: 5 };
     const corrupt = new Map([[3, adversary]]);
     this.world = new World({
       ...plan,
       corrupt,
-      weather,
+      conditions,
       liars: new Map(),
-      isCalm: false,
+      isByzantineOnly: false,
       syncMs: 1,
     });
-    this.world.links.weather = weather;
+    this.world.links.conditions = conditions;
     this.#clients = new Clients(this.world, new Prng(seed));
     this.liveness = new Liveness(this.world);
   }
@@ -35,7 +42,7 @@ class Scenario {
   async run(ms: number): Promise<void> {
     const { scheduler, check } = this.world;
     await scheduler.run(scheduler.nowMs + ms, () => {
-      this.liveness.look();
+      this.liveness.check();
       return check.failure === undefined;
     });
     assert.equal(check.failure, undefined);
@@ -48,10 +55,10 @@ class Scenario {
     return this.world.check.messages.length - before;
   }
 
-  cheaterLeaves(): void {
+  stopAdversary(): void {
     const [byzantine] = this.world.writers.slice(3);
     byzantine?.crash("kill");
-    if (byzantine !== undefined) byzantine.isCancelled = true;
+    if (byzantine !== undefined) byzantine.isRetired = true;
   }
 
   commitOf(i: number): number {
@@ -76,7 +83,7 @@ describe("a writer returns while another one withholds blocks", () => {
         scenario.commitOf(0) > behind,
         `it is at commit ${scenario.commitOf(0)} of ${scenario.commitOf(1)}`,
       );
-      scenario.cheaterLeaves();
+      scenario.stopAdversary();
       await scenario.run(1000);
       assert.ok((await scenario.orderedIn(6000)) > 10, "three honest writers order too little");
     });
@@ -90,7 +97,7 @@ describe("honest writers keep ordering while one is Byzantine, and after it has 
       await scenario.start();
       await scenario.run(1500);
       assert.ok((await scenario.orderedIn(4000)) > 8, "they order too little while it attacks");
-      scenario.cheaterLeaves();
+      scenario.stopAdversary();
       await scenario.run(1000);
       assert.ok((await scenario.orderedIn(3000)) > 5, "they order too little after it has left");
     });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { constants } from "node:fs";
 import { test } from "node:test";
-import { planOf, SimDisk, troubles, World } from "../../sim/index.ts";
+import { faultKinds, planOf, SimDisk, World } from "../../sim/index.ts";
 import { Prng } from "../../src/core/base/index.ts";
 
 const { O_RDWR, O_CREAT, O_TRUNC } = constants;
@@ -23,7 +23,7 @@ test("a power cut keeps an unsynced truncation or undoes it", async () => {
 });
 
 test("a host whose disk was replaced shows no checkpoint; after a kill it shows the newest", async () => {
-  const options = { n: 1, cheats: 0, readers: 0, off: troubles };
+  const options = { n: 1, cheats: 0, readers: 0, off: faultKinds };
   const world = new World({ ...planOf(1, options), isRealCrypto: false });
   const { scheduler, writers } = world;
   const [host] = writers;
@@ -41,7 +41,7 @@ test("a host whose disk was replaced shows no checkpoint; after a kill it shows 
   await run(50);
   assert.equal(host.head?.due.size, size);
   host.crash("power");
-  host.loseAll();
+  host.wipeDisk();
   void host.boot();
   await run(50);
   assert.ok(host.isUp);

@@ -50,7 +50,7 @@ async function afterEpochChange(): Promise<{ world: RegisterWorld; client: Regis
   await world.run(5000);
   const written = await within(world, client.write("stable", Buffer.from("new"), publisher));
   assert.ok(written !== undefined && !(written instanceof Error), String(written));
-  for (const host of before) host.turn("frozen");
+  for (const host of before) host.corrupt("frozen");
   return { world, client };
 }
 
@@ -89,12 +89,12 @@ describe("simulated registers", () => {
       await world.boot();
       const [liar, late] = world.hosts as [RegisterHost, RegisterHost];
       // One honest writer misses the write. The other three, a quorum, store it.
-      late.answer = async () => undefined;
+      late.respond = async () => undefined;
       const publisher = world.signer("publisher");
       await within(world, world.client().write("stable", Buffer.from("precious"), publisher));
       await world.run(4000);
-      delete (late as Partial<RegisterHost>).answer;
-      liar.turn("denying");
+      delete (late as Partial<RegisterHost>).respond;
+      liar.corrupt("denying");
       world.begin(
         [0, 1, 4, 5].map((i) => world.host(`h${i}`)),
         2000,
@@ -145,8 +145,8 @@ describe("simulated registers", () => {
       keys: () => [],
     };
     const liar = world.host("h0");
-    const answer = liar.answer.bind(liar);
-    liar.answer = async (wire) => {
+    const answer = liar.respond.bind(liar);
+    liar.respond = async (wire) => {
       const decoded = decodeRequest(wire);
       if (!decoded.ok || (decoded.value.kind !== "inventory" && decoded.value.kind !== "fetch"))
         return answer(wire);
@@ -167,7 +167,7 @@ describe("simulated registers", () => {
     const wire = encodeRequest({ kind: "prepare", ...request, proposal, base: undefined });
     const { network, verifier } = { network: world.newest, verifier: world.verifier };
     for (const name of ["h1", "h4", "h5"]) {
-      const response = await within(world, world.host(name).answer(wire));
+      const response = await within(world, world.host(name).respond(wire));
       const reply = response instanceof Uint8Array ? decodeReply(response) : undefined;
       assert.ok(reply?.ok, name);
       const author = network.writers.findIndex((writer) => writer.name === name);

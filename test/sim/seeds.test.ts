@@ -6,8 +6,8 @@ import {
   campaign,
   commandOf,
   type Job,
-  malloryTricks,
   neverReached,
+  publisherAttacks,
   type SeedResult,
   seedsFrom,
 } from "../../sim/index.ts";
@@ -25,11 +25,7 @@ const sample = [1001, 1006, 1007, 1010, 1014, 1015, 1024, 1028, 1046, 1047];
 test(`${sample.length} seeds of every kind of world: the invariants hold`, unlessAll, async () => {
   const kinds = new Set<string>();
   const jobs = sample.flatMap((seed) => [...seedsFrom(seed, 1)]);
-  const {
-    failures,
-    seeds,
-    misdeeds: misbehaviours,
-  } = await campaign({
+  const { failures, seeds, misbehaviours } = await campaign({
     jobs: jobs.values(),
     onSeed: ({ options }) => kinds.add(JSON.stringify(options)),
   });
@@ -64,14 +60,7 @@ test("seeds that failed in the past pass", whenAll, async () => {
 
 test(`${count} seeds from ${first}: the network recovers`, whenAll, async (t) => {
   const sums = { messages: 0, heights: 0, realCrypto: 0 };
-  const {
-    failures,
-    seeds,
-    reached,
-    misdeeds: misbehaviours,
-    simulatedS,
-    wallS,
-  } = await campaign({
+  const { failures, seeds, reached, misbehaviours, simulatedS, wallS } = await campaign({
     jobs: seedsFrom(first, count),
     onSeed: (seed) => {
       sums.messages += seed.messages;
@@ -88,7 +77,7 @@ test(`${count} seeds from ${first}: the network recovers`, whenAll, async (t) =>
   assert.deepEqual(neverReached(reached, seeds), []);
   if (count < 45) return;
   if (count >= 300) assert.ok(sums.realCrypto > 0, "no seed used real signatures");
-  for (const attack of malloryTricks)
+  for (const attack of publisherAttacks)
     assert.ok(misbehaviours.has(`publisher: ${attack}`), `no seed tried ${attack}`);
   for (const outcome of ["malformed", "not-permitted", "over-quota", "published"])
     assert.ok(reached.has(`mallory's update is ${outcome}`), outcome);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { type Played, play, type Situation, situations } from "../../sim/index.ts";
+import { runSituation, type Situation, type SituationResult, situations } from "../../sim/index.ts";
 
 const picture = (number: number): string =>
   readFileSync(
@@ -10,10 +10,10 @@ const picture = (number: number): string =>
     "utf8",
   );
 
-const played = new Map<number, Played>();
+const played = new Map<number, SituationResult>();
 
-async function once(situation: Situation): Promise<Played> {
-  const known = played.get(situation.number) ?? (await play(situation));
+async function once(situation: Situation): Promise<SituationResult> {
+  const known = played.get(situation.number) ?? (await runSituation(situation));
   played.set(situation.number, known);
   return known;
 }
@@ -28,7 +28,7 @@ describe("the six situations, simulated", () => {
       for (const [letter, sequence] of sequences)
         assert.deepEqual(sequence, first, `${letter} has the same sequence`);
       for (const text of situation.ordered) assert.ok(first.includes(text), `"${text}" is ordered`);
-      const cheaters = situation.cheater === undefined ? [] : [situation.cheater];
+      const cheaters = situation.equivocator === undefined ? [] : [situation.equivocator];
       assert.deepEqual(convicted, cheaters, "exactly the cheaters are convicted");
       assert.equal(svg, picture(situation.number), "redraw it: npm run situations");
     });

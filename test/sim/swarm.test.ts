@@ -65,10 +65,10 @@ describe("updates among many readers", () => {
   test("reach partitioned readers within a minute after the partition heals", async () => {
     const swarm = await startSwarm({ readers: many });
     const cutOff = new Set(swarm.honest.filter((_, i) => i % 2 === 0));
-    swarm.hears = (from, to) => cutOff.has(from) === cutOff.has(to);
+    swarm.canReach = (from, to) => cutOff.has(from) === cutOff.has(to);
     swarm.publish();
     await swarm.run(120_000);
-    swarm.hears = () => true;
+    swarm.canReach = () => true;
     const rounds = await roundsOf(swarm);
     assert.ok(rounds * roundMs <= 60_000, `${rounds} rounds`);
   });

@@ -4,7 +4,7 @@ import { decode, encode, type Value } from "../../src/core/codec/index.ts";
 import { type Cosignature, inclusionProof, writeNote } from "../../src/core/crypto/index.ts";
 import { signRefounding } from "../../src/core/proof/index.ts";
 import type { Lie } from "./server.ts";
-import { type Files, type Shown, tree, World } from "./world.ts";
+import { type Files, type StateProof, tree, World } from "./world.ts";
 
 /** What a client must do: print the file, report it as provably absent, or refuse the response. */
 type Expectation = "get" | "absent" | "refuse";
@@ -95,7 +95,7 @@ const forge = (name: string, createNote: (forged: World, honest: World) => strin
   must: "refuse",
   servers: () => {
     const world = forged();
-    return [{ world, lie: { shown: world.show(undefined, createNote(world, honest())) } }];
+    return [{ world, lie: { head: world.prove(undefined, createNote(world, honest())) } }];
   },
 });
 
@@ -175,7 +175,7 @@ const several: readonly Case[] = [
       const note = world
         .note()
         .replace("\n\n", `\n\n— example.org/witness ${btoa("x".repeat(80))}\n`);
-      return [{ world, lie: { shown: world.show(undefined, note) } }];
+      return [{ world, lie: { head: world.prove(undefined, note) } }];
     },
   },
 ];
@@ -233,7 +233,7 @@ const signatures: readonly Case[] = [
       world.publish({ ...files, [file]: forgedText });
       const [own, other] = [claimed, world].map(({ network }) => network.group.slice(0, 16));
       const note = world.note().replaceAll(other ?? "", own ?? "");
-      return [{ world, lie: { shown: world.show(undefined, note) } }];
+      return [{ world, lie: { head: world.prove(undefined, note) } }];
     },
   },
 ];
@@ -241,13 +241,13 @@ const signatures: readonly Case[] = [
 /** A case in which a server presents a forged state under the checkpoint of the honest transparency log. */
 const underHonestCheckpoint = (
   name: string,
-  change: (forged: Shown, honest: Shown) => Shown,
+  change: (forged: StateProof, honest: StateProof) => StateProof,
 ): Case => ({
   name,
   must: "refuse",
   servers: () => {
     const [world, other] = [forged(), honest()];
-    return [{ world, lie: { shown: change(world.show(), other.show()) } }];
+    return [{ world, lie: { head: change(world.prove(), other.prove()) } }];
   },
 });
 
@@ -260,15 +260,15 @@ const log: readonly Case[] = [
     ...real,
     body: fake.body,
   })),
-  refuse("an older state under the newest checkpoint", (world) => ({ shown: world.show(1) })),
+  refuse("an older state under the newest checkpoint", (world) => ({ head: world.prove(1) })),
   refuse("an older state at the place of the newest", (world) => {
-    const [old, { leafIndex, hashes }] = [world.show(1), world.show()];
-    return { shown: { ...old, leafIndex, hashes } };
+    const [old, { leafIndex, hashes }] = [world.prove(1), world.prove()];
+    return { head: { ...old, leafIndex, hashes } };
   }),
   refuse("a proof that starts at another leaf", (world) => {
-    const proof = world.show();
+    const proof = world.prove();
     const hashes = inclusionProof(0, world.log.frontier.size, world.log.read);
-    return { shown: { ...proof, leafIndex: 0, hashes } };
+    return { head: { ...proof, leafIndex: 0, hashes } };
   }),
 ];
 
@@ -292,13 +292,13 @@ const directories: readonly Case[] = [
 
 const age: readonly Case[] = [
   refuse("nobody confirmed the state for a week", (world) => ({
-    shown: world.show(
+    head: world.prove(
       undefined,
       world.note([0, 1, 2], () => 7 * dayS),
     ),
   })),
   refuse("only one writer confirmed the state this week", (world) => ({
-    shown: world.show(
+    head: world.prove(
       undefined,
       world.note([0, 1, 2], (writer) => (writer === 0 ? 0 : 7 * dayS)),
     ),
@@ -309,7 +309,7 @@ const age: readonly Case[] = [
       world,
       old.map((signature) => ({ ...signature, timeS: nowS() })),
     );
-    return { shown: world.show(undefined, note) };
+    return { head: world.prove(undefined, note) };
   }),
 ];
 
@@ -333,7 +333,7 @@ const epochs: readonly Case[] = [
       const before = world.network;
       world.endEpoch();
       const closing = world.noteBy((writer) => world.cosigner(writer, 0), before.cosigners, 0);
-      return [{ world, lie: { shown: world.show(undefined, closing) } }];
+      return [{ world, lie: { head: world.prove(undefined, closing) } }];
     },
   },
   {
@@ -365,7 +365,7 @@ const epochs: readonly Case[] = [
     servers: () => {
       const world = forged(1);
       const note = world.noteBy((writer) => world.cosigner(writer, 0));
-      return [{ world, lie: { shown: world.show(undefined, note) } }];
+      return [{ world, lie: { head: world.prove(undefined, note) } }];
     },
   },
   {
@@ -384,8 +384,8 @@ const epochs: readonly Case[] = [
         return { name, key: other.cosigner(writer).publicKey };
       });
       const note = world.noteBy((writer) => other.cosigner(writer), keys);
-      const proof = world.show(undefined, note);
-      return [{ world, lie: { hops: (from) => hops.slice(from), shown: proof } }];
+      const proof = world.prove(undefined, note);
+      return [{ world, lie: { hops: (from) => hops.slice(from), head: proof } }];
     },
   },
   {

@@ -10,11 +10,11 @@ import { tree, World } from "./world.ts";
 /** Limit on the output of a client that is read, bytes. */
 const outputMax = 2_000_000;
 
-export interface Choice {
+export interface ClientTestOptions {
   /** Selects cases by their name. */
   readonly only?: (name: string) => boolean;
   /** Timeout for one run of the client, milliseconds. */
-  readonly limitMs?: number;
+  readonly timeoutMs?: number;
   readonly onDone?: (finding: Finding) => void;
 }
 
@@ -35,7 +35,7 @@ interface RunResult {
 /** Runs a client once for each case: `COMMAND TREE/PATH --genesis FILE --from URL…`. */
 export async function testClient(
   command: readonly string[],
-  { only = () => true, limitMs: timeoutMs = 60_000, onDone = () => undefined }: Choice = {},
+  { only = () => true, timeoutMs = 60_000, onDone = () => undefined }: ClientTestOptions = {},
 ): Promise<readonly Finding[]> {
   const queue = Object.entries(cases).flatMap(([about, group]) =>
     group.filter(({ name }) => only(name)).map((testCase) => ({ about, testCase })),
@@ -50,7 +50,7 @@ export async function testClient(
       for (let task = queue.shift(); task !== undefined; task = queue.shift()) {
         const { about, testCase } = task;
         const state = await mkdtemp(join(directory, "state-"));
-        const fault = await runCase(testCase, command, { genesis, state, limitMs: timeoutMs });
+        const fault = await runCase(testCase, command, { genesis, state, timeoutMs });
         const finding = { about, name: testCase.name, must: testCase.must, fault };
         findings.push(finding);
         onDone(finding);
@@ -75,7 +75,7 @@ async function runCase(
     const from = running.map(({ url }) => url);
     const args = [`${tree}/${path}`, "--genesis", genesis, "--from", ...from];
     const { code, output } = await run([...command, ...args], options);
-    if (code === undefined) return `was still running after ${options.limitMs / 1000} s`;
+    if (code === undefined) return `was still running after ${options.timeoutMs / 1000} s`;
     if (must === "get") return checkOutput(code, output, expected[path]);
     if (output.length > 0) return `printed ${output.length} bytes`;
     const [expectedCode, isRight] = must === "absent" ? ["1", code === 1] : ["2 or more", code > 1];
@@ -97,12 +97,12 @@ function checkOutput(
 interface RunOptions {
   /** Directory for the client's state: one case must not affect the next one. */
   readonly state: string;
-  readonly limitMs: number;
+  readonly timeoutMs: number;
 }
 
 function run(
   [program = "", ...args]: readonly string[],
-  { state, limitMs: timeoutMs }: RunOptions,
+  { state, timeoutMs }: RunOptions,
 ): Promise<RunResult> {
   return new Promise((done, fail) => {
     const env = { ...process.env, SMALTI_STATE: state, XDG_STATE_HOME: state };

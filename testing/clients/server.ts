@@ -5,12 +5,12 @@ import { type Digest, isDigest, toBase64 } from "../../src/core/base/index.ts";
 import { encode } from "../../src/core/codec/index.ts";
 import { decodeStateBody, MissingNodeError } from "../../src/core/mirror/index.ts";
 import { nodesAlongPath, writePathProof } from "../../src/core/proof/index.ts";
-import { chunksOf, type Shown, type World } from "./world.ts";
+import { chunksOf, type StateProof, type World } from "./world.ts";
 
 /** How a server deviates from an honest one. */
 export interface Lie {
   /** The state that it presents as the newest. */
-  readonly shown?: Shown;
+  readonly head?: StateProof;
   /** Changes a directory node. */
   readonly node?: (node: Uint8Array) => Uint8Array;
   /** Changes the content of a file; `undefined` if it has none. */
@@ -98,11 +98,11 @@ export class WorldServer {
     }
   }
 
-  #stateProof(height?: number): Shown {
-    const newest = this.#lie.shown ?? this.#world.show();
+  #stateProof(height?: number): StateProof {
+    const newest = this.#lie.head ?? this.#world.prove();
     return height === undefined || height === newest.height
       ? newest
-      : this.#world.show(height, newest.note);
+      : this.#world.prove(height, newest.note);
   }
 
   #headJson(height: string | null): Uint8Array {

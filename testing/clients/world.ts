@@ -1,4 +1,4 @@
-import { signaturesOf } from "../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../sim/kernel/crypto.ts";
 import { formatGenesis, parseGenesis } from "../../src/app/shared/genesis/index.ts";
 import { type Digest, defined, Height, limits } from "../../src/core/base/index.ts";
 import {
@@ -38,7 +38,7 @@ import {
 import { Log } from "./log.ts";
 
 /** The proof of one state: the signed checkpoint, and the inclusion proof that links it to the root of all trees. */
-export interface Shown {
+export interface StateProof {
   readonly height: number;
   readonly note: string;
   readonly leafIndex: number;
@@ -58,7 +58,7 @@ interface State {
   readonly files: ReadonlyMap<string, Digest>;
 }
 
-const { signer } = signaturesOf(true);
+const { signer } = createSignatures(true);
 const writers = [0, 1, 2, 3];
 
 /** The tree whose files a world publishes. */
@@ -269,7 +269,7 @@ export class World {
   }
 
   /** Proves a state under the newest checkpoint. */
-  show(height: number = this.newest.height, note: string = this.note()): Shown {
+  prove(height: number = this.newest.height, note: string = this.note()): StateProof {
     const state = defined(this.states[height - 1], "a published height");
     const { leaf, leafIndex, body } = state;
     const hashes = inclusionProof(leafIndex, this.log.frontier.size, this.log.read);

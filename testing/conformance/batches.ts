@@ -3,7 +3,7 @@ import { toHex } from "../../src/core/base/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../src/core/consensus/index.ts";
 
 /** Returns the content of a batch without its tickets, which only the submitter has. */
-export function placeOf({ index, digest, tsMs, payloads }: AcceptedBatch): unknown[] {
+export function batchContent({ index, digest, tsMs, payloads }: AcceptedBatch): unknown[] {
   const content = payloads.flatMap(({ author, segments }) =>
     segments.map(({ kind, lengths, data }) => `${author} ${kind} ${toHex(lengths)} ${toHex(data)}`),
   );
@@ -22,10 +22,10 @@ export function textsOf(batches: readonly AcceptedBatch[]): string[] {
 }
 
 /** Asserts that batches with the same index have the same content. */
-export function assertSamePlaces(a: readonly AcceptedBatch[], b: readonly AcceptedBatch[]): void {
-  const byIndex = new Map(a.map((batch) => [batch.index, placeOf(batch)]));
+export function assertBatchesAgree(a: readonly AcceptedBatch[], b: readonly AcceptedBatch[]): void {
+  const byIndex = new Map(a.map((batch) => [batch.index, batchContent(batch)]));
   for (const batch of b) {
     const other = byIndex.get(batch.index);
-    if (other !== undefined) assert.deepEqual(placeOf(batch), other);
+    if (other !== undefined) assert.deepEqual(batchContent(batch), other);
   }
 }

@@ -1,4 +1,10 @@
-import { Scheduler, SimBlobStore, SimDisk, SimStateStore, signaturesOf } from "../../sim/index.ts";
+import {
+  createSignatures,
+  Scheduler,
+  SimBlobStore,
+  SimDisk,
+  SimStateStore,
+} from "../../sim/index.ts";
 import { type DelegatedEffect, HostLoop, type LoopClock } from "../../src/app/host/loop/index.ts";
 import { type HostStore, openHostStore } from "../../src/app/host/store/index.ts";
 import { type Author, Prng } from "../../src/core/base/index.ts";
@@ -98,9 +104,9 @@ export class ConformanceWriter extends ConformanceHost {
     const incarnation = ++this.life;
     await this.disk.mkdir(home);
     if (this.life === 1) await createGuard(`${home}/guard`, this.disk);
-    const { store, isGuardWhole } = await this.open();
+    const { store, isGuardIntact } = await this.open();
     const recovery = await store.recover(network, {
-      isGuardWhole,
+      isGuardIntact,
       self: this.author,
       genesisFile: "genesis.json",
     });
@@ -178,7 +184,7 @@ export class ConformanceWriter extends ConformanceHost {
       case "certificate":
         return this.store?.batches.addCertificate(effect.certificate);
       case "execution-paused":
-        return this.push({ type: "changes-here" });
+        return this.push({ type: "changes-stored" });
       case "evidence":
         return void this.net.accused.push(effect.verdict.detail);
       default:
@@ -198,7 +204,7 @@ export class ConformanceReader extends ConformanceHost {
     const { network, signatures } = this.net;
     const { store } = await this.open();
     const recovery = await store.recover(network, {
-      isGuardWhole: true,
+      isGuardIntact: true,
       self: undefined,
       genesisFile: "genesis.json",
     });
@@ -220,20 +226,20 @@ export class ConformanceReader extends ConformanceHost {
   }
 
   take(range: object): void {
-    this.#loop?.push({ type: "news", source: "a test", range, note: undefined });
+    this.#loop?.push({ type: "commits", source: "a test", range, note: undefined });
   }
 
   #perform(effect: DelegatedEffect<FollowerEffect>): void {
     if (effect.type === "accepted") this.accepted.push(effect.batch);
     if (effect.type === "certificate") this.store?.batches.addCertificate(effect.certificate);
-    if (effect.type === "news-taken") this.faults.push(effect.fault?.code);
+    if (effect.type === "commits-processed") this.faults.push(effect.fault?.code);
   }
 }
 
 /** Writers in virtual time. Their links delay frames at random, and lose none while both ends are up. */
 export class ConformanceNet {
   readonly scheduler = new Scheduler();
-  readonly signatures = signaturesOf(false);
+  readonly signatures = createSignatures(false);
   readonly random: Prng;
   readonly network: Network;
   readonly writers: readonly ConformanceWriter[];

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import type { Author } from "../../src/core/base/index.ts";
 import { decode, encode } from "../../src/core/codec/index.ts";
 import type { AcceptedBatch, CertifiedBatch } from "../../src/core/consensus/index.ts";
-import { assertSamePlaces, placeOf, textsOf } from "./batches.ts";
+import { assertBatchesAgree, batchContent, textsOf } from "./batches.ts";
 import {
   type Candidate,
   ConformanceNet,
@@ -83,7 +83,7 @@ export function conformance(
           const texts = textsOf(accepted);
           assert.equal(texts.length, sent.size, `at ${author}`);
           assert.deepEqual(new Set(texts), sent);
-          assertSamePlaces(firstWriter(net).accepted, accepted);
+          assertBatchesAgree(firstWriter(net).accepted, accepted);
         }
       });
 
@@ -114,7 +114,7 @@ export function conformance(
         assert.ok(last > 0);
         assert.ok(store !== undefined);
         const stored = await net.during(store.batches.batches(0, last));
-        assert.deepEqual(stored.map(placeOf), accepted.map(placeOf));
+        assert.deepEqual(stored.map(batchContent), accepted.map(batchContent));
       }
     });
 
@@ -136,8 +136,8 @@ export function conformance(
       assert.ok(reader.accepted.length > 0);
       const { accepted } = writer;
       assert.deepEqual(
-        reader.accepted.map(placeOf),
-        accepted.slice(0, reader.accepted.length).map(placeOf),
+        reader.accepted.map(batchContent),
+        accepted.slice(0, reader.accepted.length).map(batchContent),
       );
       // A reader can serve the ranges that it accepted.
       const served = await rangeFrom(net, reader, 0);
@@ -170,7 +170,7 @@ export function conformance(
         }
         // Surplus votes may be damaged: the accepted batches are the same.
         if (verified?.ok)
-          assertSamePlaces(
+          assertBatchesAgree(
             genuine.value.batches.map(({ batch }) => batch),
             verified.value.batches.map(({ batch }) => batch),
           );
@@ -191,8 +191,8 @@ export function conformance(
       const truncated = consensus.verifyRange(range, after, { verifier, until: last });
       assert.ok(truncated.ok);
       assert.deepEqual(
-        truncated.value.batches.map(({ batch }) => placeOf(batch)),
-        [placeOf(last)],
+        truncated.value.batches.map(({ batch }) => batchContent(batch)),
+        [batchContent(last)],
       );
       assert.equal(truncated.value.certificate, undefined, "its endorsement is not checked");
       const empty = consensus.verifyRange(range, last, { verifier, until: last });
@@ -321,8 +321,8 @@ function testCrashes(candidate: Candidate): void {
           await net.run(8000);
           assertNoFailures(net);
           for (const { accepted } of net.writers) {
-            assertSamePlaces(acceptedBefore, accepted);
-            assertSamePlaces(firstWriter(net).accepted, accepted);
+            assertBatchesAgree(acceptedBefore, accepted);
+            assertBatchesAgree(firstWriter(net).accepted, accepted);
             const texts = new Set(textsOf(accepted));
             for (const text of sent) assert.ok(texts.has(text), `${text} is ordered`);
           }
@@ -347,8 +347,8 @@ function testCrashes(candidate: Candidate): void {
         }
         await net.run(6000);
         assertNoFailures(net);
-        assertSamePlaces(acceptedBefore, victim.accepted);
-        assertSamePlaces(firstWriter(net).accepted, victim.accepted);
+        assertBatchesAgree(acceptedBefore, victim.accepted);
+        assertBatchesAgree(firstWriter(net).accepted, victim.accepted);
         assert.equal(victim.accepted.at(-1)?.index, firstWriter(net).accepted.at(-1)?.index);
       });
 
@@ -367,7 +367,7 @@ function testCrashes(candidate: Candidate): void {
       const sent = await submitLoad(net, 2);
       await net.run(8000);
       assertNoFailures(net);
-      assertSamePlaces(firstWriter(net).accepted, lost.accepted);
+      assertBatchesAgree(firstWriter(net).accepted, lost.accepted);
       assert.equal(lost.accepted.at(-1)?.index, firstWriter(net).accepted.at(-1)?.index);
       assert.equal(lost.host?.vitals.isSigning, true);
       const texts = new Set(textsOf(firstWriter(net).accepted));

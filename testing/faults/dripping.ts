@@ -8,7 +8,7 @@ const contentRoutes = /^\/\.smalti\/(blob\/|v1\/blobs($|\/[0-9a-f]+\/part))/;
 const everyMs = 250;
 
 /** Opens a gateway that responds to requests for content one byte at a time, and never finishes. */
-export function dripping(open: HostPorts["openGateway"]): HostPorts["openGateway"] {
+export function withTrickle(open: HostPorts["openGateway"]): HostPorts["openGateway"] {
   return async (...args) => {
     const gateway = await open(...args);
     const { server } = gateway.server;

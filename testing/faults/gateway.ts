@@ -10,7 +10,7 @@ import { possessionHash, signPossession } from "../../src/core/accountability/in
 import { type Digest, Height, ok, toBase64 } from "../../src/core/base/index.ts";
 import { messagesOf, type Segment, segmentOf } from "../../src/core/consensus/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
-import { over } from "./over.ts";
+import { override } from "./over.ts";
 
 type OpenGateway = HostPorts["openGateway"];
 /** Consecutive messages, and the index of the first one. */
@@ -59,8 +59,8 @@ const emptyResponseBytesMax = 16;
  * Makes a host flip a bit in all content, batches and messages that it serves, sign receipts for the corrupt content,
  * and fail challenges. It offers all pieces, and misreports where a file has changed.
  */
-export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): GatewayContext {
-  const { blobs, neighbours, network } = offeringAll(host);
+export function corruptContent(host: GatewayContext, signer: Pick<Signer, "sign">): GatewayContext {
+  const { blobs, neighbours, network } = offerAllPieces(host);
   const accountability = host.use(accountabilityFeature);
   const { possession } = accountability;
   const corruptDigest = async (content: Digest): Promise<Digest> => {
@@ -69,8 +69,8 @@ export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): G
       hash.update(piece);
     return hash.digest("hex") as Digest;
   };
-  const dishonest = over(accountability, {
-    possession: over(possession, {
+  const dishonest = override(accountability, {
+    possession: override(possession, {
       receipt: async (claim) => {
         const content = claim.content && (await corruptDigest(claim.content));
         return possession.receipt({ ...claim, content });
@@ -87,7 +87,7 @@ export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): G
       },
     }),
   });
-  return over(host, {
+  return override(host, {
     follow: async (...args) => {
       const response = await host.follow(...args);
       return response.ok ? ok(corruptBatches(response.value)) : response;
@@ -96,7 +96,7 @@ export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): G
       const frames = await host.tail(...args);
       return frames.ok ? ok(forgeMessages(frames.value)) : frames;
     },
-    blobs: over(blobs, {
+    blobs: override(blobs, {
       stream: (...range) => flipBit(blobs.stream(...range)),
       lend: (...range) => flipBit(blobs.lend(...range)),
       spliceOf: (digest) => {
@@ -104,7 +104,7 @@ export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): G
         return truth && { ...truth, prefix: truth.suffix, suffix: truth.prefix };
       },
     }),
-    neighbours: over(neighbours, {
+    neighbours: override(neighbours, {
       part: (...range) => {
         const read = neighbours.part(...range);
         return read && ((buffer) => flipBit(read(buffer)));
@@ -116,17 +116,17 @@ export function corrupted(host: GatewayContext, signer: Pick<Signer, "sign">): G
 }
 
 /** Makes a host offer its neighbours every piece of an update that they request, whether it has it or not. */
-export function offeringAll(host: GatewayContext): GatewayContext {
+export function offerAllPieces(host: GatewayContext): GatewayContext {
   const offers: GatewayContext["neighbours"]["offers"] = (_, __, wanted) => Promise.resolve(wanted);
-  return over(host, { neighbours: over(host.neighbours, { offers }) });
+  return override(host, { neighbours: override(host.neighbours, { offers }) });
 }
 
 /** Makes a host serve the state before the newest one as the newest. */
-export function stale(host: GatewayContext): GatewayContext {
+export function serveStale(host: GatewayContext): GatewayContext {
   const { archive } = host;
   const older = (height: number): number => Math.max(Math.min(1, height), height - 1);
-  return over(host, {
-    archive: over(archive, {
+  return override(host, {
+    archive: override(archive, {
       height: (height) => {
         if (height !== host.servedHeight) return archive.height(height);
         const record = archive.height(older(height));
@@ -139,12 +139,12 @@ export function stale(host: GatewayContext): GatewayContext {
 }
 
 /** Makes a host deny that it has half of all files. */
-export function hiding(host: GatewayContext): GatewayContext {
+export function hideFiles(host: GatewayContext): GatewayContext {
   const { archive } = host;
   const isHidden = (names: readonly string[]): boolean =>
     [...names.join("/")].reduce((sum, c) => sum + c.charCodeAt(0), 0) % 2 === 1;
-  return over(host, {
-    archive: over(archive, {
+  return override(host, {
+    archive: override(archive, {
       entry: (...args) => (isHidden(args[2]) ? undefined : archive.entry(...args)),
       descend: (record, path) =>
         isHidden(path.slice(1))
@@ -155,7 +155,7 @@ export function hiding(host: GatewayContext): GatewayContext {
 }
 
 /** Opens a gateway that serves a falsified view of the host, in each of its epochs. */
-export function lying(
+export function dishonestGateway(
   open: OpenGateway,
   falsify: (host: GatewayContext) => GatewayContext,
 ): OpenGateway {
@@ -163,14 +163,14 @@ export function lying(
 }
 
 /** Opens a gateway that equivocates: it lies to clients with odd port numbers, and tells the others the truth. */
-export function twoFaced(
+export function equivocatingGateway(
   open: OpenGateway,
   falsify: (host: GatewayContext) => GatewayContext,
 ): OpenGateway {
   return async (currentHost, listen, proxies) => {
     const anyLoopbackPort = { host: "127.0.0.1", port: 0 };
     const honest = await open(currentHost, anyLoopbackPort, proxies);
-    const dishonest = await lying(open, falsify)(currentHost, anyLoopbackPort, proxies);
+    const dishonest = await dishonestGateway(open, falsify)(currentHost, anyLoopbackPort, proxies);
     const listener = createServer((socket) => {
       const gateway = (socket.remotePort ?? 0) % 2 === 1 ? dishonest : honest;
       gateway.server.server.emit("connection", socket);
@@ -178,7 +178,7 @@ export function twoFaced(
     const port = await listenOn(listener, listen);
     return {
       port,
-      server: over(honest.server, {
+      server: override(honest.server, {
         close: (async () => {
           listener.close();
           await Promise.all([honest.server.close(), dishonest.server.close()]);

@@ -11,21 +11,28 @@ import { defaultPorts, type HostPorts } from "../../src/app/host/node/index.ts";
 import { Ed25519Verifier, type Signer } from "../../src/core/crypto/index.ts";
 import { dagConfigOf } from "../../src/core/dag/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
-import { dripping } from "./dripping.ts";
-import { corrupted, hiding, lying, offeringAll, stale, twoFaced } from "./gateway.ts";
-import { keysIn } from "./keys.ts";
-import { type Bend, equivocating, withholding } from "./links.ts";
-import { reopening } from "./openings.ts";
-import { over } from "./over.ts";
-import { forgetful } from "./registers.ts";
+import { withTrickle } from "./dripping.ts";
+import {
+  corruptContent,
+  dishonestGateway,
+  equivocatingGateway,
+  hideFiles,
+  offerAllPieces,
+  serveStale,
+} from "./gateway.ts";
+import { createKeyLoader } from "./keys.ts";
+import { type BroadcastInterceptor, equivocating, withholding } from "./links.ts";
+import { withSecondOpenings } from "./openings.ts";
+import { override } from "./over.ts";
+import { withholdRegisters } from "./registers.ts";
 
-export { type Bend, equivocating, withholding } from "./links.ts";
+export { type BroadcastInterceptor, equivocating, withholding } from "./links.ts";
 
 /**
  * Returns ports that make the host of a home directory Byzantine, to test that others notice. The host itself is
  * unmodified: the returned gateway and links alter what it sends. Throws KEY_*, CONFIG_*.
  */
-export async function lyingOutside(kind: LieKind, directory: string): Promise<HostPorts> {
+export async function byzantinePorts(kind: LieKind, directory: string): Promise<HostPorts> {
   const home = homeOf(directory, await loadConfig(directory));
   const loadKey = async (role: "node" | "block"): Promise<Signer> =>
     (await loadKeyFile(join(home.keysDirectory, `${role}.json`), role)).signer;
@@ -37,23 +44,26 @@ export async function lyingOutside(kind: LieKind, directory: string): Promise<Ho
       const signer = await loadKey("node");
       return {
         ...defaultPorts,
-        openGateway: lying(openGateway, (host) => corrupted(host, signer)),
+        openGateway: dishonestGateway(openGateway, (host) => corruptContent(host, signer)),
       };
     }
     case "drip":
-      return { ...defaultPorts, openGateway: dripping(lying(openGateway, offeringAll)) };
+      return {
+        ...defaultPorts,
+        openGateway: withTrickle(dishonestGateway(openGateway, offerAllPieces)),
+      };
     case "stale":
-      return { ...defaultPorts, openGateway: lying(openGateway, stale) };
+      return { ...defaultPorts, openGateway: dishonestGateway(openGateway, serveStale) };
     case "withhold":
       return {
         ...defaultPorts,
-        openGateway: lying(openGateway, hiding),
+        openGateway: dishonestGateway(openGateway, hideFiles),
         openLinks: interceptLinks(() => Promise.resolve(withholding)),
       };
     case "equivocate":
       return {
         ...defaultPorts,
-        openGateway: twoFaced(openGateway, stale),
+        openGateway: equivocatingGateway(openGateway, serveStale),
         openLinks: interceptLinks(async () =>
           equivocating({
             config: dagConfigOf(await loadGenesis(home.genesisFile)),
@@ -63,21 +73,23 @@ export async function lyingOutside(kind: LieKind, directory: string): Promise<Ho
         ),
       };
     case "reopen":
-      return reopening(defaultPorts, keysIn(home.keysDirectory));
+      return withSecondOpenings(defaultPorts, createKeyLoader(home.keysDirectory));
     case "forget": {
       const signer = await loadKey("node");
-      const falsify = forgetful(keysIn(home.keysDirectory), signer);
-      return { ...defaultPorts, openGateway: lying(openGateway, falsify) };
+      const falsify = withholdRegisters(createKeyLoader(home.keysDirectory), signer);
+      return { ...defaultPorts, openGateway: dishonestGateway(openGateway, falsify) };
     }
   }
 }
 
 /** Opens links that alter every broadcast. */
-function interceptLinks(createInterceptor: () => Promise<Bend>): HostPorts["openLinks"] {
+function interceptLinks(
+  createInterceptor: () => Promise<BroadcastInterceptor>,
+): HostPorts["openLinks"] {
   return async (options) => {
     const intercept = await createInterceptor();
     const links = await defaultPorts.openLinks(options);
-    return over(links, {
+    return override(links, {
       broadcast: (to, frame) => {
         for (const part of intercept(to, frame)) links.broadcast(part.to, part.frame);
       },

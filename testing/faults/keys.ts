@@ -4,13 +4,13 @@ import type { Signer } from "../../src/core/crypto/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 
 /** Loads a signing key of a writer for an epoch. */
-export type KeyOf = (
+export type KeyLoader = (
   role: "block" | "cosign",
   network: Pick<Network, "group" | "epoch">,
 ) => Promise<Signer>;
 
 /** Looks up the keys of a writer as the writer does: those of an epoch, or else its initial ones. */
-export function keysIn(directory: string): KeyOf {
+export function createKeyLoader(directory: string): KeyLoader {
   return async (role, { group, epoch }) => {
     const epochFile = join(directory, `epoch-${group.slice(0, 16)}-${epoch}-${role}.json`);
     const loaded = await loadKeyFile(epochFile, role).catch(() =>

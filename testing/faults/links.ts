@@ -18,10 +18,13 @@ interface Multicast {
   readonly frame: Uint8Array;
 }
 /** Returns what a Byzantine writer sends instead of a broadcast. */
-export type Bend = (to: readonly LinkId[], frame: Uint8Array) => readonly Multicast[];
+export type BroadcastInterceptor = (
+  to: readonly LinkId[],
+  frame: Uint8Array,
+) => readonly Multicast[];
 
 /** Sends blocks and proposals to one peer only: the others must request them, or change the view. */
-export const withholding: Bend = (to, frame) =>
+export const withholding: BroadcastInterceptor = (to, frame) =>
   isBlock(frame) || isProposal(frame) ? [{ to: to.slice(0, 1), frame }] : [{ to, frame }];
 
 /** Equivocates: one peer gets the block of each round, the others get a twin with a valid signature. */
@@ -29,7 +32,7 @@ export function equivocating(options: {
   readonly config: DagConfig;
   readonly signer: Signer;
   readonly verifier: Verifier;
-}): Bend {
+}): BroadcastInterceptor {
   return (to, frame) => {
     const twin = createTwin(frame, options);
     if (twin === undefined) return [{ to, frame }];

@@ -18,8 +18,8 @@ import {
   viewChangeBytes,
   voteBytes,
 } from "../../src/core/pbft/index.ts";
-import type { KeyOf } from "./keys.ts";
-import { over } from "./over.ts";
+import type { KeyLoader } from "./keys.ts";
+import { override } from "./over.ts";
 
 type ViewChangeMessage = Extract<PbftMessage, { readonly type: "view-change" }>;
 type Send = (to: number, message: PbftMessage) => void;
@@ -60,7 +60,7 @@ class Reopener {
     this.#send(2, { type: "request", wire });
   }
 
-  hear(message: PbftMessage): void {
+  onMessage(message: PbftMessage): void {
     if (message.type === "propose")
       this.#send(favouredWriter, { type: "vote", vote: this.#vote(message.vote), ...status() });
     if (message.type !== "view-change") return;
@@ -94,8 +94,8 @@ class Reopener {
     const [a, b] = [this.#viewChanges.get(1), this.#viewChanges.get(2)];
     if (view % 4 === 0 || a?.change.view !== view || b?.change.view !== view) return;
     const { certificate } = isHigher(b.change.tip, a.change.tip) ? b : a;
-    const opening = { view, changes: [a.change, b.change, this.#change(view)], certificate };
-    this.#send(view % 4 === 2 ? 1 : 2, { type: "opening", opening });
+    const newView = { view, changes: [a.change, b.change, this.#change(view)], certificate };
+    this.#send(view % 4 === 2 ? 1 : 2, { type: "new-view", newView });
   }
 
   #vote({ phase, view, index, digest }: Omit<Vote, "author" | "signature">): Vote {
@@ -124,7 +124,7 @@ function decodeFrame(frame: Uint8Array): PbftMessage | undefined {
  * Makes a writer send a second new-view message for each view. That is possible for the first of four writers that run
  * PBFT or the collector algorithm; any other writer merely casts no votes.
  */
-export function reopening(honest: HostPorts, loadKey: KeyOf): HostPorts {
+export function withSecondOpenings(honest: HostPorts, loadKey: KeyLoader): HostPorts {
   let currentHost: (() => { readonly network: Network }) | undefined;
   const openLinks: HostPorts["openLinks"] = async (options) => {
     const sessions = new Map<number, LinkId>();
@@ -140,7 +140,7 @@ export function reopening(honest: HostPorts, loadKey: KeyOf): HostPorts {
     };
     const isFirstOfFour = options.self === 0 && options.peers.length === 3;
     const onMessage = (peer: Author, message: PbftMessage): void => {
-      attacker?.hear(message);
+      attacker?.onMessage(message);
       const isLast = !connected.has(peer) && connected.add(peer).size === options.peers.length;
       // By then its own hello messages have been sent, which must be the first frames of a link.
       if (isLast && isFirstOfFour)
@@ -149,7 +149,7 @@ export function reopening(honest: HostPorts, loadKey: KeyOf): HostPorts {
     const { events } = options;
     const links = await honest.openLinks({
       ...options,
-      events: over(events, {
+      events: override(events, {
         up: (peer, session, release) => {
           sessions.set(peer, { peer, session });
           events.up(peer, session, release);
@@ -163,7 +163,7 @@ export function reopening(honest: HostPorts, loadKey: KeyOf): HostPorts {
     });
     const maySend = (frame: Uint8Array): boolean =>
       harmless.has(decodeFrame(frame)?.type ?? "hello");
-    return over(links, {
+    return override(links, {
       send: (to, frame) => {
         if (maySend(frame)) links.send(to, frame);
       },

@@ -12,8 +12,8 @@ import {
   registerKeys,
   respondToTransfer,
 } from "../../src/core/register/index.ts";
-import type { KeyOf } from "./keys.ts";
-import { over } from "./over.ts";
+import type { KeyLoader } from "./keys.ts";
+import { override } from "./over.ts";
 
 const emptyView: RegisterView = { get: () => undefined, range: () => [], keys: () => [] };
 
@@ -45,7 +45,10 @@ function viewJustBefore(proposal: Proposal): RegisterView {
  * timestamp far ahead, and consents to them itself. If the new writers did so too, the register could never be written
  * again.
  */
-export function forgetful(loadKey: KeyOf, node: Signer): (host: GatewayContext) => GatewayContext {
+export function withholdRegisters(
+  loadKey: KeyLoader,
+  node: Signer,
+): (host: GatewayContext) => GatewayContext {
   const verifier = new Ed25519Verifier();
   let colludingView: RegisterView = emptyView;
   const authorIn = (host: GatewayContext, epoch: number): number | undefined =>
@@ -88,8 +91,8 @@ export function forgetful(loadKey: KeyOf, node: Signer): (host: GatewayContext) 
     return response && ok(response);
   };
   return (host) =>
-    over(host, {
-      registers: over(host.registers, {
+    override(host, {
+      registers: override(host.registers, {
         respond: async (wire, wait) => {
           const request = decodeRequest(wire);
           if (!request.ok) return request;

@@ -8,8 +8,8 @@ import { createTestnet, type Testnet, type TestnetHost } from "../../src/app/hos
 import type { LoadedTrust } from "../../src/app/shared/genesis/index.ts";
 import { type Author, CodedError } from "../../src/core/base/index.ts";
 import { Ed25519Verifier } from "../../src/core/crypto/index.ts";
-import { lyingOutside } from "../faults/index.ts";
-import { type WireFault, Wires } from "./wires.ts";
+import { byzantinePorts } from "../faults/index.ts";
+import { FaultyLinks, type WireFault } from "./wires.ts";
 
 /**
  * The Byzantine behaviour of a host. `corrupt`: it alters files, batches and messages that it serves. `stale`: it
@@ -158,7 +158,7 @@ class Network implements TestNetwork {
     const started = await Promise.allSettled(
       this.hosts.map(async (host) => {
         const fault = liars[host.name];
-        if (fault !== undefined) host.around = await lyingOutside(fault, host.home);
+        if (fault !== undefined) host.ports = await byzantinePorts(fault, host.home);
         await host.start();
       }),
     );
@@ -203,8 +203,8 @@ class Host implements TestHost {
   readonly url: string;
   readonly home: string;
   /** The ports through which the host opens connections: Byzantine ones if it has a fault. */
-  around: HostPorts = defaultPorts;
-  wires = new Wires();
+  ports: HostPorts = defaultPorts;
+  wires = new FaultyLinks();
   #running: Promise<Awaited<ReturnType<typeof startNodeWithPorts>>> | undefined;
   /** Closes the client connections of the running host. */
   #closeConnections: () => void = () => undefined;
@@ -222,10 +222,10 @@ class Host implements TestHost {
 
   async start(): Promise<void> {
     this.wires.isDead = false;
-    const { around: ports } = this;
+    const { ports } = this;
     this.#running ??= startNodeWithPorts(this.home, {
       ...ports,
-      openLinks: this.wires.over(ports.openLinks),
+      openLinks: this.wires.wrap(ports.openLinks),
       openGateway: async (...options) => {
         const gateway = await ports.openGateway(...options);
         this.#closeConnections = () => gateway.server.server.closeAllConnections();

@@ -1,6 +1,6 @@
 import type { HostPorts } from "../../src/app/host/node/index.ts";
 import type { Author, LinkId } from "../../src/core/base/index.ts";
-import { over } from "../faults/over.ts";
+import { override } from "../faults/over.ts";
 
 /** A fault of the link from one writer to another. */
 export interface WireFault {
@@ -11,7 +11,7 @@ export interface WireFault {
 }
 
 /** The outgoing messages of one writer, which faults can delay or hold back. Their order is preserved. */
-export class Wires {
+export class FaultyLinks {
   readonly #faults = new Map<Author, WireFault>();
   readonly #queues = new Map<Author, { readonly atMs: number; readonly send: () => void }[]>();
   readonly #timers = new Set<NodeJS.Timeout>();
@@ -26,10 +26,10 @@ export class Wires {
   }
 
   /** Wraps `open`, so that its links are subject to these faults. */
-  over(open: HostPorts["openLinks"]): HostPorts["openLinks"] {
+  wrap(open: HostPorts["openLinks"]): HostPorts["openLinks"] {
     return async (options) => {
       const links = await open(options);
-      return over(links, {
+      return override(links, {
         send: (to, frame) => this.#send(to, () => links.send(to, frame)),
         broadcast: (to, frame) => {
           const mustQueue = ({ peer }: LinkId): boolean => this.#mustQueue(peer);

@@ -11,10 +11,10 @@ import { CodedError, type Digest, limits } from "../../core/base/index.ts";
 import { read } from "../../core/codec/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
 import {
+  type CommitHeaders,
+  commitHeadersShape,
   dag,
   dagConfigOf,
-  type OutlinedCommit,
-  outlineShape,
   refKey,
   verifySignedHeader,
 } from "../../core/dag/index.ts";
@@ -87,8 +87,11 @@ export async function compareCausally(
     return withoutChain(a.in.commit < b.in.commit ? "before" : "after");
   }
   return confirmedResponse(trust.network, async (server) => {
-    const outline = await fetchHeaders(server, [first, last]);
-    const { blocks, blockByPosition } = indexBlocks(outline, { network, verifier: trust.verifier });
+    const commitHeaders = await fetchHeaders(server, [first, last]);
+    const { blocks, blockByPosition } = indexBlocks(commitHeaders, {
+      network,
+      verifier: trust.verifier,
+    });
     const clocks = vectorClocks(blocks.values());
     const [blockA = "", blockB = ""] = [
       blockByPosition.get(positionKey(a)),
@@ -123,23 +126,23 @@ function networkAt(commit: number, newest: Network): Network {
 async function fetchHeaders(
   server: string,
   [first, last]: readonly [number, number],
-): Promise<readonly OutlinedCommit[]> {
-  const outline: OutlinedCommit[] = [];
+): Promise<readonly CommitHeaders[]> {
+  const commitHeaders: CommitHeaders[] = [];
   for (let after = first - 1; after < last; ) {
     const headers = await call(server, commitsEndpoint, { after, tell: "headers" });
-    const decoded = read(headers, outlineShape, "commits");
+    const decoded = read(headers, commitHeadersShape, "commits");
     const commits = decoded.ok ? decoded.value.filter(({ commit }) => commit !== undefined) : [];
     const next = commits.at(-1)?.commit?.index ?? after;
-    outline.push(...commits);
+    commitHeaders.push(...commits);
     if (next <= after) break;
     after = next;
   }
-  return outline;
+  return commitHeaders;
 }
 
 /** Returns all blocks, parents first, and an index of those with a payload by batch and by position in the batch. */
 function indexBlocks(
-  outline: readonly OutlinedCommit[],
+  commitHeaders: readonly CommitHeaders[],
   { network, verifier }: Pick<EpochTrust, "network" | "verifier">,
 ): {
   readonly blocks: ReadonlyMap<string, CausalEvent>;
@@ -148,7 +151,7 @@ function indexBlocks(
   const config = dagConfigOf(network);
   const blocks: CausalEvent[] = [];
   const blockByPosition = new Map<string, string>();
-  for (const { commit, headers } of outline) {
+  for (const { commit, headers } of commitHeaders) {
     let payload = 0;
     for (const signed of headers) {
       const verified = verifySignedHeader(signed, config, verifier);

@@ -2,7 +2,7 @@ import { isKeyLost } from "../../app/host/committee/index.ts";
 import type { EmbargoHealth, KeyHealth } from "../../app/shared/api/index.ts";
 import type { PublicKey } from "../../core/base/index.ts";
 import { epochOf, lineageOf, type Network } from "../../core/committee/index.ts";
-import { thresholdKeyHolders, unsealedTreeName } from "../../core/mirror/index.ts";
+import { releasedTreeName, thresholdKeyHolders } from "../../core/mirror/index.ts";
 import {
   confirmedRow,
   fetchEmbargoReports,
@@ -191,7 +191,7 @@ export const isStillEncrypted = ({ phase }: Pick<EmbargoHealth, "phase">): boole
   phase === "sealed" || phase === "due";
 
 export const embargoText = ({ id, tree }: Pick<EmbargoHealth, "id" | "tree">): string =>
-  `embargo ${id.slice(0, 16)} of ${unsealedTreeName(tree)}`;
+  `embargo ${id.slice(0, 16)} of ${releasedTreeName(tree)}`;
 
 function embargoShareFindings(
   reports: ServerReports<EmbargoHealth>,

@@ -4,7 +4,7 @@ import { type EpochTrust, listEmbargoes } from "../../app/client/trees/index.ts"
 import type { Timeline } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, isDigest } from "../../core/base/index.ts";
-import { unsealedTreeName } from "../../core/mirror/index.ts";
+import { releasedTreeName } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, selectServers, withOutput, withTrust } from "../lib/context.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
@@ -101,7 +101,7 @@ async function explainEmbargoes(
   const { tree } = splitTarget(target);
   const encrypted = (await listEmbargoes(trust, servers)).filter(
     (row) =>
-      isStillEncrypted(row) && (unsealedTreeName(row.tree) === tree || matchesId(row.id, target)),
+      isStillEncrypted(row) && (releasedTreeName(row.tree) === tree || matchesId(row.id, target)),
   );
   const problems = await embargoProblems(encrypted, trust, servers);
   return encrypted.map((row) => {

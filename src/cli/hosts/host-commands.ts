@@ -138,11 +138,9 @@ export function startCommand(program: Command): void {
   ).action(async (options: CommonOptions) => {
     surviveHangup();
     // Imported lazily: without the host's code, the other commands start in half the time.
-    const {
-      defaultPorts: outside,
-      SplitReachedError,
-      startNodeWithPorts: startNodeWithin,
-    } = await import("../../app/host/node/index.ts");
+    const { defaultPorts, SplitReachedError, startNodeWithPorts } = await import(
+      "../../app/host/node/index.ts"
+    );
     const stop = new Promise<undefined>((done) => {
       process.once("SIGTERM", () => done(undefined));
       process.once("SIGINT", () => done(undefined));
@@ -153,7 +151,7 @@ export function startCommand(program: Command): void {
     deferOptimisationInReader(config);
     tuneHeapGrowth(config);
     do {
-      const node = await startNodeWithin(home, (await faultyPorts(home)) ?? outside);
+      const node = await startNodeWithPorts(home, (await faultyPorts(home)) ?? defaultPorts);
       failure = await Promise.race([stop, node.failed]);
       if (failure === undefined) return node.stop();
       printStderr(`smalti: ${failure.message}`);
@@ -170,7 +168,7 @@ export function startCommand(program: Command): void {
 async function faultyPorts(home: string): Promise<HostPorts | undefined> {
   const { lie } = (await loadConfig(home)).unsafe;
   if (lie === "no") return undefined;
-  const { lyingOutside } = await import("../../../testing/faults/index.ts");
+  const { byzantinePorts: lyingOutside } = await import("../../../testing/faults/index.ts");
   return lyingOutside(lie, home);
 }
 

@@ -13,10 +13,10 @@ import {
   isTreePattern,
   type Policy,
   readUpdate,
+  releasedTreeName,
   type SignedUpdate,
   signApproval,
   type UpdateRecord,
-  unsealedTreeName,
 } from "../../core/mirror/index.ts";
 import { groupsOf } from "../../core/split/index.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
@@ -256,7 +256,7 @@ async function showPending(options: CommonOptions): Promise<void> {
 function printEmbargoTerms(record: UpdateRecord): void {
   const terms = embargoTerms(record);
   if (terms === undefined) return;
-  const tree = unsealedTreeName(record.tree);
+  const tree = releasedTreeName(record.tree);
   const time = new Date(terms.untilMs).toISOString();
   printStderr(
     terms.sealed === undefined

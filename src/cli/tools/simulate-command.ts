@@ -2,24 +2,24 @@ import { writeFile } from "node:fs/promises";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import {
   adversaries,
+  adversariesAgainst,
   type ConsensusName,
-  cheatsAgainst,
   commandOf,
   committeeSizes,
   consensusNames,
   describePlan,
   diskFaults,
-  type HostFault,
+  type FaultKind,
+  faultKinds,
+  type HostDiskFault,
   type Outcome,
   type PlanOptions,
   planOf,
-  playFlp,
   runEpochs,
+  runFlp,
   runPlan,
   runRegisters,
   Timeline,
-  type Trouble,
-  troubles,
 } from "../../../sim/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { pc } from "../lib/colours.ts";
@@ -36,8 +36,8 @@ interface Options {
   readonly adversary?: string;
   readonly readers?: number;
   readonly cheats?: number;
-  readonly fault?: HostFault;
-  readonly off?: readonly Trouble[];
+  readonly fault?: HostDiskFault;
+  readonly off?: readonly FaultKind[];
   readonly storm?: number;
   readonly timeline?: string;
   readonly from: number;
@@ -111,7 +111,7 @@ export function simulateCommand(program: Command): void {
       `inject one disk fault at a durable write in a host's first run, such as crash-before@w0:12; what: ${diskFaults.join(", ")}`,
       faultFlag,
     )
-    .option("--off <kinds>", `kinds of fault to disable: ${troubles.join(",")}`, troublesFlag)
+    .option("--off <kinds>", `kinds of fault to disable: ${faultKinds.join(",")}`, troublesFlag)
     .option("--storm <s>", "seconds of faults before the network heals (default: 25)", natural)
     .option("--timeline <file>", "draw hosts, messages, commits and faults as SVG")
     .option("--from <ms>", "start of the timeline", natural, 0)
@@ -127,7 +127,7 @@ function writersFlag(text: string): number {
   return n;
 }
 
-function faultFlag(text: string): HostFault {
+function faultFlag(text: string): HostDiskFault {
   const [, name, host, step] = /^([a-z-]+)@([wr]\d+):(\d+)$/.exec(text) ?? [];
   const what = diskFaults.find((known) => known === name);
   if (what === undefined || host === undefined || Number(step) < 1)
@@ -144,11 +144,11 @@ function adversaryFlag(text: string): string {
   );
 }
 
-function troublesFlag(text: string): Trouble[] {
+function troublesFlag(text: string): FaultKind[] {
   return text.split(",").map((name) => {
-    const trouble = troubles.find((known) => known === name);
+    const trouble = faultKinds.find((known) => known === name);
     if (trouble === undefined)
-      throw new InvalidArgumentError(`${name} is not one of ${troubles.join(", ")}.`);
+      throw new InvalidArgumentError(`${name} is not one of ${faultKinds.join(", ")}.`);
     return trouble;
   });
 }
@@ -156,7 +156,7 @@ function troublesFlag(text: string): Trouble[] {
 /** The parts of a plan that the options set. The seed determines the others. */
 function planOptions(options: Options): PlanOptions {
   const { consensus, writers: n, adversary, off, storm, readers, cheats, fault } = options;
-  const applicable = cheatsAgainst(consensus ?? "dag");
+  const applicable = adversariesAgainst(consensus ?? "dag");
   if (adversary !== undefined && !applicable.some((name) => name === adversary))
     throw new ConfigError(
       "USAGE",
@@ -170,7 +170,7 @@ function planOptions(options: Options): PlanOptions {
 /** Runs the FLP scenario against one algorithm or all, and draws the first run to the file of `--timeline`. */
 async function simulateFlp({ consensus, timeline, output }: Options): Promise<void> {
   const names = consensus === undefined ? consensusNames : [consensus];
-  const runs = await Promise.all(names.map((name) => playFlp(name)));
+  const runs = await Promise.all(names.map((name) => runFlp(name)));
   const [first] = runs;
   if (timeline !== undefined && first !== undefined) await writeFile(timeline, first.svg);
   if (output === "json") return printJson(runs.map(({ svg: _, ...result }) => result));
@@ -254,7 +254,7 @@ async function simulate(options: Options): Promise<void> {
 }
 
 function toJson(outcome: Outcome): object {
-  const { plan, reached, misdeeds: misbehaviour, ...rest } = outcome;
+  const { plan, reached, misbehaviours: misbehaviour, ...rest } = outcome;
   return {
     seed: plan.seed,
     plan: describePlan(plan),

@@ -2,7 +2,7 @@ import type { Command } from "commander";
 import { changeEmbargo, fetchReceipt, listEmbargoes } from "../../app/client/trees/index.ts";
 import type { ListedEmbargo } from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
-import { unsealedTreeName } from "../../core/mirror/index.ts";
+import { releasedTreeName } from "../../core/mirror/index.ts";
 import { embargoProblems } from "../diagnostics/stuck-releases.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
 import {
@@ -69,7 +69,7 @@ async function list(options: CommonOptions): Promise<void> {
     ["ID", "TREE", "PUBLISHER", "STATE"],
     rows.map((row) => [
       row.id.slice(0, 16),
-      unsealedTreeName(row.tree),
+      releasedTreeName(row.tree),
       row.publisher.slice(0, 16),
       problemsFor(row).some(({ isStuck }) => isStuck) ? "stuck" : phaseText(row),
     ]),
@@ -108,7 +108,7 @@ async function liftOrWithdraw(
     // Time 0 has always passed.
     untilMs: action === "lift" ? 0 : undefined,
   });
-  const tree = unsealedTreeName(sealedTree);
+  const tree = releasedTreeName(sealedTree);
   printLine(
     action === "lift"
       ? `embargo lifted: the writers are decrypting the release; see: smalti log ${tree}`

@@ -26,10 +26,10 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, limits } from "../../core/base/index.ts";
 import {
   isTreeName,
+  releasedTreeName,
   sealedTreeName,
   signingRules,
   type UpdateSource,
-  unsealedTreeName,
 } from "../../core/mirror/index.ts";
 import {
   type CommonOptions,
@@ -272,7 +272,7 @@ async function checkEmbargoAllowed(
     throw new ConfigError("USAGE", "with --embargo, a tree name can have at most 55 characters");
   const embargoes = await listEmbargoes(trust, selectServers(options, trust));
   const first = embargoes.find(
-    (embargo) => unsealedTreeName(embargo.tree) === tree && embargo.phase !== "void",
+    (embargo) => releasedTreeName(embargo.tree) === tree && embargo.phase !== "void",
   );
   if (first === undefined) return;
   throw new CodedError(

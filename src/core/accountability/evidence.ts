@@ -264,7 +264,7 @@ export interface DecodedEvidence {
 
 /**
  * Reads evidence from any source without verifying it. `kinds` are those of all algorithms that its group may run.
- * Faults: MALFORMED_*, NOT_CANONICAL, TOO_MANY_ITEMS.
+ * Error codes: MALFORMED_*, NOT_CANONICAL, TOO_MANY_ITEMS.
  */
 export function decodeEvidence(wire: Uint8Array, kinds: ConsensusKinds): Result<DecodedEvidence> {
   const decoded = read(

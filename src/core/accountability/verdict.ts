@@ -80,7 +80,7 @@ const newestRules: RuleContext = { protocol: protocolVersions.newest, tsMs: 0 };
 type Finding = Pick<Verdict, "culprit" | "offence" | "detail">;
 
 /**
- * Verifies evidence from any source. Pure: every host gets the same result, offline. Faults: those of
+ * Verifies evidence from any source. Pure: every host gets the same result, offline. Error codes: those of
  * {@link decodeEvidence} and {@link provenEntry}, WRONG_GROUP, OTHER_EPOCH, and NOT_PROVEN if it convicts nobody. It never
  * throws: evidence that triggers a bug convicts nobody, with the fault JUDGE_FAILED.
  */
@@ -243,7 +243,7 @@ function verifyWrongResponse(
 
 /**
  * Whether a receipt and a proof are about the same history. A refounding voids and reuses the last heights that the
- * lost committee certified. An honest host that does not know of it yet still serves the void ones. Faults: NOT_PROVEN
+ * lost committee certified. An honest host that does not know of it yet still serves the void ones. Error codes: NOT_PROVEN
  * if the host did not sign, REFOUNDED.
  */
 function isComparable(receipt: ServedReceipt, leaf: number, context: OffenceContext): Result<void> {

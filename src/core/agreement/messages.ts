@@ -215,7 +215,7 @@ export function encodeBundle(ceremony: Ceremony, signer: Signer, bundle: Bundle)
   ]);
 }
 
-/** Decodes and verifies a participant's message for one round. Faults: MALFORMED_*, NOT_CANONICAL, BAD_SIGNATURE. */
+/** Decodes and verifies a participant's message for one round. Error codes: MALFORMED_*, NOT_CANONICAL, BAD_SIGNATURE. */
 export function readBundle(wire: Uint8Array, judge: CeremonyVerifier): Result<Bundle> {
   const outer = read(wire, bundleShape, "bundle");
   if (!outer.ok) return outer;

@@ -104,7 +104,7 @@ export class CeremonyParticipant {
   }
 
   /**
-   * Receives another participant's message for this round or the next. Faults: LATE, and those of {@link readBundle}.
+   * Receives another participant's message for this round or the next. Error codes: LATE, and those of {@link readBundle}.
    */
   receive(wire: Uint8Array): Result<undefined> {
     const bundle = readBundle(wire, this.#verifier);

@@ -13,25 +13,25 @@ export interface SourceRequest {
 
 /**
  * Result of a request.
- * - `news`: the source delivered new commits or checkpoints.
- * - `nothing`: it had none, or only ones that arrived here in the meantime.
+ * - `delivered`: the source delivered new commits or checkpoints.
+ * - `empty`: it had none, or only ones that arrived here in the meantime.
  * - `silent`: it did not respond, or withheld commits that exist.
  * - `full`: it has no free follower slot.
- * - `false`: its response does not verify.
+ * - `invalid`: its response does not verify.
  * - `ahead`: it announces new commits.
  */
 export type SourceResult =
-  | "news"
-  | "nothing"
+  | "delivered"
+  | "empty"
   | "silent"
   | "full"
-  | "false"
+  | "invalid"
   | { readonly ahead: Progress };
 
 /** The sources that a host may follow, and callbacks about them. */
 export interface BroadcastOptions {
   /** Sources known from the beginning: the writers, or those that the operator configured. */
-  readonly anchors: readonly string[];
+  readonly bootstrapPeers: readonly string[];
   /** The current neighbours that respond. */
   readonly neighbours?: () => readonly string[];
   /** False for a source that must not be contacted any more. */

@@ -39,7 +39,7 @@ export function encodeExchange({ progress, from, records }: Exchange): Uint8Arra
   return encode([1, progressValue(progress), from && fromHex(from), records && [...records]]);
 }
 
-/** Reads {@link encodeExchange}. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads {@link encodeExchange}. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readExchange(wire: Uint8Array): Result<Exchange> {
   return read(wire, shape, "exchange");
 }

@@ -183,7 +183,7 @@ export class FrameRelay {
 
   // ── frames of others ──
 
-  /** Processes a message of the relay protocol. Faults: MALFORMED_*, NOT_CANONICAL. */
+  /** Processes a message of the relay protocol. Error codes: MALFORMED_*, NOT_CANONICAL. */
   receive(peer: Author, wire: Uint8Array, atMs: number): Result<RelayOutput> {
     const decoded = decodeRelayMessage(wire);
     return decoded.ok ? { ok: true, value: this.#onMessage(peer, decoded.value, atMs) } : decoded;

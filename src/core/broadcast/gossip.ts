@@ -44,9 +44,9 @@ export interface GossipHost {
   /** 32 secret bytes, known only to this host. */
   readonly secret: Uint8Array;
   /** The writers of the current epoch, which all hosts know. */
-  anchors(): readonly { readonly url: string; readonly key: PublicKey }[];
+  bootstrapPeers(): readonly { readonly url: string; readonly key: PublicKey }[];
   /** Whether this host is a writer itself. */
-  isAnchor(): boolean;
+  isBootstrapPeer(): boolean;
   /** This host's own mirror record; `undefined` if others cannot reach it. */
   ownRecord(): SignedRecord | undefined;
   progress(): Progress;
@@ -86,11 +86,11 @@ export class Gossip {
   /** This host's URL and mirrored set, as it last advertised them. */
   #advertised: string | undefined;
   #hasChanged = false;
-  #nextAnchor: number;
+  #nextBootstrapPeer: number;
 
   constructor(host: GossipHost) {
     this.#host = host;
-    this.#nextAnchor = host.random.below(limits.committeeWritersMax);
+    this.#nextBootstrapPeer = host.random.below(limits.committeeWritersMax);
     this.view = new PeerView({ ...host, isOther: (key) => key !== host.key });
   }
 
@@ -152,21 +152,24 @@ export class Gossip {
     assert(this.#confirmed.size <= this.view.size, "only known hosts count as confirmed");
     assert(this.#failures.size <= this.view.size, "only known hosts have failures");
     const hasRecords = isNewcomer || this.#count % recordsEvery === 0;
-    // A newcomer contacts an anchor every other time. Writers also contact one another: one that was offline at the end
+    // A newcomer contacts a bootstrap peer every other time. Writers also contact one another: one that was offline at the end
     // of an epoch may know none of the current ones.
-    const isForAnchor = isNewcomer ? this.#count % 2 === 0 : hasRecords && this.#host.isAnchor();
-    const neighbour = this.#partner(isForAnchor);
+    const isForBootstrapPeer = isNewcomer
+      ? this.#count % 2 === 0
+      : hasRecords && this.#host.isBootstrapPeer();
+    const neighbour = this.#partner(isForBootstrapPeer);
     assert(neighbour?.key !== this.#host.key, "no host gossips with itself");
     this.#count++;
     return neighbour && { ...neighbour, message: this.#message(own, hasRecords) };
   }
 
-  /** Chooses an anchor, or a random neighbour if there is one. */
-  #partner(isForAnchor: boolean): Pick<GossipRequest, "url" | "key"> | undefined {
-    const anchors = this.#host.anchors();
-    const neighbour = isForAnchor ? undefined : this.view.pick();
-    // Anchors are chosen round-robin, so that all of them soon know a newcomer.
-    if (neighbour === undefined) return anchors[this.#nextAnchor++ % anchors.length];
+  /** Chooses a bootstrap peer, or a random neighbour if there is one. */
+  #partner(isForBootstrapPeer: boolean): Pick<GossipRequest, "url" | "key"> | undefined {
+    const bootstrapPeers = this.#host.bootstrapPeers();
+    const neighbour = isForBootstrapPeer ? undefined : this.view.pick();
+    // Bootstrap peers are chosen round-robin, so that all of them soon know a newcomer.
+    if (neighbour === undefined)
+      return bootstrapPeers[this.#nextBootstrapPeer++ % bootstrapPeers.length];
     const { url, key } = neighbour;
     return { url, key };
   }
@@ -181,7 +184,7 @@ export class Gossip {
     });
   }
 
-  /** Returns the response to another host's exchange. Faults: MALFORMED_*, BAD_SIGNATURE. */
+  /** Returns the response to another host's exchange. Error codes: MALFORMED_*, BAD_SIGNATURE. */
   onRequest(message: Uint8Array, nowMs: number): Result<Uint8Array> {
     const exchange = readExchange(message);
     if (!exchange.ok) return exchange;
@@ -191,8 +194,8 @@ export class Gossip {
     const stored = this.#storeRecords(exchange.value, nowMs);
     if (!stored.ok) return stored;
     // The sender is not authenticated. Its claim counts only for the address that the named host signed.
-    const anchor = this.#host.anchors().find(({ key }) => key === from);
-    const sender = anchor ?? (from === null ? undefined : this.view.get(from));
+    const bootstrapPeer = this.#host.bootstrapPeers().find(({ key }) => key === from);
+    const sender = bootstrapPeer ?? (from === null ? undefined : this.view.get(from));
     if (sender !== undefined) this.#host.onClaim(sender.url, progress);
     return { ok: true, value: response };
   }
@@ -225,14 +228,14 @@ export class Gossip {
     this.view.drop(key, nowS);
   }
 
-  /** Verifies and stores the mirror records of an exchange. Faults: MALFORMED_*, BAD_SIGNATURE. */
+  /** Verifies and stores the mirror records of an exchange. Error codes: MALFORMED_*, BAD_SIGNATURE. */
   #storeRecords({ records }: Exchange, nowMs: number): Result<void> {
     const nowS = Math.floor(nowMs / 1000);
     const { group, verifier, roll } = this.#host;
-    const anchors = this.#host.anchors();
+    const bootstrapPeers = this.#host.bootstrapPeers();
     // Writers are not neighbours: all hosts know them, so they would be in every view and have to serve every host.
     const isNeighbour = (record: MirrorRecord): boolean =>
-      !anchors.some(({ url }) => url === record.url) && this.view.isFresh(record, nowS);
+      !bootstrapPeers.some(({ url }) => url === record.url) && this.view.isFresh(record, nowS);
     const isFresh = (record: MirrorRecord): boolean =>
       this.#host.mayContact(record.url) &&
       (isNeighbour(record) || roll?.wouldAccept(record, nowS) === true);

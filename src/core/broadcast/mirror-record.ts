@@ -61,8 +61,8 @@ const recordShape: Shape<MirrorRecord & { readonly signature: Uint8Array }> = (v
     trees: patternsShape(trees, `${what}.trees`),
     height: natural()(height, `${what}.height`),
     from: natural()(from, `${what}.from`),
-    spareBytes: natural()(spareBytes, `${what}.room`),
-    followerSlots: natural()(followerSlots, `${what}.places`),
+    spareBytes: natural()(spareBytes, `${what}.spareBytes`),
+    followerSlots: natural()(followerSlots, `${what}.followerSlots`),
     labels: labelsShape(labels, `${what}.labels`),
     madeS: natural()(madeS, `${what}.madeS`),
     signature: exactBytes(64)(signature, `${what}.signature`),
@@ -105,7 +105,7 @@ export interface RecordReader {
   readonly isFresh?: (record: MirrorRecord) => boolean;
 }
 
-/** Decodes and verifies {@link signRecord}. Faults: MALFORMED_*, NOT_CANONICAL, OLD_RECORD, BAD_SIGNATURE. */
+/** Decodes and verifies {@link signRecord}. Error codes: MALFORMED_*, NOT_CANONICAL, OLD_RECORD, BAD_SIGNATURE. */
 export function readRecord(
   wire: Uint8Array,
   { group, verifier, isFresh = () => true }: RecordReader,

@@ -5,13 +5,13 @@ import { isAhead, noProgress, type Progress } from "./progress.ts";
 /** Time that announced commits may take to arrive from another source before they are requested, milliseconds. */
 const graftMs = 300;
 /** Time for which a source is avoided after a useless response, milliseconds. */
-const avoidMs = { nothing: 1000, silent: 1000, full: 60_000, false: 60_000 };
-/** Time until the anchors are tried again after one had no free follower slot, milliseconds. It doubles every time. */
-const anchorsFullBackoff = { firstMs: 600_000, maxMs: 86_400_000 };
+const avoidMs = { empty: 1000, silent: 1000, full: 60_000, invalid: 60_000 };
+/** Time until the bootstrap peers are tried again after one had no free follower slot, milliseconds. It doubles every time. */
+const bootstrapFullBackoff = { firstMs: 600_000, maxMs: 86_400_000 };
 /** Age of the newest lease at which this host polls the writers directly, milliseconds. */
 const staleMs = 150_000;
 /** Time between two such requests, milliseconds. It doubles while the lease stays stale. */
-const anchorPollBackoff = { firstMs: 5000, maxMs: 60_000 };
+const bootstrapPollBackoff = { firstMs: 5000, maxMs: 60_000 };
 /** Limit on pending announcements, each from a different source. */
 const announcedMax = 16;
 
@@ -33,7 +33,7 @@ interface Announcement {
  * the pushed messages of the paper.
  */
 export class PlumtreeBroadcast implements Broadcast {
-  readonly #anchors: readonly string[];
+  readonly #bootstrapPeers: readonly string[];
   readonly #neighbours: () => readonly string[];
   readonly #isTrusted: (source: string) => boolean;
   readonly #onWithheld: () => void;
@@ -58,11 +58,11 @@ export class PlumtreeBroadcast implements Broadcast {
   #progress = noProgress;
   /** When this host began to follow, milliseconds. */
   #sinceMs: number | undefined;
-  readonly #anchorsFull = { untilMs: 0, backoff: new Backoff(anchorsFullBackoff) };
-  readonly #anchorPoll = { dueMs: 0, backoff: new Backoff(anchorPollBackoff) };
+  readonly #bootstrapFull = { untilMs: 0, backoff: new Backoff(bootstrapFullBackoff) };
+  readonly #bootstrapPoll = { dueMs: 0, backoff: new Backoff(bootstrapPollBackoff) };
 
   constructor(options: BroadcastOptions) {
-    this.#anchors = options.anchors;
+    this.#bootstrapPeers = options.bootstrapPeers;
     this.#neighbours = options.neighbours ?? (() => []);
     this.#isTrusted = options.isTrusted ?? (() => true);
     this.#onWithheld = options.onWithheld ?? (() => undefined);
@@ -117,7 +117,7 @@ export class PlumtreeBroadcast implements Broadcast {
     const monotonicMs = this.#time.read(nowMs);
     const requests = [
       ...this.#grafts(monotonicMs),
-      ...this.#pollAnchor(monotonicMs, this.isStale(nowMs)),
+      ...this.#pollBootstrapPeer(monotonicMs, this.isStale(nowMs)),
     ];
     for (;;) {
       const source = this.#choose(monotonicMs);
@@ -136,7 +136,7 @@ export class PlumtreeBroadcast implements Broadcast {
     const monotonicMs = this.#time.read(nowMs);
     const times = [...this.#announcements.values()].map(({ dueMs }) => dueMs);
     if (this.#longPolls < this.#followedMax) times.push(...this.#avoidUntilMs.values());
-    if (this.isStale(nowMs)) times.push(this.#anchorPoll.dueMs);
+    if (this.isStale(nowMs)) times.push(this.#bootstrapPoll.dueMs);
     return this.#time.toCaller(
       Math.min(monotonicMs + 60_000, ...times.filter((ms) => ms > monotonicMs)),
     );
@@ -150,14 +150,15 @@ export class PlumtreeBroadcast implements Broadcast {
       this.#follow(source, "last");
       return this.#announce(source, result.ahead, monotonicMs);
     }
-    if (result === "news") {
+    if (result === "delivered") {
       this.#follow(source, "first");
       return wasStale ? this.#onWithheld() : undefined;
     }
-    if (result === "full" && this.#anchors.includes(source)) this.#backOffAnchors(monotonicMs);
+    if (result === "full" && this.#bootstrapPeers.includes(source))
+      this.#backOffBootstrapPeers(monotonicMs);
     // A source that responds at once without new commits is paused. Otherwise it would keep this host busy.
-    const hasWaited = monotonicMs >= sinceMs + avoidMs.nothing / 2;
-    if (result === "nothing" && hasWaited && mode !== "now") return this.#follow(source, "last");
+    const hasWaited = monotonicMs >= sinceMs + avoidMs.empty / 2;
+    if (result === "empty" && hasWaited && mode !== "now") return this.#follow(source, "last");
     this.#avoid(source, monotonicMs + avoidMs[result]);
   }
 
@@ -170,9 +171,9 @@ export class PlumtreeBroadcast implements Broadcast {
     this.#assertInvariants();
   }
 
-  /** Backs off from all anchors after one of them was full, so that many readers cause them few requests. */
-  #backOffAnchors(monotonicMs: number): void {
-    const full = this.#anchorsFull;
+  /** Backs off from all bootstrap peers after one of them was full, so that many readers cause them few requests. */
+  #backOffBootstrapPeers(monotonicMs: number): void {
+    const full = this.#bootstrapFull;
     full.untilMs = monotonicMs + full.backoff.next() * (0.5 + this.#random.next() / 2 ** 32);
   }
 
@@ -203,13 +204,13 @@ export class PlumtreeBroadcast implements Broadcast {
     });
   }
 
-  /** Polls an anchor directly while the lease is stale, since all followed sources may be Byzantine. */
-  #pollAnchor(monotonicMs: number, isStale: boolean): readonly SourceRequest[] {
-    const poll = this.#anchorPoll;
+  /** Polls a bootstrap peer directly while the lease is stale, since all followed sources may be Byzantine. */
+  #pollBootstrapPeer(monotonicMs: number, isStale: boolean): readonly SourceRequest[] {
+    const poll = this.#bootstrapPoll;
     if (!isStale) poll.backoff.reset();
     if (!isStale || poll.dueMs > monotonicMs) return [];
     poll.dueMs = monotonicMs + poll.backoff.next() * (0.5 + this.#random.next() / 2 ** 32);
-    const candidates = this.#anchors.filter(
+    const candidates = this.#bootstrapPeers.filter(
       (source) => !this.#inFlight.has(source) && this.#isTrusted(source),
     );
     const source = candidates[this.#random.below(candidates.length)];
@@ -218,7 +219,7 @@ export class PlumtreeBroadcast implements Broadcast {
       : [this.#startRequest({ source, mode: "now" }, monotonicMs, true)];
   }
 
-  /** Chooses the next source to contact: a followed one, else an anchor, else a neighbour. */
+  /** Chooses the next source to contact: a followed one, else a bootstrap peer, else a neighbour. */
   #choose(monotonicMs: number): string | undefined {
     for (const [source, untilMs] of this.#avoidUntilMs)
       if (untilMs <= monotonicMs) this.#avoidUntilMs.delete(source);
@@ -230,11 +231,11 @@ export class PlumtreeBroadcast implements Broadcast {
     const followed = this.#followed.find(isAvailable);
     if (followed !== undefined) return followed;
     const neighbours = this.#neighbours().filter(
-      (other) => isAvailable(other) && !this.#anchors.includes(other),
+      (other) => isAvailable(other) && !this.#bootstrapPeers.includes(other),
     );
-    const isBackingOff = monotonicMs < this.#anchorsFull.untilMs && neighbours.length > 0;
-    const anchors = isBackingOff ? [] : this.#anchors.filter(isAvailable);
-    const candidates = anchors.length > 0 ? anchors : neighbours;
+    const isBackingOff = monotonicMs < this.#bootstrapFull.untilMs && neighbours.length > 0;
+    const bootstrapPeers = isBackingOff ? [] : this.#bootstrapPeers.filter(isAvailable);
+    const candidates = bootstrapPeers.length > 0 ? bootstrapPeers : neighbours;
     return candidates[this.#random.below(candidates.length)];
   }
 }

@@ -43,7 +43,7 @@ export function encodeProgress(progress: Progress): Uint8Array {
   return encode(progressValue(progress));
 }
 
-/** Reads {@link encodeProgress}. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads {@link encodeProgress}. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readProgress(wire: Uint8Array): Result<Progress> {
   return read(wire, progressShape, "progress");
 }

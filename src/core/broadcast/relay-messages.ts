@@ -93,7 +93,7 @@ const messageShape: Shape<RelayMessage> = (value, what) => {
   }
 };
 
-/** Decodes a frame for which {@link isRelayMessage} holds. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Decodes a frame for which {@link isRelayMessage} holds. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeRelayMessage(wire: Uint8Array): Result<RelayMessage> {
   return read(wire, messageShape, "message");
 }

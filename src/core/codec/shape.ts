@@ -124,7 +124,7 @@ export function require(condition: boolean, what: string): asserts condition {
   if (!condition) refuse(what);
 }
 
-/** Decodes canonical bytes and reads them by a shape. Faults: MALFORMED_*, NOT_CANONICAL, TOO_MANY_ITEMS. */
+/** Decodes canonical bytes and reads them by a shape. Error codes: MALFORMED_*, NOT_CANONICAL, TOO_MANY_ITEMS. */
 // biome-ignore lint/complexity/useMaxParams: a bound for the few values that may be long
 export function read<T>(
   encoded: Uint8Array,

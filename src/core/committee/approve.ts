@@ -36,7 +36,7 @@ export type ApprovalOutcome =
   | { readonly kind: "refused"; readonly membership: Membership; readonly fault: Fault };
 
 /**
- * Adds verified signatures to a change. Faults: NOT_ADMINISTRATOR, EXPIRED_CHANGE, KNOWN_SIGNATURE. While signatures
+ * Adds verified signatures to a change. Error codes: NOT_ADMINISTRATOR, EXPIRED_CHANGE, KNOWN_SIGNATURE. While signatures
  * are missing, also TOO_FEW_SIGNATURES, TOO_MANY_PROPOSALS and those of {@link planFault}.
  */
 export function approve(

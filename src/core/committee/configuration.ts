@@ -132,7 +132,7 @@ export const configurationShape: Shape<EpochConfiguration> = (value, what) => {
   };
 };
 
-/** Reads a configuration without checking it, see {@link checkedConfiguration}. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads a configuration without checking it, see {@link checkedConfiguration}. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeConfiguration(bytes: Uint8Array): Result<EpochConfiguration> {
   return read(bytes, configurationShape, "configuration");
 }
@@ -152,7 +152,7 @@ export function isFaultIntolerant({ n, f, c, k }: FaultBudget): boolean {
   return f + c + k === 0 && faultsTolerated(n) === 0;
 }
 
-/** Checks a configuration and returns its algorithm, ready to run. Faults: GENESIS_*, and the algorithm's own. */
+/** Checks a configuration and returns its algorithm, ready to run. Error codes: GENESIS_*, and the algorithm's own. */
 export function checkedConfiguration(
   configuration: EpochConfiguration,
   algorithms: readonly Algorithm[],
@@ -214,7 +214,7 @@ export function administratorsFault(
     : `a threshold of ${threshold} is impossible with ${administrators.length} administrators`;
 }
 
-/** Fault budget and algorithm parameters of the committee if it had `n` writers. Faults: GENESIS_*, the algorithm's. */
+/** Fault budget and algorithm parameters of the committee if it had `n` writers. Error codes: GENESIS_*, the algorithm's. */
 export function resizeCommittee(
   { consensus, faults }: Pick<EpochConfiguration, "consensus" | "faults">,
   n: number,

@@ -172,7 +172,7 @@ export function epochOf(network: Network, epoch: number): Network | undefined {
   );
 }
 
-/** Checks a genesis. Faults: GENESIS_*, and those of the algorithm that it names (for the dag: RULE_*). */
+/** Checks a genesis. Error codes: GENESIS_*, and those of the algorithm that it names (for the dag: RULE_*). */
 export function networkOf(genesis: Genesis, algorithms: readonly Algorithm[]): Result<Network> {
   const { writers: members, faults, consensus, administrators, timeMs: startMs } = genesis;
   const { threshold = 1, epochMs: lengthMs = 0 } = genesis;
@@ -197,7 +197,7 @@ export interface Succession {
   readonly tsMs: number;
 }
 
-/** The network in its next epoch. Faults: GENESIS_*, and the algorithm's. */
+/** The network in its next epoch. Error codes: GENESIS_*, and the algorithm's. */
 export function successorOf(
   network: Network,
   { configuration, at, tsMs }: Succession,

@@ -286,7 +286,7 @@ function withCrashTolerance(
   return algorithm?.configure(consensus.parameters, tolerant).ok === true ? tolerant : faults;
 }
 
-/** Applies planned changes to the current epoch, in order. Fault: BAD_CHANGE, only if `isEverybodyReady`. */
+/** Applies planned changes to the current epoch, in order. Error code: BAD_CHANGE, only if `isEverybodyReady`. */
 function applyPlanned(
   { planned, ready }: Pick<Membership, "planned" | "ready">,
   {

@@ -41,7 +41,7 @@ export interface Configured {
   /** The parameters as they appear in the genesis. */
   readonly parameters: unknown;
   /**
-   * Fits the parameters to `n` writers and the largest f that they tolerate. Faults: as {@link Algorithm.configure}.
+   * Fits the parameters to `n` writers and the largest f that they tolerate. Error codes: as {@link Algorithm.configure}.
    */
   resize(n: number): Result<{ readonly budget: FaultBudget; readonly parameters: unknown }>;
   /** The part of the configuration that a network's identity covers. */
@@ -105,7 +105,7 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
 
   // ── the write-ahead log ──
 
-  /** Reads a record of the log. Faults: those of a damaged log. */
+  /** Reads a record of the log. Error codes: those of a damaged log. */
   readRecord(type: number, bytes: Uint8Array): Result<LogRecord>;
   /** The batch that `record` completes, from its parts in order. It has no tickets. */
   batchOf(record: LogRecord, parts: readonly LogRecord[]): AcceptedBatch;
@@ -114,7 +114,7 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
 
   // ── certified ranges: responses to followers and to lagging hosts ──
 
-  /** `certificate`: undefined where the last batch needs none (see {@link verifyRange}). Faults: unreadable records. */
+  /** `certificate`: undefined where the last batch needs none (see {@link verifyRange}). Error codes: unreadable records. */
   rangeOf(batches: readonly LoggedBatch[], certificate: Uint8Array | undefined): Result<Range>;
   rangeValue(range: Range): Value;
   readonly rangeShape: Shape<Range>;
@@ -143,6 +143,6 @@ export interface Protocol<Range = BatchRange, Proof extends Misbehaviour = Misbe
 
   // ── misbehaviour ──
 
-  /** Verifies a proof of misbehaviour. Pure: every host gets the same result, offline. Faults: NOT_PROVEN. */
+  /** Verifies a proof of misbehaviour. Pure: every host gets the same result, offline. Error codes: NOT_PROVEN. */
   judge(proof: Proof, verifier: Verifier): Result<Finding>;
 }

@@ -205,7 +205,7 @@ export interface CertifiedCheckpoint {
 }
 
 /**
- * Verifies that `quorum` distinct known cosigners signed a note for the expected origin and epoch. Faults:
+ * Verifies that `quorum` distinct known cosigners signed a note for the expected origin and epoch. Error codes:
  * MALFORMED_NOTE, WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM.
  */
 export function verifyNote(

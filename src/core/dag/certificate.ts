@@ -33,7 +33,7 @@ const certificateShape: Shape<CommitCertificate> = (value, what) => {
   };
 };
 
-/** Reads a stored certificate and verifies only its form. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads a stored certificate and verifies only its form. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readCertificate(bytes: Uint8Array): Result<CommitCertificate> {
   return read(bytes, certificateShape, "certificate");
 }

@@ -75,7 +75,7 @@ export const commitRangeShape: Shape<CommitRange> = (value, what) => {
  * names, and f+1 distinct writers endorse the last commit. Block signatures are checked too, because a block's digest
  * does not cover its signature and this host will serve the blocks to others. Votes are counted first, so that a range
  * without enough of them is cheap to refuse.
- * Faults: NOT_NEXT, BROKEN_CHAIN, WRONG_BLOCK, NO_QUORUM, EMPTY_RANGE.
+ * Error codes: NOT_NEXT, BROKEN_CHAIN, WRONG_BLOCK, NO_QUORUM, EMPTY_RANGE.
  */
 export function verifyCommitRange(
   range: CommitRange,
@@ -111,7 +111,7 @@ export function verifyCommitRange(
   return ok({ commits, certificate: { ...end, voters: range.voters } });
 }
 
-/** Checks that every commit follows the one before it, the first one `after`. Faults: NOT_NEXT, BROKEN_CHAIN. */
+/** Checks that every commit follows the one before it, the first one `after`. Error codes: NOT_NEXT, BROKEN_CHAIN. */
 function verifyChain(
   { commits }: CommitRange,
   after: { readonly index: number; readonly digest: Digest },

@@ -79,7 +79,7 @@ const fewestWriters: Readonly<Record<RuleName, (b: FaultBudget) => number>> = {
   dual: ({ f, c, k }) => 3 * f + 2 * c + k + 1,
 };
 
-/** Returns the commit rule for a fault budget. Faults: RULE_BUDGET. */
+/** Returns the commit rule for a fault budget. Error codes: RULE_BUDGET. */
 export function commitRule(name: RuleName, budget: FaultBudget): Result<CommitRule> {
   const fault = isCrashOnly(name, budget)
     ? undefined
@@ -120,7 +120,7 @@ function slackFault(name: RuleName, budget: FaultBudget): string | undefined {
 }
 
 /**
- * Checks those of the inequalities A1–A8 (`dag.md` §1) that the rule's quorums use. Faults: RULE_A1 to RULE_A8, for the
+ * Checks those of the inequalities A1–A8 (`dag.md` §1) that the rule's quorums use. Error codes: RULE_A1 to RULE_A8, for the
  * first one that is broken, and RULE_DEPTH.
  */
 // biome-ignore lint/complexity/noExcessiveCognitiveComplexity: one line per inequality, as in the paper

@@ -91,7 +91,7 @@ export function dagGenesisSettings(
   return { faults: { n, f, c, k }, consensus: { algorithm: dagName, parameters } };
 }
 
-/** Checks the parameters in a genesis. Faults: GENESIS_CONSENSUS. */
+/** Checks the parameters in a genesis. Error codes: GENESIS_CONSENSUS. */
 export function parseDagParameters(value: unknown): Result<DagParameters> {
   const { rule, leadersPerRound, ...others } = Object(value) as Record<string, unknown>;
   const isRule = rule === "three" || rule === "two" || rule === "dual";

@@ -24,7 +24,7 @@ export function createHello(
     epoch,
     fromRound: newest?.ref.round ?? 0,
     lastCommit: dag.lastCommit.index,
-    newestOfYou: newest?.signed,
-    newestOfMe: dag.blocks.newestOf(self)?.signed,
+    recipientNewest: newest?.signed,
+    senderNewest: dag.blocks.newestOf(self)?.signed,
   };
 }

@@ -56,6 +56,6 @@ export {
 } from "./messages.ts";
 export type { DagMisbehaviour } from "./misbehaviour.ts";
 export type { DagRecovery } from "./options.ts";
-export { type OutlinedCommit, outlineShape } from "./outline.ts";
+export { type CommitHeaders, commitHeadersShape } from "./outline.ts";
 export { dag, dagConfigOf } from "./protocol.ts";
 export { blockOf, nameOf } from "./records.ts";

@@ -33,9 +33,9 @@ export type DagMessage =
       readonly fromRound: number;
       readonly lastCommit: number;
       /** The newest block of the addressee that the sender has (`dag.md` §12). */
-      readonly newestOfYou: SignedHeader | undefined;
+      readonly recipientNewest: SignedHeader | undefined;
       /** The sender's own newest block. */
-      readonly newestOfMe: SignedHeader | undefined;
+      readonly senderNewest: SignedHeader | undefined;
     }
   | { readonly type: "block"; readonly wire: Uint8Array }
   | { readonly type: "fetch"; readonly refs: readonly Ref[] }
@@ -79,8 +79,8 @@ export function encodeDagMessage(message: DagMessage): Uint8Array {
         message.epoch,
         message.fromRound,
         message.lastCommit,
-        headerOrNull(message.newestOfYou),
-        headerOrNull(message.newestOfMe),
+        headerOrNull(message.recipientNewest),
+        headerOrNull(message.senderNewest),
       ]);
     case "block":
       return blockFrame(message.wire);
@@ -105,7 +105,7 @@ const wireShape: Shape<Uint8Array> = bytes(limits.payloadBytesMax + limits.heade
 
 const shapes: Readonly<Record<number, Shape<DagMessage>>> = {
   [codes.hello]: (value, what) => {
-    const [, group, epoch, fromRound, lastCommit, newestOfYou, newestOfMe] = messageFields(7)(
+    const [, group, epoch, fromRound, lastCommit, recipientNewest, senderNewest] = messageFields(7)(
       value,
       what,
     );
@@ -115,8 +115,9 @@ const shapes: Readonly<Record<number, Shape<DagMessage>>> = {
       epoch: natural()(epoch, `${what}.epoch`),
       fromRound: natural(2 ** 32)(fromRound, `${what}.fromRound`),
       lastCommit: natural()(lastCommit, `${what}.lastCommit`),
-      newestOfYou: optional(signedHeaderShape)(newestOfYou, `${what}.newestOfYou`) ?? undefined,
-      newestOfMe: optional(signedHeaderShape)(newestOfMe, `${what}.newestOfMe`) ?? undefined,
+      recipientNewest:
+        optional(signedHeaderShape)(recipientNewest, `${what}.recipientNewest`) ?? undefined,
+      senderNewest: optional(signedHeaderShape)(senderNewest, `${what}.senderNewest`) ?? undefined,
     };
   },
   [codes.fetch]: (value, what) => ({
@@ -183,7 +184,7 @@ export function isDagMessage(frame: Uint8Array): boolean {
   return head === blockMark || (head > 0x80 && head < 0x98 && knownCodes.has(code));
 }
 
-/** Decodes a frame from a peer. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Decodes a frame from a peer. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeDagMessage(frame: Uint8Array): Result<DagMessage> {
   if (frame[0] === blockMark) return ok({ type: "block", wire: frame.subarray(1) });
   return read(frame, messageShape, "message");

@@ -122,7 +122,7 @@ interface JudgeContext {
   readonly verifier: Verifier;
 }
 
-/** Verifies a proof and names the writer that it convicts. Faults: NOT_PROVEN. */
+/** Verifies a proof and names the writer that it convicts. Error codes: NOT_PROVEN. */
 export function judgeDag(proof: DagMisbehaviour, context: JudgeContext): Result<Finding> {
   return proof.kind === "equivocation" ? judgeTwins(proof, context) : judgeInvalid(proof, context);
 }

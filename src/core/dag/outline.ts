@@ -14,13 +14,13 @@ import type { CommitRange } from "./commit-range.ts";
  * A commit with the signed headers of the blocks that it orders: enough to decide the order again. Without a commit, the
  * headers are the newest ones of a writer, some of which no commit orders yet.
  */
-export interface OutlinedCommit {
+export interface CommitHeaders {
   readonly commit: Commit | undefined;
   readonly headers: readonly SignedHeader[];
 }
 
 /** Leaves the payload out of a range. */
-export function outlineValue({ commits }: CommitRange): Value {
+export function commitHeadersValue({ commits }: CommitRange): Value {
   return commits.flatMap(({ commit, blocks = [] }) => {
     const headers = blocks.flatMap((wire) => blockParts(wire)?.signed ?? []);
     return headers.length === 0 ? [] : [[commitValue(commit), headers.map(signedHeaderValue)]];
@@ -32,8 +32,8 @@ export function headersValue(blocks: readonly Block[]): Value {
   return blocks.map(({ signed }) => signedHeaderValue(signed));
 }
 
-/** Reads an untrusted {@link outlineValue}, and verifies only its form. */
-export const outlineShape: Shape<readonly OutlinedCommit[]> = list((value, what) => {
+/** Reads an untrusted {@link commitHeadersValue}, and verifies only its form. */
+export const commitHeadersShape: Shape<readonly CommitHeaders[]> = list((value, what) => {
   const [commit, headers] = fields(2)(value, what);
   return {
     commit: optional(commitShape)(commit, `${what}.commit`) ?? undefined,

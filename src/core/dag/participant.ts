@@ -329,8 +329,8 @@ export class DagParticipant implements Consensus {
 
   /** Learns from a hello which blocks this host has signed. Starts crash recovery if it forgot some (`dag.md` §12). */
   #checkOwnBlocks(peer: Author, hello: Hello, nowMs: number): void {
-    const mine = this.#intake.verifiedRef(hello.newestOfYou, this.#self);
-    const theirs = this.#intake.verifiedRef(hello.newestOfMe, peer);
+    const mine = this.#intake.verifiedRef(hello.recipientNewest, this.#self);
+    const theirs = this.#intake.verifiedRef(hello.senderNewest, peer);
     this.#crashRecovery.claim(peer, { mine, theirs });
     if (
       mine === undefined ||

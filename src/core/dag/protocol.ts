@@ -28,7 +28,7 @@ import {
 import { createDagAlgorithm } from "./configure.ts";
 import { encodeDagMessage } from "./messages.ts";
 import { type DagMisbehaviour, dagMisbehaviours, judgeDag } from "./misbehaviour.ts";
-import { outlineValue } from "./outline.ts";
+import { commitHeadersValue } from "./outline.ts";
 import { DagParticipant } from "./participant.ts";
 import {
   batchOf,
@@ -110,7 +110,7 @@ class DagProtocol implements Protocol<CommitRange, DagMisbehaviour> {
   }
 
   outlineOf(range: CommitRange): Value {
-    return outlineValue(range);
+    return commitHeadersValue(range);
   }
 
   isEmptyRange({ commits }: CommitRange): boolean {

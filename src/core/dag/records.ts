@@ -32,7 +32,7 @@ export function commitRecord(commit: Commit, bytes: Uint8Array): CommitRecord {
   return { type: types.commit, bytes, batch, commit };
 }
 
-/** Reads a record from this program's log. Faults: MALFORMED_*, NOT_CANONICAL, those of {@link blockFromWire}. */
+/** Reads a record from this program's log. Error codes: MALFORMED_*, NOT_CANONICAL, those of {@link blockFromWire}. */
 export function readDagRecord(type: number, bytes: Uint8Array): Result<DagRecord> {
   if (type === types.block) {
     const block = blockFromWire(bytes);

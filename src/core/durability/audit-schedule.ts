@@ -9,10 +9,10 @@ import type { AuditRow } from "./report.ts";
 
 /**
  * Result of an audit. `right`: the mirror passed. `unreachable`: it did not respond at its address. `missing`: it is
- * behind or lacks something. Neither of those two proves misbehaviour. `nothing to ask`: it claims no file that could
+ * behind or lacks something. Neither of those two proves misbehaviour. `nothing to audit`: it claims no file that could
  * be challenged.
  */
-export type AuditOutcome = "right" | "missing" | "unreachable" | "nothing to ask";
+export type AuditOutcome = "right" | "missing" | "unreachable" | "nothing to audit";
 
 /**
  * A mirror that fails this many audits in a row does not count as holding anything. If it never responded, it is
@@ -122,7 +122,7 @@ export class AuditSchedule {
     assert(entry.misses < forgetAfterMisses, "a mirror that always fails is forgotten");
     entry.wasAudited = true;
     entry.hasResponded ||= outcome !== "unreachable";
-    if (outcome === "nothing to ask") return;
+    if (outcome === "nothing to audit") return;
     if (outcome === "right") Object.assign(entry, { rightS: nowS, misses: 0 });
     else if (++entry.misses >= (entry.hasResponded ? forgetAfterMisses : missesMax))
       this.#mirrors.delete(key);

@@ -98,7 +98,7 @@ export function signReport(
   return wire;
 }
 
-/** Decodes and verifies a report. Faults: MALFORMED_*, TOO_LONG, BAD_SIGNATURE. */
+/** Decodes and verifies a report. Error codes: MALFORMED_*, TOO_LONG, BAD_SIGNATURE. */
 export function readReport(
   wire: Uint8Array,
   { group, verifier }: { readonly group: Digest; readonly verifier: Verifier },

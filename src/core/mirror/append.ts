@@ -75,7 +75,7 @@ export function signAppend(record: AppendRecord, signer: Signer): SignedAppend {
   return signBody("append", { record, body, signer });
 }
 
-/** Reads and verifies a record. Faults: those of signed records; BAD_LENGTHS where lengths and data do not match. */
+/** Reads and verifies a record. Error codes: those of signed records; BAD_LENGTHS where lengths and data do not match. */
 export function readAppend(
   wire: Uint8Array,
   group: Digest,
@@ -151,7 +151,7 @@ const windowEntryShape: Shape<readonly [number, number, number]> = (value, what)
 const clientShape: Shape<Client> = (value, what) => {
   const [lastRecordNumber, window, sinceMs = 0] = fields(2, 1)(value, what);
   return {
-    lastRecordNumber: natural()(lastRecordNumber, `${what}.turn`),
+    lastRecordNumber: natural()(lastRecordNumber, `${what}.lastRecordNumber`),
     sinceMs: natural()(sinceMs, `${what}.sinceMs`),
     window: list(windowEntryShape, windowMax)(window, `${what}.window`),
   };
@@ -210,7 +210,7 @@ interface Context {
 }
 
 /**
- * Assigns message indexes to an ordered record, or returns those that it already has. Faults: OLD_SEQUENCE for a number
+ * Assigns message indexes to an ordered record, or returns those that it already has. Error codes: OLD_SEQUENCE for a number
  * that is or may be forgotten.
  */
 export function onAppend(

@@ -205,8 +205,8 @@ export {
   nameFault,
   parsePath,
   parseTreePath,
+  releasedTreeName,
   sealedTreeName,
-  unsealedTreeName,
 } from "./tree/path.ts";
 export {
   applyChanges,

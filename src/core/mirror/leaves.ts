@@ -230,7 +230,7 @@ const leafShapes: readonly Shape<LogLeaf>[] = [
       kind: "evidence",
       id: digest(id, `${what}.id`),
       culprit: publicKey(culprit, `${what}.culprit`),
-      misbehaviourCode: natural(255)(misbehaviourCode, `${what}.of`),
+      misbehaviourCode: natural(255)(misbehaviourCode, `${what}.misbehaviourCode`),
     };
   },
   (value, what) => {
@@ -288,7 +288,7 @@ const leafShape: Shape<LogLeaf> = (value, what) => {
   return shape(value, what);
 };
 
-/** Decodes an untrusted leaf. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Decodes an untrusted leaf. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeLeaf(bytes: Uint8Array): ReturnType<typeof read<LogLeaf>> {
   return read(bytes, leafShape, "leaf");
 }
@@ -329,7 +329,7 @@ const stateBodyShape: Shape<StateBody> = (value, what) => {
   };
 };
 
-/** Reads the bytes whose digest a state leaf holds. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads the bytes whose digest a state leaf holds. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeStateBody(bytes: Uint8Array): ReturnType<typeof read<StateBody>> {
   return read(bytes, stateBodyShape, "state");
 }

@@ -68,7 +68,7 @@ const heightShape: Shape<HeightRecord> = (value, what) => {
   };
 };
 
-/** Reads the record of a height. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads the record of a height. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeHeightRecord(encoded: Uint8Array): ReturnType<typeof read<HeightRecord>> {
   return read(encoded, heightShape, "height record");
 }
@@ -115,7 +115,7 @@ const outcomeShape: Shape<OutcomeRecord> = (value, what) => {
   };
 };
 
-/** Reads an outcome. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads an outcome. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeOutcome(encoded: Uint8Array): ReturnType<typeof read<OutcomeRecord>> {
   return read(encoded, outcomeShape, "outcome");
 }
@@ -146,7 +146,7 @@ const dueShape: Shape<DueRecord> = (value, what) => {
   };
 };
 
-/** Reads a checkpoint that is due. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads a checkpoint that is due. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeDue(encoded: Uint8Array): ReturnType<typeof read<DueRecord>> {
   return read(encoded, dueShape, "due checkpoint");
 }
@@ -180,13 +180,13 @@ const convictionShape: Shape<ConvictionRecord> = (value, what) => {
     count: natural()(count, `${what}.count`),
     evidence: digest(evidence, `${what}.evidence`),
     leaf: natural()(leaf, `${what}.leaf`),
-    misbehaviourCode: natural(255)(misbehaviourCode, `${what}.of`),
+    misbehaviourCode: natural(255)(misbehaviourCode, `${what}.misbehaviourCode`),
     tsMs: natural()(tsMs, `${what}.tsMs`),
     pardon: text(limits.reasonBytesMax)(pardon, `${what}.pardon`),
   };
 };
 
-/** Reads the convictions of a host. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads the convictions of a host. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeConviction(encoded: Uint8Array): ReturnType<typeof read<ConvictionRecord>> {
   return read(encoded, convictionShape, "conviction");
 }

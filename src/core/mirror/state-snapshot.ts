@@ -82,7 +82,7 @@ const entryShape: Shape<SnapshotEntry> = (value, what) => {
   return [name, bytes(limits.snapshotPieceBytesMax)(stored, `${what}.value`)];
 };
 
-/** Reads a piece, whose digest the caller has checked. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads a piece, whose digest the caller has checked. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readPiece(piece: Uint8Array): Result<readonly SnapshotEntry[]> {
   return read(piece, list(entryShape, limits.decodeItemsMax), "piece");
 }
@@ -124,7 +124,7 @@ const refShape =
   };
 const pieceShape = refShape(limits.snapshotPieceBytesMax);
 
-/** Reads {@link encodeSnapshotList}. Faults: MALFORMED_*, NOT_CANONICAL, UPGRADE_REQUIRED. */
+/** Reads {@link encodeSnapshotList}. Error codes: MALFORMED_*, NOT_CANONICAL, UPGRADE_REQUIRED. */
 export function readSnapshotList(encoded: Uint8Array): Result<SnapshotList> {
   const decoded = read(
     encoded,
@@ -158,7 +158,7 @@ export function encodeSnapshotRecord(record: SnapshotRecord): Uint8Array {
   return encode([fromHex(record.digest), record.bytes, record.leaf]);
 }
 
-/** Reads {@link encodeSnapshotRecord}. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads {@link encodeSnapshotRecord}. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeSnapshotRecord(stored: Uint8Array): Result<SnapshotRecord> {
   return read(
     stored,

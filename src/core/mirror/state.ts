@@ -414,7 +414,7 @@ const stateItemsMax =
   limits.publishersMax * 4 +
   100_000;
 
-/** Reads the replicated state. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads the replicated state. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeState(encoded: Uint8Array): ReturnType<typeof read<MirrorState>> {
   return read(encoded, stateShape, "mirror state", stateItemsMax);
 }

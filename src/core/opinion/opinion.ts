@@ -145,7 +145,7 @@ const envelopeShape: Shape<{ body: Uint8Array; signature: Uint8Array }> = (value
 };
 
 /**
- * Reads and verifies a statement of any origin. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE,
+ * Reads and verifies a statement of any origin. Error codes: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE,
  * UNKNOWN_WRITER.
  */
 export function readStatement(

@@ -58,7 +58,7 @@ export function createAgreementOutput(ports: OutputPorts): AgreementOutput {
     forwardVote: (vote, to) => ports.send(to, { type: "vote", vote, ...ports.status() }),
     viewChange: (change, certificate) =>
       ports.broadcast({ type: "view-change", change, certificate, ...ports.status() }),
-    newView: (newView) => ports.broadcast({ type: "opening", opening: newView }),
+    newView: (newView) => ports.broadcast({ type: "new-view", newView }),
     accept: (batch) => {
       ports.onProgress();
       perform({ type: "accept", batch });

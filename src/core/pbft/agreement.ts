@@ -137,7 +137,7 @@ export class Agreement {
 
   readonly #find = (name: RequestName): Request | undefined => this.requests.find(name);
 
-  /** Processes a proposal (pre-prepare). Faults: BAD_SIGNATURE, NOT_PRIMARY. */
+  /** Processes a proposal (pre-prepare). Error codes: BAD_SIGNATURE, NOT_PRIMARY. */
   onProposal(batch: Batch, vote: Vote): Result<undefined> {
     const result = this.votes.onProposal(batch, vote, this.#voteContext);
     // Votes that are ignored are not verified either.
@@ -148,12 +148,12 @@ export class Agreement {
     return result;
   }
 
-  /** Processes a vote. Faults: BAD_SIGNATURE. */
+  /** Processes a vote. Error codes: BAD_SIGNATURE. */
   onVote(vote: Vote): Result<undefined> {
     return this.votes.onVote(vote, this.#voteContext);
   }
 
-  /** Processes a certificate. Faults: NO_QUORUM. */
+  /** Processes a certificate. Error codes: NO_QUORUM. */
   onCertificate(certificate: VoteCertificate): Result<undefined> {
     return this.votes.onCertificate(certificate, this.#voteContext);
   }
@@ -161,7 +161,7 @@ export class Agreement {
   get #voteContext(): VoteContext {
     return { view: this.#view, accepted: this.chain.accepted.index, minView: this.#tip.view };
   }
-  /** Processes a view-change message. Faults: those of {@link ViewChanges.add}. */
+  /** Processes a view-change message. Error codes: those of {@link ViewChanges.add}. */
   onViewChange(change: ProvenViewChange): Result<unknown> {
     if (change.view < this.#view.number) return ok(undefined);
     const isNew = this.viewChanges.add(change);
@@ -169,7 +169,7 @@ export class Agreement {
     return isNew;
   }
 
-  /** Enters a view with a peer's new-view message, unless that is outdated. Faults: NOT_JUSTIFIED, NO_QUORUM. */
+  /** Enters a view with a peer's new-view message, unless that is outdated. Error codes: NOT_JUSTIFIED, NO_QUORUM. */
   onNewView(newView: NewView, from: Author): Result<undefined> {
     const { config, verifier, self } = this.#deps;
     const primary = primaryOf(newView.view, config.keys.length);
@@ -409,8 +409,8 @@ export class Agreement {
     if (this.#view.isActive || !this.#isPrimary) return false;
     const justified = this.viewChanges.newView(this.#view.number);
     if (justified === undefined) return false;
-    this.#enter(justified.opening, justified.base);
-    this.#output.newView(justified.opening);
+    this.#enter(justified.newView, justified.base);
+    this.#output.newView(justified.newView);
     return true;
   }
 

@@ -74,7 +74,7 @@ const requestShape: Shape<readonly [Author, number, Uint8Array, Uint8Array]> = (
 /** An encoded request: at most 256 bytes more than its payload. */
 export const requestWire: Shape<Uint8Array> = bytes(limits.payloadBytesMax + 256);
 
-/** Reads a logged or certified request without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads a logged or certified request without verifying it. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readRequest(wire: Uint8Array): Result<Request> {
   const decoded = read(wire, requestShape, "request");
   if (!decoded.ok) return decoded;
@@ -105,7 +105,7 @@ export function requestSigner(
   };
 }
 
-/** Reads and verifies a request from a peer. Faults: those of {@link readRequest}, BAD_SIGNATURE. */
+/** Reads and verifies a request from a peer. Error codes: those of {@link readRequest}, BAD_SIGNATURE. */
 export function verifyRequest(
   wire: Uint8Array,
   config: PbftConfig,
@@ -194,7 +194,7 @@ const batchShape: Shape<Omit<Batch, "digest" | "wire">> = (value, what) => {
 /** An encoded batch. */
 export const batchWire: Shape<Uint8Array> = bytes(limits.headerBytesMax);
 
-/** Reads an untrusted batch without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads an untrusted batch without verifying it. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readBatch(wire: Uint8Array): Result<Batch> {
   const decoded = read(wire, batchShape, "batch");
   return decoded.ok ? ok({ ...decoded.value, wire, digest: taggedDigest("batch", wire) }) : decoded;

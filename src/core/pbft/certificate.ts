@@ -21,7 +21,7 @@ export class PbftCertificate implements Certificate {
   }
 }
 
-/** Reads a stored certificate without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads a stored certificate without verifying it. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readCertificate(bytes: Uint8Array): Result<VoteCertificate> {
   return read(bytes, certificateShape, "certificate");
 }

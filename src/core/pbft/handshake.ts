@@ -23,14 +23,14 @@ export function createHello(
     view,
     tip: name,
     certificate,
-    newestOfYou: votes.ballots.newest(peer),
+    recipientNewest: votes.ballots.newest(peer),
     ...status,
   };
 }
 
 /** Returns this host's newest vote that a peer has, if `self` did sign it. */
 export function ownVoteIn(
-  { newestOfYou: vote }: Extract<PbftMessage, { type: "hello" }>,
+  { recipientNewest: vote }: Extract<PbftMessage, { type: "hello" }>,
   self: Author,
   { config, verifier }: VerifyContext,
 ): Vote | undefined {
@@ -49,7 +49,7 @@ export function* messagesToResend(
     const { certificate, ...change } = viewChange;
     yield { type: "view-change", change, certificate, ...status };
   }
-  if (newView !== undefined) yield { type: "opening", opening: newView };
+  if (newView !== undefined) yield { type: "new-view", newView };
   for (const { batch, vote } of proposals)
     yield { type: "propose", batch: batch.wire, vote, ...status };
   for (const vote of ownVotes) yield { type: "vote", vote, ...status };

@@ -18,10 +18,10 @@ export interface VerifyContext {
 /** Messages that only carry data for the agreement. */
 type DataMessage = Extract<
   PbftMessage,
-  { type: "request" | "propose" | "certificate" | "opening" | "records" }
+  { type: "request" | "propose" | "certificate" | "new-view" | "records" }
 >;
 
-/** Verifies the data in a message and hands it to the agreement. Faults: whatever is wrong with the data. */
+/** Verifies the data in a message and hands it to the agreement. Error codes: whatever is wrong with the data. */
 export function receiveData(
   agreement: Agreement,
   message: DataMessage,
@@ -36,14 +36,14 @@ export function receiveData(
     }
     case "certificate":
       return agreement.onCertificate(message.certificate);
-    case "opening":
-      return agreement.onNewView(message.opening, context.from);
+    case "new-view":
+      return agreement.onNewView(message.newView, context.from);
     case "records":
       return receiveRecords(agreement, message.wires, context);
   }
 }
 
-/** Verifies and stores a request, whichever peer sent it. Faults: those of {@link verifyRequest}. */
+/** Verifies and stores a request, whichever peer sent it. Error codes: those of {@link verifyRequest}. */
 function receiveRequest(
   agreement: Agreement,
   wire: Uint8Array,
@@ -57,7 +57,7 @@ function receiveRequest(
 }
 
 /**
- * Stores the requests and batches that are missing, and ignores all others. Faults: those of {@link verifyRequest} and
+ * Stores the requests and batches that are missing, and ignores all others. Error codes: those of {@link verifyRequest} and
  * {@link readPart}.
  */
 function receiveRecords(
@@ -85,7 +85,7 @@ function isBatch(part: Request | Batch): part is Batch {
 }
 
 /**
- * Verifies and accepts batches from state transfer. Returns false if none is new. Faults: those of {@link verifyChain}.
+ * Verifies and accepts batches from state transfer. Returns false if none is new. Error codes: those of {@link verifyChain}.
  */
 export function receiveRange(
   agreement: Agreement,

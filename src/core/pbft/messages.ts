@@ -51,7 +51,7 @@ export type PbftMessage =
       readonly tip: Pick<Tip, "view" | "index" | "digest">;
       readonly certificate: VoteCertificate | undefined;
       /** The receiver's latest vote that the sender has. */
-      readonly newestOfYou: Vote | undefined;
+      readonly recipientNewest: Vote | undefined;
     } & SenderStatus)
   | { readonly type: "request"; readonly wire: Uint8Array }
   /** Pre-prepare: the primary's proposal, with its own vote for it. */
@@ -64,7 +64,7 @@ export type PbftMessage =
       readonly certificate: VoteCertificate | undefined;
     } & SenderStatus)
   /** New-view: the primary starts a view. */
-  | { readonly type: "opening"; readonly opening: NewView }
+  | { readonly type: "new-view"; readonly newView: NewView }
   | { readonly type: "fetch"; readonly names: readonly RecordName[] }
   | { readonly type: "records"; readonly wires: readonly Uint8Array[] }
   | { readonly type: "sync"; readonly after: number }
@@ -83,7 +83,7 @@ const codes = {
   vote: 0x43,
   certificate: 0x44,
   "view-change": 0x45,
-  opening: 0x46,
+  "new-view": 0x46,
   fetch: 0x47,
   records: 0x48,
   sync: 0x49,
@@ -104,7 +104,7 @@ function messageValues(message: PbftMessage): readonly Value[] {
         message.view,
         [message.tip.view, message.tip.index, fromHex(message.tip.digest)],
         orNull(message.certificate, certificateValue),
-        orNull(message.newestOfYou, voteValue),
+        orNull(message.recipientNewest, voteValue),
         message.accepted,
         message.clockMs,
       ];
@@ -123,8 +123,8 @@ function messageValues(message: PbftMessage): readonly Value[] {
         message.accepted,
         message.clockMs,
       ];
-    case "opening":
-      return [newViewValue(message.opening)];
+    case "new-view":
+      return [newViewValue(message.newView)];
     case "fetch":
       return [message.names.map(({ place: position, digest: name }) => [position, fromHex(name)])];
     case "records":
@@ -183,7 +183,7 @@ const shapes: Readonly<Record<number, Shape<PbftMessage>>> = {
         digest: digest(batch, `${what}.tip.digest`),
       },
       certificate: optional(certificateShape)(certificate, `${what}.certificate`) ?? undefined,
-      newestOfYou: optional(voteShape)(newest, `${what}.newestOfYou`) ?? undefined,
+      recipientNewest: optional(voteShape)(newest, `${what}.recipientNewest`) ?? undefined,
       ...readStatus(accepted, clockMs, what),
     };
   },
@@ -221,9 +221,9 @@ const shapes: Readonly<Record<number, Shape<PbftMessage>>> = {
       ...readStatus(accepted, clockMs, what),
     };
   },
-  [codes.opening]: (value, what) => ({
-    type: "opening",
-    opening: newViewShape(messageFields(2)(value, what)[1], what),
+  [codes["new-view"]]: (value, what) => ({
+    type: "new-view",
+    newView: newViewShape(messageFields(2)(value, what)[1], what),
   }),
   [codes.fetch]: (value, what) => ({
     type: "fetch",
@@ -265,7 +265,7 @@ export function isPbftMessage([head = 0, size, code = -1]: Uint8Array): boolean 
   return head > 0x80 && head < 0x98 && size === 0x18 && knownCodes.has(code);
 }
 
-/** Reads one frame from a peer. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads one frame from a peer. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodePbftMessage(frame: Uint8Array): Result<PbftMessage> {
   return read(frame, messageShape, "message");
 }

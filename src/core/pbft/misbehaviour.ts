@@ -122,7 +122,7 @@ export function pbftMisbehaviours(votes: VoteRouting): readonly MisbehaviourKind
   return [doubleVote, hiddenBatch];
 }
 
-/** Verifies a proof of misbehaviour. Pure: every host comes to the same verdict, offline. Faults: NOT_PROVEN. */
+/** Verifies a proof of misbehaviour. Pure: every host comes to the same verdict, offline. Error codes: NOT_PROVEN. */
 export function judgePbft(
   proof: PbftMisbehaviour,
   context: { readonly config: PbftConfig; readonly verifier: Verifier },

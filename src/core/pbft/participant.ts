@@ -306,7 +306,7 @@ export class PbftParticipant implements Consensus {
       case "request":
       case "propose":
       case "certificate":
-      case "opening":
+      case "new-view":
       case "records":
         return toFault(receiveData(agreement, message, { ...this.#verifyContext, from: peer }));
       case "vote":

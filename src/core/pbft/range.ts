@@ -64,7 +64,7 @@ export interface VerifiedChain {
 /**
  * Verifies the part of a chain that follows `after`: its links, the commit certificate of its last batch, and the
  * requests of each batch. Ignores batches beyond `until`, which needs no certificate. The requests' signatures were
- * verified by the writers that voted. Faults: NOT_NEXT, BROKEN_CHAIN, NO_QUORUM, WRONG_REQUEST, EMPTY_RANGE,
+ * verified by the writers that voted. Error codes: NOT_NEXT, BROKEN_CHAIN, NO_QUORUM, WRONG_REQUEST, EMPTY_RANGE,
  * MALFORMED_*.
  */
 export function verifyChain(
@@ -105,7 +105,7 @@ function completeBatch(proposal: Batch, requests: readonly Request[]): CompleteB
 }
 
 /**
- * Returns the batches after `after` up to `until`, each linked to the one before it. Faults: NOT_NEXT, BROKEN_CHAIN,
+ * Returns the batches after `after` up to `until`, each linked to the one before it. Error codes: NOT_NEXT, BROKEN_CHAIN,
  * MALFORMED_*.
  */
 function linkedAfter(
@@ -144,7 +144,7 @@ function verifyEndorsement(
   return verifyCertificate(certificate, config, verifier);
 }
 
-/** Reads the requests that a batch names, in its order. Faults: WRONG_REQUEST, MALFORMED_*. */
+/** Reads the requests that a batch names, in its order. Error codes: WRONG_REQUEST, MALFORMED_*. */
 function readRequests(batch: Batch, parts: readonly Uint8Array[]): Result<readonly Request[]> {
   const requests: Request[] = [];
   if (parts.length !== batch.requests.length)

@@ -58,7 +58,7 @@ const requestRecordShape: Shape<readonly [number, Uint8Array]> = (value, what) =
   return [natural()(batchIndex, `${what}.place`), requestWire(wire, `${what}.wire`)];
 };
 
-/** Reads the bytes of {@link requestRecord} without verifying the signature. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads the bytes of {@link requestRecord} without verifying the signature. Error codes: MALFORMED_*, NOT_CANONICAL. */
 function readRequestRecord(bytes: Uint8Array): Result<PbftRecord> {
   const decoded = read(bytes, requestRecordShape, "request");
   if (!decoded.ok) return decoded;
@@ -67,7 +67,7 @@ function readRequestRecord(bytes: Uint8Array): Result<PbftRecord> {
   return request.ok ? ok(requestRecord(request.value, batchIndex)) : request;
 }
 
-/** Reads an untrusted log record that holds a request or a batch. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads an untrusted log record that holds a request or a batch. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readPart(bytes: Uint8Array): Result<Request | Batch> {
   // An array of two is a request, one of five a batch.
   if (bytes[0] !== 0x82) return readBatch(bytes);
@@ -136,7 +136,7 @@ const viewStateShape: Shape<{ readonly standing: ViewState; readonly place: numb
     standing: {
       view: natural()(view, `${what}.view`),
       isActive: natural(1)(isActive, `${what}.isActive`) === 1,
-      newView: optional(newViewShape)(newView, `${what}.opening`) ?? undefined,
+      newView: optional(newViewShape)(newView, `${what}.newView`) ?? undefined,
       tip: {
         view: natural()(tipView, `${what}.tip.view`),
         index: natural()(index, `${what}.tip.index`),
@@ -148,7 +148,7 @@ const viewStateShape: Shape<{ readonly standing: ViewState; readonly place: numb
   };
 };
 
-/** Reads a record that this program logged. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads a record that this program logged. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readPbftRecord(type: number, bytes: Uint8Array): Result<PbftRecord> {
   if (type === types.request) return readRequestRecord(bytes);
   if (type === types.standing) {

@@ -137,7 +137,7 @@ export function highestTip(changes: readonly ViewChange[]): ViewChange["tip"] | 
 /**
  * Verifies a new-view message and returns the batch on which its view builds. A quorum prepared every accepted batch,
  * and an honest writer of that quorum is among those that sent view changes. So the highest tip is the last accepted
- * batch or descends from it. Faults: NOT_JUSTIFIED, NO_QUORUM.
+ * batch or descends from it. Error codes: NOT_JUSTIFIED, NO_QUORUM.
  */
 export function verifyNewView(
   { view, changes, certificate }: NewView,
@@ -160,7 +160,7 @@ export function verifyNewView(
   return verifyTip(highest, certificate, { config, verifier });
 }
 
-/** Verifies a tip by its certificate. Faults: NOT_JUSTIFIED, NO_QUORUM. */
+/** Verifies a tip by its certificate. Error codes: NOT_JUSTIFIED, NO_QUORUM. */
 export function verifyTip(
   tip: ViewChange["tip"],
   certificate: VoteCertificate | undefined,

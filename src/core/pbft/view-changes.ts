@@ -50,7 +50,7 @@ export class ViewChanges {
   }
 
   /**
-   * Verifies and stores a peer's view change. Returns false if a stored one is as new. Faults: BAD_SIGNATURE,
+   * Verifies and stores a peer's view change. Returns false if a stored one is as new. Error codes: BAD_SIGNATURE,
    * NOT_JUSTIFIED, NO_QUORUM.
    */
   add(change: ProvenViewChange): Result<boolean> {
@@ -69,7 +69,7 @@ export class ViewChanges {
   /**
    * Returns the new-view message and the base of a view once a quorum has sent view changes for it; `undefined` before.
    */
-  newView(view: number): { readonly opening: NewView; readonly base: Tip } | undefined {
+  newView(view: number): { readonly newView: NewView; readonly base: Tip } | undefined {
     const { quorum } = this.#config;
     assert(view > 0, "the first view has no new-view message");
     const changes = [...this.#changes.values()].filter((change) => change.view === view);
@@ -83,6 +83,6 @@ export class ViewChanges {
     };
     const base = verifyNewView(newView, this.#config, this.#verifier);
     assert(base.ok, "verified view changes justify a new view");
-    return { opening: newView, base: base.value };
+    return { newView, base: base.value };
   }
 }

@@ -54,7 +54,7 @@ export class VoteCounter {
     return vote.index <= accepted || this.ballots.get(vote.author, vote) !== undefined;
   }
 
-  /** Processes the primary's vote for its own proposal. Faults: BAD_SIGNATURE, NOT_PRIMARY. */
+  /** Processes the primary's vote for its own proposal. Error codes: BAD_SIGNATURE, NOT_PRIMARY. */
   onProposal(batch: Batch, vote: Vote, context: VoteContext): Result<undefined> {
     const matchesBatch =
       vote.digest === batch.digest && vote.index === batch.index && vote.phase === "prepare";
@@ -63,7 +63,7 @@ export class VoteCounter {
       : fail("NOT_PRIMARY", "a proposal comes with the vote of its view's primary");
   }
 
-  /** Processes one vote. Faults: BAD_SIGNATURE. */
+  /** Processes one vote. Error codes: BAD_SIGNATURE. */
   onVote(vote: Vote, { view, accepted, minView }: VoteContext): Result<undefined> {
     if (!isNear(vote.index, accepted) || vote.view < minView) return ok(undefined);
     // Replayed votes of this host from failed views would evict its current ones, and it would vote twice for a slot.
@@ -123,7 +123,7 @@ export class VoteCounter {
       }
   }
 
-  /** Processes a certificate: the votes of a quorum. Faults: NO_QUORUM. */
+  /** Processes a certificate: the votes of a quorum. Error codes: NO_QUORUM. */
   onCertificate(
     certificate: VoteCertificate,
     { view, accepted, minView }: VoteContext,

@@ -125,7 +125,7 @@ export const certificateShape: Shape<VoteCertificate> = (value, what) => {
   };
 };
 
-/** Verifies that n−f different writers signed exactly this. Faults: NO_QUORUM. */
+/** Verifies that n−f different writers signed exactly this. Error codes: NO_QUORUM. */
 export function verifyCertificate(
   { votes, ...point }: VoteCertificate,
   config: PbftConfig,

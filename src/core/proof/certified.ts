@@ -13,7 +13,7 @@ export interface Trust {
 /**
  * Verifies that a quorum cosigned a checkpoint. Only the committee in whose epoch the log had that size counts, so an
  * old committee cannot extend the log. Checkpoints from before a split stay valid up to the split point.
- * Faults: MALFORMED_NOTE, WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM.
+ * Error codes: MALFORMED_NOTE, WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM.
  */
 export function verifyCertified(
   { network, verifier }: Trust,

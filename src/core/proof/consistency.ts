@@ -36,7 +36,7 @@ export function writeConsistency({ older, newer, hashes, hops = [] }: Consistenc
   return `${[header, ...hopLines, ...hashes.map(toBase64)].join("\n")}\n\n${older}\n${newer}`;
 }
 
-/** Reads a proof from any source without verifying it. Fault: MALFORMED_PROOF. */
+/** Reads a proof from any source without verifying it. Error code: MALFORMED_PROOF. */
 export function readConsistency(text: string): Result<ConsistencyProof> {
   if (text.length > limits.proofBytesMax)
     return fail("MALFORMED_PROOF", `a proof must not be longer than ${limits.proofBytesMax} bytes`);
@@ -64,7 +64,7 @@ export interface Consistent {
 }
 
 /**
- * Checks that both checkpoints are certified, and that the older log is a prefix of the newer one. Faults: MALFORMED_*,
+ * Checks that both checkpoints are certified, and that the older log is a prefix of the newer one. Error codes: MALFORMED_*,
  * WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM, INCONSISTENT.
  */
 export function checkConsistency(initialTrust: Trust, text: string): Result<Consistent> {

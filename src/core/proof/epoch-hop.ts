@@ -73,7 +73,7 @@ const hopShape: Shape<Omit<EpochHop, "configuration"> & { readonly next: Uint8Ar
   };
 };
 
-/** Reads a hop without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads a hop without verifying it. Error codes: MALFORMED_*, NOT_CANONICAL. */
 function readHop(wire: Uint8Array): Result<EpochHop> {
   const decoded = read(wire, hopShape, "hop");
   if (!decoded.ok) return decoded;
@@ -83,7 +83,7 @@ function readHop(wire: Uint8Array): Result<EpochHop> {
 }
 
 /**
- * Verifies a hop and returns the network in the epoch that it leads to. Faults: MALFORMED_*, WRONG_GROUP, OTHER_EPOCH,
+ * Verifies a hop and returns the network in the epoch that it leads to. Error codes: MALFORMED_*, WRONG_GROUP, OTHER_EPOCH,
  * those of {@link verifyNote}, WRONG_PROOF, GENESIS_*, the algorithm's, and those of {@link refoundedNetwork}.
  */
 export function verifyHop(trust: Trust, wire: Uint8Array): Result<Network> {

@@ -53,7 +53,7 @@ function withCarriedHops(trust: Trust, { epochs }: Json): Trust {
   );
 }
 
-/** Verifies the inclusion proof of a leaf. Faults: MALFORMED_PROOF, WRONG_PROOF, and those of the note. */
+/** Verifies the inclusion proof of a leaf. Error codes: MALFORMED_PROOF, WRONG_PROOF, and those of the note. */
 function verifyLeaf(
   trust: Trust,
   json: Json,

@@ -78,7 +78,7 @@ export function writePathProof(proof: PathProof): string {
   return `${[...lines, ...proof.hashes.map(toBase64)].join("\n")}\n\n${proof.note}`;
 }
 
-/** Reads a proof from any source without verifying it. Fault: MALFORMED_PROOF. */
+/** Reads a proof from any source without verifying it. Error code: MALFORMED_PROOF. */
 export function readPathProof(proofFile: string): Result<PathProof> {
   if (proofFile.length > limits.proofBytesMax)
     return fail("MALFORMED_PROOF", `a proof must not be longer than ${limits.proofBytesMax} bytes`);
@@ -104,7 +104,7 @@ export function readPathProof(proofFile: string): Result<PathProof> {
 
 /**
  * Verifies a proof with the genesis alone: cosignatures, log, state and directories. Of a file's content it proves only
- * digest and size. Faults: MALFORMED_*, WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM, WRONG_PROOF, INCOMPLETE_PROOF, BAD_PATH.
+ * digest and size. Error codes: MALFORMED_*, WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM, WRONG_PROOF, INCOMPLETE_PROOF, BAD_PATH.
  */
 export function checkPathProof(trust: Trust, proofFile: string): Result<ProvenPath> {
   const proof = readPathProof(proofFile);
@@ -126,7 +126,7 @@ export function checkPathProof(trust: Trust, proofFile: string): Result<ProvenPa
   return ok({ ...proven, logSize: checkpoint.size, signers, leaseS, isNewest });
 }
 
-/** Decodes the bytes of a proof file as strict UTF-8. Fault: MALFORMED_PROOF. */
+/** Decodes the bytes of a proof file as strict UTF-8. Error code: MALFORMED_PROOF. */
 export function proofText(bytes: Uint8Array): Result<string> {
   const proofFile = fromUtf8(bytes);
   return proofFile === undefined || utf8(proofFile).length > limits.proofBytesMax

@@ -101,7 +101,7 @@ export function signRefounding(refounding: Refounding, signers: readonly Signer[
   return encodeSigned(encodeBody(refounding), signers, []);
 }
 
-/** Adds signatures to a signed refounding. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Adds signatures to a signed refounding. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function addRefoundingSignatures(
   wire: Uint8Array,
   signers: readonly Signer[],
@@ -195,7 +195,7 @@ export function isRefounding(wire: Uint8Array): boolean {
 }
 
 /**
- * Reads and verifies a refounding against the network in the lost epoch. Faults: MALFORMED_*, WRONG_GROUP, OTHER_EPOCH,
+ * Reads and verifies a refounding against the network in the lost epoch. Error codes: MALFORMED_*, WRONG_GROUP, OTHER_EPOCH,
  * NOT_ADMINISTRATOR, those of the checkpoint, WRONG_PROOF, NOT_POSSESSED, BAD_CHANGE, GENESIS_*, and the algorithm's.
  */
 export function readRefounding(
@@ -238,7 +238,7 @@ export function readRefounding(
 
 /**
  * Verifies a checkpoint from which an epoch can be refounded: one that its committee certified, or the one with which
- * the epoch began, if the committee never certified any. Faults: of {@link verifyNote}.
+ * the epoch began, if the committee never certified any. Error codes: of {@link verifyNote}.
  */
 export function verifyLastCheckpoint(
   { network, verifier }: Trust,
@@ -316,7 +316,7 @@ export function isAliveAfter(
   return checkpoint.size > parent.at.size || leaseS > refounded.timeMs / 1000 + clockSkewS;
 }
 
-/** Verifies a refounding and returns the refounded network. Faults: of {@link readRefounding}, TOO_FEW_SIGNATURES. */
+/** Verifies a refounding and returns the refounded network. Error codes: of {@link readRefounding}, TOO_FEW_SIGNATURES. */
 export function refoundedNetwork(trust: Trust, wire: Uint8Array): Result<Network> {
   const verified = readRefounding(trust, wire);
   if (!verified.ok) return verified;

@@ -19,7 +19,7 @@ type Json = Readonly<Record<string, unknown>>;
 
 /**
  * Verifies a page of skips, whose leaf indexes must rise from `from` on. It does not prove that the page is complete.
- * Faults: MALFORMED_PROOF, WRONG_PROOF, and those of {@link verifyCertified}.
+ * Error codes: MALFORMED_PROOF, WRONG_PROOF, and those of {@link verifyCertified}.
  */
 export function verifySkips(trust: Trust, page: Json, from: number): Result<readonly ProvenSkip[]> {
   const { skips, checkpoint } = page;

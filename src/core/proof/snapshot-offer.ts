@@ -33,7 +33,7 @@ export function encodeOffer({ group, leafIndex, leaf, hashes, note }: SnapshotOf
 }
 
 /**
- * Verifies an offer and returns the snapshot that it names, with the epoch that begins with it. Faults: MALFORMED_*,
+ * Verifies an offer and returns the snapshot that it names, with the epoch that begins with it. Error codes: MALFORMED_*,
  * WRONG_GROUP, those of {@link verifyCertified}, WRONG_PROOF, OTHER_EPOCH if this network has no such epoch yet.
  */
 export function verifyOffer(

@@ -72,7 +72,7 @@ export interface ProvenState {
   readonly tsMs: number;
 }
 
-/** Checks that the log contains the leaf, and returns the state that it names. Faults: MALFORMED_*, WRONG_PROOF. */
+/** Checks that the log contains the leaf, and returns the state that it names. Error codes: MALFORMED_*, WRONG_PROOF. */
 export function provenState(
   proof: Pick<StateProof, "leaf" | "leafIndex" | "hashes" | "body">,
   { size, root }: Pick<Checkpoint, "size" | "root">,
@@ -102,7 +102,7 @@ interface PathQuery {
 }
 
 /**
- * Verifies a proof and returns the entry at this path and height; `undefined` if there was none. Faults: MALFORMED_*,
+ * Verifies a proof and returns the entry at this path and height; `undefined` if there was none. Error codes: MALFORMED_*,
  * WRONG_ORIGIN, OTHER_EPOCH, NO_QUORUM, WRONG_PROOF, INCOMPLETE_PROOF.
  */
 export function provenEntry(
@@ -119,7 +119,7 @@ export function provenEntry(
   return lookupInNodes(proof.nodes, state.value.body.trees, query);
 }
 
-/** Looks up a path below the root `trees` in the given directory nodes. Faults: INCOMPLETE_PROOF, MALFORMED_SHAPE. */
+/** Looks up a path below the root `trees` in the given directory nodes. Error codes: INCOMPLETE_PROOF, MALFORMED_SHAPE. */
 export function lookupInNodes(
   nodes: readonly Uint8Array[],
   trees: Digest | undefined,

@@ -139,7 +139,7 @@ const contentShapes: ContentShapes = {
   },
 };
 
-/** Decodes a request; verifies nothing in it. Faults: MALFORMED_*. */
+/** Decodes a request; verifies nothing in it. Error codes: MALFORMED_*. */
 export function decodeRequest(wire: Uint8Array): Result<RegisterRequest> {
   return read(
     wire,
@@ -256,11 +256,11 @@ export const inventoryEntryShape: Shape<InventoryEntry> = (value, what) => {
   return {
     key: keyShape(key, `${what}.key`),
     at: timestampShape([n ?? null, client ?? null], `${what}.at`),
-    checksum: digest(sum, `${what}.sum`),
+    checksum: digest(sum, `${what}.checksum`),
   };
 };
 
-/** Decodes a reply of any origin. Faults: MALFORMED_*. */
+/** Decodes a reply of any origin. Error codes: MALFORMED_*. */
 export function decodeReply(wire: Uint8Array): Result<RegisterReply> {
   const reply = read(wire, replyShape, "reply");
   return reply.ok ? ok(reply.value) : reply;

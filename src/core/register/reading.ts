@@ -72,7 +72,7 @@ export function encodeReading({ replies, stored }: Reading): Uint8Array {
 }
 
 /**
- * Verifies a reading that an untrusted host collected for this request, and returns the register's record. Faults:
+ * Verifies a reading that an untrusted host collected for this request, and returns the register's record. Error codes:
  * MALFORMED_*, OTHER_EPOCH, NO_QUORUM if too few members responded or too few have the newest record.
  */
 export function verifyReading(

@@ -60,7 +60,7 @@ export function encodeRecord(record: RegisterRecord): Uint8Array {
   return wire;
 }
 
-/** Decodes a record; verifies nothing. Faults: MALFORMED_*. */
+/** Decodes a record; verifies nothing. Error codes: MALFORMED_*. */
 export function decodeRecord(wire: Uint8Array): Result<RegisterRecord> {
   return read(wire, recordShape, "record");
 }

@@ -86,7 +86,7 @@ export class RegisterServer {
   }
 
   /**
-   * Handles one request. Faults: OTHER_EPOCH if the client's epoch is over, BEHIND if this server has not reached it,
+   * Handles one request. Error codes: OTHER_EPOCH if the client's epoch is over, BEHIND if this server has not reached it,
    * NOT_PERMITTED, BAD_SIGNATURE, OVER_QUOTA, NOT_CERTIFIED, NOT_FOUND for requests of a state transfer.
    */
   handle(request: RegisterRequest): Result<HandledRequest> {

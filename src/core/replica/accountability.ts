@@ -18,8 +18,8 @@ import type { WriterOptions } from "./writer-options.ts";
 
 /** Effects that follow from this host's opinions and proofs. `say` broadcasts; `tell` sends to one peer. */
 export type AccountabilityEffect =
-  | { readonly type: "say"; readonly message: HostMessage }
-  | { readonly type: "tell"; readonly peer: Author; readonly message: HostMessage }
+  | { readonly type: "broadcast-host-message"; readonly message: HostMessage }
+  | { readonly type: "send-host-message"; readonly peer: Author; readonly message: HostMessage }
   | ({ readonly type: "submit" } & Submission)
   /** Writers not to wait for, and writers with proven misbehaviour. */
   | {
@@ -32,7 +32,7 @@ export type AccountabilityEffect =
   | { readonly type: "opinions-signed"; readonly statements: readonly SignedStatement[] }
   | { readonly type: "split-proposed"; readonly plan: Result<SplitPlan> }
   | { readonly type: "state"; readonly writes: Writes }
-  | Exclude<SplitEffect, { type: "saw" | "broadcast" | "send" }>;
+  | Exclude<SplitEffect, { type: "misbehaviour-seen" | "broadcast" | "send" }>;
 
 /** An operator's request to propose a split. */
 export interface SplitRequest {
@@ -136,7 +136,7 @@ export class Accountability {
     return this.onEvidence(wire, { isFromPeer: true, atMs });
   }
 
-  /** Handles a proof from a peer, the operator or this host itself. Faults: those of {@link PendingEvidence.add}. */
+  /** Handles a proof from a peer, the operator or this host itself. Error codes: those of {@link PendingEvidence.add}. */
   onEvidence(
     wire: Uint8Array,
     origin: { readonly isFromPeer: boolean; readonly atMs: number },
@@ -146,7 +146,7 @@ export class Accountability {
     const { verdict, isNew } = added.value;
     if (isNew) this.#effects.push({ type: "evidence", verdict });
     if (isNew && verdict.author !== undefined && fitsOrder(wire))
-      this.#effects.push({ type: "say", message: { type: "evidence", wire } });
+      this.#effects.push({ type: "broadcast-host-message", message: { type: "evidence", wire } });
     return { ok: true, value: verdict };
   }
 
@@ -162,11 +162,11 @@ export class Accountability {
       if (author !== undefined && fitsOrder(wire)) this.#sendTo(peer, "evidence", wire);
     for (const { wire } of this.opinions.open) this.#sendTo(peer, "opinion", wire);
     for (const message of this.splitting.handshakeMessages(peer))
-      this.#effects.push({ type: "tell", peer, message });
+      this.#effects.push({ type: "send-host-message", peer, message });
   }
 
   #sendTo(peer: Author, type: "evidence" | "opinion", wire: Uint8Array): void {
-    this.#effects.push({ type: "tell", peer, message: { type, wire } });
+    this.#effects.push({ type: "send-host-message", peer, message: { type, wire } });
   }
 
   /** Returns the effects that are due; called after every input. `atMs` is monotonic time, `nowMs` wall-clock time. */
@@ -178,7 +178,7 @@ export class Accountability {
     this.#pollMonitor(progress.round, atMs);
     this.#publish(atMs, nowMs);
     for (const effect of this.splitting.poll(progress.certified, progress.reachable)) {
-      if (effect.type === "saw") this.onMisbehaviour(effect.evidence, atMs);
+      if (effect.type === "misbehaviour-seen") this.onMisbehaviour(effect.evidence, atMs);
       else this.#effects.push(effect);
     }
     this.#updateStanding();
@@ -194,7 +194,7 @@ export class Accountability {
     monitor.onRound(round, atMs);
     const { changed, probe } = monitor.poll(atMs);
     for (const peer of probe)
-      this.#effects.push({ type: "tell", peer, message: { type: "probe" } });
+      this.#effects.push({ type: "send-host-message", peer, message: { type: "probe" } });
     for (const about of changed) this.opinions.onChanged(about, atMs);
     for (const about of changed)
       this.#effects.push({ type: "opinion", view: this.opinions.view(about, this.#offsetMs) });
@@ -210,7 +210,7 @@ export class Accountability {
     }
     const stalled = this.#stall.durationMs(atMs) > 0 ? opinions.takeStalled(atMs, nowMs) : [];
     for (const { wire } of [...opinions.takeOverdue(atMs), ...stalled])
-      this.#effects.push({ type: "say", message: { type: "opinion", wire } });
+      this.#effects.push({ type: "broadcast-host-message", message: { type: "opinion", wire } });
   }
 
   /** Current opinions on other writers; none on those that have not responded since this host started. */

@@ -29,10 +29,10 @@ export type HostInput =
   /** Batches read back from the log, after `batches-needed`. */
   | { readonly type: "batches"; readonly batches: readonly AcceptedBatch[] }
   /** A change list that execution waited for is stored, or a paused execution may continue. */
-  | { readonly type: "changes-here" }
+  | { readonly type: "changes-stored" }
   /** The operator's opinion on another writer, which overrides the detector's; `undefined` withdraws it. */
   | {
-      readonly type: "operator-says";
+      readonly type: "operator-opinion";
       readonly about: Author;
       readonly opinion: Opinion | undefined;
     }
@@ -53,13 +53,13 @@ export type FollowerInput =
   | { readonly type: "start" }
   /** New commits from an untrusted source: certified batches, and perhaps a checkpoint note. */
   | {
-      readonly type: "news";
+      readonly type: "commits";
       readonly source: string;
       readonly range: BatchRange;
       readonly note: string | undefined;
     }
   /** The same as for a writer. */
-  | Extract<HostInput, { type: "batches" | "changes-here" | "tick" }>;
+  | Extract<HostInput, { type: "batches" | "changes-stored" | "tick" }>;
 
 /** A record that must be durable before any effect of its step is performed. */
 export type HostRecord =
@@ -90,7 +90,11 @@ export type HostEffect =
   /** Names the list and its length, because no state does if one batch both orders and publishes the update. */
   | { readonly type: "changes-needed"; readonly changes: ChangesRef; readonly update: Digest }
   /** The follower processed a source's response. A fault blames the source; what preceded the fault was accepted. */
-  | { readonly type: "news-taken"; readonly source: string; readonly fault: Fault | undefined }
+  | {
+      readonly type: "commits-processed";
+      readonly source: string;
+      readonly fault: Fault | undefined;
+    }
   /** Execution used up its time slice. Yield to other work, then step the state machine with `changes-here`. */
   | { readonly type: "execution-paused" }
   | { readonly type: "certified"; readonly due: DueRecord; readonly note: string }
@@ -135,7 +139,7 @@ export const canWait: Readonly<Record<HostEffect["type"], boolean>> = {
   executed: true,
   mirror: false,
   "changes-needed": false,
-  "news-taken": false,
+  "commits-processed": false,
   "execution-paused": false,
   certified: false,
   certificate: true,
@@ -165,13 +169,13 @@ type RoleSpecificEffect =
   | "split-proposed"
   | "split"
   | "disconnect"
-  | "news-taken";
+  | "commits-processed";
 
 /** Effects that writers and readers perform alike. */
 export type SharedEffect = Exclude<HostEffect, { type: RoleSpecificEffect | "wake" | "violation" }>;
 
 /** What a writer's state machine requires its host to do. */
-export type WriterEffect = Exclude<HostEffect, { type: "news-taken" }>;
+export type WriterEffect = Exclude<HostEffect, { type: "commits-processed" }>;
 
 /** The records and effects of one step of a writer. */
 export type HostStep = Step<HostRecord, WriterEffect>;

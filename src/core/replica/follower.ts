@@ -129,11 +129,11 @@ export class FollowerHost {
     switch (input.type) {
       case "start":
         return this.#start();
-      case "news":
+      case "commits":
         return this.#onCommits(input);
       case "batches":
         return this.#run(this.#executor.acceptDeferred(input.batches));
-      case "changes-here":
+      case "changes-stored":
         return this.#run(this.#executor.run());
       case "tick":
         return [];
@@ -155,15 +155,19 @@ export class FollowerHost {
     return isAtEnd ? [...effects, ...this.#compareEnd()] : effects;
   }
 
-  #onCommits({ source, range, note }: Extract<FollowerInput, { type: "news" }>): FollowerEffect[] {
+  #onCommits({
+    source,
+    range,
+    note,
+  }: Extract<FollowerInput, { type: "commits" }>): FollowerEffect[] {
     const accepted = this.#onRange(range);
-    if (!accepted.ok) return [{ type: "news-taken", source, fault: accepted.error }];
+    if (!accepted.ok) return [{ type: "commits-processed", source, fault: accepted.error }];
     const compared = note === undefined ? ok([]) : this.#onCheckpoint(note);
     const effects = [...accepted.value, ...(compared.ok ? compared.value : [])];
     const fault = compared.ok || this.#isFromPreviousEpoch(note) ? undefined : compared.error;
     if (fault?.code === "STATE_DIVERGED")
       return [{ type: "violation", detail: `${source}: ${fault.detail}` }];
-    return [...effects, { type: "news-taken", source, fault }];
+    return [...effects, { type: "commits-processed", source, fault }];
   }
 
   /** Until a new committee has certified something, honest sources offer the last checkpoint of the one before. */
@@ -210,7 +214,7 @@ export class FollowerHost {
   }
 
   /**
-   * Handles a checkpoint note from an untrusted source. Faults: those of {@link verifyNote}; STATE_DIVERGED if a quorum
+   * Handles a checkpoint note from an untrusted source. Error codes: those of {@link verifyNote}; STATE_DIVERGED if a quorum
    * cosigned a root other than this host's. Then this program has a bug, or more than f writers are Byzantine.
    */
   #onCheckpoint(note: string): Result<readonly FollowerEffect[]> {

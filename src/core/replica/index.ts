@@ -23,7 +23,12 @@ export {
 } from "./effects.ts";
 export { Executor, type ExecutorEffect } from "./executor.ts";
 export { FollowerHost } from "./follower.ts";
-export { type DeliveredMessages, isListenerEntry, keySpaceInfo, Listener } from "./listener.ts";
+export {
+  BroadcastSubscriber,
+  type DeliveredMessages,
+  isSubscriberEntry,
+  keySpaceInfo,
+} from "./listener.ts";
 export { decodeHostMessage, encodeHostMessage, type HostMessage } from "./messages.ts";
 export { initialState, mirrorConfigOf } from "./network-config.ts";
 export type { OpinionView } from "./opinions.ts";

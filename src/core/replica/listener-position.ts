@@ -29,8 +29,8 @@ import {
   type SnapshotEntry,
 } from "../mirror/index.ts";
 
-/** The saved position from which a listener resumes. */
-export interface ListenerPosition {
+/** The saved position from which a subscriber resumes. */
+export interface SubscriberCursor {
   readonly group: Digest;
   readonly epoch: number;
   /** Index of the next message. */
@@ -41,7 +41,7 @@ export interface ListenerPosition {
 }
 
 /** Encodes a position: a few hundred bytes, and about fifty for each client that is remembered. */
-export function encodePosition(position: ListenerPosition): Uint8Array {
+export function encodePosition(position: SubscriberCursor): Uint8Array {
   const { group, epoch, next, state, clients, entries } = position;
   assert(clients.length <= limits.appendersMax, "hosts remember no more clients");
   const numbers = clients.map(({ client, lastRecordNumber, sinceMs, numbers: sequenceNumbers }) => [
@@ -54,8 +54,8 @@ export function encodePosition(position: ListenerPosition): Uint8Array {
   return encode([2, body, fromHex(sha256(body))]);
 }
 
-/** Reads {@link encodePosition}. Faults: MALFORMED_*, NOT_CANONICAL. */
-export function readPosition(encoded: Uint8Array): Result<ListenerPosition> {
+/** Reads {@link encodePosition}. Error codes: MALFORMED_*, NOT_CANONICAL. */
+export function readPosition(encoded: Uint8Array): Result<SubscriberCursor> {
   const body =
     encoded[0] === cborArrayOfThree ? read(encoded, checkedShape, "position") : ok(encoded);
   return body.ok ? read(body.value, positionShape, "position", positionItemsMax) : body;
@@ -91,7 +91,7 @@ const runShape: Shape<readonly [number, number]> = (value, what) => {
   return [natural()(first, `${what}.first`), natural(64)(count, `${what}.count`)];
 };
 
-const clientShape: Shape<ListenerPosition["clients"][number]> = (value, what) => {
+const clientShape: Shape<SubscriberCursor["clients"][number]> = (value, what) => {
   const [client, turn, runs, sinceMs = 0] = fields(3, 1)(value, what);
   const numbers = list(runShape, 64)(runs, `${what}.numbers`).flatMap(([first, count]) =>
     Array.from({ length: count }, (_, i) => first + i),
@@ -99,7 +99,7 @@ const clientShape: Shape<ListenerPosition["clients"][number]> = (value, what) =>
   require(numbers.length <= 64, `${what} has at most 64 numbers`);
   return {
     client: publicKey(client, `${what}.client`),
-    lastRecordNumber: natural()(turn, `${what}.turn`),
+    lastRecordNumber: natural()(turn, `${what}.lastRecordNumber`),
     sinceMs: natural()(sinceMs, `${what}.sinceMs`),
     numbers,
   };
@@ -110,7 +110,7 @@ const entryShape: Shape<SnapshotEntry> = (value, what) => {
   return [text(1024)(key, `${what}.key`), bytes(limits.evidenceBytesMax)(stored, `${what}.value`)];
 };
 
-const positionShape: Shape<ListenerPosition> = (value, what) => {
+const positionShape: Shape<SubscriberCursor> = (value, what) => {
   const [version, group, epoch, next, state, clients, entries] = fields(7)(value, what);
   require(version === 1, `${what} is of version 1`);
   const decoded = decodeState(bytes(limits.frameBytesMax)(state, `${what}.state`));

@@ -44,7 +44,7 @@ import {
   type Writes,
 } from "../mirror/index.ts";
 import { stateAfterSplit } from "../split/index.ts";
-import { encodePosition, type ListenerPosition, readPosition } from "./listener-position.ts";
+import { encodePosition, readPosition, type SubscriberCursor } from "./listener-position.ts";
 import { initialState, mirrorConfigOf } from "./network-config.ts";
 import { refoundedState, successorState } from "./succession.ts";
 
@@ -56,7 +56,7 @@ export interface DeliveredMessages {
 
 /**
  * Messages that decide which client records are duplicates, and where an epoch ends. All others change only trees and
- * opinions, which a listener does not have. Bound: constant.
+ * opinions, which a subscriber does not have. Bound: constant.
  */
 const executedKinds: ReadonlySet<number> = new Set([
   messageKinds.append,
@@ -87,18 +87,18 @@ const valueSpaces: ReadonlySet<string> = new Set([
 ]);
 const emptyValue = new Uint8Array(0);
 
-/** The key spaces that a listener needs, by the first letter of their keys. Bound: constant. */
+/** The key spaces that a subscriber needs, by the first letter of their keys. Bound: constant. */
 const neededSpaces: ReadonlySet<string> = new Set([...existenceSpaces, ...valueSpaces]);
 
-/** The key space of a snapshot entry, and whether a {@link Listener} needs any entries of that space. */
+/** The key space of a snapshot entry, and whether a {@link BroadcastSubscriber} needs any entries of that space. */
 export function keySpaceInfo(key: string): { readonly space: string; readonly isNeeded: boolean } {
   const space = key.charAt(1) === "/" ? key.charAt(0) : "";
   // The slices of the state itself have no key space.
   return { space, isNeeded: space === "" || neededSpaces.has(space) };
 }
 
-/** Whether a {@link Listener} needs this entry of a snapshot. */
-export function isListenerEntry([key, value]: SnapshotEntry, group: Digest): boolean {
+/** Whether a {@link BroadcastSubscriber} needs this entry of a snapshot. */
+export function isSubscriberEntry([key, value]: SnapshotEntry, group: Digest): boolean {
   const { space, isNeeded } = keySpaceInfo(key);
   return isNeeded && (space !== keySpaces.update || isDecision(value, group));
 }
@@ -108,7 +108,7 @@ export function isListenerEntry([key, value]: SnapshotEntry, group: Digest): boo
  * messages that decide which client records are duplicates, and where an epoch ends. The end matters because batches
  * that a committee orders after it are certified too, but void.
  */
-export class Listener {
+export class BroadcastSubscriber {
   readonly #verifier: Verifier;
   #network: Network;
   #config: MirrorConfig;
@@ -127,53 +127,57 @@ export class Listener {
     this.#verifier = verifier;
     this.#network = network;
     this.#config = mirrorConfigOf(network, verifier);
-    this.#state = listenerState(state);
+    this.#state = subscriberState(state);
     this.#before = this.#state;
   }
 
   /** Starts before the network's first batch. */
-  static atGenesis(network: Network, verifier: Verifier): Listener {
+  static atGenesis(network: Network, verifier: Verifier): BroadcastSubscriber {
     const first = defined(lineageOf(network)[0], "the network of the genesis");
-    return new Listener(first, verifier, initialState(first));
+    return new BroadcastSubscriber(first, verifier, initialState(first));
   }
 
   /**
    * Starts at the beginning of an epoch. `state` and `entries` are from its certified snapshot: the encoded state, and
-   * the entries that pass {@link isListenerEntry}. Faults: MALFORMED_*, and those of {@link enter}.
+   * the entries that pass {@link isListenerEntry}. Error codes: MALFORMED_*, and those of {@link enter}.
    */
   static atEpoch(
     network: Network,
     verifier: Verifier,
     snapshot: { readonly state: Uint8Array; readonly entries: Iterable<SnapshotEntry> },
-  ): Result<Listener> {
+  ): Result<BroadcastSubscriber> {
     const before = defined(network.parent, "an epoch with a snapshot follows another one").network;
     const state = decodeState(snapshot.state);
     if (!state.ok) return state;
-    const listener = new Listener(before, verifier, state.value);
-    for (const [key, value] of snapshot.entries) listener.#put(key, value);
-    const entered = listener.enter(network);
-    return entered.ok ? ok(listener) : entered;
+    const subscriber = new BroadcastSubscriber(before, verifier, state.value);
+    for (const [key, value] of snapshot.entries) subscriber.#put(key, value);
+    const entered = subscriber.enter(network);
+    return entered.ok ? ok(subscriber) : entered;
   }
 
-  /** Returns the group, the epoch and the next message of an encoded position. Faults: MALFORMED_*, NOT_CANONICAL. */
+  /** Returns the group, the epoch and the next message of an encoded position. Error codes: MALFORMED_*, NOT_CANONICAL. */
   static decodePosition(
     position: Uint8Array,
-  ): Result<Pick<ListenerPosition, "group" | "epoch" | "next">> {
+  ): Result<Pick<SubscriberCursor, "group" | "epoch" | "next">> {
     return readPosition(position);
   }
 
-  /** Resumes at an encoded position, in the network of its epoch. Faults: as {@link decodePosition}. */
-  static restored(network: Network, verifier: Verifier, position: Uint8Array): Result<Listener> {
+  /** Resumes at an encoded position, in the network of its epoch. Error codes: as {@link decodePosition}. */
+  static restored(
+    network: Network,
+    verifier: Verifier,
+    position: Uint8Array,
+  ): Result<BroadcastSubscriber> {
     const saved = readPosition(position);
     if (!saved.ok) return saved;
     const { group, epoch, state, clients, entries } = saved.value;
     assert(group === network.group, "a position is continued in its own network");
     assert(epoch === network.epoch, "a position is continued in its own epoch");
-    const listener = new Listener(network, verifier, state);
-    for (const [key, value] of entries) listener.#put(key, value);
+    const subscriber = new BroadcastSubscriber(network, verifier, state);
+    for (const [key, value] of entries) subscriber.#put(key, value);
     for (const { client, ...numbers } of clients)
-      listener.#put(stateKeys.appender(client), encodeClientNumbers(numbers));
-    return ok(listener);
+      subscriber.#put(stateKeys.appender(client), encodeClientNumbers(numbers));
+    return ok(subscriber);
   }
 
   get network(): Network {
@@ -203,12 +207,12 @@ export class Listener {
   /**
    * Accepts the next batch, which must be certified. Returns its messages in order, without duplicates. `skips` are the
    * certified skips of this batch. If anything else throws, this throws EXECUTION_FAILED and does not accept the batch:
-   * a listener compares no roots, so it would not notice if it skipped a message that the hosts executed.
+   * a subscriber compares no roots, so it would not notice if it skipped a message that the hosts executed.
    */
   accept(batch: AcceptedBatch, skips: readonly SkipLeaf[] = []): readonly DeliveredMessages[] {
-    assert(batch.index === this.last.index + 1, "a listener leaves out no batch");
+    assert(batch.index === this.last.index + 1, "a subscriber leaves out no batch");
     assert(!this.isOver, "what follows the end of an epoch is void");
-    assert(this.unsupported === undefined, "a listener executes only the versions that it knows");
+    assert(this.unsupported === undefined, "a subscriber executes only the versions that it knows");
     this.#merge();
     const ordered = orderedBatch(batch);
     const { state, writes, appends, events } = this.#execute(ordered, skips);
@@ -219,7 +223,7 @@ export class Listener {
           `cannot execute commit ${batch.index}, and no server proves that the network skipped it; upgrade smalti`,
           { cause: event.cause.error },
         );
-    this.#state = listenerState(state);
+    this.#state = subscriberState(state);
     this.#writes = writes;
     const delivered: DeliveredMessages[] = batch.payloads.flatMap(({ segments }) =>
       segments
@@ -248,7 +252,10 @@ export class Listener {
     for (;;) {
       const step = steps.next();
       if (step.done === true) return step.value;
-      assert(typeof step.value === "number", "a listener executes no update, and needs no changes");
+      assert(
+        typeof step.value === "number",
+        "a subscriber executes no update, and needs no changes",
+      );
     }
   }
 
@@ -289,8 +296,8 @@ export class Listener {
   }
 
   /**
-   * Fault: REFOUNDED if a committee was lost before this later network, and the network continued from a batch before
-   * this listener's last one.
+   * Error code: REFOUNDED if a committee was lost before this later network, and the network continued from a batch before
+   * this subscriber's last one.
    */
   stillValidIn(later: Network): Result<void> {
     const base = refoundingsOf(later).find(
@@ -302,14 +309,14 @@ export class Listener {
   }
 
   /**
-   * Continues in the next epoch, or in a group that split off. Faults: REFOUNDED if the network continues from an
+   * Continues in the next epoch, or in a group that split off. Error codes: REFOUNDED if the network continues from an
    * earlier batch, because its committee was lost; FORK if its committee certified an end of the epoch that differs
    * from the ordered one.
    */
   enter(network: Network): Result<void> {
     const { at, network: before } = defined(network.parent, "a later network has a parent");
-    assert(before.group === this.#network.group, "a listener enters the network that follows");
-    assert(before.epoch === this.#network.epoch, "a listener leaves out no epoch");
+    assert(before.group === this.#network.group, "a subscriber enters the network that follows");
+    assert(before.epoch === this.#network.epoch, "a subscriber leaves out no epoch");
     const isEpoch = network.group === before.group && at.refounded === undefined;
     const valid = this.stillValidIn(network);
     if (!valid.ok) return valid;
@@ -320,14 +327,14 @@ export class Listener {
     if (!isAtEnd || isEpoch !== this.isOver)
       return fail("FORK", "the committee certified another end of its epoch than it ordered");
     this.#merge();
-    // The log of a listener lacks the leaves of trees. Only its size matters to what follows.
+    // The log of a subscriber lacks the leaves of trees. Only its size matters to what follows.
     const state = { ...this.#state, log: logOfSize(at.size) };
     if (!isEpoch) this.#forgetClients();
     const begin = at.refounded === undefined ? stateAfterSplit : refoundedState;
     const initial = isEpoch ? successorState(state, network) : begin(state, network).state;
     this.#network = network;
     this.#config = mirrorConfigOf(network, this.#verifier);
-    this.#state = listenerState(initial);
+    this.#state = subscriberState(initial);
     this.#before = this.#state;
     return ok(undefined);
   }
@@ -347,7 +354,7 @@ export class Listener {
   position(next: number): Uint8Array {
     assert(next >= this.#before.messages && next <= this.next, "the position is at the last batch");
     if (next === this.next) this.#merge();
-    const clients: ListenerPosition["clients"][number][] = [];
+    const clients: SubscriberCursor["clients"][number][] = [];
     const entries: SnapshotEntry[] = [];
     for (const [key, value] of this.#entries) {
       const space = key.charAt(0);
@@ -361,11 +368,11 @@ export class Listener {
 }
 
 /**
- * The part of the state that a listener follows. Every field is named, without a spread, so that the compiler forces a
+ * The part of the state that a subscriber follows. Every field is named, without a spread, so that the compiler forces a
  * decision about each new one. A field may be kept only if all messages that change it are in `executedKinds`, and all
  * store entries that execution reads for it are in `neededSpaces`.
  */
-function listenerState(state: MirrorState): MirrorState {
+function subscriberState(state: MirrorState): MirrorState {
   const { policy } = state;
   return {
     protocol: state.protocol,

@@ -124,7 +124,7 @@ export function isLaterMessage([head = 0, size, kind = 0]: Uint8Array): boolean 
   return head > 0x80 && head < 0x98 && size === 0x18 && kind >= 0x80;
 }
 
-/** Decodes a frame that does not belong to the consensus algorithm. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Decodes a frame that does not belong to the consensus algorithm. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function decodeHostMessage(frame: Uint8Array): Result<HostMessage> {
   return read(frame, messageShape, "message");
 }

@@ -64,7 +64,7 @@ export function initialState(network: Network): MirrorState {
   });
 }
 
-/** Returns the other group of the split that this network came from. Faults: those of {@link readGroup}, NO_SIBLING. */
+/** Returns the other group of the split that this network came from. Error codes: those of {@link readGroup}, NO_SIBLING. */
 function verifySibling(wire: Uint8Array, network: Network, verifier: Verifier): Result<Digest> {
   const { parent, group } = firstEpochOf(network);
   if (parent === undefined) return fail("NO_SIBLING", "this network did not come from a split");

@@ -148,7 +148,7 @@ export class Opinions {
     return this.#others.map((about) => this.#sign(about, nowMs, offsetMs));
   }
 
-  /** Handles a statement that a peer sent directly. Faults: those of {@link readStatement}. */
+  /** Handles a statement that a peer sent directly. Error codes: those of {@link readStatement}. */
   onStatement(wire: Uint8Array): Result<void> {
     const read = readStatement(wire, this.#options.network, this.#options.verifier);
     if (!read.ok) return read;

@@ -108,7 +108,7 @@ export class PendingEvidence {
   }
 
   /**
-   * Verifies a proof, and keeps it if its offence is new. `isFromPeer`: another writer sent it. Faults: those of {@link
+   * Verifies a proof, and keeps it if its offence is new. `isFromPeer`: another writer sent it. Error codes: those of {@link
    * judge}, and TOO_MANY_STRANGERS if too many proofs against non-writers are pending.
    */
   add(

@@ -24,7 +24,7 @@ export interface PlanInput {
 
 /**
  * Proposes a plan to split (`dag.md` §15). It does so only if ordering has stalled for `splitAfterMs` and neither side
- * would have a quorum. Faults: NOT_STALLED, WRONG_SIDES if this host cannot join its friend, and those of {@link divide}.
+ * would have a quorum. Error codes: NOT_STALLED, WRONG_SIDES if this host cannot join its friend, and those of {@link divide}.
  */
 export function proposeSplit(input: PlanInput): Result<SplitPlan> {
   const { network, stalledMs, splitAfterMs, convicted } = input;

@@ -65,14 +65,14 @@ function isSamePoint(a: CertifiedPoint, b: CertifiedPoint): boolean {
 
 export type SplitEffect =
   /** Broadcasts a message to all writers. */
-  | { readonly type: "say"; readonly message: HostMessage }
+  | { readonly type: "broadcast-host-message"; readonly message: HostMessage }
   /** Sends a message to one writer. */
-  | { readonly type: "tell"; readonly peer: Author; readonly message: HostMessage }
+  | { readonly type: "send-host-message"; readonly peer: Author; readonly message: HostMessage }
   | { readonly type: "guard-split"; readonly record: JoinRecord }
   /** All members of a side have signed, which founds its group. */
   | { readonly type: "split"; readonly wire: Uint8Array; readonly isMine: boolean }
   /** This host detected misbehaviour. */
-  | { readonly type: "saw"; readonly evidence: Evidence }
+  | { readonly type: "misbehaviour-seen"; readonly evidence: Evidence }
   /** A certified checkpoint from a plan. It may be new to this host. */
   | { readonly type: "checkpoint"; readonly note: string };
 
@@ -162,7 +162,7 @@ export class Splitting {
   }
 
   /**
-   * Verifies and remembers a plan from the operator or a peer. A known plan costs no more than a hash. Faults: those of
+   * Verifies and remembers a plan from the operator or a peer. A known plan costs no more than a hash. Error codes: those of
    * {@link readPlan}; TOO_MANY_PLANS if the peer exceeds its rate limit, or the source has too many open plans.
    */
   addPlan(
@@ -228,7 +228,7 @@ export class Splitting {
     const state = this.#plans.get(id);
     if (state === undefined) return;
     state.joining.add(this.#self);
-    this.#effects.push({ type: "say", message: this.#positionMessage(state) });
+    this.#effects.push({ type: "broadcast-host-message", message: this.#positionMessage(state) });
   }
 
   /**
@@ -250,7 +250,7 @@ export class Splitting {
     return { type: "split", wire };
   }
 
-  /** Handles a peer's position on a plan. Faults: those of {@link addPlan}, BAD_SIGNATURE. */
+  /** Handles a peer's position on a plan. Error codes: those of {@link addPlan}, BAD_SIGNATURE. */
   onMessage(peer: Author, wire: Uint8Array, atMs: number): Result<void> {
     const position = read(
       wire,
@@ -272,7 +272,11 @@ export class Splitting {
     const state = this.#plans.get(plan.value.id);
     // The peer may still count a consent that this host gave before a restart, so send it the current position.
     if (state !== undefined && !before.has(plan.value.id))
-      this.#effects.push({ type: "tell", peer, message: this.#positionMessage(state) });
+      this.#effects.push({
+        type: "send-host-message",
+        peer,
+        message: this.#positionMessage(state),
+      });
     if (state === undefined || sideOf(plan.value, peer) === undefined) return ok(undefined);
     // A peer that has forgotten its consent, as in a restart, has not consented.
     if (position.value.isJoining) state.joining.add(peer);
@@ -302,7 +306,7 @@ export class Splitting {
       assert(first.body !== second.body, "a writer that signed twice joined two groups");
       const { size } = state.plan.parent;
       const evidence: Evidence = { kind: "double-split", author, size, first, second };
-      this.#effects.push({ type: "saw", evidence });
+      this.#effects.push({ type: "misbehaviour-seen", evidence });
     }
   }
 
@@ -331,7 +335,7 @@ export class Splitting {
     if (!joining.has(this.#self) || signatures.has(this.#self)) return;
     if ((certified?.size ?? 0) <= plan.parent.size) return;
     joining.delete(this.#self);
-    this.#effects.push({ type: "say", message: this.#positionMessage(state) });
+    this.#effects.push({ type: "broadcast-host-message", message: this.#positionMessage(state) });
   }
 
   /** Whether all members of this host's side are connected. One that is not may have forgotten its consent. */
@@ -365,7 +369,7 @@ export class Splitting {
     this.#joined = { group, size, plan: plan.id, wire: plan.wire };
     this.#effects.push({ type: "guard-split", record: this.#joined });
     state.signatures.set(this.#self, signJoin(plan, side, this.#signer));
-    this.#effects.push({ type: "say", message: this.#positionMessage(state) });
+    this.#effects.push({ type: "broadcast-host-message", message: this.#positionMessage(state) });
   }
 
   /** Founds the group of a side once all its members have signed. */

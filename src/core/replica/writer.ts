@@ -146,9 +146,9 @@ export class WriterHost {
       }
       case "batches":
         return this.#onReplicaEffects(this.#replica.acceptDeferred(input.batches, nowMs));
-      case "changes-here":
+      case "changes-stored":
         return this.#onReplicaEffects(this.#replica.resumeExecution(nowMs));
-      case "operator-says":
+      case "operator-opinion":
         return this.#accountability?.overrideOpinion(
           input.about,
           input.opinion,
@@ -431,9 +431,9 @@ export class WriterHost {
 
   #onAccountabilityEffect(effect: AccountabilityEffect, nowMs: number): void {
     switch (effect.type) {
-      case "say":
+      case "broadcast-host-message":
         return this.#broadcast(effect.message);
-      case "tell":
+      case "send-host-message":
         return this.#send(effect.peer, effect.message);
       case "submit":
       case "standing":

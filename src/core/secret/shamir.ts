@@ -74,7 +74,7 @@ export interface RestoredSecret {
   readonly wrong: readonly SecretShare[];
 }
 
-/** Restores a secret from any valid shares among the given ones. Faults: TOO_FEW_SHARES, SHARES_CONTRADICT. */
+/** Restores a secret from any valid shares among the given ones. Error codes: TOO_FEW_SHARES, SHARES_CONTRADICT. */
 export function restoreSecret(shares: readonly SecretShare[]): Result<RestoredSecret> {
   const distinct = [
     ...new Map(shares.map((share) => [`${share.number} ${sha256(share.bytes)}`, share])).values(),

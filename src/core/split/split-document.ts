@@ -129,7 +129,7 @@ const planShape: Shape<Omit<SplitPlan, "id" | "wire">> = (value, what) => {
 };
 
 /**
- * Reads and verifies a plan from any source against the network that would split. Faults: TOO_LONG, MALFORMED_*,
+ * Reads and verifies a plan from any source against the network that would split. Error codes: TOO_LONG, MALFORMED_*,
  * WRONG_GROUP, NO_QUORUM and other faults of the checkpoint, WRONG_SIDES if the opinions do not justify these groups.
  */
 export function readPlan(
@@ -307,7 +307,7 @@ const groupShape = (
   };
 };
 
-/** Reads and verifies the founding document of a group. Faults: those of {@link readPlan}, and NOT_JOINED. */
+/** Reads and verifies the founding document of a group. Error codes: those of {@link readPlan}, and NOT_JOINED. */
 export function readGroup(
   wire: Uint8Array,
   trust: { readonly network: Network; readonly verifier: Verifier },

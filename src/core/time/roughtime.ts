@@ -146,7 +146,7 @@ export function delegate(
   return { key: owner.publicKey, signer, certificate: encodeFields({ SIG, DELE }), endS };
 }
 
-/** Responds to a request. Fault: MALFORMED for anything but a request of this version to this host. */
+/** Responds to a request. Error code: MALFORMED for anything but a request of this version to this host. */
 export function respondWithTime(
   request: Uint8Array,
   { key, signer, certificate }: Delegation,
@@ -194,7 +194,7 @@ function verifyDelegation(
   return isSigned ? { signer, sinceS: readTimestamp(MINT), endS: readTimestamp(MAXT) } : undefined;
 }
 
-/** Verifies a response to a request. Faults: BAD_SIGNATURE, WRONG_ANSWER. */
+/** Verifies a response to a request. Error codes: BAD_SIGNATURE, WRONG_ANSWER. */
 export function readTime(
   wire: Uint8Array,
   expected: { readonly request: Uint8Array; readonly key: PublicKey; readonly verifier: Verifier },

@@ -18,5 +18,5 @@ export interface BlobStoreOptions {
   /** Called before the index is rebuilt from the bucket. */
   readonly onRecovery?: () => void;
   /** Called when the bucket becomes unreachable or rejects requests. It is called again only after a success. */
-  readonly onTrouble?: (reason: string) => void;
+  readonly onError?: (reason: string) => void;
 }

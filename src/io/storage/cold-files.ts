@@ -36,7 +36,7 @@ export class ColdFiles {
   readonly #index: ColdIndex;
   readonly #bucket: ClaimedBucket;
   readonly cache: ColdCache;
-  readonly #onTrouble: (reason: string) => void;
+  readonly #onError: (reason: string) => void;
   readonly #stop = new AbortController();
   /**
    * Files that could not be restored intact. They are reported until the host is stopped for the repair. Bound: at most
@@ -62,7 +62,7 @@ export class ColdFiles {
       readonly index: StateStore;
       readonly bucket: ClaimedBucket;
       readonly cacheBytes: number;
-      readonly onTrouble?: (reason: string) => void;
+      readonly onError?: (reason: string) => void;
     },
   ) {
     this.#directory = directory;
@@ -76,7 +76,7 @@ export class ColdFiles {
       signal: this.#stop.signal,
       onFull: () => this.#wake(),
     });
-    this.#onTrouble = options.onTrouble ?? (() => undefined);
+    this.#onError = options.onError ?? (() => undefined);
   }
 
   /**
@@ -186,7 +186,7 @@ export class ColdFiles {
         backoff.reset();
       } catch (error) {
         const reason = error instanceof Error ? error.message : String(error);
-        if (this.#lastError === undefined) this.#onTrouble(reason);
+        if (this.#lastError === undefined) this.#onError(reason);
         this.#lastError = reason;
       }
       const delayMs = backoff.next() * (0.5 + Math.random());
@@ -245,7 +245,7 @@ export class ColdFiles {
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
       this.#deleteError = `removed files are still in the bucket: ${reason}`;
-      if (previousError === undefined) this.#onTrouble(this.#deleteError);
+      if (previousError === undefined) this.#onError(this.#deleteError);
     }
   }
 

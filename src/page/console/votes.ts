@@ -2,7 +2,9 @@ import { Author, type Digest, limits } from "../../core/base/index.ts";
 import { read } from "../../core/codec/index.ts";
 import {
   type Commit,
+  type CommitHeaders,
   commitDigest,
+  commitHeadersShape,
   type DagConfig,
   type DagSetting,
   type Decision,
@@ -10,8 +12,6 @@ import {
   decideFrom,
   encodeCommit,
   Graph,
-  type OutlinedCommit,
-  outlineShape,
   refKey,
   type Vertex,
   verifySignedHeader,
@@ -30,8 +30,8 @@ const sliceMs = 50;
 /** The number of rounds after the last commit that are considered. */
 const aheadMax = 8;
 
-const commitsIn = (outline: readonly OutlinedCommit[]): readonly Commit[] =>
-  outline.flatMap(({ commit }) => commit ?? []);
+const commitsIn = (commitHeaders: readonly CommitHeaders[]): readonly Commit[] =>
+  commitHeaders.flatMap(({ commit }) => commit ?? []);
 
 /** The newest rounds, decided again from the votes. */
 export interface Votes {
@@ -56,19 +56,19 @@ export async function loadVotes(url: string, trust: Trust): Promise<Votes | unde
   const first = trust.network.parent?.at.commit.index ?? 0;
   const after = Math.max(first, Number(commit) - commitsMax);
   const wire = await getBytes(`${url}/.smalti/v1/commits?after=${after}&tell=headers`);
-  const outline = read(wire, outlineShape, "commits");
-  if (!outline.ok || outline.value.length < 2) return undefined;
-  const states = await loadStates(url, outline.value).catch(() => new Map<number, string>());
-  return { ...(await recount(outline.value, setting, trust)), states };
+  const commitHeaders = read(wire, commitHeadersShape, "commits");
+  if (!commitHeaders.ok || commitHeaders.value.length < 2) return undefined;
+  const states = await loadStates(url, commitHeaders.value).catch(() => new Map<number, string>());
+  return { ...(await recount(commitHeaders.value, setting, trust)), states };
 }
 
 /** A state has the time of the commit that published it. */
 async function loadStates(
   url: string,
-  outline: readonly OutlinedCommit[],
+  commitHeaders: readonly CommitHeaders[],
 ): Promise<ReadonlyMap<number, string>> {
   const json = await askJson(`${url}/.smalti/v1/heights?limit=${statesMax}`);
-  const byTime = new Map(commitsIn(outline).map(({ tsMs, index }) => [tsMs, index]));
+  const byTime = new Map(commitsIn(commitHeaders).map(({ tsMs, index }) => [tsMs, index]));
   const states = new Map<number, string>();
   for (const row of rowsIn(json, "heights").slice(0, statesMax)) {
     const index = byTime.get(Number(row["tsMs"]));
@@ -98,14 +98,14 @@ function countCertified(
 }
 
 async function recount(
-  outline: readonly OutlinedCommit[],
+  commitHeaders: readonly CommitHeaders[],
   setting: DagSetting,
   trust: Trust,
 ): Promise<Omit<Votes, "states">> {
-  const claimed = commitsIn(outline);
+  const claimed = commitsIn(commitHeaders);
   const span = (claimed.at(-1)?.leader.round ?? 0) - (claimed[0]?.leader.round ?? 0);
   if (span < 0 || span > spanMax) throw new ResponseError("commits", 422);
-  const { graph, voters } = await buildGraph(outline, dagConfig(trust, setting), trust);
+  const { graph, voters } = await buildGraph(commitHeaders, dagConfig(trust, setting), trust);
   const certified = claimed.slice(0, countCertified(claimed, voters, trust));
   // Without all blocks, the recount could differ even though every writer is honest.
   const hasAllBlocks = certified.every(({ blocks }) =>
@@ -149,7 +149,7 @@ function dagConfig({ network }: Trust, setting: DagSetting): DagConfig {
 
 /** Verifies every signature, in time slices. Ignores blocks with an invalid signature. */
 async function buildGraph(
-  outline: readonly OutlinedCommit[],
+  commitHeaders: readonly CommitHeaders[],
   config: DagConfig,
   { verifier }: Trust,
 ): Promise<{
@@ -159,10 +159,10 @@ async function buildGraph(
 }> {
   const graph = new Graph<Vertex>();
   const voters = new Map<string, Set<number>>();
-  const last = (commitsIn(outline).at(-1)?.leader.round ?? 0) + aheadMax;
+  const last = (commitsIn(commitHeaders).at(-1)?.leader.round ?? 0) + aheadMax;
   const seen = new Set<Digest>();
   let sinceMs = performance.now();
-  for (const signed of outline.flatMap(({ headers }) => headers)) {
+  for (const signed of commitHeaders.flatMap(({ headers }) => headers)) {
     if (performance.now() - sinceMs > sliceMs) {
       await new Promise((done) => setTimeout(done));
       sinceMs = performance.now();

@@ -227,7 +227,7 @@ test("the only source that has a blob gets its time, however long the others tak
   const [hint = ""] = line.urls;
   const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
   const fetcher = new BlobFetcher({ ...parts, sources: () => [hint, ...others] });
-  await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint, needOf: () => "if-there" });
+  await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint, needOf: () => "best-effort" });
   assert.deepEqual([parts.blobs.has(digestOf(bytes)), line.asked], [true, 2]);
 });
 
@@ -281,7 +281,7 @@ const nothing = (response: ServerResponse) => response.end();
 async function fetchOne(
   t: TestContext,
   writers: readonly { url: string }[],
-  need: "yes" | "if-there" = "yes",
+  need: "yes" | "best-effort" = "yes",
 ) {
   const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
   const fetcher = new BlobFetcher({ ...parts, sources: () => writers.map(({ url }) => url) });
@@ -307,7 +307,7 @@ describe("slow writers take turns", { concurrency: true, timeout: 30_000 }, () =
 
   test("false claims end ever fewer turns, and make nobody give up the content", async (t) => {
     const writers = [await claimant(t, afterSilence(4500)), await claimant(t, nothing)];
-    await fetchOne(t, writers, "if-there");
+    await fetchOne(t, writers, "best-effort");
   });
 
   test("one that is slow does not end its own turn", async (t) => {

@@ -64,7 +64,7 @@ function loopOf(clock: Clock): {
   return {
     ask: async (ms) => {
       laterMs = ms;
-      loop.push({ type: "changes-here" });
+      loop.push({ type: "changes-stored" });
       await clock.pass(0);
     },
     ticks: () => ticks,

@@ -40,7 +40,7 @@ test("property: only content that a retained height still has is fetched", () =>
             ? "no"
             : at(newest, name) === digest
               ? "yes"
-              : "if-there";
+              : "best-effort";
           assert.equal(need("tree", name, digest as Digest), expected);
         }
       }

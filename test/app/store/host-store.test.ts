@@ -38,7 +38,7 @@ describe("recovery of what a host has signed", () => {
   async function opened(
     isAway = false,
   ): Promise<{ readonly store: HostStore; readonly found: HostRecovery }> {
-    const { store, isGuardWhole } = await openHostStore("/data", {
+    const { store, isGuardIntact } = await openHostStore("/data", {
       files: disk,
       keysDirectory: "/keys",
       openState: async () => state,
@@ -46,7 +46,7 @@ describe("recovery of what a host has signed", () => {
       removeAll: async () => state.clear(),
     });
     const self = isAway ? undefined : Author(0);
-    const about = { isGuardWhole, self, genesisFile: "genesis.json", isAway };
+    const about = { isGuardIntact, self, genesisFile: "genesis.json", isAway };
     const found = await store.recover(network, about);
     return { store, found };
   }

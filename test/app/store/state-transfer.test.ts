@@ -33,7 +33,7 @@ async function offering(): Promise<{
 }> {
   const world = new EpochWorld(90);
   await world.boot();
-  world.everyHostAsks(100);
+  world.startPolling(100);
   for (let i = 0; i < 20; i++) {
     world.send();
     await world.run(50);

@@ -26,13 +26,13 @@ test("a host that knows of later batches waits at no source that lacks them", as
   );
   await Promise.all(servers.map((server) => once(server, "listening")));
   const ports = servers.map((server) => (server.address() as AddressInfo).port);
-  const anchors = ports.map((port) => `http://127.0.0.1:${port}`);
+  const bootstrapPeers = ports.map((port) => `http://127.0.0.1:${port}`);
   const asker = new CommitPoller({
-    broadcast: new PlumtreeBroadcast({ anchors, random: new Prng(1), followedMax: 1 }),
+    broadcast: new PlumtreeBroadcast({ bootstrapPeers, random: new Prng(1), followedMax: 1 }),
     consumer: {
       protocol: network.consensus,
       progress: noProgress,
-      stage: { group: "0".repeat(64) as never, epoch: 2, known: 2 },
+      followedEpoch: { group: "0".repeat(64) as never, epoch: 2, known: 2 },
       mayRequest: true,
       isReady: true,
       isBehind: true,

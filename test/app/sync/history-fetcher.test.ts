@@ -18,7 +18,7 @@ const log = { debug: silent, info: silent, warn: silent, error: silent };
 async function secondEpoch(): Promise<EpochWorld> {
   const world = new EpochWorld(92);
   await world.boot();
-  world.everyHostAsks(100);
+  world.startPolling(100);
   world.change({ kind: "end-epoch" });
   for (let i = 0; i < 100 && world.newest.epoch < 1; i++) await world.run(200);
   return world;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { algorithms, consensusOf } from "../../../src/app/shared/genesis/index.ts";
 import { judge } from "../../../src/core/accountability/index.ts";
 import { fromHex } from "../../../src/core/base/index.ts";
@@ -18,7 +18,7 @@ const bodies: readonly (readonly [code: number, body: Value])[] = [
 ];
 
 test("evidence of another algorithm's misbehaviour convicts nobody and crashes no host", () => {
-  const { verifier } = signaturesOf(false);
+  const { verifier } = createSignatures(false);
   let judged = 0;
   for (const consensus of ["dag", "pbft", "collector"] as const) {
     const genesis = {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
-import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { Prng, type PublicKey } from "../../../src/core/base/index.ts";
 import {
   FollowerSlots,
@@ -24,7 +24,7 @@ import {
 import { PeerView } from "../../../src/core/broadcast/peer-view.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 
-const { signer, verifier } = signaturesOf(false);
+const { signer, verifier } = createSignatures(false);
 const group = sha256(Buffer.from("network"));
 const nowS = 1_700_000_000;
 
@@ -122,8 +122,8 @@ describe("gossip between two hosts", () => {
   const gossipOf = (
     name: string,
     commit: number,
-    anchors: readonly string[],
-    { isReachable = true, isAnchor = false, own = () => recordOf(name) } = {},
+    bootstrapPeers: readonly string[],
+    { isReachable = true, isBootstrapPeer = false, own = () => recordOf(name) } = {},
   ): Gossip =>
     new Gossip({
       group,
@@ -131,9 +131,9 @@ describe("gossip between two hosts", () => {
       verifier,
       random: new Prng(1),
       secret: Buffer.alloc(32, 1),
-      anchors: () =>
-        anchors.map((one) => ({ url: `http://${one}.example`, key: signer(one).publicKey })),
-      isAnchor: () => isAnchor,
+      bootstrapPeers: () =>
+        bootstrapPeers.map((one) => ({ url: `http://${one}.example`, key: signer(one).publicKey })),
+      isBootstrapPeer: () => isBootstrapPeer,
       ownRecord: () => (isReachable ? own() : undefined),
       progress: () => at(commit),
       onClaim: (url, progress) => void heard.push(`${name}: ${url} is at ${progress.commit}`),
@@ -162,8 +162,8 @@ describe("gossip between two hosts", () => {
   });
 
   test("a writer tells another one that was away where it is", () => {
-    const present = gossipOf("present", 9, ["away"], { isAnchor: true });
-    const away = gossipOf("away", 5, ["gone"], { isAnchor: true });
+    const present = gossipOf("present", 9, ["away"], { isBootstrapPeer: true });
+    const away = gossipOf("away", 5, ["gone"], { isBootstrapPeer: true });
     // It has other neighbours, which it asks most of the time.
     for (let i = 0; i < 9; i++) present.view.offer(recordOf(`reader${i}`), nowS);
     for (let at = 0; at < 6; at++) {
@@ -259,12 +259,12 @@ describe("the sources that a reader follows", () => {
     size: commit,
     leaseS,
   });
-  const anchors = ["w0", "w1", "w2", "w3"];
+  const bootstrapPeers = ["w0", "w1", "w2", "w3"];
   const begun = (
     neighbours: readonly string[] = [],
   ): { following: PlumtreeBroadcast; asks: readonly SourceRequest[] } => {
     const following = new PlumtreeBroadcast({
-      anchors,
+      bootstrapPeers,
       neighbours: () => neighbours,
       random: new Prng(4),
       followedMax: 2,
@@ -275,7 +275,7 @@ describe("the sources that a reader follows", () => {
 
   test("a clock that was ahead and is put right does not keep a reader from asking", () => {
     const following = new PlumtreeBroadcast({
-      anchors: ["w0"],
+      bootstrapPeers: ["w0"],
       random: new Prng(4),
       followedMax: 1,
     });
@@ -302,7 +302,7 @@ describe("the sources that a reader follows", () => {
       "announced news may still arrive from the sending source",
     );
     following.onProgress(at(1));
-    following.onResult(eager, "news", nowS * 1000 + 30);
+    following.onResult(eager, "delivered", nowS * 1000 + 30);
     assert.equal(following.followed[0], eager.source);
     const later = following.due(nowS * 1000 + 400).map(({ mode }) => mode);
     assert.ok(!later.includes("now"), "news that arrived are not requested");
@@ -315,7 +315,7 @@ describe("the sources that a reader follows", () => {
     const late = following.due(nowS * 1000 + 301).find(({ mode }) => mode === "now");
     assert.equal(late?.source, lazy.source);
     following.onProgress(at(1));
-    following.onResult(late ?? assert.fail(), "news", nowS * 1000 + 310);
+    following.onResult(late ?? assert.fail(), "delivered", nowS * 1000 + 310);
     const next = following.due(nowS * 1000 + 311);
     assert.deepEqual(next, [{ source: lazy.source, mode: "eager" }]);
     assert.notEqual(mute.source, following.followed[0]);
@@ -326,7 +326,7 @@ describe("the sources that a reader follows", () => {
     const [eager, lazy] = asks as [SourceRequest, SourceRequest];
     for (const { source } of asks) following.onClaim(source, at(1_000_000), nowS * 1000);
     following.onProgress(at(1));
-    following.onResult(eager, "news", nowS * 1000 + 400);
+    following.onResult(eager, "delivered", nowS * 1000 + 400);
     following.onClaim(eager.source, at(1_000_000), nowS * 1000 + 400);
     assert.deepEqual(following.due(nowS * 1000 + 800), [{ source: eager.source, mode: "eager" }]);
     assert.notEqual(lazy.source, eager.source);
@@ -337,7 +337,7 @@ describe("the sources that a reader follows", () => {
     const [, lazy] = asks as [SourceRequest, SourceRequest];
     following.onResult(lazy, { ahead: at(1_000_000) }, nowS * 1000);
     const tried = following.due(nowS * 1000 + 301).find(({ mode }) => mode === "now");
-    following.onResult(tried ?? assert.fail(), "nothing", nowS * 1000 + 302);
+    following.onResult(tried ?? assert.fail(), "empty", nowS * 1000 + 302);
     const next = following.due(nowS * 1000 + 303).map(({ source }) => source);
     assert.ok(!next.includes(lazy.source), `${next}`);
   });
@@ -352,7 +352,7 @@ describe("the sources that a reader follows", () => {
   test("a reader asks a writer once its neighbours delivered no new commits for 150 s", () => {
     let misled = 0;
     const following = new PlumtreeBroadcast({
-      anchors,
+      bootstrapPeers,
       neighbours: () => ["r1", "r2"],
       random: new Prng(5),
       followedMax: 2,
@@ -363,9 +363,9 @@ describe("the sources that a reader follows", () => {
     following.due(nowS * 1000 + 1);
     assert.ok(!following.due((nowS + 149) * 1000).some(({ mode }) => mode === "now"));
     const [rescue] = following.due((nowS + 151) * 1000).filter(({ mode }) => mode === "now");
-    assert.ok(rescue !== undefined && anchors.includes(rescue.source));
+    assert.ok(rescue !== undefined && bootstrapPeers.includes(rescue.source));
     following.onProgress(at(9, nowS + 150));
-    following.onResult(rescue, "news", (nowS + 151) * 1000);
+    following.onResult(rescue, "delivered", (nowS + 151) * 1000);
     assert.equal(misled, 1);
   });
 });

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { independenceFaults, type Member } from "../../../src/core/committee/index.ts";
 
-const { signer } = signaturesOf(true);
+const { signer } = createSignatures(true);
 
 function member(name: string, labels: Readonly<Record<string, string>> = {}): Member {
   const [nodeKey, blockKey, cosignKey] = ["node", "block", "cosign"].map(

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ownBlock, through } from "../../../sim/adversaries/adversary.ts";
-import { Clients, planOf, troubles, World } from "../../../sim/index.ts";
+import { interceptOutgoing, ownBlock } from "../../../sim/adversaries/adversary.ts";
+import { Clients, faultKinds, planOf, World } from "../../../sim/index.ts";
 import { Author, Prng } from "../../../src/core/base/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
 import { genesisRef, type VerifiedBlock } from "../../../src/core/dag/index.ts";
@@ -52,15 +52,15 @@ test("where three may cheat, a late writer makes the blocks of the rounds that i
 });
 
 test("ten writers order, although three cheaters shun leaders and honest ones learn rounds late", async () => {
-  const plan = planOf(7, { n: 10, adversary: "shunner", off: troubles, readers: 0 });
-  const weather = { ...plan.weather, delayMs: 1 };
+  const plan = planOf(7, { n: 10, adversary: "shunner", off: faultKinds, readers: 0 });
+  const conditions = { ...plan.conditions, delayMs: 1 };
   const corrupt = new Map([7, 8, 9].map((author) => [author, "shunner" as const]));
-  const still = { liars: new Map(), isCalm: false, syncMs: 1 };
-  const world = new World({ ...plan, corrupt, weather, ...still });
-  world.links.weather = weather;
+  const still = { liars: new Map(), isByzantineOnly: false, syncMs: 1 };
+  const world = new World({ ...plan, corrupt, conditions, ...still });
+  world.links.conditions = conditions;
   // The cheaters are fast. In each round, two honest writers hear from the honest ones when the next round begins.
   for (const writer of world.writers.slice(0, 7))
-    through(writer, (frame, peer) => {
+    interceptOutgoing(writer, (frame, peer) => {
       const round = ownBlock(writer, frame)?.ref.round ?? 0;
       const isLate = round > 0 && [round % 7, (round + 2) % 7].includes(peer);
       return [{ frame, extraMs: peer >= 7 ? 0 : isLate ? 70 : 10 }];

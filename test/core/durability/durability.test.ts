@@ -197,7 +197,7 @@ describe("the mirrors that a writer audits", () => {
     const outcomes = [
       "unreachable",
       "unreachable",
-      "nothing to ask",
+      "nothing to audit",
       "missing",
       "missing",
     ] as const;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { Author, type Digest, limits } from "../../../src/core/base/index.ts";
 import { encodePayload, type Submission, segmentOf } from "../../../src/core/consensus/index.ts";
 import { Agreement } from "../../../src/core/pbft/agreement.ts";
@@ -25,7 +25,7 @@ import {
   voteBytes,
 } from "../../../src/core/pbft/vote.ts";
 
-const signatures = signaturesOf(false);
+const signatures = createSignatures(false);
 const sign = (author: number) => (message: Uint8Array) =>
   signatures.signer(`w${author}`).sign(message);
 const startMs = 1_000_000;

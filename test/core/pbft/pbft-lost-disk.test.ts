@@ -50,7 +50,7 @@ for (const algorithm of [pbft, collector])
         if (isTroubled) return;
       }
       if (from === liar && said.type === "hello")
-        return carry(from, to, encodePbftMessage({ ...said, newestOfYou: undefined }));
+        return carry(from, to, encodePbftMessage({ ...said, recipientNewest: undefined }));
       if (said.type === "propose" && said.vote.view === liar) {
         first ??= said;
         if (to === victim && votes.length === 0) carry(from, to, frame);

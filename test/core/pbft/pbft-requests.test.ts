@@ -31,7 +31,7 @@ const helloWith = (accepted: number): PbftMessage => ({
   view: 0,
   tip: genesisTip(config),
   certificate: undefined,
-  newestOfYou: undefined,
+  recipientNewest: undefined,
   ...aside,
   accepted,
 });

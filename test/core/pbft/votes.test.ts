@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { planOf, World } from "../../../sim/index.ts";
-import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { algorithms } from "../../../src/app/shared/genesis/index.ts";
 import { decodeEvidence } from "../../../src/core/accountability/evidence.ts";
 import { encodeEvidence } from "../../../src/core/accountability/index.ts";
@@ -36,7 +36,7 @@ import {
   voteBytes,
 } from "../../../src/core/pbft/vote.ts";
 
-const signatures = signaturesOf(false);
+const signatures = createSignatures(false);
 const { verifier } = signatures;
 const signer = (author: number) => signatures.signer(`w${author}`);
 const digestOf = (letter: string): Digest => letter.repeat(64) as Digest;

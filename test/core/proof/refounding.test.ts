@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { SimStateStore } from "../../../sim/index.ts";
-import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { RefoundingService } from "../../../src/app/host/committee/index.ts";
 import { splitWrites } from "../../../src/app/host/store/epochs/split-writes.ts";
 import { readContest, readHops, storeContest } from "../../../src/app/host/store/index.ts";
@@ -27,7 +27,7 @@ import {
 import { initialState } from "../../../src/core/replica/index.ts";
 import { Log } from "../../support/mirror/made-log.ts";
 
-const { signer, verifier } = signaturesOf(true);
+const { signer, verifier } = createSignatures(true);
 const [anna, ben, cleo, stranger] = ["anna", "ben", "cleo", "stranger"].map(signer) as [
   Signer,
   Signer,

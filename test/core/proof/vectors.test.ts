@@ -95,7 +95,7 @@ function secondEpoch(): string {
   world.publish({ "file.txt": "first" });
   world.endEpoch();
   world.publish({ "file.txt": "second" });
-  const shown = world.show();
+  const shown = world.prove();
   const { note, hashes, leaf, body, height, leafIndex } = shown;
   const trees = decodeStateBody(body);
   assert.ok(trees.ok);

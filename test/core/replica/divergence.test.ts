@@ -79,5 +79,5 @@ test("a reader halts at a certified checkpoint of a size at which it had none", 
   const checkpoint = { origin: network.origin, epoch: 0, size: 3, root: otherRoot };
   const note = writeNote(checkpoint, lines, network.cosigners);
   const range = { commits: [], voters: [] };
-  assert.ok(halts(reader.step({ type: "news", source: "s", range, note }).effects));
+  assert.ok(halts(reader.step({ type: "commits", source: "s", range, note }).effects));
 });

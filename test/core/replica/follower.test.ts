@@ -51,10 +51,10 @@ function deliver(
   host: FollowerHost,
   note: string,
 ): { readonly effects: readonly FollowerEffect[]; readonly fault: string | undefined } {
-  const { effects } = host.step({ type: "news", source: "s", range: nothing, note });
-  const taken = effects.find((effect) => effect.type === "news-taken");
+  const { effects } = host.step({ type: "commits", source: "s", range: nothing, note });
+  const taken = effects.find((effect) => effect.type === "commits-processed");
   const isEnd = effects.some(({ type }) => type === "violation");
-  const others = effects.filter(({ type }) => type !== "news-taken");
+  const others = effects.filter(({ type }) => type !== "commits-processed");
   return { effects: others, fault: isEnd ? "STATE_DIVERGED" : taken?.fault?.code };
 }
 
@@ -72,9 +72,9 @@ test("a reader certifies a root only if a quorum cosigned it and it computed the
 
 test("an answer is accepted, is the source's fault, or proves that this reader diverged", () => {
   const taken = (note: string | undefined): unknown[] => {
-    const { effects } = reader(7).step({ type: "news", source: "s", range: nothing, note });
+    const { effects } = reader(7).step({ type: "commits", source: "s", range: nothing, note });
     return effects.map((effect) =>
-      effect.type === "news-taken" ? [effect.source, effect.fault?.code] : effect.type,
+      effect.type === "commits-processed" ? [effect.source, effect.fault?.code] : effect.type,
     );
   };
   assert.deepEqual(taken(undefined), [["s", undefined]]);

@@ -21,7 +21,11 @@ import {
   signAppend,
   signChange,
 } from "../../../src/core/mirror/index.ts";
-import { initialState, Listener, mirrorConfigOf } from "../../../src/core/replica/index.ts";
+import {
+  BroadcastSubscriber,
+  initialState,
+  mirrorConfigOf,
+} from "../../../src/core/replica/index.ts";
 import { encodePosition, readPosition } from "../../../src/core/replica/listener-position.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { executeWhole } from "../../support/mirror/execute.ts";
@@ -87,33 +91,35 @@ function drawBatch(random: Prng, index: number, tsMs: number): AcceptedBatch {
   return { index, digest, tsMs, payloads: [{ author, segments, tickets: [] }] };
 }
 
-test("a listener numbers messages as hosts do, and its epoch ends with theirs", () => {
+test("a subscriber numbers messages as hosts do, and its epoch ends with theirs", () => {
   let [ended, repeated] = [0, 0];
   for (let seed = 1; seed <= 30; seed++) {
     const random = new Prng(seed);
     const host = new Host();
-    let listener = Listener.atGenesis(network, verifier);
+    let subscriber = BroadcastSubscriber.atGenesis(network, verifier);
     let { tsMs } = host.state;
     for (let index = 1; index <= 250 && host.state.membership.next === undefined; index++) {
       tsMs += random.below(500);
       const batch = drawBatch(random, index, tsMs);
       const isNew = host.take(batch);
-      const heard = listener.accept(batch);
+      const heard = subscriber.accept(batch);
       repeated += isNew.filter((one) => !one).length;
       const signed = heard.filter(({ client }) => client !== undefined).length;
       assert.equal(signed, isNew.filter(Boolean).length, `seed ${seed}, batch ${index}`);
-      assert.equal(listener.next, host.state.messages, `seed ${seed}, batch ${index}`);
+      assert.equal(subscriber.next, host.state.messages, `seed ${seed}, batch ${index}`);
       const isOver = host.state.membership.next !== undefined;
-      assert.equal(listener.isOver, isOver, `seed ${seed}, batch ${index}`);
+      assert.equal(subscriber.isOver, isOver, `seed ${seed}, batch ${index}`);
       ended += Number(isOver);
       if (random.below(10) > 0) continue;
       // Another reader continues from a position, in the middle of the batch or after it.
-      const position = listener.position(listener.next - (isOver ? 0 : Math.min(heard.length, 1)));
-      const restored = Listener.restored(network, verifier, position);
+      const position = subscriber.position(
+        subscriber.next - (isOver ? 0 : Math.min(heard.length, 1)),
+      );
+      const restored = BroadcastSubscriber.restored(network, verifier, position);
       assert.ok(restored.ok);
-      listener = restored.value;
-      if (listener.last.index < index) listener.accept(batch);
-      assert.equal(listener.next, host.state.messages);
+      subscriber = restored.value;
+      if (subscriber.last.index < index) subscriber.accept(batch);
+      assert.equal(subscriber.next, host.state.messages);
     }
   }
   assert.ok(ended > 3 && repeated > 1000, `${ended} epochs ended, ${repeated} records repeated`);
@@ -122,7 +128,7 @@ test("a listener numbers messages as hosts do, and its epoch ends with theirs", 
 /** Fills the table of clients. `startMs`: order time of the first batch. `sequence`: a client's first number. */
 function forget(startMs: number, sequence: number): readonly boolean[] {
   const host = new Host();
-  let listener = Listener.atGenesis(network, verifier);
+  let subscriber = BroadcastSubscriber.atGenesis(network, verifier);
   const perBatch = 1024;
   const recordOf = (name: string, sequence: number): Segment => {
     const client = signer(name);
@@ -135,14 +141,18 @@ function forget(startMs: number, sequence: number): readonly boolean[] {
     const payloads = [{ author: Author(0), segments, tickets: [] }];
     const batch = { index, digest: group, tsMs: Math.max(startMs, host.state.tsMs + 1), payloads };
     const isNew = host.take(batch);
-    listener.accept(batch);
-    assert.equal(listener.next, host.state.messages, `batch ${index}`);
+    subscriber.accept(batch);
+    assert.equal(subscriber.next, host.state.messages, `batch ${index}`);
     return isNew;
   };
   take([recordOf("early", sequence), recordOf("busy", sequence)]);
-  const restored = Listener.restored(network, verifier, listener.position(listener.next));
+  const restored = BroadcastSubscriber.restored(
+    network,
+    verifier,
+    subscriber.position(subscriber.next),
+  );
   assert.ok(restored.ok);
-  listener = restored.value;
+  subscriber = restored.value;
   for (let at = 0; at < limits.appendersMax; at += perBatch) {
     take(Array.from({ length: perBatch }, (_, i) => recordOf(`client ${at + i}`, 0)));
     take([recordOf("busy", sequence + at + 1)]);
@@ -150,7 +160,7 @@ function forget(startMs: number, sequence: number): readonly boolean[] {
   return take([recordOf("early", sequence), recordOf("busy", sequence)]);
 }
 
-test("a listener forgets the same clients as hosts do", whenAll, () => {
+test("a subscriber forgets the same clients as hosts do", whenAll, () => {
   assert.deepEqual(forget(0, 0), [true, false]);
   const { forgottenNumbersMs: fromMs } = flagDays;
   assert.deepEqual(
@@ -172,7 +182,7 @@ test("a position with any bit flipped is refused; one without a checksum is stil
   assert.deepEqual(readPosition(first), readPosition(position));
 });
 
-test("a listener needs no store entry of the embargoes, keys and signings in its position", () => {
+test("a subscriber needs no store entry of the embargoes, keys and signings in its position", () => {
   const id = sha256(Buffer.from("secret")) as Digest;
   const { publicKey } = signer("publisher");
   const embargo = { tree: "t~00000000", publisher: publicKey, untilMs: 0, epoch: 0, context: id };
@@ -186,7 +196,7 @@ test("a listener needs no store entry of the embargoes, keys and signings in its
     ]),
   };
   const saved = encodePosition({ group, epoch: 0, next: 0, state, clients: [], entries: [] });
-  const restored = Listener.restored(network, verifier, saved);
+  const restored = BroadcastSubscriber.restored(network, verifier, saved);
   assert.ok(restored.ok);
   const segments = [segmentOf(messageKinds.application, [Buffer.from("hello")])];
   const payloads = [{ author: Author(0), segments, tickets: [] }];

@@ -184,8 +184,8 @@ describe("a group that a host has left", () => {
       epoch: network.epoch,
       fromRound: 0,
       lastCommit: 0,
-      newestOfYou: newest.signed,
-      newestOfMe: undefined,
+      recipientNewest: newest.signed,
+      senderNewest: undefined,
     });
     driven.step({ type: "submit", ticket: 1, segment: segmentOf(0, [Buffer.from("x")]) });
     driven.wait(20_000);

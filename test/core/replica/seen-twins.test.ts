@@ -91,8 +91,8 @@ class Driven {
         epoch: network.epoch,
         fromRound: 0,
         lastCommit: 0,
-        newestOfYou: undefined,
-        newestOfMe: undefined,
+        recipientNewest: undefined,
+        senderNewest: undefined,
       });
     }
   }

@@ -287,14 +287,14 @@ class Hosts {
   }
 
   #on(at: Author, effect: SplitEffect): void {
-    if (effect.type === "saw") this.evidence.push(effect.evidence);
+    if (effect.type === "misbehaviour-seen") this.evidence.push(effect.evidence);
     if (effect.type === "split")
       this.founded.push({ host: at, wire: effect.wire, isMine: effect.isMine });
     if (effect.type === "guard-split") {
       this.guarded[at] = effect.record;
       this.signed.push(`${at} ${effect.record.plan}`);
     }
-    if (effect.type !== "say" || effect.message.type !== "split") return;
+    if (effect.type !== "broadcast-host-message" || effect.message.type !== "split") return;
     for (const other of all)
       if (other !== at) assert.ok(this.hosts[other]?.onMessage(at, effect.message.wire, 0).ok);
   }

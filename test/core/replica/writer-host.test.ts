@@ -32,8 +32,8 @@ const hello: PeerMessage = {
   epoch: network.epoch,
   fromRound: 0,
   lastCommit: 0,
-  newestOfYou: undefined,
-  newestOfMe: undefined,
+  recipientNewest: undefined,
+  senderNewest: undefined,
 };
 
 describe("the links of a writer", () => {

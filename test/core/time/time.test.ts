@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import fc from "fast-check";
-import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { fromBase64, Prng, type PublicKey, toHex } from "../../../src/core/base/index.ts";
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import {
@@ -17,7 +17,7 @@ import {
 const bytesOf = (text = ""): Uint8Array => fromBase64(text) ?? assert.fail("no base64");
 
 describe("signed time (RFC 10049)", () => {
-  const { signer, verifier } = signaturesOf(true);
+  const { signer, verifier } = createSignatures(true);
   const nowMs = 1_800_000_000_123;
   const day = { sinceS: nowMs / 1000 - 60, endS: nowMs / 1000 + 86_400 };
   const delegation = delegate(signer("host"), signer("for a day"), day);

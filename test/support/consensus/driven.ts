@@ -35,8 +35,8 @@ export const plainHello: PeerMessage = {
   epoch: network.epoch,
   fromRound: 0,
   lastCommit: 0,
-  newestOfYou: undefined,
-  newestOfMe: undefined,
+  recipientNewest: undefined,
+  senderNewest: undefined,
 };
 
 /** A writer with links to all others, driven by hand. `effects` has everything that it did. */

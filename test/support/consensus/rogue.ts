@@ -131,8 +131,8 @@ export class Rogue {
       epoch,
       fromRound: 0,
       lastCommit: 0,
-      newestOfYou: undefined,
-      newestOfMe: undefined,
+      recipientNewest: undefined,
+      senderNewest: undefined,
     });
     this.#links.get(name)?.close();
     this.#links.set(name, link);

@@ -77,7 +77,7 @@ export function plainMessages(): PeerMessage[] {
   );
   const commit = { index: 1, prev: ref.digest, leader: ref, blocks: [ref], tsMs: 5 };
   return [
-    { ...plainHello, newestOfMe: later.signed, newestOfYou: block.signed } as PeerMessage,
+    { ...plainHello, senderNewest: later.signed, recipientNewest: block.signed } as PeerMessage,
     { type: "block", wire: block.wire },
     { type: "block", wire: later.wire },
     { type: "fetch", refs: [ref, { ...ref, author: Author(2) }] },

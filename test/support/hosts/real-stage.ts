@@ -2,7 +2,7 @@ import { appendFile, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Letter, letters, type Situation, type Stage } from "../../../sim/index.ts";
+import { type Letter, letters, type Situation, type SituationDriver } from "../../../sim/index.ts";
 import { homeOf } from "../../../src/app/host/config/index.ts";
 import { createTestnet } from "../../../src/app/host/setup/index.ts";
 import type { OpinionsReport } from "../../../src/app/shared/api/index.ts";
@@ -22,7 +22,7 @@ probe_every_ms = 200
 `;
 
 /** The six situations with real processes, whose links go through proxies that can hold them. */
-export class RealStage implements Stage {
+export class RealStage implements SituationDriver {
   readonly net: Net;
   readonly #proxies: LinkProxies;
   readonly #work: Promise<unknown>[] = [];
@@ -34,12 +34,12 @@ export class RealStage implements Stage {
 
   static async open(situation: Situation): Promise<RealStage> {
     const directory = await mkdtemp(join(tmpdir(), "smalti-stage-"));
-    const { cheater } = situation;
+    const { equivocator } = situation;
     const testnet = await createTestnet({
       directory,
       writers: 4,
       readers: 0,
-      liars: new Map(cheater === undefined ? [] : [[nameOf(cheater), "equivocate"]]),
+      liars: new Map(equivocator === undefined ? [] : [[nameOf(equivocator), "equivocate"]]),
     });
     for (const { home } of testnet.hosts) await appendFile(homeOf(home).configFile, opinionConfig);
     const proxies = await LinkProxies.between(testnet);
@@ -87,7 +87,7 @@ export class RealStage implements Stage {
   }
 
   /** Performs the steps at their times. Returns the observations that differ from the expected ones. */
-  async play({ steps, looks }: Situation): Promise<readonly string[]> {
+  async play({ steps, expectedOpinions }: Situation): Promise<readonly string[]> {
     const missed: string[] = [];
     const startMs = Date.now();
     const at = async (atMs: number, act: () => unknown): Promise<void> => {
@@ -96,7 +96,7 @@ export class RealStage implements Stage {
     };
     await Promise.all([
       ...steps.map((step) => at(step.atMs, () => step.act(this))),
-      ...looks.map((look) =>
+      ...expectedOpinions.map((look) =>
         at(look.atMs, async () => {
           const { own } = await this.report(look.host);
           const seen = own.find(({ about }) => about === nameOf(look.about))?.opinion ?? "nothing";

@@ -1,4 +1,4 @@
-import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import type { Digest, PublicKey } from "../../../src/core/base/index.ts";
 import {
   type CommitteeChange,
@@ -12,7 +12,7 @@ import { sha256Text } from "../../../src/core/crypto/index.ts";
 import { dag, dagGenesisSettings } from "../../../src/core/dag/index.ts";
 import { signChange } from "../../../src/core/mirror/index.ts";
 
-export const signatures = signaturesOf(false);
+export const signatures = createSignatures(false);
 export const { verifier } = signatures;
 export const key = (name: string): PublicKey => signatures.signer(name).publicKey;
 export const group = "ab".repeat(32) as Digest;

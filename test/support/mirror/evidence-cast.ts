@@ -1,4 +1,4 @@
-import { type Signatures, signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures, type Signatures } from "../../../sim/kernel/crypto.ts";
 import {
   type Evidence,
   type EvidenceContext,
@@ -60,7 +60,7 @@ export function castOf(
   n = 4,
   { isReal = false, name = "cast" }: { readonly isReal?: boolean; readonly name?: string } = {},
 ): Cast {
-  const { signer, verifier } = signaturesOf(isReal);
+  const { signer, verifier } = createSignatures(isReal);
   const f = Math.floor((n - 1) / 3);
   const key = (role: string) => signer(role).publicKey;
   const made = networkOf(

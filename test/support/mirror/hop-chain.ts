@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import type { PublicKey } from "../../../src/core/base/index.ts";
 import {
   configurationDigest,
@@ -19,7 +19,7 @@ import { encodeLeaf } from "../../../src/core/mirror/index.ts";
 import { encodeHop, type Trust, verifyHop } from "../../../src/core/proof/index.ts";
 import { Log } from "./made-log.ts";
 
-const signatures = signaturesOf(true);
+const signatures = createSignatures(true);
 const signer = (name: string): Signer => signatures.signer(name);
 
 function member(i: number, epoch: number): Member {

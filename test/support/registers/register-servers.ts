@@ -1,4 +1,4 @@
-import { signaturesOf } from "../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { SimStateStore } from "../../../sim/kernel/stores.ts";
 import type { Digest, PublicKey } from "../../../src/core/base/index.ts";
 import { type Network, networkOf } from "../../../src/core/committee/index.ts";
@@ -15,7 +15,7 @@ import {
   signProposal,
 } from "../../../src/core/register/index.ts";
 
-const signatures = signaturesOf(false);
+const signatures = createSignatures(false);
 export const verifier: Verifier = signatures.verifier;
 export const signer = (name: string): Signer => signatures.signer(name);
 const keyOf = (name: string): PublicKey => signer(name).publicKey;

@@ -19,7 +19,7 @@ class OneSource implements Broadcast {
   }
 
   get news(): number {
-    return this.#heard.filter((told) => told === "news").length;
+    return this.#heard.filter((told) => told === "delivered").length;
   }
 
   onProgress(): void {
@@ -55,7 +55,7 @@ test("a real host runs with another broadcast algorithm", async () => {
     let broadcast: OneSource | undefined;
     const node = await startNodeWithPorts(host.home, {
       ...defaultPorts,
-      broadcast: ({ anchors: [source = ""] }) => {
+      broadcast: ({ bootstrapPeers: [source = ""] }) => {
         broadcast = new OneSource(source);
         return broadcast;
       },

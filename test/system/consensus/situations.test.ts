@@ -37,7 +37,7 @@ async function playedOnce(situation: Situation): Promise<readonly string[]> {
     for (const [letter, sequence] of sequences)
       assert.deepEqual(sequence, first, `${letter} has the same sequence`);
     for (const text of situation.ordered) assert.ok(first.includes(text), `"${text}" is ordered`);
-    const cheater = situation.cheater && `w${letters.indexOf(situation.cheater)}`;
+    const cheater = situation.equivocator && `w${letters.indexOf(situation.equivocator)}`;
     await until(
       async () => {
         const [any = "A"] = situation.correct;

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { RegisterRogue, registerTricks } from "../../../sim/index.ts";
+import { ByzantineRegisterClient, registerAttacks } from "../../../sim/index.ts";
 import { HttpRegisterTransport, registersOf } from "../../../src/app/client/registers/index.ts";
 import { checkReceipt, EpochTrust } from "../../../src/app/client/trees/index.ts";
 import { signServed } from "../../../src/core/accountability/index.ts";
@@ -19,22 +19,22 @@ const post = (url: string, body: Uint8Array): Promise<unknown> =>
   }).catch(() => undefined);
 
 /** World → its cheating client. */
-const rogues = new WeakMap<World, RegisterRogue>();
+const rogues = new WeakMap<World, ByzantineRegisterClient>();
 
 /** Gives a client the right to write what it will cheat with. */
-async function rogueIn(world: World, random: Prng): Promise<RegisterRogue> {
+async function rogueIn(world: World, random: Prng): Promise<ByzantineRegisterClient> {
   const { file, signer } = await world.newKey("publisher");
   const key = ["--key", world.model.administrators[0] ?? ""];
   await world.type("publisher", "grant", signer.publicKey, "ref:shared/*", ...key);
   world.typed.push(`# from now on, ${file.replace(world.directory, ".")} breaks rules`);
   const trust = new EpochTrust(world.net.trust);
   const of = {
-    way: new HttpRegisterTransport(trust, world.servers),
+    transport: new HttpRegisterTransport(trust, world.servers),
     signer,
     verifier: trust.verifier,
     random,
   };
-  return new RegisterRogue({ ...of, signed: () => undefined });
+  return new ByzantineRegisterClient({ ...of, signed: () => undefined });
 }
 
 /** A client that may write a register plays all its tricks. Then somebody else must still be able to write it. */
@@ -42,12 +42,12 @@ async function cheatWithRegisters(world: World, random: Prng): Promise<void> {
   const rogue = rogues.get(world) ?? (await rogueIn(world, random));
   rogues.set(world, rogue);
   const name = "shared/name";
-  for (const trick of registerTricks) {
+  for (const trick of registerAttacks) {
     const { record } = await registersOf(world.net.trust, { servers: world.servers }).read(name);
     world.typed.push(`# register ${name}: ${trick}`);
-    await rogue.play(trick, name, record?.at.n ?? 0);
+    await rogue.attack(trick, name, record?.at.n ?? 0);
   }
-  assert.equal(rogue.forked, undefined);
+  assert.equal(rogue.violation, undefined);
   await world.type("ref", "set", name, "ours", "--key", world.net.publisherKey);
 }
 

@@ -2,7 +2,7 @@ import { CodedError } from "../../../core/base/index.ts";
 import { epochOf } from "../../../core/committee/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../../core/consensus/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
-import { type DeliveredMessages, Listener } from "../../../core/replica/index.ts";
+import { BroadcastSubscriber, type DeliveredMessages } from "../../../core/replica/index.ts";
 import { linkedAbort } from "../../shared/http/index.ts";
 import {
   EpochTrust,
@@ -20,7 +20,7 @@ import {
 } from "./batch-source.ts";
 import type { LoggedMessage } from "./broadcast-client.ts";
 import { ReaderSkips } from "./reader-skips.ts";
-import { listenerAtSnapshot } from "./snapshot-start.ts";
+import { subscriberAtSnapshot } from "./snapshot-start.ts";
 
 /** A message whose position in the total order has been verified. */
 export interface VerifiedMessage extends LoggedMessage {
@@ -62,7 +62,7 @@ export class BroadcastReader {
   readonly #source: BatchSource;
   readonly #skips: ReaderSkips;
   readonly #from: number | Uint8Array | "now";
-  #listener: Listener | undefined;
+  #subscriber: BroadcastSubscriber | undefined;
   #next: number;
   #isReading = false;
 
@@ -88,7 +88,7 @@ export class BroadcastReader {
   }
 
   #parsePosition(position: Uint8Array): { readonly epoch: number; readonly next: number } {
-    const parsed = Listener.decodePosition(position);
+    const parsed = BroadcastSubscriber.decodePosition(position);
     if (parsed.ok && parsed.value.group === this.#trust.network.group) return parsed.value;
     const reason = parsed.ok ? "it belongs to another network" : parsed.error.detail;
     throw new CodedError("MALFORMED_POSITION", `cannot resume from this position: ${reason}`);
@@ -104,10 +104,10 @@ export class BroadcastReader {
    * another reader. `undefined` until the reader has reached its first message.
    */
   get position(): Uint8Array | undefined {
-    const listener = this.#listener;
-    return listener === undefined || this.#next > listener.next
+    const subscriber = this.#subscriber;
+    return subscriber === undefined || this.#next > subscriber.next
       ? undefined
-      : listener.position(this.#next);
+      : subscriber.position(this.#next);
   }
 
   /**
@@ -129,16 +129,16 @@ export class BroadcastReader {
     const stop = linkedAbort(signal);
     try {
       await this.#skips.refresh(stop.signal);
-      this.#listener ??= await this.#createListener(stop.signal);
+      this.#subscriber ??= await this.#createListener(stop.signal);
       // The caller may have left the loop in the middle of a batch.
-      if (this.#next < this.#listener.next) this.#listener.undo();
+      if (this.#next < this.#subscriber.next) this.#subscriber.undo();
       try {
-        yield* this.#read(this.#listener, stop.signal);
+        yield* this.#read(this.#subscriber, stop.signal);
       } catch (error) {
         if (!(error instanceof CodedError && error.code === "HISTORY_GONE")) throw error;
       }
-      this.#listener = await this.#skipToSnapshot(this.#listener, stop.signal);
-      yield* this.#read(this.#listener, stop.signal);
+      this.#subscriber = await this.#skipToSnapshot(this.#subscriber, stop.signal);
+      yield* this.#read(this.#subscriber, stop.signal);
     } catch (error) {
       if (signal?.aborted !== true) throw error;
     } finally {
@@ -148,10 +148,13 @@ export class BroadcastReader {
     }
   }
 
-  async *#read(listener: Listener, signal: AbortSignal): AsyncGenerator<VerifiedMessage> {
-    for await (const batch of this.#batches(listener, signal)) {
-      const first = listener.next;
-      yield* this.#unpack(await this.#skips.feed(listener, batch, signal), first);
+  async *#read(
+    subscriber: BroadcastSubscriber,
+    signal: AbortSignal,
+  ): AsyncGenerator<VerifiedMessage> {
+    for await (const batch of this.#batches(subscriber, signal)) {
+      const first = subscriber.next;
+      yield* this.#unpack(await this.#skips.feed(subscriber, batch, signal), first);
     }
   }
 
@@ -168,25 +171,29 @@ export class BroadcastReader {
   }
 
   /**
-   * Yields the certified batches after the listener's last one, across epochs. The caller feeds each to the listener.
+   * Yields the certified batches after the subscriber's last one, across epochs. The caller feeds each to the subscriber.
    */
-  async *#batches(listener: Listener, signal: AbortSignal): AsyncGenerator<AcceptedBatch> {
-    throwIfUnsupported(listener);
-    let prefetch = this.#poll(listener, signal);
+  async *#batches(
+    subscriber: BroadcastSubscriber,
+    signal: AbortSignal,
+  ): AsyncGenerator<AcceptedBatch> {
+    throwIfUnsupported(subscriber);
+    let prefetch = this.#poll(subscriber, signal);
     try {
       for (;;) {
         const batches = batchesIn(await prefetch.result);
         const last = batches.at(-1);
-        if (last !== undefined) prefetch = this.#poll({ network: listener.network, last }, signal);
+        if (last !== undefined)
+          prefetch = this.#poll({ network: subscriber.network, last }, signal);
         for (const batch of batches) {
-          if (listener.isOver) break;
+          if (subscriber.isOver) break;
           yield batch;
         }
-        if (last !== undefined && !this.#isAtEnd(listener)) continue;
+        if (last !== undefined && !this.#isAtEnd(subscriber)) continue;
         prefetch.abort();
-        await this.#enterNextEpoch(listener, signal);
-        throwIfUnsupported(listener);
-        prefetch = this.#poll(listener, signal);
+        await this.#enterNextEpoch(subscriber, signal);
+        throwIfUnsupported(subscriber);
+        prefetch = this.#poll(subscriber, signal);
       }
     } finally {
       prefetch.abort();
@@ -203,36 +210,39 @@ export class BroadcastReader {
     return { result, abort: () => stop.abort() };
   }
 
-  /** Whether the listener has executed every batch of its epoch. */
-  #isAtEnd({ network, last, isOver }: Listener): boolean {
+  /** Whether the subscriber has executed every batch of its epoch. */
+  #isAtEnd({ network, last, isOver }: BroadcastSubscriber): boolean {
     const end = epochAfter(this.#trust.network, network)?.parent?.at.commit.index;
     return isOver || last.index >= (end ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Moves the listener to the next epoch if its current one has ended. */
-  async #enterNextEpoch(listener: Listener, signal: AbortSignal): Promise<void> {
-    if (!this.#isAtEnd(listener)) return;
-    const next = () => epochAfter(this.#trust.network, listener.network);
+  /** Moves the subscriber to the next epoch if its current one has ended. */
+  async #enterNextEpoch(subscriber: BroadcastSubscriber, signal: AbortSignal): Promise<void> {
+    if (!this.#isAtEnd(subscriber)) return;
+    const next = () => epochAfter(this.#trust.network, subscriber.network);
     await this.#source.learnEpochs(() => next() !== undefined, signal);
     const network = next();
-    const entered = network && listener.enter(network);
+    const entered = network && subscriber.enter(network);
     if (entered === undefined || entered.ok) return;
     const { code, detail } = entered.error;
     if (code === "REFOUNDED") throw new StaleError("REFOUNDED", detail);
     throw new ForkError(detail, []);
   }
 
-  /** Returns a listener at or before the first requested message. */
-  async #createListener(signal: AbortSignal): Promise<Listener> {
+  /** Returns a subscriber at or before the first requested message. */
+  async #createListener(signal: AbortSignal): Promise<BroadcastSubscriber> {
     const from = this.#from;
     if (from instanceof Uint8Array) return this.#restore(from, signal);
     const { network, verifier } = this.#trust;
-    const start = Listener.atGenesis(network, verifier);
+    const start = BroadcastSubscriber.atGenesis(network, verifier);
     return from === "now" ? this.#catchUp(start, signal) : start;
   }
 
-  /** Returns a listener at the newest certified snapshot, provided that this skips no requested message. */
-  async #skipToSnapshot(previous: Listener, signal: AbortSignal): Promise<Listener> {
+  /** Returns a subscriber at the newest certified snapshot, provided that this skips no requested message. */
+  async #skipToSnapshot(
+    previous: BroadcastSubscriber,
+    signal: AbortSignal,
+  ): Promise<BroadcastSubscriber> {
     const later = await this.#atSnapshot(signal);
     const valid = previous.stillValidIn(this.#trust.network);
     if (!valid.ok) throw new StaleError("REFOUNDED", valid.error.detail);
@@ -244,38 +254,38 @@ export class BroadcastReader {
     throw new CodedError("HISTORY_GONE", `message ${this.#next} is no longer stored: ${reason}`);
   }
 
-  async #restore(position: Uint8Array, signal: AbortSignal): Promise<Listener> {
+  async #restore(position: Uint8Array, signal: AbortSignal): Promise<BroadcastSubscriber> {
     const { epoch } = this.#parsePosition(position);
     const network = () => epochOf(this.#trust.network, epoch);
     await this.#source.learnEpochs(() => network() !== undefined, signal);
     const known = network();
-    const listener = known && Listener.restored(known, this.#trust.verifier, position);
-    if (listener?.ok) return listener.value;
+    const subscriber = known && BroadcastSubscriber.restored(known, this.#trust.verifier, position);
+    if (subscriber?.ok) return subscriber.value;
     throw new CodedError("MALFORMED_POSITION", "cannot resume from this position");
   }
 
-  async #atSnapshot(signal: AbortSignal): Promise<Listener | undefined> {
+  async #atSnapshot(signal: AbortSignal): Promise<BroadcastSubscriber | undefined> {
     await requestQuorum(
       this.#pool.order,
       (server, requestSignal) => this.#trust.advance(server, { signal: requestSignal }),
       signal,
     );
-    return listenerAtSnapshot(this.#pool, this.#trust, signal);
+    return subscriberAtSnapshot(this.#pool, this.#trust, signal);
   }
 
   /** Catches up, from the newest certified snapshot if there is one, until a server has no more batches. */
-  async #catchUp(start: Listener, signal: AbortSignal): Promise<Listener> {
-    const listener = (await this.#atSnapshot(signal)) ?? start;
+  async #catchUp(start: BroadcastSubscriber, signal: AbortSignal): Promise<BroadcastSubscriber> {
+    const subscriber = (await this.#atSnapshot(signal)) ?? start;
     for (;;) {
-      throwIfUnsupported(listener);
-      const result = await this.#poll(listener, signal, false).result;
+      throwIfUnsupported(subscriber);
+      const result = await this.#poll(subscriber, signal, false).result;
       for (const batch of batchesIn(result))
-        if (!listener.isOver) await this.#skips.feed(listener, batch, signal);
-      if (this.#isAtEnd(listener)) await this.#enterNextEpoch(listener, signal);
+        if (!subscriber.isOver) await this.#skips.feed(subscriber, batch, signal);
+      if (this.#isAtEnd(subscriber)) await this.#enterNextEpoch(subscriber, signal);
       else if (result.kind === "nothing") break;
     }
-    this.#next = listener.next;
-    return listener;
+    this.#next = subscriber.next;
+    return subscriber;
   }
 }
 
@@ -283,6 +293,6 @@ function batchesIn(result: BatchPollResult): readonly AcceptedBatch[] {
   return result.kind === "batches" ? result.batches : [];
 }
 
-function throwIfUnsupported({ unsupported }: Listener): void {
+function throwIfUnsupported({ unsupported }: BroadcastSubscriber): void {
   if (unsupported !== undefined) throw new CodedError(unsupported.code, unsupported.detail);
 }

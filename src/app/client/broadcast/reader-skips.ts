@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError } from "../../../core/base/index.ts";
 import type { AcceptedBatch } from "../../../core/consensus/index.ts";
 import type { SkipLeaf } from "../../../core/mirror/index.ts";
-import type { DeliveredMessages, Listener } from "../../../core/replica/index.ts";
+import type { BroadcastSubscriber, DeliveredMessages } from "../../../core/replica/index.ts";
 import { type EpochTrust, fetchSkips, type ServerPool } from "../trees/index.ts";
 
 /** How often, and at what interval, a reader checks whether the network skipped a batch part that failed locally. */
@@ -37,17 +37,17 @@ export class ReaderSkips {
   }
 
   /**
-   * Feeds a batch to the listener. If execution fails, waits until the transparency log shows that the hosts skipped
+   * Feeds a batch to the subscriber. If execution fails, waits until the transparency log shows that the hosts skipped
    * the same part. Throws EXECUTION_FAILED if it does not.
    */
   async feed(
-    listener: Listener,
+    subscriber: BroadcastSubscriber,
     batch: AcceptedBatch,
     signal: AbortSignal,
   ): Promise<readonly DeliveredMessages[]> {
     for (let attempt = 0; ; attempt++) {
       try {
-        return listener.accept(batch, [...(this.#byCommit.get(batch.index)?.values() ?? [])]);
+        return subscriber.accept(batch, [...(this.#byCommit.get(batch.index)?.values() ?? [])]);
       } catch (error) {
         const isUnconfirmed = error instanceof CodedError && error.code === "EXECUTION_FAILED";
         if (!isUnconfirmed || attempt === confirmation.attempts) throw error;

@@ -3,7 +3,11 @@ import { epochOf, type SnapshotRef } from "../../../core/committee/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { readPiece, readSnapshotList, type SnapshotEntry } from "../../../core/mirror/index.ts";
 import { verifyOffer } from "../../../core/proof/index.ts";
-import { isListenerEntry, keySpaceInfo, Listener } from "../../../core/replica/index.ts";
+import {
+  BroadcastSubscriber,
+  isSubscriberEntry,
+  keySpaceInfo,
+} from "../../../core/replica/index.ts";
 import { call, snapshotOfferEndpoint, snapshotPieceEndpoint } from "../../shared/api/index.ts";
 import {
   type EpochTrust,
@@ -17,25 +21,25 @@ const offerTimeoutMs = 5000;
 type Offer = SnapshotRef & { readonly epoch: number };
 
 /**
- * Returns a listener at the start of the newest epoch whose snapshot a quorum certified; `undefined` if no server
+ * Returns a subscriber at the start of the newest epoch whose snapshot a quorum certified; `undefined` if no server
  * proves one. Fetches only the pieces of the snapshot that concern messages and the committee.
  */
-export async function listenerAtSnapshot(
+export async function subscriberAtSnapshot(
   pool: ServerPool,
   trust: EpochTrust,
   signal: AbortSignal,
-): Promise<Listener | undefined> {
+): Promise<BroadcastSubscriber | undefined> {
   const offer = await fetchNewestOffer(pool, trust, signal);
   if (offer === undefined) return undefined;
   const fetch = (ref: SnapshotRef): Promise<Uint8Array> => fetchPiece(pool, ref, signal);
   const list = expectReadable(readSnapshotList(await fetch(offer)));
   const network = defined(epochOf(trust.network, offer.epoch), "a verified offer names an epoch");
-  const isNeeded = (entry: SnapshotEntry): boolean => isListenerEntry(entry, network.group);
+  const isNeeded = (entry: SnapshotEntry): boolean => isSubscriberEntry(entry, network.group);
   const needed = await new SnapshotScanner(list.pieces, fetch, isNeeded).read();
   const isSlice = ([key]: SnapshotEntry): boolean => keySpaceInfo(key).space === "";
   const state = Buffer.concat(needed.filter(isSlice).map(([, slice]) => slice));
   const entries = needed.filter((entry) => !isSlice(entry));
-  return expectReadable(Listener.atEpoch(network, trust.verifier, { state, entries }));
+  return expectReadable(BroadcastSubscriber.atEpoch(network, trust.verifier, { state, entries }));
 }
 
 /** A quorum certified these bytes, so a parse error means that this release cannot read them. */

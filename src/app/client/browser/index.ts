@@ -42,7 +42,7 @@ export function genesisForJudges(text: string): Network {
 
 /**
  * Verifies evidence of misbehaviour, as hosts serve it below `/.smalti/evidence`. The network must come from {@link
- * genesisForJudges}. Faults: MALFORMED_*, NOT_PROVEN.
+ * genesisForJudges}. Error codes: MALFORMED_*, NOT_PROVEN.
  */
 export function judgeEvidence(network: Network, evidence: Uint8Array): Result<Verdict> {
   return judge(evidence, { network, verifier: new Ed25519Verifier() });
@@ -94,13 +94,13 @@ async function fetchBytes(url: string, bytesMax: number): Promise<Uint8Array> {
 
 const hopsShape = list(bytes(limits.hopBytesMax), limits.hopsAtOnce);
 
-/** Verifies a `tlog-proof` about a path. Faults: MALFORMED_*, NO_QUORUM, WRONG_PROOF, INCOMPLETE_PROOF. */
+/** Verifies a `tlog-proof` about a path. Error codes: MALFORMED_*, NO_QUORUM, WRONG_PROOF, INCOMPLETE_PROOF. */
 export function checkProof(network: Network, proof: string): Result<ProvenPath> {
   return checkPathProof({ network, verifier: new Ed25519Verifier() }, proof);
 }
 
 /**
- * Verifies a consistency proof: one checkpoint's transparency log is a prefix of another's. Faults: those of {@link
+ * Verifies a consistency proof: one checkpoint's transparency log is a prefix of another's. Error codes: those of {@link
  * checkProof}, INCONSISTENT.
  */
 export function checkGrowth(network: Network, proof: string): Result<Consistent> {
@@ -108,7 +108,7 @@ export function checkGrowth(network: Network, proof: string): Result<Consistent>
 }
 
 /**
- * Verifies with a path proof that `bytes` are the file at `path`. Faults: those of {@link checkProof}, OTHER_PATH,
+ * Verifies with a path proof that `bytes` are the file at `path`. Error codes: those of {@link checkProof}, OTHER_PATH,
  * OTHER_BYTES.
  */
 export function checkFile(
@@ -129,7 +129,7 @@ export function checkFile(
 /**
  * Fetches a file and its proof from a server. Returns the file only if it matches the proof and belongs to the newest
  * state that the server can prove. `maxAgeS` limits the seconds since a quorum confirmed that state; without it, a
- * server can present an old state. Faults: those of {@link checkFile}, NOT_NEWEST, STALE.
+ * server can present an old state. Error codes: those of {@link checkFile}, NOT_NEWEST, STALE.
  */
 // biome-ignore lint/complexity/useMaxParams: the fourth one is new, and optional
 export async function fetchVerified(

@@ -122,7 +122,7 @@ export class CommitteeClient {
           wire,
           epoch,
           isLong,
-          asking: spec,
+          spec,
           ...options,
         });
         const reply = decodeReply(response);
@@ -148,12 +148,12 @@ export class CommitteeClient {
       readonly wire: Uint8Array;
       readonly epoch: number;
       readonly isLong: boolean;
-      readonly asking: RequestSpec<T>;
+      readonly spec: RequestSpec<T>;
       readonly signal: AbortSignal;
-      readonly onTrouble: (why: unknown) => void;
+      readonly onError: (why: unknown) => void;
     },
   ): Promise<Uint8Array> {
-    const { wire, epoch, isLong, asking: spec, signal, onTrouble } = attempt;
+    const { wire, epoch, isLong, spec, signal, onError } = attempt;
     const { waitMs, known } = spec;
     const options = { signal, isLong, ...(waitMs && { waitMs }), ...(known && { known }) };
     for (;;) {
@@ -162,7 +162,7 @@ export class CommitteeClient {
       } catch (error) {
         if (signal.aborted) throw error;
         await this.#throwUnlessTransient(server, error, epoch);
-        onTrouble(error);
+        onError(error);
         await pause(this.transport, retryMs, signal);
       }
     }

@@ -41,7 +41,7 @@ export interface ProvenRegister {
   readonly servers: readonly string[];
 }
 
-/** Verifies a receipt. Faults: MALFORMED_PROOF, WRONG_PROOF. */
+/** Verifies a receipt. Error codes: MALFORMED_PROOF, WRONG_PROOF. */
 export function checkRegisterReceipt(initialTrust: Trust, text: string): Result<ProvenRegister> {
   if (text.length > limits.proofBytesMax)
     return fail("MALFORMED_PROOF", `a proof must not be longer than ${limits.proofBytesMax} bytes`);

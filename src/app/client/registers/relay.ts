@@ -19,7 +19,7 @@ export interface RelayedRegister {
 
 /**
  * Reads a register through a host that need not be a writer, nor honest. The host collects a quorum's responses to this
- * client's nonce, and the client verifies them. Faults: MALFORMED_*, OTHER_EPOCH, NO_QUORUM.
+ * client's nonce, and the client verifies them. Error codes: MALFORMED_*, OTHER_EPOCH, NO_QUORUM.
  */
 export async function readThroughRelay(
   trust: EpochTrust,

@@ -35,7 +35,7 @@ export function encodeResponses(items: readonly BatchItem[]): Uint8Array {
   );
 }
 
-/** Decodes a batch of requests. Faults: MALFORMED_*. */
+/** Decodes a batch of requests. Error codes: MALFORMED_*. */
 export function decodeRequests(wire: Uint8Array): ReturnType<typeof read<readonly Uint8Array[]>> {
   return read(
     wire,

@@ -113,7 +113,7 @@ export class Auditor implements Service {
     const writer = network.writers.find(({ nodeKey }) => nodeKey === key);
     const host = { name: writer?.name ?? "a reader", http, nodeKey: key };
     const challenges = await this.#createChallenges(record, height);
-    if (challenges.length === 0) return "nothing to ask";
+    if (challenges.length === 0) return "nothing to audit";
     for (const challenge of challenges) {
       const outcome = await challenger.challenge(host, challenge, signal);
       if (outcome.result === "unanswered") return "missing";

@@ -259,13 +259,13 @@ export class EvidenceService {
     return ordered.ok ? ok({ id: parsed.value.id }) : ordered;
   }
 
-  /** Sets the operator's opinion on another writer; `undefined` withdraws it. Faults: NOT_A_WRITER, UNKNOWN_WRITER. */
+  /** Sets the operator's opinion on another writer; `undefined` withdraws it. Error codes: NOT_A_WRITER, UNKNOWN_WRITER. */
   setOpinion(name: string, opinion: Opinion | undefined): Result<void> {
     const about = this.#deps.network.writers.find((writer) => writer.name === name);
     if (this.#deps.writer === undefined) return fail("NOT_A_WRITER", "this host is a reader");
     if (about === undefined || about.name === this.#deps.config.moniker)
       return fail("UNKNOWN_WRITER", `${name} is not another writer of this network`);
-    this.#deps.writer.push({ type: "operator-says", about: about.index, opinion });
+    this.#deps.writer.push({ type: "operator-opinion", about: about.index, opinion });
     return ok(undefined);
   }
 }

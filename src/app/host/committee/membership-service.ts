@@ -151,7 +151,7 @@ export class MembershipService {
   }
 
   /**
-   * Submits a change that administrators signed, if it would have an effect. Faults: those of the change; REFUSED,
+   * Submits a change that administrators signed, if it would have an effect. Error codes: those of the change; REFUSED,
    * NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY.
    */
   submitChange(wire: Uint8Array): Result<{ readonly id: Digest }> {

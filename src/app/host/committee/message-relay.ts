@@ -43,7 +43,7 @@ export class MessageRelay {
 
   /**
    * Submits a forwarded message that the caller has verified. `name` identifies it among those that count against
-   * `quota`. Faults: NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY.
+   * `quota`. Error codes: NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY.
    */
   accept(
     wire: Uint8Array,

@@ -85,7 +85,7 @@ export class RefoundingService implements Service {
 
   /**
    * Accepts the administrators' declaration that the committee is lost, and advances to the refounded network. Refuses
-   * if this host has a later checkpoint of that committee; if it also still signs, it stops. Faults: those of {@link
+   * if this host has a later checkpoint of that committee; if it also still signs, it stops. Error codes: those of {@link
    * readRefounding}; TOO_FEW_SIGNATURES, REFOUNDED_EARLIER.
    */
   async accept(wire: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
@@ -134,7 +134,7 @@ export class RefoundingService implements Service {
 
   /**
    * Accepts the proof that a committee declared lost is alive: the refounding, and a later checkpoint of that
-   * committee. Faults: those of {@link hopTo}; MALFORMED_*, NOT_CONTESTED.
+   * committee. Error codes: those of {@link hopTo}; MALFORMED_*, NOT_CONTESTED.
    */
   contest(wire: Uint8Array): Result<{ readonly epoch: number }> {
     const { network, verifier } = this.#deps;
@@ -190,7 +190,7 @@ export class RefoundingService implements Service {
     void store.state.flushed().then(advanceEpoch, fatal);
   }
 
-  /** Applies the operator's decision that this side is the network. Faults: NOT_CONTESTED. */
+  /** Applies the operator's decision that this side is the network. Error codes: NOT_CONTESTED. */
   async resume(): Promise<Result<undefined>> {
     const { store } = this.#deps;
     if (!decideContest(store.state)) return fail("NOT_CONTESTED", "this network is not contested");

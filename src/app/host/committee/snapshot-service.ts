@@ -202,7 +202,7 @@ export class SnapshotService implements Service {
     return encodeOffer({ group: network.group, leafIndex, leaf, hashes, note: head.note });
   }
 
-  /** Returns a piece of a snapshot, or its list of pieces. Faults: NOT_FOUND. */
+  /** Returns a piece of a snapshot, or its list of pieces. Error codes: NOT_FOUND. */
   async piece(digest: Digest, bytes: number): Promise<Result<Uint8Array>> {
     const piece = await this.#deps.store.snapshots.read({ digest, bytes });
     return piece === undefined

@@ -120,7 +120,7 @@ export class ContentFetcher {
     ref: ChangesRef,
     { before, isWanted, need }: Required<Pick<FetchHints, "before" | "isWanted" | "need">>,
   ): Promise<EncodedChanges | undefined> {
-    const ifAvailable = (): "if-there" => "if-there";
+    const ifAvailable = (): "best-effort" => "best-effort";
     await this.#fetcher.fetch([[ref.digest, ref.bytes]], { needOf: ifAvailable, isWanted });
     if (!this.#blobs.has(ref.digest)) return undefined;
     const list = await this.lists.read(ref.digest);
@@ -129,7 +129,7 @@ export class ContentFetcher {
     const bases = before === undefined ? noBases : findBases(changes.value, before);
     const actualNeed =
       need === undefined ? ifAvailable : await runInSlices(needsByDigest(changes.value, need));
-    const needOf = (digest: Digest) => (actualNeed(digest) === "no" ? "no" : "if-there");
+    const needOf = (digest: Digest) => (actualNeed(digest) === "no" ? "no" : "best-effort");
     const options = { bases, needOf, isWanted, update: swarmUpdate(ref, changes.value) };
     await this.#fetcher.fetch(blobsOf(changes.value), options);
     return list;
@@ -142,7 +142,7 @@ export class ContentFetcher {
 
   /** Fetches those blobs that some source has. Returns how many are still missing. */
   async fetchAvailable(wanted: ReadonlyMap<Digest, number>): Promise<number> {
-    await this.#fetcher.fetch(wanted, { needOf: () => "if-there" });
+    await this.#fetcher.fetch(wanted, { needOf: () => "best-effort" });
     return [...wanted.keys()].filter((digest) => !this.#blobs.has(digest)).length;
   }
 
@@ -157,7 +157,7 @@ export class ContentFetcher {
   }
 
   /** Fetches a missing blob that a client requested. */
-  async fetchOne(digest: Digest, size: number, isWanted: () => boolean): Promise<void> {
+  async fetchBlob(digest: Digest, size: number, isWanted: () => boolean): Promise<void> {
     await this.#fetcher.fetch([[digest, size]], { isWanted });
   }
 }

@@ -13,7 +13,7 @@ export type PreviousDigest = (tree: string, path: string) => Digest | undefined;
 /**
  * Whether this host needs the content that an update put at a path: always, only if some source has it, or no longer.
  */
-export type Need = (tree: string, path: string, digest: Digest) => "yes" | "if-there" | "no";
+export type Need = (tree: string, path: string, digest: Digest) => "yes" | "best-effort" | "no";
 
 /**
  * Hints for fetching the content of an update: a source that certainly has it, earlier versions, and what is needed.
@@ -37,7 +37,7 @@ export interface BlobFetchOptions {
 }
 
 /**
- * After this many rounds without progress, `if-there` blobs are given up, and the others are requested as a whole
+ * After this many rounds without progress, `best-effort` blobs are given up, and the others are requested as a whole
  * instead of as deltas.
  */
 export const failedRoundsMax = 3;
@@ -69,7 +69,7 @@ export function* dropUnneeded(
 }
 
 export function isWorthFetching(need: ReturnType<Need>, failedRounds: number): boolean {
-  return need === "yes" || (need === "if-there" && failedRounds < failedRoundsMax);
+  return need === "yes" || (need === "best-effort" && failedRounds < failedRoundsMax);
 }
 
 /** Returns a function that gives the need for each blob. If a blob is at several paths, the strongest need counts. */
@@ -87,7 +87,7 @@ export function* needsByDigest(
   }
   return (digest) => {
     const needs = (paths.get(digest) ?? []).map((path) => need(changes.tree, path, digest));
-    return needs.includes("yes") ? "yes" : needs.includes("if-there") ? "if-there" : "no";
+    return needs.includes("yes") ? "yes" : needs.includes("best-effort") ? "best-effort" : "no";
   };
 }
 

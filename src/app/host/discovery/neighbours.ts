@@ -63,7 +63,7 @@ export class Neighbours {
   readonly #gossip: Gossip;
   readonly #offer: MirrorOffer;
   /** Bound: the other writers of the current epoch. */
-  #otherWriters: ReturnType<GossipHost["anchors"]> = [];
+  #otherWriters: ReturnType<GossipHost["bootstrapPeers"]> = [];
   #member: Network["writers"][number] | undefined;
   /** Whether all writers have private addresses. Then the readers may have private ones too. */
   #isPrivateNetwork = false;
@@ -99,8 +99,8 @@ export class Neighbours {
       verifier,
       random: new Prng(randomBytes(4).readUInt32LE()),
       secret: randomBytes(32),
-      anchors: () => this.#otherWriters,
-      isAnchor: () => this.#member !== undefined,
+      bootstrapPeers: () => this.#otherWriters,
+      isBootstrapPeer: () => this.#member !== undefined,
       ownRecord: () => this.#ownRecord(),
       progress: () => this.#epoch.progress(),
       onClaim: (url, progress) => this.#epoch.heard(url, progress),
@@ -171,7 +171,7 @@ export class Neighbours {
     this.#gossip.renew();
   }
 
-  /** Responds to another host's gossip message. Faults: MALFORMED_*, BAD_SIGNATURE. */
+  /** Responds to another host's gossip message. Error codes: MALFORMED_*, BAD_SIGNATURE. */
   respond(message: Uint8Array): Result<Uint8Array> {
     return this.#gossip.onRequest(message, Date.now());
   }

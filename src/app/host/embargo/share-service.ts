@@ -97,7 +97,7 @@ export class ShareService {
   }
 
   /**
-   * Verifies a forwarded share message and submits it. Faults: those of the message; NOT_A_WRITER, STOPPED,
+   * Verifies a forwarded share message and submits it. Error codes: those of the message; NOT_A_WRITER, STOPPED,
    * NOT_SIGNING, BUSY.
    */
   accept(wire: Uint8Array): Result<{ readonly ok: true }> {

@@ -226,7 +226,8 @@ export class HostLoop<
    */
   #canDefer(inputs: readonly Input[], { records, effects }: Step<HostRecord, Effect>): boolean {
     const isForced = inputs.some(
-      (input) => input.type === "tick" || input.type === "changes-here" || this.#awaited.has(input),
+      (input) =>
+        input.type === "tick" || input.type === "changes-stored" || this.#awaited.has(input),
     );
     return (
       !isForced &&

@@ -11,7 +11,7 @@ export interface Role {
   readonly state: MirrorState;
   /** Why this host cannot submit messages to consensus now: NOT_A_WRITER, STOPPED, NOT_SIGNING or BUSY. */
   readonly submitFault: Fault | undefined;
-  /** Submits a signed record to consensus as a message of the given kind. Faults: those of {@link submitFault}. */
+  /** Submits a signed record to consensus as a message of the given kind. Error codes: those of {@link submitFault}. */
   order(kind: number, record: Uint8Array): Result<void>;
 }
 
@@ -26,13 +26,13 @@ export interface WriterRole extends Role {
    */
   readonly hasLeft: boolean;
   push(input: HostInput): void;
-  /** Pushes an input, and resolves once the records that it produced are durable. Fault: STOPPED. */
+  /** Pushes an input, and resolves once the records that it produced are durable. Error code: STOPPED. */
   pushDurably(input: HostInput): Promise<Result<void>>;
   /** Submits one of this host's own records, even while it accepts none from others. */
   submit(kind: number, record: Uint8Array): void;
   /** Returns this host's current opinions, signed; none while it is stopping. */
   statements(): Promise<readonly SignedStatement[]>;
-  /** Creates a plan to split the group. Faults: those of the plan; STOPPED. */
+  /** Creates a plan to split the group. Error codes: those of the plan; STOPPED. */
   proposeSplit(request: SplitRequest): Promise<Result<SplitPlan>>;
 }
 

@@ -16,8 +16,8 @@ import { features } from "./features.ts";
 import { createGatewayContext } from "./gateway-context.ts";
 import {
   type HostContext,
-  type OpenedStage,
-  openStage,
+  type OpenedEpochStore,
+  openEpochStore,
   type StoreTransition,
 } from "./host-context.ts";
 import type { HostPorts } from "./host-ports.ts";
@@ -38,8 +38,8 @@ export type Epoch = EpochContext & {
   readonly supervisor: Supervisor;
 };
 
-/** The stage (group and epoch) in which a host continues, and what it recovered for it. */
-interface RecoveredStage extends Pick<OpenedStage, "store" | "stage"> {
+/** The group and epoch in which a host continues, and what it recovered for it. */
+interface RecoveredEpoch extends Pick<OpenedEpochStore, "store" | "position"> {
   readonly recovery: HostRecovery;
   /** This host's index among the writers, if it takes part. */
   readonly self: Author | undefined;
@@ -47,37 +47,37 @@ interface RecoveredStage extends Pick<OpenedStage, "store" | "stage"> {
 }
 
 /** Opens and recovers the store. `mayRepair`: the host is starting, and has not discarded a diverged state yet. */
-async function recoverStage(
+async function recoverEpoch(
   host: HostContext,
   transition: StoreTransition,
   mayRepair: boolean,
-): Promise<RecoveredStage> {
-  const { store, isGuardWhole, stage } = await openStage(host, transition);
-  const { network } = stage;
+): Promise<RecoveredEpoch> {
+  const { store, isGuardIntact, position } = await openEpochStore(host, transition);
+  const { network } = position;
   const contested = readContest(store.state)?.signers;
   const { keysDirectory, genesisFile } = host.home;
   // While a refounding is contested, two networks claim one name, and this host signs for neither.
-  const maySign = contested === undefined && !(await hasEnteredLaterEpoch(keysDirectory, stage));
-  const self = maySign ? stage.self : undefined;
-  const storedStage = readGroupEpoch(store.state);
-  const isNewStage = storedStage === undefined || !isSameGroupEpoch(storedStage, network);
+  const maySign = contested === undefined && !(await hasEnteredLaterEpoch(keysDirectory, position));
+  const self = maySign ? position.self : undefined;
+  const storedEpoch = readGroupEpoch(store.state);
+  const isNewEpoch = storedEpoch === undefined || !isSameGroupEpoch(storedEpoch, network);
   const hasSignedElsewhere =
     self !== undefined &&
     network.epoch > 0 &&
-    isNewStage &&
+    isNewEpoch &&
     (await hasEntered(keysDirectory, network));
-  const isAway = self !== stage.self;
-  const options = { isGuardWhole, self, genesisFile, hasSignedElsewhere, isAway };
+  const isAway = self !== position.self;
+  const options = { isGuardIntact, self, genesisFile, hasSignedElsewhere, isAway };
   const recovery = await store.recover(network, options);
   const onClosing = (): void => transition.onStore(undefined);
   if (mayRepair && (await discardDivergedState(host, { store, network }, onClosing)))
-    return recoverStage(host, transition, false);
+    return recoverEpoch(host, transition, false);
   // An epoch that was lost before it certified anything has nothing to follow.
-  if (isEpochFinished(store.state, stage))
-    return recoverStage(host, { ...transition, previous: store }, false);
+  if (isEpochFinished(store.state, position))
+    return recoverEpoch(host, { ...transition, previous: store }, false);
   // The store has entered the epoch as a writer regardless, so that a later release can sign in it at once.
   const isSupported = unsupportedProtocol(recovery.state) === undefined;
-  return { store, stage, recovery, contested, self: isSupported ? self : undefined };
+  return { store, position, recovery, contested, self: isSupported ? self : undefined };
 }
 
 /** Opens the epoch that the host's data have reached. Throws STORAGE_*, KEY_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
@@ -89,12 +89,12 @@ export async function openEpoch(
   const { config, nodeKey, neighbours, registers, verifier, fatal } = host;
   const { keysDirectory, dataDirectory } = host.home;
   const isStarting = transition.previous === undefined;
-  const { store, stage, recovery, self, contested } = await recoverStage(
+  const { store, position, recovery, self, contested } = await recoverEpoch(
     host,
     transition,
     isStarting,
   );
-  const { network, newest, until } = stage;
+  const { network, newest, until } = position;
   const sources = await listSources(host, newest);
   const storage: EpochStorage = openEpochStorage(host, {
     network,
@@ -110,7 +110,7 @@ export async function openEpoch(
   // While this host was down, the network may have skipped something that no longer throws in this release.
   if (isStarting) await storage.skips.fetch();
   // This host has left the committee, or is not in it yet. Its earlier signing keys would only serve an attacker.
-  if (stage.self === undefined && config.role === "writer" && network === newest)
+  if (position.self === undefined && config.role === "writer" && network === newest)
     await eraseUnneededKeys({ network, nodeKey, keysDirectory, store, role: recovery });
   const { context, services, onPeerProgress }: OpenRole =
     self === undefined

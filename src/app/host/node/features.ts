@@ -45,7 +45,7 @@ export const accountabilityFeature: Feature<{
 }> = {
   open({ host, storage, role, writer, reader }, use) {
     const { config, neighbours, nodeKey, verifier } = host;
-    const onMissing = (): void => use(retentionFeature).upkeep.reportMissing();
+    const onMissing = (): void => use(retentionFeature).repair.reportMissing();
     return {
       evidence: new EvidenceService({
         ...storage,
@@ -103,7 +103,7 @@ export const splitsFeature: Feature<SplitService> = {
 /** Garbage collection, fetching of missing content, and scrubbing. */
 export const retentionFeature: Feature<{
   readonly collector: GarbageCollector;
-  readonly upkeep: ContentRepair;
+  readonly repair: ContentRepair;
   readonly scrubber: Scrubber;
 }> = {
   open({ host, storage, role, writer }, use) {
@@ -116,7 +116,7 @@ export const retentionFeature: Feature<{
     const deps = { ...storage, config, verifier };
     return {
       collector: new GarbageCollector({ ...deps, role }, writer && { reserves }),
-      upkeep: new ContentRepair({ ...deps, neighbours, nodeKey, reports: () => audits.all() }),
+      repair: new ContentRepair({ ...deps, neighbours, nodeKey, reports: () => audits.all() }),
       scrubber: new Scrubber(
         {
           blobs: store.blobs,
@@ -128,7 +128,7 @@ export const retentionFeature: Feature<{
       ),
     };
   },
-  services: ({ collector, upkeep, scrubber }) => [collector, upkeep, scrubber],
+  services: ({ collector, repair, scrubber }) => [collector, repair, scrubber],
 };
 
 /** A later protocol version may have other rules for shares, so a host that does not support it sends none. */

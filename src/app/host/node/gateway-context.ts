@@ -57,7 +57,7 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
     status: () => hostStatus(epoch, use),
     pending: (id) => pendingReport(epoch, id),
     follow: (after, wait) => follow.after(after, wait),
-    outline: (after) => follow.outline(after, writer?.newest()),
+    commitHeaders: (after) => follow.commitHeaders(after, writer?.newest()),
     settled: async (id, wait) => {
       const isCertified = (): boolean => {
         // A client whose update lacks approvals is told so at once.

@@ -119,16 +119,16 @@ async function readGenesis(path: string): Promise<string> {
   });
 }
 
-/** The open store, and the stage (group and epoch) in which the host continues. */
-export interface OpenedStage {
+/** The open store, and the group and epoch in which the host continues. */
+export interface OpenedEpochStore {
   readonly store: HostStore;
-  readonly isGuardWhole: boolean;
-  readonly stage: EpochPosition;
+  readonly isGuardIntact: boolean;
+  readonly position: EpochPosition;
 }
 
-/** Hands the store from one stage to the next. */
+/** Hands the store from one epoch to the next. */
 export interface StoreTransition {
-  /** The store of the previous stage; `undefined` when the host starts. */
+  /** The store of the previous epoch; `undefined` when the host starts. */
   readonly previous: HostStore | undefined;
   /**
    * Receives each store as soon as it is open, since it must be closed whatever fails later; `undefined` once it is
@@ -137,25 +137,25 @@ export interface StoreTransition {
   readonly onStore: (store: HostStore | undefined) => void;
 }
 
-/** Opens the store for the next stage, or reopens `previous`. Throws STORAGE_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
-export async function openStage(
+/** Opens the store for the next epoch, or reopens `previous`. Throws STORAGE_*, NOT_IN_GENESIS, ROLE_MISMATCH. */
+export async function openEpochStore(
   host: HostContext,
   { previous, onStore }: StoreTransition,
-): Promise<OpenedStage> {
+): Promise<OpenedEpochStore> {
   const { config, home, genesisText, nodeKey, verifier, isJoining } = host;
   const genesisNetwork = parseGenesis(genesisText, home.genesisFile);
-  const stageInputs = {
+  const positionInputs = {
     chosen: genesisNetwork,
     verifier,
     role: config.role,
     nodeKey: nodeKey.publicKey,
   };
-  let stage: EpochPosition | undefined;
+  let position: EpochPosition | undefined;
   const guardName = (state: HostStore["state"]): string => {
-    stage = resolveEpochPosition({ ...stageInputs, state });
-    return guardFileName(stage.network);
+    position = resolveEpochPosition({ ...positionInputs, state });
+    return guardFileName(position.network);
   };
-  const onTrouble = (reason: string): void =>
+  const onError = (reason: string): void =>
     host.log.warn({ reason }, "cannot move content to or from the bucket; retrying");
   const onRecovery = (): void =>
     host.log.info(
@@ -170,27 +170,28 @@ export async function openStage(
       ? await openHostStore(
           home.dataDirectory,
           {
-            ...localStorageBackend({ ...blobs, onTrouble, onRecovery }),
+            ...localStorageBackend({ ...blobs, onError, onRecovery }),
             openState: host.openState,
             keysDirectory: home.keysDirectory,
           },
           guardName,
         )
       : await reopenHostStore(previous, guardName);
-  if (stage === undefined) throw new CodedError("INTERNAL", "the stage is chosen with the store");
+  if (position === undefined)
+    throw new CodedError("INTERNAL", "the position is chosen with the store");
   const { store } = opened;
   onStore(store);
   if (previous === undefined) await store.skips.restore();
   if (await rebuild(host, store, genesisNetwork))
-    return openStage(host, { previous: store, onStore });
-  checkRole({ ...stageInputs, state: store.state }, { isJoining });
-  const { newest } = stage;
+    return openEpochStore(host, { previous: store, onStore });
+  checkRole({ ...positionInputs, state: store.state }, { isJoining });
+  const { newest } = position;
   const snapshot = unfinishedTransfer(store.state);
   if (snapshot !== undefined) {
     host.log.info({ epoch: snapshot.epoch }, "beginning with a snapshot of the state");
     await installSnapshot(store, { snapshot, newest });
-  } else if (!(await rewind(store, { newest, verifier }))) return { ...opened, stage };
-  return openStage(host, { previous: store, onStore });
+  } else if (!(await rewind(store, { newest, verifier }))) return { ...opened, position };
+  return openEpochStore(host, { previous: store, onStore });
 }
 
 /** Rebuilds a state that was lost after the first epoch, and logs the result. Returns whether it rebuilt the state. */

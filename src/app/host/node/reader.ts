@@ -105,7 +105,7 @@ export class Reader implements ReaderRole, Service {
     const { neighbours } = options;
     this.#ssrfGuard = neighbours?.ssrfGuard;
     this.#broadcast = options.broadcast({
-      anchors: options.sources,
+      bootstrapPeers: options.sources,
       neighbours: () => neighbours?.urls ?? [],
       isTrusted: storage.isTrusted,
       onWithheld: () => neighbours?.renew(),
@@ -174,7 +174,7 @@ export class Reader implements ReaderRole, Service {
   }
 
   resumeExecution(): void {
-    this.#loop.push({ type: "changes-here" });
+    this.#loop.push({ type: "changes-stored" });
   }
 
   /** Prefetches the content of an accepted update while the writers fetch it. A reader orders nothing itself. */
@@ -253,7 +253,7 @@ export class Reader implements ReaderRole, Service {
     switch (effect.type) {
       case "batches-needed":
         return this.#readBack(effect);
-      case "news-taken":
+      case "commits-processed":
         return this.#onProcessed(effect.source, effect.fault);
       case "certified":
         this.#shared.perform(effect);
@@ -293,7 +293,7 @@ export class Reader implements ReaderRole, Service {
       get progress() {
         return reader.progress;
       },
-      get stage() {
+      get followedEpoch() {
         return reader.#followedEpoch;
       },
       get mayRequest() {
@@ -394,7 +394,7 @@ export class Reader implements ReaderRole, Service {
     await this.#storage.skips.beforeCommits();
     if (this.#poller.signal.aborted) return ok(undefined);
     const processed = new Promise<Result<void>>((resolve) => this.#processing.set(source, resolve));
-    this.#loop.push({ type: "news", source, range, note: note ?? undefined });
+    this.#loop.push({ type: "commits", source, range, note: note ?? undefined });
     return processed;
   }
 

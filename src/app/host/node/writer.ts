@@ -268,7 +268,7 @@ export class Writer implements WriterRole, UploadWriter, Service {
   // ── callbacks from execution ──
 
   resumeExecution(): void {
-    this.push({ type: "changes-here" });
+    this.push({ type: "changes-stored" });
   }
 
   onAccepted({ update, author }: Extract<MirrorEvent, { type: "accepted" }>): void {

@@ -49,7 +49,7 @@ export class ApprovalService {
   }
 
   /**
-   * Submits a publisher's approval. Faults: those of the approval; NOT_FOUND, NOT_PERMITTED, NOT_A_WRITER, STOPPED,
+   * Submits a publisher's approval. Error codes: those of the approval; NOT_FOUND, NOT_PERMITTED, NOT_A_WRITER, STOPPED,
    * NOT_SIGNING, BUSY.
    */
   approve(wire: Uint8Array): Result<{ readonly update: Digest }> {

@@ -33,7 +33,7 @@ export class PrefetchService {
     )?.name;
   }
 
-  /** Carries out a signed request. Faults: those of the request and of an upload; NOT_A_WRITER, BAD_REQUEST, BUSY. */
+  /** Carries out a signed request. Error codes: those of the request and of an upload; NOT_A_WRITER, BAD_REQUEST, BUSY. */
   async fetch(wire: Uint8Array): Promise<Result<{ readonly complete: boolean }>> {
     const { network, verifier, writer, fetcher } = this.#deps;
     if (writer === undefined) return fail("NOT_A_WRITER", "this host is a reader");

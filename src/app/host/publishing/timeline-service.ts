@@ -26,7 +26,7 @@ export class TimelineService {
     this.#deps = deps;
   }
 
-  /** Faults: NOT_FOUND for an update that has not finished, or finished too long ago. */
+  /** Error codes: NOT_FOUND for an update that has not finished, or finished too long ago. */
   async timeline(id: Digest): Promise<Result<Timeline>> {
     const { archive, store } = this.#deps;
     const outcome = archive.outcome(id);

@@ -40,7 +40,7 @@ export interface UploadWriter extends RefusingWriter {
    * Submits an update whose content is completely stored, unless it is ordered already. The writer then orders `held`.
    */
   publish(update: SignedUpdate): void;
-  /** Submits a signed record as a message of that kind. Faults: those of {@link whyNot}. */
+  /** Submits a signed record as a message of that kind. Error codes: those of {@link whyNot}. */
   order(kind: number, record: Uint8Array): Result<void>;
 }
 
@@ -203,8 +203,8 @@ export class UploadService {
   ): Promise<Result<readonly { readonly digest: Digest; readonly size: number }[]>> {
     const upload = this.#find(id);
     if (!upload.ok) return upload;
-    const { blobs = [], completeUntil: hereUntil } = upload.value;
-    const options = { from: hereUntil, limit };
+    const { blobs = [], completeUntil: from } = upload.value;
+    const options = { from, limit };
     const { missing, completeUntil } = await runInSlices(missingBlobs(this.#blobs, blobs, options));
     upload.value.completeUntil = completeUntil;
     return ok(Array.from(missing, ([digest, size]) => ({ digest, size })));

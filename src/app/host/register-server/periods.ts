@@ -29,7 +29,7 @@ const periodShape: Shape<WriterPeriod> = (value, what) => {
   const [since, sourceEpoch, isReady] = fields(3)(value, what);
   return {
     since: natural(limits.epochsMax)(since, `${what}.since`),
-    sourceEpoch: natural(limits.epochsMax)(sourceEpoch, `${what}.of`),
+    sourceEpoch: natural(limits.epochsMax)(sourceEpoch, `${what}.sourceEpoch`),
     isReady: isReady === true,
   };
 };

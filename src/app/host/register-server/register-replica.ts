@@ -181,7 +181,7 @@ export class RegisterReplica {
   // ── requests ──
 
   /**
-   * Responds to a request. With `wait`, first waits until the register holds a record other than `known`. Faults:
+   * Responds to a request. With `wait`, first waits until the register holds a record other than `known`. Error codes:
    * MALFORMED_*, NOT_A_WRITER, NOT_READY, OTHER_EPOCH, BEHIND, and those of {@link RegisterServer.handle}.
    */
   async respond(

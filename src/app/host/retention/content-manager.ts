@@ -83,7 +83,7 @@ export class ContentManager {
       onComplete: deps.onComplete,
     });
     this.#lostBlobs = new LostBlobs((blob, isWanted) =>
-      tasks.run("fetch a lost blob", () => fetcher.fetchOne(blob.digest, blob.size, isWanted)),
+      tasks.run("fetch a lost blob", () => fetcher.fetchBlob(blob.digest, blob.size, isWanted)),
     );
   }
 

@@ -76,7 +76,7 @@ export class Retainer {
 
   /**
    * Returns a function that decides whether a file of `height` must be fetched. It compares with the first retained
-   * height at or after `height`, and with the newest height: `yes` if both still have the file, `if-there` if only the
+   * height at or after `height`, and with the newest height: `yes` if both still have the file, `best-effort` if only the
    * retained one does, `no` if the retained one does not.
    */
   needAt(height: number): Need {
@@ -102,6 +102,7 @@ export class Retainer {
       return (tree, path, digest) => findFile(tree, path) === digest;
     };
     const [isInRetained, isInNewest] = [hasAt(retained), hasAt(newest)];
-    return (...file) => (isInRetained(...file) ? (isInNewest(...file) ? "yes" : "if-there") : "no");
+    return (...file) =>
+      isInRetained(...file) ? (isInNewest(...file) ? "yes" : "best-effort") : "no";
   }
 }

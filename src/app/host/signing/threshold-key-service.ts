@@ -124,7 +124,7 @@ export class ThresholdKeyService {
   }
 
   /**
-   * Verifies a forwarded message and submits it. Faults: those of the message; NOT_A_WRITER, STOPPED, NOT_SIGNING,
+   * Verifies a forwarded message and submits it. Error codes: those of the message; NOT_A_WRITER, STOPPED, NOT_SIGNING,
    * BUSY.
    */
   accept(wire: Uint8Array): Result<{ readonly ok: true }> {

@@ -324,7 +324,7 @@ export class HostStore {
   async recover(
     network: Network,
     options: {
-      readonly isGuardWhole: boolean;
+      readonly isGuardIntact: boolean;
       readonly self: Author | undefined;
       readonly genesisFile: string;
       /** This host signed in this epoch with another disk, so it has no records of what it signed. */
@@ -358,7 +358,7 @@ export class HostStore {
     const state = decoded?.value ?? initialState(network);
     const records = await this.#readLog(network.consensus, state.commit.index);
     const maySign =
-      (options.isGuardWhole || transition === "enters") &&
+      (options.isGuardIntact || transition === "enters") &&
       (options.hasSignedElsewhere !== true || transition === "returns") &&
       !this.#hasFailureMarker &&
       (options.self === undefined ||

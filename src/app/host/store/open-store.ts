@@ -46,10 +46,10 @@ export function localStorageBackend(options: BlobStoreOptions): StorageBackend {
 /** An open store, and whether its guard accounts for everything that was signed. */
 interface OpenedStore {
   readonly store: HostStore;
-  readonly isGuardWhole: boolean;
+  readonly isGuardIntact: boolean;
 }
 
-/** Opens a host's data directory. `isGuardWhole` is false if the guard was missing, damaged or incomplete. */
+/** Opens a host's data directory. `isGuardIntact` is false if the guard was missing, damaged or incomplete. */
 export async function openHostStore(
   directory: string,
   backend: StorageBackend = defaultBackend,
@@ -127,5 +127,5 @@ async function openWithGuard(resources: StoreResources, guardName: string): Prom
     guard: { place: row.round, checkpoint },
     hasFailureMarker,
   });
-  return { store, isGuardWhole: isWhole };
+  return { store, isGuardIntact: isWhole };
 }

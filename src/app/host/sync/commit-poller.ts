@@ -27,7 +27,7 @@ export interface CommitConsumer {
   /** This host's progress. */
   readonly progress: Progress;
   /** Group and epoch that this host follows. */
-  readonly stage: FollowedEpoch;
+  readonly followedEpoch: FollowedEpoch;
   /** Whether requests may be made now. */
   readonly mayRequest: boolean;
   /** Whether enough sources have responded since the start. */
@@ -145,23 +145,23 @@ export class CommitPoller {
       return this.#onNoCommits(source);
     const applied = await this.#consumer.apply(source, response.value);
     if (!applied.ok) return this.#onInvalid(source, applied.error);
-    return isAhead(this.#consumer.progress, before) ? "news" : "nothing";
+    return isAhead(this.#consumer.progress, before) ? "delivered" : "empty";
   }
 
   #onNoCommits(source: string): SourceResult {
     this.#consumer.onNoCommits(source);
-    return this.#consumer.isBehind ? "silent" : "nothing";
+    return this.#consumer.isBehind ? "silent" : "empty";
   }
 
   #onInvalid(source: string, fault: Fault): SourceResult {
     this.#consumer.onInvalid(source, fault);
-    return "false";
+    return "invalid";
   }
 
   #fetch({ source, mode }: SourceRequest): Promise<Uint8Array> {
-    const { progress, stage } = this.#consumer;
+    const { progress, followedEpoch } = this.#consumer;
     const { commit, size, leaseS } = progress;
-    const position = { after: commit, size, lease: leaseS, ...stage };
+    const position = { after: commit, size, lease: leaseS, ...followedEpoch };
     const tell = mode === "lazy" ? "progress" : undefined;
     const by = mode === "now" ? undefined : this.#followerName;
     // The first responses after a start should come at once: they show that the sources are up. Hosts that all lack the

@@ -42,11 +42,11 @@ export class FollowResponseCache {
    * Returns the votes behind the order of the batches after `commit`; `undefined` if the algorithm does not expose
    * them.
    */
-  async outline(commit: number, newest?: Value): Promise<Uint8Array | undefined> {
-    const range = await this.#limiter.run("outlines", () => this.#batches.range(commit));
-    const outline = this.#batches.protocolAt(commit + 1).outlineOf?.(range);
-    if (!Array.isArray(outline)) return undefined;
-    return encode(newest === undefined ? outline : [...outline, [null, newest]]);
+  async commitHeaders(commit: number, newest?: Value): Promise<Uint8Array | undefined> {
+    const range = await this.#limiter.run("headerRequests", () => this.#batches.range(commit));
+    const commitHeaders = this.#batches.protocolAt(commit + 1).outlineOf?.(range);
+    if (!Array.isArray(commitHeaders)) return undefined;
+    return encode(newest === undefined ? commitHeaders : [...commitHeaders, [null, newest]]);
   }
 
   async #build(commit: number, note: string | undefined, client: string): Promise<Uint8Array> {

@@ -38,21 +38,21 @@ export class FollowService {
   }
 
   /**
-   * Returns the votes behind the commits after `after`. `newest` are a writer's newest records. Faults: HISTORY_GONE;
+   * Returns the votes behind the commits after `after`. `newest` are a writer's newest records. Error codes: HISTORY_GONE;
    * NOT_FOUND if the algorithm does not expose its votes.
    */
-  async outline(after: number, newest?: Value): Promise<Result<Uint8Array>> {
+  async commitHeaders(after: number, newest?: Value): Promise<Result<Uint8Array>> {
     if (this.#batches.lacks(after))
       return fail("HISTORY_GONE", "this host no longer keeps these commits; try another host");
-    const outline = await this.#responses.outline(after, newest);
-    return outline === undefined
+    const commitHeaders = await this.#responses.commitHeaders(after, newest);
+    return commitHeaders === undefined
       ? fail("NOT_FOUND", "only the dag algorithm exposes the votes behind its order")
-      : ok(outline);
+      : ok(commitHeaders);
   }
 
   /**
    * Waits for batches after `after.commit` or a checkpoint above `after.size`, and returns them; if `after.isLazy`, it
-   * returns only this host's progress. Faults: OTHER_GROUP, OTHER_EPOCH if the follower's group or epoch has ended and
+   * returns only this host's progress. Error codes: OTHER_GROUP, OTHER_EPOCH if the follower's group or epoch has ended and
    * it does not know the next one; HISTORY_GONE if the next batch is not stored locally.
    */
   async after(after: FollowerPosition, wait: Wait): Promise<Result<Uint8Array>> {

@@ -185,7 +185,7 @@ export class MessageFeed {
 
   /**
    * Streams messages from an index on, until the host leaves the epoch. The subscriber then requests the rest again.
-   * Fault: HISTORY_GONE if the first message is neither stored locally nor being fetched.
+   * Error code: HISTORY_GONE if the first message is neither stored locally nor being fetched.
    */
   async tail(from: number, signal: AbortSignal): Promise<Result<AsyncGenerator<TailFrame>>> {
     const isExpected = from >= this.#next || this.#store.past.isBackfilling;

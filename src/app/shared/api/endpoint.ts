@@ -20,7 +20,7 @@ export interface Route<Params> {
 export interface Endpoint<Params, Reply> extends Route<Params> {
   /** Returns the size limit of the reply, bytes. */
   replyBytesMax(params: Params): number;
-  /** Parses an untrusted reply. Never throws, and tolerates unknown fields. Faults: NOT_JSON, MALFORMED. */
+  /** Parses an untrusted reply. Never throws, and tolerates unknown fields. Error codes: NOT_JSON, MALFORMED. */
   parse(body: Uint8Array): Result<Reply>;
 }
 

@@ -28,19 +28,19 @@ export function parseText(body: Uint8Array): Result<string> {
   return ok(decodeText(body));
 }
 
-/** Accepts any JSON object: an acknowledgement, or a proof that `core/proof` verifies. Fault: NOT_JSON. */
+/** Accepts any JSON object: an acknowledgement, or a proof that `core/proof` verifies. Error code: NOT_JSON. */
 export function parseObject(body: Uint8Array): Result<JsonObject> {
   const json = parseJsonObject(decodeText(body));
   return json === undefined ? fail("NOT_JSON", "the response is not a JSON object") : ok(json);
 }
 
-/** Accepts any JSON object, and returns what `pick` can use of it. Fault: NOT_JSON. */
+/** Accepts any JSON object, and returns what `pick` can use of it. Error code: NOT_JSON. */
 export function mapObject<T>(body: Uint8Array, pick: (json: JsonObject) => T): Result<T> {
   const json = parseObject(body);
   return json.ok ? ok(pick(json.value)) : json;
 }
 
-/** Returns the fields of a schema, and drops all others. Faults: NOT_JSON, MALFORMED. */
+/** Returns the fields of a schema, and drops all others. Error codes: NOT_JSON, MALFORMED. */
 export function parseFields<Schema extends v.GenericSchema>(
   body: Uint8Array,
   schema: Schema,
@@ -54,7 +54,7 @@ export function parseFields<Schema extends v.GenericSchema>(
 
 /**
  * Returns a report whole, for commands that print it as JSON. Only the fields of the schema are checked; the others may
- * be missing or of any type. Faults: NOT_JSON, MALFORMED.
+ * be missing or of any type. Error codes: NOT_JSON, MALFORMED.
  */
 export function parseReport<Report>(
   body: Uint8Array,

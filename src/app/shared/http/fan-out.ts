@@ -55,12 +55,12 @@ export class OrderedSelector<Host> implements HostSelector<Host> {
 export interface FanOutOptions<Host, T> {
   readonly selector: HostSelector<Host>;
   /**
-   * Sends the request to one host. Rejects if the response is unusable. Calls `onTrouble` if it keeps retrying and
+   * Sends the request to one host. Rejects if the response is unusable. Calls `onError` if it keeps retrying and
    * another host should be contacted as well. `signal` aborts once the response is no longer needed.
    */
   request(
     host: Host,
-    context: { readonly signal: AbortSignal; readonly onTrouble: (error: unknown) => void },
+    context: { readonly signal: AbortSignal; readonly onError: (error: unknown) => void },
   ): Promise<T>;
   /** Time after which hedged requests go to other hosts, milliseconds. The slow hosts may still respond. */
   readonly hedgeMs?: number | undefined;
@@ -169,12 +169,12 @@ class FanOut<Host, T> {
   #send(host: Host): void {
     const { selector, request, isFinal } = this.#options;
     this.#pending.add(host);
-    const onTrouble = (error: unknown): void => {
+    const onError = (error: unknown): void => {
       this.#errors.set(host, error);
       selector.onFailure(host);
       this.#contactNext();
     };
-    void request(host, { signal: this.#stop.signal, onTrouble }).then(
+    void request(host, { signal: this.#stop.signal, onError }).then(
       (response) => {
         this.#pending.delete(host);
         if (this.#isOver) return;
@@ -187,7 +187,7 @@ class FanOut<Host, T> {
         this.#pending.delete(host);
         if (this.#isOver) return;
         if (isFinal?.(error) === true) return this.#fail(error);
-        onTrouble(error);
+        onError(error);
       },
     );
   }

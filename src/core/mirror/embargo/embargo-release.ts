@@ -2,7 +2,7 @@ import { type Digest, defined, type PublicKey } from "../../base/index.ts";
 import type { Executing, MirrorConfig } from "../execution.ts";
 import type { Ledger } from "../ledger.ts";
 import type { PendingUpdate } from "../state.ts";
-import { unsealedTreeName } from "../tree/path.ts";
+import { releasedTreeName } from "../tree/path.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
 import { mayWrite } from "../update/policy.ts";
 import type { SignedUpdate } from "../update/update.ts";
@@ -52,7 +52,7 @@ export class EmbargoRelease {
       this.#deps.ledger.state.embargoes.get(embargo),
       "an embargo that releases something",
     );
-    const isForTree = record.tree === tree || record.tree === unsealedTreeName(tree);
+    const isForTree = record.tree === tree || record.tree === releasedTreeName(tree);
     return isForTree && record.publisher === publisher && isReleased(record);
   }
 

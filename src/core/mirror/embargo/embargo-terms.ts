@@ -66,8 +66,8 @@ export const shareValue = ({ ephemeralKey, ciphertext }: EncryptedShare): Value 
 export const shareShape: Shape<EncryptedShare> = (value, what) => {
   const [ephemeralKey, ciphertext] = fields(2)(value, what);
   return {
-    ephemeralKey: exactBytes(32)(ephemeralKey, `${what}.mask`),
-    ciphertext: exactBytes(32)(ciphertext, `${what}.masked`),
+    ephemeralKey: exactBytes(32)(ephemeralKey, `${what}.ephemeralKey`),
+    ciphertext: exactBytes(32)(ciphertext, `${what}.ciphertext`),
   };
 };
 
@@ -92,7 +92,7 @@ const sealedShape: Shape<SealedUpdates> = (value, what) => {
   return {
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     body: bytes(bodyBytesMax)(body, `${what}.body`),
-    dealing: pvssDealingShape(dealing, `${what}.dealt`),
+    dealing: pvssDealingShape(dealing, `${what}.dealing`),
     recipients: recipients === undefined ? undefined : recipientsShape(recipients, what),
   };
 };
@@ -108,7 +108,7 @@ function encodeTerms({ untilMs, sealed }: EmbargoTerms): Uint8Array {
   return encode([untilMs, content ?? null]);
 }
 
-/** Reads the terms in an update. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads the terms in an update. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readTerms(encoded: Uint8Array): Result<EmbargoTerms> {
   return read(
     encoded,
@@ -212,7 +212,7 @@ export function isReleased({ embargo }: Pick<UpdateRecord, "embargo">): boolean 
   return embargo !== undefined && equalBytes(embargo, releasedMark);
 }
 
-/** Decrypts the updates of an embargo. Fault: MALFORMED_EMBARGO, if the plaintext is not a list of updates. */
+/** Decrypts the updates of an embargo. Error code: MALFORMED_EMBARGO, if the plaintext is not a list of updates. */
 export function decryptUpdates(key: Uint8Array, body: Uint8Array): Result<readonly Uint8Array[]> {
   const updates = read(
     applyKeyStream(key, body),

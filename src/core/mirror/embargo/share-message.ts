@@ -188,16 +188,16 @@ const keysShape: Shape<EncryptionKeys> = (value, what) => {
 const messageShape: Shape<ShareMessage> = (value, what) => {
   const [context, epoch, index, share, body, keys] = fields(5, 1)(value, what);
   return {
-    context: digest(context, `${what}.about`),
+    context: digest(context, `${what}.context`),
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
-    index: natural(limits.committeeWritersMax)(index, `${what}.number`),
+    index: natural(limits.committeeWritersMax)(index, `${what}.index`),
     share: shareShape(share, `${what}.share`),
-    body: bodyShape(body, `${what}.says`),
+    body: bodyShape(body, `${what}.body`),
     ...(keys === undefined ? {} : { keys: keysShape(keys, `${what}.keys`) }),
   };
 };
 
-/** Decodes a share message without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Decodes a share message without verifying it. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readShareMessage(wire: Uint8Array): Result<SignedShareMessage> {
   return read(
     wire,

@@ -208,7 +208,7 @@ export class Administration {
     if (signed.record.change.kind === "withdraw") this.#withdraw(signed.record.change.id);
   }
 
-  /** Applies a change that needs no new epoch. Faults: BAD_GRANT, BAD_CHANGE, NOTHING_TO_PARDON. */
+  /** Applies a change that needs no new epoch. Error codes: BAD_GRANT, BAD_CHANGE, NOTHING_TO_PARDON. */
   #applyImmediately(
     id: Digest,
     change: CommitteeChange,

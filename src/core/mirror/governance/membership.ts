@@ -68,7 +68,7 @@ export function signChange(record: ChangeRecord, signers: readonly Signer[]): Si
   return { id, record, signatures, wire: changeWire(body, signatures) };
 }
 
-/** Signs a change that others proposed, given its encoded record. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP. */
+/** Signs a change that others proposed, given its encoded record. Error codes: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP. */
 export function signProposed(
   body: Uint8Array,
   { group, signers }: { readonly group: Digest; readonly signers: readonly Signer[] },
@@ -105,7 +105,7 @@ const signatureShape: Shape<readonly [PublicKey, Uint8Array]> = (value, what) =>
   return [publicKey(key, `${what}.key`), exactBytes(64)(signature, `${what}.signature`)];
 };
 
-/** Reads a change without verifying its signatures. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP. */
+/** Reads a change without verifying its signatures. Error codes: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP. */
 export function readChange(wire: Uint8Array, group: Digest): Result<SignedChange> {
   const envelope = read(
     wire,
@@ -161,7 +161,7 @@ export type Decision =
   | { readonly kind: "done"; readonly membership: Membership; readonly change: CommitteeChange };
 
 /**
- * Executes an ordered change. Faults: those of `approve`; NOT_POSSESSED if a joining host lacks one of its keys;
+ * Executes an ordered change. Error codes: those of `approve`; NOT_POSSESSED if a joining host lacks one of its keys;
  * NOT_SUPPORTED if too few writers support a protocol version. A fault leaves no trace in the state. So older releases,
  * which ignore every upgrade, stay in step until a quorum can continue without them.
  */
@@ -245,7 +245,7 @@ function keysDigest(
   return taggedDigest("epoch-keys", encode([fromHex(group), epoch, ...keys]));
 }
 
-/** Records a writer's newest keys for the next epoch. Faults: MALFORMED_*, OTHER_EPOCH, NOT_FRESH. */
+/** Records a writer's newest keys for the next epoch. Error codes: MALFORMED_*, OTHER_EPOCH, NOT_FRESH. */
 export function onFreshKeys(
   membership: Membership,
   { wire, author }: { readonly wire: Uint8Array; readonly author: Author },
@@ -299,7 +299,7 @@ export function encodeReady(
   return encode([epoch, fromHex(node.publicKey), node.sign(message)]);
 }
 
-/** Records that a host is ready. Faults: MALFORMED_*, OTHER_EPOCH, NOT_JOINING, KNOWN_READY, BAD_SIGNATURE. */
+/** Records that a host is ready. Error codes: MALFORMED_*, OTHER_EPOCH, NOT_JOINING, KNOWN_READY, BAD_SIGNATURE. */
 export function onReady(
   membership: Membership,
   wire: Uint8Array,
@@ -341,7 +341,7 @@ export function encodeErased(epoch: number): Uint8Array {
   return encode([epoch]);
 }
 
-/** Records that a writer erased its old keys. Faults: MALFORMED_*, OTHER_EPOCH, KNOWN_ERASED. */
+/** Records that a writer erased its old keys. Error codes: MALFORMED_*, OTHER_EPOCH, KNOWN_ERASED. */
 export function onErased(
   membership: Membership,
   { wire, author }: { readonly wire: Uint8Array; readonly author: Author },
@@ -364,7 +364,7 @@ export function encodeTransferred(
   return encode([epoch, fromHex(name), length]);
 }
 
-/** Records that a writer has all data of earlier epochs. Faults: MALFORMED_*, OTHER_EPOCH, KNOWN_TRANSFERRED. */
+/** Records that a writer has all data of earlier epochs. Error codes: MALFORMED_*, OTHER_EPOCH, KNOWN_TRANSFERRED. */
 export function onTransferred(
   membership: Membership,
   { wire, author }: { readonly wire: Uint8Array; readonly author: Author },

@@ -107,14 +107,14 @@ export const thresholdKeyShape: Shape<readonly [string, ThresholdKey]> = (value,
   return [
     text(limits.treeNameBytesMax)(name, `${what}.name`),
     {
-      changeId: digest(changeId, `${what}.by`),
+      changeId: digest(changeId, `${what}.changeId`),
       createdS: natural()(createdS, `${what}.createdS`),
       publicKey: optional(publicKey)(groupKey, `${what}.publicKey`) ?? undefined,
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
       round: natural()(round, `${what}.round`),
-      revision: natural()(revision, `${what}.words`),
+      revision: natural()(revision, `${what}.revision`),
       certificate: optional(exactBytes(64))(certificate, `${what}.certificate`) ?? undefined,
-      keyNumber: optional(exactBytes(8))(keyNumber, `${what}.number`) ?? undefined,
+      keyNumber: optional(exactBytes(8))(keyNumber, `${what}.keyNumber`) ?? undefined,
       ...(dkg === undefined ? {} : { dkg: dkgShape(dkg, `${what}.dkg`) }),
     },
   ];
@@ -148,10 +148,10 @@ export const openSigningShape: Shape<readonly [Digest, OpenSigning]> = (value, w
     digest(id, `${what}.id`),
     {
       key: text(limits.treeNameBytesMax)(key, `${what}.key`),
-      requester: natural(limits.committeeWritersMax)(requester, `${what}.by`),
+      requester: natural(limits.committeeWritersMax)(requester, `${what}.requester`),
       sinceMs: natural()(sinceMs, `${what}.sinceMs`),
       isDone: natural(1)(isDone, `${what}.isDone`) === 1,
-      revision: natural()(revision, `${what}.words`),
+      revision: natural()(revision, `${what}.revision`),
     },
   ];
 };
@@ -227,14 +227,14 @@ export function decodeSharing(stored: Uint8Array): Sharing {
     return {
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
       holders: {
-        threshold: indexShape(threshold, `${what}.needs`),
+        threshold: indexShape(threshold, `${what}.threshold`),
         keys: list(publicKey, writersMax)(keys, `${what}.keys`),
       },
       dealings: messagesShape(dealings, `${what}.dealings`),
-      isResharing: natural(1)(isResharing, `${what}.isAgain`) === 1,
+      isResharing: natural(1)(isResharing, `${what}.isResharing`) === 1,
       coefficients: list(exactBytes(32), writersMax)(coefficients, `${what}.coefficients`),
-      confirmed: indexSetShape(confirmed, `${what}.agreed`),
-      faulty: indexSetShape(faulty, `${what}.liars`),
+      confirmed: indexSetShape(confirmed, `${what}.confirmed`),
+      faulty: indexSetShape(faulty, `${what}.faulty`),
     };
   });
 }
@@ -256,9 +256,9 @@ export function decodeSession(stored: Uint8Array): SessionRecord {
     return {
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
       dealings: messagesShape(dealings, `${what}.dealings`),
-      faulty: indexSetShape(faulty, `${what}.liars`),
-      confirmed: indexSetShape(confirmed, `${what}.agreed`),
-      completeSinceMs: natural()(completeSinceMs, `${what}.enoughMs`),
+      faulty: indexSetShape(faulty, `${what}.faulty`),
+      confirmed: indexSetShape(confirmed, `${what}.confirmed`),
+      completeSinceMs: natural()(completeSinceMs, `${what}.completeSinceMs`),
     };
   });
 }
@@ -319,7 +319,7 @@ const attemptShape: Shape<AttemptRecord> = (value, what) => {
   const [signers, responses] = fields(2)(value, what);
   return {
     signers: byIndex(commitmentsShape)(signers, `${what}.signers`),
-    responses: messagesShape(responses, `${what}.words`),
+    responses: messagesShape(responses, `${what}.responses`),
   };
 };
 
@@ -329,12 +329,12 @@ export function decodeSigning(stored: Uint8Array): Signing {
     const [payload, waiting, attempts, counts, faulty, signatures] = fields(6)(value, what);
     const [commitmentCounts, abandonCounts] = fields(2)(counts, `${what}.counts`);
     return {
-      payload: signingPayloadShape(payload, `${what}.wanted`),
+      payload: signingPayloadShape(payload, `${what}.payload`),
       waiting: byIndex(commitmentsShape)(waiting, `${what}.waiting`),
       attempts: list(attemptShape, 16)(attempts, `${what}.attempts`),
-      commitmentCounts: byIndex(natural())(commitmentCounts, `${what}.turns`),
-      abandonCounts: byIndex(natural())(abandonCounts, `${what}.debts`),
-      faulty: indexSetShape(faulty, `${what}.liars`),
+      commitmentCounts: byIndex(natural())(commitmentCounts, `${what}.commitmentCounts`),
+      abandonCounts: byIndex(natural())(abandonCounts, `${what}.abandonCounts`),
+      faulty: indexSetShape(faulty, `${what}.faulty`),
       signatures:
         optional(list(exactBytes(64), messagesMax))(signatures, `${what}.signatures`) ?? undefined,
     };

@@ -228,7 +228,7 @@ const vssDealingShape: Shape<VssDealing> = (value, what) => {
   };
 };
 
-/** Reads what {@link dealOwnedKey} returns. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Reads what {@link dealOwnedKey} returns. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export const readVssDealing = (encoded: Uint8Array): Result<VssDealing> =>
   read(encoded, vssDealingShape, "dealing");
 
@@ -284,8 +284,8 @@ const bodyShapes: readonly Shape<ThresholdMessageBody>[] = [
     const [, payload, sequence, atMs, commitments] = fields(5)(value, what);
     return {
       kind: "asks",
-      payload: signingPayloadShape(payload, `${what}.wanted`),
-      sequence: natural()(sequence, `${what}.turn`),
+      payload: signingPayloadShape(payload, `${what}.payload`),
+      sequence: natural()(sequence, `${what}.sequence`),
       atMs: natural()(atMs, `${what}.atMs`),
       commitments: commitmentsShape(commitments, `${what}.commitments`),
     };
@@ -296,7 +296,7 @@ const bodyShapes: readonly Shape<ThresholdMessageBody>[] = [
       kind: "signs",
       signing: digest(signing, `${what}.signing`),
       attempt: digest(attempt, `${what}.attempt`),
-      signatureShares: signatureSharesShape(signatureShares, `${what}.parts`),
+      signatureShares: signatureSharesShape(signatureShares, `${what}.signatureShares`),
       next: commitmentsShape(next, `${what}.next`),
     };
   },
@@ -340,7 +340,7 @@ export function encodeThresholdMessage({
   return encode([messageValue(message), signature]);
 }
 
-/** Decodes a message without verifying it. Faults: MALFORMED_*, NOT_CANONICAL. */
+/** Decodes a message without verifying it. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readThresholdMessage(wire: Uint8Array): Result<SignedThresholdMessage> {
   return read(
     wire,
@@ -352,10 +352,10 @@ export function readThresholdMessage(wire: Uint8Array): Result<SignedThresholdMe
       require(shape !== undefined, `${what} is of a known kind`);
       return {
         key: text(limits.treeNameBytesMax)(key, `${what}.key`),
-        changeId: digest(changeId, `${what}.made`),
+        changeId: digest(changeId, `${what}.changeId`),
         round: natural(2 ** 32)(round, `${what}.round`),
         epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
-        index: indexShape(index, `${what}.place`),
+        index: indexShape(index, `${what}.index`),
         body: shape(body, what),
         signature: exactBytes(64)(signature, `${what}.signature`),
       };

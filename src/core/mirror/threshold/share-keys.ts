@@ -49,7 +49,7 @@ export function encodeShareKeys(keys: ShareKeys): Uint8Array {
   return encode(shareKeysValue(keys));
 }
 
-/** Reads and verifies an announcement. Faults: MALFORMED_*, NOT_CANONICAL, BAD_SIGNATURE. */
+/** Reads and verifies an announcement. Error codes: MALFORMED_*, NOT_CANONICAL, BAD_SIGNATURE. */
 export function readShareKeys(
   wire: Uint8Array,
   { group, verifier }: Pick<MirrorConfig, "group" | "verifier">,

@@ -263,11 +263,11 @@ export class Signings {
   ): ThresholdSignedUpdate | undefined {
     this.#save(id, open, { ...emptySigning, payload, signatures });
     const signature = defined(signatures?.[0], "a signature for each message");
-    const { thresholdKeys: jointKeys } = this.#ledger.state;
-    const key = defined(jointKeys.get(open.key), "the key that signed");
+    const { thresholdKeys: keys } = this.#ledger.state;
+    const key = defined(keys.get(open.key), "the key that signed");
     if (payload.kind === "certificate") {
       const certified = { ...key, certificate: signature, revision: key.revision + 1 };
-      const thresholdKeys = new Map([...jointKeys, [open.key, certified]]);
+      const thresholdKeys = new Map([...keys, [open.key, certified]]);
       this.#ledger.state = { ...this.#ledger.state, thresholdKeys };
     }
     if (payload.kind === "checkpoint" && this.#isNewer(open.key, payload.size))

@@ -63,7 +63,7 @@ export class ThresholdKeys {
     return this.#config.configuration.epoch;
   }
 
-  /** Starts the DKG of a new key, or the import of an existing key that its owner has dealt. Faults: BAD_CHANGE. */
+  /** Starts the DKG of a new key, or the import of an existing key that its owner has dealt. Error codes: BAD_CHANGE. */
   begin(changeId: Digest, change: KeyChange): Result<void> {
     const { name, brought: imported, allowsAbsent } = change;
     const unfinished = this.#ledger.state.thresholdKeys.get(name);
@@ -87,7 +87,7 @@ export class ThresholdKeys {
     return ok(undefined);
   }
 
-  /** Opens the session of an imported key with its owner's dealing. Faults: BAD_CHANGE. */
+  /** Opens the session of an imported key with its owner's dealing. Error codes: BAD_CHANGE. */
   #import(changeId: Digest, { name, allowsAbsent }: KeyChange, encoded: Uint8Array): Result<void> {
     const message = this.#ownerDealing(changeId, name, encoded);
     if (message === undefined)

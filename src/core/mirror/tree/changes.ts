@@ -92,7 +92,7 @@ const changeShape: Shape<Change> = (value, what) => {
 };
 
 /**
- * Decodes an untrusted change list, with the same result on every host. Faults: MALFORMED_*, BAD_TREE, BAD_PATH,
+ * Decodes an untrusted change list, with the same result on every host. Error codes: MALFORMED_*, BAD_TREE, BAD_PATH,
  * BAD_ORDER, TOO_DENSE, WRONG_SIZE.
  */
 export function decodeChanges(encoded: Uint8Array): Result<ChangeList> {

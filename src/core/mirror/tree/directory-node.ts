@@ -73,7 +73,7 @@ export function nodeDigest(node: Uint8Array): Digest {
   return taggedDigest("node", node);
 }
 
-/** Decodes an untrusted node. Faults: MALFORMED_*. */
+/** Decodes an untrusted node. Error codes: MALFORMED_*. */
 export function readNode(bytes: Uint8Array): Result<DirectoryNode> {
   const decoded = decodeKeepingBom(bytes);
   return decoded.ok ? readValue(decoded.value, nodeShape, "node") : decoded;

@@ -24,7 +24,7 @@ export class EncodedChanges {
     return objectBytes + length * (length > cachedBytesMax ? 1 : 1 + decodedFactor);
   }
 
-  /** Decodes the list, in steps. Faults: as `decodeChanges`. */
+  /** Decodes the list, in steps. Error codes: as `decodeChanges`. */
   *read(): Steps<Result<ChangeList>> {
     if (this.#decoded !== undefined) return this.#decoded;
     const decoded = yield* readingChanges(this.bytes);

@@ -24,7 +24,7 @@ export function sealedTreeName(tree: string, random: string): string {
 }
 
 /** The name of the tree that a sealed tree targets. Any other name is returned unchanged. */
-export function unsealedTreeName(tree: string): string {
+export function releasedTreeName(tree: string): string {
   const end = tree.indexOf("~");
   return end < 0 ? tree : tree.slice(0, end);
 }
@@ -45,7 +45,7 @@ export function nameFault(name: string): string | undefined {
   return undefined;
 }
 
-/** Splits a path inside a tree into its components. Fault: BAD_PATH, with the reason. */
+/** Splits a path inside a tree into its components. Error code: BAD_PATH, with the reason. */
 export function parsePath(path: string): Result<readonly string[]> {
   const names = path.split("/");
   if (names.length > limits.pathDepthMax)

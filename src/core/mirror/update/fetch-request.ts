@@ -77,7 +77,7 @@ const signedShape: Shape<EarlyFetchRequest & { readonly signature: Uint8Array }>
 };
 
 /**
- * Reads and verifies a fetch request by any key. The caller checks the key against the policy. Faults: MALFORMED_*,
+ * Reads and verifies a fetch request by any key. The caller checks the key against the policy. Error codes: MALFORMED_*,
  * BAD_SIGNATURE.
  */
 export function readFetchRequest(wire: Uint8Array, verifier: Verifier): Result<EarlyFetchRequest> {

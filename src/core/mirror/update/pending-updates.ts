@@ -91,7 +91,7 @@ export class PendingUpdates {
     return isHeld && missingApprovals(policy, pending, tsMs) === 0;
   }
 
-  /** Reads a new update, and checks its signature and that it is for an accepted group. Faults: as `readUpdate`. */
+  /** Reads a new update, and checks its signature and that it is for an accepted group. Error codes: as `readUpdate`. */
   verify(wire: Uint8Array): Result<SignedUpdate> {
     const { ledger, config } = this.#deps;
     return readUpdate(wire, new Set([...config.groups, ...ledger.state.origins]), config.verifier);

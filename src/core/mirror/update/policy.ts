@@ -22,7 +22,7 @@ import {
 } from "../../codec/index.ts";
 import { isSoundKey, taggedDigest } from "../../crypto/index.ts";
 import { isSigningPattern, noRule, readRule } from "../threshold/signing-rules.ts";
-import { isPlainTreeName, parsePath, unsealedTreeName } from "../tree/path.ts";
+import { isPlainTreeName, parsePath, releasedTreeName } from "../tree/path.ts";
 import type { PolicyRecord, UpdateRecord } from "./update.ts";
 
 /** Who may write which trees. It is part of the replicated state. */
@@ -135,7 +135,7 @@ function covers(pattern: string, name: string): boolean {
 
 /** Whether a pattern covers a tree. A pattern that covers a tree also covers its sealed trees. */
 export function treeCovers(pattern: string, tree: string): boolean {
-  return covers(pattern, tree) || covers(pattern, unsealedTreeName(tree));
+  return covers(pattern, tree) || covers(pattern, releasedTreeName(tree));
 }
 
 /** Whether a key may write a register at an order time. */
@@ -167,7 +167,7 @@ function permittedPaths(
       .map(splitPattern)
       .filter((parts) => treeCovers(parts.tree, tree))
       // Only a publisher that may write the whole tree may seal content for it.
-      .filter(({ path }) => path === undefined || unsealedTreeName(tree) === tree)
+      .filter(({ path }) => path === undefined || releasedTreeName(tree) === tree)
       .map(({ path }) => path)
   );
 }
@@ -259,7 +259,7 @@ export function withApproval(
 }
 
 /**
- * Applies a record with a verified signature, in networks where one administrator alone may grant. Faults:
+ * Applies a record with a verified signature, in networks where one administrator alone may grant. Error codes:
  * NOT_ADMINISTRATOR, STALE_POLICY, BAD_GRANT.
  */
 export function changePolicy(policy: Policy, record: PolicyRecord): Result<Policy> {
@@ -295,7 +295,7 @@ export function withThresholdKey(
 
 /**
  * Replaces the permissions of the publishers that a grant names. A key for which `isThresholdKey` holds gets signing
- * rules, and no other permissions. Faults: BAD_GRANT.
+ * rules, and no other permissions. Error codes: BAD_GRANT.
  */
 export function withGrant(
   policy: Policy,

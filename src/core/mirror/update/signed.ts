@@ -48,7 +48,7 @@ const envelopeShape: Shape<{ body: Uint8Array; signature: Uint8Array }> = (value
 
 /**
  * Reads an untrusted signed record and verifies its signature. `groups` are the groups whose records are accepted;
- * `undefined` accepts all. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE.
+ * `undefined` accepts all. Error codes: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE.
  */
 export function readSigned<T extends { readonly group: Digest }>(
   wire: Uint8Array,

@@ -155,7 +155,7 @@ export function signUpdate(record: UpdateRecord, signer: Signer): SignedUpdate {
 
 /**
  * Reads and verifies an update. `groups` are the groups whose records count; `undefined` if execution has accepted the
- * record before. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE.
+ * record before. Error codes: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE.
  */
 export function readUpdate(
   wire: Uint8Array,
@@ -234,7 +234,7 @@ export function signPolicy(record: PolicyRecord, signer: Signer): SignedPolicy {
   return signBody("policy-change", { record, body, signer });
 }
 
-/** Reads and verifies a policy change. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE. */
+/** Reads and verifies a policy change. Error codes: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE. */
 export function readPolicy(
   wire: Uint8Array,
   group: Digest,
@@ -279,7 +279,7 @@ export function signPardon(record: PardonRecord, signer: Signer): SignedPardon {
   return signBody("pardon", { record, body, signer });
 }
 
-/** Reads and verifies a pardon. Faults: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE. */
+/** Reads and verifies a pardon. Error codes: MALFORMED_*, NOT_CANONICAL, WRONG_GROUP, BAD_SIGNATURE. */
 export function readPardon(
   wire: Uint8Array,
   group: Digest,
@@ -306,7 +306,7 @@ export function encodeHeld(ids: readonly Digest[]): Uint8Array {
   return encode(ids.map(fromHex));
 }
 
-/** Reads {@link encodeHeld}. Faults: MALFORMED_*. */
+/** Reads {@link encodeHeld}. Error codes: MALFORMED_*. */
 export function readHeld(wire: Uint8Array): Result<readonly Digest[]> {
   return read(wire, heldShape, "held");
 }
@@ -325,7 +325,7 @@ export function signApproval(update: Digest, signer: Signer): Uint8Array {
 }
 
 /**
- * Reads and verifies an approval by any key. The caller checks the key against the policy. Faults: MALFORMED_*,
+ * Reads and verifies an approval by any key. The caller checks the key against the policy. Error codes: MALFORMED_*,
  * BAD_SIGNATURE.
  */
 export function readApproval(wire: Uint8Array, verifier: Verifier): Result<Approval> {

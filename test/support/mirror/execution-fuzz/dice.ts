@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { signaturesOf } from "../../../../sim/kernel/crypto.ts";
+import { createSignatures } from "../../../../sim/kernel/crypto.ts";
 import { defined, Prng, type PublicKey, toHex } from "../../../../src/core/base/index.ts";
 import type { Signer } from "../../../../src/core/crypto/index.ts";
 import { sodiumSigner } from "../../../../src/io/signatures/index.ts";
@@ -11,7 +11,7 @@ export interface Key {
   readonly signer: Signer;
 }
 
-const signatures = signaturesOf(true);
+const signatures = createSignatures(true);
 
 /** All randomness of one run, and every key that it made. The fuzzer keeps signing with keys of past epochs. */
 export class Dice extends Prng {

@@ -230,7 +230,7 @@ async function submitWithFailover(
   let submissions = 0;
   const outcome = await fanOut<string, Settled>({
     selector: new OrderedSelector(writers),
-    request: async (writer, { signal, onTrouble }) => {
+    request: async (writer, { signal, onError }) => {
       const startedMs = performance.now();
       await submit(writer, signal);
       const overdueMs = slowWriter.extraMs + slowWriter.factor * (performance.now() - startedMs);
@@ -238,7 +238,7 @@ async function submitWithFailover(
       const isLast = ++submissions > trust.network.faults.f || writer === writers.at(-1);
       const tryNext = (): void => {
         onSlowWriter?.(writer);
-        onTrouble("its receipt is late");
+        onError("its receipt is late");
       };
       const timer = isLast ? undefined : setTimeout(tryNext, overdueMs);
       return awaitReceipt(trust, { writer, all: writers, signal }, id).finally(() =>

@@ -168,7 +168,7 @@ export function markOf(head: VerifiedHead): HighWaterMark {
 
 /**
  * Checks that a head extends the newest one seen before. `fetchProof` fetches a consistency proof (RFC 6962 §2.1.2)
- * from the older log size to the newer. Fault: UNPROVEN if the proof does not show that the older transparency log is a
+ * from the older log size to the newer. Error code: UNPROVEN if the proof does not show that the older transparency log is a
  * prefix of the newer. Throws {@link StaleError}, {@link ForkError}.
  */
 export async function compareWithMark(

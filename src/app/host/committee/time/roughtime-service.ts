@@ -19,7 +19,7 @@ export class RoughtimeService {
     this.#nodeKey = nodeKey;
   }
 
-  /** Returns the response to a request. Fault: MALFORMED. */
+  /** Returns the response to a request. Error code: MALFORMED. */
   respond(request: Uint8Array, nowMs = Date.now()): Result<Uint8Array> {
     const nowS = Math.floor(nowMs / 1000);
     const { endS = 0 } = this.#delegation ?? {};

@@ -57,14 +57,14 @@ export interface GatewayHost extends TreeHost {
   pending(id: Digest): PendingReport | undefined;
   /**
    * Returns the encoded commits after `after`, and the newest checkpoint if it is longer or has a later lease.
-   * Long-polls until there is either. Faults: OTHER_GROUP or OTHER_EPOCH if the follower's group or epoch has ended,
+   * Long-polls until there is either. Error codes: OTHER_GROUP or OTHER_EPOCH if the follower's group or epoch has ended,
    * HISTORY_GONE if this host does not keep the commits.
    */
   follow(after: FollowerPosition, wait: Wait): Promise<Result<Uint8Array>>;
   /**
-   * Returns the commits after `after` with the votes behind them, but without payload. Faults: HISTORY_GONE, NOT_FOUND.
+   * Returns the commits after `after` with the votes behind them, but without payload. Error codes: HISTORY_GONE, NOT_FOUND.
    */
-  outline(after: number): Promise<Result<Uint8Array>>;
+  commitHeaders(after: number): Promise<Result<Uint8Array>>;
   /** Resolves when an update's outcome is certified, others must still sign the update, or the wait is over. */
   settled(id: Digest, wait: Wait): Promise<void>;
   /** Resolves when a height above `height` is served, or when the wait is over. */
@@ -73,13 +73,13 @@ export interface GatewayHost extends TreeHost {
   append(segment: Segment): Promise<Result<{ readonly index: number; readonly count: number }>>;
   /**
    * Orders a client's numbered record, once. Resolves with the record that has this number, which may be another one.
-   * Faults: those of the record, OLD_SEQUENCE.
+   * Error codes: those of the record, OLD_SEQUENCE.
    */
   appendOnce(wire: Uint8Array): Promise<Result<AppendedRecord>>;
   /** Returns the record of a client with this number, if it is ordered and remembered. */
   appended(client: PublicKey, sequence: number): Promise<AppendedRecord | undefined>;
   /**
-   * Streams accepted application messages from an index on, batch by batch, then live. Fault: HISTORY_GONE if the first
+   * Streams accepted application messages from an index on, batch by batch, then live. Error code: HISTORY_GONE if the first
    * of them is neither stored locally nor being fetched.
    */
   tail(

@@ -86,7 +86,7 @@ function headProof(host: GatewayHost, height: number | undefined): HeadProof | u
 
 function followRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
   const waiters = new Waiters();
-  const outlines = new FairLimiter(1);
+  const headerRequests = new FairLimiter(1);
   server.get(commitsEndpoint.route, async (request, reply) => {
     const query = request.query as Readonly<Record<string, string | undefined>>;
     const [commit, size] = [parseNatural(query["after"]), parseNatural(query["size"] ?? "0")];
@@ -98,7 +98,7 @@ function followRoute(server: FastifyInstance, currentHost: () => GatewayHost): v
     if (mode === "headers")
       return sendBytes(
         reply,
-        await runFairly(request, outlines, () => currentHost().outline(commit)),
+        await runFairly(request, headerRequests, () => currentHost().commitHeaders(commit)),
       );
     const client = clientOf(request);
     if (

@@ -18,7 +18,7 @@ const exchangeBytesMax = 1024 + limits.mirrorRecordsAtOnce * (limits.mirrorRecor
 
 /** What the hosts of a network exchange outside consensus. */
 export interface NeighbourHost {
-  /** Responds to a gossip message. Faults: MALFORMED_*, BAD_SIGNATURE. */
+  /** Responds to a gossip message. Error codes: MALFORMED_*, BAD_SIGNATURE. */
   respond(message: Uint8Array): Result<Uint8Array>;
   /**
    * Whether the follower with this name has a follower slot, or gets one now. `origin` is where its requests come from.

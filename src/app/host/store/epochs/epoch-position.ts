@@ -95,7 +95,7 @@ export interface FollowerEpochPosition {
 
 /**
  * Returns a fault if a follower must learn what happened to its group or epoch before a host of this network can serve
- * it. Faults: OTHER_GROUP, OTHER_EPOCH.
+ * it. Error codes: OTHER_GROUP, OTHER_EPOCH.
  */
 export function followerEpochFault(
   network: Network,

@@ -173,7 +173,7 @@ export async function removeOrphanedPieces({ state, snapshots }: SnapshotStores)
   await snapshots.keepOnly(retained);
 }
 
-/** Reads the list of a snapshot's pieces. Faults: NOT_FOUND, MALFORMED_*. */
+/** Reads the list of a snapshot's pieces. Error codes: NOT_FOUND, MALFORMED_*. */
 export async function readPieceList(
   files: SnapshotFiles,
   snapshot: SnapshotRef,

@@ -45,7 +45,7 @@ interface RebuildOptions extends Trust {
  * log and its guard.
  *
  * Returns that epoch; `undefined` in the first epoch, and if the state exists. Only the last write binds the state to
- * an epoch, so after a crash everything runs again. Fault: INCOMPLETE, after which the state is empty. Throws
+ * an epoch, so after a crash everything runs again. Error code: INCOMPLETE, after which the state is empty. Throws
  * STORAGE_*.
  */
 export async function rebuildState(
