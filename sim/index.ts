@@ -11,7 +11,7 @@
  */
 
 export { adversaries } from "./adversaries/adversaries.ts";
-export { publisherAttacks } from "./adversaries/mallory.ts";
+export { publisherAttacks } from "./adversaries/malicious-publisher.ts";
 export { allSchedules } from "./adversaries/schedules.ts";
 export {
   type CampaignResult,
@@ -39,10 +39,10 @@ export {
   type PlanOptions,
   planOf,
 } from "./consensus/plan.ts";
-export type { SimEvent } from "./consensus/realm.ts";
 export { type Outcome, runPlan } from "./consensus/run.ts";
 export { commandOf, shrink } from "./consensus/shrink.ts";
 export { World } from "./consensus/world.ts";
+export type { SimEvent } from "./consensus/world-context.ts";
 export { EpochHost } from "./epochs/epoch-host.ts";
 export { refound } from "./epochs/epoch-refound.ts";
 export { type EpochOutcome, runEpochs } from "./epochs/epoch-run.ts";
@@ -58,7 +58,7 @@ export { SimStateStore } from "./kernel/stores.ts";
 export { attempts, drawAttempt, Servers } from "./pictures/attempts.ts";
 export { drawEpoch } from "./pictures/epoch-picture.ts";
 export { type FlpResult, runFlp } from "./pictures/flp.ts";
-export { runSituation, type SituationResult, situationDetector } from "./pictures/play.ts";
+export { runSituation, type SituationResult, situationDetector } from "./pictures/run-situation.ts";
 export {
   type Letter,
   letters,
@@ -68,7 +68,7 @@ export {
 } from "./pictures/situations.ts";
 export { drawSpread } from "./pictures/swarm-picture.ts";
 export { Timeline } from "./pictures/timeline.ts";
-export { ByzantineRegisterClient, registerAttacks } from "./registers/register-rogue.ts";
+export { ByzantineRegisterClient, registerAttacks } from "./registers/byzantine-register-client.ts";
 export { type RegisterOutcome, runRegisters } from "./registers/register-run.ts";
 export { RegisterWorld } from "./registers/register-world.ts";
 export { Swarm, type SwarmOptions } from "./swarm/swarm.ts";

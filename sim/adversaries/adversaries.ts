@@ -1,8 +1,8 @@
 import { type Author, Round } from "../../src/core/base/index.ts";
 import { type Block, blockFromWire, nameOf, type VerifiedBlock } from "../../src/core/dag/index.ts";
 import { isPbftMessage } from "../../src/core/pbft/index.ts";
-import { relayAdversary } from "../consensus/gatekeeper.ts";
 import { decodeMessage, encodeMessage } from "../consensus/messages.ts";
+import { relayAdversary } from "../consensus/relay-adversary.ts";
 import {
   type Adversary,
   blockFrame,
@@ -13,8 +13,8 @@ import {
   randomDigest,
 } from "./adversary.ts";
 import { forgeBlock, forgeCosignature } from "./forge.ts";
+import { livenessAdversaries } from "./liveness-adversaries.ts";
 import { votingAdversaries } from "./voting-adversaries.ts";
-import { livenessAdversaries } from "./withholders.ts";
 
 export const equivocator: Adversary = perBlock(
   "equivocator",

@@ -1,11 +1,11 @@
 import { type Author, Digest } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import { type Block, blockFromWire, type VerifiedBlock } from "../../src/core/dag/index.ts";
-import type { SimWriter } from "../consensus/host.ts";
 import { decodeMessage, encodeMessage } from "../consensus/messages.ts";
 import type { Outgoing } from "../consensus/outgoing.ts";
 import type { AdversaryName } from "../consensus/plan.ts";
-import type { WorldContext } from "../consensus/realm.ts";
+import type { SimWriter } from "../consensus/sim-writer.ts";
+import type { WorldContext } from "../consensus/world-context.ts";
 
 /** One kind of Byzantine behaviour. In every other respect the writer runs the unmodified host. */
 export interface Adversary {

@@ -7,9 +7,9 @@ import {
   headerDigest,
   wireOf,
 } from "../../src/core/dag/index.ts";
-import type { SimWriter } from "../consensus/host.ts";
 import { encodeMessage, type PeerMessage } from "../consensus/messages.ts";
-import type { WorldContext } from "../consensus/realm.ts";
+import type { SimWriter } from "../consensus/sim-writer.ts";
+import type { WorldContext } from "../consensus/world-context.ts";
 
 /** Returns a copy of a block with a changed header, signed with the Byzantine writer's key. */
 export function forgeBlock(

@@ -13,7 +13,7 @@ import {
   voteBytes,
 } from "../../src/core/pbft/index.ts";
 import type { AdversaryName } from "../consensus/plan.ts";
-import type { WorldContext } from "../consensus/realm.ts";
+import type { WorldContext } from "../consensus/world-context.ts";
 import { type Adversary, interceptOutgoing, perFrame, randomDigest } from "./adversary.ts";
 
 type MessageOfType<T extends PbftMessage["type"]> = Extract<PbftMessage, { readonly type: T }>;

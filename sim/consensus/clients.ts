@@ -6,8 +6,8 @@ import {
   signAppend,
   signUpdate,
 } from "../../src/core/mirror/index.ts";
-import type { SimWriter } from "./host.ts";
 import { type File, SharedPaths } from "./shared-paths.ts";
+import type { SimWriter } from "./sim-writer.ts";
 import type { World } from "./world.ts";
 
 const trees = ["alpha", "beta"];

@@ -1,6 +1,6 @@
 import type { Prng } from "../../src/core/base/index.ts";
-import type { SimWriter } from "./host.ts";
 import type { FaultKind } from "./plan.ts";
+import type { SimWriter } from "./sim-writer.ts";
 import type { World } from "./world.ts";
 
 /**

@@ -1,8 +1,8 @@
 import type { Prng } from "../../src/core/base/index.ts";
-import { clockErrorMax } from "./check.ts";
 import { DiskNemesis } from "./disk-nemesis.ts";
-import type { SimWriter } from "./host.ts";
+import { clockErrorMax } from "./invariant-checker.ts";
 import type { FaultKind } from "./plan.ts";
+import type { SimWriter } from "./sim-writer.ts";
 import type { World } from "./world.ts";
 
 /**

@@ -2,12 +2,12 @@ import { createHash } from "node:crypto";
 import { limits, Prng } from "../../src/core/base/index.ts";
 import { dagConfigOf } from "../../src/core/dag/index.ts";
 import type { WriterVitals } from "../../src/core/replica/index.ts";
-import { MaliciousPublisher } from "../adversaries/mallory.ts";
+import { MaliciousPublisher } from "../adversaries/malicious-publisher.ts";
 import { Clients } from "./clients.ts";
-import type { SimWriter } from "./host.ts";
 import { Liveness } from "./liveness.ts";
 import { Nemesis } from "./nemesis.ts";
 import type { Plan } from "./plan.ts";
+import type { SimWriter } from "./sim-writer.ts";
 import { World } from "./world.ts";
 
 /** Result of a seed. */

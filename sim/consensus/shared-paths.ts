@@ -2,9 +2,9 @@ import type { Digest, Prng } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import type { Change, MirrorEvent } from "../../src/core/mirror/index.ts";
 import { isLinearizable, type Operation } from "../kernel/linearizable.ts";
-import type { SimWriter } from "./host.ts";
-import type { HostInfo } from "./realm.ts";
+import type { SimWriter } from "./sim-writer.ts";
 import type { World } from "./world.ts";
+import type { HostInfo } from "./world-context.ts";
 
 /** A file of an update, with its content. */
 export interface File {

@@ -25,7 +25,7 @@ import type { OpinionView } from "../../src/core/replica/index.ts";
 import { SimBlobStore } from "../kernel/blob-store.ts";
 import { type DiskPlan, SimDisk } from "../kernel/disk.ts";
 import { SimStateStore } from "../kernel/stores.ts";
-import type { ProvenOffence, WorldContext } from "./realm.ts";
+import type { ProvenOffence, WorldContext } from "./world-context.ts";
 
 export const home = "/data";
 

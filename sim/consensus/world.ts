@@ -15,11 +15,11 @@ import { lies } from "../adversaries/lies.ts";
 import { createSignatures, type Signatures } from "../kernel/crypto.ts";
 import { SimNetwork } from "../kernel/network.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
-import { InvariantChecker } from "./check.ts";
-import { SimWriter } from "./host.ts";
+import { InvariantChecker } from "./invariant-checker.ts";
 import { maliciousPublisherRights, type Plan } from "./plan.ts";
-import { SimReader } from "./reader.ts";
-import type { HostInfo, SimEvent, WorldContext, WriterInfo } from "./realm.ts";
+import { SimReader } from "./sim-reader.ts";
+import { SimWriter } from "./sim-writer.ts";
+import type { HostInfo, SimEvent, WorldContext, WriterInfo } from "./world-context.ts";
 
 const treeNames = ["alpha", "beta"];
 

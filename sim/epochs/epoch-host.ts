@@ -35,9 +35,9 @@ import { SimBlobStore } from "../kernel/blob-store.ts";
 import { SimDisk } from "../kernel/disk.ts";
 import { failOnSkip } from "../kernel/no-skips.ts";
 import { SimStateStore } from "../kernel/stores.ts";
-import { EpochServices } from "./epoch-duties.ts";
-import { type EpochNode, type EpochWorldContext, memberOf } from "./epoch-realm.ts";
+import { EpochServices } from "./epoch-services.ts";
 import { copySnapshot, respondToFollower, snapshotFor, storeHops } from "./epoch-transfer.ts";
+import { type EpochNode, type EpochWorldContext, memberOf } from "./epoch-world-context.ts";
 
 const home = "/data";
 

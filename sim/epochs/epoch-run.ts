@@ -5,7 +5,7 @@ import { refoundLiveCommittee } from "./epoch-contest.ts";
 import { forgeWithOldKeys } from "./epoch-forger.ts";
 import type { EpochHost } from "./epoch-host.ts";
 import { refound } from "./epoch-refound.ts";
-import { EpochReplayer } from "./epoch-turncoat.ts";
+import { EpochReplayer } from "./epoch-replayer.ts";
 import { consensusFor, EpochWorld } from "./epoch-world.ts";
 
 /** The result of one seed. */

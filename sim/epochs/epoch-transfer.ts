@@ -14,7 +14,7 @@ import { defined } from "../../src/core/base/index.ts";
 import { epochOf, type Network } from "../../src/core/committee/index.ts";
 import type { BatchRange } from "../../src/core/consensus/index.ts";
 import { verifyHop } from "../../src/core/proof/index.ts";
-import type { EpochNode } from "./epoch-realm.ts";
+import type { EpochNode } from "./epoch-world-context.ts";
 
 /** The response to a follower: new commits, or the epoch-change proofs (hops) that lead out of its epoch. */
 export type EpochFollowResponse =

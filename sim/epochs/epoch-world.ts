@@ -24,8 +24,8 @@ import { createSignatures } from "../kernel/crypto.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
 import { EpochHost } from "./epoch-host.ts";
 import { EpochLedger, storedLogSize } from "./epoch-ledger.ts";
-import type { EpochNode, EpochWorldContext } from "./epoch-realm.ts";
-import type { EpochReplayer } from "./epoch-turncoat.ts";
+import type { EpochReplayer } from "./epoch-replayer.ts";
+import type { EpochNode, EpochWorldContext } from "./epoch-world-context.ts";
 
 const startMs = 1_700_000_000_000;
 

@@ -2,8 +2,8 @@ import { type Author, defined } from "../../src/core/base/index.ts";
 import type { EpochConfiguration } from "../../src/core/committee/index.ts";
 import type { AcceptedBatch, messagesOf } from "../../src/core/consensus/index.ts";
 import { type DueRecord, messageKinds } from "../../src/core/mirror/index.ts";
-import type { EpochNode } from "../epochs/epoch-realm.ts";
 import { EpochWorld } from "../epochs/epoch-world.ts";
+import type { EpochNode } from "../epochs/epoch-world-context.ts";
 
 const width = 1200;
 const leftPx = 90;

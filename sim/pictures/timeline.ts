@@ -1,8 +1,8 @@
 import { blockFromWire, leadersOf } from "../../src/core/dag/index.ts";
 import { decodePbftMessage, isPbftMessage } from "../../src/core/pbft/index.ts";
 import { decodeMessage } from "../consensus/messages.ts";
-import type { SimEvent } from "../consensus/realm.ts";
 import type { World } from "../consensus/world.ts";
+import type { SimEvent } from "../consensus/world-context.ts";
 import type { FrameEvent } from "../kernel/network.ts";
 
 const width = 1600;

@@ -6,8 +6,8 @@ import {
   zeroTimestamp,
 } from "../../src/core/register/index.ts";
 import { isLinearizable, type Operation } from "../kernel/linearizable.ts";
+import { ByzantineRegisterClient, registerAttacks } from "./byzantine-register-client.ts";
 import { registerLies } from "./register-host.ts";
-import { ByzantineRegisterClient, registerAttacks } from "./register-rogue.ts";
 import { RegisterWorld } from "./register-world.ts";
 
 /** An operation of a client, with its result. */

@@ -10,7 +10,7 @@ import { possessionHash, signPossession } from "../../src/core/accountability/in
 import { type Digest, Height, ok, toBase64 } from "../../src/core/base/index.ts";
 import { messagesOf, type Segment, segmentOf } from "../../src/core/consensus/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
-import { override } from "./over.ts";
+import { override } from "./override.ts";
 
 type OpenGateway = HostPorts["openGateway"];
 /** Consecutive messages, and the index of the first one. */

@@ -11,7 +11,6 @@ import { defaultPorts, type HostPorts } from "../../src/app/host/node/index.ts";
 import { Ed25519Verifier, type Signer } from "../../src/core/crypto/index.ts";
 import { dagConfigOf } from "../../src/core/dag/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
-import { withTrickle } from "./dripping.ts";
 import {
   corruptContent,
   dishonestGateway,
@@ -23,8 +22,9 @@ import {
 import { createKeyLoader } from "./keys.ts";
 import { type BroadcastInterceptor, equivocating, withholding } from "./links.ts";
 import { withSecondOpenings } from "./openings.ts";
-import { override } from "./over.ts";
+import { override } from "./override.ts";
 import { withholdRegisters } from "./registers.ts";
+import { withTrickle } from "./trickle.ts";
 
 export { type BroadcastInterceptor, equivocating, withholding } from "./links.ts";
 

@@ -19,7 +19,7 @@ import {
   voteBytes,
 } from "../../src/core/pbft/index.ts";
 import type { KeyLoader } from "./keys.ts";
-import { override } from "./over.ts";
+import { override } from "./override.ts";
 
 type ViewChangeMessage = Extract<PbftMessage, { readonly type: "view-change" }>;
 type Send = (to: number, message: PbftMessage) => void;

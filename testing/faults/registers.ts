@@ -13,7 +13,7 @@ import {
   respondToTransfer,
 } from "../../src/core/register/index.ts";
 import type { KeyLoader } from "./keys.ts";
-import { override } from "./over.ts";
+import { override } from "./override.ts";
 
 const emptyView: RegisterView = { get: () => undefined, range: () => [], keys: () => [] };
 

@@ -1,6 +1,6 @@
 import type { HostPorts } from "../../src/app/host/node/index.ts";
 import type { Author, LinkId } from "../../src/core/base/index.ts";
-import { override } from "../faults/over.ts";
+import { override } from "../faults/override.ts";
 
 /** A fault of the link from one writer to another. */
 export interface WireFault {

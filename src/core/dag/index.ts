@@ -33,6 +33,7 @@ export {
   commitDigest,
   encodeCommit,
 } from "./commit.ts";
+export { type CommitHeaders, commitHeadersShape } from "./commit-headers.ts";
 export type { CommitRange } from "./commit-range.ts";
 export { type CommitRule, commitRule, mayStall, type RuleName } from "./commit-rule.ts";
 export {
@@ -56,6 +57,5 @@ export {
 } from "./messages.ts";
 export type { DagMisbehaviour } from "./misbehaviour.ts";
 export type { DagRecovery } from "./options.ts";
-export { type CommitHeaders, commitHeadersShape } from "./outline.ts";
 export { dag, dagConfigOf } from "./protocol.ts";
 export { blockOf, nameOf } from "./records.ts";

@@ -22,6 +22,7 @@ import {
 } from "../consensus/index.ts";
 import type { DagConfig, Ref } from "./block.ts";
 import { DagCertificate } from "./certificate.ts";
+import { headersValue } from "./commit-headers.ts";
 import { CrashRecovery } from "./crash-recovery.ts";
 import type { DagEffect, DagInput } from "./effects.ts";
 import { createHello } from "./handshake.ts";
@@ -29,7 +30,6 @@ import { Intake, type IntakeResult, type Stream } from "./intake.ts";
 import { DagMachine } from "./machine.ts";
 import { type DagMessage, decodeDagMessage, encodeDagMessage, isDagMessage } from "./messages.ts";
 import { proveEquivocation } from "./misbehaviour.ts";
-import { headersValue } from "./outline.ts";
 import { PeerRequests } from "./peer-requests.ts";
 import { blockOf, blockRecord, commitOf, commitRecord, nameOf } from "./records.ts";
 import { vitalsOf } from "./vitals.ts";

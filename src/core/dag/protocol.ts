@@ -17,6 +17,7 @@ import type { Verifier } from "../crypto/index.ts";
 import type { DagConfig } from "./block.ts";
 import { DagCertificate, readCertificate } from "./certificate.ts";
 import { commitShape, genesisCommitDigest } from "./commit.ts";
+import { commitHeadersValue } from "./commit-headers.ts";
 import {
   type CertifiedCommit,
   type CommitRange,
@@ -28,7 +29,6 @@ import {
 import { createDagAlgorithm } from "./configure.ts";
 import { encodeDagMessage } from "./messages.ts";
 import { type DagMisbehaviour, dagMisbehaviours, judgeDag } from "./misbehaviour.ts";
-import { commitHeadersValue } from "./outline.ts";
 import { DagParticipant } from "./participant.ts";
 import {
   batchOf,

@@ -8,7 +8,12 @@
  */
 
 export type { SplitRequest } from "./accountability.ts";
-
+export {
+  BroadcastSubscriber,
+  type DeliveredMessages,
+  isSubscriberEntry,
+  keySpaceInfo,
+} from "./broadcast-subscriber.ts";
 export {
   canWait,
   type FollowerEffect,
@@ -23,12 +28,6 @@ export {
 } from "./effects.ts";
 export { Executor, type ExecutorEffect } from "./executor.ts";
 export { FollowerHost } from "./follower.ts";
-export {
-  BroadcastSubscriber,
-  type DeliveredMessages,
-  isSubscriberEntry,
-  keySpaceInfo,
-} from "./listener.ts";
 export { decodeHostMessage, encodeHostMessage, type HostMessage } from "./messages.ts";
 export { initialState, mirrorConfigOf } from "./network-config.ts";
 export type { OpinionView } from "./opinions.ts";

@@ -13,8 +13,8 @@ import { type HostInput, WriterHost } from "../../src/core/replica/index.ts";
 import { createGuard } from "../../src/io/files/index.ts";
 import { failOnSkip } from "../kernel/no-skips.ts";
 import type { Outgoing } from "./outgoing.ts";
-import type { WorldContext } from "./realm.ts";
 import { home, SimHost } from "./sim-host.ts";
+import type { WorldContext } from "./world-context.ts";
 
 /**
  * Size from which messages are relayed, even among few writers: most blocks, and the payload of PBFT. As in real

@@ -26,7 +26,7 @@ import {
   initialState,
   mirrorConfigOf,
 } from "../../../src/core/replica/index.ts";
-import { encodePosition, readPosition } from "../../../src/core/replica/listener-position.ts";
+import { encodePosition, readPosition } from "../../../src/core/replica/subscriber-cursor.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { executeWhole } from "../../support/mirror/execute.ts";
 import { whenAll } from "../../support/scope.ts";

@@ -17,8 +17,14 @@ import { isPbftMessage } from "../../src/core/pbft/index.ts";
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { StorageError } from "../../src/io/ports/index.ts";
 import { decodeMessage, unwrapRelayed } from "./messages.ts";
-import type { HostInfo, HostObserver, ProvenOffence, WorldContext, WriterInfo } from "./realm.ts";
-import { countSigners, lastSignedPosition, readSignedStatement } from "./votes-seen.ts";
+import { countSigners, lastSignedPosition, readSignedStatement } from "./signed-statements.ts";
+import type {
+  HostInfo,
+  HostObserver,
+  ProvenOffence,
+  WorldContext,
+  WriterInfo,
+} from "./world-context.ts";
 
 type Finished = Extract<MirrorEvent, { type: "finished" }>;
 type Height = Extract<MirrorEvent, { type: "height" }>["record"];

@@ -17,9 +17,9 @@ import {
   wireOf,
 } from "../../src/core/dag/index.ts";
 import type { HostInput } from "../../src/core/replica/index.ts";
-import type { SimWriter } from "../consensus/host.ts";
 import { decodeMessage, encodeMessage } from "../consensus/messages.ts";
-import type { WorldContext } from "../consensus/realm.ts";
+import type { SimWriter } from "../consensus/sim-writer.ts";
+import type { WorldContext } from "../consensus/world-context.ts";
 
 /** How a scripted writer deviates from an honest one. All its blocks are validly signed. */
 export interface Script {

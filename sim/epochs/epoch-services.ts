@@ -18,7 +18,7 @@ import {
 } from "../../src/core/mirror/index.ts";
 import { isAliveAfter } from "../../src/core/proof/index.ts";
 import { mirrorConfigOf } from "../../src/core/replica/index.ts";
-import type { EpochNode } from "./epoch-realm.ts";
+import type { EpochNode } from "./epoch-world-context.ts";
 
 /** What a host does around an epoch change, as the services of a real host do (`src/app/host/node`). */
 export class EpochServices {

@@ -16,7 +16,7 @@ import {
 } from "../../src/core/pbft/index.ts";
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { decodeMessage } from "./messages.ts";
-import type { WorldContext } from "./realm.ts";
+import type { WorldContext } from "./world-context.ts";
 
 /** A signed statement. An honest writer signs only one for each slot. */
 export interface SignedStatement {

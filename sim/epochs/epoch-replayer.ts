@@ -1,4 +1,4 @@
-import type { EpochNode } from "./epoch-realm.ts";
+import type { EpochNode } from "./epoch-world-context.ts";
 
 /** Number of frames that it records in each epoch. */
 const recordedMax = 200;

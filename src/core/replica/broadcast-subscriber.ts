@@ -44,8 +44,8 @@ import {
   type Writes,
 } from "../mirror/index.ts";
 import { stateAfterSplit } from "../split/index.ts";
-import { encodePosition, readPosition, type SubscriberCursor } from "./listener-position.ts";
 import { initialState, mirrorConfigOf } from "./network-config.ts";
+import { encodePosition, readPosition, type SubscriberCursor } from "./subscriber-cursor.ts";
 import { refoundedState, successorState } from "./succession.ts";
 
 /** Consecutive messages of the total order, and the key that signed them; `undefined` for messages without one. */

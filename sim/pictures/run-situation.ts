@@ -7,9 +7,9 @@ import {
   type Opinion,
 } from "../../src/core/opinion/index.ts";
 import { equivocator } from "../adversaries/adversaries.ts";
-import type { SimWriter } from "../consensus/host.ts";
 import { decodeMessage } from "../consensus/messages.ts";
 import { faultKinds, planOf } from "../consensus/plan.ts";
+import type { SimWriter } from "../consensus/sim-writer.ts";
 import { World } from "../consensus/world.ts";
 import { type Letter, letters, type Situation, type SituationDriver } from "./situations.ts";
 import { Timeline } from "./timeline.ts";

@@ -6,10 +6,10 @@ import {
   genesisRef,
   type Ref,
 } from "../../src/core/dag/index.ts";
-import type { SimWriter } from "../consensus/host.ts";
 import { decodeMessage, encodeMessage, type PeerMessage } from "../consensus/messages.ts";
 import type { AdversaryName } from "../consensus/plan.ts";
-import type { WorldContext } from "../consensus/realm.ts";
+import type { SimWriter } from "../consensus/sim-writer.ts";
+import type { WorldContext } from "../consensus/world-context.ts";
 import {
   type Adversary,
   blockFrame,
@@ -19,7 +19,7 @@ import {
   randomDigest,
 } from "./adversary.ts";
 import { withPayload } from "./forge.ts";
-import { type Script, ScriptedWriter } from "./puppet.ts";
+import { type Script, ScriptedWriter } from "./scripted-writer.ts";
 
 /** Adversaries that attack liveness: they withhold what others need, and send what is expensive to process. */
 

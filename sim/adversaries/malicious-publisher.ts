@@ -8,10 +8,10 @@ import {
   type SignedUpdate,
   signUpdate,
 } from "../../src/core/mirror/index.ts";
-import type { SimWriter } from "../consensus/host.ts";
 import { maliciousPublisherRights } from "../consensus/plan.ts";
-import type { HostInfo } from "../consensus/realm.ts";
+import type { SimWriter } from "../consensus/sim-writer.ts";
 import type { World } from "../consensus/world.ts";
+import type { HostInfo } from "../consensus/world-context.ts";
 
 type Finished = Extract<MirrorEvent, { type: "finished" }>;
 type Outcome = Finished["outcome"];
