@@ -1,47 +1,45 @@
-const embargoes = "core/mirror/embargoes.js";
-
 /** Planted bugs in embargoes and in the shares of their keys. */
 export const embargoMutants = [
   {
-    file: embargoes,
-    find: "if (!isWordTrue(word, { by, to: configuration }))",
+    file: "core/mirror/embargo/embargoes.js",
+    find: "if (!isShareProofValid(message, { holderKey, to: configuration }))",
     put: "if (false)",
     says: "embargo: a share of another secret counts",
   },
   {
-    file: embargoes,
+    file: "core/mirror/embargo/embargoes.js",
     find: "embargo.untilMs <= tsMs",
     put: "embargo.untilMs <= Date.now()",
     says: "embargo: the local clock decides",
   },
   {
-    file: embargoes,
+    file: "core/mirror/embargo/embargoes.js",
     find: 'return "TOO_EARLY";',
     put: "return undefined;",
     says: "embargo: a share counts before its time",
   },
   {
-    file: embargoes,
-    find: "return isDealt(sealed.dealt, holdersOf(configuration, sealed.recipients), about);",
+    file: "core/mirror/embargo/embargoes.js",
+    find: "return isPvssDealingValid(sealed.dealing, embargoHolders(configuration, sealed.recipients), context);",
     put: "return true;",
     says: "embargo: nobody checks that the writers got shares",
   },
   {
-    file: embargoes,
-    find: "...resharedIn(seal, epoch, recipients), ",
+    file: "core/mirror/embargo/embargoes.js",
+    find: "...resharingsTo(seal, epoch, recipients), ",
     put: "",
     says: "embargo: only the last share for the next writers is kept",
   },
   {
-    file: "core/mirror/embargo-terms.js",
-    find: "encode([...whose, untilMs, epoch, body])",
+    file: "core/mirror/embargo/embargo-terms.js",
+    find: "encode([...owner, untilMs, epoch, body])",
     put: "encode([epoch])",
     says: "embargo: shares may be copied into an embargo that ends earlier",
   },
   {
-    file: "core/mirror/embargo-terms.js",
-    find: "needs: f > 0 ? f + 1 : Math.min(2, n - c)",
-    put: "needs: 1",
+    file: "core/mirror/embargo/embargo-terms.js",
+    find: "threshold: f > 0 ? f + 1 : Math.min(2, n - c)",
+    put: "threshold: 1",
     says: "embargo: one writer alone can open it",
   },
   {
@@ -58,12 +56,12 @@ export const embargoMutants = [
   },
   {
     file: "core/secret/linear-proof.js",
-    find: "return challenge(about, ...masked) === asked;",
+    find: "return challenge(transcript, ...commitments) === challengeScalar;",
     put: "return true;",
     says: "shares: every proof holds",
   },
   {
-    file: "core/secret/dealing.js",
+    file: "core/secret/pvss.js",
     find: "return sha512Half(writeElement(secret));",
     put: "return sha512Half(writeElement(groupGenerator));",
     says: "shares: every secret is the same",

@@ -1,64 +1,61 @@
-const joint = "core/mirror/joint-keys.js";
-const signings = "core/mirror/signings.js";
-
 /** Planted bugs in keys that the writers hold together. */
 export const jointKeyMutants = [
   {
-    file: "core/mirror/joint-holder.js",
-    find: "this.#nonces.delete(nameOf(commitments));",
+    file: "core/mirror/threshold/shareholder.js",
+    find: "this.#nonces.delete(nonceKey(commitments));",
     put: "",
     says: "joint key: a nonce is used twice",
   },
   {
-    file: "core/secret/numbers.js",
-    find: "coefficients.length !== needs || ",
+    file: "core/secret/feldman-vss.js",
+    find: "coefficients.length !== threshold || ",
     put: "",
     says: "joint key: a dealer may have it need more shares",
   },
   {
-    file: "core/secret/numbers.js",
-    find: "number === 0n",
+    file: "core/secret/feldman-vss.js",
+    find: "share === 0n",
     put: "false",
     says: "joint key: a share of zero is right",
   },
   {
-    file: "core/secret/numbers.js",
+    file: "core/secret/feldman-vss.js",
     find: "constant?.is0() !== false || ",
     put: "",
     says: "joint key: a dealer may deal nothing",
   },
   {
-    file: "core/mirror/sharing-v2.js",
-    find: "excludedIn(key, configuration.epoch).includes(this.#nodeKeyOf(message))",
+    file: "core/mirror/threshold/dkg-v2.js",
+    find: "excludedDealers(key, configuration.epoch).includes(this.#senderNodeKey(message))",
     put: "false",
     says: "joint key: a dealer that lied deals again",
   },
   {
-    file: signings,
-    find: "signing.liars.has(place) || ",
+    file: "core/mirror/threshold/signings.js",
+    find: "signing.faulty.has(index) || ",
     put: "",
     says: "joint key: whoever gave a wrong part takes part again",
   },
   {
-    file: signings,
-    find: "if (areRight)",
+    file: "core/mirror/threshold/signings.js",
+    find: "if (areValid)",
     put: "if (true)",
     says: "joint key: a wrong part counts",
   },
   {
-    file: joint,
+    file: "core/mirror/threshold/threshold-keys.js",
     find: "current === undefined || key.epoch !== this.#epoch",
     put: "current === undefined",
     says: "joint key: old holders still sign",
   },
   {
-    file: "core/mirror/sharing-v2.js",
-    find: " && isShareOf(says, source, place)",
+    file: "core/mirror/threshold/dkg-v2.js",
+    find: " && resharesOwnShare(body, source, index)",
     put: "",
     says: "joint key: a holder hands over another share",
   },
   {
-    file: "core/mirror/signature-wait.js",
+    file: "core/mirror/threshold/signature-wait.js",
     find: "if (rules.length === 0)\n        return undefined;",
     put: "return undefined;",
     says: "joint key: updates appear without their signatures",

@@ -11,7 +11,7 @@ import { needPythonPackage, runTool } from "../support/tools.ts";
 
 const python = fileURLToPath(new URL("../../../docs/spec/client.py", import.meta.url));
 const programOf = (name: string): string =>
-  fileURLToPath(new URL(`../support/${name}.js`, import.meta.url));
+  fileURLToPath(new URL(`../support/clients/${name}.js`, import.meta.url));
 const names = Object.values(cases).flatMap((group) => group.map(({ name }) => name));
 
 /** Starting a program for each case takes long, so each case is for one client. A long run tries all with each. */
