@@ -16,8 +16,8 @@ export class Backoff {
 
   /** Returns the delay before the next attempt, and doubles the following one up to `maxMs`. */
   next(): number {
-    const delayMs = this.#nextMs;
-    this.#nextMs = Math.min(2 * delayMs, this.#options.maxMs);
+    const delayMs = Math.min(this.#nextMs, this.#options.maxMs);
+    this.#nextMs = 2 * delayMs;
     return delayMs;
   }
 

@@ -139,6 +139,36 @@ function parsed<Reply>(endpoint: Pick<api.Endpoint<never, Reply>, "parse">, json
   return reply.value;
 }
 
+test("an epoch report that is nested too deeply to be compared is rejected", () => {
+  const reportWith = (parameters: unknown): Uint8Array => {
+    const configuration = {
+      epoch: 0,
+      faults: { n: 1, f: 0, c: 0, k: 0 },
+      consensus: { algorithm: "dag", parameters },
+      members: [],
+      administrators: [],
+      threshold: 1,
+      lengthMs: 0,
+    };
+    const lists = "planned proposals joining convictedKept announced erased warnings".split(" ");
+    return bytesOf({
+      ...Object.fromEntries(lists.map((name) => [name, []])),
+      version: 1,
+      host: "w0",
+      network: digest,
+      configuration,
+      sinceMs: 0,
+      sinceSize: 0,
+      nowMs: 0,
+      next: { fault: "" },
+      isEnding: false,
+    });
+  };
+  assert.equal(api.epochEndpoint.parse(reportWith([[]])).ok, true);
+  const deep = JSON.parse("[".repeat(100) + "]".repeat(100));
+  assert.equal(api.epochEndpoint.parse(reportWith(deep)).ok, false);
+});
+
 test("a client gets the part of a reply that it can use", () => {
   assert.equal(parsed(api.statusEndpoint, { height: 3, moniker: 5 }).height, 3);
   assert.equal(api.statusReportEndpoint.parse(bytesOf({ height: 3 })).ok, false);

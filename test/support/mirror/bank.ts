@@ -168,8 +168,8 @@ export class Bank {
     assert.equal(alone.stdout, "");
     assert.equal(both.code, code, both.stderr);
     for (const { stderr } of [alone, both])
-      assert.ok(stderr.includes(`refused ${liar.url}: `), stderr);
-    assert.ok(!both.stderr.includes(`refused ${this.honest}`), both.stderr);
+      assert.ok(stderr.includes(`rejected ${liar.url}: `), stderr);
+    assert.ok(!both.stderr.includes(`rejected ${this.honest}`), both.stderr);
     for (const [path, content] of Object.entries(await this.contents(first)))
       assert.equal(content, newest[path], `${path} from the liar alone`);
     return { stdout: both.stdout, files: await this.contents(second) };

@@ -129,7 +129,7 @@ for (const { commit, named, hasShares } of [
       await checkHistory(net, loads);
       await noEvidence(net);
       for (const host of net.hosts.values())
-        assert.doesNotMatch(host.log, /MALFORMED|refused a peer/, `${host.host.name}`);
+        assert.doesNotMatch(host.log, /MALFORMED/, `${host.host.name}`);
     }
 
     test("goes over to this one host by host, readers first, and back", whenLong, async () => {

@@ -36,7 +36,7 @@ export class NoHonestServerError extends Error {
   readonly code: string;
   readonly lies: readonly Lie[];
   constructor(description: string, lies: readonly Lie[], reasons: readonly string[]) {
-    const lines = [...lies.map((lie) => `${lie.server}: refused, ${lie.detail}`), ...reasons];
+    const lines = [...lies.map((lie) => `${lie.server}: rejected, ${lie.detail}`), ...reasons];
     super(`no server could provide ${description}\n  ${lines.join("\n  ")}`);
     this.code = lies.length > 0 ? "VERIFICATION_FAILED" : "NO_SERVER";
     this.lies = lies;
