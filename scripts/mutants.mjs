@@ -74,7 +74,7 @@ function worldsOf(file = "") {
   if (/\/register(s|-server)?\//.test(file)) return [{ registers: true }];
   if (/core\/pbft/.test(file)) return [{ consensus: "pbft" }, { consensus: "collector" }];
   if (
-    /core\/(committee|proof)|succession|app\/host\/store\/\w+\/(state-transfer|rewind|execute-again|rebuild|epoch-trail|contested)/.test(
+    /core\/(committee|proof)|succession|app\/host\/store\/\w+\/(state-transfer|rewind|replay|rebuild|epoch-trail|contested)/.test(
       file,
     )
   )
@@ -124,12 +124,24 @@ function testsIn(folder) {
     .map((name) => join(directory, name));
 }
 
+/** The folders of `test` for modules that have none of their own name. */
+const otherTestFolders = new Map([
+  ["app/browser", "io/signatures"],
+  ["app/register-server", "app/registers"],
+  ["app/register-service", "app/registers"],
+  ["core/codec", "core/base"],
+  ["core/crypto", "core/base"],
+  ["core/split", "core/committee"],
+]);
+
 /** Returns the folder of `test` for the module of a source file: `app/host/store/…` is tested in `app/store`. */
 function testFolderOf(file) {
-  return file
+  if (file.startsWith("cli/")) return "cli";
+  const folder = file
     .replace(/^app\/(host|client|shared)\//, "app/")
     .split("/", 2)
     .join("/");
+  return otherTestFolders.get(folder) ?? folder;
 }
 
 /** Returns the first test that fails, if any. The tests of the bug's own module run first. */

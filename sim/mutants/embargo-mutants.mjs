@@ -43,15 +43,15 @@ export const embargoMutants = [
     says: "embargo: one writer alone can open it",
   },
   {
-    file: "core/mirror/execute.js",
+    file: "core/mirror/embargo/embargo-release.js",
     find: "return isForTree && record.publisher === publisher && isReleased(record);",
     put: "return isForTree;",
     says: "embargo: it releases updates of others",
   },
   {
     file: "core/mirror/execute.js",
-    find: "isReleased(update.record) || ",
-    put: "",
+    find: "if (this.#isIssuedByExecution(update.record))",
+    put: "if (isThresholdKey(this.#ledger.state, update.record.publisher))",
     says: "embargo: a writer that opens it first has its release refused",
   },
   {

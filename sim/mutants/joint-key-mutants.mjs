@@ -61,9 +61,9 @@ export const jointKeyMutants = [
     says: "joint key: updates appear without their signatures",
   },
   {
-    file: "core/mirror/execute.js",
-    find: "unsignedMs > 0 && unsignedMs <= tsMs",
-    put: "unsignedMs <= tsMs",
+    file: "core/mirror/threshold/signature-gate.js",
+    find: "!isWaitingAt(wait, tsMs)",
+    put: 'wait.kind === "indefinite" || !isWaitingAt(wait, tsMs)',
     says: "joint key: no update waits longer than a moment",
   },
 ];

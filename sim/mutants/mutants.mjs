@@ -1,5 +1,5 @@
 // Bugs to plant: one line of the built safety code each. `file` below dist/src, `find` stands there exactly once.
-// `test` names the test file that must notice it, such as "core/dkg"; without it, seeds and then all tests are tried.
+// `test` names the test file that must notice it, such as "core/mirror/dkg"; without it, seeds and then all tests are tried.
 import { broadcastMutants } from "./broadcast-mutants.mjs";
 import { durabilityMutants } from "./durability-mutants.mjs";
 import { embargoMutants } from "./embargo-mutants.mjs";
@@ -418,9 +418,9 @@ export const mutants = [
     says: "a commit that orders nothing makes a checkpoint",
   },
   {
-    file: "core/mirror/execute.js",
-    find: "Math.max(this.#config.heldQuorum, observers)",
-    put: "Math.max(this.#config.heldQuorum - 1, observers)",
+    file: "core/mirror/update/pending-updates.js",
+    find: "Math.max(config.heldQuorum, observers)",
+    put: "Math.max(config.heldQuorum - 1, observers)",
     also: [
       "core/mirror/execute.js",
       "if (heldBy.size < this.#config.heldQuorum)",
@@ -447,7 +447,7 @@ export const mutants = [
   },
   {
     file: "core/mirror/execute.js",
-    find: 'if (!matchesRecord)\n            return this.finish(update, "malformed");',
+    find: 'if (!matchesRecord)\n            return this.#pending.finish(update, "malformed");',
     put: "",
     says: "malformed change lists are applied",
   },
@@ -692,9 +692,9 @@ export const mutants = [
   },
   // ── imports and retention ──
   {
-    file: "core/mirror/execute.js",
-    find: "Math.max(this.#config.heldQuorum, observers)",
-    put: "this.#config.heldQuorum",
+    file: "core/mirror/update/pending-updates.js",
+    find: "Math.max(config.heldQuorum, observers)",
+    put: "config.heldQuorum",
     says: "observers are not counted",
   },
   {
@@ -1181,8 +1181,8 @@ export const mutants = [
   },
   {
     file: "core/mirror/execute.js",
-    find: "const encoded = yield* this.loadChanges(update);",
-    put: 'const encoded = this.ledger.changes(list.digest); if (encoded === undefined) return this.finish(update, "malformed");',
+    find: "const encoded = yield* this.#pending.loadChanges(update);",
+    put: 'const { done, value: encoded } = this.#pending.loadChanges(update).next(); if (!done) return this.#pending.finish(update, "malformed");',
     says: "an update is refused because its change list is not here yet",
   },
   {
@@ -1192,20 +1192,20 @@ export const mutants = [
     says: "lists are read before there is room",
   },
   {
-    file: "core/mirror/execute.js",
+    file: "core/mirror/update/pending-updates.js",
     find: "if (count > quota)",
     put: "if (count > quotaOf(policy, publisher) + 1)",
     says: "one update more than the quota",
   },
   {
-    file: "core/mirror/execute.js",
-    find: "newCount.hour === hour ? newCount.updates : []",
-    put: "newCount.updates",
+    file: "core/mirror/update/pending-updates.js",
+    find: "quotaUsage.hour === hour ? quotaUsage.updates : []",
+    put: "quotaUsage.updates",
     says: "the quota of one hour is for ever",
   },
   {
-    file: "core/mirror/execute.js",
-    find: "newCount.hour === hour ? newCount.updates : []",
+    file: "core/mirror/update/pending-updates.js",
+    find: "quotaUsage.hour === hour ? quotaUsage.updates : []",
     put: "[]",
     says: "each commit begins a new hour",
   },
@@ -1218,7 +1218,7 @@ export const mutants = [
   {
     file: "io/storage/state-store.js",
     find: "this.#pending.layerWith(key) ?? this.#committing.layerWith(key)",
-    put: "this.#pending.holding(key)",
+    put: "this.#pending.layerWith(key)",
     says: "what a thread writes is not read",
   },
   {
@@ -1294,7 +1294,7 @@ export const mutants = [
     says: "who stands still asks for what is not decided only",
   },
   {
-    file: "core/mirror/execute.js",
+    file: "core/mirror/update/pending-updates.js",
     find: "if (before === 0)",
     put: "if (false)",
     says: "counts of publishers that are gone stay in the state",
@@ -1319,8 +1319,8 @@ export const mutants = [
   },
   {
     file: "app/host/content/large-content.js",
-    find: "await call(source, digest, options)",
-    put: "await call(source, digest, options).catch(() => undefined)",
+    find: "await call(source, sumsEndpoint, { digest }, options)",
+    put: "await call(source, sumsEndpoint, { digest }, options).catch(() => undefined)",
     says: "a source that did not have a blob a moment ago is asked for all of it",
   },
   {

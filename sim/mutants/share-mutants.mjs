@@ -2,7 +2,7 @@
 export const shareMutants = [
   {
     file: "core/secret/pedpop.js",
-    find: "return recipients.every((_, i) => hasValidPossessionProof(dealing, dealing, i + 1));",
+    find: "return recipients.every((_, i) => hasValidPossessionProof(dealing, digest, i + 1));",
     put: "return true;",
     says: "shares: a dealing needs no proofs of possession",
     test: "core/mirror/dkg",
@@ -37,8 +37,8 @@ export const shareMutants = [
   },
   {
     file: "core/mirror/threshold/key-dealer.js",
-    find: "return proof && {",
-    put: 'return { kind: "complains", dealer: invalid.index, dealing: thresholdMessageId(invalid), value: new Uint8Array(32), proof: new Uint8Array(48) } ?? {',
+    find: "return (proof && {",
+    put: 'return ({ kind: "complains", dealer: invalid.index, dealing: thresholdMessageId(invalid), value: new Uint8Array(32), proof: new Uint8Array(48) } ?? {',
     says: "shares: a writer complains in protocol version 1",
     test: "core/mirror/dkg",
   },
@@ -128,8 +128,8 @@ export const shareMutants = [
   },
   {
     file: "app/host/embargo/release-retry.js",
-    find: "isWaitingAt === 0 || ",
-    put: "",
+    find: "if (isWaitingAt(release.signatureWait, tsMs))",
+    put: 'if (release.signatureWait?.kind !== "indefinite" && isWaitingAt(release.signatureWait, tsMs))',
     says: "writers order batches for a release that waits for a signature",
     test: "app/embargo/embargo-parts",
   },

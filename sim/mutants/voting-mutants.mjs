@@ -75,7 +75,7 @@ export const votingMutants = [
   {
     file: "core/pbft/agreement.js",
     find: "if (!follows(batch, last) || !this.chain.isNext(batch, this.#find))",
-    put: "if (!follows(batch, last) || this.chain.lacking(batch, this.#find).length > 0)",
+    put: "if (!follows(batch, last) || this.chain.missingRequests(batch, this.#find).length > 0)",
     says: "pbft: requests are ordered out of sequence",
   },
   {

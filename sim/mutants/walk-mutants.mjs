@@ -56,7 +56,7 @@ export const walkMutants = [
         "async remove(name) {\n        await this.#checkOwner();",
         "async remove(name) {",
       ],
-      ...["io/storage/blob-store.js", "this.cold?.markSuspect(", "this.cold?.markDamaged("],
+      ...["io/storage/blob-store.js", "this.cold?.markSuspect(", "this.cold?.scheduleDeletion("],
     ],
     says: "every 404 of a bucket means that the object is gone",
     by: "walk",
@@ -188,12 +188,12 @@ export const walkMutants = [
   },
   {
     file: "core/mirror/threshold/key-dealer.js",
-    find: "return proof && { kind",
-    put: 'if (!isV2) return { kind: "complains", dealer: invalid.index, dealing: thresholdMessageId(invalid), ...reveal(invalid.body, { ...holder, context }, this.#secrets.random) };\n        return proof && { kind',
+    find: "return (proof && {",
+    put: 'if (!isV2) return { kind: "complains", dealer: invalid.index, dealing: thresholdMessageId(invalid), ...reveal(invalid.body, { ...holder, context }, this.#secrets.random) };\n        return (proof && {',
     also: [
       "core/mirror/threshold/key-dealer.js",
       "import { dealingsNeeded }",
-      'import { revealSharedSecret as reveal } from "../secret/numbers.js";\nimport { dealingsNeeded }',
+      'import { revealSharedSecret as reveal } from "../../secret/feldman-vss.js";\nimport { dealingsNeeded }',
     ],
     says: "writers complain in protocol version 1",
     by: "walk",
@@ -208,7 +208,7 @@ export const walkMutants = [
   {
     file: "core/accountability/verdict.js",
     find: "const author = context.network.writers.find(",
-    put: 'assert(evidence.kind !== "false-share" || network.writers[evidence.word.number - 1]?.nodeKey === culprit, "planted");\n    const author = context.network.writers.find(',
+    put: 'assert(evidence.kind !== "false-share" || network.writers[evidence.message.index - 1]?.nodeKey === culprit, "planted");\n    const author = context.network.writers.find(',
     says: "the judge looks up the index of a former writer in a later committee",
     by: "walk",
   },
