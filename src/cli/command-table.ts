@@ -67,7 +67,7 @@ export const commandTable: readonly CommandGroup[] = [
       {
         usage: "log [tree]",
         description:
-          "show the history of published updates; subcommands append and read ordered messages",
+          "list published updates; log append and log tail write and read the message log",
         load: async () => (await import("./trees/tree-commands.ts")).logCommand,
       },
       {

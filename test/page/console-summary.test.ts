@@ -76,6 +76,9 @@ describe("the console says whether the hosts agree, and what to do", () => {
       summarise(viewOf(), nowMs).text,
       "Height 3, confirmed 41 seconds ago by w0, w1 and w2. One of the four writers may fail or lie without harm.",
     );
-    assert.match(summarise(viewOf({ w1: "silent" }), nowMs).text, /w1 did, so no other may\.$/);
+    assert.match(
+      summarise(viewOf({ w1: "silent" }), nowMs).text,
+      /w1 counts as failed, so no further failure is tolerated\.$/,
+    );
   });
 });

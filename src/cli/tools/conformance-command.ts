@@ -24,28 +24,20 @@ export function conformanceCommand(program: Command): void {
         only: (name) => name.includes(only),
         onDone: ({ name, fault }) => {
           if (fault !== undefined && !isJson)
-            printStderr(`${pc.red("wrong")}: ${name}: it ${fault}`);
+            printStderr(`${pc.red("fail")}: ${name}: it ${fault}`);
         },
       });
       if (findings.length === 0)
         throw new CodedError("USAGE", `no case has a name that contains ${JSON.stringify(only)}`);
       if (isJson) printJson({ ok: findings.every(({ fault }) => fault === undefined), findings });
       else printTable(["about", "case", "it must", ""], findings.map(toRow));
-      const wrong = findings.filter(({ fault }) => fault !== undefined).length;
-      if (wrong > 0)
-        throw new CodedError(
-          "VERIFICATION_FAILED",
-          `wrong in ${wrong} of ${findings.length} cases`,
-        );
-      if (!isJson) printLine(`${pc.green("right")} in all ${findings.length} cases`);
+      const failed = findings.filter(({ fault }) => fault !== undefined).length;
+      if (failed > 0)
+        throw new CodedError("VERIFICATION_FAILED", `failed ${failed} of ${findings.length} cases`);
+      if (!isJson) printLine(`${pc.green("passed")} all ${findings.length} cases`);
     });
 }
 
 function toRow({ about, name, must, fault }: Finding): readonly string[] {
-  return [
-    about,
-    name,
-    expectations[must],
-    fault === undefined ? pc.green("right") : pc.red("wrong"),
-  ];
+  return [about, name, expectations[must], fault === undefined ? pc.green("pass") : pc.red("fail")];
 }

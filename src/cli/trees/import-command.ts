@@ -62,7 +62,7 @@ export function importCommand(program: Command): void {
     );
   addTimeoutOption(
     command,
-    "with --observers: give up once too many writers have rejected the content for this long",
+    "with --observers: how long to wait while too few writers can confirm the content at the source",
     "30s",
   );
   command

@@ -237,9 +237,7 @@ export function logCommand(program: Command): void {
     withTrust(
       program
         .command("log [tree]")
-        .summary(
-          "show the history of published updates; subcommands append and read ordered messages",
-        )
+        .summary("list published updates; log append and log tail write and read the message log")
         .description("show the history of published updates, newest first"),
     ),
   )

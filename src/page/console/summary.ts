@@ -140,8 +140,12 @@ function describeConfirmation(
   const tolerance = `${capitalise(numberWord(tolerated))} of the ${numberWord(writers.length)} writers may ${failureKind}`;
   if (failed.length === 0) return { text: `${confirmation} ${tolerance} without harm${suffix}.` };
   const remaining = tolerated - failed.length;
-  const more = remaining > 0 ? `${countText(remaining, "more", "more")} may` : "no other may";
+  const more =
+    remaining > 0
+      ? countText(remaining, "more failure is", "more failures are")
+      : "no further failure is";
+  const verb = failed.length === 1 ? "counts" : "count";
   return {
-    text: `${confirmation} ${tolerance}. ${joinNames(namesOf(failed))} did, so ${more}${suffix}.`,
+    text: `${confirmation} ${tolerance}${suffix}. ${joinNames(namesOf(failed))} ${verb} as failed, so ${more} tolerated.`,
   };
 }

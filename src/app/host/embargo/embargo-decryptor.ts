@@ -134,7 +134,7 @@ export class EmbargoDecryptor {
       if (leaf.kind !== "file") continue;
       // Ciphertext never repeats. A file that is listed a million times would keep this host busy for days.
       if (seen.has(leaf.digest))
-        throw new CodedError("MALFORMED_EMBARGO", "the publisher sealed one file several times");
+        throw new CodedError("MALFORMED_EMBARGO", "the ciphertext lists the same file twice");
       seen.add(leaf.digest);
       yield* this.#deps.blobs.lend(leaf.digest, { start: 0, end: leaf.size });
     }

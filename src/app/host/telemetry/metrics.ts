@@ -72,7 +72,7 @@ export function createMetrics() {
       "consensus_view",
       "Current view. The proposer is the view modulo the number of writers",
     ),
-    commit: gauge("consensus_commit", "Commits that this host decided or received from peers"),
+    commit: gauge("consensus_commit", "Commits that this host has executed"),
     quorumCommit: gauge(
       "consensus_quorum_commit",
       "Newest commit that at least one honest writer has reached",
