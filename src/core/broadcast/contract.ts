@@ -39,7 +39,7 @@ export interface BroadcastOptions {
   /** Called when the followed sources withheld commits. The host should look for other neighbours. */
   readonly onWithheld?: () => void;
   readonly random: Prng;
-  /** Sources to follow at a time: one more than may be Byzantine or hang. */
+  /** The maximum number of sources to follow at a time. Readers use f + 1, so f faulty sources cannot stall them. */
   readonly followedMax: number;
 }
 

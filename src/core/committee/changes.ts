@@ -260,7 +260,7 @@ const changeShapes: readonly Shape<CommitteeChange>[] = [
   (value, what) => {
     const [, name, imported, allowsAbsent] = fields(3, 1)(value, what);
     require(allowsAbsent === undefined || allowsAbsent === true, `${what}.allowsAbsent is true`);
-    const importedKey = optional(importedKeyShape)(imported, `${what}.brought`) ?? undefined;
+    const importedKey = optional(importedKeyShape)(imported, `${what}.importedKey`) ?? undefined;
     const keyName = text(limits.treeNameBytesMax)(name, `${what}.name`);
     const key = {
       kind: "joint-key",

@@ -368,12 +368,12 @@ const stateShape: Shape<MirrorState> = (value, what) => {
     quotaUsage:
       quotaUsage === undefined
         ? { hour: 0, updates: new Map() }
-        : quotaUsageShape(quotaUsage, `${what}.taken`),
+        : quotaUsageShape(quotaUsage, `${what}.quotaUsage`),
     membership:
       membership === null ? emptyMembership : membershipShape(membership, `${what}.membership`),
     embargoes: new Map(list(embargoShape, limits.embargoesMax)(embargoes, `${what}.embargoes`)),
     thresholdKeys: new Map(
-      list(thresholdKeyShape, limits.thresholdKeysMax)(thresholdKeys, `${what}.jointKeys`),
+      list(thresholdKeyShape, limits.thresholdKeysMax)(thresholdKeys, `${what}.thresholdKeys`),
     ),
     signings: new Map(list(openSigningShape, limits.signingsMax)(signings, `${what}.signings`)),
     shareKeys: shareKeysByWriter(keys, `${what}.shareKeys`),

@@ -28,7 +28,7 @@ export function createHello(
   };
 }
 
-/** Returns this host's newest vote that a peer has, if `self` did sign it. */
+/** Returns the vote that a peer's `hello` reports as this host's newest, if it has a valid signature by `self`. */
 export function ownVoteIn(
   { recipientNewest: vote }: Extract<PbftMessage, { type: "hello" }>,
   self: Author,

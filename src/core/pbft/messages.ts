@@ -147,7 +147,7 @@ export function encodePbftMessage(message: PbftMessage): Uint8Array {
 
 const nameShape: Shape<RecordName> = (value, what) => {
   const [position, name] = fields(2)(value, what);
-  return { place: natural()(position, `${what}.place`), digest: digest(name, `${what}.digest`) };
+  return { place: natural()(position, `${what}.position`), digest: digest(name, `${what}.digest`) };
 };
 
 const clockShape = natural(2 ** 48 - 1);

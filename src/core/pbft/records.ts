@@ -55,7 +55,7 @@ export function requestRecord(request: Request, batchIndex: number): PbftRecord 
 
 const requestRecordShape: Shape<readonly [number, Uint8Array]> = (value, what) => {
   const [batchIndex, wire] = fields(2)(value, what);
-  return [natural()(batchIndex, `${what}.place`), requestWire(wire, `${what}.wire`)];
+  return [natural()(batchIndex, `${what}.batchIndex`), requestWire(wire, `${what}.wire`)];
 };
 
 /** Reads the bytes of {@link requestRecord} without verifying the signature. Error codes: MALFORMED_*, NOT_CANONICAL. */
@@ -132,7 +132,7 @@ const viewStateShape: Shape<{ readonly standing: ViewState; readonly place: numb
   const [batchIndex, view, isActive, newView, tip, certificate, votes] = fields(7)(value, what);
   const [tipView, index, batch] = fields(3)(tip, `${what}.tip`);
   return {
-    place: natural()(batchIndex, `${what}.place`),
+    place: natural()(batchIndex, `${what}.batchIndex`),
     standing: {
       view: natural()(view, `${what}.view`),
       isActive: natural(1)(isActive, `${what}.isActive`) === 1,

@@ -3,8 +3,8 @@
  *
  * Start with `WriterHost` in `writer.ts`. It composes consensus, a `Replica` (the `Executor` and `Cosigning`), and
  * `Accountability` (opinions, evidence and splits). `FollowerHost` is the reader's counterpart: it verifies certified
- * batches and executes them. `Listener` executes just enough for a client of the broadcast to number messages.
- * `succession.ts` carries the replicated state into the next epoch.
+ * batches and executes them. `BroadcastSubscriber` executes just enough for a client of the broadcast to number
+ * messages. `succession.ts` carries the replicated state into the next epoch.
  */
 
 export type { SplitRequest } from "./accountability.ts";

@@ -67,7 +67,7 @@ export class PendingEvidence {
   readonly #context: EvidenceContext;
   readonly #get: (key: string) => Uint8Array | undefined;
   /**
-   * Offence → its unordered proof. Bound: `evidencePerHostMax` per writer, `strangerProofsMax` against non-writers.
+   * Offence → its unordered proof. Bound: `evidencePerHostMax` per writer, `pendingReaderProofsMax` for non-writers.
    * Ordering removes a proof; one that is too long to be ordered stays.
    */
   readonly #pending = new Map<string, PendingProof>();

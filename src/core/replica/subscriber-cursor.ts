@@ -83,7 +83,7 @@ function toRuns(numbers: readonly number[]): number[][] {
   return runs;
 }
 
-/** A client has at most 64 numbers, each with up to six items, and some items of its own. */
+/** CBOR items: five per client and three for each of its at most 64 runs, plus an allowance for the entries. */
 const positionItemsMax = limits.appendersMax * (5 + 3 * 64) + 1_000_000;
 
 const runShape: Shape<readonly [number, number]> = (value, what) => {

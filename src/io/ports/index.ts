@@ -218,8 +218,8 @@ export interface BlobStore {
       /** If false, a piece is valid only until the next one is requested. This halves the memory. */
       readonly isAhead?: boolean;
       /**
-       * A buffer of whole chunks that the store may read into. It overrides `readBytes`, and implies `isDoubleBuffered:
-       * false`.
+       * A buffer of whole chunks that the store may read into. It overrides `stretchBytes`, and implies
+       * `isAhead: false`.
        */
       readonly room?: Buffer;
     },

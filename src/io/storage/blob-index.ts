@@ -3,7 +3,7 @@ import type { Digest } from "../../core/base/index.ts";
 import type { StateStore } from "../ports/index.ts";
 import { type BlobLocation, decodeBlobLocation, encodeBlobLocation } from "./blob-location.ts";
 
-/** Most cached locations, about 10 MB. */
+/** The maximum number of cached locations. They take about 10 MB. */
 const cachedLocationsMax = 65_536;
 /**
  * A full cache admits no new locations, and is cleared once it has rejected this many. A host reads the locations of an
@@ -18,8 +18,8 @@ const indexKey = (digest: Digest): string => `b/${digest}`;
 export class BlobIndex {
   readonly #state: StateStore;
   /**
-   * Cache of recently used locations, since the state store is slower. Bound: `cachedLocationsMax` (65 536), about 10
-   * MB; once full, it is cleared after it has rejected four times as many.
+   * Caches locations, since the state store is slower. Bound: `cachedLocationsMax` (65 536); a full cache is cleared
+   * after `rejectionsMax` rejected insertions.
    */
   readonly #cache = new Map<Digest, BlobLocation>();
   #rejections = 0;

@@ -5,7 +5,7 @@
  * - `api/`: the routes below `/.smalti/`. `app/shared/api` declares them, and the types of their replies.
  * - `files/`: trees as static files; `hot-files.ts` and `bare-requests.ts` are the fast path for frequent requests.
  * - `pages/`: directory listings, the status page and the console.
- * - `limits/`: bounds on the time, memory and long polls that clients can use (`docs/protocol/outsiders.md`).
+ * - `limits/`: bounds on the time, memory and long polls that clients can use (`docs/internals/resource-limits.md`).
  */
 
 export { blobRoutes } from "./api/blob-routes.ts";

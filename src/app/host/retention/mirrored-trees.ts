@@ -79,7 +79,7 @@ export class MirroredTrees {
     );
   }
 
-  /** Adopts more trees, up to `treesTakenOnMax` in total. */
+  /** Adopts more trees, up to `adoptedTreesMax` in total. */
   adopt(trees: readonly string[]): void {
     const all = [...new Set([...this.#adopted, ...trees])];
     this.#adopted = all.slice(0, limits.adoptedTreesMax);

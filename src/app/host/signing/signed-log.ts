@@ -28,7 +28,7 @@ export class SignedLog {
   readonly #deps: SignerDeps;
   readonly #signing: Signing;
   /**
-   * Key name → the log size that is being signed. Bound: one per threshold key, `jointKeysMax`; removed once its
+   * Key name → the log size that is being signed. Bound: one per threshold key, `thresholdKeysMax`; removed once its
    * checkpoint is signed.
    */
   readonly #inProgress = new Map<string, number>();

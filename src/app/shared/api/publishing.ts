@@ -243,7 +243,7 @@ export interface WaitingUpdate {
   readonly witness?: WitnessReport;
   /** Present while the writers have yet to sign its files: until when it waits for that, and why they cannot sign. */
   readonly unsigned?: { readonly untilMs?: number; readonly problem?: string };
-  /** The embargo that released it. Such an update is never refused for a right that may return, and never expires. */
+  /** The embargo that released it. Such an update never expires, and waits while its publisher lacks the grant. */
   readonly embargo?: Digest;
   /** The tree, or `TREE/path`, that the publisher of a released update may not write at present. */
   readonly forbidden?: string;

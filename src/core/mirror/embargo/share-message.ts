@@ -173,7 +173,7 @@ const bodyShape: Shape<ShareMessage["body"]> = (value, what) => {
     kind: "dealt",
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     configuration: digest(configuration, `${what}.configuration`),
-    ...pvssDealingShape(second, `${what}.dealt`),
+    ...pvssDealingShape(second, `${what}.dealing`),
   };
 };
 

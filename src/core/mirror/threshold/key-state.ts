@@ -294,7 +294,7 @@ export interface AttemptRecord extends Pick<SigningAttempt, "signers"> {
 export const byIndex = <T>(shape: Shape<T>): Shape<ReadonlyMap<number, T>> => {
   const entryShape: Shape<readonly [number, T]> = (value, what) => {
     const [index, entry] = fields(2)(value, what);
-    return [indexShape(index, `${what}.place`), shape(entry, what)];
+    return [indexShape(index, `${what}.index`), shape(entry, what)];
   };
   return (value, what) => new Map(list(entryShape, writersMax)(value, what));
 };

@@ -36,7 +36,7 @@ import type { PublishProgress } from "./upload.ts";
 
 /** The ciphertext is stored as a tree of files of this length, so that it reveals only its total size. */
 const partBytes = 64 * 1024 * 1024;
-/** Attempts to publish. The committee may change during one; more changes than this are not a coincidence. */
+/** Attempts to publish. The shares are encrypted to one committee, so an epoch change during an attempt fails it. */
 const attemptsMax = 3;
 
 interface EmbargoOptions {
@@ -204,7 +204,8 @@ interface ErrorWithCode {
 }
 
 /**
- * Lists the embargoes that f + 1 servers report, so that one of these is honest; all that respond, if they are fewer.
+ * Lists the embargoes that at least f + 1 servers report, and so at least one honest server. If fewer servers respond,
+ * lists those that all of them report.
  */
 export async function listEmbargoes(
   { network }: Trust,
@@ -223,7 +224,8 @@ export async function listEmbargoes(
 }
 
 /**
- * Returns the most frequent report of one embargo, so that a dishonest server cannot decide its time or `mayAppear`.
+ * Returns the most frequent report of one embargo's phase, time and `mayAppear`. The first report wins a tie, so a
+ * single dishonest server can decide the result unless honest servers that agree outnumber it.
  */
 function mostFrequent(rows: readonly ListedEmbargo[]): ListedEmbargo {
   const variants = rows.map(({ phase, untilMs, mayAppear }) => `${phase} ${untilMs} ${mayAppear}`);

@@ -46,7 +46,7 @@ const prefixOf = ({ digest }: Pick<RecordName, "digest">): string =>
 function readRoundIndex({ state, epoch }: IndexScope, round: number): readonly IndexedRecord[] {
   const stored = state.get(logKeys.round(round, epoch));
   const decoded =
-    stored === undefined ? undefined : read(stored, list(indexedShape, recordsMax), "place");
+    stored === undefined ? undefined : read(stored, list(indexedShape, recordsMax), "index");
   return decoded?.ok ? decoded.value : [];
 }
 
