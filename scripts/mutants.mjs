@@ -131,7 +131,7 @@ const otherTestFolders = new Map([
   ["app/register-service", "app/registers"],
   ["core/codec", "core/base"],
   ["core/crypto", "core/base"],
-  ["core/split", "core/committee"],
+  ["core/split", "core/replica"],
 ]);
 
 /** Returns the folder of `test` for the module of a source file: `app/host/store/…` is tested in `app/store`. */

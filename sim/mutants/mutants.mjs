@@ -1722,6 +1722,7 @@ export const mutants = [
     find: "spare.pop()?.deref()",
     put: "spare.at(-1)?.deref()",
     says: "two answers share a buffer",
+    test: "app/content/large-intake",
   },
   {
     file: "io/storage/blob-index.js",
