@@ -1,7 +1,7 @@
 import { join } from "node:path";
-import { SharedEffects } from "../../src/app/host/node/effects.ts";
-import { Reader } from "../../src/app/host/node/reader.ts";
-import { Writer } from "../../src/app/host/node/writer.ts";
+import { SharedEffects } from "../../src/app/host/node/roles/effects.ts";
+import { Reader } from "../../src/app/host/node/roles/reader.ts";
+import { Writer } from "../../src/app/host/node/roles/writer.ts";
 import { ok, type Result } from "../../src/core/base/index.ts";
 import { postMessage } from "../walk/post-message.ts";
 import type { Tap, TapListener } from "../walk/tap.ts";

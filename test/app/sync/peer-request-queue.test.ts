@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
-import { Bans } from "../../../src/app/host/node/bans.ts";
+import { Bans } from "../../../src/app/host/node/roles/bans.ts";
 import type { LogRequest } from "../../../src/app/host/store/index.ts";
 import { PeerRequestQueue } from "../../../src/app/host/sync/peer-request-queue.ts";
 import { Author } from "../../../src/core/base/index.ts";

@@ -28,7 +28,7 @@ import {
   type OpenRole,
   openReader,
   openWriter,
-} from "./roles.ts";
+} from "./roles/roles.ts";
 import { discardDivergedState } from "./upgrade-repair.ts";
 
 /** An open epoch: its context, its features and its services. */

@@ -1,6 +1,6 @@
 import type { FastifyInstance } from "fastify";
 import type { Service } from "../../shared/async/index.ts";
-import type { EpochContext } from "./roles.ts";
+import type { EpochContext } from "./roles/roles.ts";
 
 /** Returns a feature's instance in one epoch. */
 export type FeatureLookup = <T>(feature: Feature<T>) => T;

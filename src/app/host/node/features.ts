@@ -33,7 +33,7 @@ import {
 import { ContentRepair, GarbageCollector, Scrubber } from "../retention/index.ts";
 import { ThresholdKeyService, ThresholdSigner, thresholdKeyRoutes } from "../signing/index.ts";
 import type { Feature } from "./feature.ts";
-import type { EpochContext } from "./roles.ts";
+import type { EpochContext } from "./roles/roles.ts";
 
 /** Opinions, evidence of misbehaviour, proofs of possession, audit reports and the list of mirrors. */
 export const accountabilityFeature: Feature<{

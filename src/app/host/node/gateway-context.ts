@@ -13,7 +13,7 @@ import { cachedList } from "./cached-list.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { accountabilityFeature } from "./features.ts";
 import type { GatewayContext } from "./http.ts";
-import type { EpochContext } from "./roles.ts";
+import type { EpochContext } from "./roles/roles.ts";
 import { hostStatus } from "./status.ts";
 
 /** Creates the view that the HTTP server has of a host in one epoch. */

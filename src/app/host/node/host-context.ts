@@ -40,7 +40,7 @@ import { Tickets } from "../sync/index.ts";
 import { createMetrics, type Log, type Metrics, openLog } from "../telemetry/index.ts";
 import { blobStoreOptions } from "./bucket.ts";
 import type { HostPorts } from "./host-ports.ts";
-import { checkRole, isFounding } from "./role-check.ts";
+import { checkRole, isFounding } from "./roles/role-check.ts";
 
 /** What a host keeps from its start to its stop, across all epochs. */
 export interface HostContext {

@@ -13,7 +13,7 @@ import { type Epoch, openEpoch } from "./epoch.ts";
 import { leaveEpoch, rememberSplit } from "./epoch-storage.ts";
 import { type HostContext, openHostContext } from "./host-context.ts";
 import { defaultPorts, type HostPorts } from "./host-ports.ts";
-import type { EpochHost } from "./roles.ts";
+import type { EpochHost } from "./roles/roles.ts";
 
 /** A running host. */
 export interface RunningNode {

@@ -2,7 +2,7 @@
  * Wiring and life cycle of a host. Start with `host.ts`: it moves from epoch to epoch while its servers stay open.
  *
  * `epoch.ts` assembles one epoch from `HostContext` (what outlives the epoch), `EpochStorage` (what is stored, fetched and
- * served in it) and a role (`roles.ts`, `writer.ts`, `reader.ts`). `features.ts` lists all other services with their
+ * served in it) and a role (`roles/`: writer or reader). `features.ts` lists all other services with their
  * routes; add a new one there. `http.ts` opens the public port, whose routes see a `GatewayContext`, and `admin.ts` the
  * operator's port. `HostPorts` has the connections to other hosts and opens the state store, so tests can replace both.
  */
@@ -14,4 +14,4 @@ export { accountabilityFeature } from "./features.ts";
 export { type RunningNode, startNode, startNodeWithPorts } from "./host.ts";
 export { defaultPorts, type HostPorts } from "./host-ports.ts";
 export type { GatewayContext } from "./http.ts";
-export { checkFirstRole, isFounding } from "./role-check.ts";
+export { checkFirstRole, isFounding } from "./roles/role-check.ts";

@@ -7,7 +7,7 @@ import { protocolStatus } from "../committee/index.ts";
 import { version } from "../config/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { epochsFeature, timeFeature } from "./features.ts";
-import type { EpochContext } from "./roles.ts";
+import type { EpochContext } from "./roles/roles.ts";
 
 /** Returns the content of a host's `status.json`. */
 export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus {

@@ -1,5 +1,5 @@
 import { EventEmitter } from "node:events";
-import type { Verdict } from "../../../core/accountability/index.ts";
+import type { Verdict } from "../../../../core/accountability/index.ts";
 import {
   type Author,
   type Digest,
@@ -8,29 +8,34 @@ import {
   limits,
   ok,
   type Result,
-} from "../../../core/base/index.ts";
-import { type Segment, type Submission, segmentOf } from "../../../core/consensus/index.ts";
-import type { Verifier } from "../../../core/crypto/index.ts";
+} from "../../../../core/base/index.ts";
+import { type Segment, type Submission, segmentOf } from "../../../../core/consensus/index.ts";
+import type { Verifier } from "../../../../core/crypto/index.ts";
 import {
   type MirrorEvent,
   type MirrorState,
   messageKinds,
   readAppend,
   type SignedUpdate,
-} from "../../../core/mirror/index.ts";
-import type { SignedStatement } from "../../../core/opinion/index.ts";
-import type { HostInput, PlanView, SplitRequest, WriterHost } from "../../../core/replica/index.ts";
-import type { SplitPlan } from "../../../core/split/index.ts";
-import type { Links } from "../../../io/transport/index.ts";
-import type { AppendedRecord, WitnessReport } from "../../shared/api/index.ts";
-import type { Service } from "../../shared/async/index.ts";
-import { type DelegatedEffect, HostLoop, type WriterRole } from "../loop/index.ts";
-import { HeldUpdates, type UploadWriter, type Witness } from "../publishing/index.ts";
-import type { LogRequest } from "../store/index.ts";
-import { PeerRequestQueue, readBack } from "../sync/index.ts";
+} from "../../../../core/mirror/index.ts";
+import type { SignedStatement } from "../../../../core/opinion/index.ts";
+import type {
+  HostInput,
+  PlanView,
+  SplitRequest,
+  WriterHost,
+} from "../../../../core/replica/index.ts";
+import type { SplitPlan } from "../../../../core/split/index.ts";
+import type { Links } from "../../../../io/transport/index.ts";
+import type { AppendedRecord, WitnessReport } from "../../../shared/api/index.ts";
+import type { Service } from "../../../shared/async/index.ts";
+import { type DelegatedEffect, HostLoop, type WriterRole } from "../../loop/index.ts";
+import { HeldUpdates, type UploadWriter, type Witness } from "../../publishing/index.ts";
+import type { LogRequest } from "../../store/index.ts";
+import { PeerRequestQueue, readBack } from "../../sync/index.ts";
+import type { EpochStorage } from "../epoch-storage.ts";
 import { Bans } from "./bans.ts";
 import { SharedEffects } from "./effects.ts";
-import type { EpochStorage } from "./epoch-storage.ts";
 import { systemClock } from "./system-clock.ts";
 
 /** Delay before a peer in another epoch is dialled again, milliseconds. */

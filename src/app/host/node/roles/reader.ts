@@ -1,17 +1,21 @@
-import { type Fault, ok, Prng, type PublicKey, type Result } from "../../../core/base/index.ts";
-import type { Broadcast, BroadcastOptions, Progress } from "../../../core/broadcast/index.ts";
-import type { Network } from "../../../core/committee/index.ts";
-import type { Verifier } from "../../../core/crypto/index.ts";
-import type { MirrorEvent, MirrorState } from "../../../core/mirror/index.ts";
-import type { FollowerEffect, FollowerHost, FollowerInput } from "../../../core/replica/index.ts";
-import { fetchHops } from "../../client/trees/index.ts";
-import type { FollowedEpoch, OpinionRow } from "../../shared/api/index.ts";
-import { FairQueue, fetchingBytesMax, type Service } from "../../shared/async/index.ts";
-import { ServerError, type SsrfGuard } from "../../shared/http/index.ts";
-import { fetchSplitGroups, SplitReachedError, storeHops } from "../committee/index.ts";
-import type { Need } from "../content/index.ts";
-import type { Neighbours } from "../discovery/index.ts";
-import { type DelegatedEffect, HostLoop, type ReaderRole } from "../loop/index.ts";
+import { type Fault, ok, Prng, type PublicKey, type Result } from "../../../../core/base/index.ts";
+import type { Broadcast, BroadcastOptions, Progress } from "../../../../core/broadcast/index.ts";
+import type { Network } from "../../../../core/committee/index.ts";
+import type { Verifier } from "../../../../core/crypto/index.ts";
+import type { MirrorEvent, MirrorState } from "../../../../core/mirror/index.ts";
+import type {
+  FollowerEffect,
+  FollowerHost,
+  FollowerInput,
+} from "../../../../core/replica/index.ts";
+import { fetchHops } from "../../../client/trees/index.ts";
+import type { FollowedEpoch, OpinionRow } from "../../../shared/api/index.ts";
+import { FairQueue, fetchingBytesMax, type Service } from "../../../shared/async/index.ts";
+import { ServerError, type SsrfGuard } from "../../../shared/http/index.ts";
+import { fetchSplitGroups, SplitReachedError, storeHops } from "../../committee/index.ts";
+import type { Need } from "../../content/index.ts";
+import type { Neighbours } from "../../discovery/index.ts";
+import { type DelegatedEffect, HostLoop, type ReaderRole } from "../../loop/index.ts";
 import {
   type CommitConsumer,
   CommitPoller,
@@ -19,9 +23,9 @@ import {
   fetchOlderHead,
   readBack,
   SourceOpinions,
-} from "../sync/index.ts";
+} from "../../sync/index.ts";
+import { type EpochStorage, rememberSplit } from "../epoch-storage.ts";
 import { SharedEffects } from "./effects.ts";
-import { type EpochStorage, rememberSplit } from "./epoch-storage.ts";
 import { systemClock } from "./system-clock.ts";
 
 /** Accepted updates are prefetched while order time is at most this far behind, milliseconds. */

@@ -1,4 +1,4 @@
-import type { LoopClock } from "../loop/index.ts";
+import type { LoopClock } from "../../loop/index.ts";
 
 /** This machine's time, for the host loop. */
 export const systemClock: LoopClock = {

@@ -3,14 +3,14 @@ import {
   defined,
   type PublicKey,
   unsupportedProtocol,
-} from "../../../core/base/index.ts";
-import type { Progress } from "../../../core/broadcast/index.ts";
-import type { NetworkParent } from "../../../core/committee/index.ts";
-import type { DetectorChoice } from "../../../core/opinion/index.ts";
-import { FollowerHost, type HostRecovery, WriterHost } from "../../../core/replica/index.ts";
-import { sodiumSigner } from "../../../io/signatures/index.ts";
-import type { Service } from "../../shared/async/index.ts";
-import { Auditor, Challenger } from "../accountability/index.ts";
+} from "../../../../core/base/index.ts";
+import type { Progress } from "../../../../core/broadcast/index.ts";
+import type { NetworkParent } from "../../../../core/committee/index.ts";
+import type { DetectorChoice } from "../../../../core/opinion/index.ts";
+import { FollowerHost, type HostRecovery, WriterHost } from "../../../../core/replica/index.ts";
+import { sodiumSigner } from "../../../../io/signatures/index.ts";
+import type { Service } from "../../../shared/async/index.ts";
+import { Auditor, Challenger } from "../../accountability/index.ts";
 import {
   contestMessage,
   EpochEnd,
@@ -20,12 +20,12 @@ import {
   type RoleKeys,
   restoreConsents,
   SplitFollower,
-} from "../committee/index.ts";
-import { type Config, splitEndpoint, version } from "../config/index.ts";
-import { type UploadService, Witness } from "../publishing/index.ts";
-import { type EpochStorage, executionView } from "./epoch-storage.ts";
-import type { HostContext } from "./host-context.ts";
-import type { HostPorts } from "./host-ports.ts";
+} from "../../committee/index.ts";
+import { type Config, splitEndpoint, version } from "../../config/index.ts";
+import { type UploadService, Witness } from "../../publishing/index.ts";
+import { type EpochStorage, executionView } from "../epoch-storage.ts";
+import type { HostContext } from "../host-context.ts";
+import type { HostPorts } from "../host-ports.ts";
 import { Reader } from "./reader.ts";
 import { Writer } from "./writer.ts";
 

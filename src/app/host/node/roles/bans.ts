@@ -1,4 +1,4 @@
-import { type Author, Backoff } from "../../../core/base/index.ts";
+import { type Author, Backoff } from "../../../../core/base/index.ts";
 
 const firstMs = 5_000;
 const maxMs = 300_000;

@@ -1,11 +1,11 @@
 import { inspect } from "node:util";
-import { kindName } from "../../../core/accountability/index.ts";
-import { type Digest, unreachable } from "../../../core/base/index.ts";
-import type { MirrorEvent } from "../../../core/mirror/index.ts";
-import { opinions, reasonText } from "../../../core/opinion/index.ts";
-import type { OpinionView, SharedEffect } from "../../../core/replica/index.ts";
-import { countConvictions, Offences } from "../accountability/index.ts";
-import type { EpochStorage } from "./epoch-storage.ts";
+import { kindName } from "../../../../core/accountability/index.ts";
+import { type Digest, unreachable } from "../../../../core/base/index.ts";
+import type { MirrorEvent } from "../../../../core/mirror/index.ts";
+import { opinions, reasonText } from "../../../../core/opinion/index.ts";
+import type { OpinionView, SharedEffect } from "../../../../core/replica/index.ts";
+import { countConvictions, Offences } from "../../accountability/index.ts";
+import type { EpochStorage } from "../epoch-storage.ts";
 
 type EffectOfType<Type extends SharedEffect["type"]> = Extract<SharedEffect, { type: Type }>;
 

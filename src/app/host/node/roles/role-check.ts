@@ -1,14 +1,14 @@
 import { access, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import type { PublicKey } from "../../../core/base/index.ts";
-import { lineageOf, type Network } from "../../../core/committee/index.ts";
-import { ConfigError } from "../../shared/genesis/index.ts";
-import type { Home } from "../config/index.ts";
+import type { PublicKey } from "../../../../core/base/index.ts";
+import { lineageOf, type Network } from "../../../../core/committee/index.ts";
+import { ConfigError } from "../../../shared/genesis/index.ts";
+import type { Home } from "../../config/index.ts";
 import {
   type EpochPositionInputs,
   newestKnownNetwork,
   trailDirectoryName,
-} from "../store/index.ts";
+} from "../../store/index.ts";
 
 /**
  * Checks the configured role: a writer must be, have been or have requested to become a member of the committee, and a
