@@ -77,6 +77,6 @@ describe("an embargo that ended", () => {
     assert.ok(blobs.has(sha256(contents[1] ?? key)) && !blobs.has(sha256(contents[3] ?? key)));
     const half = stream.subarray(0, 900_000);
     await open([half, half]);
-    assert.match(warnings.join(), /one file several times/);
+    assert.match(warnings.join(), /the same file twice/);
   });
 });

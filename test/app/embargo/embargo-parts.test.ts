@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { mock, test } from "node:test";
 import { listEmbargoes } from "../../../src/app/client/trees/index.ts";
-import { OncePerCommit } from "../../../src/app/host/committee/index.ts";
+import { OncePerCommit } from "../../../src/app/host/committee/once-per-commit.ts";
 import { ShareKeeper } from "../../../src/app/host/embargo/index.ts";
 
 const row = {

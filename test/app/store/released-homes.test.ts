@@ -185,7 +185,8 @@ describe("data of the first release", () => {
   });
 });
 
-test("data of a newer release are refused, with the next step", async () => {
+test("data of a newer release are refused, with the next step", async (t) => {
+  t.after(await turnWith("72dbc73"));
   const work = await unpackRelease("72dbc73");
   try {
     const home = join(work, "net", "w0");

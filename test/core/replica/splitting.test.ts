@@ -340,7 +340,7 @@ describe("agreeing on a split", () => {
     host?.addPlan(plan.wire);
     host?.join(plan.id);
     const types = host?.poll(pointOf(6)).map(({ type }) => type);
-    assert.deepEqual(types, ["say", "guard-split", "say"]);
+    assert.deepEqual(types, ["broadcast-host-message", "guard-split", "broadcast-host-message"]);
   });
 
   test("a host signs one plan at a size, whatever its operator says and after restarts too", () => {
@@ -384,7 +384,9 @@ describe("agreeing on a split", () => {
       const hasMore = certified?.size === 7;
       assert.deepEqual(
         host.poll(certified).map(({ type }) => type),
-        hasMore ? ["checkpoint", "say", "say"] : ["checkpoint", "say"],
+        hasMore
+          ? ["checkpoint", "broadcast-host-message", "broadcast-host-message"]
+          : ["checkpoint", "broadcast-host-message"],
       );
       assert.equal(host.hasLeft, false);
       assert.equal(host.plans[0]?.joining.includes(Author(0)), !hasMore);

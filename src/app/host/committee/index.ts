@@ -29,7 +29,6 @@ export { eraseUnneededKeys, hasCertified } from "./key-erasure.ts";
 export { isKeyLost, keepsTooFewHolders } from "./lost-key.ts";
 export { MembershipService } from "./membership-service.ts";
 export { MessageRelay, type RelayChannel } from "./message-relay.ts";
-export { OncePerCommit } from "./once-per-commit.ts";
 export { ProtocolAnnouncer, protocolStatus } from "./protocol-announcer.ts";
 export { contestMessage, RefoundingService } from "./refounding-service.ts";
 export { loadSavedShares } from "./saved-shares.ts";

@@ -10,7 +10,6 @@
  */
 
 export { ChangeLists } from "./change-lists.ts";
-export type { PartReader } from "./chunked-downloads.ts";
 export { Completion } from "./completion.ts";
 export { ContentFetcher } from "./content-fetcher.ts";
 export type { Need, PreviousDigest } from "./fetch-options.ts";

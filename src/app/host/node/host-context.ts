@@ -21,6 +21,7 @@ import {
 } from "../config/index.ts";
 import { Neighbours } from "../discovery/index.ts";
 import { RegisterService } from "../register-service/index.ts";
+import type { StorageBackend } from "../store/index.ts";
 import {
   dataFormat,
   type EpochPosition,
@@ -39,7 +40,6 @@ import {
 import { Tickets } from "../sync/index.ts";
 import { createMetrics, type Log, type Metrics, openLog } from "../telemetry/index.ts";
 import { blobStoreOptions } from "./bucket.ts";
-import type { HostPorts } from "./host-ports.ts";
 import { checkRole, isFounding } from "./roles/role-check.ts";
 
 /** What a host keeps from its start to its stop, across all epochs. */
@@ -56,7 +56,7 @@ export interface HostContext {
   readonly isJoining: boolean;
   readonly registers: RegisterService;
   readonly neighbours: Neighbours;
-  readonly openState: HostPorts["openState"];
+  readonly openState: Pick<StorageBackend, "openState">["openState"];
   release(): Promise<void>;
 }
 
@@ -66,7 +66,7 @@ export interface HostContext {
  */
 export async function openHostContext(
   directory: string,
-  { openState }: Pick<HostPorts, "openState">,
+  { openState }: Pick<StorageBackend, "openState">,
 ): Promise<HostContext> {
   const config = await loadConfig(directory);
   const home = homeOf(directory, config);

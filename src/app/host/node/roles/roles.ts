@@ -4,11 +4,12 @@ import {
   type PublicKey,
   unsupportedProtocol,
 } from "../../../../core/base/index.ts";
-import type { Progress } from "../../../../core/broadcast/index.ts";
+import type { Broadcast, BroadcastOptions, Progress } from "../../../../core/broadcast/index.ts";
 import type { NetworkParent } from "../../../../core/committee/index.ts";
 import type { DetectorChoice } from "../../../../core/opinion/index.ts";
 import { FollowerHost, type HostRecovery, WriterHost } from "../../../../core/replica/index.ts";
 import { sodiumSigner } from "../../../../io/signatures/index.ts";
+import type { openLinks } from "../../../../io/transport/index.ts";
 import type { Service } from "../../../shared/async/index.ts";
 import { Auditor, Challenger } from "../../accountability/index.ts";
 import {
@@ -25,7 +26,6 @@ import { type Config, splitEndpoint, version } from "../../config/index.ts";
 import { type UploadService, Witness } from "../../publishing/index.ts";
 import { type EpochStorage, executionView } from "../epoch-storage.ts";
 import type { HostContext } from "../host-context.ts";
-import type { HostPorts } from "../host-ports.ts";
 import { Reader } from "./reader.ts";
 import { Writer } from "./writer.ts";
 
@@ -68,7 +68,7 @@ export async function openWriter(
   { host, storage }: RoleDeps,
   options: {
     readonly self: Author;
-    readonly openLinks: HostPorts["openLinks"];
+    readonly openLinks: typeof openLinks;
     readonly recovery: HostRecovery;
   },
 ): Promise<OpenRole> {
@@ -169,7 +169,7 @@ function linkOptions(
   { host: { config, nodeKey }, storage: { network, log, metrics } }: RoleDeps,
   self: Author,
   writer: Writer,
-): Parameters<HostPorts["openLinks"]>[0] {
+): Parameters<typeof openLinks>[0] {
   const others = network.writers.filter((peer) => peer.index !== self);
   return {
     identity: nodeKey,
@@ -207,7 +207,7 @@ export function openReader(
   options: {
     readonly recovery: HostRecovery;
     readonly until: NetworkParent["at"] | undefined;
-    readonly broadcast: HostPorts["broadcast"];
+    readonly broadcast: (options: BroadcastOptions) => Broadcast;
     /**
      * Administrators who refounded the network while its committee was alive. The host then serves what it has and
      * follows no source.
