@@ -56,7 +56,7 @@ export interface HostContext {
   readonly isJoining: boolean;
   readonly registers: RegisterService;
   readonly neighbours: Neighbours;
-  readonly openState: Pick<StorageBackend, "openState">["openState"];
+  readonly openState: StorageBackend["openState"];
   release(): Promise<void>;
 }
 

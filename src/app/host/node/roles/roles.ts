@@ -9,7 +9,7 @@ import type { NetworkParent } from "../../../../core/committee/index.ts";
 import type { DetectorChoice } from "../../../../core/opinion/index.ts";
 import { FollowerHost, type HostRecovery, WriterHost } from "../../../../core/replica/index.ts";
 import { sodiumSigner } from "../../../../io/signatures/index.ts";
-import type { openLinks } from "../../../../io/transport/index.ts";
+import type * as transport from "../../../../io/transport/index.ts";
 import type { Service } from "../../../shared/async/index.ts";
 import { Auditor, Challenger } from "../../accountability/index.ts";
 import {
@@ -68,7 +68,7 @@ export async function openWriter(
   { host, storage }: RoleDeps,
   options: {
     readonly self: Author;
-    readonly openLinks: typeof openLinks;
+    readonly openLinks: typeof transport.openLinks;
     readonly recovery: HostRecovery;
   },
 ): Promise<OpenRole> {
@@ -169,7 +169,7 @@ function linkOptions(
   { host: { config, nodeKey }, storage: { network, log, metrics } }: RoleDeps,
   self: Author,
   writer: Writer,
-): Parameters<typeof openLinks>[0] {
+): Parameters<typeof transport.openLinks>[0] {
   const others = network.writers.filter((peer) => peer.index !== self);
   return {
     identity: nodeKey,
