@@ -121,13 +121,16 @@ const isIn = (folders) => (file) =>
 const isUnit = isIn(unitFolders);
 const isPure = isIn(unitFolders.slice(0, 2));
 
-/** These need their own process: importers replace the HTTP client that a bucket uses, and all tests allocate ports. */
-const alone = /\/(s3-bucket|free-ports)\.test\.js$/;
+/**
+ * These need their own process: importers replace the HTTP client that a bucket uses, all tests allocate ports, and a
+ * test of the blob store lowers the limit on open files.
+ */
+const alone = /\/(s3-bucket|free-ports|blob-store)\.test\.js$/;
 const filesPerProcess = 8;
 
 /**
  * Unit tests share processes, since loading the modules takes longer than most of them: a few for the
- * core, which is pure, and one forevery few other files. Tests with real processes need one of their own. Node runs files
+ * core, which is pure, and one for every few other files. Tests with real processes need one of their own. Node runs files
  * in the order of their names.
  */
 function together(files) {
@@ -262,7 +265,7 @@ const killing = /\/(disk-full|failpoints|hand-over|kill|lag|power-cut|wiped)\.te
  * one.
  */
 const computing = [
-  /\/(agreeing|conformance|dag-order|faulty-leader|threshold-key|listener|pbft|register-attacks)\.test\.js$/,
+  /\/(agreeing|conformance|dag-order|faulty-leader|threshold-key|broadcast-subscriber|pbft|register-attacks)\.test\.js$/,
   /\/(dag-mutants|evidence|threshold-signers|publisher-bounds|register-server)\.test\.js$/,
   /\/(dkg|embargo-resharing|execution-fuzz)\.test\.js$/,
 ];

@@ -69,8 +69,8 @@ test("a large heap is collected long before it has grown fourfold", whenAll, asy
   const program = `
     import { getHeapStatistics } from "node:v8";
     import { setTimeout } from "node:timers/promises";
-    import { steerHeapGrowth } from ${JSON.stringify(import.meta.resolve("../../../src/cli/hosts/heap-growth.js"))};
-    steerHeapGrowth({ role: "writer" });
+    import { tuneHeapGrowth } from ${JSON.stringify(import.meta.resolve("../../../src/cli/hosts/heap-growth.js"))};
+    tuneHeapGrowth({ role: "writer" });
     const parts = Array.from({ length: 12_000 }, () => Array(1000).fill(0));
     // Timers run in their order, so it has looked at the heap by then.
     await setTimeout(1500);
