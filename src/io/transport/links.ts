@@ -1,5 +1,6 @@
 import type { KeyObject } from "node:crypto";
-import type { Socket } from "node:net";
+import { setMaxListeners } from "node:events";
+import { createConnection, type Socket } from "node:net";
 import { connect, createServer, type Server, type TLSSocket } from "node:tls";
 import {
   type Author,
@@ -10,6 +11,7 @@ import {
   limits,
   type PublicKey,
 } from "../../core/base/index.ts";
+import { dial } from "../dial/index.ts";
 import { createSelfSigned, type TlsCertificate } from "./certificate.ts";
 import { FrameReader, framed } from "./frames.ts";
 import { Heartbeats, type Liveness, livenessTickMs, Probes } from "./liveness.ts";
@@ -95,7 +97,7 @@ export class Links {
   #livenessTimer: NodeJS.Timeout | undefined;
   #sessions = 0;
   #sentBytes = 0;
-  #isClosed = false;
+  readonly #stop = new AbortController();
 
   constructor(
     options: {
@@ -106,6 +108,8 @@ export class Links {
     },
     certificate: TlsCertificate,
   ) {
+    // Each peer that is being dialled adds a listener.
+    setMaxListeners(0, this.#stop.signal);
     this.#self = options.self;
     this.#listen = options.listen;
     this.#peers = options.peers;
@@ -208,7 +212,7 @@ export class Links {
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.#stop.abort();
     clearInterval(this.#livenessTimer);
     for (const timer of this.#timers.values()) clearTimeout(timer);
     for (const socket of [...this.#connecting, ...this.#unauthenticated]) socket.destroy();
@@ -221,11 +225,32 @@ export class Links {
   }
 
   #dial(peer: LinkPeer, backoff: Backoff): void {
-    if (this.#isClosed) return;
     const colon = peer.address.lastIndexOf(":");
+    const port = Number(peer.address.slice(colon + 1));
+    dial(peer.address.slice(0, colon).replace(/^\[|\]$/g, ""), {
+      connect: (host) => createConnection({ host, port }),
+      timeoutMs: handshakeMs,
+      signal: this.#stop.signal,
+    }).then(
+      (socket) => this.#authenticate(socket, peer, backoff),
+      () => this.#dialLater(peer, backoff),
+    );
+  }
+
+  #dialLater(peer: LinkPeer, backoff: Backoff): void {
+    if (this.#stop.signal.aborted) return;
+    const bannedMs = (this.#bannedUntil.get(peer.author) ?? 0) - performance.now();
+    // Jitter keeps hosts from dialling all at the same time.
+    const waitMs = Math.max(0, bannedMs) + backoff.next() * (0.5 + Math.random());
+    const timer = setTimeout(() => this.#dial(peer, backoff), waitMs);
+    this.#timers.set(peer.author, timer);
+  }
+
+  /** Runs the TLS handshake on a dialled connection, and dials again once that connection closes. */
+  #authenticate(connection: Socket, peer: LinkPeer, backoff: Backoff): void {
+    if (this.#stop.signal.aborted) return void connection.destroy();
     const socket = connect({
-      host: peer.address.slice(0, colon).replace(/^\[|\]$/g, ""),
-      port: Number(peer.address.slice(colon + 1)),
+      socket: connection,
       ...this.#certificate,
       minVersion: "TLSv1.3",
       rejectUnauthorized: false,
@@ -248,13 +273,8 @@ export class Links {
     socket.on("error", () => undefined);
     socket.once("close", () => {
       this.#connecting.delete(socket);
-      if (this.#isClosed) return;
       if (isUp) backoff.reset();
-      const bannedMs = (this.#bannedUntil.get(peer.author) ?? 0) - performance.now();
-      // Jitter keeps hosts from dialling all at the same time.
-      const waitMs = Math.max(0, bannedMs) + backoff.next() * (0.5 + Math.random());
-      const timer = setTimeout(() => this.#dial(peer, backoff), waitMs);
-      this.#timers.set(peer.author, timer);
+      this.#dialLater(peer, backoff);
     });
   }
 

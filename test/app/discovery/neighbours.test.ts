@@ -8,8 +8,11 @@ import { Ed25519Verifier, type Signer } from "../../../src/core/crypto/index.ts"
 
 const silent = (): void => undefined;
 
-/** Returns which private URLs the first writer of a network accepts from strangers. */
-function reachOf(...writers: readonly string[]): Neighbours["ssrfGuard"] {
+/** Returns the gossip of the first writer of a network. */
+function firstWriterOf(
+  writers: readonly string[],
+  { allowPrivate = false, warn = silent } = {},
+): Neighbours {
   const network = {
     group: "ab".repeat(32) as Digest,
     writers: writers.map((http, i) => ({ http, nodeKey: `writer ${i}` })),
@@ -18,14 +21,19 @@ function reachOf(...writers: readonly string[]): Neighbours["ssrfGuard"] {
     network,
     signer: { publicKey: "writer 0" } as unknown as Signer,
     verifier: new Ed25519Verifier(),
-    log: { debug: silent, info: silent, warn: silent, error: silent },
+    log: { debug: silent, info: silent, warn, error: silent },
     offer: { offer: true, places: 1, labels: [] as never },
+    allowPrivate,
     auditEveryS: undefined,
   });
   const holds = () => ({ height: 0, from: 1, trees: [] });
   neighbours.enterEpoch({ network, progress: () => noProgress, holds, heard: silent });
-  return neighbours.ssrfGuard;
+  return neighbours;
 }
+
+/** Returns which private URLs the first writer of a network accepts from strangers. */
+const reachOf = (...writers: readonly string[]): Neighbours["ssrfGuard"] =>
+  firstWriterOf(writers).ssrfGuard;
 
 test("strangers may name private addresses only if all writers have such ones", () => {
   const stranger = "http://10.0.0.9/.smalti/v1/exchange";
@@ -35,4 +43,16 @@ test("strangers may name private addresses only if all writers have such ones", 
   assert.equal(mixed(stranger), false);
   assert.equal(reachOf("https://alone.example")(stranger), false);
   assert.equal(reachOf("http://10.0.0.1", "http://10.0.0.2")(stranger), true);
+});
+
+test("an operator can allow private addresses where the writers have names", () => {
+  const { ssrfGuard } = firstWriterOf(["http://w0.internal"], { allowPrivate: true });
+  assert.equal(ssrfGuard("http://10.0.0.9/.smalti/v1/exchange"), true);
+});
+
+test("a host warns once that it ignores private addresses", (t) => {
+  const warn = t.mock.fn(silent);
+  const neighbours = firstWriterOf(["http://10.0.0.1", "http://w1.internal"], { warn });
+  for (let i = 0; i < 3; i++) assert.equal(neighbours.report([]).url, null);
+  assert.equal(warn.mock.callCount(), 1);
 });

@@ -6,6 +6,12 @@ import type { AddressInfo } from "node:net";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
+  call,
+  getBulk,
+  submitUpdateEndpoint,
+  uploadBlobsEndpoint,
+} from "../../../src/app/shared/api/index.ts";
+import {
   borrowPieces,
   discardBody,
   getBytes,
@@ -185,6 +191,39 @@ describe("one HTTP exchange", () => {
       code: "ECONNRESET",
     });
     assert.equal(asked, 1);
+  });
+
+  test("a POST that only reads, or that hosts apply once, is repeated", async () => {
+    const requests = [
+      (base: string) => getBulk(base, "nodes", new Set()).next(),
+      (base: string) => call(base, submitUpdateEndpoint, { id: "a" }),
+      (base: string) =>
+        call(base, uploadBlobsEndpoint, { id: "a" }, { body: randomBytes(8 << 20) }),
+    ];
+    for (const send of requests) {
+      answer = (_, response) => response.end("here");
+      await collected((await sendRequest(url())).body);
+      let received = 0;
+      answer = (request, response) => {
+        if (++received === 1) return request.socket.destroy();
+        return request
+          .resume()
+          .on("end", () => response.end(/nodes/.test(`${request.url}`) ? "" : "{}"));
+      };
+      await send(url().slice(0, -1));
+      assert.equal(received, 2);
+    }
+  });
+
+  test("a connection to a host name is reused, and its loss is an error with a reason", async () => {
+    answer = (_, response) => response.end("here");
+    const named = url().replace("127.0.0.1", "localhost");
+    for (let i = 0; i < 2; i++) assert.equal(String(await getBytes(named, 4)), "here");
+    assert.equal(connections, 1);
+    server.closeAllConnections();
+    await once(server.close(), "close");
+    await assert.rejects(getBytes(named, 4), { code: "ECONNREFUSED", message: /ECONNREFUSED/ });
+    await once(server.listen(0, "127.0.0.1"), "listening");
   });
 
   test("a request that is cut twice fails", async () => {

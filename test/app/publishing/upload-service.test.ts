@@ -13,7 +13,7 @@ import { castOf } from "../../support/mirror/evidence-cast.ts";
 
 const { network, verifier, signer } = castOf();
 
-test("an update submitted while the epoch ends is refused, not reported as ordered", async () => {
+test("an update submitted while the epoch ends is refused; later it is ordered once", async () => {
   const alice = signer("alice");
   const content = sha256(Buffer.from("content"));
   const leaf = { kind: "file", digest: content, size: 7, executable: false } as const;
@@ -25,6 +25,7 @@ test("an update submitted while the epoch ends is refused, not reported as order
   const publishers = [{ key: alice.publicKey, name: "alice", trees: ["demo"] }];
   const state = initialState(network);
   let whyNot: UploadWriter["submitFault"];
+  let isEnding = true;
   const ordered: unknown[] = [];
   const writer: UploadWriter = {
     state: { ...state, policy: { ...state.policy, publishers } },
@@ -40,7 +41,8 @@ test("an update submitted while the epoch ends is refused, not reported as order
     read: async () => bytes,
     // The epoch ends while the service looks for the content.
     size: (digest: string) => {
-      if (digest === content) whyNot = { code: "STOPPED", detail: "the host is stopping" };
+      if (digest === content && isEnding)
+        whyNot = { code: "STOPPED", detail: "the host is stopping" };
       return digest === content ? 7 : bytes.length;
     },
   } as unknown as BlobStore;
@@ -51,7 +53,10 @@ test("an update submitted while the epoch ends is refused, not reported as order
   const submitted = await service.submit(update.id);
   assert.ok(!submitted.ok && submitted.error.code === "STOPPED");
   assert.deepEqual(ordered, []);
-  whyNot = undefined;
+  [whyNot, isEnding] = [undefined, false];
+  for (const attempt of ["first", "repeated"])
+    assert.ok((await service.submit(update.id)).ok, attempt);
+  assert.deepEqual(ordered, [update.id]);
 });
 
 test("the content of an update in the order is taken, although a new update would be refused", async () => {

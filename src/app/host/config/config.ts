@@ -82,6 +82,8 @@ export const schema = v.strictObject({
     v.strictObject({
       /** Whether to advertise this host, so that other hosts can follow it and fetch from it. */
       offer: v.optional(v.boolean(), true),
+      /** Whether other mirrors may have private addresses. Implied if the writers' URLs all have private IP addresses. */
+      private_network: v.optional(v.boolean(), false),
       /** Trees that a reader mirrors: names, `name*`, or `TREE/PATH`. If empty, it mirrors all trees. */
       trees: v.optional(
         v.pipe(

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { Prng, type Result } from "../../../core/base/index.ts";
+import { CodedError, Prng, type Result } from "../../../core/base/index.ts";
 import {
   FollowerSlots,
   Gossip,
@@ -65,8 +65,10 @@ export class Neighbours {
   /** Bound: the other writers of the current epoch. */
   #otherWriters: ReturnType<GossipHost["bootstrapPeers"]> = [];
   #member: Network["writers"][number] | undefined;
-  /** Whether all writers have private addresses. Then the readers may have private ones too. */
+  readonly #allowPrivate: boolean;
+  /** Whether readers may have private addresses: the operator allows it, or all writers have such addresses. */
   #isPrivateNetwork = false;
+  #hasWarnedOfPrivateAddress = false;
   #url: string | undefined;
   #record: { readonly signed: SignedRecord; readonly untilMs: number } | undefined;
   #epoch: Omit<GossipEpoch, "network"> = {
@@ -83,6 +85,8 @@ export class Neighbours {
     readonly verifier: Verifier;
     readonly log: Log;
     readonly offer: MirrorOffer;
+    /** Whether to contact mirrors with private addresses, whatever addresses the writers have. */
+    readonly allowPrivate: boolean;
     /** Interval at which a writer audits each mirror, seconds; `undefined` for a reader. */
     readonly auditEveryS: number | undefined;
   }) {
@@ -91,6 +95,7 @@ export class Neighbours {
     this.#group = network.group;
     this.#log = deps.log;
     this.#offer = deps.offer;
+    this.#allowPrivate = deps.allowPrivate;
     this.followerSlots = new FollowerSlots(deps.offer.places);
     this.roll = deps.auditEveryS === undefined ? undefined : new AuditSchedule(deps.auditEveryS);
     this.#gossip = new Gossip({
@@ -147,7 +152,9 @@ export class Neighbours {
   enterEpoch(epoch: GossipEpoch): void {
     this.#epoch = epoch;
     const { writers } = epoch.network;
-    this.#isPrivateNetwork = writers.every(({ http }) => isPrivateAddress(hostOf(http)));
+    // Names are not resolved here: within a cloud's network, public names often resolve to private addresses.
+    this.#isPrivateNetwork =
+      this.#allowPrivate || writers.every(({ http }) => isPrivateAddress(hostOf(http)));
     this.#member = writers.find(({ nodeKey }) => nodeKey === this.#signer.publicKey);
     this.#otherWriters = writers
       .filter(({ nodeKey }) => nodeKey !== this.#signer.publicKey)
@@ -186,6 +193,8 @@ export class Neighbours {
 
   async #gossipWith(encounter: GossipRequest): Promise<void> {
     const response = await this.#send(encounter).catch((error: unknown) => {
+      if (error instanceof CodedError && error.code === "WITHIN_NETWORK")
+        this.#warnOfPrivateAddress(encounter.url);
       this.#log.debug({ url: encounter.url, reason: String(error) }, "a neighbour did not respond");
       return undefined;
     });
@@ -206,7 +215,19 @@ export class Neighbours {
 
   #mayContact(url: string): boolean {
     if (!/^https?:\/\/[^\s/@]+$/.test(url) || !URL.canParse(url)) return false;
-    return this.#isPrivateNetwork || !isPrivateAddress(hostOf(url));
+    if (this.#isPrivateNetwork || !isPrivateAddress(hostOf(url))) return true;
+    this.#warnOfPrivateAddress(url);
+    return false;
+  }
+
+  /** Warns only once, because anybody can announce such addresses. */
+  #warnOfPrivateAddress(url: string): void {
+    if (this.#hasWarnedOfPrivateAddress) return;
+    this.#hasWarnedOfPrivateAddress = true;
+    this.#log.warn(
+      { url },
+      "a mirror with a private address is not used as a source; if this whole network is private, set [mirror] private_network = true on every host",
+    );
   }
 
   /**

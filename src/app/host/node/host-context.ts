@@ -100,6 +100,7 @@ export async function openHostContext(
       verifier,
       log,
       offer: config.mirror,
+      allowPrivate: config.mirror.private_network,
       auditEveryS: config.role === "writer" ? config.durability.audit_every_s : undefined,
     }),
     tickets: new Tickets(),

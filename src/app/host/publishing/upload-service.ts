@@ -250,7 +250,8 @@ export class UploadService {
   }
 
   async submit(id: Digest): Promise<Result<{ readonly state: "ordered" }>> {
-    if (this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
+    const isRepeated = this.#submitted.has(id) && !this.#open.has(id);
+    if (isRepeated || this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
     const upload = this.#find(id);
     if (!upload.ok) return upload;
     const fault = await this.#checkComplete(upload.value);

@@ -26,6 +26,7 @@ function readPosition({ index, count, record }: JsonObject): AppendedRecord | un
  */
 export const appendOnceEndpoint: Endpoint<NoParams, AppendedRecord | undefined> = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/log/once",
   url: () => "/.smalti/v1/log/once",
   replyBytesMax: jsonBytesMax,
@@ -73,6 +74,7 @@ function registersQuery(params: RegistersQuery): string {
 /** Takes requests of the register protocol, at a writer. Returns its signed responses, as CBOR. */
 export const registersEndpoint: Endpoint<RegistersQuery, Uint8Array> = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/registers",
   url: (params) => `/.smalti/v1/registers${registersQuery(params)}`,
   replyBytesMax: () => limits.registerResponseBytesMax,

@@ -145,6 +145,7 @@ export const offersEndpoint: Endpoint<
   Uint8Array
 > = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/offers/:changes",
   url: ({ changes, by }) => `/.smalti/v1/offers/${changes}${query({ by })}`,
   replyBytesMax: () => offerBytesMax,

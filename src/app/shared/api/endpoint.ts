@@ -8,6 +8,8 @@ export const apiPrefix = "/.smalti/";
 /** The address of a request. Routes that stream, or that no client here calls, declare only this. */
 export interface Route<Params> {
   readonly method: "GET" | "POST" | "PUT";
+  /** Set for a POST that may be repeated: it only reads, or its body has an id by which hosts apply it once. */
+  readonly isIdempotent?: true;
   /** The pattern that servers register, such as `/.smalti/v1/updates/:id`. */
   readonly route: string;
   /** Returns the encoded path and query of a request. */
@@ -81,11 +83,16 @@ export function urlAt<Params>(
 }
 
 function requestOptions(
-  { method, requestType = "application/octet-stream" }: Route<never>,
+  { method, isIdempotent, requestType = "application/octet-stream" }: Route<never>,
   options: RequestOptions,
 ): RequestOptions {
-  if (options.body === undefined) return { method, ...options };
-  return { method, ...options, headers: { "content-type": requestType, ...options.headers } };
+  if (options.body === undefined) return { method, isIdempotent, ...options };
+  return {
+    method,
+    isIdempotent,
+    ...options,
+    headers: { "content-type": requestType, ...options.headers },
+  };
 }
 
 /** Whether {@link call} failed because the server sent a JSON object of the wrong shape. */

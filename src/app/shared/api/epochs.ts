@@ -31,6 +31,7 @@ import { type ProtocolStatus, protocolSchema } from "./state.ts";
 /** Takes a Roughtime request. Returns the response, signed with the host's node key. */
 export const timeEndpoint: Endpoint<NoParams, Uint8Array> = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/time",
   url: () => "/.smalti/v1/time",
   replyBytesMax: () => 4096,
@@ -409,6 +410,7 @@ export const thresholdMessageEndpoint: Endpoint<NoParams, JsonObject> = {
 /** Takes a change that administrators signed. Returns its `id`. */
 export const submitChangeEndpoint: Endpoint<NoParams, JsonObject> = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/changes",
   url: () => "/.smalti/v1/changes",
   replyBytesMax: jsonBytesMax,

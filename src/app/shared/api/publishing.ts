@@ -28,6 +28,7 @@ export const openUpdateEndpoint: Endpoint<
   Readonly<Record<"state" | "writer", string | undefined>>
 > = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/updates",
   url: () => "/.smalti/v1/updates",
   replyBytesMax: jsonBytesMax,
@@ -65,6 +66,7 @@ export const missingBlobsEndpoint: Endpoint<
 /** Takes small blobs as bulk items. Returns `{ stored }`: their number. */
 export const uploadBlobsEndpoint: Endpoint<{ readonly id: string }, JsonObject> = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/updates/:id/blobs",
   url: ({ id }) => `${updatePath(id)}/blobs`,
   requestType: "application/vnd.smalti.stream",
@@ -104,6 +106,7 @@ export const uploadLargeRoute: Route<{
 /** Submits an update whose content is complete to consensus. Returns its `state`. */
 export const submitUpdateEndpoint: Endpoint<{ readonly id: string }, JsonObject> = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/updates/:id/submit",
   url: ({ id }) => `${updatePath(id)}/submit`,
   replyBytesMax: jsonBytesMax,
@@ -113,6 +116,7 @@ export const submitUpdateEndpoint: Endpoint<{ readonly id: string }, JsonObject>
 /** Takes a signed request to fetch a large blob from the writer that receives the upload. Returns `{ complete }`. */
 export const earlyFetchEndpoint: Endpoint<NoParams, boolean> = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/fetches",
   url: () => "/.smalti/v1/fetches",
   replyBytesMax: jsonBytesMax,
@@ -372,6 +376,7 @@ export const pendingEndpoint: Endpoint<NoParams, Parsed<typeof pendingSchema>> =
 /** Takes a publisher's signature of a pending update. Returns `{ update }`: the id of that update. */
 export const approveEndpoint: Endpoint<NoParams, JsonObject> = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/approvals",
   url: () => "/.smalti/v1/approvals",
   replyBytesMax: jsonBytesMax,
@@ -381,6 +386,7 @@ export const approveEndpoint: Endpoint<NoParams, JsonObject> = {
 /** Takes an administrator's signed change of a publisher's rights. Returns its `id`. */
 export const changePolicyEndpoint: Endpoint<NoParams, JsonObject> = {
   method: "POST",
+  isIdempotent: true,
   route: "/.smalti/v1/policy",
   url: () => "/.smalti/v1/policy",
   replyBytesMax: jsonBytesMax,

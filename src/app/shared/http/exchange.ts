@@ -1,8 +1,8 @@
-import { type ClientRequest, type IncomingMessage, request as plain } from "node:http";
-import type { Agent as SecureAgent } from "node:https";
+import { type Agent, type ClientRequest, type IncomingMessage, request as plain } from "node:http";
 import { CodedError } from "../../../core/base/index.ts";
+import { createHttpAgent, createHttpsAgent, type DialLimits } from "./agents.ts";
 import { authHeaderFor } from "./credentials.ts";
-import { OneBufferAgent, readInBulk } from "./one-buffer-agent.ts";
+import { readInBulk } from "./shared-read-buffer.ts";
 import { hostOf, isPrivateAddress, publicOnlyLookup } from "./ssrf-guard.ts";
 
 /** A response whose headers have arrived. The caller must read its body or call {@link discardBody}. */
@@ -21,6 +21,8 @@ export interface HttpRequest {
   readonly signal: AbortSignal | undefined;
   /** Whether the server may be in a private network. False turns on the SSRF guard. */
   readonly allowPrivate: boolean;
+  /** Whether repeating the request has no further effect. */
+  readonly isIdempotent: boolean;
 }
 
 /**
@@ -34,10 +36,10 @@ const guardedPoolOptions = { ...poolOptions, lookup: publicOnlyLookup(privateAdd
  * Bound: Node keeps one pool of connections per server, and closes idle ones after 60 s.
  */
 const agents = {
-  any: new OneBufferAgent(poolOptions),
-  guarded: new OneBufferAgent(guardedPoolOptions),
+  any: createHttpAgent(poolOptions),
+  guarded: createHttpAgent(guardedPoolOptions),
 };
-let secureAgents: { readonly any: SecureAgent; readonly guarded: SecureAgent } | undefined;
+let secureAgents: Readonly<Record<keyof typeof agents, Agent>> | undefined;
 
 function privateAddressError(target: string): CodedError {
   return new CodedError(
@@ -64,13 +66,14 @@ export async function exchange(url: string, request: HttpRequest): Promise<HttpR
       if (code === "SILENT") closeIdleConnections(url);
       // The server closed an idle connection while the request was in flight. Retry until a new connection is used. The
       // server may have seen the request, so retry only idempotent ones (RFC 9110 §9.2.2).
-      if (code !== "ECONNRESET" || !isRetryable(request)) throw error;
+      const isClosed = code === "ECONNRESET" || code === "EPIPE";
+      if (!isClosed || !isRetryable(request)) throw error;
     }
   }
 }
 
-function isRetryable({ method, body }: HttpRequest): boolean {
-  return method !== "POST" && !isStream(body);
+function isRetryable({ isIdempotent, body }: HttpRequest): boolean {
+  return isIdempotent && !isStream(body);
 }
 
 /**
@@ -102,18 +105,19 @@ export function discardBody(body: IncomingMessage): void {
 async function prepareRequest(url: string, request: HttpRequest): Promise<() => ClientRequest> {
   const { method, timeoutMs: timeout, signal, allowPrivate } = request;
   const headers = { ...authHeaderFor(url), ...request.headers };
-  const options = { method, headers, timeout, ...(signal === undefined ? {} : { signal }) };
+  const limits: DialLimits = { dialLimits: { timeoutMs: timeout, signal } };
+  const options = { method, headers, timeout, ...limits, ...(signal && { signal }) };
   const pool = allowPrivate ? "any" : "guarded";
   if (!allowPrivate && isPrivateAddress(hostOf(url))) throw privateAddressError(url);
   if (!url.startsWith("https:")) return () => plain(url, { ...options, agent: agents[pool] });
   // Loaded on demand: few commands need it.
-  const { Agent: SecureAgent, request: requestHttps } = await import("node:https");
+  const https = await import("node:https");
   secureAgents ??= {
-    any: new SecureAgent(poolOptions),
-    guarded: new SecureAgent(guardedPoolOptions),
+    any: createHttpsAgent(https.Agent, poolOptions),
+    guarded: createHttpsAgent(https.Agent, guardedPoolOptions),
   };
   const agent = secureAgents[pool];
-  return () => requestHttps(url, { ...options, agent });
+  return () => https.request(url, { ...options, agent });
 }
 
 function isStream(body: HttpRequest["body"]): body is AsyncIterable<Uint8Array> {

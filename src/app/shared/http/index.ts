@@ -2,7 +2,7 @@
  * The HTTP client for untrusted servers. It bounds the size and the duration of responses.
  *
  * Read `request.ts` first: `sendRequest`, `getBytes`, `getJsonObject` and the bulk format. `exchange.ts` and
- * `one-buffer-agent.ts` are the transport below it. To call a route of a host, use `app/shared/api`.
+ * `agents.ts` are the transport below it. To call a route of a host, use `app/shared/api`.
  *
  * - `fanOut` sends a request to several hosts, with hedging.
  * - `PeerBackoff` applies exponential backoff to hosts that failed; `minimum-rate.ts` aborts slow transfers.

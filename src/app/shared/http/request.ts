@@ -31,6 +31,11 @@ export type SsrfGuard = (url: string) => boolean;
 /** The content and the time limits of a request. */
 export interface RequestOptions {
   readonly method?: "GET" | "POST" | "PUT" | "HEAD";
+  /**
+   * Whether repeating the request has no further effect. It is then sent again if the server has closed the pooled
+   * connection. Default: true, except for POST.
+   */
+  readonly isIdempotent?: boolean | undefined;
   readonly headers?: Record<string, string>;
   readonly body?: Body;
   /** Milliseconds to wait for the headers, and between two pieces of the body. 0 waits forever. */
@@ -58,6 +63,7 @@ export async function sendRequest(
     body: options.body,
     timeoutMs: options.timeoutMs ?? defaultTimeoutMs,
     signal: options.signal,
+    isIdempotent: options.isIdempotent ?? options.method !== "POST",
     allowPrivate: options.ssrfGuard?.(url) ?? true,
   });
   if (response.statusCode >= 200 && response.statusCode < 300) return response;
@@ -362,6 +368,7 @@ export async function* requestBulk(
   try {
     const { body } = await sendRequest(url, {
       method: "POST",
+      isIdempotent: true,
       headers: { "content-type": "application/json" },
       body: JSON.stringify({ digests: [...digests] }),
       timeoutMs,

@@ -1,5 +1,5 @@
-import { Agent, type ClientRequestArgs, type IncomingMessage } from "node:http";
-import { createConnection, type NetConnectOpts, type Socket } from "node:net";
+import type { IncomingMessage } from "node:http";
+import { createConnection, type Socket, type TcpNetConnectOpts } from "node:net";
 
 /**
  * The size of one read from a connection, bytes. Node reads up to 32 times before it does other work, and headers and
@@ -20,21 +20,19 @@ function bufferFor(socket: Socket | undefined): Buffer {
 }
 
 /**
- * An agent whose connections all read into one buffer. Node otherwise allocates memory for each read, which causes
- * frequent full garbage collections. The HTTP parser copies what it keeps before the next read.
+ * Opens a connection that reads into a buffer which all connections share. Node otherwise allocates memory for each
+ * read, which causes frequent full garbage collections. The HTTP parser copies what it keeps before the next read.
  */
-export class OneBufferAgent extends Agent {
-  override createConnection(options: ClientRequestArgs): Socket {
-    let socket: Socket | undefined;
-    const buffer = (): Buffer => bufferFor(socket);
-    const callback = (bytes: number, read: Uint8Array): boolean => {
-      socket?.emit("data", read.subarray(0, bytes));
-      // A consumer that needs backpressure pauses the connection itself.
-      return true;
-    };
-    socket = createConnection({ ...(options as NetConnectOpts), onread: { buffer, callback } });
-    return socket;
-  }
+export function connectWithSharedBuffer(options: TcpNetConnectOpts): Socket {
+  let socket: Socket | undefined;
+  const buffer = (): Buffer => bufferFor(socket);
+  const callback = (bytes: number, read: Uint8Array): boolean => {
+    socket?.emit("data", read.subarray(0, bytes));
+    // A consumer that needs backpressure pauses the connection itself.
+    return true;
+  };
+  socket = createConnection({ ...options, onread: { buffer, callback } });
+  return socket;
 }
 
 /** Switches to large reads for the body of a response, if the body needs no parsing. */

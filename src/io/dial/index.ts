@@ -1,0 +1,7 @@
+/**
+ * Opens TCP connections to host names that have several addresses, some of which may be unreachable.
+ * `dial` races them as RFC 8305 (Happy Eyeballs) describes. The HTTP client and the links between
+ * writers both use it.
+ */
+
+export { type DialOptions, dial } from "./dial.ts";
