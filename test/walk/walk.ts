@@ -52,6 +52,9 @@ async function compareFiles({ model }: World, client: MirrorClient): Promise<voi
         ? wholeOf(client, leaf)
         : client.small(leaf.digest, `/${tree}/${path}`));
       sameText(Buffer.from(bytes).toString(), text, `${tree}/${path}`);
+      if (leaf.size <= limits.packedBlobBytesMax) continue;
+      for await (const item of client.mediumBlobs(new Map([[leaf.digest, leaf.size]])))
+        sameText(item.bytes.toString(), text, `${tree}/${path} in a bulk response`);
     }
   }
 }

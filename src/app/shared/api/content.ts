@@ -29,7 +29,10 @@ export const blobEndpoint: Endpoint<
   parse: ok,
 };
 
-/** Takes `{ digests }`. Returns the small blobs among them that the host has, as bulk items. */
+/**
+ * Takes `{ digests, itemBytesMax }`. Returns the blobs among them that the host has, as bulk items: the small ones, and
+ * those up to the optional `itemBytesMax`, which hosts before 0.3.0 ignore.
+ */
 export const bulkBlobsRoute: Route<NoParams> = {
   method: "POST",
   route: "/.smalti/v1/blobs",
@@ -45,18 +48,19 @@ export const bulkNodesRoute: Route<NoParams> = {
   requestType: "application/json",
 };
 
-/** Requests many small blobs or directory nodes from one server; see `requestBulk`. The caller must verify the bytes. */
+/** Requests many blobs or directory nodes from one server; see `requestBulk`. The caller must verify the bytes. */
 // biome-ignore lint/complexity/useMaxParams: the server, the kind and the digests are all required
 export function getBulk(
   server: string,
   kind: "blobs" | "nodes",
   digests: ReadonlySet<Digest>,
-  options: BulkOptions = {},
+  options: BulkOptions & { readonly itemBytesMax?: number } = {},
 ): AsyncGenerator<BulkItem> {
-  const [route, itemBytesMax] =
+  const [route, defaultBytesMax] =
     kind === "blobs"
       ? [bulkBlobsRoute, limits.packedBlobBytesMax]
       : [bulkNodesRoute, limits.requestBytesMax];
+  const { itemBytesMax = defaultBytesMax } = options;
   return requestBulk(urlAt(server, route, {}), { digests, itemBytesMax }, options);
 }
 

@@ -351,7 +351,7 @@ export type BulkOptions = Pick<
 >;
 
 /**
- * Requests many small items by digest from one server, up to 32 MiB. The server sends those that it has, each once,
+ * Requests many items by digest from one server, up to 32 MiB. The server sends those that it has, each once,
  * within `deadlineMs`. The caller must verify the bytes. An item that was not requested is an error, but not proof of
  * misbehaviour.
  */
@@ -370,7 +370,7 @@ export async function* requestBulk(
       method: "POST",
       isIdempotent: true,
       headers: { "content-type": "application/json" },
-      body: JSON.stringify({ digests: [...digests] }),
+      body: JSON.stringify({ digests: [...digests], itemBytesMax }),
       timeoutMs,
       ssrfGuard,
       signal: stop.signal,

@@ -14,7 +14,7 @@ import {
   getBytes,
   ServerError,
 } from "../../../shared/http/index.ts";
-import { fetchBulk } from "./fetch-bulk.ts";
+import { fetchBulk, fetchMedium } from "./fetch-bulk.ts";
 import { isBlob } from "./is-blob.ts";
 import { type BlobSink, downloadRemainder } from "./large-blob.ts";
 import {
@@ -79,6 +79,14 @@ export class ContentClient {
   /** Fetches many small blobs. Yields each verified blob, in no particular order. */
   smallBlobs(digests: Iterable<Digest>): AsyncGenerator<BulkItem> {
     return fetchBulk(this.pool, "blobs", digests);
+  }
+
+  /**
+   * Fetches many blobs of up to 4 MiB in few requests. `sizes` maps their digests to their sizes. Yields each verified
+   * blob, in no particular order. It may omit any of them, so fetch the rest with {@link large}.
+   */
+  mediumBlobs(sizes: ReadonlyMap<Digest, number>): AsyncGenerator<BulkItem> {
+    return fetchMedium(this.pool, sizes);
   }
 
   /** Fetches the SHA-256 of each chunk of a file, 32 bytes each, and checks the list against the file's leaf. */

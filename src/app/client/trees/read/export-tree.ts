@@ -15,6 +15,8 @@ import {
 import { dirname, join } from "node:path";
 import { type Digest, limits } from "../../../../core/base/index.ts";
 import { exportCollisions, type Leaf } from "../../../../core/mirror/index.ts";
+import type { BulkItem } from "../../../shared/http/index.ts";
+import { mediumBytesMax } from "./fetch-bulk.ts";
 import type { MirrorClient } from "./mirror-client.ts";
 
 /** A tree cannot be written to this directory safely. Nothing outside it was changed. */
@@ -46,6 +48,9 @@ interface ExportProgress {
 }
 
 type File = Extract<Leaf, { kind: "file" }>;
+
+/** With fewer medium files, a shared response saves less than resuming an interrupted download can. */
+const mediumFilesMin = 4;
 
 /**
  * Downloads `leaves` into `directory`, and skips files that are already up to date. Each file gets its name only after
@@ -104,20 +109,32 @@ async function fillTarget({
     unchangedBytes += unchanged?.size ?? 0;
     count(0);
   });
+  // Content that is not written yet → the files that have it.
   const byDigest = new Map<Digest, { readonly path: string; readonly file: File }[]>();
+  const [small, medium] = [new Set<Digest>(), new Map<Digest, number>()];
   for (const item of missing) {
     const { digest, size } = item.file;
-    if (size <= limits.packedBlobBytesMax)
-      byDigest.set(digest, [...(byDigest.get(digest) ?? []), item]);
+    const copies = byDigest.get(digest) ?? [];
+    byDigest.set(digest, copies);
+    copies.push(item);
+    if (size <= limits.packedBlobBytesMax) small.add(digest);
+    else if (size <= mediumBytesMax) medium.set(digest, size);
   }
-  for await (const { digest, bytes } of client.smallBlobs([...byDigest.keys()])) {
-    for (const { path, file } of byDigest.get(digest) ?? []) {
-      await target.write(path, bytes, file.executable);
-      count(file.size);
+  const writeAll = async (blobs: AsyncIterable<BulkItem>): Promise<void> => {
+    for await (const { digest, bytes } of blobs) {
+      for (const { path, file } of byDigest.get(digest) ?? []) {
+        await target.write(path, bytes, file.executable);
+        count(file.size);
+      }
+      byDigest.delete(digest);
     }
+  };
+  await writeAll(client.smallBlobs([...small]));
+  if (medium.size >= mediumFilesMin) {
+    const resumable = await target.partialNames();
+    await writeAll(client.mediumBlobs(new Map([...medium].filter(([digest]) => !resumable.has(digest)))));
   }
-  for (const { path, file } of missing) {
-    if (file.size <= limits.packedBlobBytesMax) continue;
+  for (const { path, file } of [...byDigest.values()].flat()) {
     const before = unchangedBytes + result.bytes;
     await target.writeLarge({ client, path, file }, (offset) =>
       progress.onBytes?.(before + offset),
@@ -258,10 +275,16 @@ class Target {
     const handle = await open(temporary, flags, executable ? 0o755 : 0o644);
     try {
       await handle.writeFile(bytes);
+      if (bytes.length > limits.packedBlobBytesMax) await handle.sync();
     } finally {
       await handle.close();
     }
     await this.#finish(path, temporary);
+  }
+
+  /** Returns the names of the unfinished files. That of an interrupted download is its digest. */
+  async partialNames(): Promise<ReadonlySet<string>> {
+    return new Set(await readdir(this.#partDirectory).catch(() => []));
   }
 
   /** Downloads a large file, and resumes an interrupted download. */

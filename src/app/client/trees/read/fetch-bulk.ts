@@ -1,14 +1,20 @@
 import { type Digest, limits, type Result } from "../../../../core/base/index.ts";
 import { nodeDigest, readNode } from "../../../../core/mirror/index.ts";
 import { getBulk } from "../../../shared/api/index.ts";
+import { type ReadAheadQueue, readAhead } from "../../../shared/async/index.ts";
 import { type BulkItem, groupsOf, ServerError } from "../../../shared/http/index.ts";
 import { isBlob } from "./is-blob.ts";
-import { invalidResponse, type ServerPool } from "./server-pool.ts";
+import { invalidResponse, NoHonestServerError, type ServerPool } from "./server-pool.ts";
 
 /** Items in one request. */
 const bulkCount = 1024;
 /** A response of this many bytes may be incomplete because servers limit its size, not because they lack the rest. */
 const fullResponseBytes = limits.bulkBytesMax / 2;
+/** The next request starts once no more than this many bytes wait for the consumer. */
+const readAheadBytes = 8 * 1024 * 1024;
+
+/** Size limit of a medium blob, bytes. It is verified in memory, and an interrupted transfer of it cannot be resumed. */
+export const mediumBytesMax: number = 4 * 1024 * 1024;
 
 const kinds = {
   blobs: { name: "files", isValid: ({ bytes, digest }: BulkItem) => isBlob(bytes, digest) },
@@ -18,65 +24,118 @@ const kinds = {
   },
 };
 
-/** The items of one kind that are still missing. */
+/** The items of one kind that are still missing. Each is removed and queued as soon as it is verified. */
 interface BulkRequest {
   readonly kind: keyof typeof kinds;
-  readonly digests: ReadonlySet<Digest>;
+  readonly missing: Set<Digest>;
+  readonly queue: ReadAheadQueue<BulkItem>;
+  /** For medium blobs: the sum of their sizes. */
+  readonly mediumBytes?: number;
 }
 
 /** Fetches many small items by digest from untrusted servers. Yields each verified item, in no particular order. */
-export async function* fetchBulk(
+export function fetchBulk(
   pool: ServerPool,
   kind: BulkRequest["kind"],
   digests: Iterable<Digest>,
 ): AsyncGenerator<BulkItem> {
-  for (const group of groupsOf(digests, bulkCount)) {
-    for (let missing = group; missing.size > 0; ) {
-      const request = { kind, digests: missing };
-      const description = `${missing.size} ${kinds[kind].name}`;
-      const received = await pool.first(description, (server) =>
-        fetchFromServer(pool, server, request),
-      );
-      yield* received.values();
-      missing = new Set([...missing].filter((digest) => !received.has(digest)));
+  return readAhead(readAheadBytes, async (queue) => {
+    for (const group of groupsOf(digests, bulkCount)) {
+      const missing = new Set(group);
+      while (missing.size > 0) await requestOnce(pool, { kind, missing, queue });
     }
-  }
+  });
 }
 
 /**
- * Returns the items that a server sends in time. If it could have sent more, it is ranked behind the others for a
+ * Fetches blobs of up to {@link mediumBytesMax}, many in one response, and yields each verified one. `sizes` maps their
+ * digests to their sizes. It omits those that a server does not send, and the caller must fetch them one by one: hosts
+ * before 0.3.0 send none.
+ */
+export function fetchMedium(
+  pool: ServerPool,
+  sizes: ReadonlyMap<Digest, number>,
+): AsyncGenerator<BulkItem> {
+  return readAhead(readAheadBytes, async (queue) => {
+    for (const { missing, mediumBytes } of groupBySize(sizes)) {
+      const count = missing.size;
+      await requestOnce(pool, { kind: "blobs", missing, queue, mediumBytes }).catch(
+        (error: unknown) => {
+          if (!(error instanceof NoHonestServerError)) throw error;
+        },
+      );
+      if (missing.size === count) return;
+    }
+  });
+}
+
+/** Splits blobs into groups that each fit in one response. */
+function* groupBySize(
+  sizes: ReadonlyMap<Digest, number>,
+): Generator<{ readonly missing: Set<Digest>; readonly mediumBytes: number }> {
+  let group = { missing: new Set<Digest>(), mediumBytes: 0 };
+  for (const [digest, size] of sizes) {
+    if (group.missing.size === bulkCount || group.mediumBytes + size > fullResponseBytes) {
+      yield group;
+      group = { missing: new Set(), mediumBytes: 0 };
+    }
+    group.missing.add(digest);
+    group.mediumBytes += size;
+  }
+  if (group.missing.size > 0) yield group;
+}
+
+/** Sends a request to one server after another, until one responds usefully. */
+async function requestOnce(pool: ServerPool, request: BulkRequest): Promise<void> {
+  await request.queue.untilDrained();
+  const description = `${request.missing.size} ${kinds[request.kind].name}`;
+  await pool.first(description, (server) => fetchFromServer(pool, server, request));
+}
+
+/**
+ * Queues the items that a server sends in time. If it could have sent more, it is ranked behind the others for a
  * while. Otherwise a server that slowly sends one item per response would get all the requests.
  */
 async function fetchFromServer(
   pool: ServerPool,
   server: string,
-  { kind, digests }: BulkRequest,
-): Promise<Result<ReadonlyMap<Digest, BulkItem>>> {
-  const { timeoutMs } = pool;
-  // At least one item must fit.
-  const deadlineMs = timeoutMs + pool.msFor(limits.packedBlobBytesMax);
+  request: BulkRequest,
+): Promise<Result<undefined>> {
+  const { kind, missing, queue, mediumBytes } = request;
   const { name, isValid } = kinds[kind];
-  const received = new Map<Digest, BulkItem>();
+  const requested = new Set(missing);
   let bytes = 0;
   try {
-    for await (const item of getBulk(server, kind, digests, {
-      timeoutMs,
-      deadlineMs,
-      minimumRate: pool.firstTryOf(server),
-    })) {
+    for await (const item of getBulk(server, kind, requested, limitsFor(pool, server, request))) {
       if (!isValid(item))
         return invalidResponse(
           `one of the ${name}, ${item.digest.slice(0, 16)}…, has the wrong content`,
         );
-      received.set(item.digest, { digest: item.digest, bytes: Buffer.from(item.bytes) });
+      missing.delete(item.digest);
+      queue.push({ digest: item.digest, bytes: Buffer.from(item.bytes) }, item.bytes.length);
       bytes += item.bytes.length;
     }
-    const missingCount = digests.size - received.size;
-    if (missingCount > 0 && bytes < fullResponseBytes)
-      throw new ServerError(server, 404, "NOT_FOUND", `${missingCount} of the ${name} are missing`);
+    if (missing.size > 0 && bytes < fullResponseBytes && mediumBytes === undefined)
+      throw new ServerError(server, 404, "NOT_FOUND", `${missing.size} of the ${name} are missing`);
   } catch (error) {
-    if (received.size === 0) throw error;
+    // The consumer has stopped, which is not the server's fault.
+    if (queue.signal.aborted) return { ok: true, value: undefined };
+    if (missing.size === requested.size) throw error;
     pool.rememberFailure(server, error);
   }
-  return { ok: true, value: received };
+  return { ok: true, value: undefined };
+}
+
+function limitsFor(
+  pool: ServerPool,
+  server: string,
+  { queue: { signal }, mediumBytes }: BulkRequest,
+): Parameters<typeof getBulk>[3] {
+  const { timeoutMs } = pool;
+  const firstTry = pool.firstTryOf(server);
+  // At least one item must fit.
+  const deadlineMs = timeoutMs + pool.msFor(mediumBytes ?? limits.packedBlobBytesMax);
+  if (mediumBytes === undefined) return { timeoutMs, signal, deadlineMs, minimumRate: firstTry };
+  const minimumRate = firstTry ?? { bytesPerMs: pool.pace, lagMs: timeoutMs };
+  return { timeoutMs, signal, deadlineMs, minimumRate, itemBytesMax: mediumBytesMax };
 }

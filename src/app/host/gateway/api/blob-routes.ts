@@ -7,7 +7,7 @@ import {
   chunksEndpoint,
   sumsEndpoint,
 } from "../../../shared/api/index.ts";
-import { bulkHeader } from "../../../shared/http/index.ts";
+import { bulkHeader, isNatural } from "../../../shared/http/index.ts";
 import { sendBlob } from "../files/send-blob.ts";
 import { clientOf } from "../limits/fair-share.ts";
 import { sendPieces } from "../limits/large-responses.ts";
@@ -68,8 +68,11 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
         "BAD_REQUEST",
         `digests must be a list of up to ${limits.bulkDigestsMax} digests`,
       );
+    const { itemBytesMax = 0 } = request.body as { itemBytesMax?: unknown };
+    if (!isNatural(itemBytesMax))
+      return refuseCode(reply, "BAD_REQUEST", "itemBytesMax must be a number of bytes");
     reply.type("application/octet-stream");
-    return sendPieces(request, reply, bulkBlobs(currentHost(), digests));
+    return sendPieces(request, reply, bulkBlobs(currentHost(), digests, itemBytesMax));
   });
   server.post(bulkNodesRoute.route, async (request, reply) => {
     const digests = parseDigests(request);
@@ -120,11 +123,31 @@ function* bulkNodes(host: GatewayHost, digests: readonly Digest[]): Generator<Bu
   if (parts.length > 0) yield Buffer.concat(parts);
 }
 
-/** Yields the stored small blobs among `digests`, up to `bulkBytesMax`, in pieces that are worth a write. */
-async function* bulkBlobs(host: GatewayHost, digests: readonly Digest[]): AsyncGenerator<Buffer> {
+/** Yields the stored blobs among `digests`, up to `bulkBytesMax`: the small ones, then those up to `itemBytesMax`. */
+async function* bulkBlobs(host: GatewayHost, digests: readonly Digest[], itemBytesMax: number): AsyncGenerator<Buffer> {
+  const fitting = fitBulkLimit(host, digests);
+  yield* smallItems(host, fitting);
+  for (const digest of fitting) {
+    const size = host.blobs.size(digest) ?? 0;
+    if (size > limits.packedBlobBytesMax && size <= itemBytesMax) yield* largeItem(host, digest, size);
+  }
+}
+
+/** Yields one large blob as a bulk item. It reads a chunk at a time, so a stalled response holds little memory. */
+async function* largeItem(host: GatewayHost, digest: Digest, size: number): AsyncGenerator<Buffer> {
+  for (let start = 0; start < size; start += limits.blobChunkBytes) {
+    const pieces: Uint8Array[] = start === 0 ? [bulkHeader(digest, size)] : [];
+    const end = Math.min(size, start + limits.blobChunkBytes);
+    for await (const piece of host.blobs.stream(digest, start, end)) pieces.push(piece);
+    yield Buffer.concat(pieces);
+  }
+}
+
+/** Yields the stored small blobs among `digests` as bulk items, in pieces that are worth a write. */
+async function* smallItems(host: GatewayHost, digests: readonly Digest[]): AsyncGenerator<Buffer> {
   let pending: Uint8Array[] = [];
   let pendingBytes = 0;
-  for await (const { digest, bytes } of host.blobs.readMany(fitBulkLimit(host, digests))) {
+  for await (const { digest, bytes } of host.blobs.readMany(digests)) {
     pending.push(bulkHeader(digest, bytes.length), bytes);
     pendingBytes += bytes.length;
     if (pendingBytes < limits.blobChunkBytes) continue;
