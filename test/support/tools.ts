@@ -8,6 +8,7 @@ export const packages = {
   skopeo: ["skopeo"],
   nix: ["nix-bin"],
   nginx: ["nginx-light"],
+  openssl: ["openssl"],
   zsync: ["zsync"],
   zsyncmake: ["zsync"],
   aria2c: ["aria2"],

@@ -7,8 +7,20 @@ const attemptDelayMs = 250;
 /** The number of addresses of one name that are tried. */
 const addressesMax = 32;
 
-/** Host name → the address that connected last. It is tried first, so a dead address delays only one connection. */
-const lastWinners = new BoundedMap<string, string>(256, "least-recent");
+/**
+ * Time for which the address that connected is tried first, milliseconds. A dead address then delays only one
+ * connection. It expires, because that address may accept connections and still be useless.
+ */
+const preferenceMs = 60_000;
+const preferences = new BoundedMap<string, { readonly address: string; readonly untilMs: number }>(
+  256,
+  "oldest",
+);
+
+function preferredAddress(host: string): string | undefined {
+  const { address, untilMs = 0 } = preferences.get(host) ?? {};
+  return performance.now() < untilMs ? address : undefined;
+}
 
 /** How to reach a host. */
 export interface DialOptions {
@@ -65,7 +77,8 @@ export function dial(host: string, options: DialOptions): Promise<Socket> {
       };
       socket.on("error", onError).once("connect", () => {
         attempts.delete(socket.off("error", onError));
-        lastWinners.set(host, address);
+        if (address !== preferredAddress(host))
+          preferences.set(host, { address, untilMs: performance.now() + preferenceMs });
         settle();
         resolve(socket);
       });
@@ -79,7 +92,7 @@ export function dial(host: string, options: DialOptions): Promise<Socket> {
     };
     addressesOf(host, options.lookup ?? systemLookup)
       .then((addresses) => {
-        untried = inAttemptOrder(addresses, lastWinners.get(host));
+        untried = inAttemptOrder(addresses, preferredAddress(host));
         tryNext();
       })
       .catch(fail);

@@ -2,10 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Neighbours } from "../../../src/app/host/discovery/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
-import { noProgress } from "../../../src/core/broadcast/index.ts";
+import { encodeExchange } from "../../../src/core/broadcast/exchange.ts";
+import { noProgress, signRecord } from "../../../src/core/broadcast/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { Ed25519Verifier, type Signer } from "../../../src/core/crypto/index.ts";
+import { castOf } from "../../support/mirror/evidence-cast.ts";
 
+const group = "ab".repeat(32) as Digest;
 const silent = (): void => undefined;
 
 /** Returns the gossip of the first writer of a network. */
@@ -14,7 +17,7 @@ function firstWriterOf(
   { allowPrivate = false, warn = silent } = {},
 ): Neighbours {
   const network = {
-    group: "ab".repeat(32) as Digest,
+    group,
     writers: writers.map((http, i) => ({ http, nodeKey: `writer ${i}` })),
   } as unknown as Network;
   const neighbours = new Neighbours({
@@ -50,9 +53,24 @@ test("an operator can allow private addresses where the writers have names", () 
   assert.equal(ssrfGuard("http://10.0.0.9/.smalti/v1/exchange"), true);
 });
 
-test("a host warns once that it ignores private addresses", (t) => {
+test("a host warns once that it ignores a private address, but not of its own", (t) => {
   const warn = t.mock.fn(silent);
   const neighbours = firstWriterOf(["http://10.0.0.1", "http://w1.internal"], { warn });
-  for (let i = 0; i < 3; i++) assert.equal(neighbours.report([]).url, null);
+  assert.equal(neighbours.report([]).url, null);
+  assert.equal(warn.mock.callCount(), 0);
+  const fields = {
+    url: "http://10.0.0.9",
+    height: 0,
+    from: 1,
+    trees: [],
+    spareBytes: 0,
+    followerSlots: 1,
+    labels: {},
+    madeS: Math.floor(Date.now() / 1000),
+  };
+  const { wire } = signRecord(group, fields, castOf().signer("reader"));
+  const message = encodeExchange({ progress: noProgress, from: null, records: [wire] });
+  for (let i = 0; i < 3; i++) assert.ok(neighbours.respond(message).ok);
+  assert.deepEqual(neighbours.report([]).neighbours, []);
   assert.equal(warn.mock.callCount(), 1);
 });

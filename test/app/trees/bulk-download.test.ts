@@ -87,6 +87,12 @@ test("a host of an earlier release costs one more request, and is not blamed", a
   assert.deepEqual(client.standings, [{ url: host.url, isAvoided: false }]);
 });
 
+test("a newer host is preferred to one of an earlier release", async () => {
+  const [old, current] = [await mirror(medium, "old release"), await mirror(medium)];
+  await exportAndCompare(clientOf(old, current));
+  assert.deepEqual([old.requests, current.requests], [["POST"], ["POST", "POST"]]);
+});
+
 test("a server that sends a wrong file is named, and the next one sends the rest", async () => {
   const [liar, honest] = [await mirror(medium, "wrong bytes"), await mirror(medium)];
   const client = clientOf(liar, honest);

@@ -46,7 +46,7 @@ test("a distant first address still wins after the next one has been tried", asy
   assert.deepEqual(open(), [a]);
 });
 
-test("a dead first address delays only the first connection", async (t) => {
+test("a dead first address delays only one connection a minute", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const first = await dialling(t, [a, b]);
   t.mock.timers.tick(250);
@@ -54,6 +54,9 @@ test("a dead first address delays only the first connection", async (t) => {
   assert.equal(await first.result, first.sockets.get(b));
   const second = await dialling(t, [a, b]);
   assert.deepEqual(second.open(), [b]);
+  const laterMs = performance.now() + 60_000;
+  t.mock.method(performance, "now", () => laterMs);
+  assert.deepEqual((await dialling(t, [a, b])).open(), [a]);
 });
 
 test("refusals move on at once, alternate between the families, and are all reported", async (t) => {

@@ -46,6 +46,8 @@ export interface GossipEpoch {
   heard(url: string, progress: Progress): void;
 }
 
+const isBaseUrl = (url: string): boolean => /^https?:\/\/[^\s/@]+$/.test(url) && URL.canParse(url);
+
 /** Gossips progress and addresses with other hosts of the network, readers and writers. It lives across epochs. */
 export class Neighbours {
   /**
@@ -213,9 +215,13 @@ export class Neighbours {
 
   // ── SSRF guard for addresses that other hosts chose ──
 
+  #isBlocked(url: string): boolean {
+    return !this.#isPrivateNetwork && isPrivateAddress(hostOf(url));
+  }
+
   #mayContact(url: string): boolean {
-    if (!/^https?:\/\/[^\s/@]+$/.test(url) || !URL.canParse(url)) return false;
-    if (this.#isPrivateNetwork || !isPrivateAddress(hostOf(url))) return true;
+    if (!isBaseUrl(url)) return false;
+    if (!this.#isBlocked(url)) return true;
     this.#warnOfPrivateAddress(url);
     return false;
   }
@@ -241,7 +247,8 @@ export class Neighbours {
 
   #ownRecord(): SignedRecord | undefined {
     const url = this.#member?.http ?? this.#url;
-    if (url === undefined || !this.#offer.offer || !this.#mayContact(url)) return undefined;
+    if (url === undefined || !this.#offer.offer || !isBaseUrl(url) || this.#isBlocked(url))
+      return undefined;
     const { signed, untilMs = 0 } = this.#record ?? {};
     const mirrored = this.#epoch.holds();
     const nowS = Math.floor(Date.now() / 1000);

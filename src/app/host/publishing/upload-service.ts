@@ -250,7 +250,8 @@ export class UploadService {
   }
 
   async submit(id: Digest): Promise<Result<{ readonly state: "ordered" }>> {
-    const isRepeated = this.#submitted.has(id) && !this.#open.has(id);
+    const isRepeated =
+      !this.#open.has(id) && (this.#submitted.has(id) || this.#writer.state.pending.has(id));
     if (isRepeated || this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
     const upload = this.#find(id);
     if (!upload.ok) return upload;

@@ -376,7 +376,6 @@ export const pendingEndpoint: Endpoint<NoParams, Parsed<typeof pendingSchema>> =
 /** Takes a publisher's signature of a pending update. Returns `{ update }`: the id of that update. */
 export const approveEndpoint: Endpoint<NoParams, JsonObject> = {
   method: "POST",
-  isIdempotent: true,
   route: "/.smalti/v1/approvals",
   url: () => "/.smalti/v1/approvals",
   replyBytesMax: jsonBytesMax,

@@ -101,7 +101,7 @@ async function fetchFromServer(
   server: string,
   request: BulkRequest,
 ): Promise<Result<undefined>> {
-  const { kind, missing, queue, mediumBytes } = request;
+  const { kind, missing, queue } = request;
   const { name, isValid } = kinds[kind];
   const requested = new Set(missing);
   let bytes = 0;
@@ -114,8 +114,10 @@ async function fetchFromServer(
       missing.delete(item.digest);
       queue.push({ digest: item.digest, bytes: Buffer.from(item.bytes) }, item.bytes.length);
       bytes += item.bytes.length;
+      // A tree may understate the sizes of its files.
+      if (bytes > limits.bulkBytesMax) break;
     }
-    if (missing.size > 0 && bytes < fullResponseBytes && mediumBytes === undefined)
+    if (isLacking(request, bytes))
       throw new ServerError(server, 404, "NOT_FOUND", `${missing.size} of the ${name} are missing`);
   } catch (error) {
     // The consumer has stopped, which is not the server's fault.
@@ -124,6 +126,12 @@ async function fetchFromServer(
     pool.rememberFailure(server, error);
   }
   return { ok: true, value: undefined };
+}
+
+/** Whether a complete response of `bytes` shows that another server should be tried. */
+function isLacking({ missing, mediumBytes }: BulkRequest, bytes: number): boolean {
+  if (mediumBytes !== undefined) return bytes === 0;
+  return missing.size > 0 && bytes < fullResponseBytes;
 }
 
 function limitsFor(

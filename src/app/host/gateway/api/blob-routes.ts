@@ -124,12 +124,17 @@ function* bulkNodes(host: GatewayHost, digests: readonly Digest[]): Generator<Bu
 }
 
 /** Yields the stored blobs among `digests`, up to `bulkBytesMax`: the small ones, then those up to `itemBytesMax`. */
-async function* bulkBlobs(host: GatewayHost, digests: readonly Digest[], itemBytesMax: number): AsyncGenerator<Buffer> {
+async function* bulkBlobs(
+  host: GatewayHost,
+  digests: readonly Digest[],
+  itemBytesMax: number,
+): AsyncGenerator<Buffer> {
   const fitting = fitBulkLimit(host, digests);
   yield* smallItems(host, fitting);
   for (const digest of fitting) {
     const size = host.blobs.size(digest) ?? 0;
-    if (size > limits.packedBlobBytesMax && size <= itemBytesMax) yield* largeItem(host, digest, size);
+    if (size > limits.packedBlobBytesMax && size <= itemBytesMax)
+      yield* largeItem(host, digest, size);
   }
 }
 
@@ -138,7 +143,14 @@ async function* largeItem(host: GatewayHost, digest: Digest, size: number): Asyn
   for (let start = 0; start < size; start += limits.blobChunkBytes) {
     const pieces: Uint8Array[] = start === 0 ? [bulkHeader(digest, size)] : [];
     const end = Math.min(size, start + limits.blobChunkBytes);
-    for await (const piece of host.blobs.stream(digest, start, end)) pieces.push(piece);
+    try {
+      for await (const piece of host.blobs.stream(digest, start, end)) pieces.push(piece);
+    } catch (error) {
+      host.refetchBlob({ digest, size });
+      // Once its header is sent, an item cannot be left out any more.
+      if (start > 0) throw error;
+      return;
+    }
     yield Buffer.concat(pieces);
   }
 }
