@@ -1,4 +1,4 @@
-import { ADDRCONFIG, type LookupAddress, lookup as systemLookup } from "node:dns";
+import dns, { type LookupAddress } from "node:dns";
 import { isIP, type LookupFunction, type Socket } from "node:net";
 import { BoundedMap, CodedError } from "../../core/base/index.ts";
 
@@ -90,7 +90,7 @@ export function dial(host: string, options: DialOptions): Promise<Socket> {
       if (address !== undefined) attempt(address);
       else if (attempts.size === 0) fail(combine(host, errors));
     };
-    addressesOf(host, options.lookup ?? systemLookup)
+    addressesOf(host, options.lookup ?? dns.lookup)
       .then((addresses) => {
         untried = inAttemptOrder(addresses, preferredAddress(host));
         tryNext();
@@ -103,7 +103,7 @@ function addressesOf(host: string, lookup: LookupFunction): Promise<readonly Loo
   const literal = isIP(host);
   if (literal !== 0) return Promise.resolve([{ address: host, family: literal }]);
   return new Promise((resolve, reject) => {
-    lookup(host, { all: true, hints: ADDRCONFIG }, (error, result, family = 0) => {
+    lookup(host, { all: true, hints: dns.ADDRCONFIG }, (error, result, family = 0) => {
       if (error) reject(error);
       else resolve(typeof result === "string" ? [{ address: result, family }] : result);
     });
@@ -125,11 +125,11 @@ function inAttemptOrder(
   return [...new Set(sorted)].slice(0, addressesMax);
 }
 
-/** Returns one error with the messages of all attempts, and the system error code of the first. */
-function combine(host: string, errors: readonly NodeJS.ErrnoException[]): Error {
+/** Returns one error with the messages of all attempts. */
+function combine(host: string, errors: readonly Error[]): Error {
   const [first] = errors;
   if (first === undefined) return new CodedError("NO_SERVER", `${host} has no address`);
   if (errors.length === 1) return first;
   const reasons = errors.map(({ message }) => message).join("; ");
-  return Object.assign(new Error(`cannot connect to ${host}: ${reasons}`), { code: first.code });
+  return new CodedError("NO_SERVER", `cannot connect to ${host}: ${reasons}`);
 }

@@ -222,7 +222,7 @@ describe("one HTTP exchange", () => {
     assert.equal(connections, 1);
     server.closeAllConnections();
     await once(server.close(), "close");
-    await assert.rejects(getBytes(named, 4), { code: "ECONNREFUSED", message: /ECONNREFUSED/ });
+    await assert.rejects(getBytes(named, 4), /ECONNREFUSED/);
     await once(server.listen(0, "127.0.0.1"), "listening");
   });
 

@@ -66,7 +66,7 @@ test("refusals move on at once, alternate between the families, and are all repo
     assert.deepEqual(open(), [address]);
     await refuse(address);
   }
-  await assert.rejects(result, { code: "ECONNREFUSED", message: new RegExp(`${a}.*${c}.*${b}`) });
+  await assert.rejects(result, { code: "NO_SERVER", message: new RegExp(`${a}.*${c}.*${b}`) });
 });
 
 test("a refusal of the last address does not end an attempt that is still running", async (t) => {

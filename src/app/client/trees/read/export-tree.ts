@@ -132,7 +132,9 @@ async function fillTarget({
   await writeAll(client.smallBlobs([...small]));
   if (medium.size >= mediumFilesMin) {
     const resumable = await target.partialNames();
-    await writeAll(client.mediumBlobs(new Map([...medium].filter(([digest]) => !resumable.has(digest)))));
+    await writeAll(
+      client.mediumBlobs(new Map([...medium].filter(([digest]) => !resumable.has(digest)))),
+    );
   }
   for (const { path, file } of [...byDigest.values()].flat()) {
     const before = unchangedBytes + result.bytes;
