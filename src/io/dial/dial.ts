@@ -99,6 +99,26 @@ export function dial(host: string, options: DialOptions): Promise<Socket> {
   });
 }
 
+/**
+ * Returns an address of `host` to connect to, for callers that cannot take over an open connection. If there are
+ * several, and none has connected recently, it finds one with {@link dial}. That costs a round trip.
+ */
+export async function chooseAddress(host: string, options: DialOptions): Promise<string> {
+  const addresses = await addressesOf(host, options.lookup ?? dns.lookup);
+  const preferred = preferredAddress(host);
+  const [first, ...others] = inAttemptOrder(addresses, preferred);
+  if (first !== undefined && (others.length === 0 || first === preferred)) return first;
+  const probe = await dial(host, {
+    ...options,
+    lookup: (_, __, done) => done(null, [...addresses]),
+  });
+  const { remoteAddress } = probe;
+  probe.destroy();
+  if (remoteAddress === undefined)
+    throw new CodedError("NO_SERVER", `${host} closed the connection`);
+  return remoteAddress;
+}
+
 function addressesOf(host: string, lookup: LookupFunction): Promise<readonly LookupAddress[]> {
   const literal = isIP(host);
   if (literal !== 0) return Promise.resolve([{ address: host, family: literal }]);

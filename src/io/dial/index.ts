@@ -4,4 +4,4 @@
  * writers both use it.
  */
 
-export { type DialOptions, dial } from "./dial.ts";
+export { chooseAddress, type DialOptions, dial } from "./dial.ts";

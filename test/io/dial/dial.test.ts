@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { isIP, type LookupFunction, Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { dial } from "../../../src/io/dial/index.ts";
+import { chooseAddress, dial } from "../../../src/io/dial/index.ts";
 
 /** Dials a name with these addresses, on a fake clock. The sockets never touch the network: the test plays it. */
 async function dialling(t: TestContext, addresses: readonly string[], signal?: AbortSignal) {
@@ -92,4 +92,27 @@ test("the timeout and an abort close all attempts", async (t) => {
   await assert.rejects(aborted.result, /not needed/);
   t.mock.timers.tick(5000);
   assert.deepEqual([[...aborted.sockets.keys()], aborted.open()], [[a], []]);
+});
+
+test("choosing an address probes only if there are several, and only once", async (t) => {
+  const probes: Socket[] = [];
+  const choose = (addresses: readonly string[]): Promise<string> =>
+    chooseAddress(t.name, {
+      timeoutMs: 5000,
+      lookup: (_, __, done) =>
+        done(
+          null,
+          addresses.map((address) => ({ address, family: 4 })),
+        ),
+      connect: (address) => {
+        const socket = Object.defineProperty(new Socket(), "remoteAddress", { value: address });
+        probes.push(socket);
+        setImmediate(() => (address === b ? socket.emit("connect") : socket.destroy(new Error())));
+        return socket;
+      },
+    });
+  assert.deepEqual([await choose([a]), probes.length], [a, 0]);
+  assert.deepEqual([await choose([a, b]), probes.length], [b, 2]);
+  assert.deepEqual([await choose([a, b]), probes.length], [b, 2]);
+  assert.ok(probes.every(({ destroyed }) => destroyed));
 });

@@ -1,7 +1,13 @@
 import { Agent, type AgentOptions, type ClientRequestArgs } from "node:http";
-import { createConnection, isIP, type Socket, type TcpNetConnectOpts } from "node:net";
+import {
+  createConnection,
+  isIP,
+  type LookupFunction,
+  type Socket,
+  type TcpNetConnectOpts,
+} from "node:net";
 import type { Duplex } from "node:stream";
-import { type DialOptions, dial } from "../../../io/dial/index.ts";
+import { chooseAddress, type DialOptions, dial } from "../../../io/dial/index.ts";
 import { connectWithSharedBuffer } from "./shared-read-buffer.ts";
 
 /** Options of a request that also apply while it connects. Node passes them on to the agent. */
@@ -15,53 +21,52 @@ type OnConnection = (error: unknown, socket?: Duplex) => void;
 /** The methods of `Agent` that its type declarations omit or narrow. */
 interface AgentInternals {
   getName(options: ConnectionOptions): string;
-  createConnection(
-    options: ConnectionOptions & { readonly socket?: Socket },
-    done?: OnConnection,
-  ): Duplex | undefined;
+  createConnection(options: ConnectionOptions, done?: OnConnection): Duplex | undefined;
   readonly sockets: Record<string, readonly Socket[] | undefined>;
 }
 
-/** Returns a connection pool for HTTP. */
+/** Returns a connection pool for HTTP. It races the addresses of a host name. */
 export function createHttpAgent(options: AgentOptions): Agent {
-  const agent = new Agent(options);
-  connectByDialling(agent, connectWithSharedBuffer, (socket) => socket);
-  return agent;
-}
-
-/** Returns a connection pool for HTTPS. It takes the class, so that the caller can load `node:https` on demand. */
-export function createHttpsAgent(HttpsAgent: typeof Agent, options: AgentOptions): Agent {
-  const agent = new HttpsAgent(options);
-  const startTls = (agent as unknown as AgentInternals).createConnection.bind(agent);
-  // The TLS socket has the idle timeout. One on the socket below it would not notice any traffic.
-  const connect = (target: TcpNetConnectOpts): Socket =>
-    createConnection({ ...target, timeout: 0 });
-  connectByDialling(agent, connect, (socket, target) => startTls({ ...target, socket }));
-  return agent;
-}
-
-/** Makes an agent race the addresses of a host name. `wrap` adds the protocol on top of the connection. */
-function connectByDialling(
-  pool: Agent,
-  connect: (target: TcpNetConnectOpts) => Socket,
-  wrap: (socket: Socket, target: ConnectionOptions) => Duplex | undefined,
-): void {
+  const pool = new Agent(options);
   const agent = pool as unknown as AgentInternals;
   agent.createConnection = (target, done = () => undefined) => {
     const { host = "", lookup, dialLimits } = target;
-    if (isIP(host) !== 0) return wrap(connect(target), target);
-    const connectTo = (address: string): Socket => connect({ ...target, host: address });
-    dial(host, { ...dialLimits, lookup, connect: connectTo })
-      .then((socket) => wrap(socket, target))
-      .then(
-        (socket) => done(null, socket),
-        (error: unknown) => {
-          // Node removes the entry of a server only when its last socket closes.
-          const name = agent.getName(target);
-          if (agent.sockets[name]?.length === 0) Reflect.deleteProperty(agent.sockets, name);
-          done(error);
-        },
-      );
+    if (isIP(host) !== 0) return connectWithSharedBuffer(target);
+    const connect = (address: string): Socket =>
+      connectWithSharedBuffer({ ...target, host: address });
+    dial(host, { ...dialLimits, lookup, connect }).then(
+      (socket) => done(null, socket),
+      (error: unknown) => {
+        // Node removes the entry of a server only when its last socket closes.
+        const name = agent.getName(target);
+        if (agent.sockets[name]?.length === 0) Reflect.deleteProperty(agent.sockets, name);
+        done(error);
+      },
+    );
     return undefined;
   };
+  return pool;
+}
+
+/**
+ * Returns a connection pool for HTTPS. It takes the class, so that the caller can load `node:https` on demand.
+ *
+ * It only chooses the address, and lets Node connect: Node 26 rejects a socket on which handshake data has arrived
+ * before the request is assigned to it.
+ */
+export function createHttpsAgent(HttpsAgent: typeof Agent, options: AgentOptions): Agent {
+  const pool = new HttpsAgent(options);
+  const agent = pool as unknown as AgentInternals;
+  const connectTls = agent.createConnection.bind(agent);
+  agent.createConnection = (target) => {
+    const connect = (host: string): Socket => createConnection({ host, port: target.port });
+    const lookup: LookupFunction = (host, { all }, done) =>
+      void chooseAddress(host, { ...target.dialLimits, lookup: target.lookup, connect }).then(
+        (address) =>
+          done(null, all ? [{ address, family: isIP(address) }] : address, isIP(address)),
+        (error: Error) => done(error, []),
+      );
+    return connectTls({ ...target, lookup });
+  };
+  return pool;
 }
