@@ -101,13 +101,12 @@ export function dial(host: string, options: DialOptions): Promise<Socket> {
 
 /**
  * Returns an address of `host` to connect to, for callers that cannot take over an open connection. If there are
- * several, and none has connected recently, it finds one with {@link dial}. That costs a round trip.
+ * several, it finds one with {@link dial}. That costs a round trip.
  */
 export async function chooseAddress(host: string, options: DialOptions): Promise<string> {
   const addresses = await addressesOf(host, options.lookup ?? dns.lookup);
-  const preferred = preferredAddress(host);
-  const [first, ...others] = inAttemptOrder(addresses, preferred);
-  if (first !== undefined && (others.length === 0 || first === preferred)) return first;
+  const [first, ...others] = addresses;
+  if (first !== undefined && others.length === 0) return first.address;
   const probe = await dial(host, {
     ...options,
     lookup: (_, __, done) => done(null, [...addresses]),

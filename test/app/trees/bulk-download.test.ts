@@ -93,6 +93,17 @@ test("a newer host is preferred to one of an earlier release", async () => {
   assert.deepEqual([old.requests, current.requests], [["POST"], ["POST", "POST"]]);
 });
 
+test("a trickling server cannot hold a download that an earlier release can serve", async () => {
+  let trickles = 0;
+  const url = await servers.open((_, response) => {
+    trickles++;
+    const timer = setInterval(() => response.write(Buffer.of(0)), 100);
+    response.once("close", () => clearInterval(timer));
+  });
+  await exportAndCompare(clientOf({ url }, await mirror(medium, "old release")));
+  assert.equal(trickles, 1);
+});
+
 test("a server that sends a wrong file is named, and the next one sends the rest", async () => {
   const [liar, honest] = [await mirror(medium, "wrong bytes"), await mirror(medium)];
   const client = clientOf(liar, honest);

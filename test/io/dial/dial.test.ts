@@ -94,8 +94,9 @@ test("the timeout and an abort close all attempts", async (t) => {
   assert.deepEqual([[...aborted.sockets.keys()], aborted.open()], [[a], []]);
 });
 
-test("choosing an address probes only if there are several, and only once", async (t) => {
+test("choosing an address probes only if there are several, and notices when one stops", async (t) => {
   const probes: Socket[] = [];
+  let working = b;
   const choose = (addresses: readonly string[]): Promise<string> =>
     chooseAddress(t.name, {
       timeoutMs: 5000,
@@ -107,12 +108,16 @@ test("choosing an address probes only if there are several, and only once", asyn
       connect: (address) => {
         const socket = Object.defineProperty(new Socket(), "remoteAddress", { value: address });
         probes.push(socket);
-        setImmediate(() => (address === b ? socket.emit("connect") : socket.destroy(new Error())));
+        setImmediate(() =>
+          address === working ? socket.emit("connect") : socket.destroy(new Error()),
+        );
         return socket;
       },
     });
   assert.deepEqual([await choose([a]), probes.length], [a, 0]);
   assert.deepEqual([await choose([a, b]), probes.length], [b, 2]);
-  assert.deepEqual([await choose([a, b]), probes.length], [b, 2]);
+  assert.deepEqual([await choose([a, b]), probes.length], [b, 3]);
+  working = a;
+  assert.equal(await choose([a, b]), a);
   assert.ok(probes.every(({ destroyed }) => destroyed));
 });

@@ -89,7 +89,9 @@ function* groupBySize(
 async function requestOnce(pool: ServerPool, request: BulkRequest): Promise<void> {
   await request.queue.untilDrained();
   const description = `${request.missing.size} ${kinds[request.kind].name}`;
-  await pool.first(description, (server) => fetchFromServer(pool, server, request));
+  await pool.first(description, (server) => fetchFromServer(pool, server, request), {
+    hasFallback: request.mediumBytes !== undefined,
+  });
 }
 
 /**

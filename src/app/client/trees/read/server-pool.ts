@@ -189,15 +189,21 @@ export class ServerPool {
    * Tries servers one after another until a response verifies. `description` names the request in errors. `url` is the
    * requested path, if the request is for a file by its path; a string as `options` is the `url` alone. With `hedgeMs`,
    * meant for small responses, the next server is tried as well after this many milliseconds of silence. If all servers
-   * fail to send a large response, and some only because they were slow, it retries with a lower minimum rate. Throws
-   * {@link NoHonestServerError}.
+   * fail to send a large response, and some only because they were slow, it retries with a lower minimum rate, unless
+   * the caller `hasFallback`: another kind of request, which the other servers may support. Throws {@link NoHonestServerError}.
    */
   async first<T>(
     description: string,
     attempt: Attempt<T>,
-    options: string | { readonly url?: string | undefined; readonly hedgeMs?: number } = {},
+    options:
+      | string
+      | {
+          readonly url?: string | undefined;
+          readonly hedgeMs?: number;
+          readonly hasFallback?: boolean;
+        } = {},
   ): Promise<T> {
-    const { url, hedgeMs } = typeof options === "string" ? { url: options } : options;
+    const { url, hedgeMs, hasFallback } = typeof options === "string" ? { url: options } : options;
     for (;;) {
       const step = this.#rateStep;
       let isSlow = false;
@@ -209,7 +215,7 @@ export class ServerPool {
       } catch (error) {
         // The deadline of a small response does not depend on the minimum rate.
         const isSmall = hedgeMs !== undefined;
-        if (!isSlow || isSmall || step === minRates.length - 1) throw error;
+        if (!isSlow || isSmall || hasFallback || step === minRates.length - 1) throw error;
         this.#rateLevel = { step: step + 1, untilMs: performance.now() + slowLinkMs };
       }
     }
