@@ -214,7 +214,7 @@ describe("smalti light", () => {
     for (const path of ["/demo/a.txt", "/demo/middling.bin", "/demo/large.bin"]) {
       const answer = await at(path);
       assert.equal(answer.status, 502, path);
-      assert.match(await answer.text(), /VERIFICATION_FAILED.*refused/);
+      assert.match(await answer.text(), /VERIFICATION_FAILED.*rejected/);
       assert.equal(answer.headers.get("etag"), null);
     }
   });
