@@ -24,15 +24,17 @@ export interface MinimumRate {
 
 /**
  * Passes a body through, and throws TOO_SLOW as soon as the server falls behind the minimum rate. Time spent in the
- * consumer does not count.
+ * consumer does not count. `onProgress` receives the length of each piece.
  */
 export async function* enforceMinimumRate(
   body: AsyncIterable<Uint8Array>,
   { bytesPerMs, lagMs }: MinimumRate,
+  onProgress?: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array> {
   let [bytes, waitedMs, waitStartMs] = [0, 0, performance.now()];
   for await (const piece of body) {
     bytes += piece.length;
+    onProgress?.(piece.length);
     waitedMs += performance.now() - waitStartMs;
     if (waitedMs > lagMs + bytes / bytesPerMs)
       throw new CodedError("TOO_SLOW", `only ${bytes} bytes within ${Math.round(waitedMs)} ms`);

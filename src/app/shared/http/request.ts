@@ -47,6 +47,8 @@ export interface RequestOptions {
   readonly deadlineMs?: number;
   /** Aborts a trickling response long before its deadline. {@link sendRequest} ignores it. */
   readonly minimumRate?: MinimumRate | undefined;
+  /** Called with 0 for the headers, then with the length of each piece that `minimumRate` checks. */
+  readonly onProgress?: ((bytes: number) => void) | undefined;
   readonly signal?: AbortSignal;
   /** Required where untrusted parties choose the URL. By default, every server may be in a private network. */
   readonly ssrfGuard?: SsrfGuard | undefined;
@@ -184,9 +186,10 @@ function abortAfter(
 
 function withMinimumRate(
   body: AsyncIterable<Uint8Array>,
-  { minimumRate }: RequestOptions,
+  { minimumRate, onProgress }: RequestOptions,
 ): AsyncIterable<Uint8Array> {
-  return minimumRate === undefined ? body : enforceMinimumRate(body, minimumRate);
+  onProgress?.(0);
+  return minimumRate === undefined ? body : enforceMinimumRate(body, minimumRate, onProgress);
 }
 
 /**
@@ -347,7 +350,7 @@ export function* groupsOf<T>(items: Iterable<T>, count: number): Generator<Reado
 /** The limits of a bulk request. */
 export type BulkOptions = Pick<
   RequestOptions,
-  "timeoutMs" | "deadlineMs" | "minimumRate" | "signal" | "ssrfGuard"
+  "timeoutMs" | "deadlineMs" | "minimumRate" | "onProgress" | "signal" | "ssrfGuard"
 >;
 
 /**
