@@ -1318,7 +1318,7 @@ export const mutants = [
     says: "what a writer wanted ordered before its pardon is never a reason for a round",
   },
   {
-    file: "app/host/content/large-content.js",
+    file: "app/host/content/delta-download.js",
     find: "await call(source, sumsEndpoint, { digest }, options)",
     put: "await call(source, sumsEndpoint, { digest }, options).catch(() => undefined)",
     says: "a source that did not have a blob a moment ago is asked for all of it",

@@ -1,9 +1,7 @@
 import type { IncomingMessage } from "node:http";
-import { Readable } from "node:stream";
 import { CodedError, type Digest } from "../../../core/base/index.ts";
-import { BlobError, type BlobStore } from "../../../io/ports/index.ts";
-import { claimedOverlap, findOverlap, type ReadLocal } from "../../client/trees/index.ts";
-import { blobRoute, call, callStreaming, sumsEndpoint } from "../../shared/api/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+import { blobRoute, callStreaming } from "../../shared/api/index.ts";
 import {
   borrowPieces,
   enforceMinimumRate,
@@ -11,8 +9,8 @@ import {
   type SsrfGuard,
 } from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import { DeltaDownload } from "./delta-download.ts";
 import { minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
-import { putSpliced } from "./splice-blob.ts";
 
 /** A larger delta is worth fetching from several sources at once. */
 const smallDeltaBytesMax = 4 * 1024 * 1024;
@@ -41,7 +39,7 @@ const transferKey = (source: string, { digest, size }: Omit<LargeBlob, "base">):
 export class LargeContent {
   readonly #blobs: BlobStore;
   readonly #intake: Pick<BlobStore, "putLarge">;
-  readonly #log: Log;
+  readonly #deltas: DeltaDownload;
   readonly #onBytes: (source: string, bytes: number) => void;
   readonly #signal: AbortSignal;
   readonly #ssrfGuard: SsrfGuard | undefined;
@@ -65,7 +63,7 @@ export class LargeContent {
     this.#ssrfGuard = options.ssrfGuard;
     this.#blobs = options.blobs;
     this.#intake = options.intake ?? options.blobs;
-    this.#log = options.log;
+    this.#deltas = new DeltaDownload(options);
     this.#onBytes = options.onBytes;
     this.#signal = options.signal;
   }
@@ -112,7 +110,7 @@ export class LargeContent {
     if (base === undefined) return Promise.resolve();
     return this.#runExclusive(digest, async () => {
       const options = { ...timeouts, base, changedMax: smallDeltaBytesMax };
-      await this.#fetchDelta(source, blob, options).catch((error: unknown) => {
+      await this.#deltas.fetch(source, blob, options).catch((error: unknown) => {
         if (!(error instanceof ServerError) || error.status !== 404) throw error;
       });
     });
@@ -133,7 +131,7 @@ export class LargeContent {
     if (
       offset === 0 &&
       base !== undefined &&
-      (await this.#fetchDelta(source, blob, { ...timeouts, base }))
+      (await this.#deltas.fetch(source, blob, { ...timeouts, base }))
     )
       return;
     const range = { ...timeouts, start: offset, end: size };
@@ -145,52 +143,6 @@ export class LargeContent {
       )
       .finally(() => body.destroy());
     this.#onBytes(source, size - from);
-  }
-
-  /**
-   * Fetches only the delta against a stored blob. Returns false if they share nothing, or if the source's checksums
-   * were wrong. Rejects if the source has no checksums: it does not have the blob yet, and a request for the whole blob
-   * could succeed a moment later and transfer all of it.
-   */
-  async #fetchDelta(
-    source: string,
-    { digest, size }: { readonly digest: Digest; readonly size: number },
-    {
-      base,
-      changedMax = size - 1,
-      ...timeouts
-    }: { readonly base: Digest; readonly changedMax?: number } & SourceTimeouts,
-  ): Promise<boolean> {
-    const options = { signal: this.#signal, ...timeouts, ssrfGuard: this.#ssrfGuard };
-    const sums = await call(source, sumsEndpoint, { digest }, options);
-    const baseSize = this.#blobs.size(base);
-    if (sums?.size !== size || baseSize === undefined) return false;
-    const { prefix, suffix } =
-      claimedOverlap(sums, { digest: base, size: baseSize }) ??
-      (await findOverlap(sums, { size: baseSize, read: reusingReader(this.#blobs, base) }));
-    if (prefix + suffix === 0 || size - prefix - suffix > changedMax) return false;
-    const end = size - suffix;
-    const middle =
-      end > prefix
-        ? (await this.#requestRange(source, { digest, size }, { ...timeouts, start: prefix, end }))
-            .body
-        : Readable.from([]);
-    try {
-      const splice = { digest: base, prefix, suffix };
-      await putSpliced(
-        this.#blobs,
-        { digest, size, offset: 0, splice },
-        enforceMinimumRate(middle, minimumRateFor(timeouts, "large")),
-      );
-      this.#onBytes(source, end - prefix);
-      return true;
-    } catch (error) {
-      if (!(error instanceof BlobError)) throw error;
-      this.#log.debug({ source, digest }, "content: the delta does not apply to the stored blob");
-      return false;
-    } finally {
-      middle.destroy();
-    }
   }
 
   /**
@@ -208,18 +160,4 @@ export class LargeContent {
     const { body, statusCode } = await callStreaming(source, blobRoute, { digest }, options);
     return { body, from: isRange && statusCode === 206 ? start : 0 };
   }
-}
-
-/** Returns a reader for ranges of a blob. Each read overwrites the buffer of the previous one. */
-function reusingReader(blobs: BlobStore, digest: Digest): ReadLocal {
-  let buffer = Buffer.alloc(0);
-  return async (start, end) => {
-    if (buffer.length < end - start) buffer = Buffer.allocUnsafe(end - start);
-    let length = 0;
-    for await (const piece of blobs.lend(digest, { start, end, isAhead: false })) {
-      buffer.set(piece, length);
-      length += piece.length;
-    }
-    return buffer.subarray(0, length);
-  };
 }

@@ -1,5 +1,4 @@
 import { closeSync, openSync, readSync } from "node:fs";
-import { open } from "node:fs/promises";
 import { type Digest, InvariantError, limits } from "../../../../core/base/index.ts";
 import type { SignedUpdate } from "../../../../core/mirror/index.ts";
 import {
@@ -8,8 +7,6 @@ import {
   missingBlobsEndpoint,
   openUpdateEndpoint,
   submitUpdateEndpoint,
-  sumsEndpoint,
-  type UploadPosition,
   uploadBlobsEndpoint,
   uploadChangesEndpoint,
   uploadLargeRoute,
@@ -22,8 +19,8 @@ import {
   ServerError,
   writeBulkHeader,
 } from "../../../shared/http/index.ts";
+import { readRange, sendDelta } from "./delta-upload.ts";
 import type { EarlyFetches } from "./early-fetches.ts";
-import { findOverlap, type ReadLocal } from "./overlap.ts";
 
 /** Progress of publishing an update. */
 export interface PublishProgress {
@@ -179,106 +176,21 @@ export class Upload {
     report: (bytes: number) => void,
   ): Promise<void> {
     const { digest, size } = blob;
-    const offset = await call(
-      writer,
-      uploadOffsetEndpoint,
-      { id: this.#update.id, digest },
-      { signal },
-    );
+    const { id } = this.#update;
+    const file = this.#file(digest);
+    const offset = await call(writer, uploadOffsetEndpoint, { id, digest }, { signal });
     const base = this.#bases.get(digest);
     if (
       offset === 0 &&
       base !== undefined &&
-      (await this.#sendDelta({ writer, signal }, { ...blob, base }, report))
+      (await sendDelta({ writer, signal }, { id, digest, size, base, file }, report))
     )
       return;
     const start = offset !== undefined && offset < size ? offset : 0;
-    await this.#sendRange(
-      { writer, signal, position: { offset: start } },
-      digest,
-      { start, end: size },
-      report,
-    );
-  }
-
-  /**
-   * Sends the delta against an older version. Returns false if the versions share nothing or the writer rejects the
-   * result.
-   */
-  async #sendDelta(
-    { writer, signal }: Address,
-    { digest, size, base }: { digest: Digest; size: number; base: Digest },
-    report: (bytes: number) => void,
-  ): Promise<boolean> {
-    const sums = await call(
-      new URL(writer).origin,
-      sumsEndpoint,
-      { digest: base },
-      { signal },
-    ).catch((error: unknown) => {
-      if (error instanceof ServerError) return undefined;
-      throw error;
-    });
-    if (sums === undefined) return false;
-    const handle = await open(this.#file(digest));
-    let buffer = Buffer.alloc(0);
-    const read: ReadLocal = async (start, end) => {
-      if (buffer.length < end - start) buffer = Buffer.allocUnsafe(end - start);
-      const { bytesRead } = await handle.read(buffer, 0, end - start, start);
-      return buffer.subarray(0, bytesRead);
-    };
-    const { prefix, suffix } = await findOverlap(sums, { size, read }).finally(() =>
-      handle.close(),
-    );
-    if (prefix + suffix === 0) return false;
-    const part = { start: prefix, end: size - suffix };
-    const position = { base, prefix, suffix };
-    try {
-      await this.#sendRange({ writer, signal, position }, digest, part, report);
-      return true;
-    } catch (error) {
-      if (error instanceof ServerError && error.status < 500) return false;
-      throw error;
-    }
-  }
-
-  // biome-ignore lint/complexity/useMaxParams: where to, and which bytes of which file
-  async #sendRange(
-    { writer, signal, position }: Address & { readonly position: UploadPosition },
-    digest: Digest,
-    range: { readonly start: number; readonly end: number },
-    report: (bytes: number) => void,
-  ): Promise<void> {
-    const body = readRange(this.#file(digest), range, report);
-    const params = { id: this.#update.id, digest, position };
+    const body = readRange(file, { start, end: size }, report);
+    const params = { id, digest, position: { offset: start } };
     const options = { body, timeoutMs: settleTimeoutMs, signal };
     discardBody((await callStreaming(writer, uploadLargeRoute, params, options)).body);
-  }
-}
-
-/** Reads a range of a file in pieces that reuse one buffer. Reports each piece once the consumer has taken it. */
-async function* readRange(
-  path: string,
-  { start, end }: { readonly start: number; readonly end: number },
-  report: (bytes: number) => void,
-): AsyncGenerator<Uint8Array> {
-  const buffer = Buffer.allocUnsafe(Math.min(end - start, 4 * limits.blobChunkBytes));
-  const file = await open(path);
-  try {
-    for (let offset = start; offset < end; ) {
-      const { bytesRead } = await file.read(
-        buffer,
-        0,
-        Math.min(buffer.length, end - offset),
-        offset,
-      );
-      if (bytesRead === 0) return;
-      yield buffer.subarray(0, bytesRead);
-      report(bytesRead);
-      offset += bytesRead;
-    }
-  } finally {
-    await file.close();
   }
 }
 
