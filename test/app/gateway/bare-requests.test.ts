@@ -209,6 +209,23 @@ describe("requests that are answered on the bare socket", () => {
     assert.match(String(await buffer(client)), new RegExp(`content.*\r\n${body.length}$`, "s"));
   });
 
+  test("stay open for a minute, as others do, but only briefly while the server is crowded", async () => {
+    server.server.maxConnections = 8;
+    const [bare, usual, busy] = [await connection(), await connection(), await connection()];
+    const timeouts = (): unknown => [bare, usual, busy].map(({ own }) => own.timeout);
+    bare.client.write(hot);
+    usual.client.write(get("/t/a", "X-Other: 1"));
+    for (const { client } of [bare, usual])
+      assert.match(String(await once(client, "data")), /Keep-Alive: timeout=65\b/);
+    busy.client.write("PUT /.smalti/upload HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n");
+    await until(() => parsed === 2, 20_000, "the upload has begun");
+    assert.deepEqual(timeouts(), [66_000, 66_000, 120_000]);
+    const fourth = await connection();
+    assert.deepEqual(timeouts(), [6000, 6000, 120_000]);
+    for (const { own } of [fourth, busy, usual]) await once(own.destroy(), "close");
+    assert.equal(bare.own.timeout, 66_000);
+  });
+
   test("end with the client, after idle time, and with the server", async () => {
     const [ended, idle, open] = [await connection(), await connection(), await connection()];
     const ask = async ({ client }: typeof idle): Promise<void> => {

@@ -3,6 +3,7 @@ import Fastify, { type FastifyInstance, type FastifyServerOptions } from "fastif
 import { InvariantError, limits } from "../../../core/base/index.ts";
 import { BusyError } from "../../shared/async/index.ts";
 import { shareFairly } from "./limits/fair-share.ts";
+import { boundIdleConnections, keepAliveMs } from "./limits/idle-connections.ts";
 import { boundLargeResponses } from "./limits/large-responses.ts";
 import { boundPipelines, maySendError } from "./limits/pipelines.ts";
 import { refuse } from "./refuse.ts";
@@ -65,7 +66,7 @@ export function configureServer(proxies: readonly string[] = []): FastifyInstanc
     bodyLimit: limits.requestBytesMax,
     // Otherwise the long polls of followers would delay a shutdown until they time out.
     forceCloseConnections: true,
-    keepAliveTimeout: 5_000,
+    keepAliveTimeout: keepAliveMs.usual,
     connectionTimeout: 120_000,
     routerOptions: { maxParamLength: limits.pathBytesMax * 3, ignoreDuplicateSlashes: false },
     http: {
@@ -77,6 +78,7 @@ export function configureServer(proxies: readonly string[] = []): FastifyInstanc
   });
   server.server.maxConnections = limits.httpConnectionsMax;
   server.server.maxRequestsPerSocket = 100_000;
+  boundIdleConnections(server);
   boundPipelines(server);
   boundLargeResponses(server);
   // Everything served is public, and clients verify it. So pages of other origins may read it too.

@@ -2,6 +2,7 @@ import type { Server } from "node:http";
 import type { Socket } from "node:net";
 import type { FastifyInstance } from "fastify";
 import { limits } from "../../../../core/base/index.ts";
+import { keepAliveGraceMs } from "../limits/idle-connections.ts";
 
 /** Cached responses that are ready to be written to a socket. */
 export interface CachedResponses {
@@ -19,8 +20,6 @@ const plainGet =
   /GET (\/[!-~]{0,2048}) HTTP\/1\.1\r\n((?:[A-Za-z-]{1,32}: [ -~]{0,512}\r\n){1,16})\r\n/y;
 /** A new connection that sends nothing for this long is handed to Node and its timeouts, milliseconds. */
 const firstRequestTimeoutMs = 1000;
-/** An idle connection stays open this much longer than announced, as Node's do. Milliseconds. */
-const graceMs = 1000;
 
 /**
  * The fast path: sends cached responses on the raw socket, at half their cost in Node's HTTP server. The first request
@@ -137,7 +136,7 @@ class BareConnection {
 
   #keepAlive(): void {
     const { server, bare } = this.#deps;
-    if (bare.has(this.#socket)) this.#socket.setTimeout(server.keepAliveTimeout + graceMs);
+    if (bare.has(this.#socket)) this.#socket.setTimeout(server.keepAliveTimeout + keepAliveGraceMs);
   }
 
   /** Hands the connection to Node's server, with the bytes of the requests that were not served. */
