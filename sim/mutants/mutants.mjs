@@ -679,7 +679,7 @@ export const mutants = [
     says: "a client goes back to what is older than it has seen",
   },
   {
-    file: "app/host/light/verified-bytes.js",
+    file: "app/client/trees/read/stream-chunks.js",
     find: 'const matches = fileHash.digest("hex") === file.digest;',
     put: "const matches = true;",
     says: "the last chunk leaves before the file is known to be right",

@@ -23,6 +23,7 @@ function clientWith(bytes: Buffer): MirrorClient {
     chunkList: () => Promise.resolve(list),
     chunks: (_: unknown, __: unknown, { first, count }: { first: number; count: number }) =>
       Promise.resolve(new Uint8Array(bytes.subarray(first * chunk, (first + count) * chunk))),
+    distantSources: [],
     judgeChunks: () => undefined,
   } as unknown as MirrorClient;
 }

@@ -55,7 +55,7 @@ export type { PublishProgress } from "./publish/upload.ts";
 export { walkLocal } from "./publish/walk-local.ts";
 export type { WitnessStatus } from "./publish/witnesses.ts";
 export { findRefusal, requestAny, requestQuorum, sortByResponsiveness } from "./read/any-server.ts";
-export { type ChunkedFile, ContentClient } from "./read/content-client.ts";
+export { ContentClient } from "./read/content-client.ts";
 export { ExportError, type ExportResult, exportTree, isUnfinished } from "./read/export-tree.ts";
 export { AbsentError, MirrorClient } from "./read/mirror-client.ts";
 export {
@@ -65,6 +65,7 @@ export {
   quorumOf,
   ServerPool,
 } from "./read/server-pool.ts";
+export { type ChunkedFile, streamChunks } from "./read/stream-chunks.ts";
 export { type ClockReading, type HostClock, readClocks } from "./trust/clock-reading.ts";
 export { EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
 export { fetchHops, type VerifiedHop } from "./trust/epochs.ts";

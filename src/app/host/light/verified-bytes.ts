@@ -1,4 +1,3 @@
-import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,12 +8,10 @@ import {
   exportTree,
   type MirrorClient,
   NoHonestServerError,
+  streamChunks,
 } from "../../client/trees/index.ts";
 
 type File = Extract<Leaf, { kind: "file" }>;
-
-/** The number of chunks in one request. */
-const chunksPerRequest = 4;
 
 export interface FileRange {
   readonly file: File;
@@ -44,7 +41,7 @@ export async function* verifiedBytes(
   if (list === undefined || !hasChunks(file)) return yield* streamViaDisk(client, range, spool);
   let hasStarted = false;
   try {
-    for await (const piece of streamChunks(client, { ...range, file }, list)) {
+    for await (const piece of streamChunks(client, { file, list, start, end })) {
       hasStarted = true;
       yield piece;
     }
@@ -69,43 +66,6 @@ async function fetchChunkList(
   } catch (error) {
     if (error instanceof NoHonestServerError) return undefined;
     throw error;
-  }
-}
-
-/** Fetches the next chunks while the current ones are being sent. */
-async function* streamChunks(
-  client: MirrorClient,
-  { file, start, end }: FileRange & { readonly file: ChunkedFile },
-  list: Uint8Array,
-): AsyncGenerator<Uint8Array> {
-  const chunkBytes = limits.blobChunkBytes;
-  const last = Math.ceil(end / chunkBytes);
-  const fileHash = start === 0 && end === file.size ? createHash("sha256") : undefined;
-  const fetchFrom = (first: number): Promise<Uint8Array> | undefined => {
-    if (first >= last) return undefined;
-    const request = client.chunks(file, list, {
-      first,
-      count: Math.min(chunksPerRequest, last - first),
-    });
-    // It may fail while the one before it is still being sent. The error surfaces once it is awaited.
-    request.catch(() => undefined);
-    return request;
-  };
-  let first = Math.floor(start / chunkBytes);
-  let pending = fetchFrom(first);
-  while (pending !== undefined) {
-    const bytes = await pending;
-    const offset = first * chunkBytes;
-    first += chunksPerRequest;
-    pending = fetchFrom(first);
-    fileHash?.update(bytes);
-    // Only the publisher claims that these chunks make up the file. Verify that before the last of them is sent.
-    if (pending === undefined && fileHash !== undefined) {
-      const matches = fileHash.digest("hex") === file.digest;
-      client.judgeChunks(file.digest, matches);
-      if (!matches) throw new NoHonestServerError("a file whose chunks match its digest", [], []);
-    }
-    yield bytes.subarray(Math.max(0, start - offset), Math.max(0, end - offset));
   }
 }
 

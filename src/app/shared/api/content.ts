@@ -40,7 +40,19 @@ export const bulkBlobsRoute: Route<NoParams> = {
   requestType: "application/json",
 };
 
-/** Takes `{ digests }`. Returns the directory nodes among them that the host has, as bulk items. */
+/**
+ * Which nodes a client will need next: the other nodes of the requested `directories`, or those along `path` below
+ * `root` and of the directory at its end.
+ */
+export type NodeHint = "directories" | { readonly root: Digest; readonly path: readonly string[] };
+
+/** Size limit of the nodes that a host adds to a response because of a {@link NodeHint}, bytes. */
+export const relatedBytesMax = 65_536;
+
+/**
+ * Takes `{ digests, related }`. Returns the directory nodes among them that the host has, as bulk items, and then those
+ * of the optional {@link NodeHint} `related`, which hosts before 0.3.0 ignore.
+ */
 export const bulkNodesRoute: Route<NoParams> = {
   method: "POST",
   route: "/.smalti/v1/nodes",
@@ -54,14 +66,18 @@ export function getBulk(
   server: string,
   kind: "blobs" | "nodes",
   digests: ReadonlySet<Digest>,
-  options: BulkOptions & { readonly itemBytesMax?: number } = {},
+  options: BulkOptions & {
+    readonly itemBytesMax?: number;
+    readonly related?: NodeHint | undefined;
+  } = {},
 ): AsyncGenerator<BulkItem> {
   const [route, defaultBytesMax] =
     kind === "blobs"
       ? [bulkBlobsRoute, limits.packedBlobBytesMax]
       : [bulkNodesRoute, limits.requestBytesMax];
-  const { itemBytesMax = defaultBytesMax } = options;
-  return requestBulk(urlAt(server, route, {}), { digests, itemBytesMax }, options);
+  const { itemBytesMax = defaultBytesMax, related } = options;
+  const extra = related && { related, bytesMax: relatedBytesMax };
+  return requestBulk(urlAt(server, route, {}), { digests, itemBytesMax, extra }, options);
 }
 
 /** Returns the SHA-256 of each chunk of a blob, 32 bytes each. `bytes` is the expected length of that list. */

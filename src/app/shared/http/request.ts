@@ -363,7 +363,13 @@ export async function* requestBulk(
   {
     digests,
     itemBytesMax,
-  }: { readonly digests: ReadonlySet<Digest>; readonly itemBytesMax: number },
+    extra,
+  }: {
+    readonly digests: ReadonlySet<Digest>;
+    readonly itemBytesMax: number;
+    /** Asks for `related` items, and accepts up to `bytesMax` of items that are not among `digests`. */
+    readonly extra?: { readonly related: unknown; readonly bytesMax: number } | undefined;
+  },
   options: BulkOptions,
 ): AsyncGenerator<BulkItem> {
   const { timeoutMs = defaultTimeoutMs, deadlineMs = 8 * defaultTimeoutMs, ssrfGuard } = options;
@@ -373,12 +379,16 @@ export async function* requestBulk(
       method: "POST",
       isIdempotent: true,
       headers: { "content-type": "application/json" },
-      body: JSON.stringify({ digests: [...digests], itemBytesMax }),
+      body: JSON.stringify({ digests: [...digests], itemBytesMax, related: extra?.related }),
       timeoutMs,
       ssrfGuard,
       signal: stop.signal,
     });
-    yield* requestedOnly(readBulk(withMinimumRate(body, options), itemBytesMax), { url, digests });
+    yield* requestedOnly(readBulk(withMinimumRate(body, options), itemBytesMax), {
+      url,
+      digests,
+      extraBytesMax: extra?.bytesMax ?? 0,
+    });
   } catch (error) {
     throw stop.causeOf(error);
   } finally {
@@ -386,14 +396,24 @@ export async function* requestBulk(
   }
 }
 
-/** Passes items through, and throws at the first one that was not requested or is repeated. */
+/** Passes items through, and throws at the first one that is repeated or not requested, beyond `extraBytesMax`. */
 async function* requestedOnly(
   items: AsyncIterable<BulkItem>,
-  { url, digests }: { readonly url: string; readonly digests: ReadonlySet<Digest> },
+  {
+    url,
+    digests,
+    extraBytesMax,
+  }: {
+    readonly url: string;
+    readonly digests: ReadonlySet<Digest>;
+    readonly extraBytesMax: number;
+  },
 ): AsyncGenerator<BulkItem> {
   const outstanding = new Set(digests);
+  let extraBytes = 0;
   for await (const item of items) {
-    if (!outstanding.delete(item.digest))
+    if (!outstanding.delete(item.digest)) extraBytes += Math.max(1, item.bytes.length);
+    if (extraBytes > extraBytesMax)
       throw new ServerError(
         url,
         200,

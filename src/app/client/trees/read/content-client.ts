@@ -5,7 +5,7 @@ import {
   limits,
   type Result,
 } from "../../../../core/base/index.ts";
-import { chunksDigest, type Leaf } from "../../../../core/mirror/index.ts";
+import { chunksDigest } from "../../../../core/mirror/index.ts";
 import { blobEndpoint, call, chunksEndpoint, urlAt } from "../../../shared/api/index.ts";
 import { ChunkSums } from "../../../shared/chunk-sums/index.ts";
 import {
@@ -20,11 +20,15 @@ import { type BlobSink, downloadRemainder } from "./large-blob.ts";
 import {
   invalidResponse,
   type Lie,
+  NoHonestServerError,
   type PoolOptions,
   ServerPool,
   smallHedgeMs,
 } from "./server-pool.ts";
+import { type ChunkedFile, streamChunks } from "./stream-chunks.ts";
 
+/** A smaller file is not worth the round trip for its chunk list. */
+const dividedBytesMin = 8 * 1024 * 1024;
 const suspectFilesMax = 64;
 const done: Result<undefined> = { ok: true, value: undefined };
 
@@ -35,9 +39,6 @@ function matchesChunkList(bytes: Uint8Array, list: Uint8Array): boolean {
   const actual = sums.list();
   return equalBytes(actual, list.subarray(0, actual.length));
 }
-
-/** A large file whose leaf commits to a list of chunk digests. */
-export type ChunkedFile = Extract<Leaf, { kind: "file" }> & { readonly chunks: Digest };
 
 /** Fetches content by digest from untrusted servers, and verifies it before it returns it. */
 export class ContentClient {
@@ -69,6 +70,11 @@ export class ContentClient {
    */
   get standings(): readonly { readonly url: string; readonly isAvoided: boolean }[] {
     return this.pool.order.map((url) => ({ url, isAvoided: this.pool.isAvoided(url) }));
+  }
+
+  /** The servers among which a large download is divided. Empty on a local network, where one server suffices. */
+  get distantSources(): readonly string[] {
+    return this.pool.distantSources;
   }
 
   /** Ranks these servers last, for example because they sent invalid data to an earlier client. */
@@ -114,16 +120,20 @@ export class ContentClient {
 
   /**
    * Fetches `count` consecutive chunks of a file, starting at chunk `first`, and verifies each against `list` from
-   * {@link chunkList}.
+   * {@link chunkList}. Tries the server `preferred` first.
    */
   chunks(
     file: ChunkedFile,
     list: Uint8Array,
-    { first, count }: { readonly first: number; readonly count: number },
+    {
+      first,
+      count,
+      preferred,
+    }: { readonly first: number; readonly count: number; readonly preferred?: string | undefined },
   ): Promise<Uint8Array> {
     const start = first * limits.blobChunkBytes;
     const end = Math.min(file.size, (first + count) * limits.blobChunkBytes);
-    return this.pool.first<Uint8Array>(`a part of ${file.digest.slice(0, 16)}…`, async (server) => {
+    const attempt = async (server: string): Promise<Result<Uint8Array>> => {
       const params = { digest: file.digest, bytes: end - start };
       const url = urlAt(server, blobEndpoint, params);
       const headers = { range: `bytes=${start}-${end - 1}` };
@@ -141,7 +151,8 @@ export class ContentClient {
       if (matchesChunkList(bytes, list.subarray(32 * first))) return { ok: true, value: bytes };
       this.#addSuspect(file.digest, server);
       throw new ServerError(url, 206, "OTHER_CHUNKS", "the bytes do not match the chunk list");
-    });
+    };
+    return this.pool.first(`a part of ${file.digest.slice(0, 16)}…`, attempt, { preferred });
   }
 
   /**
@@ -186,9 +197,14 @@ export class ContentClient {
    * wrong.
    */
   async large(
-    blob: { readonly digest: Digest; readonly size: number },
+    blob: { readonly digest: Digest; readonly size: number; readonly chunks?: Digest | undefined },
     sink: BlobSink,
   ): Promise<void> {
+    const { digest, size, chunks } = blob;
+    if (chunks !== undefined && size >= dividedBytesMin && this.distantSources.length > 1) {
+      const file = { kind: "file", executable: false, digest, size, chunks } as const;
+      if (await this.#fetchFromSeveral(file, sink)) return;
+    }
     await this.pool.first<undefined>(`blob ${blob.digest.slice(0, 16)}…`, async (server) => {
       // Another server may have left wrong bytes. Blame this server only after it sent the whole blob.
       if ((await sink.offset()) > 0 && (await this.#fetchRest(server, blob, sink)) === undefined)
@@ -199,6 +215,23 @@ export class ContentClient {
       await sink.reset();
       return invalidResponse(fault);
     });
+  }
+
+  /**
+   * Fetches the rest of a file from several servers at once. Returns whether the file is complete and verified. If not,
+   * the publisher's chunk list may be wrong, and a single server must send the remainder.
+   */
+  async #fetchFromSeveral(file: ChunkedFile, sink: BlobSink): Promise<boolean> {
+    try {
+      const [list, start] = [await this.chunkList(file), await sink.offset()];
+      if (start >= file.size) return false;
+      for await (const piece of streamChunks(this, { file, list, start, end: file.size }))
+        await sink.write(piece);
+      return start === 0 || (await sink.hash()).digest("hex") === file.digest;
+    } catch (error) {
+      if (error instanceof NoHonestServerError) return false;
+      throw error;
+    }
   }
 
   /** Fetches the rest of a blob from one server. Returns what is wrong with the complete blob, or `undefined`. */

@@ -1,6 +1,6 @@
 import { type Digest, limits, type Result } from "../../../../core/base/index.ts";
 import { nodeDigest, readNode } from "../../../../core/mirror/index.ts";
-import { getBulk } from "../../../shared/api/index.ts";
+import { getBulk, type NodeHint } from "../../../shared/api/index.ts";
 import { type ReadAheadQueue, readAhead } from "../../../shared/async/index.ts";
 import { type BulkItem, groupsOf, ServerError } from "../../../shared/http/index.ts";
 import { isBlob } from "./is-blob.ts";
@@ -31,18 +31,22 @@ interface BulkRequest {
   readonly queue: ReadAheadQueue<BulkItem>;
   /** For medium blobs: the sum of their sizes. */
   readonly mediumBytes?: number;
+  /** For nodes: further ones that the server may add. */
+  readonly related?: NodeHint | undefined;
 }
 
 /** Fetches many small items by digest from untrusted servers. Yields each verified item, in no particular order. */
+// biome-ignore lint/complexity/useMaxParams: only requests for nodes have the last one
 export function fetchBulk(
   pool: ServerPool,
   kind: BulkRequest["kind"],
   digests: Iterable<Digest>,
+  related?: NodeHint,
 ): AsyncGenerator<BulkItem> {
   return readAhead(readAheadBytes, async (queue) => {
     for (const group of groupsOf(digests, bulkCount)) {
       const missing = new Set(group);
-      while (missing.size > 0) await requestOnce(pool, { kind, missing, queue });
+      while (missing.size > 0) await requestOnce(pool, { kind, missing, queue, related });
     }
   });
 }
@@ -139,13 +143,14 @@ function isLacking({ missing, mediumBytes }: BulkRequest, bytes: number): boolea
 function limitsFor(
   pool: ServerPool,
   server: string,
-  { queue: { signal }, mediumBytes }: BulkRequest,
+  { queue: { signal }, mediumBytes, related }: BulkRequest,
 ): Parameters<typeof getBulk>[3] {
   const { timeoutMs } = pool;
   const firstTry = pool.firstTryOf(server);
   // At least one item must fit.
   const deadlineMs = timeoutMs + pool.msFor(mediumBytes ?? limits.packedBlobBytesMax);
-  if (mediumBytes === undefined) return { timeoutMs, signal, deadlineMs, minimumRate: firstTry };
+  if (mediumBytes === undefined)
+    return { timeoutMs, signal, deadlineMs, minimumRate: firstTry, related };
   const minimumRate = firstTry ?? { bytesPerMs: pool.pace, lagMs: timeoutMs };
   return { timeoutMs, signal, deadlineMs, minimumRate, itemBytesMax: mediumBytesMax };
 }

@@ -2,9 +2,12 @@ import { BoundedMap, type Digest } from "../../../../core/base/index.ts";
 import {
   type DirectoryNode,
   DirectoryStore,
+  type Entry,
+  lookup,
   MissingNodeError,
   readNode,
 } from "../../../../core/mirror/index.ts";
+import type { NodeHint } from "../../../shared/api/index.ts";
 import { fetchBulk } from "./fetch-bulk.ts";
 import type { ServerPool } from "./server-pool.ts";
 
@@ -54,14 +57,19 @@ export class FetchedNodes {
     return node.value;
   }
 
+  /** Returns the entry at `path` below `root`. One request usually fetches all the nodes on the way. */
+  entry(root: Digest | undefined, path: readonly string[]): Promise<Entry | undefined> {
+    return this.lookUp((store) => lookup(store, root, path), root && { root, path });
+  }
+
   /** Runs a lookup, and fetches the nodes that it lacks. */
-  async lookUp<T>(work: (store: DirectoryStore) => T): Promise<T> {
+  async lookUp<T>(work: (store: DirectoryStore) => T, related?: NodeHint): Promise<T> {
     for (;;) {
       try {
         return work(this.store);
       } catch (error) {
         if (!(error instanceof MissingNodeError)) throw error;
-        await this.#fetch([error.root]);
+        await this.#fetch([error.root], related);
       }
     }
   }
@@ -77,7 +85,7 @@ export class FetchedNodes {
   ): Promise<void> {
     let level = new Set<Digest>(root === undefined || isComplete(root) ? [] : [root]);
     while (level.size > 0) {
-      await this.#fetchMissing(level);
+      await this.#fetchMissing(level, Number.POSITIVE_INFINITY, "directories");
       // Equal directories share a digest: fetch and descend once.
       const next = new Set<Digest>();
       for (const digest of level)
@@ -90,16 +98,17 @@ export class FetchedNodes {
   /** Fetches the nodes that are not stored yet, at most the first `nodesMax`. Returns how many. */
   async #fetchMissing(
     nodes: Iterable<Digest>,
-    nodesMax = Number.POSITIVE_INFINITY,
+    nodesMax: number,
+    related?: NodeHint,
   ): Promise<number> {
     const missing = [...new Set(nodes)].filter((digest) => !this.#nodes.has(digest));
     const batch = missing.slice(0, nodesMax);
-    await this.#fetch(batch);
+    await this.#fetch(batch, related);
     return batch.length;
   }
 
-  async #fetch(digests: Iterable<Digest>): Promise<void> {
-    for await (const { digest, bytes } of fetchBulk(this.#pool, "nodes", digests))
+  async #fetch(digests: Iterable<Digest>, related?: NodeHint): Promise<void> {
+    for await (const { digest, bytes } of fetchBulk(this.#pool, "nodes", digests, related))
       this.#nodes.set(digest, bytes);
   }
 

@@ -6,7 +6,6 @@ import {
   type Entry,
   type Leaf,
   leavesOf,
-  lookup,
   nodeDigest,
   parsePath,
 } from "../../../../core/mirror/index.ts";
@@ -313,7 +312,7 @@ export class MirrorClient extends ContentClient {
     const names = trimmed === "" ? { ok: true as const, value: [] } : parsePath(trimmed);
     if (!names.ok) throw new AbsentError(`${path} is not a valid path: ${names.error.detail}`);
     const list = names.value;
-    const entry = await this.#nodes.lookUp((store) => lookup(store, head.trees, [tree, ...list]));
+    const entry = await this.#nodes.entry(head.trees, [tree, ...list]);
     if (entry === undefined)
       throw new AbsentError(`${tree}/${path} does not exist at height ${head.height}`);
     return entry;
@@ -327,7 +326,7 @@ export class MirrorClient extends ContentClient {
 
   /** Returns all leaves of a tree by path; none if the tree is absent. */
   async leaves(head: VerifiedHead, tree: string): Promise<ReadonlyMap<string, Leaf>> {
-    const entry = await this.#nodes.lookUp((store) => lookup(store, head.trees, [tree]));
+    const entry = await this.#nodes.entry(head.trees, [tree]);
     if (entry?.kind !== "directory") return new Map();
     return this.leavesBelow(entry.root);
   }
@@ -342,7 +341,7 @@ export class MirrorClient extends ContentClient {
 
   /** Returns the root directory of a tree, `undefined` if the tree is absent. */
   async rootOf(head: VerifiedHead | undefined, tree: string): Promise<Digest | undefined> {
-    const entry = head && (await this.#nodes.lookUp((store) => lookup(store, head.trees, [tree])));
+    const entry = head && (await this.#nodes.entry(head.trees, [tree]));
     return entry?.kind === "directory" ? entry.root : undefined;
   }
 

@@ -58,6 +58,9 @@ const firstTryRate: MinimumRate = { bytesPerMs: minBytesPerMs, lagMs: 1000 };
  */
 const slowLinkMs = 600_000;
 
+/** A server that responds within this many milliseconds is on the local network. */
+const nearMs = 20;
+
 const fixedBackoff = (ms: number): ConstructorParameters<typeof PeerBackoff>[0] => ({
   firstMs: ms,
   longestMs: ms,
@@ -93,6 +96,8 @@ export class ServerPool {
   readonly #late = new PeerBackoff(fixedBackoff(failurePenaltyMs));
   /** Index in {@link minRates}, and the time until which it applies. */
   #rateLevel = { step: 0, untilMs: 0 };
+  /** Milliseconds that the quickest successful request took. */
+  #quickestMs: number | undefined;
 
   constructor({ servers, onLie, timeoutMs, patienceMs }: PoolOptions) {
     this.servers = servers.map((server) => server.replace(/\/+$/, ""));
@@ -116,11 +121,21 @@ export class ServerPool {
    * ones.
    */
   get order(): readonly string[] {
-    const rank = (server: string): number => {
-      if (this.#dishonest.has(server)) return 3;
-      return this.isAvoided(server) ? 2 : this.#late.has(server) ? 1 : 0;
-    };
-    return [...this.servers].sort((a, b) => rank(a) - rank(b));
+    return [...this.servers].sort((a, b) => this.#rank(a) - this.#rank(b));
+  }
+
+  #rank(server: string): number {
+    if (this.#dishonest.has(server)) return 3;
+    return this.isAvoided(server) ? 2 : this.#late.has(server) ? 1 : 0;
+  }
+
+  /**
+   * The healthy servers, among which a download is divided. Empty if a server has responded within `nearMs`: then
+   * waiting for responses costs less than further requests do.
+   */
+  get distantSources(): readonly string[] {
+    if ((this.#quickestMs ?? 0) < nearMs) return [];
+    return this.servers.filter((server) => this.#rank(server) === 0);
   }
 
   /**
@@ -201,9 +216,12 @@ export class ServerPool {
           readonly url?: string | undefined;
           readonly hedgeMs?: number;
           readonly hasFallback?: boolean;
+          /** The server to try first. */
+          readonly preferred?: string | undefined;
         } = {},
   ): Promise<T> {
-    const { url, hedgeMs, hasFallback } = typeof options === "string" ? { url: options } : options;
+    const { url, hedgeMs, hasFallback, preferred } =
+      typeof options === "string" ? { url: options } : options;
     for (;;) {
       const step = this.#rateStep;
       let isSlow = false;
@@ -211,7 +229,7 @@ export class ServerPool {
         isSlow = true;
       };
       try {
-        return await this.#tryAll(description, attempt, { url, hedgeMs, onSlow });
+        return await this.#tryAll(description, attempt, { url, hedgeMs, preferred, onSlow });
       } catch (error) {
         // The deadline of a small response does not depend on the minimum rate.
         const isSmall = hedgeMs !== undefined;
@@ -227,13 +245,18 @@ export class ServerPool {
     options: {
       readonly url: string | undefined;
       readonly hedgeMs: number | undefined;
+      readonly preferred: string | undefined;
       /** Called when a server is dropped because it is slow. */
       readonly onSlow: () => void;
     },
   ): Promise<T> {
     const [lies, reasons]: [Lie[], string[]] = [[], []];
+    const isPreferred = (server: string): number => Number(server === options.preferred);
+    const startedMs = performance.now();
     const { responses } = await fanOut<string, T>({
-      selector: new OrderedSelector(this.order),
+      selector: new OrderedSelector(
+        [...this.order].sort((a, b) => isPreferred(b) - isPreferred(a)),
+      ),
       hedgeMs: options.hedgeMs,
       request: async (server, { signal }) => {
         const send = async (): Promise<Result<T>> => attempt(server, signal);
@@ -251,7 +274,11 @@ export class ServerPool {
       isFinal,
       onLate: (server) => this.rememberLate(server),
     });
-    for (const value of responses.values()) return value;
+    for (const value of responses.values()) {
+      const tookMs = performance.now() - startedMs;
+      this.#quickestMs = Math.min(this.#quickestMs ?? tookMs, tookMs);
+      return value;
+    }
     throw new NoHonestServerError(description, lies, reasons);
   }
 }

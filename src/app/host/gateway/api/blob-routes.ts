@@ -14,6 +14,7 @@ import { sendPieces } from "../limits/large-responses.ts";
 import { refuseCode } from "../responses.ts";
 import { ChunkLists } from "./chunk-lists.ts";
 import type { GatewayHost } from "./host-api.ts";
+import { parseHint, relatedNodes } from "./related-nodes.ts";
 
 /** Serves content and directory nodes by digest, individually and in bulk. */
 export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
@@ -83,7 +84,10 @@ export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHo
         `digests must be a list of up to ${limits.bulkDigestsMax} digests`,
       );
     reply.type("application/octet-stream");
-    return sendPieces(request, reply, bulkNodes(currentHost(), digests));
+    const host = currentHost();
+    const hint = parseHint((request.body as { related?: unknown }).related);
+    const related = hint && relatedNodes((digest) => host.archive.nodes(digest), digests, hint);
+    return sendPieces(request, reply, bulkNodes(host, [...digests, ...(related ?? [])]));
   });
 }
 
