@@ -1899,8 +1899,8 @@ export const mutants = [
     says: "a removed key is listed until the next commit",
   },
   {
-    file: "app/client/trees/read/server-pool.js",
-    find: " &&\n            this.#droppedOnFirstTry.count < slowLink.sources",
+    file: "app/shared/transfer/source-ranking.js",
+    find: "this.#dropped.count >= slowLink.sources || ",
     put: "",
     says: "a client on a slow line leaves every server",
   },

@@ -115,8 +115,8 @@ export function maxDeleteOption(): Option {
  * Returns the newest state, or `undefined` if no server has a valid one. Rejects on a stale or contradictory state, so
  * that nothing is published on top of it.
  */
-function fetchBaseHead(client: MirrorClient): Promise<VerifiedHead | undefined> {
-  const pendingHead = client.newestHead().catch((error: unknown) => {
+function fetchBaseHead(client: MirrorClient, prefetch?: string): Promise<VerifiedHead | undefined> {
+  const pendingHead = client.newestHead({ prefetch }).catch((error: unknown) => {
     if (error instanceof NoHonestServerError) return undefined;
     throw error;
   });
@@ -141,7 +141,7 @@ export async function publish(
 ): Promise<void> {
   checkTree(tree);
   const { trust, client } = await openClient(options);
-  const pendingHead = fetchBaseHead(client);
+  const pendingHead = fetchBaseHead(client, tree);
   const { local, cache, omissions } = await readLocal(directory, options);
   const head = await pendingHead;
   const differences =

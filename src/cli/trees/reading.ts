@@ -47,8 +47,11 @@ export function splitTarget(text: string): { readonly tree: string; readonly pat
 export async function fetchRequestedHead(
   client: MirrorClient,
   options: ReadOptions,
+  prefetch?: string,
 ): Promise<VerifiedHead> {
-  return options.height === undefined ? client.newestHead() : client.head(options.height);
+  return options.height === undefined
+    ? client.newestHead({ prefetch })
+    : client.head(options.height);
 }
 
 /** Returns how a path differs between two trees: added, modified or deleted; nothing if it is the same. */

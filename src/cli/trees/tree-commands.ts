@@ -55,7 +55,7 @@ export function lsCommand(program: Command): void {
       .description("list TREE or TREE/PATH; without a target, list all trees"),
   ).action(async (target: string | undefined, options: ReadOptions) => {
     const { client } = await openClient(options);
-    const head = await fetchRequestedHead(client, options);
+    const head = await fetchRequestedHead(client, options, target);
     const { tree, path } = splitTarget(target ?? "");
     const entry = tree === "" ? undefined : await client.entry(head, tree, path);
     const isFile = entry !== undefined && entry.kind !== "directory";
@@ -89,7 +89,7 @@ export function catCommand(program: Command): void {
     program.command("cat <target>").description("verify the file at TREE/PATH, and print it"),
   ).action(async (target: string, options: ReadOptions) => {
     const { client } = await openClient(options);
-    const head = await fetchRequestedHead(client, options);
+    const head = await fetchRequestedHead(client, options, target);
     const { tree, path } = splitTarget(target);
     const entry = await client.entry(head, tree, path);
     if (entry.kind !== "file") throw new AbsentError(`${target} is a ${entry.kind}, not a file`);
@@ -136,7 +136,7 @@ async function get(
   options: GetOptions,
 ): Promise<void> {
   const { client } = await openClient(options);
-  const head = await fetchRequestedHead(client, options);
+  const head = await fetchRequestedHead(client, options, target);
   const { tree, path } = splitTarget(target.replace(/\/+$/, ""));
   const entry = await client.entry(head, tree, path);
   const isDirectory = entry.kind === "directory";

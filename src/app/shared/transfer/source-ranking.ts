@@ -81,6 +81,11 @@ export class SourceRanking {
     return highest;
   }
 
+  /** Whether a source has no penalty. */
+  isHealthy(source: string): boolean {
+    return this.#rankOf(source) === 0;
+  }
+
   /** Whether a source has recently failed, been too slow, or sent invalid data. */
   isAvoided(source: string): boolean {
     return this.#rankOf(source) >= avoidedRank;

@@ -180,6 +180,8 @@ class Target {
   readonly #partDirectory: string;
   /** Directories known to exist. Bound: the directories of the exported tree; lives for one export. */
   readonly #directories = new Set<string>();
+  /** Those that this export created, which have no earlier files. Bound: the same. */
+  readonly #created = new Set<string>();
 
   constructor(root: string, partName: string) {
     this.#root = root;
@@ -231,8 +233,10 @@ class Target {
     await this.prepare(parent);
     const directory = join(this.#root, parent);
     const stat = await lstat(directory).catch(() => undefined);
-    if (stat === undefined) await mkdir(directory);
-    else if (!stat.isDirectory()) {
+    if (stat === undefined) {
+      await mkdir(directory);
+      this.#created.add(parent);
+    } else if (!stat.isDirectory()) {
       throw new ExportError(
         "UNSAFE_TARGET",
         `${directory} is in the way: it is not a directory (links are not followed); remove it`,
@@ -242,6 +246,7 @@ class Target {
   }
 
   async has(path: string, file: File): Promise<boolean> {
+    if (this.#created.has(dirname(path))) return false;
     const fullPath = join(this.#root, path);
     const stat = await lstat(fullPath).catch(() => undefined);
     if (

@@ -44,11 +44,43 @@ export function fetchBulk(
   related?: NodeHint,
 ): AsyncGenerator<BulkItem> {
   return readAhead(readAheadBytes, async (queue) => {
+    let previous: Promise<void> | undefined;
     for (const group of groupsOf(digests, bulkCount)) {
-      const missing = new Set(group);
-      while (missing.size > 0) await requestOnce(pool, { kind, missing, queue, related });
+      const request = { kind, missing: new Set(group), queue, related };
+      const current = fetchGroup(pool, request);
+      await Promise.all([previous, current.mayOverlap]);
+      previous = current.done;
     }
+    await previous;
   });
+}
+
+/**
+ * Fetches all items of a request. `mayOverlap` resolves when the next request may start: at the end, or halfway if a
+ * distant server is fast enough for two responses. The link then stays busy during the next round trip.
+ */
+function fetchGroup(
+  pool: ServerPool,
+  request: BulkRequest,
+): { readonly done: Promise<void>; readonly mayOverlap: Promise<void> } {
+  const { missing } = request;
+  const [half, startedMs] = [missing.size / 2, performance.now()];
+  let [bytes, onHalfway] = [0, (): void => undefined];
+  const halfway = new Promise<void>((resolve) => {
+    onHalfway = resolve;
+  });
+  const push: BulkRequest["queue"]["push"] = (item, itemBytes) => {
+    request.queue.push(item, itemBytes);
+    bytes += itemBytes;
+    const isFast = bytes > 4 * pool.pace * (performance.now() - startedMs);
+    if (missing.size <= half && isFast && pool.distantSources.length > 0) onHalfway();
+  };
+  const fetchAll = async (): Promise<void> => {
+    const queue = { ...request.queue, push };
+    while (missing.size > 0) await requestOnce(pool, { ...request, queue });
+  };
+  const done = fetchAll();
+  return { done, mayOverlap: Promise.race([done, halfway]) };
 }
 
 /**

@@ -24,6 +24,7 @@ export class FetchedNodes {
   readonly #nodes = new Map<Digest, Uint8Array>();
   /** Cache of parsed nodes. */
   readonly #parsed = new BoundedMap<Digest, DirectoryNode>(parsedNodesMax, "all");
+  #expected: Promise<unknown> | undefined;
 
   constructor(pool: ServerPool) {
     this.#pool = pool;
@@ -58,7 +59,17 @@ export class FetchedNodes {
   }
 
   /** Returns the entry at `path` below `root`. One request usually fetches all the nodes on the way. */
-  entry(root: Digest | undefined, path: readonly string[]): Promise<Entry | undefined> {
+  async entry(root: Digest | undefined, path: readonly string[]): Promise<Entry | undefined> {
+    await this.#expected;
+    return this.#entry(root, path);
+  }
+
+  /** Starts to fetch the nodes for a later {@link entry}, which tries again if that fails. */
+  expect(root: Digest | undefined, path: readonly string[]): void {
+    this.#expected = this.#entry(root, path).catch(() => undefined);
+  }
+
+  #entry(root: Digest | undefined, path: readonly string[]): Promise<Entry | undefined> {
     return this.lookUp((store) => lookup(store, root, path), root && { root, path });
   }
 

@@ -154,13 +154,14 @@ export class MirrorClient extends ContentClient {
   /**
    * Returns the newest state that any server proves, so one stale server cannot hold a client back. It is never older
    * than a state seen before, nor than `maxAgeS`. Throws {@link StaleError}, {@link ForkError}, {@link
-   * NoHonestServerError}.
+   * NoHonestServerError}. With `prefetch`, a `TREE/path`, it fetches the directories along that path while it checks
+   * the state, which saves a round trip.
    */
-  newestHead(): Promise<VerifiedHead> {
-    return retryWhileBehind(() => this.#tryNewestHead());
+  newestHead({ prefetch }: { readonly prefetch?: string | undefined } = {}): Promise<VerifiedHead> {
+    return retryWhileBehind(() => this.#tryNewestHead(prefetch));
   }
 
-  async #tryNewestHead(): Promise<VerifiedHead> {
+  async #tryNewestHead(prefetch: string | undefined): Promise<VerifiedHead> {
     const acceptsAnyAge = this.#maxAgeS === Number.POSITIVE_INFINITY;
     const now = acceptsAnyAge ? undefined : this.#clock?.nowMs();
     const newest = (await this.#newestReported()) ?? (await this.head());
@@ -168,6 +169,8 @@ export class MirrorClient extends ContentClient {
     const { network } = this.#trust;
     const isFromPastEpoch = newest.logSize < (network.parent?.at.size ?? 0);
     if (isFromPastEpoch) throw pastEpochError(newest.height, network.epoch);
+    const names = prefetch?.split("/").filter((name) => name !== "");
+    if (names !== undefined) this.#nodes.expect(newest.trees, names);
     await this.#admit(newest);
     checkAge(newest, { maxAgeS: this.#maxAgeS, seenS: this.#seenS, nowMs: await now });
     return newest;

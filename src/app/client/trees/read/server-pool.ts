@@ -4,12 +4,10 @@ import {
   fanOut,
   isTooSlow,
   type MinimumRate,
-  minBytesPerMs,
   OrderedSelector,
-  PeerBackoff,
   ServerError,
-  slowLink,
 } from "../../../shared/http/index.ts";
+import { clientPolicy, outcomeOf, SourceRanking } from "../../../shared/transfer/index.ts";
 import { ForkError, StaleError } from "../trust/high-water.ts";
 
 /** A server's response that failed verification. */
@@ -43,28 +41,8 @@ export class NoHonestServerError extends Error {
   }
 }
 
-/** Milliseconds for which a server that failed or was slow is ranked behind the others. */
-const failurePenaltyMs = 30_000;
-/**
- * Minimum transfer rates in bytes per millisecond. The next lower one applies only once every server was too slow or
- * failed: then our own link is the likely cause, and a slow transfer is better than none.
- */
-const minRates = [minBytesPerMs, 16, 4, 1] as const;
-/** On its first try, a server that falls this far behind the rate is dropped for another one, which may be faster. */
-const firstTryRate: MinimumRate = { bytesPerMs: minBytesPerMs, lagMs: 1000 };
-/**
- * Milliseconds after which the highest minimum rate applies again. A server that was too slow is ranked low for as
- * long.
- */
-const slowLinkMs = 600_000;
-
 /** A server that responds within this many milliseconds is on the local network. */
 const nearMs = 20;
-
-const fixedBackoff = (ms: number): ConstructorParameters<typeof PeerBackoff>[0] => ({
-  firstMs: ms,
-  longestMs: ms,
-});
 
 export interface PoolOptions {
   /** Base URLs of the servers. None of them is trusted. */
@@ -86,22 +64,14 @@ export class ServerPool {
   /** The responses that failed verification, oldest first. Bound: the most recent `liesMax` (256). */
   readonly lies: Lie[] = [];
   readonly #onLie: (lie: Lie) => void;
-  /** Bound: the configured servers, and those passed to `distrust`. */
-  readonly #dishonest = new Set<string>();
-  readonly #failed = new PeerBackoff(fixedBackoff(failurePenaltyMs));
-  readonly #tooSlow = new PeerBackoff(fixedBackoff(slowLinkMs));
-  /** Servers that were dropped as slow on their first try. */
-  readonly #droppedOnFirstTry = new PeerBackoff(fixedBackoff(slowLink.ms));
-  /** Servers that were slow with a small response, or lacked content. */
-  readonly #late = new PeerBackoff(fixedBackoff(failurePenaltyMs));
-  /** Index in {@link minRates}, and the time until which it applies. */
-  #rateLevel = { step: 0, untilMs: 0 };
+  readonly #ranking: SourceRanking;
   /** Milliseconds that the quickest successful request took. */
   #quickestMs: number | undefined;
 
   constructor({ servers, onLie, timeoutMs, patienceMs }: PoolOptions) {
     this.servers = servers.map((server) => server.replace(/\/+$/, ""));
     this.timeoutMs = timeoutMs ?? patienceMs ?? defaultTimeoutMs;
+    this.#ranking = new SourceRanking(clientPolicy(this.timeoutMs));
     this.#onLie = onLie ?? (() => undefined);
   }
 
@@ -109,7 +79,7 @@ export class ServerPool {
   // biome-ignore lint/complexity/useMaxParams: the four fields of a `Lie`; the signature is public
   lie(server: string, code: string, detail: string, url?: string): Lie {
     const lie = { server, code, detail, url };
-    this.#dishonest.add(server);
+    this.#ranking.record(server, "invalid");
     this.lies.push(lie);
     if (this.lies.length > liesMax) this.lies.shift();
     this.#onLie(lie);
@@ -121,12 +91,7 @@ export class ServerPool {
    * ones.
    */
   get order(): readonly string[] {
-    return [...this.servers].sort((a, b) => this.#rank(a) - this.#rank(b));
-  }
-
-  #rank(server: string): number {
-    if (this.#dishonest.has(server)) return 3;
-    return this.isAvoided(server) ? 2 : this.#late.has(server) ? 1 : 0;
+    return this.#ranking.order(this.servers);
   }
 
   /**
@@ -135,7 +100,7 @@ export class ServerPool {
    */
   get distantSources(): readonly string[] {
     if ((this.#quickestMs ?? 0) < nearMs) return [];
-    return this.servers.filter((server) => this.#rank(server) === 0);
+    return this.servers.filter((server) => this.#ranking.isHealthy(server));
   }
 
   /**
@@ -143,21 +108,17 @@ export class ServerPool {
    * they may have. This does not count as a failure.
    */
   rememberLate(server: string): void {
-    this.#late.recordFailure(server);
+    this.#ranking.record(server, "late");
   }
 
   /** Ranks these servers last, for example because they sent invalid data to an earlier client. */
   distrust(servers: Iterable<string>): void {
-    for (const server of servers) this.#dishonest.add(server);
-  }
-
-  get #rateStep(): number {
-    return performance.now() < this.#rateLevel.untilMs ? this.#rateLevel.step : 0;
+    for (const server of servers) this.#ranking.record(server, "invalid");
   }
 
   /** The current minimum transfer rate, bytes per millisecond. A slower transfer is aborted. */
   get pace(): number {
-    return minRates[this.#rateStep] ?? minBytesPerMs;
+    return this.#ranking.minBytesPerMs;
   }
 
   /**
@@ -165,11 +126,8 @@ export class ServerPool {
    * A server that was dropped under this limit is exempt from it for a while.
    */
   firstTryOf(server: string): MinimumRate | undefined {
-    const isSwitchUseful =
-      this.servers.length > 1 &&
-      this.#rateStep === 0 &&
-      this.#droppedOnFirstTry.count < slowLink.sources;
-    return isSwitchUseful && !this.#droppedOnFirstTry.has(server) ? firstTryRate : undefined;
+    const isSwitchUseful = this.servers.length > 1 && this.#ranking.isStrict(server);
+    return isSwitchUseful ? this.#ranking.limitsFor(server).minimumRate : undefined;
   }
 
   /** @deprecated Use `timeoutMs`. */
@@ -184,19 +142,12 @@ export class ServerPool {
 
   /** Whether the server has sent invalid data, or has recently failed or been too slow. */
   isAvoided(server: string): boolean {
-    return this.#dishonest.has(server) || this.#failed.has(server) || this.#tooSlow.has(server);
+    return this.#ranking.isAvoided(server);
   }
 
   /** Ranks a server that failed behind the others for a while. Returns a description of the failure. */
   rememberFailure(server: string, error: unknown): string {
-    // A 4xx status is a valid response: the server does not have the content.
-    if (error instanceof ServerError && error.status >= 400 && error.status < 500)
-      this.rememberLate(server);
-    else if (!isTooSlow(error)) this.#failed.recordFailure(server);
-    else if (this.firstTryOf(server) === undefined) this.#tooSlow.recordFailure(server);
-    // It may have stalled only once.
-    else
-      for (const backoff of [this.#droppedOnFirstTry, this.#failed]) backoff.recordFailure(server);
+    this.#ranking.record(server, outcomeOf(error), { isRetry: this.servers.length < 2 });
     return error instanceof ServerError ? error.message : `${server}: ${describeError(error)}`;
   }
 
@@ -223,7 +174,7 @@ export class ServerPool {
     const { url, hedgeMs, hasFallback, preferred } =
       typeof options === "string" ? { url: options } : options;
     for (;;) {
-      const step = this.#rateStep;
+      const { pace } = this;
       let isSlow = false;
       const onSlow = (): void => {
         isSlow = true;
@@ -233,8 +184,7 @@ export class ServerPool {
       } catch (error) {
         // The deadline of a small response does not depend on the minimum rate.
         const isSmall = hedgeMs !== undefined;
-        if (!isSlow || isSmall || hasFallback || step === minRates.length - 1) throw error;
-        this.#rateLevel = { step: step + 1, untilMs: performance.now() + slowLinkMs };
+        if (!isSlow || isSmall || hasFallback || !this.#ranking.lowerMinimumRate(pace)) throw error;
       }
     }
   }
