@@ -1875,7 +1875,7 @@ export const mutants = [
     says: "false claims make a host give up content that a slow source has",
   },
   {
-    file: "app/host/content/small-content.js",
+    file: "app/host/content/bulk-content.js",
     find: "if (batch.length > 0)",
     put: "if (batch.length > 1)",
     says: "what a source sent before it failed is dropped",
@@ -1906,7 +1906,7 @@ export const mutants = [
   },
   {
     file: "app/host/content/blob-fetcher.js",
-    find: "this.#tooSlow.count < slowLink.sources",
+    find: "!this.#ranking.isLinkSlow",
     put: "true",
     says: "a host on a slow line leaves every source",
   },

@@ -2,15 +2,10 @@ import { setMaxListeners } from "node:events";
 import { Backoff, type Digest, limits, Prng } from "../../../core/base/index.ts";
 import { BlobError, type BlobStore, StorageError } from "../../../io/ports/index.ts";
 import { forEachConcurrent, runInSlices } from "../../shared/async/index.ts";
-import {
-  defaultTimeoutMs,
-  isTooSlow,
-  linkedAbort,
-  PeerBackoff,
-  ServerError,
-  slowLink,
-} from "../../shared/http/index.ts";
+import { defaultTimeoutMs, linkedAbort, ServerError } from "../../shared/http/index.ts";
+import { hostPolicy, outcomeOf, SourceRanking } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import { BulkContent, bulkItemBytesMax } from "./bulk-content.ts";
 import { ChunkedDownloads } from "./chunked-downloads.ts";
 import { type ContentSources, ContentSwarm } from "./content-swarm.ts";
 import {
@@ -27,7 +22,6 @@ import {
 import { LargeContent } from "./large-content.ts";
 import { missingBlobs } from "./missing-blobs.ts";
 import { SlowSourceBudget } from "./slow-source-budget.ts";
-import { SmallContent } from "./small-content.ts";
 
 /** What to fetch from a source. */
 interface SourceFetch extends SourceTimeouts {
@@ -35,12 +29,8 @@ interface SourceFetch extends SourceTimeouts {
   readonly bases: Bases;
 }
 
-/** Timeout after which an unresponsive source is skipped in favour of others, milliseconds. */
-const shortTimeoutMs = 700;
-/** The same timeout for swarm downloads and early fetches. */
+/** Idle timeout of swarm downloads and early fetches, milliseconds. */
 const swarmTimeoutMs = 3000;
-/** Backoff for an unresponsive source: for this long it is tried only after the others, milliseconds. */
-const unresponsiveBackoff = { firstMs: 1000, longestMs: 30_000 };
 
 /**
  * Only neighbours are tried, until this many consecutive rounds have each fetched less than a `share` of the missing
@@ -70,12 +60,9 @@ export class BlobFetcher {
   readonly #sources: () => readonly string[];
   readonly #log: Log;
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
-  readonly #small: SmallContent;
+  readonly #bulk: BulkContent;
   readonly #large: LargeContent;
-  /** Sources that were unresponsive, slow or faulty. They are tried only after the others. */
-  readonly #unresponsive = new PeerBackoff(unresponsiveBackoff);
-  /** Sources that sent too slowly. */
-  readonly #tooSlow = new PeerBackoff({ firstMs: slowLink.ms, longestMs: slowLink.ms });
+  readonly #ranking = new SourceRanking(hostPolicy);
   readonly #stop = new AbortController();
   readonly #onBytes: (source: string, bytes: number) => void;
 
@@ -93,7 +80,7 @@ export class BlobFetcher {
     const ssrfGuard = options.swarm?.ssrfGuard;
     this.chunked = new ChunkedDownloads(options.blobs, ssrfGuard);
     this.#swarm = options.swarm && new ContentSwarm(options.swarm, this.chunked);
-    this.#small = new SmallContent({ ...options, ssrfGuard });
+    this.#bulk = new BulkContent({ ...options, ssrfGuard, ranking: this.#ranking });
     this.#large = new LargeContent({ ...options, ssrfGuard, signal: this.#stop.signal });
   }
 
@@ -107,7 +94,7 @@ export class BlobFetcher {
 
   /** Whether to drop slow sources. False once several were slow, because our own link is then the likely cause. */
   get #dropsSlowSources(): boolean {
-    return this.#tooSlow.count < slowLink.sources;
+    return !this.#ranking.isLinkSlow;
   }
 
   /**
@@ -283,13 +270,13 @@ export class BlobFetcher {
       const request = {
         missing,
         bases,
-        timeoutMs: shortTimeoutMs,
+        timeoutMs: hostPolicy.firstTry.timeoutMs,
         isStrict: this.#dropsSlowSources,
       };
-      if (!this.#unresponsive.has(source) && (await this.#fetchFrom(source, request))) continue;
+      if (!this.#ranking.isAvoided(source) && (await this.#fetchFrom(source, request))) continue;
       allResponded = false;
       // Checked now, because a first backoff delay may expire before the round ends.
-      if (this.#unresponsive.has(source)) unresponsive.push(source);
+      if (this.#ranking.isAvoided(source)) unresponsive.push(source);
     }
     return { unresponsive, allResponded };
   }
@@ -352,10 +339,9 @@ export class BlobFetcher {
    */
   async #fetchFrom(source: string, request: SourceFetch): Promise<boolean> {
     const { missing, bases, ...timeouts } = request;
-    const small: Digest[] = [];
-    for (const [digest, size] of missing) if (size <= limits.packedBlobBytesMax) small.push(digest);
     try {
-      await this.#small.fetch(source, small, { missing, ...timeouts });
+      await this.#bulk.fetch(source, this.#bulkDigests(request), { missing, ...timeouts });
+      // This includes the blobs that a host before 0.3.0 leaves out of a bulk response.
       const large = [...missing].filter(([, size]) => size > limits.packedBlobBytesMax);
       await forEachConcurrent(large, concurrentLargeBlobs, async ([digest, size]) => {
         const blob = { digest, size, base: bases.get(digest) };
@@ -368,7 +354,7 @@ export class BlobFetcher {
         await this.#large.fetch(source, blob, timeouts);
         if (this.#blobs.size(digest) === size) missing.delete(digest);
       });
-      this.#unresponsive.recordSuccess(source);
+      this.#ranking.record(source, "ok");
       return true;
     } catch (error) {
       this.#onFailure(source, error, missing.size);
@@ -376,11 +362,24 @@ export class BlobFetcher {
     }
   }
 
+  /**
+   * Returns the blobs to request in bulk. Above the packed size, a request of its own is better for a single blob, for
+   * a delta, for a transfer that has begun, and on a slow link, where transfers must be resumable.
+   */
+  #bulkDigests({ missing, bases, isStrict }: SourceFetch): readonly Digest[] {
+    const [small, medium]: [Digest[], Digest[]] = [[], []];
+    for (const [digest, size] of missing)
+      if (size <= limits.packedBlobBytesMax) small.push(digest);
+      else if (size <= bulkItemBytesMax && !bases.has(digest) && !this.#blobs.has(digest))
+        medium.push(digest);
+    const untouched = this.#large.withoutRunning(medium);
+    return isStrict === true && untouched.length > 1 ? [...small, ...untouched] : small;
+  }
+
   /** Records a source's failure. Rethrows errors that are not the source's fault. */
   #onFailure(source: string, error: unknown, missing: number): undefined {
     if (isLocalFault(error)) throw error;
-    if (!(error instanceof ServerError)) this.#unresponsive.recordFailure(source);
-    if (isTooSlow(error)) this.#tooSlow.recordFailure(source);
+    if (!(error instanceof ServerError)) this.#ranking.record(source, outcomeOf(error));
     if (error instanceof BlobError)
       this.#log.warn({ source, reason: error.message }, "content: a source sent corrupt data");
     this.#log.debug({ source, missing, reason: String(error) }, "content: source failed");

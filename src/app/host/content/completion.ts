@@ -4,6 +4,10 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { ContentFetcher } from "./content-fetcher.ts";
 import type { Need, PreviousDigest } from "./fetch-options.ts";
+import { fetchSmallUpdates, type UpcomingUpdate } from "./look-ahead.ts";
+
+/** A host that is at least `min` heights behind fetches the small updates of up to `max` heights together. */
+const lookAheadHeights = { min: 8, max: 256 };
 
 interface CompletionDeps {
   readonly state: StateStore;
@@ -23,11 +27,14 @@ interface CompletionDeps {
   readonly onComplete: (height: number, changes: Digest | undefined) => void;
 }
 
-/** Fetches the content of published heights, one height after the other. */
+/** Fetches the content of published heights, and marks them complete in order. */
 export class Completion {
   readonly #deps: CompletionDeps;
   #height: number;
   #running: Promise<void> | undefined;
+  /** The newest height that a look-ahead has covered. */
+  #lookedAheadTo = 0;
+  #isLookingAhead = false;
 
   constructor(deps: CompletionDeps) {
     this.#deps = deps;
@@ -74,12 +81,39 @@ export class Completion {
     this.#deps.onComplete(height, changes);
   }
 
+  /** Starts to fetch the small updates of later heights in the background, if this host is far behind. */
+  #lookAhead(): void {
+    const { archive, fetcher, retainer, newest, whenDecrypted } = this.#deps;
+    const from = Math.max(this.#height + 1, this.#lookedAheadTo) + 1;
+    const to = Math.min(newest(), this.#height + lookAheadHeights.max);
+    if (this.#isLookingAhead || to - from < lookAheadHeights.min) return;
+    [this.#isLookingAhead, this.#lookedAheadTo] = [true, to];
+    const run = async (): Promise<void> => {
+      const updates: UpcomingUpdate[] = [];
+      for (let height = from; height <= to; height++) {
+        const record = archive.height(height);
+        if (record?.changes === undefined) continue;
+        await whenDecrypted(record.by);
+        const ref = { digest: record.changes, bytes: record.changesBytes };
+        updates.push({ ref, need: retainer.needAt(height) });
+      }
+      await fetchSmallUpdates(fetcher, updates);
+    };
+    // Whatever fails here is fetched again, and reported, when its height has its turn.
+    void run()
+      .catch(() => undefined)
+      .finally(() => {
+        this.#isLookingAhead = false;
+      });
+  }
+
   async #run(): Promise<void> {
     const { archive, fetcher, retainer } = this.#deps;
     await this.#completeAfterSnapshot();
     while (!fetcher.isStopped) {
       const record = archive.height(this.#height + 1);
       if (record === undefined) return;
+      this.#lookAhead();
       if (record.changes !== undefined) {
         const ref = { digest: record.changes, bytes: record.changesBytes };
         const before = this.#deps.fileLookup(archive.height(this.#height)?.trees);

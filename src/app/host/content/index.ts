@@ -3,7 +3,7 @@
  *
  * Read `content-fetcher.ts` first. `Completion` drives it for each new height, and `ChangeLists` caches change lists.
  * `BlobFetcher` picks sources: first the swarm (`content-swarm.ts`, `offers.ts`), then each source with a short
- * timeout, then slow sources (`slow-source-budget.ts`). Small blobs come in bulk (`small-content.ts`); large ones
+ * timeout, then slow sources (`slow-source-budget.ts`). Most blobs come in bulk (`bulk-content.ts`); large ones
  * whole or as a delta (`large-content.ts`), or in parts (`chunked-downloads.ts`).
  *
  * A *chunk* is the unit of verification, a *part* is eight chunks, and a *piece* is a part or a whole blob.

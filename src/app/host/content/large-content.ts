@@ -68,6 +68,12 @@ export class LargeContent {
     this.#signal = options.signal;
   }
 
+  /** Returns the blobs among `digests` that are not in transit. */
+  withoutRunning(digests: readonly Digest[]): readonly Digest[] {
+    const early = new Set([...this.#earlyTransfers.keys()].map((key) => key.split(" ")[0]));
+    return digests.filter((digest) => !this.#inFlight.has(digest) && !early.has(digest));
+  }
+
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
   async fetch(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
     await this.#earlyTransfers.get(transferKey(source, blob))?.catch((error: unknown) => {

@@ -1,0 +1,127 @@
+import { Readable } from "node:stream";
+import { type Digest, limits } from "../../../core/base/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+import { forEachConcurrent } from "../../shared/async/index.ts";
+import type { BulkItem, SsrfGuard } from "../../shared/http/index.ts";
+import { downloadMany, type SourceRanking } from "../../shared/transfer/index.ts";
+import { checkSize, isLocalFault, type SourceTimeouts } from "./fetch-options.ts";
+
+/** Size limit of a blob in a bulk response, bytes. It is held in memory, and its transfer cannot be resumed. */
+export const bulkItemBytesMax: number = 4 * 1024 * 1024;
+
+const blobsPerRequest = 512;
+/** Each request covers a source's whole window, so the link stays busy while one of them waits for the disk. */
+const concurrentRequests = 3;
+/** A request is for at most this many bytes and one more blob. Servers cut off a response at twice as many. */
+const requestBytesMax = limits.bulkBytesMax / 2;
+const storeBatchBytes = 4 * 1024 * 1024;
+/** Blobs with a file of their own that one request makes durable at a time. */
+const concurrentFiles = 4;
+
+interface BulkFetch extends SourceTimeouts {
+  readonly missing: Map<Digest, number>;
+}
+
+interface BulkDeps {
+  readonly blobs: BlobStore;
+  readonly ranking: SourceRanking;
+  readonly onBytes: (source: string, bytes: number) => void;
+  readonly ssrfGuard: SsrfGuard | undefined;
+}
+
+/** Fetches blobs of up to {@link bulkItemBytesMax}, many in one request. */
+export class BulkContent {
+  readonly #deps: BulkDeps;
+
+  constructor(deps: BulkDeps) {
+    this.#deps = deps;
+  }
+
+  /** Fetches `wanted` blobs from a source. Removes from `missing` those that are durable now. */
+  async fetch(source: string, wanted: readonly Digest[], request: BulkFetch): Promise<void> {
+    const groups = this.#groups(source, wanted, request.missing);
+    const failures: unknown[] = [];
+    try {
+      await forEachConcurrent(groups, concurrentRequests, (group) =>
+        this.#fetchGroup(source, group, request).catch((error: unknown) => {
+          failures.push(error);
+          throw error;
+        }),
+      );
+    } catch (first) {
+      // A local fault, such as a storage error, must not be hidden by an earlier failure of the source.
+      throw failures.find(isLocalFault) ?? first;
+    }
+  }
+
+  /** Splits blobs into requests. Each is sized by the source's window at the time when it starts. */
+  *#groups(
+    source: string,
+    wanted: readonly Digest[],
+    sizes: ReadonlyMap<Digest, number>,
+  ): Generator<ReadonlySet<Digest>> {
+    const meter = this.#deps.ranking.meterOf(source);
+    let [group, bytes] = [new Set<Digest>(), 0];
+    for (const digest of wanted) {
+      group.add(digest);
+      bytes += sizes.get(digest) ?? 0;
+      const isFull = bytes >= Math.min(meter.windowBytes, requestBytesMax);
+      if (group.size < blobsPerRequest && !isFull) continue;
+      yield group;
+      [group, bytes] = [new Set(), 0];
+    }
+    if (group.size > 0) yield group;
+  }
+
+  async #fetchGroup(
+    source: string,
+    digests: ReadonlySet<Digest>,
+    { missing, timeoutMs, isStrict = false, signal }: BulkFetch,
+  ): Promise<void> {
+    const { ranking, ssrfGuard, onBytes } = this.#deps;
+    const attempt = { isSmall: true, isRetry: !isStrict, firstTryMs: timeoutMs };
+    const transfer = {
+      ...ranking.limitsFor(source, attempt),
+      ...(signal && { signal }),
+      timeoutMs,
+      ssrfGuard,
+    };
+    const sizes = [...digests].map((digest) => missing.get(digest) ?? 0);
+    const itemBytesMax = Math.max(limits.packedBlobBytesMax, ...sizes);
+    let batch: BulkItem[] = [];
+    let bytes = 0;
+    try {
+      for await (const item of downloadMany(source, { digests, itemBytesMax }, transfer)) {
+        batch.push(item);
+        bytes += item.bytes.length;
+        onBytes(source, item.bytes.length);
+        if (bytes < storeBatchBytes) continue;
+        const items = batch;
+        [batch, bytes] = [[], 0];
+        await this.#store(items, missing);
+      }
+    } finally {
+      // Also store what a source sent before it failed: on a slow link, no response may ever complete.
+      if (batch.length > 0) await this.#store(batch, missing);
+    }
+  }
+
+  async #store(items: readonly BulkItem[], missing: Map<Digest, number>): Promise<void> {
+    const { blobs } = this.#deps;
+    const isPacked = ({ bytes }: BulkItem): boolean => bytes.length <= limits.packedBlobBytesMax;
+    const onStored = ({ digest, bytes }: BulkItem): void => {
+      checkSize(digest, blobs.size(digest) ?? bytes.length, missing.get(digest) ?? bytes.length);
+      missing.delete(digest);
+    };
+    const packed = items.filter(isPacked);
+    await blobs.putSmall(packed);
+    for (const item of packed) onStored(item);
+    const files = items.filter((item) => !isPacked(item));
+    await forEachConcurrent(files, concurrentFiles, async (item) => {
+      const { digest, bytes } = item;
+      // Its own partial file leaves a resumable transfer of the same blob intact.
+      const blob = { digest, size: bytes.length, offset: 0, by: "bulk" };
+      if (await blobs.putLarge(blob, Readable.from([bytes]))) onStored(item);
+    });
+  }
+}
