@@ -3,7 +3,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type Digest, Prng } from "../../../core/base/index.ts";
 import { type PieceSource, rarestFirst } from "../../../core/broadcast/index.ts";
 import { call, offersEndpoint } from "../../shared/api/index.ts";
-import { PeerBackoff, type SsrfGuard } from "../../shared/http/index.ts";
+import type { SsrfGuard } from "../../shared/http/index.ts";
+import { SourceRanking, swarmPolicy } from "../../shared/transfer/index.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import {
   type BlobPart,
@@ -24,8 +25,6 @@ const bytesPerSource = 16 * 1024 * 1024;
 const retryMs = { firstMs: 100, maxMs: 3000 };
 /** For this many rounds, a source that failed to deliver is used only if the others offer little. */
 const suspectRounds = 4;
-/** Backoff for a source that did not deliver what it offered, milliseconds. */
-const sourceBackoff = { firstMs: 500, longestMs: 30_000 };
 /**
  * Time without progress after which the swarm gives up, milliseconds: `least`, plus an allowance for each missing byte.
  * The caller then falls back to requesting everything from every source.
@@ -78,7 +77,7 @@ export class ContentSwarm {
   readonly #sources: ContentSources;
   readonly #chunked: ChunkedDownloads;
   readonly #random = new Prng(randomBytes(4).readUInt32LE());
-  readonly #backoff = new PeerBackoff(sourceBackoff);
+  readonly #ranking = new SourceRanking(swarmPolicy);
   /** Identifies this host to sources, which remember what they offered it. */
   readonly #name = randomBytes(8).toString("hex");
 
@@ -187,8 +186,7 @@ export class ContentSwarm {
       wholeBlobs.length === 0 || ((await fetch(source, wanted, signal)) && wanted.size === 0);
     for (const { part } of pieces)
       if (succeeded && part !== undefined) succeeded = await fetchPart(source, part, signal);
-    if (succeeded) this.#backoff.recordSuccess(source);
-    else this.#backoff.recordFailure(source);
+    this.#ranking.record(source, succeeded ? "ok" : "failed");
     return succeeded;
   }
 
@@ -205,7 +203,7 @@ export class ContentSwarm {
       isSuspect,
     }: { readonly share: number; readonly isSuspect: (source: string) => boolean },
   ): Promise<readonly PieceSource[]> {
-    const isAvailable = (source: string): boolean => !this.#backoff.has(source);
+    const isAvailable = (source: string): boolean => !this.#ranking.isAvoided(source);
     const neighbours = this.#random.shuffled(this.#sources.neighbours().filter(isAvailable));
     const writers = this.#random.shuffled(this.#sources.writers().filter(isAvailable));
     const candidates = [...new Set([...writers.slice(0, 1), ...neighbours, ...writers])].slice(
@@ -242,7 +240,7 @@ export class ContentSwarm {
     for (const { piece } of wanted) setBit(bits, piece);
     const options = { body: bits, timeoutMs, ssrfGuard: this.#sources.ssrfGuard };
     return call(source, offersEndpoint, { changes, by: this.#name }, options).catch(() => {
-      this.#backoff.recordFailure(source);
+      this.#ranking.record(source, "failed");
       return undefined;
     });
   }

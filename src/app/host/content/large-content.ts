@@ -1,13 +1,7 @@
-import type { IncomingMessage } from "node:http";
 import { CodedError, type Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { blobRoute, callStreaming } from "../../shared/api/index.ts";
-import {
-  borrowPieces,
-  enforceMinimumRate,
-  ServerError,
-  type SsrfGuard,
-} from "../../shared/http/index.ts";
+import { ServerError, type SsrfGuard } from "../../shared/http/index.ts";
+import { downloadRange } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { DeltaDownload } from "./delta-download.ts";
 import { minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
@@ -24,12 +18,6 @@ interface LargeBlob {
   readonly base: Digest | undefined;
   /** Owner name of its partial file, if that is not the default. */
   readonly by?: string;
-}
-
-/** Bytes of a blob from `start` to `end`, exclusive. */
-interface RangeRequest extends SourceTimeouts {
-  readonly start: number;
-  readonly end: number;
 }
 
 const transferKey = (source: string, { digest, size }: Omit<LargeBlob, "base">): string =>
@@ -140,30 +128,13 @@ export class LargeContent {
       (await this.#deltas.fetch(source, blob, { ...timeouts, base }))
     )
       return;
-    const range = { ...timeouts, start: offset, end: size };
-    const { body, from } = await this.#requestRange(source, blob, range);
-    await this.#intake
-      .putLarge(
-        { ...whole, offset: from },
-        enforceMinimumRate(borrowPieces(body), minimumRateFor(timeouts, "large")),
-      )
-      .finally(() => body.destroy());
-    this.#onBytes(source, size - from);
-  }
-
-  /**
-   * Requests the bytes of a blob from `start` to `end`. A source that ignores ranges sends all of it. A source that is
-   * too slow is aborted, and the next one resumes at that offset. The caller must destroy the body.
-   */
-  async #requestRange(
-    source: string,
-    { digest, size }: { readonly digest: Digest; readonly size: number },
-    { start, end, timeoutMs, signal = this.#signal }: RangeRequest,
-  ): Promise<{ readonly body: IncomingMessage; readonly from: number }> {
-    const isRange = (start > 0 && start < size) || end < size;
-    const headers: Record<string, string> = isRange ? { range: `bytes=${start}-${end - 1}` } : {};
-    const options = { headers, timeoutMs, signal, ssrfGuard: this.#ssrfGuard };
-    const { body, statusCode } = await callStreaming(source, blobRoute, { digest }, options);
-    return { body, from: isRange && statusCode === 206 ? start : 0 };
+    const { timeoutMs, signal = this.#signal } = timeouts;
+    const minimumRate = minimumRateFor(timeouts, "large");
+    const limits = { timeoutMs, minimumRate, signal, ssrfGuard: this.#ssrfGuard };
+    const range = { start: offset, end: size, isBorrowed: true };
+    // A source that is too slow is aborted, and the next one resumes at that offset.
+    const { start, pieces, close } = await downloadRange(source, blob, range, limits);
+    await this.#intake.putLarge({ ...whole, offset: start }, pieces).finally(close);
+    this.#onBytes(source, size - start);
   }
 }

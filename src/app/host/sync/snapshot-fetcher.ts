@@ -5,16 +5,12 @@ import { sha256 } from "../../../core/crypto/index.ts";
 import { type Trust, verifyOffer } from "../../../core/proof/index.ts";
 import { requestQuorum } from "../../client/trees/index.ts";
 import { call, snapshotOfferEndpoint, snapshotPieceEndpoint } from "../../shared/api/index.ts";
-import { PeerBackoff } from "../../shared/http/index.ts";
+import { SourceRanking, snapshotPolicy } from "../../shared/transfer/index.ts";
 import { type EpochSnapshot, readPieceList, type SnapshotFiles } from "../store/index.ts";
 
 /** The number of pieces that are requested concurrently. */
 const concurrentPieces = 6;
-/**
- * A server that did not respond is skipped for `backoffMs` milliseconds. The transfer is abandoned after `noProgressMs`
- * without a new piece.
- */
-const backoffMs = 3000;
+/** The transfer is abandoned after this long without a new piece, milliseconds. */
 const noProgressMs = 30_000;
 const offerTimeoutMs = 4000;
 
@@ -55,9 +51,7 @@ export class SnapshotFetcher {
   readonly #files: SnapshotFiles;
   readonly #signal: AbortSignal;
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
-  readonly #backoff = new PeerBackoff({ firstMs: backoffMs, longestMs: backoffMs });
-  /** Servers that sent bytes which do not match the requested digest. Bound: one entry per server, for one transfer. */
-  readonly #faulty = new Set<string>();
+  readonly #ranking = new SourceRanking(snapshotPolicy);
   /** When the last piece arrived or was found on the disk. */
   #lastProgressMs = 0;
   progress: TransferProgress = { pieces: 0, total: 0 };
@@ -116,9 +110,7 @@ export class SnapshotFetcher {
   }
 
   #chooseServer(): string | undefined {
-    const available = this.#servers().filter(
-      (server) => !this.#faulty.has(server) && !this.#backoff.has(server),
-    );
+    const available = this.#servers().filter((server) => !this.#ranking.isAvoided(server));
     return available[this.#random.below(Math.max(1, available.length))];
   }
 
@@ -130,9 +122,9 @@ export class SnapshotFetcher {
     const response = await call(server, snapshotPieceEndpoint, { digest, bytes }, options).catch(
       () => undefined,
     );
-    if (response === undefined) this.#backoff.recordFailure(server);
+    if (response === undefined) this.#ranking.record(server, "failed");
     else if (sha256(response) === digest) return response;
-    else this.#faulty.add(server);
+    else this.#ranking.record(server, "invalid");
     return undefined;
   }
 }

@@ -69,3 +69,19 @@ export const hostPolicy: RankingPolicy = {
   minRates: [minBytesPerMs],
   smallResponseMs: 8 * defaultTimeoutMs,
 };
+
+/** The policy of a host in a swarm, where a source fails if it does not deliver what it offered. */
+export const swarmPolicy: RankingPolicy = {
+  ...hostPolicy,
+  penalties: { failed: { ...hostBackoff, firstMs: 500 } },
+};
+
+/** The policy of one state transfer. */
+export const snapshotPolicy: RankingPolicy = {
+  ...hostPolicy,
+  penalties: {
+    failed: fixed(avoidedRank, 3000),
+    invalid: fixed(avoidedRank + 1, Number.MAX_SAFE_INTEGER),
+  },
+  isForgiving: false,
+};
