@@ -153,6 +153,7 @@ export async function publish(
     differences: await withoutSignatures(differences, { tree, local, trust, options }),
     delete: options.delete === true,
     localFiles: local.size,
+    local,
   });
   if (options.dryRun === true) return dryRun({ plan, omissions, local }, options);
   if (plan.changes.length === 0) {

@@ -6,6 +6,9 @@
  */
 
 import type { Digest } from "../../core/base/index.ts";
+import type { Splice } from "./splice.ts";
+
+export { type Extent, extentsOfSplice, fillExtents, type Splice } from "./splice.ts";
 
 /** An open file. Positions and lengths are in bytes. */
 export interface OpenFile {
@@ -128,13 +131,6 @@ export interface PartialBlob {
    * partial file of its own, so that an unfinished one does not block others.
    */
   readonly by?: string;
-}
-
-/** A delta against the stored blob `digest`: the new blob reuses its first `prefix` and last `suffix` bytes. */
-export interface Splice {
-  readonly digest: Digest;
-  readonly prefix: number;
-  readonly suffix: number;
 }
 
 /**

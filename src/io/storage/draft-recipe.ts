@@ -2,10 +2,15 @@ import { link, open, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { Digest } from "../../core/base/index.ts";
 import { syncDirectory, writeFully } from "../files/index.ts";
-import { BlobError, type Splice } from "../ports/index.ts";
+import {
+  BlobError,
+  type Extent,
+  extentsOfSplice,
+  fillExtents,
+  type Splice,
+} from "../ports/index.ts";
 import { type BlobFile, type BlobHasher, hashPrefix, ioBytes } from "./checksums.ts";
 import {
-  type Extent,
   encodeExtents,
   RecipeFile,
   recipeFiles,
@@ -28,13 +33,16 @@ interface DraftOptions {
 export class DraftRecipe {
   readonly #options: DraftOptions;
   readonly #previousExtents: readonly Extent[];
+  /** The blob in terms of the earlier blob. */
+  readonly #delta: readonly Extent[];
   readonly #extents: readonly Extent[];
 
   private constructor(
     options: DraftOptions,
     previousExtents: readonly Extent[],
-    extents: readonly Extent[],
+    { delta, extents }: Readonly<Record<"delta" | "extents", readonly Extent[]>>,
   ) {
+    this.#delta = delta;
     this.#options = options;
     this.#previousExtents = previousExtents;
     this.#extents = extents;
@@ -50,10 +58,12 @@ export class DraftRecipe {
     try {
       const baseBytes = (await stat(base)).size;
       const previousExtents = recipeExtents ?? [{ length: baseBytes, baseAt: 0 }];
-      const extents = splicedExtents(previousExtents, splice, { size, baseBytes });
+      const delta = extentsOfSplice(splice, { size, baseSize: totalExtentLength(previousExtents) });
+      if (delta === undefined) return undefined;
+      const extents = splicedExtents(previousExtents, delta, { size, baseBytes });
       if (extents === undefined) return undefined;
       await link(base, recipeFiles(path).base);
-      return new DraftRecipe(options, previousExtents, extents);
+      return new DraftRecipe(options, previousExtents, { delta, extents });
     } catch (error) {
       if (error instanceof Error && "syscall" in error) return undefined;
       throw error;
@@ -65,7 +75,7 @@ export class DraftRecipe {
    * meantime; `undefined` if `middle` ends early. Throws BLOB_CORRUPT if `middle` is too long.
    */
   async write(middle: AsyncIterable<Uint8Array>): Promise<BlobHasher | undefined> {
-    const { digest, size, splice, path } = this.#options;
+    const { digest, size, path } = this.#options;
     const handle = await open(recipeFiles(path).recipe, "wx", 0o600);
     let offset = 0;
     const append = async (piece: Uint8Array): Promise<void> => {
@@ -74,9 +84,10 @@ export class DraftRecipe {
     };
     try {
       await append(encodeExtents(this.#extents));
-      for await (const piece of this.#previousLiteralBytes(0, splice.prefix)) await append(piece);
-      const end = offset + size - splice.prefix - splice.suffix;
-      for await (const piece of middle) {
+      const literals = this.#extents.filter(({ baseAt }) => baseAt === undefined);
+      const end = offset + totalExtentLength(literals);
+      const copy = (from: number, to: number) => this.#previousLiteralBytes(from, to);
+      for await (const piece of fillExtents(this.#delta, middle, copy)) {
         if (offset + piece.length <= end) await append(piece);
         else
           throw new BlobError(
@@ -86,12 +97,6 @@ export class DraftRecipe {
           );
       }
       if (offset < end) return undefined;
-      const previousSize = totalExtentLength(this.#previousExtents);
-      for await (const piece of this.#previousLiteralBytes(
-        previousSize - splice.suffix,
-        previousSize,
-      ))
-        await append(piece);
       await handle.sync();
     } finally {
       await handle.close();

@@ -167,7 +167,8 @@ export class LargeBlobs {
       await rm(this.files.path(blob.digest), { force: true });
       await draft.moveTo(this.files.path(blob.digest));
       await this.files.syncNames();
-      this.splices.set(blob.digest, blob.splice);
+      // Other hosts find copies themselves, so that no host passes on a claim that it cannot bound.
+      if (blob.splice.copies === undefined) this.splices.set(blob.digest, blob.splice);
     };
     await this.#complete(blob, { sums, index, commit, discard: () => draft.discard() });
     return true;

@@ -2,17 +2,10 @@ import { constants } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { crc32 } from "node:zlib";
 import { assert, bigEndian, type Digest, readBigEndian } from "../../core/base/index.ts";
-import { BlobError, type Splice } from "../ports/index.ts";
+import { BlobError, type Extent } from "../ports/index.ts";
 import type { BlobFile } from "./checksums.ts";
 
-/**
- * A recipe stores a large blob as a delta against a base file, as a list of extents. An extent is a contiguous range of
- * the blob: either a copy of the base from `baseAt` on, or literal bytes in the recipe itself.
- */
-export interface Extent {
-  readonly length: number;
-  readonly baseAt?: number | undefined;
-}
+// A recipe stores a large blob as a list of extents: copies of a base file, and literal bytes in the recipe itself.
 
 const version = 1;
 const extentsMax = 1024;
@@ -49,23 +42,20 @@ export function sliceExtents(
 }
 
 /**
- * Returns the extents of a blob of `size` bytes that shares its prefix and suffix with the blob that `previous`
+ * Returns the extents of a blob of `size` bytes, given its `delta` against the blob that `previous`
  * describes. Both have the same base, of `baseBytes`, so recipes never form delta chains. Returns `undefined` if a
  * whole file is better.
  */
 export function splicedExtents(
   previous: readonly Extent[],
-  { prefix, suffix }: Pick<Splice, "prefix" | "suffix">,
+  delta: readonly Extent[],
   { size, baseBytes }: { readonly size: number; readonly baseBytes: number },
 ): readonly Extent[] | undefined {
-  const [previousSize, middle] = [totalExtentLength(previous), size - prefix - suffix];
-  if (middle < 0 || middle > middleBytesMax || Math.max(prefix, suffix) > previousSize)
-    return undefined;
-  const spliced: Extent[] = [
-    ...sliceExtents(previous, 0, prefix),
-    { length: middle },
-    ...sliceExtents(previous, previousSize - suffix, previousSize),
-  ];
+  const middle = totalExtentLength(delta.filter(({ baseAt }) => baseAt === undefined));
+  if (middle > middleBytesMax) return undefined;
+  const spliced = delta.flatMap(({ length, baseAt }): Extent[] =>
+    baseAt === undefined ? [{ length }] : sliceExtents(previous, baseAt, baseAt + length),
+  );
   const extents: Extent[] = [];
   for (const { length, baseAt } of spliced) {
     const last = extents.at(-1);

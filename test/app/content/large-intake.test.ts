@@ -16,6 +16,8 @@ import {
   type NeighbourHost,
   neighbourRoutes,
 } from "../../../src/app/host/gateway/index.ts";
+import { decodeCopies, rangesBetween } from "../../../src/app/shared/api/index.ts";
+import { cutContent } from "../../../src/app/shared/chunk-sums/index.ts";
 import { chunksDigest } from "../../../src/core/mirror/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
@@ -131,6 +133,49 @@ describe("a new version of a stored blob", () => {
     });
     assert.deepEqual([bytes, tells], [next.length, undefined]);
   });
+});
+
+test("a source that lies about copies costs one attempt, and never a wrong blob", async (t) => {
+  const next = Buffer.concat([content.subarray(MiB), bytesOf(3, 1000), content.subarray(0, MiB)]);
+  const blob = { digest: digestOf(next), size: next.length };
+  const there = await storeOf(t);
+  await there.putLarge({ ...blob, offset: 0 }, inPieces(next));
+  const { chunkBytes, sums = [] } = (await there.sums(blob.digest)) ?? {};
+  const cutsOf = async (bytes: Buffer): Promise<Buffer> => {
+    const numbers = (await cutContent(inPieces(bytes), 13)).flatMap((cut) => [cut.length, cut.sum]);
+    return Buffer.from(Uint32Array.from(numbers).buffer).swap32();
+  };
+  const cuts = await cutsOf(next);
+  const lies: Record<string, { cuts?: Buffer; rest?: (bytes: Buffer) => Buffer }> = {
+    none: {},
+    "a malformed list": { cuts: Buffer.from("not a list") },
+    "another blob's list": { cuts: await cutsOf(Buffer.concat([content, Buffer.alloc(1000)])) },
+    "wrong bytes": { rest: (bytes) => Buffer.alloc(bytes.length) },
+    "too many bytes": { rest: (bytes) => Buffer.concat([bytes, bytes]) },
+  };
+  for (const [name, lie] of Object.entries(lies)) {
+    const source = await sourceOf(t, ({ pathname, searchParams }) => {
+      if (pathname.endsWith("/sums"))
+        return JSON.stringify({ ...blob, chunkBytes, sums: Buffer.from(sums).toString("base64") });
+      if (pathname.endsWith("/cuts")) return lie.cuts ?? cuts;
+      const copies = decodeCopies(searchParams.get("copies"));
+      if (copies === undefined) return next;
+      const ranges = rangesBetween(copies, next.length);
+      const rest = Buffer.concat(ranges.map(({ start, end }) => next.subarray(start, end)));
+      return lie.rest?.(rest) ?? rest;
+    });
+    const blobs = await storeOf(t);
+    await blobs.putLarge(whole, inPieces(content));
+    let bytes = 0;
+    const onBytes = (_: string, more: number): void => {
+      bytes += more;
+    };
+    const [log, { signal }] = [{ debug: () => undefined } as never, new AbortController()];
+    const fetcher = new LargeContent({ blobs, log, signal, onBytes });
+    await fetcher.fetch(source, { ...blob, base: whole.digest }, { timeoutMs: 20_000 });
+    assert.ok(next.equals(await blobs.read(blob.digest)), name);
+    assert.ok(name === "none" ? bytes < 100_000 : bytes === next.length, `${name}: ${bytes}`);
+  }
 });
 
 test("parts are sent right through shared buffers, of a stored blob and of an arriving one", async (t) => {

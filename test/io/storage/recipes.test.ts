@@ -108,11 +108,10 @@ describe("a large blob that differs little from a stored one", () => {
     const pieces = (count: number) =>
       Array.from({ length: count }, () => ({ length: 9, baseAt: 0 }));
     const appended = (count: number) =>
-      splicedExtents(
-        pieces(count),
-        { prefix: 9 * count, suffix: 0 },
-        { size: 9 * count + 1, baseBytes: 9 },
-      );
+      splicedExtents(pieces(count), [{ length: 9 * count, baseAt: 0 }, { length: 1 }], {
+        size: 9 * count + 1,
+        baseBytes: 9,
+      });
     assert.deepEqual([appended(1023)?.length, appended(1024)], [1024, undefined]);
   });
 

@@ -45,7 +45,7 @@ export class Publisher {
     const head = await client.newestHead().catch(() => undefined);
     const differences = await client.differences(head, tree, local);
     const baseHeight = head?.height ?? 0;
-    const plan = planPublish({ tree, baseHeight, differences, delete: true });
+    const plan = planPublish({ tree, baseHeight, differences, delete: true, local });
     const { trust, key } = this;
     const { verified } = await publishChanges({ trust, writers, signer: key.signer, plan, local });
     return verified.height;

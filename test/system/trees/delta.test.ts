@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import { createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { encodeCopies } from "../../../src/app/shared/api/index.ts";
 import { ChunkSums } from "../../../src/app/shared/chunk-sums/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { signFetchRequest } from "../../../src/core/mirror/index.ts";
@@ -96,6 +97,38 @@ describe("large files that changed in part", () => {
         (await readdir(join(host.home, "data", "blobs", "large"))).includes(recipe),
         host.name,
       );
+  });
+
+  test("after two insertions far apart, every link carries little, also under a new name", async (t) => {
+    const source = join(net.directory, "images");
+    await mkdir(source);
+    let bytes = randomBytes(8 * fetchedMax);
+    await writeFile(join(source, "image-1.2.iso"), bytes);
+    await net.agree(await publisher.publish(source, "images"), 30_000);
+    for (const name of ["image-1.2.iso", "image-1.3.iso", "image-2.0.iso"]) {
+      const before = await Promise.all(hosts.map(fetched));
+      const [a, b] = [500_000, bytes.length - 500_000];
+      bytes = Buffer.concat([
+        bytes.subarray(0, a),
+        randomBytes(1024),
+        bytes.subarray(a, b),
+        randomBytes(1024),
+        bytes.subarray(b),
+      ]);
+      await writeFile(join(source, name), bytes);
+      if (name === "image-2.0.iso") await rm(join(source, "image-1.3.iso"));
+      await net.agree(await publisher.publish(source, "images"), 30_000);
+      const sums = (await Promise.all(hosts.map(fetched))).map((sum, i) => sum - (before[i] ?? 0));
+      t.diagnostic(`${name}: ${sums.join(", ")} bytes fetched`);
+      assert.ok(Math.max(...sums) < fetchedMax, name);
+      for (const { host, http } of hosts) {
+        const served = await (await fetch(`${http}/images/${name}`)).arrayBuffer();
+        assert.ok(bytes.equals(Buffer.from(served)), host.name);
+        // The writer that received the upload has a small recipe only if the publisher sent a small delta.
+        const recipe = join(host.home, "data", "blobs", "large", `${sha256(bytes)}.recipe`);
+        assert.ok((await stat(recipe)).size < fetchedMax, host.name);
+      }
+    }
   });
 
   test("a writer with followers lists the chunks of a new file without reading it again", async () => {
@@ -227,6 +260,19 @@ describe("large files that changed in part", () => {
       [`base=${old}&prefix=0&suffix=99999999999`, bytes, "INCOMPLETE"],
       [`base=${digest}&prefix=1&suffix=0`, bytes.subarray(1), "INCOMPLETE"],
       [`base=${old}&prefix=-1&suffix=0`, bytes, "BAD_REQUEST"],
+      [`base=${old}&prefix=0&suffix=0&copies=x`, bytes, "BAD_REQUEST"],
+      ...[
+        { at: 0, baseAt: 0, length: 1000 },
+        { at: 0, baseAt: 2 ** 47, length: 1000 },
+        { at: 2 ** 47, baseAt: 0, length: 1000 },
+      ].map(
+        (copy) =>
+          [
+            `base=${old}&prefix=0&suffix=0&copies=${encodeCopies([copy])}`,
+            bytes.subarray(1000),
+            "BLOB_CORRUPT",
+          ] as const,
+      ),
       ["base=zz&prefix=1&suffix=0", bytes, "BAD_REQUEST"],
     ];
     for (const [query, body, code] of cases) {

@@ -26,9 +26,10 @@ export {
   type PublishedEmbargo,
   publishEmbargoed,
 } from "./publish/embargo.ts";
+export { fetchCuts, findCopies, totalLength } from "./publish/find-copies.ts";
 export { LocalTreeError } from "./publish/local-error.ts";
 export { type LocalLeaf, scanDirectory, scanFile } from "./publish/local-tree.ts";
-export { claimedOverlap, findOverlap, type ReadLocal } from "./publish/overlap.ts";
+export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./publish/overlap.ts";
 export {
   directoriesAbove,
   matchesLocalAfterPublish,
@@ -49,6 +50,7 @@ export {
   RefusedError,
   resubmit,
 } from "./publish/publish.ts";
+export { renamedBases } from "./publish/renamed-bases.ts";
 export { ScanCache } from "./publish/scan-cache.ts";
 export { shareRecipients } from "./publish/share-keys.ts";
 export type { PublishProgress } from "./publish/upload.ts";

@@ -1,8 +1,24 @@
 import { Readable } from "node:stream";
 import type { Digest } from "../../../core/base/index.ts";
-import { BlobError, type BlobStore } from "../../../io/ports/index.ts";
-import { claimedOverlap, findOverlap, type ReadLocal } from "../../client/trees/index.ts";
-import { blobRoute, call, callStreaming, sumsEndpoint } from "../../shared/api/index.ts";
+import { BlobError, type BlobStore, type Splice } from "../../../io/ports/index.ts";
+import {
+  claimedOverlap,
+  fetchCuts,
+  findCopies,
+  findOverlap,
+  mayShareMore,
+  type ReadLocal,
+  totalLength,
+} from "../../client/trees/index.ts";
+import {
+  type BlobSums,
+  blobRoute,
+  call,
+  callStreaming,
+  encodeCopies,
+  restRoute,
+  sumsEndpoint,
+} from "../../shared/api/index.ts";
 import { enforceMinimumRate, type SsrfGuard } from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
@@ -15,6 +31,8 @@ interface DeltaDownloadOptions {
   readonly signal: AbortSignal;
   readonly ssrfGuard?: SsrfGuard | undefined;
 }
+
+type RequestOptions = SourceTimeouts & Pick<DeltaDownloadOptions, "ssrfGuard">;
 
 /** Fetches blobs as deltas against stored blobs. */
 export class DeltaDownload {
@@ -43,24 +61,24 @@ export class DeltaDownload {
     const sums = await call(source, sumsEndpoint, { digest }, options);
     const baseSize = blobs.size(base);
     if (sums?.size !== size || baseSize === undefined) return false;
-    const { prefix, suffix } =
-      claimedOverlap(sums, { digest: base, size: baseSize }) ??
-      (await findOverlap(sums, { size: baseSize, read: reusingReader(blobs, base) }));
-    if (prefix + suffix === 0 || size - prefix - suffix > changedMax) return false;
-    const end = size - suffix;
-    const headers = { range: `bytes=${prefix}-${end - 1}` };
+    const splice = await findSplice(
+      blobs,
+      { server: source, digest, sums, base, baseSize },
+      options,
+    );
+    const shared = splice.prefix + splice.suffix + totalLength(splice.copies ?? []);
+    if (shared === 0 || size - shared > changedMax) return false;
     const middle =
-      end > prefix
-        ? (await callStreaming(source, blobRoute, { digest }, { ...options, headers })).body
+      shared < size
+        ? await requestRest(source, { digest, size, splice }, options)
         : Readable.from([]);
     try {
-      const splice = { digest: base, prefix, suffix };
       await putSpliced(
         blobs,
         { digest, size, offset: 0, splice },
         enforceMinimumRate(middle, minimumRateFor(timeouts, "large")),
       );
-      onBytes(source, end - prefix);
+      onBytes(source, size - shared);
       return true;
     } catch (error) {
       if (!(error instanceof BlobError)) throw error;
@@ -70,6 +88,57 @@ export class DeltaDownload {
       middle.destroy();
     }
   }
+}
+
+/** Compares a source's blob with a stored base: from both ends, and by content-defined chunks if much is left. */
+async function findSplice(
+  blobs: BlobStore,
+  {
+    server,
+    digest,
+    sums,
+    base,
+    baseSize,
+  }: {
+    readonly server: string;
+    readonly digest: Digest;
+    readonly sums: BlobSums;
+    readonly base: Digest;
+    readonly baseSize: number;
+  },
+  options: RequestOptions,
+): Promise<Splice> {
+  const { size } = sums;
+  const overlap =
+    claimedOverlap(sums, { digest: base, size: baseSize }) ??
+    (await findOverlap(sums, { size: baseSize, read: reusingReader(blobs, base) }));
+  const content = () => blobs.lend(base, { start: 0, end: baseSize });
+  const cuts = mayShareMore(overlap, [size, baseSize])
+    ? await fetchCuts({ server, digest, size }, content, options)
+    : undefined;
+  const copies = cuts === undefined ? [] : findCopies(cuts.remote, cuts.local);
+  return totalLength(copies) > overlap.prefix + overlap.suffix
+    ? { digest: base, prefix: 0, suffix: 0, copies }
+    : { digest: base, ...overlap };
+}
+
+/** Requests the bytes of a blob that a splice does not copy. The caller must destroy the body. */
+async function requestRest(
+  source: string,
+  {
+    digest,
+    size,
+    splice,
+  }: { readonly digest: Digest; readonly size: number; readonly splice: Splice },
+  options: RequestOptions,
+): Promise<Readable> {
+  const { prefix, suffix, copies } = splice;
+  if (copies !== undefined)
+    return (
+      await callStreaming(source, restRoute, { digest, copies: encodeCopies(copies) }, options)
+    ).body;
+  const headers = { range: `bytes=${prefix}-${size - suffix - 1}` };
+  return (await callStreaming(source, blobRoute, { digest }, { ...options, headers })).body;
 }
 
 /** Returns a reader for ranges of a blob. Each read overwrites the buffer of the previous one. */

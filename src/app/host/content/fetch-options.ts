@@ -1,6 +1,7 @@
 import { type Digest, limits, type Steps } from "../../../core/base/index.ts";
 import type { ChangeList } from "../../../core/mirror/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
+import { renamedBases } from "../../client/trees/index.ts";
 import { defaultTimeoutMs, type MinimumRate, minBytesPerMs } from "../../shared/http/index.ts";
 import type { Piece } from "./pieces.ts";
 
@@ -93,7 +94,7 @@ export function* needsByDigest(
 
 /** Returns the earlier version of each large file of an update: most of its bytes may be the same. */
 export function findBases(changes: ChangeList, before: PreviousDigest): Bases {
-  const bases = new Map<Digest, Digest>();
+  const bases = renamedBases(changes.changes, (path) => before(changes.tree, path));
   for (const { path, leaf } of changes.changes) {
     if (leaf?.kind !== "file" || leaf.size <= limits.packedBlobBytesMax) continue;
     const previous = before(changes.tree, path);

@@ -1,26 +1,26 @@
-import type { BlobStore, PartialBlob, Splice } from "../../../io/ports/index.ts";
+import {
+  BlobError,
+  type BlobStore,
+  extentsOfSplice,
+  fillExtents,
+  type PartialBlob,
+  type Splice,
+} from "../../../io/ports/index.ts";
 
 /**
- * Stores a blob that consists of the prefix of a stored blob, then `middle`, then that blob's suffix. It is stored as a
- * recipe (delta) if possible. See `BlobStore.putLarge`.
+ * Stores a blob that consists of ranges of a stored blob, with the bytes of `middle` between them. It is stored as a
+ * recipe (delta) if possible. See `BlobStore.putLarge`. Throws BLOB_CORRUPT if the splice does not fit the blobs.
  */
 export async function putSpliced(
   blobs: BlobStore,
   { splice, ...blob }: PartialBlob & { readonly splice: Splice },
   middle: AsyncIterable<Uint8Array>,
 ): Promise<boolean> {
+  const baseSize = blobs.size(splice.digest) ?? 0;
+  const extents = extentsOfSplice(splice, { size: blob.size, baseSize });
+  if (extents === undefined)
+    throw new BlobError("BLOB_CORRUPT", blob.digest, `the delta does not fit blob ${blob.digest}`);
   const isStored = blob.offset === 0 ? await blobs.putRecipe?.(blob, splice, middle) : undefined;
-  return isStored ?? blobs.putLarge(blob, spliced(blobs, splice, middle));
-}
-
-/** Yields borrowed buffers: each is valid only until the next one is requested. */
-async function* spliced(
-  blobs: BlobStore,
-  { digest, prefix, suffix }: Splice,
-  middle: AsyncIterable<Uint8Array>,
-): AsyncGenerator<Uint8Array> {
-  const size = blobs.size(digest) ?? 0;
-  if (prefix > 0) yield* blobs.lend(digest, { start: 0, end: prefix });
-  yield* middle;
-  if (suffix > 0) yield* blobs.lend(digest, { start: size - suffix, end: size });
+  const copy = (start: number, end: number) => blobs.lend(splice.digest, { start, end });
+  return isStored ?? blobs.putLarge(blob, fillExtents(extents, middle, copy));
 }

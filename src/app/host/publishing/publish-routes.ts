@@ -4,6 +4,7 @@ import type { Splice } from "../../../io/ports/index.ts";
 import {
   approveEndpoint,
   changePolicyEndpoint,
+  decodeCopies,
   earlyFetchEndpoint,
   missingBlobsEndpoint,
   openUpdateEndpoint,
@@ -136,7 +137,7 @@ function contentRoutes(
         return refuseCode(
           reply,
           "BAD_REQUEST",
-          "base must be a digest, prefix and suffix numbers of bytes",
+          "base must be a digest, prefix and suffix numbers of bytes, and copies ascending ranges",
         );
       const blob = { digest, offset, ...(base === undefined ? {} : { base }) };
       return sendResult(reply, await uploads.putLarge(id, blob, borrowPieces(request.raw)));
@@ -148,12 +149,15 @@ function parseSplice({
   base,
   prefix,
   suffix,
+  copies: text,
 }: Record<string, string | undefined>): Splice | "bad" | undefined {
   if (base === undefined) return undefined;
   const [first, last] = [Number(prefix), Number(suffix)];
   const isBytes = (count: number): boolean => Number.isSafeInteger(count) && count >= 0;
+  const copies = decodeCopies(text);
+  if (text !== undefined && copies === undefined) return "bad";
   return isDigest(base) && isBytes(first) && isBytes(last)
-    ? { digest: base, prefix: first, suffix: last }
+    ? { digest: base, prefix: first, suffix: last, ...(copies && { copies }) }
     : "bad";
 }
 

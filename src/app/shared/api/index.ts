@@ -16,6 +16,16 @@ export * from "./admin.ts";
 export * from "./broadcast.ts";
 export * from "./content.ts";
 export {
+  type Copy,
+  copiesMax,
+  cutListBytesMax,
+  cutsEndpoint,
+  decodeCopies,
+  encodeCopies,
+  rangesBetween,
+  restRoute,
+} from "./deltas.ts";
+export {
   apiPrefix,
   type CallOptions,
   call,

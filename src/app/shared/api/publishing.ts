@@ -86,10 +86,11 @@ export const uploadOffsetEndpoint: Endpoint<
   parse: (body) => mapObject(body, ({ offset }) => naturalIn(offset)),
 };
 
-/** Where the body of an upload belongs: at an offset, or between the first and last bytes of the blob `base`. */
+/** Where the body of an upload belongs: at an offset, or between the first and last bytes or the `copies` of the blob `base`. */
 export type UploadPosition =
   | { readonly offset: number }
-  | { readonly base: Digest; readonly prefix: number; readonly suffix: number };
+  | { readonly base: Digest; readonly prefix: number; readonly suffix: number }
+  | { readonly base: Digest; readonly prefix: 0; readonly suffix: 0; readonly copies: string };
 
 /** Takes bytes of a large blob. Returns `{ complete }`. */
 export const uploadLargeRoute: Route<{

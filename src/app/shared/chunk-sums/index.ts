@@ -4,3 +4,4 @@
  */
 
 export { ChunkSums } from "./chunk-sums.ts";
+export { type Cut, cutBitsFor, cutContent } from "./content-cuts.ts";

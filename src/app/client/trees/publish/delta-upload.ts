@@ -1,12 +1,24 @@
 import { open } from "node:fs/promises";
 import { type Digest, limits } from "../../../../core/base/index.ts";
 import type { SignedUpdate } from "../../../../core/mirror/index.ts";
-import { call, callStreaming, sumsEndpoint, uploadLargeRoute } from "../../../shared/api/index.ts";
+import {
+  call,
+  callStreaming,
+  encodeCopies,
+  rangesBetween,
+  sumsEndpoint,
+  type UploadPosition,
+  uploadLargeRoute,
+} from "../../../shared/api/index.ts";
 import { discardBody, ServerError } from "../../../shared/http/index.ts";
-import { findOverlap, type ReadLocal } from "./overlap.ts";
+import { fetchCuts, findCopies, totalLength } from "./find-copies.ts";
+import { findOverlap, mayShareMore, type ReadLocal } from "./overlap.ts";
 
 /** Milliseconds that a writer may take to assemble a blob and make it durable. */
 const assembleTimeoutMs = 120_000;
+
+/** A base that is more than this many times as large as the blob is not searched for copies. */
+const baseFactorMax = 8;
 
 /** A blob of an open update, the local file with its content, and a stored blob that probably shares bytes with it. */
 interface DeltaBlob {
@@ -26,7 +38,8 @@ export async function sendDelta(
   { id, digest, size, base, file }: DeltaBlob,
   report: (bytes: number) => void,
 ): Promise<boolean> {
-  const sums = await call(new URL(writer).origin, sumsEndpoint, { digest: base }, { signal }).catch(
+  const server = new URL(writer).origin;
+  const sums = await call(server, sumsEndpoint, { digest: base }, { signal }).catch(
     (error: unknown) => {
       if (error instanceof ServerError) return undefined;
       throw error;
@@ -41,17 +54,38 @@ export async function sendDelta(
     return buffer.subarray(0, bytesRead);
   };
   const { prefix, suffix } = await findOverlap(sums, { size, read }).finally(() => handle.close());
+  const send = async (
+    position: UploadPosition,
+    ranges: ReturnType<typeof rangesBetween>,
+  ): Promise<boolean> => {
+    const body = (async function* () {
+      for (const range of ranges) yield* readRange(file, range, report);
+    })();
+    try {
+      const options = { body, timeoutMs: assembleTimeoutMs, signal };
+      discardBody(
+        (await callStreaming(writer, uploadLargeRoute, { id, digest, position }, options)).body,
+      );
+      return true;
+    } catch (error) {
+      if (error instanceof ServerError && error.status < 500) return false;
+      throw error;
+    }
+  };
+  const content = () => readRange(file, { start: 0, end: size }, () => undefined);
+  // The writer chose the size of the base, so it must not extend the timeout without bound.
+  const cuts =
+    mayShareMore({ prefix, suffix }, [size, sums.size]) && sums.size <= baseFactorMax * size
+      ? await fetchCuts({ server, digest: base, size: sums.size }, content, { signal })
+      : undefined;
+  const copies = cuts === undefined ? [] : findCopies(cuts.local, cuts.remote);
+  if (totalLength(copies) > prefix + suffix)
+    return send(
+      { base, prefix: 0, suffix: 0, copies: encodeCopies(copies) },
+      rangesBetween(copies, size),
+    );
   if (prefix + suffix === 0) return false;
-  const body = readRange(file, { start: prefix, end: size - suffix }, report);
-  const params = { id, digest, position: { base, prefix, suffix } };
-  try {
-    const options = { body, timeoutMs: assembleTimeoutMs, signal };
-    discardBody((await callStreaming(writer, uploadLargeRoute, params, options)).body);
-    return true;
-  } catch (error) {
-    if (error instanceof ServerError && error.status < 500) return false;
-    throw error;
-  }
+  return send({ base, prefix, suffix }, [{ start: prefix, end: size - suffix }]);
 }
 
 /** Reads a range of a file in pieces that reuse one buffer. Reports each piece once the consumer has taken it. */

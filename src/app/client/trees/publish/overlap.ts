@@ -25,6 +25,11 @@ export function claimedOverlap(
   return rest >= 0 && rest <= uncoveredBytesMax ? { prefix, suffix } : undefined;
 }
 
+/** Whether two blobs could share many more bytes than their overlap, so that a search for copies may pay. */
+export function mayShareMore({ prefix, suffix }: Overlap, sizes: readonly number[]): boolean {
+  return Math.min(...sizes) - prefix - suffix > uncoveredBytesMax;
+}
+
 /** Bytes to read at a time, but at least one chunk. */
 const windowBytes = 4 * 1024 * 1024;
 

@@ -1,5 +1,7 @@
 import type { Digest } from "../../../../core/base/index.ts";
 import { type Change, type Difference, fingerprint } from "../../../../core/mirror/index.ts";
+import type { LocalLeaf } from "./local-tree.ts";
+import { renamedBases } from "./renamed-bases.ts";
 
 /** A path is a directory on one side and a file on the other, and deleting is not allowed. */
 class KindChangedError extends Error {
@@ -54,19 +56,21 @@ export function planPublish(options: {
   readonly delete: boolean;
   /** Number of files in the local directory. */
   readonly localFiles?: number;
+  /** The local files. With them, an unchanged file can be the base of a new one with a similar name. */
+  readonly local?: ReadonlyMap<string, LocalLeaf>;
 }): Plan {
   const { tree, baseHeight } = options;
   const added: string[] = [];
   const changed: string[] = [];
   const deleted: string[] = [];
   const changes: Change[] = [];
-  const bases = new Map<Digest, Digest>();
   const kept = new Set<string>();
   const listOf = ({ before, after }: Difference): string[] => {
     if (after === undefined) return deleted;
     return before === undefined ? added : changed;
   };
-  for (const difference of options.differences) {
+  const differences = [...options.differences];
+  for (const difference of differences) {
     const { path, before, after } = difference;
     if (after === undefined && !options.delete) {
       kept.add(path);
@@ -75,11 +79,26 @@ export function planPublish(options: {
     listOf(difference).push(path);
     const expect = before === undefined ? "absent" : fingerprint(before);
     changes.push({ path, leaf: after, expect });
-    if (after?.kind === "file" && before?.kind === "file") bases.set(after.digest, before.digest);
   }
   refuseKindChanges(tree, kept, added);
+  const bases = chooseBases(changes, differences, options.local);
   const before = (options.localFiles ?? 0) - added.length + deleted.length + kept.size;
   return { tree, baseHeight, added, changed, deleted, kept: kept.size, before, changes, bases };
+}
+
+function chooseBases(
+  changes: readonly Change[],
+  differences: readonly Difference[],
+  local: ReadonlyMap<string, LocalLeaf> | undefined,
+): ReadonlyMap<Digest, Digest> {
+  const previous = new Map(differences.map(({ path, before }) => [path, before]));
+  const bases = renamedBases(changes, (path) => {
+    const leaf = previous.has(path) ? previous.get(path) : local?.get(path)?.leaf;
+    return leaf?.kind === "file" ? leaf.digest : undefined;
+  });
+  for (const { before, after } of differences)
+    if (after?.kind === "file" && before?.kind === "file") bases.set(after.digest, before.digest);
+  return bases;
 }
 
 function refuseKindChanges(

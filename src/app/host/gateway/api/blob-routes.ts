@@ -13,12 +13,14 @@ import { clientOf } from "../limits/fair-share.ts";
 import { sendPieces } from "../limits/large-responses.ts";
 import { refuseCode } from "../responses.ts";
 import { ChunkLists } from "./chunk-lists.ts";
+import { deltaRoutes } from "./delta-routes.ts";
 import type { GatewayHost } from "./host-api.ts";
 import { parseHint, relatedNodes } from "./related-nodes.ts";
 
 /** Serves content and directory nodes by digest, individually and in bulk. */
 export function blobRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   const chunkLists = new ChunkLists();
+  deltaRoutes(server, currentHost);
   server.route({
     method: ["GET", "HEAD"],
     url: blobRoute.route,

@@ -1,0 +1,53 @@
+import type { Digest } from "../../../../core/base/index.ts";
+import type { Change } from "../../../../core/mirror/index.ts";
+
+/** A smaller file is not worth the requests that a wrong guess costs, bytes. */
+const renamedBytesMin = 4 * 1024 * 1024;
+/** Most files of an update for which a base is guessed. */
+const guessesMax = 256;
+/** How many of the last numbers in a path are counted down. */
+const numbersMax = 3;
+
+const shapeOf = (path: string): string => path.replaceAll(/\d+/g, "0");
+
+/** Returns the paths in which one of the last numbers is lower by one, the last number first. */
+function predecessorsOf(path: string): readonly string[] {
+  const numbers = [...path.matchAll(/\d{1,15}/g)].filter(([digits]) => Number(digits) > 0);
+  return numbers
+    .slice(-numbersMax)
+    .reverse()
+    .flatMap(({ 0: digits, index }) => {
+      const lower = String(Number(digits) - 1);
+      return [...new Set([lower.padStart(digits.length, "0"), lower])].map(
+        (text) => path.slice(0, index) + text + path.slice(index + digits.length),
+      );
+    });
+}
+
+/**
+ * Guesses the earlier version of each large file at a new path, as `image-1.2.iso` for `image-1.3.iso`: the file whose
+ * path has one number lower by one, or else the only removed file whose path differs just in its numbers. Publishers
+ * and hosts use this one rule, so they agree without a message. `before` gives the content of a path before the update.
+ */
+export function renamedBases(
+  changes: readonly Change[],
+  before: (path: string) => Digest | undefined,
+): Map<Digest, Digest> {
+  const bases = new Map<Digest, Digest>();
+  const large = changes.filter(({ leaf }) => leaf?.kind === "file" && leaf.size >= renamedBytesMin);
+  if (large.length === 0) return bases;
+  const removed = new Map<string, string | undefined>();
+  for (const { path } of changes.filter(({ leaf }) => leaf === undefined)) {
+    const shape = shapeOf(path);
+    removed.set(shape, removed.has(shape) ? undefined : path);
+  }
+  for (const { path, leaf } of large.slice(0, guessesMax)) {
+    if (leaf?.kind !== "file" || before(path) !== undefined) continue;
+    const base = [...predecessorsOf(path), removed.get(shapeOf(path)) ?? []]
+      .flat()
+      .map(before)
+      .find(Boolean);
+    if (base !== undefined && base !== leaf.digest) bases.set(leaf.digest, base);
+  }
+  return bases;
+}
