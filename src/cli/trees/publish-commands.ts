@@ -19,6 +19,7 @@ import {
   refuseSecretFiles,
   ScanCache,
   scanDirectory,
+  sortByResponsiveness,
   type Trust,
   type VerifiedHead,
 } from "../../app/client/trees/index.ts";
@@ -125,6 +126,20 @@ function fetchBaseHead(client: MirrorClient, prefetch?: string): Promise<Verifie
   return pendingHead;
 }
 
+/** How long it is known which writers respond, milliseconds. */
+const rankingValidMs = 5000;
+
+/** Finds the writers that respond while the update is planned, which saves a round trip if planning is quick. */
+function rankWriters(
+  writers: readonly string[],
+): () => Promise<{ readonly writers: readonly string[]; readonly keepOrder: boolean }> {
+  const [startedMs, ranked] = [performance.now(), sortByResponsiveness(writers)];
+  return async () =>
+    performance.now() - startedMs < rankingValidMs
+      ? { writers: await ranked, keepOrder: true }
+      : { writers, keepOrder: false };
+}
+
 /** Options of an import whose bytes the writers check at the source themselves. */
 interface ImportOptions {
   /** Paths that the import has left out already. */
@@ -142,6 +157,7 @@ export async function publish(
   checkTree(tree);
   const { trust, client } = await openClient(options);
   const pendingHead = fetchBaseHead(client, tree);
+  const rankedWriters = rankWriters(selectServers(options, trust));
   const { local, cache, omissions } = await readLocal(directory, options);
   const head = await pendingHead;
   const differences =
@@ -171,11 +187,10 @@ export async function publish(
   await checkReceiptFile(options);
   const upload = new UploadView();
   const [startedAt, untilMs] = [performance.now(), options.embargo];
-  const writers = selectServers(options, trust);
   const { allowPrivateKeys = false } = options;
   const publishOptions = {
     trust,
-    writers,
+    ...(await rankedWriters()),
     signer,
     plan,
     local,
@@ -192,7 +207,11 @@ export async function publish(
     await saveReceipt(sealed, options);
     return printEmbargoed({ plan, omissions }, sealed, { ...options, untilMs });
   }
-  const stopReporting = reportPendingReasons(trust, { tree, publisher: signer.publicKey });
+  const stopReporting = reportPendingReasons(trust, {
+    tree,
+    publisher: signer.publicKey,
+    isUploading: () => upload.isUploading,
+  });
   const publishing = publishChanges({ ...publishOptions, ...witnessOptions(options) });
   const published = await warnIfInterrupted(tree, publishing).finally(() => {
     stopReporting();

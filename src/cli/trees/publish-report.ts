@@ -16,10 +16,14 @@ import type { Omissions } from "./omissions.ts";
 export class UploadView {
   #bar = progressBar("upload", "bytes");
   isToSeveral = false;
+  /** Whether content is being sent. */
+  isUploading = false;
 
   readonly listeners = {
-    onProgress: ({ doneBytes, totalBytes }: PublishProgress): void =>
-      this.#bar.update(doneBytes, totalBytes),
+    onProgress: ({ phase, doneBytes, totalBytes }: PublishProgress): void => {
+      this.isUploading = phase === "upload";
+      this.#bar.update(doneBytes, totalBytes);
+    },
     onLate: (writer: string): void => {
       this.isToSeveral = true;
       this.stop();

@@ -9,6 +9,8 @@ const pollMs = 8000;
 interface AwaitedUpdate {
   readonly tree: string;
   readonly publisher: PublicKey;
+  /** While the upload fills the link, other requests time out although the writers are well. */
+  readonly isUploading: () => boolean;
 }
 
 /** Prints why an update is still pending, each reason once, until the returned function is called. */
@@ -18,7 +20,7 @@ export function reportPendingReasons(trust: EpochTrust, awaited: AwaitedUpdate):
   const watch = async (): Promise<void> => {
     for (;;) {
       await sleep(pollMs, undefined, { signal: stop.signal, ref: false });
-      const reasons = await fetchReasons(trust, awaited).catch((error: Error) => [error.message]);
+      const reasons = await currentReasons(trust, awaited);
       if (stop.signal.aborted) return;
       for (const why of reasons) {
         if (!printed.has(why)) printStderr(`waiting: ${why}`);
@@ -28,6 +30,15 @@ export function reportPendingReasons(trust: EpochTrust, awaited: AwaitedUpdate):
   };
   watch().catch(() => undefined);
   return () => stop.abort();
+}
+
+async function currentReasons(
+  trust: EpochTrust,
+  awaited: AwaitedUpdate,
+): Promise<readonly string[]> {
+  if (awaited.isUploading()) return [];
+  const reasons = await fetchReasons(trust, awaited).catch((error: Error) => [error.message]);
+  return awaited.isUploading() ? [] : reasons;
 }
 
 async function fetchReasons(

@@ -217,7 +217,11 @@ export {
   leavesOf,
   lookup,
 } from "./tree/tree.ts";
-export { readFetchRequest, signFetchRequest } from "./update/fetch-request.ts";
+export {
+  type EarlyFetchRequest,
+  readFetchRequest,
+  signFetchRequest,
+} from "./update/fetch-request.ts";
 export {
   forbiddenPath,
   isTreePattern,

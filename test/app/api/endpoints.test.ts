@@ -30,6 +30,7 @@ const params = {
   ...Object.fromEntries(
     ["id", "host", "name", "path", "tree", "by", "prefix"].map((name) => [name, "a b/c?d#e&f=%"]),
   ),
+  via: ["0123abcd"],
 };
 
 test("the URL of each request matches its route", () => {

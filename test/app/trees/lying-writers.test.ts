@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { afterEach, describe, type TestContext, test } from "node:test";
 import { changePublisher, resubmit } from "../../../src/app/client/trees/index.ts";
 import { Upload } from "../../../src/app/client/trees/publish/upload.ts";
+import { UploadProgress } from "../../../src/app/client/trees/publish/upload-progress.ts";
 import { waitForWitnesses } from "../../../src/app/client/trees/publish/witnesses.ts";
 import { Height, type PublicKey, toBase64 } from "../../../src/core/base/index.ts";
 import { inclusionProof, sha256 } from "../../../src/core/crypto/index.ts";
@@ -154,7 +155,8 @@ test("an upload fails if the writer keeps asking for the same content", async ()
   });
   try {
     const changes = new Uint8Array(7);
-    const upload = new Upload({ update, changes, files, bases: new Map(), onProgress: undefined });
+    const [bases, sizes, progress] = [new Map(), new Map(), new UploadProgress(undefined)];
+    const upload = new Upload({ update, changes, files, bases, sizes, progress });
     await assert.rejects(upload.sendTo(writer, new AbortController()), { code: "INCOMPLETE" });
     assert.equal(lists, 3);
   } finally {

@@ -308,7 +308,7 @@ describe("a client of hostile servers", () => {
 
   test("a writer that refuses updates without reason cannot censor them", async () => {
     for (const status of [400, 403, 409, 413]) {
-      evil.trick = on(/updates/, (_, response) => {
+      evil.trick = on(/updates|uploads/, (_, response) => {
         response.writeHead(status).end(JSON.stringify({ code: "NOT_PERMITTED", message: "no" }));
       });
       assert.ok((await within(10_000, publishThrough([evil.url, honest()]), `${status}`)) > 2);
@@ -316,14 +316,13 @@ describe("a client of hostile servers", () => {
   });
 
   test("a writer that always reports missing content cannot hold up a publisher", async () => {
-    evil.trick = on(/missing/, async (request, response) => {
-      const { bytes } = await evil.pass(request);
-      const { missing } = JSON.parse(bytes.toString()) as { missing: unknown[] };
-      if (missing.length > 0) stuck = missing;
-      response.end(JSON.stringify({ missing: stuck }));
+    let requests = 0;
+    evil.trick = on(/uploads/, (_, response) => {
+      requests++;
+      response.end(JSON.stringify({ state: "open", missing: "AQ==" }));
     });
-    let stuck: unknown[] = [];
     assert.ok((await within(10_000, publishThrough([evil.url, honest()]), "a greedy writer")) > 2);
+    assert.equal(requests, 2);
   });
 
   test("error messages of a server reach the terminal without control characters", async () => {

@@ -165,7 +165,7 @@ describe("large files that changed in part", () => {
     }
   });
 
-  test("other writers fetch a file while the upload of further ones goes on", async () => {
+  test("without the streamed upload, other writers fetch a file while further ones are uploaded", async () => {
     const source = join(net.directory, "several");
     await mkdir(source);
     for (const name of "abc") await writeFile(join(source, name), randomBytes(5_000_000));
@@ -179,6 +179,7 @@ describe("large files that changed in part", () => {
     // It holds the last file back until the others have one.
     const gate = createServer(async (asked, answer) => {
       const { method, headers, url = "" } = asked;
+      if (url.endsWith("/uploads")) return void answer.writeHead(404).end();
       if (method === "PUT" && url.includes("/blobs/") && ++files === 3)
         isEarly = await until(haveFetched, 20_000, "a file is everywhere").then(
           () => true,

@@ -53,7 +53,7 @@ export {
 export { renamedBases } from "./publish/renamed-bases.ts";
 export { ScanCache } from "./publish/scan-cache.ts";
 export { shareRecipients } from "./publish/share-keys.ts";
-export type { PublishProgress } from "./publish/upload.ts";
+export type { PublishProgress } from "./publish/upload-progress.ts";
 export { walkLocal } from "./publish/walk-local.ts";
 export type { WitnessStatus } from "./publish/witnesses.ts";
 export { findRefusal, requestAny, requestQuorum, sortByResponsiveness } from "./read/any-server.ts";

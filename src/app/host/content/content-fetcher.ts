@@ -17,6 +17,7 @@ import {
   needsByDigest,
   noBases,
 } from "./fetch-options.ts";
+import { IncomingRelays } from "./incoming-relays.ts";
 import { offeredListBytesMax } from "./offers.ts";
 import { piecesOf } from "./pieces.ts";
 
@@ -35,6 +36,7 @@ export class ContentFetcher {
   /** Change lists whose content is known to be complete. */
   readonly #complete = new BoundedSet<Digest>(completeMax, "oldest");
   readonly lists: ChangeLists;
+  readonly incoming: IncomingRelays;
   /** Large blobs that are being fetched in parts. Other hosts can already fetch the parts that have arrived. */
   readonly chunked: ChunkedDownloads;
 
@@ -42,6 +44,7 @@ export class ContentFetcher {
     this.#blobs = deps.blobs;
     this.#fetcher = new BlobFetcher(deps);
     this.lists = new ChangeLists(deps.blobs);
+    this.incoming = new IncomingRelays(deps.blobs, deps.sources);
     this.chunked = this.#fetcher.chunked;
   }
 
@@ -92,6 +95,7 @@ export class ContentFetcher {
     ref: ChangesRef,
     { hint, before, need, isWanted = always }: FetchHints,
   ): Promise<EncodedChanges | undefined> {
+    await this.incoming.drain(ref.digest, hint);
     await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint, isWanted });
     if (!isWanted()) return undefined;
     const list = await this.changes(ref, hint).catch((error: unknown) =>
@@ -120,6 +124,7 @@ export class ContentFetcher {
     ref: ChangesRef,
     { before, isWanted, need }: Required<Pick<FetchHints, "before" | "isWanted" | "need">>,
   ): Promise<EncodedChanges | undefined> {
+    await this.incoming.drain(ref.digest, undefined);
     const ifAvailable = (): "best-effort" => "best-effort";
     await this.#fetcher.fetch([[ref.digest, ref.bytes]], { needOf: ifAvailable, isWanted });
     if (!this.#blobs.has(ref.digest)) return undefined;

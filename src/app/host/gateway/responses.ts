@@ -24,6 +24,7 @@ const statusByCode: Readonly<Record<string, number>> = {
   STOPPED: 503,
   TOO_LONG: 413,
   INCOMPLETE: 409,
+  TOO_LATE: 409,
 };
 
 /** Sends an error response with a stable code, from which the status follows. */

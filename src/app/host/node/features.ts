@@ -27,6 +27,8 @@ import {
   PrefetchService,
   type PublishingServices,
   publishRoutes,
+  RelayService,
+  StoredContentReports,
   TimelineService,
   WaitingService,
 } from "../publishing/index.ts";
@@ -186,18 +188,27 @@ export const timeFeature: Feature<{
 
 const publishingFeature: Feature<PublishingServices> = {
   open({ host, storage, role, writer }, use) {
-    const { uploads, nodeKey, verifier } = host;
-    const { network, store, fetcher } = storage;
+    const { uploads, neighbours, nodeKey, verifier } = host;
+    const { network, store, fetcher, intake, content } = storage;
+    const { blobs } = store;
+    const { lists, incoming } = fetcher;
+    const mirrors = (tree: string): boolean =>
+      writer !== undefined || content.retainer.holding.has(tree, "");
+    const deps = { ...storage, role, blobs, lists, incoming };
     const { signer } = use(signingFeature);
     return {
       uploads: writer && uploads,
+      blobs,
+      intake,
+      relays: new RelayService({ ...deps, neighbours, nodeKey, verifier, mirrors }),
+      stored: new StoredContentReports(deps),
       prefetch: new PrefetchService({ network, fetcher, nodeKey, verifier, writer }),
       approvals: new ApprovalService(role, verifier),
       timelines: new TimelineService(storage),
       waiting: new WaitingService({
         network,
         role,
-        blobs: store.blobs,
+        blobs,
         fetcher,
         self: network.writers.find((member) => member.nodeKey === nodeKey.publicKey)?.index,
         witnessReport: (id) => writer?.witnessReport(id),
@@ -205,6 +216,7 @@ const publishingFeature: Feature<PublishingServices> = {
       }),
     };
   },
+  services: ({ relays }) => [relays],
   routes: publishRoutes,
 };
 

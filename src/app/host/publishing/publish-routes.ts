@@ -9,19 +9,26 @@ import {
   missingBlobsEndpoint,
   openUpdateEndpoint,
   pendingEndpoint,
+  relayEndpoint,
+  storedContentEndpoint,
   submitUpdateEndpoint,
   timelineEndpoint,
   uploadBlobsEndpoint,
   uploadChangesEndpoint,
+  uploadEndpoint,
   uploadLargeRoute,
   uploadOffsetEndpoint,
   waitingEndpoint,
 } from "../../shared/api/index.ts";
 import { FairLimiter } from "../../shared/async/index.ts";
-import { borrowPieces } from "../../shared/http/index.ts";
+import { BlobStreamReader, borrowPieces } from "../../shared/http/index.ts";
 import { bodyOf, refuseCode, runFairly, sendResult } from "../gateway/index.ts";
 import type { ApprovalService } from "./approval-service.ts";
 import type { PrefetchService } from "./prefetch-service.ts";
+import { chainHostsMax } from "./relay-sender.ts";
+import type { RelayService } from "./relay-service.ts";
+import type { StoredContentReports } from "./stored-content.ts";
+import { receiveUpload, type StreamedUploadDeps } from "./streamed-upload.ts";
 import type { TimelineService } from "./timeline-service.ts";
 import type { UploadService } from "./upload-service.ts";
 import type { WaitingService } from "./waiting-service.ts";
@@ -35,10 +42,12 @@ type UploadHandler = (
 ) => Promise<FastifyReply>;
 
 /** The services behind the routes for publishers. */
-export interface PublishingServices {
+export interface PublishingServices extends Pick<StreamedUploadDeps, "blobs" | "intake"> {
   /** Only writers have one. */
   readonly uploads: UploadService | undefined;
   readonly prefetch: PrefetchService;
+  readonly relays: RelayService;
+  readonly stored: StoredContentReports;
   readonly approvals: ApprovalService;
   readonly waiting: WaitingService;
   readonly timelines: TimelineService;
@@ -90,6 +99,40 @@ export function publishRoutes(server: FastifyInstance, current: () => Publishing
     sendResult(reply, current().approvals.approve(bodyOf(request))),
   );
   contentRoutes(server, withUploads);
+  streamRoutes(server, current, withUploads);
+}
+
+function streamRoutes(
+  server: FastifyInstance,
+  current: () => PublishingServices,
+  withUploads: (handle: UploadHandler) => Handler,
+): void {
+  server.post(
+    uploadEndpoint.route,
+    withUploads(async ({ uploads }, request, reply) => {
+      const stream = new BlobStreamReader(request.raw);
+      const result = await receiveUpload(stream, { ...current(), uploads });
+      void stream.discard();
+      return sendResult(reply, result);
+    }),
+  );
+  server.post(relayEndpoint.route, async (request, reply) => {
+    const { via: tags = "" } = request.query as { via?: unknown };
+    const via = String(tags).split("-");
+    if (via.length > chainHostsMax || !via.every((tag) => /^[0-9a-f]{8}$/.test(tag)))
+      return refuseCode(reply, "BAD_REQUEST", `via must list 1 to ${chainHostsMax} host tags`);
+    const stream = new BlobStreamReader(request.raw);
+    const abort = (): void => void request.raw.destroy();
+    const result = await current().relays.receive({ stream, via, abort });
+    void stream.discard();
+    return sendResult(reply, result);
+  });
+  server.get(storedContentEndpoint.route, async (request, reply) => {
+    const { id } = request.params as { id: string };
+    const report = isDigest(id) ? await current().stored.report(id) : undefined;
+    if (report === undefined) return refuseCode(reply, "NOT_FOUND", "no such update is pending");
+    return sendResult(reply, ok(report));
+  });
 }
 
 function timelineRoute(server: FastifyInstance, current: () => TimelineService): void {

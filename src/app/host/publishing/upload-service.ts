@@ -8,10 +8,9 @@ import {
   type Result,
 } from "../../../core/base/index.ts";
 import { type Network, supportsEmbargoes } from "../../../core/committee/index.ts";
-import { sha256, type Verifier } from "../../../core/crypto/index.ts";
+import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   blobsOf,
-  EncodedChanges,
   embargoRefusal,
   messageKinds,
   type OutcomeCode,
@@ -21,11 +20,12 @@ import {
   type UpdateRecord,
 } from "../../../core/mirror/index.ts";
 import { groupsOf } from "../../../core/split/index.ts";
-import { BlobError, type BlobStore, type Splice, StorageError } from "../../../io/ports/index.ts";
+import type { BlobStore, Splice } from "../../../io/ports/index.ts";
 import { Quota, runInSlices } from "../../shared/async/index.ts";
-import { readAll, readBulk, ServerError } from "../../shared/http/index.ts";
+import { readBulk } from "../../shared/http/index.ts";
 import { type ChangeLists, missingBlobs, putSpliced } from "../content/index.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
+import { catchUploadErrors, receiveChanges } from "./receive-changes.ts";
 import { freeUploadSlot, type OpenUpload } from "./upload-quota.ts";
 
 /** Bytes of change lists that are being received concurrently: per publisher, and in all. */
@@ -168,7 +168,7 @@ export class UploadService {
   }
 
   /** Returns an open upload, and marks it as the most recently used. */
-  #find(id: Digest): Result<OpenUpload> {
+  find(id: Digest): Result<OpenUpload> {
     const upload = this.#open.get(id);
     if (upload === undefined)
       return fail("NOT_OPEN", "no such update is open on this writer; send its record first");
@@ -181,15 +181,16 @@ export class UploadService {
     id: Digest,
     content: AsyncIterable<Uint8Array>,
   ): Promise<Result<{ readonly blobs: number }>> {
-    const upload = this.#find(id);
+    const upload = this.find(id);
     if (!upload.ok) return upload;
-    const { publisher, changes } = upload.value.update.record;
+    const { publisher, changes, tree } = upload.value.update.record;
     if (!this.#listQuota.reserve(publisher, changes.bytes))
       return fail("BUSY", "this writer is receiving too many change lists; retry later");
     try {
-      const list = await receiveChanges(upload.value, content, this.#blobs);
-      if (!list.ok) return list;
-      this.#lists.add(changes.digest, list.value);
+      const expected = { changes, tree, owner: ownerOf(upload.value) };
+      const sizes = await receiveChanges(expected, content, this.#currentDeps());
+      if (!sizes.ok) return sizes;
+      upload.value.blobs = sizes.value;
     } finally {
       this.#listQuota.release(publisher, changes.bytes);
     }
@@ -201,7 +202,7 @@ export class UploadService {
     id: Digest,
     limit: number,
   ): Promise<Result<readonly { readonly digest: Digest; readonly size: number }[]>> {
-    const upload = this.#find(id);
+    const upload = this.find(id);
     if (!upload.ok) return upload;
     const { blobs = [], completeUntil: from } = upload.value;
     const options = { from, limit };
@@ -214,7 +215,7 @@ export class UploadService {
     id: Digest,
     content: AsyncIterable<Uint8Array>,
   ): Promise<Result<{ readonly stored: number }>> {
-    const upload = this.#find(id);
+    const upload = this.find(id);
     return upload.ok ? receiveBlobs(upload.value, content, this.#blobs) : upload;
   }
 
@@ -227,7 +228,7 @@ export class UploadService {
     }: { readonly digest: Digest; readonly offset: number; readonly base?: Splice },
     content: AsyncIterable<Uint8Array>,
   ): Promise<Result<{ readonly complete: boolean }>> {
-    const upload = this.#find(id);
+    const upload = this.find(id);
     if (!upload.ok) return upload;
     const size = upload.value.blobs?.get(digest);
     if (size === undefined) return fail("NOT_NAMED", "the update does not name this blob");
@@ -242,7 +243,7 @@ export class UploadService {
   }
 
   async offset(id: Digest, digest: Digest): Promise<Result<number>> {
-    const upload = this.#find(id);
+    const upload = this.find(id);
     if (!upload.ok) return upload;
     const partialSize = (): Promise<number> =>
       this.#blobs.partialSize(digest, ownerOf(upload.value));
@@ -253,7 +254,7 @@ export class UploadService {
     const isRepeated =
       !this.#open.has(id) && (this.#submitted.has(id) || this.#writer.state.pending.has(id));
     if (isRepeated || this.#writer.hasOutcome(id)) return ok({ state: "ordered" });
-    const upload = this.#find(id);
+    const upload = this.find(id);
     if (!upload.ok) return upload;
     const fault = await this.#checkComplete(upload.value);
     if (fault !== undefined) {
@@ -323,58 +324,9 @@ const embargoFaults: Partial<Record<OutcomeCode, readonly [code: string, detail:
   refused: ["NOT_PENDING", "no such embargo is pending; see: smalti embargo ls"],
 };
 
-/** Turns errors in a publisher's bytes into faults. Rethrows storage errors, which are not the publisher's fault. */
-async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Promise<Result<T>> {
-  try {
-    return await work();
-  } catch (error) {
-    if (error instanceof BlobError) return fail(error.code, error.message);
-    if (error instanceof ServerError) return fail(error.code, error.message);
-    if (error instanceof StorageError) throw error;
-    // All other errors come from a body that is cut short or malformed.
-    return fail("BAD_REQUEST", error instanceof Error ? error.message : String(error));
-  }
-}
-
-async function receiveChanges(
-  upload: OpenUpload,
-  content: AsyncIterable<Uint8Array>,
-  blobs: BlobStore,
-): Promise<Result<EncodedChanges>> {
-  const { changes, tree } = upload.update.record;
-  const max = Math.min(changes.bytes, limits.changeListBytesMax);
-  const body = await catchUploadErrors(async () => ok(await readAll(content, max, "change list")));
-  if (!body.ok) return body;
-  const bytes = body.value;
-  if (bytes.length !== changes.bytes || sha256(bytes) !== changes.digest) {
-    return fail("BLOB_CORRUPT", "the bytes are not the change list that the record names");
-  }
-  const list = new EncodedChanges(bytes);
-  const decoded = await runInSlices(list.read());
-  if (!decoded.ok) return decoded;
-  if (decoded.value.tree !== tree)
-    return fail("BAD_TREE", "record and change list name different trees");
-  return catchUploadErrors(async () => {
-    await storeBlob(blobs, { digest: changes.digest, bytes, by: ownerOf(upload) });
-    upload.blobs = blobsOf(decoded.value);
-    return ok(list);
-  });
-}
-
 /** Returns the owner of partial blobs. Each belongs to one publisher, so no publisher depends on another's upload. */
-function ownerOf({ update }: OpenUpload): string {
+export function ownerOf({ update }: OpenUpload): string {
   return update.record.publisher.slice(0, 32);
-}
-
-async function storeBlob(
-  blobs: BlobStore,
-  { digest, bytes, by }: { readonly digest: Digest; readonly bytes: Uint8Array; by: string },
-): Promise<void> {
-  if (bytes.length <= limits.packedBlobBytesMax) return blobs.putSmall([{ digest, bytes }]);
-  const chunks = (async function* () {
-    yield bytes;
-  })();
-  await blobs.putLarge({ digest, size: bytes.length, offset: 0, by }, chunks);
 }
 
 async function receiveBlobs(

@@ -43,3 +43,4 @@ export * from "./following.ts";
 export * from "./publishing.ts";
 export * from "./state.ts";
 export * from "./trees.ts";
+export * from "./uploads.ts";

@@ -9,6 +9,13 @@
  * - `ssrf-guard.ts` keeps URLs that others chose out of private networks (SSRF).
  */
 
+export {
+  type BlobItem,
+  BlobStreamReader,
+  frameOf,
+  itemHeaderBytes,
+  writeItemHeader,
+} from "./blob-stream.ts";
 export { borrowPieces, freeBuffer } from "./borrowed-buffers.ts";
 export { authHeaderFor, extractCredentials } from "./credentials.ts";
 export { discardBody, type HttpResponse } from "./exchange.ts";

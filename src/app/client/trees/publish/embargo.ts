@@ -32,7 +32,7 @@ import type { Plan } from "./plan.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
 import { type Published, publishChanges } from "./publish.ts";
 import { shareRecipients } from "./share-keys.ts";
-import type { PublishProgress } from "./upload.ts";
+import type { PublishProgress } from "./upload-progress.ts";
 
 /** The ciphertext is stored as a tree of files of this length, so that it reveals only its total size. */
 const partBytes = 64 * 1024 * 1024;

@@ -1,9 +1,17 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { CodedError, type Digest, toBase64 } from "../../../../core/base/index.ts";
+import {
+  CodedError,
+  compareText,
+  type Digest,
+  runToEnd,
+  toBase64,
+} from "../../../../core/base/index.ts";
 import type { Signer } from "../../../../core/crypto/index.ts";
 import {
+  type Change,
   changesDigest,
+  EncodedChanges,
   encodeChanges,
   type SignedUpdate,
   signPolicy,
@@ -18,7 +26,13 @@ import {
   updateStatusEndpoint,
   urlAt,
 } from "../../../shared/api/index.ts";
-import { fanOut, OrderedSelector, ServerError } from "../../../shared/http/index.ts";
+import {
+  fanOut,
+  linkedAbort,
+  minBytesPerMs,
+  OrderedSelector,
+  ServerError,
+} from "../../../shared/http/index.ts";
 import { agreedRefusal, requestAny, sortByResponsiveness } from "../read/any-server.ts";
 import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { EarlyFetches } from "./early-fetches.ts";
@@ -27,7 +41,10 @@ import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
 import { policyVersion } from "./policy-version.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
-import { type PublishProgress, settleTimeoutMs, Upload } from "./upload.ts";
+import { type Replication, untilStalled } from "./replication.ts";
+import { settleTimeoutMs } from "./stepwise-upload.ts";
+import { Upload } from "./upload.ts";
+import { type PublishProgress, UploadProgress } from "./upload-progress.ts";
 import { NotWitnessedError, type WitnessStatus, waitForWitnesses } from "./witnesses.ts";
 
 /** Another publisher changed the same paths first. Nothing of this update was applied. */
@@ -93,9 +110,12 @@ const receiptPollMs = 100;
 
 /**
  * A writer counts as slow once the receipt takes `factor` times as long as the submission, plus `extraMs` milliseconds.
- * It may be withholding the update or its content from the other writers.
+ * It may be withholding the update or its content from the other writers. That is checked again every `everyMs`
+ * milliseconds for as long as they fetch the content at the minimum rate.
  */
-const slowWriter = { factor: 4, extraMs: 3000 };
+const slowWriter = { factor: 4, extraMs: 3000, everyMs: 30_000 };
+/** Bytes of a change list that the slowest writer executes per millisecond. */
+const executedBytesPerMs = 100;
 
 /**
  * Publishes changes through the first of `writers` that accepts them. If that writer fails or is slow, the same signed
@@ -108,6 +128,8 @@ const slowWriter = { factor: 4, extraMs: 3000 };
 export async function publishChanges(options: {
   readonly trust: Trust;
   readonly writers: readonly string[];
+  /** Whether to try `writers` in the given order. By default, a round trip finds those that respond. */
+  readonly keepOrder?: boolean;
   readonly signer: Signer;
   readonly plan: Pick<Plan, "tree" | "baseHeight" | "changes"> & Partial<Pick<Plan, "bases">>;
   readonly local: ReadonlyMap<string, LocalLeaf>;
@@ -142,19 +164,24 @@ export async function publishChanges(options: {
     ...(embargo === undefined ? {} : { embargo }),
   };
   const update = signUpdate(record, signer);
+  const progress = new UploadProgress(options.onProgress);
+  const sizes = sizesOf(plan.changes);
   const upload = new Upload({
     update,
     changes,
+    sizes,
+    signer,
     files: filesByDigest(options.local),
     bases: plan.bases ?? new Map(),
-    onProgress: options.onProgress,
+    progress,
   });
-  const writers = await sortByResponsiveness(options.writers);
+  const writers =
+    options.keepOrder === true ? options.writers : await sortByResponsiveness(options.writers);
   const { id } = update;
   const onSlowWriter = options.onSlowWriter ?? options.onLate;
   const published = await submitWithFailover(
     trust,
-    { writers, id, onSlowWriter },
+    { writers, id, onSlowWriter, bytes: bytesOf(changes, sizes) },
     async (writer, signal) => {
       const others = writers.filter((other) => other !== writer);
       const earlyFetches = new EarlyFetches({ record: update.record, plan, signer, others });
@@ -176,16 +203,29 @@ export async function publishChanges(options: {
     const changed = plan.changes.flatMap(({ path }) => options.local.get(path) ?? []);
     throw (await findChanged(changed).catch(() => undefined)) ?? error;
   });
-  options.onProgress?.({
-    phase: "done",
-    doneBytes: upload.doneBytes,
-    totalBytes: upload.doneBytes,
-    writer: published.writer,
-  });
+  progress.enter("done", published.writer);
   const { outcome, conflicts } = published.verified;
   if (outcome === "conflict") throw new ConflictError(plan.tree, conflicts);
   if (outcome !== "published") throw new RefusedError(outcome);
-  return { ...published, uploadedBytes: upload.doneBytes };
+  return { ...published, uploadedBytes: progress.doneBytes };
+}
+
+/** Returns digest → size of the distinct blobs of some changes, in the order of their encoded list. */
+function sizesOf(changes: readonly Change[]): ReadonlyMap<Digest, number> {
+  const sizes = new Map<Digest, number>();
+  for (const { leaf } of changes.toSorted((a, b) => compareText(a.path, b.path)))
+    if (leaf?.kind === "file") sizes.set(leaf.digest, leaf.size);
+  return sizes;
+}
+
+/** Size of an update's change list, and of the list and the blobs together. */
+interface UpdateBytes {
+  readonly list: number;
+  readonly total: number;
+}
+
+function bytesOf({ length }: Uint8Array, sizes: ReadonlyMap<Digest, number>): UpdateBytes {
+  return { list: length, total: [...sizes.values()].reduce((sum, size) => sum + size, length) };
 }
 
 /**
@@ -200,11 +240,14 @@ export async function resubmit(options: {
   readonly files: ReadonlyMap<Digest, string>;
 }): Promise<string> {
   const { trust, update, changes, files } = options;
-  const upload = new Upload({ update, changes, files, bases: new Map(), onProgress: undefined });
+  const decoded = runToEnd(new EncodedChanges(changes).read());
+  const sizes = sizesOf(decoded.ok ? decoded.value.changes : []);
+  const progress = new UploadProgress(undefined);
+  const upload = new Upload({ update, changes, sizes, files, bases: new Map(), progress });
   const writers = await sortByResponsiveness(options.writers);
   const { verified } = await submitWithFailover(
     trust,
-    { writers, id: update.id },
+    { writers, id: update.id, bytes: bytesOf(changes, sizes) },
     (writer, signal) => upload.sendTo(writer, { signal }),
   );
   return verified.outcome;
@@ -220,13 +263,23 @@ async function submitWithFailover(
     writers,
     id,
     onSlowWriter,
+    bytes = { list: 0, total: 0 },
   }: {
     readonly writers: readonly string[];
     readonly id: Digest;
+    readonly bytes?: UpdateBytes;
     readonly onSlowWriter?: ((writer: string) => void) | undefined;
   },
   submit: (writer: string, signal: AbortSignal) => Promise<void>,
 ): Promise<Settled> {
+  const { writers: committee, quorum } = trust.network;
+  const replication: Replication = {
+    id,
+    totalBytes: bytes.total,
+    writers: committee.map(({ http }) => http),
+    quorum,
+  };
+  const timeoutMs = settleTimeoutMs + bytes.list / executedBytesPerMs;
   let submissions = 0;
   const outcome = await fanOut<string, Settled>({
     selector: new OrderedSelector(writers),
@@ -240,10 +293,20 @@ async function submitWithFailover(
         onSlowWriter?.(writer);
         onError("its receipt is late");
       };
-      const timer = isLast ? undefined : setTimeout(tryNext, overdueMs);
-      return awaitReceipt(trust, { writer, all: writers, signal }, id).finally(() =>
-        clearTimeout(timer),
+      const watch = linkedAbort(signal);
+      const slow = { firstMs: overdueMs, everyMs: slowWriter.everyMs, minBytesPerMs };
+      if (!isLast) untilStalled(replication, slow, watch.signal).then(tryNext, () => undefined);
+      let isStalled = false;
+      const stall = { firstMs: timeoutMs, everyMs: timeoutMs, minBytesPerMs: 0 };
+      untilStalled(replication, stall, watch.signal).then(
+        () => (isStalled = true),
+        () => undefined,
       );
+      const waiting = { writer, all: writers, signal, isStalled: () => isStalled };
+      return awaitReceipt(trust, waiting, id).finally(() => {
+        watch.abort();
+        watch.end();
+      });
     },
     // The update is ordered already. Another writer could do no more.
     isFinal: (error) => error instanceof NotWitnessedError || error instanceof ApprovalNeededError,
@@ -286,13 +349,18 @@ async function awaitReceipt(
     writer,
     all,
     signal,
-  }: { readonly writer: string; readonly all: readonly string[]; readonly signal: AbortSignal },
+    isStalled,
+  }: {
+    readonly writer: string;
+    readonly all: readonly string[];
+    readonly signal: AbortSignal;
+    readonly isStalled: () => boolean;
+  },
   id: Digest,
 ): Promise<Settled> {
-  const startedMs = performance.now();
   const servers = [writer, ...all.filter((other) => other !== writer)];
   const missingByServer = new Map<string, number>();
-  for (let i = 0; performance.now() < startedMs + settleTimeoutMs; i++) {
+  for (let i = 0; !isStalled(); i++) {
     const server = servers[i % servers.length] ?? writer;
     try {
       const settled = await pollReceipt(trust, server, { id, signal });
@@ -308,7 +376,7 @@ async function awaitReceipt(
   }
   throw new CodedError(
     "NO_QUORUM",
-    `${writer}: ${id} was not ordered within ${settleTimeoutMs / 1000} s, but may still be; see smalti status, and run the same command again`,
+    `${writer}: ${id} made no progress for ${settleTimeoutMs / 1000} s, but may still be published; see smalti status, and run the same command again`,
   );
 }
 

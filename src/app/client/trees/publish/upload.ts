@@ -1,227 +1,220 @@
-import { closeSync, openSync, readSync } from "node:fs";
-import { type Digest, InvariantError, limits } from "../../../../core/base/index.ts";
-import type { SignedUpdate } from "../../../../core/mirror/index.ts";
-import {
-  call,
-  callStreaming,
-  missingBlobsEndpoint,
-  openUpdateEndpoint,
-  submitUpdateEndpoint,
-  uploadBlobsEndpoint,
-  uploadChangesEndpoint,
-  uploadLargeRoute,
-  uploadOffsetEndpoint,
-} from "../../../shared/api/index.ts";
+import { type Digest, limits } from "../../../../core/base/index.ts";
+import type { Signer } from "../../../../core/crypto/index.ts";
+import { signFetchRequest } from "../../../../core/mirror/index.ts";
+import { call, type UploadState, uploadEndpoint } from "../../../shared/api/index.ts";
 import { forEachConcurrent } from "../../../shared/async/index.ts";
-import {
-  bulkHeaderBytes,
-  discardBody,
-  ServerError,
-  writeBulkHeader,
-} from "../../../shared/http/index.ts";
-import { readRange, sendDelta } from "./delta-upload.ts";
+import { frameOf, ServerError, writeItemHeader } from "../../../shared/http/index.ts";
+import { sendDelta } from "./delta-upload.ts";
 import type { EarlyFetches } from "./early-fetches.ts";
+import { StepwiseUpload, settleTimeoutMs, type UploadContent } from "./stepwise-upload.ts";
+import { encodeItems, type LocalItem } from "./upload-body.ts";
 
-/** Progress of publishing an update. */
-export interface PublishProgress {
-  /** `upload`: content is being sent. `order`: the update waits for consensus. `done`: its receipt is verified. */
-  readonly phase: "upload" | "order" | "done";
-  /** Bytes sent so far. */
-  readonly doneBytes: number;
-  /** Bytes sent so far, plus those that the writer has reported as missing. */
-  readonly totalBytes: number;
-  /** URL of the writer that receives the update. */
-  readonly writer: string;
-}
+/** Content up to this size is sent without asking whether the writer has it: it fits TCP's initial window. */
+const unaskedBytesMax = 12 * 1024;
+/** A longer change list is sent only after the writer has accepted the record. */
+const unaskedListBytesMax = limits.blobChunkBytes;
+/** Less content is not relayed. Hosts fetch it sooner than a chain is set up. */
+const relayedBytesMin = 4 * 1024 * 1024;
+/** An interrupted stream is resumed if the writer kept this many bytes of it, or half of them. */
+const progressBytesMin = 64 * 1024;
+/** A writer gets twice what it first lacked, plus this many bytes for what was in transit at interruptions. */
+const resentBytesMax = 32 * 1024 * 1024;
+/** Deltas in progress at once. Each takes several round trips. */
+const concurrentDeltas = 4;
+/** Statuses with which an earlier release, or a proxy with a size limit, refuses the streamed upload. */
+const unsupportedStatuses: readonly number[] = [404, 405, 413, 415];
 
-/** Maximum size of a request with small files, including their headers. */
-const bulkBytes = 8 * 1024 * 1024;
-/** One request is in transit while the writer makes the content of the other durable. */
-const concurrentUploads = 2;
-/** Milliseconds that a writer may take to make content durable, or to get an update ordered. */
-export const settleTimeoutMs = 120_000;
+type OpenState = Extract<UploadState, { state: "open" }>;
 
-/** A writer that receives an upload. */
 interface Target {
   readonly writer: string;
-  readonly onLarge: (digest: Digest) => void;
   readonly signal: AbortSignal;
 }
 
-type Address = Pick<Target, "writer" | "signal">;
+/** An update to upload. */
+export interface UploadOptions extends UploadContent {
+  /** Digest → size of its distinct blobs, in the order of the change list. */
+  readonly sizes: ReadonlyMap<Digest, number>;
+  /** Signs the ticket with which hosts relay the content. Without it, they fetch the content after ordering. */
+  readonly signer?: Signer;
+}
 
-/** Uploads one signed update and its content to a writer. After a failover, the next writer gets whatever it lacks. */
+/**
+ * Uploads one signed update and its content to a writer: one request if it is small, and otherwise one that asks what
+ * is missing and one that streams it. After a failover, the next writer gets whatever it lacks.
+ */
 export class Upload {
-  readonly #update: SignedUpdate;
-  readonly #changes: Uint8Array;
-  /** Content digest → local file. Bound: one entry per local file; never modified. */
-  readonly #files: ReadonlyMap<Digest, string>;
-  /** New content → its older version. Bound: one entry per changed large file; never modified. */
-  readonly #bases: ReadonlyMap<Digest, Digest>;
-  readonly #onProgress: (progress: PublishProgress) => void;
-  /**
-   * Reusable buffers for batches: allocating one costs more than filling it. Bound: two buffers of 8 MiB, because two
-   * requests run at once.
-   */
-  readonly #buffers: Buffer[] = [];
-  doneBytes = 0;
+  readonly #options: UploadOptions;
 
-  constructor(options: {
-    readonly update: SignedUpdate;
-    readonly changes: Uint8Array;
-    readonly files: ReadonlyMap<Digest, string>;
-    readonly bases: ReadonlyMap<Digest, Digest>;
-    readonly onProgress: ((progress: PublishProgress) => void) | undefined;
-  }) {
-    this.#update = options.update;
-    this.#changes = options.changes;
-    this.#files = options.files;
-    this.#bases = options.bases;
-    this.#onProgress = options.onProgress ?? (() => undefined);
+  constructor(options: UploadOptions) {
+    this.#options = options;
   }
 
-  /** Uploads and submits the update. `early` is notified of each large file that the writer has received. */
+  /** Uploads and submits the update. `early` serves writers that lack the streamed upload. */
   async sendTo(
     writer: string,
-    {
-      early,
-      signal,
-    }: { readonly early?: Pick<EarlyFetches, "received">; readonly signal: AbortSignal },
+    options: { readonly early?: Pick<EarlyFetches, "received">; readonly signal: AbortSignal },
   ): Promise<void> {
-    const { id, wire } = this.#update;
-    const requestOptions = { body: wire, signal };
-    const { state, writer: name } = await call(writer, openUpdateEndpoint, {}, requestOptions);
-    if (state === "ordered") return;
-    if (state === "needs-changes") {
-      const options = { body: this.#changes, timeoutMs: settleTimeoutMs, signal };
-      await call(writer, uploadChangesEndpoint, { id }, options);
-    }
-    // Hosts of earlier releases do not report their name.
-    const onLarge: Target["onLarge"] = (digest) => {
-      if (name !== undefined) early?.received(name, digest);
-    };
-    await this.#sendMissing({ writer, onLarge, signal });
-    await call(writer, submitUpdateEndpoint, { id }, { signal });
-    this.#onProgress({
-      phase: "order",
-      doneBytes: this.doneBytes,
-      totalBytes: this.doneBytes,
-      writer,
-    });
+    const isSubmitted = await this.#stream({ writer, signal: options.signal }).catch(
+      (error: unknown) => {
+        if (isUnsupported(error)) return false;
+        throw error;
+      },
+    );
+    if (!isSubmitted) await new StepwiseUpload(this.#options).sendTo(writer, options);
+    this.#options.progress.enter("order", writer);
   }
 
-  /** Sends what the writer lacks, each blob once. Fails if the writer requests anything else. */
-  async #sendMissing(target: Target): Promise<void> {
-    const { writer, signal } = target;
-    const unsent = new Set(this.#files.keys());
+  /** Returns false if the writer's first reply is not one of the streamed upload. */
+  async #stream(target: Target): Promise<boolean> {
+    const state = await this.#open(target);
+    if (state === undefined) return false;
+    if (state.state === "open") await this.#sendMissing(target, state);
+    else if (state.state !== "ordered") throw stillMissing(target);
+    return true;
+  }
+
+  /** Sends the record and the change list, and the content too if it is tiny. */
+  async #open(target: Target): Promise<UploadState | undefined> {
+    const { update, changes, sizes, files, progress } = this.#options;
+    const header = writeItemHeader({
+      digest: update.record.changes.digest,
+      start: 0,
+      size: changes.length,
+    });
+    if (changes.length > unaskedListBytesMax) {
+      const state = await this.#request(target, this.#head());
+      if (state?.state !== "needs-changes") return state;
+      return this.#request(target, inPieces([this.#head(), header, changes]));
+    }
+    const items = [...sizes].flatMap(([digest, size]) => {
+      const file = files.get(digest);
+      return file === undefined ? [] : [{ digest, start: 0, size, file }];
+    });
+    const pieces = [this.#head(), header, changes];
+    const unasked = changes.length + bytesOf(items) <= unaskedBytesMax ? items : [];
+    for await (const piece of encodeItems(unasked, () => undefined))
+      pieces.push(Buffer.from(piece));
+    const state = await this.#request(target, Buffer.concat(pieces));
+    if (state !== undefined && unasked.length > 0)
+      progress.expect(target.writer, bytesOf(unasked))(bytesOf(unasked));
+    return state;
+  }
+
+  /** Streams what the writer lacks, and resumes after an interruption for as long as that makes progress. */
+  async #sendMissing(target: Target, state: OpenState): Promise<void> {
+    const { progress } = this.#options;
+    const missing = this.#itemsOf(target, state);
+    const report = progress.expect(target.writer, bytesOf(missing));
+    const budgetEnd = progress.doneBytes + 2 * bytesOf(missing) + resentBytesMax;
+    let items = await this.#sendDeltas(target, missing, report);
     for (;;) {
-      const missing = await call(writer, missingBlobsEndpoint, { id: this.#update.id }, { signal });
-      if (missing.length === 0) return;
-      if (!missing.every(({ digest }) => unsent.delete(digest)))
-        throw new ServerError(
-          writer,
-          200,
-          "INCOMPLETE",
-          "the writer requests content that it has already received, or that is not in the update",
-        );
-      await this.#send(target, missing);
+      const doneBefore = progress.doneBytes;
+      const error = await this.#sendItems(target, items, report).then(
+        (last) => (last?.state === "ordered" ? undefined : stillMissing(target)),
+        (cause: unknown) => cause,
+      );
+      if (error === undefined) return;
+      if (!isInterruption(error) || progress.doneBytes > budgetEnd) throw error;
+      const now = await this.#request(target, this.#head()).catch(() => undefined);
+      if (now?.state === "ordered") return;
+      const rest = now?.state === "open" ? this.#itemsOf(target, now) : items;
+      const keptBytes = bytesOf(items) - bytesOf(rest);
+      if (keptBytes <= Math.min(progressBytesMin, (progress.doneBytes - doneBefore) / 2))
+        throw error;
+      items = rest;
     }
   }
 
-  async #send(target: Target, missing: readonly { digest: Digest; size: number }[]): Promise<void> {
-    const { writer, onLarge, signal } = target;
-    const totalBytes = this.doneBytes + missing.reduce((sum, { size }) => sum + size, 0);
-    const report = (bytes: number): void => {
-      this.doneBytes += bytes;
-      this.#onProgress({ phase: "upload", doneBytes: this.doneBytes, totalBytes, writer });
-    };
-    const small = missing.filter(({ size }) => size <= limits.packedBlobBytesMax);
-    await forEachConcurrent(splitIntoBatches(small), concurrentUploads, async (batch) => {
-      const buffer = this.#buffers.pop() ?? Buffer.allocUnsafeSlow(bulkBytes);
-      const body = this.#encodeBulk(batch, buffer);
-      const options = { body, timeoutMs: settleTimeoutMs, signal };
-      await call(writer, uploadBlobsEndpoint, { id: this.#update.id }, options);
-      // Only after a success: after a failure the buffer may still be in transit.
-      this.#buffers.push(buffer);
-      report(batch.reduce((sum, { size }) => sum + size, 0));
-    });
-    const large = missing.filter(({ size }) => size > limits.packedBlobBytesMax);
-    await forEachConcurrent(large, concurrentUploads, async (blob) => {
-      await this.#sendLarge(target, blob, report);
-      onLarge(blob.digest);
-    });
-  }
-
-  #file(digest: Digest): string {
-    const file = this.#files.get(digest);
-    if (file === undefined) throw new InvariantError(`no local file has the content ${digest}`);
-    return file;
-  }
-
-  #encodeBulk(batch: readonly { digest: Digest; size: number }[], buffer: Buffer): Uint8Array {
-    let end = 0;
-    for (const { digest, size } of batch) {
-      const start = end + bulkHeaderBytes;
-      const length = readStart(this.#file(digest), buffer.subarray(start, start + size));
-      writeBulkHeader(buffer.subarray(end, start), { digest, length });
-      end = start + length;
-    }
-    return buffer.subarray(0, end);
-  }
-
-  /** Uploads a large file. Resumes an interrupted upload, and sends only the delta against an older version. */
-  async #sendLarge(
-    { writer, signal }: Address,
-    blob: { digest: Digest; size: number },
+  /** Sends the blobs that have an older version as deltas. Returns the blobs that must still be sent. */
+  async #sendDeltas(
+    target: Target,
+    items: readonly LocalItem[],
     report: (bytes: number) => void,
-  ): Promise<void> {
-    const { digest, size } = blob;
-    const { id } = this.#update;
-    const file = this.#file(digest);
-    const offset = await call(writer, uploadOffsetEndpoint, { id, digest }, { signal });
-    const base = this.#bases.get(digest);
-    if (
-      offset === 0 &&
-      base !== undefined &&
-      (await sendDelta({ writer, signal }, { id, digest, size, base, file }, report))
-    )
-      return;
-    const start = offset !== undefined && offset < size ? offset : 0;
-    const body = readRange(file, { start, end: size }, report);
-    const params = { id, digest, position: { offset: start } };
-    const options = { body, timeoutMs: settleTimeoutMs, signal };
-    discardBody((await callStreaming(writer, uploadLargeRoute, params, options)).body);
+  ): Promise<readonly LocalItem[]> {
+    const { update, bases } = this.#options;
+    const sent = new Set<LocalItem>();
+    const changed = items.filter(
+      ({ digest, start, size }) =>
+        start === 0 && size > limits.packedBlobBytesMax && bases.has(digest),
+    );
+    await forEachConcurrent(changed, concurrentDeltas, async (item) => {
+      const base = bases.get(item.digest);
+      if (base !== undefined && (await sendDelta(target, { ...item, id: update.id, base }, report)))
+        sent.add(item);
+    });
+    return items.filter((item) => !sent.has(item));
+  }
+
+  #sendItems(
+    target: Target,
+    items: readonly LocalItem[],
+    report: (bytes: number) => void,
+  ): Promise<UploadState | undefined> {
+    const head = this.#head(bytesOf(items) >= relayedBytesMin);
+    async function* body(): AsyncGenerator<Uint8Array> {
+      yield head;
+      yield* encodeItems(items, report);
+    }
+    return this.#request(target, items.length === 0 ? head : body());
+  }
+
+  #request(
+    { writer, signal }: Target,
+    body: Uint8Array | AsyncIterable<Uint8Array>,
+  ): Promise<UploadState | undefined> {
+    const isShort = body instanceof Uint8Array && body.length <= 2 * unaskedBytesMax;
+    const limit = isShort ? {} : { timeoutMs: settleTimeoutMs, deadlineMs: 2 ** 31 - 1 };
+    return call(writer, uploadEndpoint, {}, { body, signal, ...limit });
+  }
+
+  /** Returns the frames with which every request begins. */
+  #head(isRelayed = false): Buffer {
+    const { update, signer } = this.#options;
+    const { digest, bytes: size } = update.record.changes;
+    const request = { ...update.record, atMs: Date.now(), digest, size, from: "" };
+    const ticket = isRelayed && signer ? signFetchRequest(request, signer) : new Uint8Array(0);
+    return Buffer.concat([frameOf(update.wire), frameOf(ticket)]);
+  }
+
+  #itemsOf(target: Target, { missing, partial }: OpenState): readonly LocalItem[] {
+    const offsets = new Map(partial.map(({ digest, bytes }) => [digest, bytes]));
+    const isMissing = (i: number): boolean => (((missing[i >> 3] ?? 0) >> (i & 7)) & 1) === 1;
+    return [...this.#options.sizes]
+      .filter((_, i) => isMissing(i))
+      .map(([digest, size]) => {
+        const [file, offset = 0] = [this.#options.files.get(digest), offsets.get(digest)];
+        if (file === undefined) throw stillMissing(target);
+        return { digest, start: offset < size ? offset : 0, size, file };
+      });
   }
 }
 
-/** Fills `buffer` from the start of a file. Returns the number of bytes read, which is less if the file is shorter. */
-function readStart(path: string, buffer: Uint8Array): number {
-  const file = openSync(path, "r");
-  try {
-    for (let length = 0; ; ) {
-      const read = readSync(file, buffer, length, buffer.length - length, length);
-      length += read;
-      if (read === 0 || length === buffer.length) return length;
-    }
-  } finally {
-    closeSync(file);
-  }
+function bytesOf(items: readonly LocalItem[]): number {
+  return items.reduce((sum, { start, size }) => sum + size - start, 0);
 }
 
-function* splitIntoBatches(
-  blobs: readonly { digest: Digest; size: number }[],
-): Generator<{ digest: Digest; size: number }[]> {
-  let batch: { digest: Digest; size: number }[] = [];
-  let bytes = 0;
-  for (const blob of blobs) {
-    const size = bulkHeaderBytes + blob.size;
-    if (bytes + size > bulkBytes) {
-      yield batch;
-      batch = [];
-      bytes = 0;
-    }
-    batch.push(blob);
-    bytes += size;
-  }
-  if (batch.length > 0) yield batch;
+/** Yields bytes in writes that are small enough for the idle timeout on a slow link. */
+async function* inPieces(parts: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
+  for (const part of parts)
+    for (let at = 0; at < part.length; at += limits.blobChunkBytes)
+      yield part.subarray(at, at + limits.blobChunkBytes);
+}
+
+function stillMissing({ writer }: Target): ServerError {
+  const detail =
+    "the writer requests content that it has already received, or that is not in the update";
+  return new ServerError(writer, 200, "INCOMPLETE", detail);
+}
+
+function isUnsupported(error: unknown): boolean {
+  if (!(error instanceof ServerError) || error.code === "NOT_A_WRITER") return false;
+  return unsupportedStatuses.includes(error.status);
+}
+
+/** Whether the connection failed, or the writer ended a request that had lasted too long. */
+function isInterruption(error: unknown): boolean {
+  if (error instanceof ServerError) return error.status === 408;
+  const { code } = error as { code?: unknown };
+  return ["ECONNRESET", "EPIPE", "ETIMEDOUT", "SILENT", "NO_SERVER"].includes(String(code));
 }

@@ -1,0 +1,69 @@
+import {
+  CodedError,
+  type Digest,
+  fail,
+  limits,
+  ok,
+  type Result,
+} from "../../../core/base/index.ts";
+import { sha256 } from "../../../core/crypto/index.ts";
+import { blobsOf, type ChangesRef, EncodedChanges } from "../../../core/mirror/index.ts";
+import { BlobError, type BlobStore, StorageError } from "../../../io/ports/index.ts";
+import { runInSlices } from "../../shared/async/index.ts";
+import { readAll, ServerError } from "../../shared/http/index.ts";
+import type { ChangeLists } from "../content/index.ts";
+
+/** Turns errors in a publisher's bytes into faults. Rethrows storage errors, which are not the publisher's fault. */
+export async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Promise<Result<T>> {
+  try {
+    return await work();
+  } catch (error) {
+    if (error instanceof StorageError) throw error;
+    if (error instanceof BlobError || error instanceof ServerError)
+      return fail(error.code, error.message);
+    if (error instanceof CodedError && error.code !== "MALFORMED")
+      return fail(error.code, error.message);
+    // All other errors come from a body that is cut short or malformed.
+    return fail("BAD_REQUEST", error instanceof Error ? error.message : String(error));
+  }
+}
+
+/** Verifies and stores the change list that a publisher signed for. Returns digest → size of the blobs that it names. */
+export async function receiveChanges(
+  {
+    changes,
+    tree,
+    owner,
+  }: { readonly changes: ChangesRef; readonly tree: string; readonly owner: string },
+  content: AsyncIterable<Uint8Array>,
+  { blobs, lists }: { readonly blobs: BlobStore; readonly lists: Pick<ChangeLists, "add"> },
+): Promise<Result<ReadonlyMap<Digest, number>>> {
+  const max = Math.min(changes.bytes, limits.changeListBytesMax);
+  const body = await catchUploadErrors(async () => ok(await readAll(content, max, "change list")));
+  if (!body.ok) return body;
+  const bytes = body.value;
+  if (bytes.length !== changes.bytes || sha256(bytes) !== changes.digest) {
+    return fail("BLOB_CORRUPT", "the bytes are not the change list that the record names");
+  }
+  const list = new EncodedChanges(bytes);
+  const decoded = await runInSlices(list.read());
+  if (!decoded.ok) return decoded;
+  if (decoded.value.tree !== tree)
+    return fail("BAD_TREE", "record and change list name different trees");
+  return catchUploadErrors(async () => {
+    await storeBlob(blobs, { digest: changes.digest, bytes, by: owner });
+    lists.add(changes.digest, list);
+    return ok(blobsOf(decoded.value));
+  });
+}
+
+async function storeBlob(
+  blobs: BlobStore,
+  { digest, bytes, by }: { readonly digest: Digest; readonly bytes: Uint8Array; by: string },
+): Promise<void> {
+  if (bytes.length <= limits.packedBlobBytesMax) return blobs.putSmall([{ digest, bytes }]);
+  const chunks = (async function* () {
+    yield bytes;
+  })();
+  await blobs.putLarge({ digest, size: bytes.length, offset: 0, by }, chunks);
+}

@@ -1,0 +1,133 @@
+import {
+  type Digest,
+  fail,
+  limits,
+  ok,
+  type Result,
+  type Steps,
+  toBase64,
+} from "../../../core/base/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+import { runInSlices } from "../../shared/async/index.ts";
+import type { BlobItem, BlobStreamReader } from "../../shared/http/index.ts";
+import { setBit } from "../content/index.ts";
+import { catchUploadErrors } from "./receive-changes.ts";
+import { receiveContent } from "./receive-content.ts";
+import { type RelayService, ticketBytesMax } from "./relay-service.ts";
+import type { OpenUpload } from "./upload-quota.ts";
+import { ownerOf, type UploadService } from "./upload-service.ts";
+
+/** The reply of `uploadEndpoint`. */
+interface UploadReply {
+  readonly id: Digest;
+  readonly state: "needs-changes" | "open" | "ordered";
+  readonly missing?: string;
+  readonly partial?: readonly { readonly digest: Digest; readonly bytes: number }[];
+}
+
+/** What a streamed upload needs from its writer. */
+export interface StreamedUploadDeps {
+  readonly uploads: UploadService;
+  readonly relays: Pick<RelayService, "startChain">;
+  readonly blobs: BlobStore;
+  readonly intake: Pick<BlobStore, "putLarge">;
+}
+
+/** Partial files are looked for among this many missing blobs, of at least this size. A stream leaves only one. */
+const resumable = { blobs: 64, bytesMin: 4 * limits.blobChunkBytes };
+
+/**
+ * Opens an update, stores the content that follows it, and submits it if it is complete then. Error codes: those of
+ * `UploadService`.
+ */
+export function receiveUpload(
+  stream: BlobStreamReader,
+  deps: StreamedUploadDeps,
+): Promise<Result<UploadReply>> {
+  const { uploads } = deps;
+  return catchUploadErrors(async () => {
+    const opened = await uploads.open(Uint8Array.from(await stream.frame(limits.messageBytesMax)));
+    if (!opened.ok || opened.value.state === "ordered") return opened;
+    const { id } = opened.value;
+    const ticket = await stream.frame(ticketBytesMax);
+    const upload = uploads.find(id);
+    if (!upload.ok) return upload;
+    const first = await storeChanges(stream, upload.value, uploads);
+    if (!first.ok) return first;
+    const sizes = upload.value.blobs;
+    if (sizes === undefined) return opened;
+    await storeContent(stream, { upload: upload.value, sizes, first: first.value, ticket }, deps);
+    return submitIfComplete(upload.value, sizes, deps);
+  });
+}
+
+/** Stores the change list if it is the first item. Returns the first other item. */
+async function storeChanges(
+  stream: BlobStreamReader,
+  { update }: OpenUpload,
+  uploads: UploadService,
+): Promise<Result<BlobItem | undefined>> {
+  const { digest, bytes } = update.record.changes;
+  const item = await stream.item();
+  if (item?.digest !== digest) return ok(item);
+  if (item.start > 0 || item.size !== bytes)
+    return fail("BLOB_CORRUPT", "the bytes are not the change list that the record names");
+  const stored = await uploads.putChanges(update.id, stream.copies(bytes));
+  return stored.ok ? ok(await stream.item()) : stored;
+}
+
+async function storeContent(
+  stream: BlobStreamReader,
+  content: {
+    readonly upload: OpenUpload;
+    readonly sizes: ReadonlyMap<Digest, number>;
+    readonly first: BlobItem | undefined;
+    readonly ticket: Uint8Array;
+  },
+  { blobs, intake, relays }: StreamedUploadDeps,
+): Promise<void> {
+  const { upload, sizes, first, ticket } = content;
+  const owner = ownerOf(upload);
+  const arrivals = first && relays.startChain(ticket, upload.update.record.changes.digest, owner);
+  const sink = { blobs, intake, sizes, owner, arrivals, isResumable: true };
+  await receiveContent(stream, first, sink).finally(() => arrivals?.end());
+}
+
+async function submitIfComplete(
+  upload: OpenUpload,
+  sizes: ReadonlyMap<Digest, number>,
+  { uploads, blobs }: StreamedUploadDeps,
+): Promise<Result<UploadReply>> {
+  const { id, wire } = upload.update;
+  const { bits, isComplete, large } = await runInSlices(findMissing(blobs, sizes));
+  if (isComplete) {
+    // A long upload may have lost its slot meanwhile.
+    const reopened = uploads.find(id).ok ? ok(undefined) : await uploads.open(wire);
+    const submitted = reopened.ok ? await uploads.submit(id) : reopened;
+    return submitted.ok ? ok({ id, state: "ordered" }) : submitted;
+  }
+  const partial: { digest: Digest; bytes: number }[] = [];
+  for (const digest of large) {
+    const bytes = await blobs.partialSize(digest, ownerOf(upload));
+    if (bytes > 0) partial.push({ digest, bytes });
+  }
+  return ok({ id, state: "open", missing: toBase64(bits), partial });
+}
+
+function* findMissing(
+  blobs: Pick<BlobStore, "has">,
+  sizes: ReadonlyMap<Digest, number>,
+): Steps<{ bits: Uint8Array; isComplete: boolean; large: readonly Digest[] }> {
+  const bits = new Uint8Array(Math.ceil(sizes.size / 8));
+  const large: Digest[] = [];
+  let [index, isComplete] = [-1, true];
+  for (const [digest, size] of sizes) {
+    index++;
+    yield 1;
+    if (blobs.has(digest)) continue;
+    setBit(bits, index);
+    isComplete = false;
+    if (size > resumable.bytesMin && large.length < resumable.blobs) large.push(digest);
+  }
+  return { bits, isComplete, large };
+}
