@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
-import { createServer } from "node:http";
+import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
+import { buffer } from "node:stream/consumers";
 import { after, afterEach, before, describe, test } from "node:test";
 import { Appender, appendMessages, tailMessages } from "../../../src/app/client/broadcast/index.ts";
 import { readAppend } from "../../../src/core/mirror/index.ts";
@@ -25,8 +26,9 @@ describe("an appender with one lying writer of four", () => {
     const records = new Map<string, string>();
     const honest: Answers = ({ url, body }) => {
       if (!url.startsWith(once)) return {};
+      const [location = ""] = url.split("?");
       const read = readAppend(body, network.group, verifier);
-      const path = read.ok ? `${once}/${client.publicKey}/${read.value.record.sequence}` : url;
+      const path = read.ok ? `${once}/${client.publicKey}/${read.value.record.sequence}` : location;
       if (read.ok && !order.includes(path)) {
         order.push(path);
         records.set(path, read.value.id);
@@ -102,6 +104,32 @@ describe("an appender with one lying writer of four", () => {
   });
 });
 
+test("an appender asks for confirmations before the writer responds, once per writer", async () => {
+  const requests: string[] = [];
+  const held: ServerResponse[] = [];
+  let record: string | undefined;
+  // No host responds until all four have their request.
+  const hosts = [1, 2, 3, 4].map(() =>
+    createServer(async (request, response) => {
+      if (request.url?.includes("/log/once") !== true) return void response.end("{}");
+      const read = readAppend(await buffer(request), network.group, verifier);
+      if (read.ok) record = read.value.id;
+      requests.push(request.method ?? "");
+      if (held.push(response) < 4) return;
+      for (const one of held.splice(0)) one.end(JSON.stringify({ index: 3, count: 1, record }));
+    }).listen(0, "127.0.0.1"),
+  );
+  try {
+    await Promise.all(hosts.map((host) => new Promise((done) => host.once("listening", done))));
+    const writers = hosts.map((host) => `http://127.0.0.1:${(host.address() as AddressInfo).port}`);
+    const appender = new Appender({ writers, group: network.group, signer: signer("client") });
+    assert.deepEqual(await appender.append([Buffer.from("m")]), [{ index: 3, count: 1 }]);
+    assert.deepEqual(requests.sort(), ["GET", "GET", "GET", "POST"]);
+  } finally {
+    for (const host of hosts) host.close().closeAllConnections();
+  }
+});
+
 describe("an appender and real hosts", () => {
   let net: TestNetwork;
   before(async () => {
@@ -141,6 +169,15 @@ describe("an appender and real hosts", () => {
       indexes,
       texts.map((_, i) => last + 1 + i),
     );
+  });
+
+  test("a host holds a request for a position until the record is ordered", async () => {
+    const { signer } = newKey();
+    const url = `${net.writers[3]}/.smalti/v1/log/once/${signer.publicKey}/7`;
+    const held = fetch(`${url}?wait=30`);
+    assert.equal((await fetch(url)).status, 404);
+    const [position] = await appenderOf({ signer, sequence: 7 }).append([Buffer.from("m")]);
+    assert.equal(((await (await held).json()) as { index: number }).index, position?.index);
   });
 
   test("a key that was used before goes on after its last number", async () => {

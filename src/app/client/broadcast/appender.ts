@@ -35,6 +35,10 @@ const slowWriterMs = 500;
 /** Milliseconds that other writers have to confirm an acknowledged batch, and between two requests to each. */
 const confirmTimeoutMs = 1000;
 const confirmPollMs = 50;
+/** Seconds for which another writer holds a request for a batch that is not ordered yet. */
+const confirmWaitS = 5;
+/** Milliseconds for which requests that are no longer needed stay open. */
+const confirmLingerMs = 250;
 
 /** Position of a batch in the total order: the index of its first message, and their number. */
 interface BatchPosition {
@@ -266,8 +270,24 @@ async function appendOnce(
   writers: readonly string[],
 ): Promise<BatchPosition | "used"> {
   const options = { body: batch.wire, timeoutMs: writerTimeoutMs };
-  const response = await call(writer, appendOnceEndpoint, {}, options);
-  const votes = new Votes(batch, byzantineMax(writers) + 1);
+  const needed = byzantineMax(writers) + 1;
+  const submitted = call(writer, appendOnceEndpoint, {}, options);
+  const others = needed > 1 ? writers.filter((other) => other !== writer) : [];
+  const confirmations = new Confirmations(batch, others);
+  try {
+    const response = await submitted;
+    return await confirm(new Votes(batch, needed), { writer, response }, confirmations);
+  } finally {
+    confirmations.end();
+  }
+}
+
+/** Counts the response of the writer that took a batch, and then those of the others. */
+async function confirm(
+  votes: Votes,
+  { writer, response }: { readonly writer: string; readonly response: AppendedRecord | undefined },
+  confirmations: Confirmations,
+): Promise<BatchPosition | "used"> {
   if (!(await votes.count(writer, response)))
     throw new ServerError(
       urlAt(writer, appendOnceEndpoint, {}),
@@ -275,8 +295,7 @@ async function appendOnce(
       "UNEXPECTED_ANSWER",
       "the response has no position for the messages",
     );
-  const others = writers.filter((other) => other !== writer);
-  const agreed = votes.agreed ?? (await awaitConfirmation(votes, batch, others));
+  const agreed = votes.agreed ?? (await confirmations.count(votes));
   if (agreed !== undefined) return agreed;
   const detail = "too few other writers confirm the position that it reports for the messages";
   throw new ServerError(writer, 200, "WRONG_ANSWER", detail);
@@ -340,30 +359,61 @@ async function hasMessagesAt(
 }
 
 /**
- * Polls hosts for the record with the batch's sequence number until enough agree. Polls all in parallel, so that a
- * hanging or Byzantine host causes no delay.
+ * Asks hosts for the record with the batch's sequence number while the batch is being ordered, so that their responses
+ * arrive together with the writer's. Asks all in parallel, so that a hanging or Byzantine host causes no delay.
  */
-async function awaitConfirmation(
-  votes: Votes,
-  { client, sequence }: SignedBatch,
-  hosts: readonly string[],
-): Promise<Votes["agreed"]> {
-  const stop = linkedAbort(undefined);
-  const { signal } = stop;
-  const timer = setTimeout(() => stop.abort(), confirmTimeoutMs);
-  const poll = async (host: string): Promise<void> => {
-    while (!signal.aborted) {
-      const response = await call(host, appendedEndpoint, { client, sequence }, { signal }).catch(
-        () => undefined,
-      );
-      if (await votes.count(host, response)) break;
-      await sleep(confirmPollMs, undefined, { signal }).catch(() => undefined);
+class Confirmations {
+  readonly #stop = linkedAbort(undefined);
+  #isEnded = false;
+  /** The first request to each host. Bound: one per configured writer. */
+  readonly #requests: readonly (readonly [string, Promise<AppendedRecord | undefined>])[];
+  readonly #batch: SignedBatch;
+
+  constructor(batch: SignedBatch, hosts: readonly string[]) {
+    this.#batch = batch;
+    this.#requests = hosts.map((host) => [host, this.#request(host)]);
+  }
+
+  #request(host: string): Promise<AppendedRecord | undefined> {
+    const { client, sequence } = this.#batch;
+    const params = { client, sequence, waitS: confirmWaitS };
+    const { signal } = this.#stop;
+    return call(host, appendedEndpoint, params, { signal }).catch(() => undefined);
+  }
+
+  /** Counts the responses until enough agree, or for {@link confirmTimeoutMs}. Polls hosts that have no position yet. */
+  count(votes: Votes): Promise<Votes["agreed"]> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(() => end(), confirmTimeoutMs);
+      const end = (): void => {
+        clearTimeout(timer);
+        resolve(votes.agreed);
+      };
+      const polls = this.#requests.map(async ([host, first]) => {
+        await this.#poll(votes, host, await first);
+        if (votes.agreed !== undefined) end();
+      });
+      void Promise.all(polls).then(end, end);
+    });
+  }
+
+  async #poll(votes: Votes, host: string, first: AppendedRecord | undefined): Promise<void> {
+    let response = first;
+    for (let polls = 0; !this.#isEnded && !(await votes.count(host, response)); polls++) {
+      if (polls > 0) await sleep(confirmPollMs);
+      if (!this.#isEnded) response = await this.#request(host);
     }
-    if (votes.agreed !== undefined) stop.abort();
-  };
-  await Promise.all(hosts.map(poll));
-  clearTimeout(timer);
-  return votes.agreed;
+  }
+
+  /** Stops polling. Open requests get a moment to complete, since aborting one closes its connection. */
+  end(): void {
+    this.#isEnded = true;
+    const timer = setTimeout(() => this.#stop.abort(), confirmLingerMs);
+    void Promise.all(this.#requests.map(([, first]) => first)).then(() => {
+      clearTimeout(timer);
+      this.#stop.abort();
+    });
+  }
 }
 
 function* splitIntoBatches(messages: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {

@@ -73,7 +73,10 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
     },
     append: (segment) => role.append(segment),
     appendOnce: (wire) => role.appendOnce(wire),
-    appended: (client, sequence) => feed.recordAt(client, sequence),
+    appended: async (client, sequence, wait) => {
+      await notifier.until(() => archive.recordPosition(client, sequence) !== undefined, wait);
+      return feed.recordAt(client, sequence);
+    },
     tail: (from, signal) => feed.tail(from, signal),
     trace: () => traceFile(context),
   };

@@ -33,14 +33,18 @@ export const appendOnceEndpoint: Endpoint<NoParams, AppendedRecord | undefined> 
   parse: (body) => mapObject(body, readPosition),
 };
 
-/** Returns the position of a client's record with this number, like {@link appendOnceEndpoint}. */
+/**
+ * Returns the position of a client's record with this number, like {@link appendOnceEndpoint}. Waits up to `waitS`
+ * seconds for it; hosts of release 0.2 respond at once.
+ */
 export const appendedEndpoint: Endpoint<
-  { readonly client: PublicKey; readonly sequence: number },
+  { readonly client: PublicKey; readonly sequence: number; readonly waitS?: number },
   AppendedRecord | undefined
 > = {
   method: "GET",
   route: "/.smalti/v1/log/once/:client/:sequence",
-  url: ({ client, sequence }) => `/.smalti/v1/log/once/${client}/${sequence}`,
+  url: ({ client, sequence, waitS }) =>
+    `/.smalti/v1/log/once/${client}/${sequence}${query({ wait: waitS })}`,
   replyBytesMax: jsonBytesMax,
   parse: (body) => mapObject(body, readPosition),
 };

@@ -76,8 +76,8 @@ export interface GatewayHost extends TreeHost {
    * Error codes: those of the record, OLD_SEQUENCE.
    */
   appendOnce(wire: Uint8Array): Promise<Result<AppendedRecord>>;
-  /** Returns the record of a client with this number, if it is ordered and remembered. */
-  appended(client: PublicKey, sequence: number): Promise<AppendedRecord | undefined>;
+  /** Returns the record of a client with this number, if it is remembered and ordered within the wait. */
+  appended(client: PublicKey, sequence: number, wait: Wait): Promise<AppendedRecord | undefined>;
   /**
    * Streams accepted application messages from an index on, batch by batch, then live. Error code: HISTORY_GONE if the first
    * of them is neither stored locally nor being fetched.

@@ -61,6 +61,7 @@ export function messageRoutes(server: FastifyInstance, currentHost: () => Gatewa
 
 /** Serves the positions of numbered records, so that a client need not trust the writer that accepted them. */
 function recordPositionRoute(server: FastifyInstance, currentHost: () => GatewayHost): void {
+  const waiters = new Waiters();
   server.get(appendedEndpoint.route, async (request, reply) => {
     const { client, sequence } = request.params as { client: string; sequence: string };
     const number = parseNatural(sequence);
@@ -70,7 +71,9 @@ function recordPositionRoute(server: FastifyInstance, currentHost: () => Gateway
         "BAD_REQUEST",
         "the path must contain the client's public key and a sequence number",
       );
-    const position = await currentHost().appended(client, number);
+    const position = await waiters.run(request, reply, (wait) =>
+      currentHost().appended(client, number, wait),
+    );
     if (position === undefined)
       return refuseCode(
         reply,
