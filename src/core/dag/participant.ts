@@ -344,8 +344,10 @@ export class DagParticipant implements Consensus {
 
   #applyAll(peer: Author, results: Iterable<IntakeResult>, nowMs: number): void {
     for (const result of results) {
-      if (result.kind === "input") this.#stepDag(result.input, nowMs);
-      else if (result.kind === "fault") this.#fault(peer, result.code, result.detail);
+      if (result.kind === "input") {
+        this.#requests.onInput(result.input);
+        this.#stepDag(result.input, nowMs);
+      } else if (result.kind === "fault") this.#fault(peer, result.code, result.detail);
       else if (result.kind === "misbehaviour")
         this.#step.effects.push({ type: "misbehaviour", proof: result.proof });
       else if (result.kind === "seen") this.#broadcast({ type: "seen", refs: result.refs });

@@ -2,8 +2,10 @@ import { type Author, assert, limits, type Prng } from "../base/index.ts";
 import { AntiEntropy, BlockSynchroniser, StateTransfer } from "../broadcast/index.ts";
 import type { OnItsWay } from "../consensus/index.ts";
 import { type Ref, refKey } from "./block.ts";
+import type { DagInput } from "./effects.ts";
 import type { DagMachine } from "./machine.ts";
 import type { DagMessage } from "./messages.ts";
+import { PushGrace } from "./push-grace.ts";
 
 interface PeerRequest {
   readonly peer: Author;
@@ -20,12 +22,21 @@ export class PeerRequests {
   readonly synchroniser: BlockSynchroniser<Ref>;
   readonly stateTransfer: StateTransfer;
   readonly antiEntropy: AntiEntropy = new AntiEntropy();
+  readonly #pushGrace = new PushGrace();
 
   constructor(random: Prng, inTransitMs: OnItsWay = () => 0) {
     this.synchroniser = new BlockSynchroniser(random, refKey, {
-      graceMs: ({ author }) => inTransitMs(author),
+      graceMs: (ref) => Math.max(inTransitMs(ref.author), this.#pushGrace.grant(ref)),
     });
     this.stateTransfer = new StateTransfer(random);
+  }
+
+  /** Records how a block arrived, before the state machine takes it. */
+  onInput(input: DagInput): void {
+    if (input.type !== "block") return;
+    const { ref, wire } = input.block;
+    if (input.delivery === "pushed") this.#pushGrace.onPushed(ref, wire.length);
+    else this.#pushGrace.onFetched(ref);
   }
 
   /** Forgets the open requests to a peer, because its link is gone. */
@@ -33,6 +44,7 @@ export class PeerRequests {
     this.synchroniser.forget(peer);
     this.stateTransfer.forget(peer);
     this.antiEntropy.forget(peer);
+    this.#pushGrace.forget(peer);
   }
 
   /** Returns the requests that are due, and when to poll again. Called after every input. */
