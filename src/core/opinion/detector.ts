@@ -203,6 +203,10 @@ export class FixedTimeout implements FailureDetector {
 const sampleWeight = 1 / 50;
 /** Least standard deviation of the delays, milliseconds: perfectly regular past delays do not predict future ones. */
 const deviationMsMin = 100;
+/** Limit on the wait that false suspicions earn a host, milliseconds. A longer delay is an outage, and earns nothing. */
+const toleranceMsMax = 3000;
+/** Time for which a host keeps that wait after its last long delay, milliseconds. */
+const toleranceKeptMs = 30_000;
 
 /**
  * −log10 of the probability that a normal variable lies more than `y` standard deviations above its mean, approximated
@@ -229,6 +233,10 @@ function deviationsAt(phi: number): number {
  * φ-accrual (Hayashibara et al., SRDS 2004): measures how improbable the current silence is, given how late the host
  * used to be; φ = 8 is one in 10^8. A sample is the time for which a block was overdue, so idle periods do not distort
  * the estimate.
+ *
+ * The delays on a full link are not normally distributed: blocks arrive in bursts, whose many short samples hide the
+ * one long sample. So a false suspicion also raises the wait for a while, as in Chandra and Toueg's eventually perfect
+ * detector.
  */
 export class PhiAccrual implements FailureDetector {
   readonly activity: PeerActivity;
@@ -236,6 +244,7 @@ export class PhiAccrual implements FailureDetector {
   readonly #deadTimeout: DeadTimeout;
   #meanMs = 0;
   #variance = 0;
+  #tolerance = { ms: 0, untilMs: 0 };
 
   constructor(options: { readonly phi: number; readonly deadAfterMs: number }, atMs: number) {
     this.activity = new PeerActivity(atMs);
@@ -246,9 +255,29 @@ export class PhiAccrual implements FailureDetector {
   observe(observation: Observation, atMs: number): void {
     if (observation.type === "block" && observation.round > this.activity.blockRound) {
       const { overdueSinceMs } = this.activity;
-      this.#sample(overdueSinceMs === undefined ? 0 : atMs - overdueSinceMs);
+      const lateMs = overdueSinceMs === undefined ? 0 : atMs - overdueSinceMs;
+      this.#tolerate(lateMs, atMs);
+      this.#sample(lateMs);
     }
     this.activity.observe(observation, atMs);
+  }
+
+  /** Raises the wait if a block came late enough for a suspicion, over a link that was up all the time. */
+  #tolerate(lateMs: number, atMs: number): void {
+    const { isLinked, unlinkedMs } = this.activity;
+    if (!isLinked || unlinkedMs >= atMs - lateMs) return;
+    if (lateMs < this.waitLimitMs || lateMs > toleranceMsMax) return;
+    const keptMs = atMs < this.#tolerance.untilMs ? this.#tolerance.ms : 0;
+    const ms = Math.min(toleranceMsMax, Math.max(keptMs, 3 * lateMs));
+    this.#tolerance = { ms, untilMs: atMs + toleranceKeptMs };
+  }
+
+  /** When the host is suspected unless a block arrives; `undefined` if it is not late. */
+  get #suspectAtMs(): number | undefined {
+    const { lateSinceMs, isLinked } = this.activity;
+    if (lateSinceMs === undefined) return undefined;
+    const { ms, untilMs } = this.#tolerance;
+    return lateSinceMs + Math.max(this.waitLimitMs, isLinked && lateSinceMs < untilMs ? ms : 0);
   }
 
   #sample(lateMs: number): void {
@@ -278,14 +307,13 @@ export class PhiAccrual implements FailureDetector {
     const dead = this.#deadTimeout.finding(this.activity, atMs);
     if (dead !== undefined) return dead;
     const { lateSinceMs, isLinked } = this.activity;
-    if (lateSinceMs !== undefined && atMs >= lateSinceMs + this.waitLimitMs)
+    if (lateSinceMs !== undefined && atMs >= (this.#suspectAtMs ?? Infinity))
       return { opinion: "suspected", code: isLinked ? "silent" : "no-link", sinceMs: lateSinceMs };
     return { opinion: "ok", code: "punctual", sinceMs: 0 };
   }
 
   nextMs(atMs: number): number | undefined {
-    const { lateSinceMs } = this.activity;
-    const suspectMs = lateSinceMs === undefined ? undefined : lateSinceMs + this.waitLimitMs;
+    const suspectMs = this.#suspectAtMs;
     return earliest(
       suspectMs !== undefined && suspectMs > atMs ? suspectMs : undefined,
       this.#deadTimeout.nextMs(this.activity, atMs),

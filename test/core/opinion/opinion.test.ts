@@ -199,6 +199,33 @@ describe("each detector", () => {
     }
   });
 
+  /** Plays ten bursts of 200 blocks, whose first block is late. Returns the number of suspicions. */
+  function suspicionsIn(trial: Trial, lateMs: number): number {
+    let suspicions = 0;
+    for (let burst = 1; burst <= 10; burst++) {
+      const atMs = burst * 6000;
+      trial.see(atMs, { type: "round", round: burst * 200 + 1 });
+      if (trial.opinion(atMs + lateMs) !== "ok") suspicions++;
+      for (let i = 1; i <= 200; i++)
+        trial.see(atMs + lateMs, { type: "block", round: (burst - 1) * 200 + i });
+    }
+    return suspicions;
+  }
+
+  test("phi: a host behind a full link is suspected once, and one that drips every time", () => {
+    const [full, dripping] = [1000, 3500].map((ms) => suspicionsIn(new Trial("adaptive"), ms));
+    assert.deepEqual({ full, dripping }, { full: 1, dripping: 10 });
+  });
+
+  test("phi: false suspicions protect no host that falls silent or loses its link", () => {
+    const [silent, unlinked] = [new Trial("adaptive"), new Trial("adaptive")] as const;
+    for (const trial of [silent, unlinked]) suspicionsIn(trial, 1000);
+    silent.see(62_000, { type: "round", round: 2002 });
+    assert.deepEqual([silent.opinion(64_000), silent.opinion(65_000)], ["ok", "suspected"]);
+    unlinked.see(62_000, { type: "link", isUp: false });
+    assert.equal(unlinked.opinion(63_000), "suspected");
+  });
+
   test("phi: idle hours between bursts do not change the wait limit", () => {
     const busy = new Trial("adaptive").rounds(1, 200, { everyMs: 100, lateSinceMs: 20 });
     const idle = new Trial("adaptive").rounds(1, 200, { everyMs: 3_600_000, lateSinceMs: 20 });
