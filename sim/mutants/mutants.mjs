@@ -1893,6 +1893,12 @@ export const mutants = [
     says: "a writer that keeps an upload delays its publisher for two minutes",
   },
   {
+    file: "app/client/trees/publish/replication.js",
+    find: "advancing.length >= quorum",
+    put: "advancing.length >= 1",
+    says: "one writer's claim of progress keeps a publisher waiting",
+  },
+  {
     file: "io/storage/state-store.js",
     find: "keys.delete(key);",
     put: ";",

@@ -10,6 +10,7 @@ import { waitForWitnesses } from "../../../src/app/client/trees/publish/witnesse
 import { Height, type PublicKey, toBase64 } from "../../../src/core/base/index.ts";
 import { inclusionProof, sha256 } from "../../../src/core/crypto/index.ts";
 import {
+  encodeChanges,
   encodeLeaf,
   encodeStateBody,
   type LogLeaf,
@@ -118,6 +119,29 @@ describe("the outcome of an update", () => {
   test("the claim of more than f writers that approvals are missing is accepted", async () => {
     const missing = outcome([lacks(1), lacks(2), lacks(2), lacks(2)]);
     await assert.rejects(missing, { code: "APPROVAL_NEEDED", missing: 2 });
+  });
+
+  /** Returns how often an update is uploaded whose receipt comes only after two checks of the writers' progress. */
+  async function uploadsWhile(storedBytes: (check: number) => number): Promise<number> {
+    let [uploads, checks, pollsAfterwards] = [0, 0, 0];
+    const answers: Answers = ({ url }) => {
+      if (url.endsWith("/uploads")) uploads++;
+      if (!url.includes(id)) return { state: "ordered" };
+      if (url.endsWith("/stored")) return { storedBytes: storedBytes(Math.floor(checks++ / 8)) };
+      return checks >= 12 && pollsAfterwards++ > 4 ? settled : lacks(0);
+    };
+    const urls = await Promise.all(network.writers.map(() => serve(answers)));
+    const writers = network.writers.map((writer, i) => ({ ...writer, http: urls[i] ?? "" }));
+    const leaf = { kind: "file", digest: id, size: 1e9, executable: false } as const;
+    const list = { tree, baseHeight: 0, changes: [{ path: "f", leaf, expect: "absent" }] } as const;
+    const sent = { update, changes: encodeChanges(list), files: new Map() };
+    await resubmit({ trust: { verifier, network: { ...network, writers } }, writers: urls, ...sent });
+    return uploads;
+  }
+
+  test("a late receipt causes a second upload only if the writers make no progress", async () => {
+    const counts = await Promise.all([uploadsWhile((check) => check * 1e8), uploadsWhile(() => 5)]);
+    assert.deepEqual(counts, [1, 2]);
   });
 
   const witnessed = async (said: readonly unknown[]): Promise<void> => {

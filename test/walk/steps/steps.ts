@@ -13,6 +13,7 @@ import { cheats } from "./cheats.ts";
 import { embargoes } from "./embargoes.ts";
 import { handOvers } from "./hand-overs.ts";
 import { members } from "./members.ts";
+import { relayWrongBytes } from "./relays.ts";
 import { splits } from "./split.ts";
 import { strangers } from "./strangers.ts";
 import { jointKeys } from "./threshold-keys.ts";
@@ -114,6 +115,7 @@ export const operations = {
         const files = new Map(
           [..."abc"].map((name) => [name, `${random.next()}`.padEnd(bytes, name)]),
         );
+        if (bytes > 1) await relayWrongBytes(world, "early", files.get("a") ?? "");
         await world.type(
           "publish",
           await world.tree(files),
