@@ -1896,6 +1896,7 @@ export const mutants = [
     file: "app/client/trees/publish/replication.js",
     find: "advancing.length >= quorum",
     put: "advancing.length >= 1",
+    test: "app/trees/replication",
     says: "one writer's claim of progress keeps a publisher waiting",
   },
   {

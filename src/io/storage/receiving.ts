@@ -4,6 +4,9 @@ import { writeFully } from "../files/index.ts";
 import { BlobError, type PartialBlob, StorageError } from "../ports/index.ts";
 import { type BlobHasher, ioBytes } from "./checksums.ts";
 
+/** On a slow link, a block is written after this many milliseconds, full or not: others read the file as it grows. */
+const bufferedMsMax = 200;
+
 /**
  * Writes the content in large blocks. Returns the offset of its end. If the source fails, it still writes what arrived.
  */
@@ -17,10 +20,10 @@ export async function writeReceived(
 ): Promise<number> {
   const { digest, size, offset } = target.blob;
   const buffer = Buffer.allocUnsafe(Math.max(0, Math.min(ioBytes, size - offset)));
-  let [position, buffered] = [offset, 0];
+  let [position, buffered, flushedMs] = [offset, 0, performance.now()];
   const flush = async (): Promise<void> => {
     const block = buffer.subarray(0, buffered);
-    buffered = 0;
+    [buffered, flushedMs] = [0, performance.now()];
     target.sums.update(block);
     await writeFully(handle, [block], position - block.length);
   };
@@ -40,6 +43,7 @@ export async function writeReceived(
         ];
         if (buffered === buffer.length) await flush();
       }
+      if (performance.now() - flushedMs > bufferedMsMax) await flush();
     }
   } finally {
     // The received bytes are written after a failure too, so that the next attempt can resume there.

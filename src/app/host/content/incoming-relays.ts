@@ -7,7 +7,7 @@ import { freeBuffer, linkedAbort } from "../../shared/http/index.ts";
 /** Change lists that are remembered as closed to relays. */
 const closedMax = 1024;
 /** A relay is first compared with a direct download after `firstMs`, and then at doubling intervals, for `probeMs`. */
-const defaultTiming = { firstMs: 4000, probeMs: 2000 };
+const timing = { firstMs: 4000, probeMs: 2000 };
 /** A relay is dropped if a direct download is this many times as fast. */
 const fasterFactor = 2;
 
@@ -40,20 +40,14 @@ export class IncomingRelay {
 export class IncomingRelays {
   readonly #blobs: Pick<BlobStore, "has">;
   readonly #writers: () => readonly string[];
-  readonly #timing: typeof defaultTiming;
   /** Change list → its relay. Bound: the streams that `RelayService` admits; removed when the stream ends. */
   readonly #running = new Map<Digest, IncomingRelay>();
   readonly #closed = new BoundedSet<Digest>(closedMax, "oldest");
   readonly #ended = new Notifier();
 
-  constructor(
-    blobs: Pick<BlobStore, "has">,
-    writers: () => readonly string[],
-    timing: typeof defaultTiming = defaultTiming,
-  ) {
+  constructor(blobs: Pick<BlobStore, "has">, writers: () => readonly string[]) {
     this.#blobs = blobs;
     this.#writers = writers;
-    this.#timing = timing;
   }
 
   has(changes: Digest): boolean {
@@ -98,18 +92,19 @@ export class IncomingRelays {
 
   async #watch(changes: Digest, relay: IncomingRelay, hint: string | undefined): Promise<void> {
     const hasEnded = (): boolean => !this.#running.has(changes);
-    for (let ms = this.#timing.firstMs, round = 0; ; ms *= 2, round++) {
-      const bytesBeforeWait = relay.bytes;
+    for (let ms = timing.firstMs, round = 0; ; ms *= 2, round++) {
+      const bytesBefore = relay.bytes;
       if (await this.#ended.until(hasEnded, { ms })) return;
-      if (relay.bytes === bytesBeforeWait) break;
-      const [writers, bytesBeforeProbe] = [this.#writers(), relay.bytes];
+      if (relay.bytes === bytesBefore) break;
+      const writers = this.#writers();
       const source = hint ?? writers[round % writers.length];
       const directBytes = source === undefined ? 0 : await this.#probe(source, relay.sizes);
       if (hasEnded()) return;
-      if (directBytes > fasterFactor * (relay.bytes - bytesBeforeProbe)) break;
+      const relayRate = (relay.bytes - bytesBefore) / (ms + timing.probeMs);
+      if (directBytes / timing.probeMs > fasterFactor * relayRate) break;
     }
     relay.abort();
-    await this.#ended.until(hasEnded, { ms: this.#timing.firstMs });
+    await this.#ended.until(hasEnded, { ms: timing.firstMs });
   }
 
   /** Returns how many bytes of the missing blobs a source sends within the time of a probe. They are discarded. */
@@ -119,7 +114,7 @@ export class IncomingRelays {
       if (!this.#blobs.has(digest) && digests.push(digest) === limits.bulkDigestsMax) break;
     const digest = digests.find((one) => (sizes.get(one) ?? 0) > limits.bulkBytesMax / 8);
     const { signal, abort } = linkedAbort(undefined);
-    const timer = setTimeout(abort, this.#timing.probeMs);
+    const timer = setTimeout(abort, timing.probeMs);
     const list = JSON.stringify({ digests, itemBytesMax: limits.bulkBytesMax });
     let bytes = 0;
     try {

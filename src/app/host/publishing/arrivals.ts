@@ -3,12 +3,12 @@ import type { BlobStore } from "../../../io/ports/index.ts";
 import { Notifier } from "../../shared/async/index.ts";
 import { type BlobItem, writeItemHeader } from "../../shared/http/index.ts";
 
-/** The store writes a growing blob in blocks of this size, so the reader is woken once per block. */
+/** The store writes a growing blob in blocks of up to this size, so the reader is woken once per block. */
 const blockBytes = 4 * limits.blobChunkBytes;
 /** Small blobs that are read with one call. */
 const smallBlobsAtOnce = 256;
 /** The longest wait between two looks at a growing blob, milliseconds. */
-const pollMs = 1000;
+const pollMs = 200;
 
 type Store = Pick<BlobStore, "has" | "lend" | "readMany" | "readPart">;
 
