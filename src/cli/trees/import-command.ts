@@ -4,6 +4,7 @@ import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { currentBandwidth } from "../../app/shared/http/index.ts";
 import {
   openSource,
   parseSourceKind,
@@ -15,6 +16,7 @@ import {
 } from "../../app/shared/import/index.ts";
 import { limits } from "../../core/base/index.ts";
 import type { UpdateSource } from "../../core/mirror/index.ts";
+import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import {
   checkTree,
   homeDirectory,
@@ -85,10 +87,13 @@ export function importCommand(program: Command): void {
     .option("--keyring <file>", "apt: keys that must have signed the suites (needs gpgv)")
     .option("--package <name...>", "npm: NAME or NAME@VERSION; pypi: NAME or NAME==VERSION")
     .option("--lock <file>", "npm: all packages that a package-lock.json installs")
-    .action((...args: [kind: string, url: string, tree: string, flags: ImportFlags]) => {
-      const [kind, url, tree, flags] = args;
-      return runImport(parseSource(kind, url), tree, flags);
-    });
+    .addOption(bwlimitOption())
+    .action(
+      withBwlimit((...args: [kind: string, url: string, tree: string, flags: ImportFlags]) => {
+        const [kind, url, tree, flags] = args;
+        return runImport(parseSource(kind, url), tree, flags);
+      }),
+    );
 }
 
 function observersFlag(text: string): number {
@@ -106,6 +111,8 @@ function parseSource(kindText: string, address: string): SourceSpec {
 async function runImport(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
   checkTree(tree);
   const { every, observers } = flags;
+  if (spec.kind === "git" && currentBandwidth().inbound.bytesPerSecond > 0)
+    printStderr("smalti: git has no rate limit, so --bwlimit limits only the upload");
   if (observers !== undefined && spec.login !== undefined)
     throw new ConfigError(
       "USAGE",

@@ -32,6 +32,7 @@ import {
   signingRules,
   type UpdateSource,
 } from "../../core/mirror/index.ts";
+import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import {
   type CommonOptions,
   checkTree,
@@ -94,7 +95,8 @@ export function publishCommand(program: Command): void {
       "mirror the release now in encrypted form, and publish it at this time, such as 2027-01-05T14:00Z",
       futureTime("--embargo", { withinMs: limits.embargoMs, within: "year" }),
     )
-    .action(publish);
+    .addOption(bwlimitOption())
+    .action(withBwlimit(publish));
 }
 
 /** The option that limits the percentage of files that may be deleted at once. */

@@ -18,6 +18,7 @@ import { call, type HeightRow, heightsEndpoint } from "../../app/shared/api/inde
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import type { Leaf } from "../../core/mirror/index.ts";
+import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
@@ -122,7 +123,8 @@ export function getCommand(program: Command): void {
   )
     .option("--delete", "delete local files that are not in the tree")
     .addOption(maxDeleteOption())
-    .action(get);
+    .addOption(bwlimitOption())
+    .action(withBwlimit(get));
 }
 
 interface GetOptions extends ReadOptions {

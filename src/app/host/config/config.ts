@@ -8,7 +8,7 @@ import { labelNames } from "../../../core/committee/index.ts";
 import { isTreeName, isTreePattern } from "../../../core/mirror/index.ts";
 import { ConfigError, issueText } from "../../shared/genesis/index.ts";
 import { type ConfigTables, withEnvironment } from "./environment.ts";
-import { addresses, endpoint, milliseconds, rounds, size, url } from "./values.ts";
+import { addresses, endpoint, milliseconds, rate, rounds, size, url } from "./values.ts";
 
 /** Byzantine behaviours that a host can simulate in a fault-injection exercise. */
 export const lieKinds = [
@@ -135,6 +135,11 @@ export const schema = v.strictObject({
         600,
       ),
     }),
+    {},
+  ),
+  /** Limits on the rate at which this host fetches content from other hosts, and serves content by digest. */
+  replication: v.optional(
+    v.strictObject({ bwlimit_in: v.optional(rate, 0), bwlimit_out: v.optional(rate, 0) }),
     {},
   ),
   trust: v.optional(v.strictObject({ genesis: v.optional(v.string(), "config/genesis.json") }), {}),

@@ -1,5 +1,6 @@
 import { isIP } from "node:net";
 import * as v from "valibot";
+import { parseRate } from "../../shared/http/index.ts";
 
 export const endpoint = v.pipe(
   v.string(),
@@ -22,6 +23,13 @@ export const size = v.pipe(
     const [, count, unit = ""] = /^([\d.]+) ?([kMGT]?)/.exec(text) ?? [];
     return Math.round(Number(count) * unitBytes[unit as keyof typeof unitBytes]);
   }),
+);
+const rateMessage = 'expected 0, or a rate of at least "0.5K", e.g. "10M"';
+/** Bytes per second, from a rate in the syntax of `--bwlimit`. */
+export const rate = v.pipe(
+  v.union([v.string(), v.number()], rateMessage),
+  v.transform((value) => parseRate(String(value))),
+  v.number(rateMessage),
 );
 export const rounds = v.pipe(v.number(), v.integer(), v.minValue(2), v.maxValue(1_000_000));
 export const milliseconds = v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(60_000));

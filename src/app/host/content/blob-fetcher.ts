@@ -2,7 +2,13 @@ import { setMaxListeners } from "node:events";
 import { Backoff, type Digest, limits, Prng } from "../../../core/base/index.ts";
 import { BlobError, type BlobStore, StorageError } from "../../../io/ports/index.ts";
 import { forEachConcurrent, runInSlices } from "../../shared/async/index.ts";
-import { defaultTimeoutMs, linkedAbort, ServerError } from "../../shared/http/index.ts";
+import {
+  type Bandwidth,
+  defaultTimeoutMs,
+  linkedAbort,
+  ServerError,
+  withBandwidth,
+} from "../../shared/http/index.ts";
 import { hostPolicy, outcomeOf, SourceRanking } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { BulkContent, bulkItemBytesMax } from "./bulk-content.ts";
@@ -49,6 +55,8 @@ export interface FetcherDeps {
   readonly sources: () => readonly string[];
   readonly intake?: Pick<BlobStore, "putLarge">;
   readonly log: Log;
+  /** Limits the rate of all downloads together. */
+  readonly bandwidth?: Bandwidth;
   readonly onBytes: (source: string, bytes: number) => void;
   /** The swarm: hosts that fetch the same content. `undefined` to fetch from the sources only. */
   readonly swarm?: ContentSources | undefined;
@@ -59,6 +67,7 @@ export class BlobFetcher {
   readonly #blobs: BlobStore;
   readonly #sources: () => readonly string[];
   readonly #log: Log;
+  readonly #bandwidth: Bandwidth | undefined;
   readonly #random = new Prng(Math.floor(Math.random() * 2 ** 32));
   readonly #bulk: BulkContent;
   readonly #large: LargeContent;
@@ -76,6 +85,7 @@ export class BlobFetcher {
     this.#blobs = options.blobs;
     this.#sources = options.sources;
     this.#log = options.log;
+    this.#bandwidth = options.bandwidth;
     this.#onBytes = options.onBytes;
     const ssrfGuard = options.swarm?.ssrfGuard;
     this.chunked = new ChunkedDownloads(options.blobs, ssrfGuard);
@@ -106,7 +116,9 @@ export class BlobFetcher {
   ): Promise<boolean> {
     try {
       if (blob.size > limits.packedBlobBytesMax)
-        await this.#large.fetchEarly(source, blob, swarmTimeoutMs);
+        await withBandwidth(this.#bandwidth, () =>
+          this.#large.fetchEarly(source, blob, swarmTimeoutMs),
+        );
     } catch (error) {
       if (error instanceof StorageError) throw error;
       // The fault may be the publisher's rather than the source's.
@@ -116,7 +128,11 @@ export class BlobFetcher {
   }
 
   /** Fetches all of `wanted`: from the hinted source first, then from the others in random order. */
-  async fetch(
+  fetch(wanted: Iterable<readonly [Digest, number]>, options: BlobFetchOptions): Promise<void> {
+    return withBandwidth(this.#bandwidth, () => this.#fetch(wanted, options));
+  }
+
+  async #fetch(
     wanted: Iterable<readonly [Digest, number]>,
     {
       hint,

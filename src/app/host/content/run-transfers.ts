@@ -1,6 +1,6 @@
 import { setMaxListeners } from "node:events";
 import { CodedError } from "../../../core/base/index.ts";
-import { linkedAbort } from "../../shared/http/index.ts";
+import { linkedAbort, setTransferTimeout } from "../../shared/http/index.ts";
 
 /** A transfer may take `times` as long as the fastest one would need for its bytes, plus `leadMs` milliseconds. */
 const tolerance = { times: 8, leadMs: 3000 };
@@ -25,7 +25,7 @@ export async function runTransfers(
 ): Promise<void> {
   const startedMs = performance.now();
   const abortable = transfers.map((transfer) => ({ ...transfer, stop: linkedAbort(signal) }));
-  const timers: NodeJS.Timeout[] = [];
+  const timers: (() => void)[] = [];
   const setDeadlines = (finished: Transfer): void => {
     const elapsedMs = performance.now() - startedMs;
     for (const { weight, stop } of abortable.filter(({ isExempt }) => !isExempt)) {
@@ -34,7 +34,7 @@ export async function runTransfers(
         tolerance.leadMs + tolerance.times * elapsedMs * Math.max(1, weight / finished.weight);
       const abort = (): void =>
         stop.abort(new CodedError("ABORTED", "transfer aborted: other sources are much faster"));
-      timers.push(setTimeout(abort, Math.min(deadlineMs - elapsedMs, 2 ** 31 - 1)));
+      timers.push(setTransferTimeout(abort, Math.min(deadlineMs - elapsedMs, 2 ** 31 - 1)));
     }
   };
   const running = abortable.map(async (transfer) => {
@@ -48,6 +48,6 @@ export async function runTransfers(
     for (const { stop } of abortable) stop.abort();
     await Promise.allSettled(running);
     for (const { stop } of abortable) stop.end();
-    for (const timer of timers) clearTimeout(timer);
+    for (const cancel of timers) cancel();
   }
 }

@@ -21,6 +21,7 @@ export { heightAt, snapshotsTree } from "./files/pinned.ts";
 export { signResponse } from "./files/sign-response.ts";
 export type { TreeHost } from "./files/tree-host.ts";
 export { treeRoutes } from "./files/tree-routes.ts";
+export { limitContentRate } from "./limits/content-rate.ts";
 export { clientOf, runFairly } from "./limits/fair-share.ts";
 export { outflow } from "./limits/outflow.ts";
 export { Waiters } from "./limits/waiters.ts";

@@ -58,7 +58,7 @@ interface RoleView {
 }
 
 export function openEpochStorage(
-  { config, log, metrics, tickets, neighbours, verifier }: HostContext,
+  { config, log, metrics, tickets, neighbours, verifier, bandwidth }: HostContext,
   options: {
     readonly network: Network;
     /** The same group in the newest epoch that this host knows. */
@@ -89,6 +89,7 @@ export function openEpochStorage(
     intake,
     sources: writers,
     log,
+    bandwidth,
     onBytes: (peer, bytes) =>
       metrics.syncBytes.inc({ peer: metrics.sources.labelFor(peer) }, bytes),
     swarm: swarmNeighbours && {

@@ -19,7 +19,7 @@ import { hostStatus } from "./status.ts";
 /** Creates the view that the HTTP server has of a host in one epoch. */
 export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): GatewayContext {
   const { storage, role, writer } = epoch;
-  const { config, genesisText, registers } = epoch.host;
+  const { config, genesisText, registers, bandwidth } = epoch.host;
   const { network, archive, store, heads, feed, files, follow, notifier } = storage;
   const { evidence, mirrors } = use(accountabilityFeature);
   const context: GatewayContext = {
@@ -33,6 +33,7 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
     registers,
     neighbours: neighbourHost(epoch),
     files,
+    bandwidth,
     appendBy: writer === undefined ? "nobody" : config.log.append,
     get head() {
       return heads.newest;

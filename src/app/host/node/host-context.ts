@@ -11,6 +11,7 @@ import {
 } from "../../../io/files/index.ts";
 import { SodiumVerifier } from "../../../io/signatures/index.ts";
 import { ConfigError, parseGenesis } from "../../shared/genesis/index.ts";
+import { type Bandwidth, createBandwidth } from "../../shared/http/index.ts";
 import { lastEpochMarker } from "../committee/index.ts";
 import {
   type Config,
@@ -52,6 +53,8 @@ export interface HostContext {
   readonly metrics: Metrics;
   readonly verifier: Verifier;
   readonly tickets: Tickets;
+  /** The limits on content that this host exchanges with other hosts. */
+  readonly bandwidth: Bandwidth;
   /** Whether this host has requested to join the committee. */
   readonly isJoining: boolean;
   readonly registers: RegisterService;
@@ -104,6 +107,7 @@ export async function openHostContext(
       auditEveryS: config.role === "writer" ? config.durability.audit_every_s : undefined,
     }),
     tickets: new Tickets(),
+    bandwidth: createBandwidth(config.replication.bwlimit_in, config.replication.bwlimit_out),
     isJoining,
     registers: new RegisterService(openState),
     release: () => lock.release(),

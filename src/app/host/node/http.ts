@@ -1,4 +1,5 @@
 import type { FastifyInstance } from "fastify";
+import type { Bandwidth } from "../../shared/http/index.ts";
 import type { FileIndex } from "../file-index/index.ts";
 import {
   blobRoutes,
@@ -8,6 +9,7 @@ import {
   fileLocationsRoute,
   type GatewayHost,
   hostRoutes,
+  limitContentRate,
   listenOn,
   logRoutes,
   messageRoutes,
@@ -28,6 +30,7 @@ export interface GatewayContext extends GatewayHost {
   readonly registers: RegisterService;
   readonly neighbours: NeighbourHost;
   readonly files: FileIndex;
+  readonly bandwidth: Bandwidth;
 }
 
 /**
@@ -40,6 +43,7 @@ export async function openGateway(
   proxies: readonly string[] = [],
 ): Promise<{ readonly server: FastifyInstance; readonly port: number }> {
   const server = configureServer(proxies);
+  limitContentRate(server, () => current().bandwidth.outbound);
   hostRoutes(server, current);
   logRoutes(server, current);
   skipRoute(server, current);

@@ -1,6 +1,7 @@
 import { type Agent, type ClientRequest, type IncomingMessage, request as plain } from "node:http";
 import { CodedError } from "../../../core/base/index.ts";
 import { createHttpAgent, createHttpsAgent, type DialLimits } from "./agents.ts";
+import { currentBandwidth } from "./bandwidth.ts";
 import { authHeaderFor } from "./credentials.ts";
 import { readInBulk } from "./shared-read-buffer.ts";
 import { hostOf, isPrivateAddress, publicOnlyLookup } from "./ssrf-guard.ts";
@@ -131,6 +132,7 @@ function awaitResponse(
   outgoing: ClientRequest,
   { body, timeoutMs }: HttpRequest,
 ): Promise<HttpResponse> {
+  const { inbound } = currentBandwidth();
   return new Promise((resolve, reject) => {
     const onTimeout = (): void =>
       void outgoing.destroy(new CodedError("SILENT", `no response within ${timeoutMs} ms`));
@@ -161,16 +163,28 @@ function awaitResponse(
       clearTimeout(headTimer);
       outgoing.off("timeout", onTimeout).off("finish", startTimer);
       abortWhenIdle(response, timeoutMs);
-      readInBulk(response);
+      if (inbound.bytesPerSecond === 0) readInBulk(response);
+      else response[Symbol.asyncIterator] = () => inbound.pace(response.iterator());
       // A server that responds before it has received the whole body does not want the rest. Node sends no more of it.
       response.once("end", () => {
         if (!outgoing.writableFinished) outgoing.destroy();
       });
       resolve({ statusCode: response.statusCode ?? 0, headers: response.headers, body: response });
     });
-    if (!isStream(body)) outgoing.end(body);
-    else sendBody(body, outgoing).catch((error: Error) => void outgoing.destroy(error));
+    const pieces = paceBody(body, outgoing);
+    if (!isStream(pieces)) outgoing.end(pieces);
+    else sendBody(pieces, outgoing).catch((error: Error) => void outgoing.destroy(error));
   });
+}
+
+/** Applies the current rate limit to the body of a request. */
+function paceBody(body: HttpRequest["body"], outgoing: ClientRequest): HttpRequest["body"] {
+  const { outbound } = currentBandwidth();
+  if (body === undefined || outbound.bytesPerSecond === 0) return body;
+  if (isStream(body)) return outbound.pace(body);
+  const bytes = typeof body === "string" ? Buffer.from(body) : body;
+  outgoing.setHeader("content-length", bytes.length);
+  return outbound.pace([bytes]);
 }
 
 /**

@@ -6,9 +6,19 @@
  *
  * - `fanOut` sends a request to several hosts, with hedging.
  * - `PeerBackoff` applies exponential backoff to hosts that failed; `minimum-rate.ts` aborts slow transfers.
+ * - `withBandwidth` limits the rate of all requests within it, by a `RateLimiter` for each direction.
  * - `ssrf-guard.ts` keeps URLs that others chose out of private networks (SSRF).
  */
 
+export {
+  type Bandwidth,
+  createBandwidth,
+  currentBandwidth,
+  parseRate,
+  setTransferTimeout,
+  transferClock,
+  withBandwidth,
+} from "./bandwidth.ts";
 export {
   type BlobItem,
   BlobStreamReader,
@@ -28,6 +38,7 @@ export {
   slowLink,
 } from "./minimum-rate.ts";
 export { PeerBackoff } from "./peer-backoff.ts";
+export type { RateLimiter } from "./rate-limiter.ts";
 export {
   type BulkItem,
   type BulkOptions,

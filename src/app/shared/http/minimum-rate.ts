@@ -1,4 +1,5 @@
 import { CodedError } from "../../../core/base/index.ts";
+import { transferClock } from "./bandwidth.ts";
 
 /** Minimum transfer rate (64 kB/s). A slower server is replaced. */
 export const minBytesPerMs = 64;
@@ -24,21 +25,22 @@ export interface MinimumRate {
 
 /**
  * Passes a body through, and throws TOO_SLOW as soon as the server falls behind the minimum rate. Time spent in the
- * consumer does not count. `onProgress` receives the length of each piece.
+ * consumer or in our own rate limit does not count. `onProgress` receives the length of each piece.
  */
 export async function* enforceMinimumRate(
   body: AsyncIterable<Uint8Array>,
   { bytesPerMs, lagMs }: MinimumRate,
   onProgress?: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array> {
-  let [bytes, waitedMs, waitStartMs] = [0, 0, performance.now()];
+  const now = transferClock();
+  let [bytes, waitedMs, waitStartMs] = [0, 0, now()];
   for await (const piece of body) {
     bytes += piece.length;
     onProgress?.(piece.length);
-    waitedMs += performance.now() - waitStartMs;
+    waitedMs += now() - waitStartMs;
     if (waitedMs > lagMs + bytes / bytesPerMs)
       throw new CodedError("TOO_SLOW", `only ${bytes} bytes within ${Math.round(waitedMs)} ms`);
     yield piece;
-    waitStartMs = performance.now();
+    waitStartMs = now();
   }
 }

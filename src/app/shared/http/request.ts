@@ -1,4 +1,5 @@
 import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
+import { setTransferTimeout } from "./bandwidth.ts";
 import { exchange, type HttpResponse } from "./exchange.ts";
 import { enforceMinimumRate, type MinimumRate } from "./minimum-rate.ts";
 
@@ -169,7 +170,7 @@ function abortAfter(
   signal: AbortSignal | undefined,
 ): { readonly signal: AbortSignal; causeOf(error: unknown): unknown; end(): void } {
   const stop = linkedAbort(signal);
-  const timer = setTimeout(
+  const cancel = setTransferTimeout(
     () => stop.abort(new CodedError("TOO_SLOW", `no complete response within ${ms} ms`)),
     ms,
   );
@@ -178,7 +179,7 @@ function abortAfter(
     // The error of an aborted request does not carry the reason.
     causeOf: (error) => (stop.signal.reason instanceof CodedError ? stop.signal.reason : error),
     end: () => {
-      clearTimeout(timer);
+      cancel();
       stop.end();
     },
   };

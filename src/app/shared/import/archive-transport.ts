@@ -1,6 +1,7 @@
-import { pipeline, type Readable, type Transform } from "node:stream";
+import { pipeline, type Transform } from "node:stream";
 import { createBrotliDecompress, createGunzip, createInflate } from "node:zlib";
 import { Agent, type Dispatcher, ProxyAgent, request } from "undici";
+import { currentBandwidth, transferClock } from "../http/index.ts";
 import { authorizationOf, withoutLogin } from "./login.ts";
 import { proxyOf } from "./proxy.ts";
 import { SourceError } from "./source.ts";
@@ -175,7 +176,9 @@ const codings: readonly (readonly [RegExp, () => Transform, RegExp])[] = [
 ];
 
 /** Decodes a body that has a content coding, unless the file's extension shows that it is stored in that format. */
-function decodeBody({ url, headers, body }: ArchiveResponse): Readable {
+function decodeBody({ url, headers, body: raw }: ArchiveResponse): AsyncIterable<Uint8Array> {
+  const { inbound } = currentBandwidth();
+  const body = inbound.bytesPerSecond === 0 ? raw : inbound.pace(raw);
   const coding = String(headers["content-encoding"] ?? "identity").toLowerCase();
   const [, createDecoder, extensions] = codings.find(([name]) => name.test(coding)) ?? [];
   if (createDecoder === undefined || extensions?.test(new URL(url).pathname) === true) return body;
@@ -186,13 +189,14 @@ function decodeBody({ url, headers, body }: ArchiveResponse): Readable {
 export async function* readBody(response: ArchiveResponse): AsyncGenerator<Buffer> {
   const { url } = response;
   const body = decodeBody(response);
-  const startedMs = performance.now();
+  const now = transferClock();
+  const startedMs = now();
   let length = 0;
   try {
     for await (const piece of body) {
       yield piece as Buffer;
       length += (piece as Buffer).length;
-      if (performance.now() - startedMs > graceMs + (length / minBytesPerS) * 1000)
+      if (now() - startedMs > graceMs + (length / minBytesPerS) * 1000)
         throw new SourceError(`it sends less than ${minBytesPerS} bytes a second`);
     }
   } catch (error) {

@@ -106,7 +106,7 @@ export class RsyncSource implements Source {
     const directory = await mkdtemp(join(work, "rsync-"));
     try {
       const flags = ["--links", "--executability", "--files-from=-", "--from0"];
-      await run("rsync", [...connectionFlags, ...flags, "--", this.#url, directory], {
+      await run("rsync", [...connectionFlags(), ...flags, "--", this.#url, directory], {
         input: claims.map(({ path }) => path).join("\0"),
         allowedExitCodes: [exitPartialTransfer, exitFilesVanished],
         hoursMax: transferHoursMax,

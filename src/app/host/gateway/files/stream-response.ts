@@ -1,6 +1,7 @@
 import type { OutgoingHttpHeaders } from "node:http";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { CodedError, limits } from "../../../../core/base/index.ts";
+import { pacedWriter } from "../limits/content-rate.ts";
 import { enterFlow, refuseFlow } from "../limits/large-responses.ts";
 import type { Flow } from "../limits/outflow.ts";
 
@@ -18,7 +19,7 @@ export async function streamResponse(
   const first = await next();
   reply.hijack();
   const { raw } = reply;
-  const write = (piece: Uint8Array): Promise<void> =>
+  const writeNow = (piece: Uint8Array): Promise<void> =>
     new Promise((resolve, reject) => {
       const onClose = (): void =>
         reject(new CodedError("GONE", "the client closed the connection"));
@@ -29,6 +30,7 @@ export async function streamResponse(
         else resolve();
       });
     });
+  const write = pacedWriter(reply, writeNow);
   try {
     raw.writeHead(reply.statusCode, reply.getHeaders() as OutgoingHttpHeaders);
     for (let piece = first; piece.done !== true; flow.onProgress()) {

@@ -1,5 +1,6 @@
 import { mkdir, rm } from "node:fs/promises";
 import { resolve } from "node:path";
+import { currentBandwidth } from "../../http/index.ts";
 import { run, transferHoursMax } from "../command.ts";
 import { type ImportProgress, SourceError } from "../source.ts";
 import { isTemporary, temporaryDirectories, temporaryPattern } from "./rsync-temporary.ts";
@@ -10,7 +11,11 @@ export const exitPartialTransfer = 23;
 export const exitFilesVanished = 24;
 
 /** Options for every connection: time out on a silent source, and keep its greeting out of the list of files. */
-export const connectionFlags = ["--timeout=600", "--contimeout=60", "--no-motd"] as const;
+export function connectionFlags(): readonly string[] {
+  const { bytesPerSecond } = currentBandwidth().inbound;
+  const limit = bytesPerSecond > 0 ? [`--bwlimit=${Math.round(bytesPerSecond / 1024)}`] : [];
+  return ["--timeout=600", "--contimeout=60", "--no-motd", ...limit];
+}
 /** Maximum number of paths that a note lists. */
 const listedMax = 5;
 /** Maximum number of paths collected in one list. */
@@ -40,7 +45,7 @@ export async function transfer(
   // With a relative path, the source could send a link of that name, and rsync would remove files wherever it leads.
   const partial = `${resolve(directory)}.partial`;
   const args = [
-    ...connectionFlags,
+    ...connectionFlags(),
     ...transferFlags,
     `--partial-dir=${partial}`,
     "--",
@@ -109,7 +114,7 @@ async function listTemporaryCandidates(
   const others: string[] = [];
   const filters = ["--include=*/", `--include=${temporaryPattern}`, "--exclude=*"];
   const listing = ["--recursive", "--links", "--list-only", "--no-human-readable", ...filters];
-  await run("rsync", [...connectionFlags, ...listing, "--", url], {
+  await run("rsync", [...connectionFlags(), ...listing, "--", url], {
     // The transfer itself reports what cannot be read.
     allowedExitCodes: [exitPartialTransfer, exitFilesVanished],
     hoursMax: transferHoursMax,
