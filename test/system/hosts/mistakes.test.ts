@@ -79,7 +79,7 @@ describe("common mistakes, and their error messages", () => {
     writeFileSync(at("interrupted", "a"), "1");
     // It reads from the writer, and its upload gets no answer.
     const silent = createServer((asked, response) => {
-      if (asked.url?.endsWith("/updates") === true) child.kill("SIGINT");
+      if (asked.url?.endsWith("/uploads") === true) child.kill("SIGINT");
       else passOn(asked, response, net.host("w0").http);
     });
     await once(silent.listen(0, "127.0.0.1"), "listening");

@@ -16,7 +16,7 @@ export class IncomingRelay {
   /** Owner of its partial files. */
   readonly owner: string;
   readonly abort: () => void;
-  /** Digest → size of the update's blobs, once its change list has arrived. */
+  /** Digest → size of the update's blobs, once its change list has arrived. Bound: the size of a change list. */
   sizes: ReadonlyMap<Digest, number> = new Map();
   /** Bytes received of blobs that were missing. */
   bytes = 0;

@@ -78,6 +78,7 @@ export function hasBit(bits: Uint8Array, piece: number): boolean {
   return (((bits[piece >> 3] ?? 0) >> (piece & 7)) & 1) === 1;
 }
 
+/** Marks a piece as present in a bit field. */
 export function setBit(bits: Uint8Array, piece: number): void {
   bits[piece >> 3] = (bits[piece >> 3] ?? 0) | (1 << (piece & 7));
 }

@@ -188,7 +188,7 @@ export const timeFeature: Feature<{
 
 const publishingFeature: Feature<PublishingServices> = {
   open({ host, storage, role, writer }, use) {
-    const { uploads, neighbours, nodeKey, verifier } = host;
+    const { uploads, neighbours, nodeKey, verifier, bandwidth } = host;
     const { network, store, fetcher, intake, content } = storage;
     const { blobs } = store;
     const { lists, incoming } = fetcher;
@@ -200,7 +200,7 @@ const publishingFeature: Feature<PublishingServices> = {
       uploads: writer && uploads,
       blobs,
       intake,
-      relays: new RelayService({ ...deps, neighbours, nodeKey, verifier, mirrors }),
+      relays: new RelayService({ ...deps, neighbours, nodeKey, verifier, mirrors, bandwidth }),
       stored: new StoredContentReports(deps),
       prefetch: new PrefetchService({ network, fetcher, nodeKey, verifier, writer }),
       approvals: new ApprovalService(role, verifier),

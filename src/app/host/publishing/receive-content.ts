@@ -48,6 +48,7 @@ export async function receiveContent(
 class Receiver {
   readonly #stream: BlobStreamReader;
   readonly #sink: ContentSink;
+  /** Small blobs that are not written yet. Bound: `batchMax`. */
   #batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
   #batchBytes = 0;
   #batchStartMs = 0;

@@ -16,14 +16,21 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { Quota, type Service } from "../../shared/async/index.ts";
-import type { BlobItem, BlobStreamReader, SsrfGuard } from "../../shared/http/index.ts";
+import {
+  type Bandwidth,
+  type BlobItem,
+  type BlobStreamReader,
+  isLimited,
+  type SsrfGuard,
+  withBandwidth,
+} from "../../shared/http/index.ts";
 import type { ChangeLists, IncomingRelays } from "../content/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { Arrivals } from "./arrivals.ts";
 import { publisherRefusal } from "./publisher-refusal.ts";
 import { catchUploadErrors, receiveChanges } from "./receive-changes.ts";
 import { receiveContent } from "./receive-content.ts";
-import { chainTag, forward } from "./relay-sender.ts";
+import { chainTag, type Forwarding, forward } from "./relay-sender.ts";
 
 /** Streams that are received at once, and those that are forwarded at once: per publisher, and in all. */
 const streamsMax = { own: 2, all: 8 };
@@ -58,6 +65,7 @@ export interface RelayDeps {
     readonly ssrfGuard: SsrfGuard;
     urlsHolding(tree: string, path: string): readonly string[];
   };
+  readonly bandwidth: Bandwidth;
   readonly isTrusted: (url: string) => boolean;
   readonly log: Log;
   readonly metrics: Pick<Metrics, "syncBytes">;
@@ -143,7 +151,9 @@ export class RelayService implements Service {
   }
 
   #refusal({ tree, digest }: Ticket): Result<never> | undefined {
-    const { mirrors, incoming } = this.#deps;
+    const { mirrors, incoming, bandwidth } = this.#deps;
+    // It would slow down every host behind it.
+    if (isLimited(bandwidth)) return fail("BUSY", "this host limits its replication rate");
     if (!mirrors(tree)) return fail("NOT_MIRRORED", "this host does not mirror all of that tree");
     if (incoming.isClosed(digest)) return fail("TOO_LATE", "this host fetches that update itself");
     return incoming.has(digest) ? fail("BUSY", "this host is receiving that update") : undefined;
@@ -207,9 +217,9 @@ export class RelayService implements Service {
     { via, owner }: { readonly via: readonly string[]; readonly owner: string },
   ): Arrivals | undefined {
     if (!this.#forwarding.reserve(publisher, 1)) return undefined;
-    const { blobs, neighbours, log } = this.#deps;
+    const { blobs, neighbours, log, bandwidth } = this.#deps;
     const arrivals = new Arrivals(blobs, owner);
-    void forward({
+    const forwarding: Forwarding = {
       ticket,
       via,
       candidates: this.#candidates(tree),
@@ -217,7 +227,10 @@ export class RelayService implements Service {
       ssrfGuard: neighbours.ssrfGuard,
       signal: this.#stop.signal,
       log,
-    }).finally(() => this.#forwarding.release(publisher, 1));
+    };
+    void withBandwidth(bandwidth, () => forward(forwarding)).finally(() =>
+      this.#forwarding.release(publisher, 1),
+    );
     return arrivals;
   }
 

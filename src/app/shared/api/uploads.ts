@@ -67,7 +67,7 @@ export interface StoredContent {
 export const storedContentEndpoint: Endpoint<{ readonly id: Digest }, StoredContent | undefined> = {
   method: "GET",
   route: "/.smalti/v1/updates/:id/stored",
-  url: ({ id }) => `/.smalti/v1/updates/${id}/stored`,
+  url: ({ id }) => `/.smalti/v1/updates/${encodeURIComponent(id)}/stored`,
   replyBytesMax: jsonBytesMax,
   parse: (body) =>
     mapObject(body, ({ storedBytes, isComplete }) =>

@@ -12,6 +12,11 @@ export function createBandwidth(inbound: number, outbound: number): Bandwidth {
   return { inbound: new RateLimiter(inbound), outbound: new RateLimiter(outbound) };
 }
 
+/** Whether either direction has a limit. */
+export function isLimited({ inbound, outbound }: Bandwidth): boolean {
+  return inbound.bytesPerSecond > 0 || outbound.bytesPerSecond > 0;
+}
+
 const unlimited = createBandwidth(0, 0);
 /** The limits follow the work and not the process, which several hosts may share. */
 const scope = new AsyncLocalStorage<Bandwidth>();
@@ -19,7 +24,7 @@ const scope = new AsyncLocalStorage<Bandwidth>();
 /** Runs `work`, and limits the bodies of all requests that it makes, and of their responses. */
 export function withBandwidth<T>(bandwidth: Bandwidth | undefined, work: () => T): T {
   // The first scope slows down every promise of the process.
-  if (!bandwidth?.inbound.bytesPerSecond && !bandwidth?.outbound.bytesPerSecond) return work();
+  if (bandwidth === undefined || !isLimited(bandwidth)) return work();
   return scope.run(bandwidth, work);
 }
 

@@ -14,6 +14,7 @@ export {
   type Bandwidth,
   createBandwidth,
   currentBandwidth,
+  isLimited,
   parseRate,
   setTransferTimeout,
   transferClock,
