@@ -10,7 +10,12 @@ import {
   limitContentRate,
   listenOn,
 } from "../../../src/app/host/gateway/index.ts";
-import { blobRoute, bulkBlobsRoute, partRoute } from "../../../src/app/shared/api/index.ts";
+import {
+  blobRoute,
+  bulkBlobsRoute,
+  partRoute,
+  restRoute,
+} from "../../../src/app/shared/api/index.ts";
 import {
   createBandwidth,
   enforceMinimumRate,
@@ -34,6 +39,7 @@ async function serve(t: TestContext, { outbound } = createBandwidth(0, 0)): Prom
       yield content;
     }),
   );
+  server.get(restRoute.route, (_, reply) => reply.send(Readable.from([content])));
   server.get("/tree/file", (_, reply) => reply.send(content));
   server.get("/silent", () => new Promise(() => undefined));
   server.put("/echo", ({ raw }) => buffer(raw));
@@ -115,9 +121,10 @@ test("a host limits content by digest, and not files by path", async (t) => {
   const pace = t.mock.method(bandwidth.outbound, "pace");
   const url = await serve(t, bandwidth);
   const counts: number[] = [];
-  for (const route of ["/tree/file", blobRoute.route, bulkBlobsRoute.route, partRoute.route]) {
+  const byDigest = [blobRoute, bulkBlobsRoute, partRoute, restRoute].map(({ route }) => route);
+  for (const route of ["/tree/file", ...byDigest]) {
     assert.deepEqual(await getBytes(url + route, content.length), content);
     counts.push(pace.mock.callCount());
   }
-  assert.deepEqual(counts, [0, 1, 2, 3]);
+  assert.deepEqual(counts, [0, 1, 2, 3, 4]);
 });

@@ -1,10 +1,10 @@
 import { Readable } from "node:stream";
 import type { FastifyInstance, FastifyReply } from "fastify";
-import { blobRoute, bulkBlobsRoute, partRoute } from "../../../shared/api/index.ts";
+import { blobRoute, bulkBlobsRoute, partRoute, restRoute } from "../../../shared/api/index.ts";
 import type { RateLimiter } from "../../../shared/http/index.ts";
 
 /** The routes from which other hosts fetch content. */
-const contentRoutes = [blobRoute, bulkBlobsRoute, partRoute].map(({ route }) => route);
+const contentRoutes = [blobRoute, bulkBlobsRoute, partRoute, restRoute].map(({ route }) => route);
 
 /** Bound: one per response in progress; dropped with it. */
 const limiters = new WeakMap<FastifyReply, RateLimiter>();
