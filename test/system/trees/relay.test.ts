@@ -178,24 +178,36 @@ describe("streamed uploads and relays", () => {
     assert.equal((await fetch(`${writer(1)}/.smalti/blob/sha256/${blob.digest}`)).status, 404);
   });
 
-  for (const [name, dripMs] of [["hangs", 0] as const, ["drips", 200] as const])
-    test(`a previous host that ${name} is dropped once the update is ordered`, async (t) => {
-      const { ticket, record, list, blob, content, item } = relayOf(name);
-      const before = (await received())[1]?.relayed ?? 0;
-      const liar = request(relayUrl(), { method: "POST", headers }).on("error", () => undefined);
-      liar.write(Buffer.concat([ticket, list, item(blob, Buffer.alloc(1000))]));
-      const timer = dripMs > 0 ? setInterval(() => liar.write("x"), dripMs) : undefined;
-      t.after(() => {
-        clearInterval(timer);
-        liar.destroy();
-      });
-      const hasBegun = async () => ((await received())[1]?.relayed ?? 0) > before;
-      await until(hasBegun, 20_000, "the relay has begun");
-      assert.equal(await post(relayUrl(), ticket), "BUSY");
-      const upload = `${writer(0)}/.smalti/v1/uploads`;
-      assert.equal(await post(upload, record, list, item(blob, content)), "ordered");
-      const isServed = async () => (await fetch(`${writer(1)}/${name}/f`, { method: "HEAD" })).ok;
-      await until(isServed, 60_000, "the writer has fetched the file itself");
-      assert.equal(await post(relayUrl(), ticket), "TOO_LATE");
+  test("garbage collection keeps what a running relay has brought", async (t) => {
+    const { ticket, list, blob, content, item } = relayOf("kept");
+    const sender = request(relayUrl(), { method: "POST", headers }).on("error", () => undefined);
+    t.after(() => sender.destroy());
+    sender.write(Buffer.concat([ticket, list, item(blob, content)]));
+    const isStored = async (digest: string) =>
+      (await fetch(`${writer(1)}/.smalti/blob/sha256/${digest}`, { method: "HEAD" })).ok;
+    await until(() => isStored(blob.digest), 20_000, "the file has arrived");
+    await net.must("gc", "--home", hosts[1]?.host.home ?? "");
+    for (const digest of [list.toString("hex", 0, 32), blob.digest])
+      assert.ok(await isStored(digest));
+  });
+
+  test("a previous host that drips is dropped once the update is ordered", async (t) => {
+    const { ticket, record, list, blob, content, item } = relayOf("drips");
+    const before = (await received())[1]?.relayed ?? 0;
+    const liar = request(relayUrl(), { method: "POST", headers }).on("error", () => undefined);
+    liar.write(Buffer.concat([ticket, list, item(blob, Buffer.alloc(1000))]));
+    const timer = setInterval(() => liar.write("x"), 200);
+    t.after(() => {
+      clearInterval(timer);
+      liar.destroy();
     });
+    const hasBegun = async () => ((await received())[1]?.relayed ?? 0) > before;
+    await until(hasBegun, 20_000, "the relay has begun");
+    assert.equal(await post(relayUrl(), ticket), "BUSY");
+    const upload = `${writer(0)}/.smalti/v1/uploads`;
+    assert.equal(await post(upload, record, list, item(blob, content)), "ordered");
+    const isServed = async () => (await fetch(`${writer(1)}/drips/f`, { method: "HEAD" })).ok;
+    await until(isServed, 60_000, "the writer has fetched the file itself");
+    assert.equal(await post(relayUrl(), ticket), "TOO_LATE");
+  });
 });

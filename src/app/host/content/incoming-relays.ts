@@ -1,13 +1,13 @@
-import { BoundedSet, type Digest, limits } from "../../../core/base/index.ts";
+import { BoundedSet, type Digest, limits, type Steps } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { blobRoute, bulkBlobsRoute, callStreaming } from "../../shared/api/index.ts";
-import { Notifier } from "../../shared/async/index.ts";
-import { freeBuffer, linkedAbort } from "../../shared/http/index.ts";
+import { Notifier, runInSlices } from "../../shared/async/index.ts";
+import { freeBuffer, linkedAbort, minBytesPerMs } from "../../shared/http/index.ts";
 
 /** Change lists that are remembered as closed to relays. */
 const closedMax = 1024;
-/** A relay is first compared with a direct download after `firstMs`, and then at doubling intervals, for `probeMs`. */
-const timing = { firstMs: 4000, probeMs: 2000 };
+/** A relay is compared with a direct download for `probeMs`, at intervals that double from `firstMs` to `lastMs`. */
+const defaultTiming = { firstMs: 4000, lastMs: 32_000, probeMs: 2000 };
 /** A relay is dropped if a direct download is this many times as fast. */
 const fasterFactor = 2;
 
@@ -35,7 +35,7 @@ export class IncomingRelay {
 /**
  * The updates that are being relayed to this host. Once such an update is ordered, its fetch waits for the relay, so
  * that no byte is transferred twice. The previous host may be slow or dishonest, so the wait lasts only while the relay
- * makes progress and a direct download would not be much faster.
+ * keeps the minimum rate and a direct download would not be much faster.
  */
 export class IncomingRelays {
   readonly #blobs: Pick<BlobStore, "has">;
@@ -44,14 +44,25 @@ export class IncomingRelays {
   readonly #running = new Map<Digest, IncomingRelay>();
   readonly #closed = new BoundedSet<Digest>(closedMax, "oldest");
   readonly #ended = new Notifier();
+  readonly #timing: typeof defaultTiming;
 
-  constructor(blobs: Pick<BlobStore, "has">, writers: () => readonly string[]) {
+  constructor(
+    blobs: Pick<BlobStore, "has">,
+    writers: () => readonly string[],
+    timing: typeof defaultTiming = defaultTiming,
+  ) {
+    this.#timing = timing;
     this.#blobs = blobs;
     this.#writers = writers;
   }
 
   has(changes: Digest): boolean {
     return this.#running.has(changes);
+  }
+
+  /** Whether a blob belongs to an update that is being relayed. Garbage collection must keep it. */
+  reserves(digest: Digest): boolean {
+    return this.has(digest) || [...this.#running.values()].some(({ sizes }) => sizes.has(digest));
   }
 
   /** Returns the owner of the partial files of a running relay. */
@@ -91,45 +102,75 @@ export class IncomingRelays {
   }
 
   async #watch(changes: Digest, relay: IncomingRelay, hint: string | undefined): Promise<void> {
+    const { firstMs, lastMs, probeMs } = this.#timing;
     const hasEnded = (): boolean => !this.#running.has(changes);
-    for (let ms = timing.firstMs, round = 0; ; ms *= 2, round++) {
+    for (let ms = firstMs, round = 0; ; ms = Math.min(2 * ms, lastMs), round++) {
       const bytesBefore = relay.bytes;
       if (await this.#ended.until(hasEnded, { ms })) return;
-      if (relay.bytes === bytesBefore) break;
-      const writers = this.#writers();
-      const source = hint ?? writers[round % writers.length];
-      const directBytes = source === undefined ? 0 : await this.#probe(source, relay.sizes);
+      if (relay.bytes - bytesBefore < minBytesPerMs * ms) break;
+      const sample = await runInSlices(sampleMissing(this.#blobs, changes, relay.sizes));
+      if (sample.digests.length === 0) break;
+      // The hint may be the dishonest host itself, so the sources take turns.
+      const sources = [...new Set([hint ?? [], this.#writers()].flat())];
+      const directBytes = await probe(sources[round % sources.length], sample, probeMs);
       if (hasEnded()) return;
-      const relayRate = (relay.bytes - bytesBefore) / (ms + timing.probeMs);
-      if (directBytes / timing.probeMs > fasterFactor * relayRate) break;
+      const relayRate = (relay.bytes - bytesBefore) / (ms + probeMs);
+      if (directBytes / probeMs > fasterFactor * relayRate) break;
     }
     relay.abort();
-    await this.#ended.until(hasEnded, { ms: timing.firstMs });
+    await this.#ended.until(hasEnded, { ms: firstMs });
   }
+}
 
-  /** Returns how many bytes of the missing blobs a source sends within the time of a probe. They are discarded. */
-  async #probe(source: string, sizes: ReadonlyMap<Digest, number>): Promise<number> {
-    const digests: Digest[] = [];
-    for (const digest of [...sizes.keys()].reverse())
-      if (!this.#blobs.has(digest) && digests.push(digest) === limits.bulkDigestsMax) break;
-    const digest = digests.find((one) => (sizes.get(one) ?? 0) > limits.bulkBytesMax / 8);
-    const { signal, abort } = linkedAbort(undefined);
-    const timer = setTimeout(abort, timing.probeMs);
-    const list = JSON.stringify({ digests, itemBytesMax: limits.bulkBytesMax });
-    let bytes = 0;
-    try {
-      const { body } = await (digest === undefined
-        ? callStreaming(source, bulkBlobsRoute, {}, { body: list, signal })
-        : callStreaming(source, blobRoute, { digest }, { signal }));
-      for await (const piece of body) {
-        bytes += piece.length;
-        freeBuffer(piece);
-      }
-    } catch {
-      // The probe ends by being aborted. A source that fails has sent what it has sent.
-    } finally {
-      clearTimeout(timer);
-    }
-    return bytes;
+/** Missing blobs to request in a probe: one on its own, or several in bulk. */
+interface Sample {
+  readonly digests: readonly Digest[];
+  readonly isBulk: boolean;
+}
+
+/** Returns the change list if it is missing, or else the largest missing blobs, so that a probe has enough to measure. */
+function* sampleMissing(
+  blobs: Pick<BlobStore, "has">,
+  changes: Digest,
+  sizes: ReadonlyMap<Digest, number>,
+): Steps<Sample> {
+  if (!blobs.has(changes)) return { digests: [changes], isBulk: false };
+  const bySizeClass: Digest[][] = [];
+  for (const [digest, size] of sizes) {
+    yield 1;
+    if (blobs.has(digest)) continue;
+    if (size > limits.bulkBytesMax / 8) return { digests: [digest], isBulk: false };
+    const sameClass = bySizeClass[Math.clz32(size)] ?? [];
+    if (sameClass.length < limits.bulkDigestsMax) sameClass.push(digest);
+    bySizeClass[Math.clz32(size)] = sameClass;
   }
+  return { digests: bySizeClass.flat().slice(0, limits.bulkDigestsMax), isBulk: true };
+}
+
+/** Returns how many bytes of a sample a source sends within `ms` milliseconds. They are discarded. */
+async function probe(
+  source: string | undefined,
+  { digests, isBulk }: Sample,
+  ms: number,
+): Promise<number> {
+  const [digest] = digests;
+  if (source === undefined || digest === undefined) return 0;
+  const { signal, abort } = linkedAbort(undefined);
+  const timer = setTimeout(abort, ms);
+  const list = JSON.stringify({ digests, itemBytesMax: limits.bulkBytesMax });
+  let bytes = 0;
+  try {
+    const { body } = await (isBulk
+      ? callStreaming(source, bulkBlobsRoute, {}, { body: list, signal })
+      : callStreaming(source, blobRoute, { digest }, { signal }));
+    for await (const piece of body) {
+      bytes += piece.length;
+      freeBuffer(piece);
+    }
+  } catch {
+    // The probe ends by being aborted. A source that fails has sent what it has sent.
+  } finally {
+    clearTimeout(timer);
+  }
+  return bytes;
 }

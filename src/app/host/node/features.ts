@@ -110,14 +110,15 @@ export const retentionFeature: Feature<{
 }> = {
   open({ host, storage, role, writer }, use) {
     const { config, neighbours, nodeKey, verifier, uploads } = host;
-    const { store, content, terminate } = storage;
+    const { store, content, fetcher, terminate } = storage;
     const { audits } = use(accountabilityFeature);
     const { signer } = use(signingFeature);
     const reserves = (digest: Digest): boolean =>
-      signer.reserves(digest) || uploads.reserves(digest);
+      fetcher.incoming.reserves(digest) ||
+      (writer !== undefined && (signer.reserves(digest) || uploads.reserves(digest)));
     const deps = { ...storage, config, verifier };
     return {
-      collector: new GarbageCollector({ ...deps, role }, writer && { reserves }),
+      collector: new GarbageCollector({ ...deps, role }, { reserves }),
       repair: new ContentRepair({ ...deps, neighbours, nodeKey, reports: () => audits.all() }),
       scrubber: new Scrubber(
         {

@@ -87,8 +87,9 @@ class Receiver {
   }
 
   async #skip(item: BlobItem): Promise<void> {
-    this.#sink.arrivals?.add(item);
     for await (const _ of this.#stream.pieces(item.size - item.start));
+    // Not earlier: a header alone would make every host of the chain send the whole blob.
+    this.#sink.arrivals?.add(item);
   }
 
   async #receiveSmall({ digest, size }: BlobItem): Promise<void> {

@@ -152,6 +152,8 @@ export class RelayService implements Service {
 
   #refusal({ tree, digest }: Ticket): Result<never> | undefined {
     const { mirrors, incoming, bandwidth } = this.#deps;
+    // Nothing would end the stream.
+    if (this.#stop.signal.aborted) return fail("BUSY", "this host is leaving the epoch");
     // It would slow down every host behind it.
     if (isLimited(bandwidth)) return fail("BUSY", "this host limits its replication rate");
     if (!mirrors(tree)) return fail("NOT_MIRRORED", "this host does not mirror all of that tree");

@@ -1,0 +1,66 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { IncomingRelays } from "../../../src/app/host/content/incoming-relays.ts";
+import type { Digest } from "../../../src/core/base/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import { serveFor } from "../../support/http/local-server.ts";
+
+const digestOf = (name: string): Digest => sha256(Buffer.from(name));
+const [changes, file] = [digestOf("changes"), digestOf("file")];
+const emptyFiles = Array.from({ length: 8192 }, (_, i) => [digestOf(String(i)), 0] as const);
+/** The relay ends on its own after so many probes. */
+const probesMax = 12;
+
+interface Case {
+  readonly bytesPerMs: number;
+  readonly stored: readonly Digest[];
+  readonly sizes: readonly (readonly [Digest, number])[];
+  /** The source that has the content. The other one sends nothing. */
+  readonly holder?: "hint" | "writer";
+  readonly isDropped: boolean;
+}
+
+const usual = {
+  bytesPerMs: 100,
+  stored: [changes],
+  sizes: [[file, 1e10]],
+  isDropped: true,
+} as const;
+const cases: Record<string, Case> = {
+  "no source is faster": { ...usual, isDropped: false },
+  "it hangs": { ...usual, bytesPerMs: 0 },
+  "it drips, and no source is faster": { ...usual, bytesPerMs: 0.1 },
+  "the hinted writer is faster": { ...usual, holder: "hint" },
+  "the hinted writer sends nothing, and another is faster": { ...usual, holder: "writer" },
+  "it is still sending the change list": { ...usual, stored: [], sizes: [], holder: "hint" },
+  "an upload has brought the content": { ...usual, stored: [changes, file] },
+  "most missing files are empty": {
+    ...usual,
+    sizes: [...emptyFiles.slice(0, 4096), [file, 1e6], ...emptyFiles.slice(4096)],
+    holder: "hint",
+  },
+};
+
+for (const [name, { bytesPerMs, stored, sizes, holder, isDropped }] of Object.entries(cases))
+  test(`the relay of an ordered update is ${isDropped ? "dropped" : "kept"} if ${name}`, async (t) => {
+    let probes = 0;
+    const source = (role: Case["holder"]): Promise<string> =>
+      serveFor(t, async (request, response) => {
+        const asked = `${request.url} ${Buffer.concat(await request.toArray())}`;
+        const isLarge = asked.includes(file) || asked.includes(changes);
+        if (++probes === probesMax) incoming.end(changes);
+        response.end(role === holder && isLarge ? Buffer.alloc(1e6) : undefined);
+      });
+    const [hint, writer] = [await source("hint"), await source("writer")];
+    const blobs = { has: (digest: Digest) => stored.includes(digest) };
+    const timing = { firstMs: 5, lastMs: 10, probeMs: 1000 };
+    const incoming = new IncomingRelays(blobs, () => [writer, hint], timing);
+    const abort = t.mock.fn(() => incoming.end(changes));
+    const relay = incoming.begin(changes, { owner: "relay", abort });
+    relay.sizes = new Map(sizes);
+    // Each look at the counter finds the bytes of the longest interval.
+    let bytes = 0;
+    Object.defineProperty(relay, "bytes", { get: () => (bytes += bytesPerMs * timing.lastMs) });
+    await incoming.drain(changes, hint);
+    assert.equal(abort.mock.callCount(), isDropped ? 1 : 0);
+  });
