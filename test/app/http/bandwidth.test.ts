@@ -21,9 +21,11 @@ import {
   enforceMinimumRate,
   getBytes,
   parseRate,
+  sendRequest,
   setTransferTimeout,
   withBandwidth,
 } from "../../../src/app/shared/http/index.ts";
+import { serveFor } from "../../support/http/local-server.ts";
 
 const content = randomBytes(20_000);
 
@@ -99,6 +101,24 @@ test("a silent server still misses its deadline under a limit", async (t) => {
   const url = `${await serve(t)}/silent`;
   const download = (): Promise<Buffer> => getBytes(url, 1, { deadlineMs: 50 });
   await assert.rejects(withBandwidth(createBandwidth(1000, 1000), download), { code: "TOO_SLOW" });
+});
+
+test("a server that has sent everything is not idle while the limit holds back its last bytes", async (t) => {
+  let end = (): void => undefined;
+  const url = await serveFor(t, (_, response) => {
+    response.write(content);
+    end = () => void response.end();
+  });
+  const { body } = await withBandwidth(createBandwidth(200_000, 0), () => sendRequest(url));
+  let length = 0;
+  for await (const slice of body) {
+    length += slice.length;
+    if (length < content.length) continue;
+    end();
+    while (!body.complete) await setImmediate();
+    body.emit("timeout");
+  }
+  assert.equal(length, content.length);
 });
 
 test("uploads and downloads are limited, and only within the scope", async (t) => {

@@ -211,6 +211,8 @@ async function sendBody(body: AsyncIterable<Uint8Array>, outgoing: ClientRequest
 function abortWhenIdle(response: IncomingMessage, timeoutMs: number): void {
   let hasUnread = false;
   response.on("timeout", () => {
+    // The consumer may still be busy with the last piece.
+    if (response.complete) return;
     const hadUnread = hasUnread;
     hasUnread = response.readableLength > 0;
     if (hasUnread || hadUnread) response.socket.setTimeout(timeoutMs);
