@@ -43,10 +43,13 @@ async function* readLarge(
   report: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array> {
   let offset = start;
-  for await (const piece of readRange(file, { start, end: size }, report)) {
+  for await (const piece of readRange(file, { start, end: size }, () => undefined)) {
     offset += piece.length;
-    // The idle timeout of a request sees only whole writes, so a slow link needs small ones.
-    for (let at = 0; at < piece.length; at += pieceBytes) yield piece.subarray(at, at + pieceBytes);
+    // The idle timeout of a request and the progress see only whole writes, so a slow link needs small ones.
+    for (let at = 0; at < piece.length; at += pieceBytes) {
+      yield piece.subarray(at, at + pieceBytes);
+      report(Math.min(pieceBytes, piece.length - at));
+    }
   }
   if (offset < size) throw fileChangedError(file);
 }
