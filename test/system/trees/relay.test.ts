@@ -124,6 +124,23 @@ describe("streamed uploads and relays", () => {
     assert.ok(sent < 24 * megabyte, `${sent} bytes were sent`);
   });
 
+  test("a file that has changed is not uploaded to the other writers too", async (t) => {
+    for (const size of [200_000, 100_000]) {
+      const directory = await directoryOf(`changed${size}`, [200_000]);
+      let uploads = 0;
+      const forward: Parameters<typeof serveFor>[1] = async (incoming, response) => {
+        if (incoming.method === "POST" && ++uploads === 1)
+          await writeFile(join(directory, "f0000"), randomBytes(size));
+        await pass(incoming, response).catch(() => undefined);
+      };
+      const gates = [await serveFor(t, forward), await serveFor(t, forward)];
+      await assert.rejects(publisher.publish(directory, "changed", gates), {
+        code: "LOCAL_CHANGED",
+      });
+      assert.ok(uploads <= 2, `${uploads} requests`);
+    }
+  });
+
   /** An update of one large file that nobody has uploaded, and the pieces of a relay of it. */
   function relayOf(tree: string, bend: object = {}, signer = publisher.key.signer) {
     const content = randomBytes(3 * megabyte);

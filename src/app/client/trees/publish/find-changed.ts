@@ -4,8 +4,8 @@ import { fileChangedError, type LocalTreeError } from "./local-error.ts";
 import type { LocalLeaf } from "./local-tree.ts";
 
 /**
- * Returns an error for the first file that changed since the directory was scanned. Called only after no writer
- * accepted the update: writers then rejected content that did not match its digest, and are not to blame.
+ * Returns an error for the first file that changed since the directory was scanned. Called only after an upload has
+ * failed: the writer may have rejected content that did not match its digest, and is then not to blame.
  */
 export async function findChanged(files: Iterable<LocalLeaf>): Promise<LocalTreeError | undefined> {
   for (const { leaf, file } of files) {
@@ -18,4 +18,10 @@ export async function findChanged(files: Iterable<LocalLeaf>): Promise<LocalTree
       return fileChangedError(file);
   }
   return undefined;
+}
+
+/** Whether an upload failed in a way that a changed file would explain. */
+export function suggestsChange(error: unknown): boolean {
+  const { code } = error as { code?: unknown };
+  return code === "BLOB_CORRUPT" || code === "LOCAL_CHANGED" || code === "ENOENT";
 }

@@ -36,7 +36,7 @@ import {
 import { agreedRefusal, requestAny, sortByResponsiveness } from "../read/any-server.ts";
 import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { EarlyFetches } from "./early-fetches.ts";
-import { findChanged } from "./find-changed.ts";
+import { findChanged, suggestsChange } from "./find-changed.ts";
 import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
 import { policyVersion } from "./policy-version.ts";
@@ -179,15 +179,24 @@ export async function publishChanges(options: {
     options.keepOrder === true ? options.writers : await sortByResponsiveness(options.writers);
   const { id } = update;
   const onSlowWriter = options.onSlowWriter ?? options.onLate;
+  const leaves = (): LocalLeaf[] =>
+    plan.changes.flatMap(({ path }) => options.local.get(path) ?? []);
+  let changed: Error | undefined;
   const published = await submitWithFailover(
     trust,
     { writers, id, onSlowWriter, bytes: bytesOf(changes, sizes) },
     async (writer, signal) => {
+      // No other writer would accept the content either.
+      if (changed !== undefined) throw changed;
       const others = writers.filter((other) => other !== writer);
       const earlyFetches = new EarlyFetches({ record: update.record, plan, signer, others });
       await upload
         .sendTo(writer, { early: earlyFetches, signal })
-        .finally(() => earlyFetches.stop());
+        .finally(() => earlyFetches.stop())
+        .catch(async (error: unknown) => {
+          if (suggestsChange(error)) changed ??= await findChanged(leaves()).catch(() => undefined);
+          throw error;
+        });
       if (source !== undefined) {
         const timeoutMs = options.witnessTimeoutMs ?? options.witnessPatienceMs ?? 30_000;
         const { onWitnessed: onSeen } = options;
@@ -200,8 +209,7 @@ export async function publishChanges(options: {
       }
     },
   ).catch(async (error: unknown) => {
-    const changed = plan.changes.flatMap(({ path }) => options.local.get(path) ?? []);
-    throw (await findChanged(changed).catch(() => undefined)) ?? error;
+    throw changed ?? (await findChanged(leaves()).catch(() => undefined)) ?? error;
   });
   progress.enter("done", published.writer);
   const { outcome, conflicts } = published.verified;
