@@ -124,6 +124,22 @@ describe("streamed uploads and relays", () => {
     assert.ok(sent < 24 * megabyte, `${sent} bytes were sent`);
   });
 
+  test("an upload continues if the writer stores the interrupted stream only after it was asked", async (t) => {
+    let [posts, late] = [0, (): void => undefined];
+    const gate = await serveFor(t, async (incoming, response) => {
+      const post = incoming.method === "POST" ? ++posts : 0;
+      if (post === 3) response.once("finish", () => late());
+      if (post !== 2) return pass(incoming, response);
+      const half = Buffer.concat(await incoming.toArray()).subarray(0, megabyte);
+      late = () =>
+        void fetch(`${writer(0)}${incoming.url}`, { method: "POST", headers, body: half }).catch(
+          () => undefined,
+        );
+      response.destroy();
+    });
+    await publisher.publish(await directoryOf("late", [2 * megabyte]), "late", [gate]);
+  });
+
   test("a file that has changed is not uploaded to the other writers too", async (t) => {
     for (const size of [200_000, 100_000]) {
       const directory = await directoryOf(`changed${size}`, [200_000]);

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { type Digest, limits } from "../../../../core/base/index.ts";
 import type { Signer } from "../../../../core/crypto/index.ts";
 import { signFetchRequest } from "../../../../core/mirror/index.ts";
@@ -17,6 +18,8 @@ const unaskedListBytesMax = limits.blobChunkBytes;
 const relayedBytesMin = 4 * 1024 * 1024;
 /** An interrupted stream is resumed if the writer kept this many bytes of it, or half of them. */
 const progressBytesMin = 64 * 1024;
+/** Pauses before each question how much the writer kept, milliseconds. It may still be storing what has arrived. */
+const resumePausesMs = [0, 500, 2000];
 /** A writer gets twice what it first lacked, plus this many bytes for what was in transit at interruptions. */
 const resentBytesMax = 32 * 1024 * 1024;
 /** Deltas in progress at once. Each takes several round trips. */
@@ -116,14 +119,27 @@ export class Upload {
       );
       if (error === undefined) return;
       if (!isInterruption(error) || progress.doneBytes > budgetEnd) throw error;
-      const now = await this.#request(target, this.#head()).catch(() => undefined);
-      if (now?.state === "ordered") return;
-      const rest = now?.state === "open" ? this.#itemsOf(target, now) : items;
-      const keptBytes = bytesOf(items) - bytesOf(rest);
-      if (keptBytes <= Math.min(progressBytesMin, (progress.doneBytes - doneBefore) / 2))
-        throw error;
+      const keptBytesMin = Math.min(progressBytesMin, (progress.doneBytes - doneBefore) / 2);
+      const rest = await this.#findRest(target, bytesOf(items) - keptBytesMin);
+      if (rest === "ordered") return;
+      if (rest === undefined) throw error;
       items = rest;
     }
+  }
+
+  /** Returns what the writer lacks after an interruption; `undefined` unless that is less than `bytesMax`. */
+  async #findRest(
+    target: Target,
+    bytesMax: number,
+  ): Promise<readonly LocalItem[] | "ordered" | undefined> {
+    for (const pauseMs of resumePausesMs) {
+      await sleep(pauseMs, undefined, { signal: target.signal });
+      const now = await this.#request(target, this.#head()).catch(() => undefined);
+      if (now?.state !== "open") return now?.state === "ordered" ? "ordered" : undefined;
+      const rest = this.#itemsOf(target, now);
+      if (bytesOf(rest) < bytesMax) return rest;
+    }
+    return undefined;
   }
 
   /** Sends the blobs that have an older version as deltas. Returns the blobs that must still be sent. */
