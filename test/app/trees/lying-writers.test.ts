@@ -135,7 +135,11 @@ describe("the outcome of an update", () => {
     const leaf = { kind: "file", digest: id, size: 1e9, executable: false } as const;
     const list = { tree, baseHeight: 0, changes: [{ path: "f", leaf, expect: "absent" }] } as const;
     const sent = { update, changes: encodeChanges(list), files: new Map() };
-    await resubmit({ trust: { verifier, network: { ...network, writers } }, writers: urls, ...sent });
+    await resubmit({
+      trust: { verifier, network: { ...network, writers } },
+      writers: urls,
+      ...sent,
+    });
     return uploads;
   }
 
