@@ -8,7 +8,13 @@
 import type { Digest } from "../../core/base/index.ts";
 import type { Splice } from "./splice.ts";
 
-export { type Extent, extentsOfSplice, fillExtents, type Splice } from "./splice.ts";
+export {
+  chunkwiseReader,
+  type Extent,
+  extentsOfSplice,
+  fillExtents,
+  type Splice,
+} from "./splice.ts";
 
 /** An open file. Positions and lengths are in bytes. */
 export interface OpenFile {

@@ -1,4 +1,4 @@
-import type { Digest } from "../../core/base/index.ts";
+import { type Digest, limits } from "../../core/base/index.ts";
 
 /**
  * A delta against the stored blob `digest`: the new blob reuses its first `prefix` and last `suffix` bytes, and
@@ -41,6 +41,28 @@ export function extentsOfSplice(
     end = at + length;
   }
   return extents.filter(({ length }) => length > 0);
+}
+
+/**
+ * Returns a reader for ranges of a blob that keeps the last chunk. A store reads and verifies whole chunks, so many
+ * short ranges would otherwise cost a chunk each. `stream` must not reuse its buffers.
+ */
+export function chunkwiseReader(
+  size: number,
+  stream: (start: number, end: number) => AsyncIterable<Uint8Array>,
+): (start: number, end: number) => AsyncGenerator<Buffer> {
+  const chunkBytes = limits.blobChunkBytes;
+  let kept = { at: -1, bytes: Buffer.alloc(0) };
+  return async function* (start, end) {
+    for (let at = start - (start % chunkBytes); at < end; at += chunkBytes) {
+      if (kept.at !== at) {
+        const pieces: Uint8Array[] = [];
+        for await (const piece of stream(at, Math.min(size, at + chunkBytes))) pieces.push(piece);
+        kept = { at, bytes: Buffer.concat(pieces) };
+      }
+      yield kept.bytes.subarray(Math.max(0, start - at), end - at);
+    }
+  };
 }
 
 /**

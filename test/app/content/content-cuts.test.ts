@@ -3,7 +3,13 @@ import { createCipheriv } from "node:crypto";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import { findCopies, renamedBases, totalLength } from "../../../src/app/client/trees/index.ts";
-import { copiesMax, decodeCopies, encodeCopies } from "../../../src/app/shared/api/index.ts";
+import {
+  copiesMax,
+  copiesTextMax,
+  decodeCopies,
+  encodeCopies,
+} from "../../../src/app/shared/api/index.ts";
+import { runInSlices } from "../../../src/app/shared/async/index.ts";
 import { cutContent } from "../../../src/app/shared/chunk-sums/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import type { Change } from "../../../src/core/mirror/index.ts";
@@ -26,19 +32,39 @@ test("cuts do not depend on how the content arrives", async () => {
 test("moved ranges and runs of zeros are copied, up to the size of the base", async () => {
   const [a, b, zeros] = [old.subarray(0, MiB), old.subarray(MiB), Buffer.alloc(MiB)];
   const [base, next] = [Buffer.concat([a, zeros, b]), Buffer.concat([b, zeros, a])];
-  const copies = findCopies(await cut(next), await cut(base));
+  const copies = await runInSlices(findCopies(await cut(next), await cut(base)));
   assert.ok(copies.length <= 4 && totalLength(copies) > next.length - 200_000);
   for (const { at, baseAt, length } of copies)
     assert.ok(next.subarray(at, at + length).equals(base.subarray(baseAt, baseAt + length)));
   assert.deepEqual(decodeCopies(encodeCopies(copies)), copies);
-  assert.equal(totalLength(findCopies(await cut(a, a, a), await cut(a))), a.length);
+  assert.equal(
+    totalLength(await runInSlices(findCopies(await cut(a, a, a), await cut(a)))),
+    a.length,
+  );
 });
 
-test("copies that overlap, are empty or are too many are refused", () => {
-  const copy = (at: number, length: number) => ({ at, baseAt: 0, length });
+test("copies that are malformed, empty, out of range or too many are refused", () => {
+  const copy = (at: number, length: number, baseAt = at) => ({ at, baseAt, length });
   const many = Array.from({ length: copiesMax + 1 }, (_, i) => copy(i, 1));
-  for (const copies of [[], [copy(0, 0)], [copy(0, 2), copy(1, 1)], many])
+  for (const copies of [[], [copy(0, 0)], [copy(0, 1, -1)], [copy(2 ** 47, 1, 0)], many])
     assert.equal(decodeCopies(encodeCopies(copies)), undefined);
+  const huge = [...Array<number>(200).fill(128), 0];
+  for (const bytes of [
+    [0, 0],
+    [0, 0, 1, 128],
+    [...huge, 0, 1],
+    [0, ...huge, 1],
+    [0, 0, ...huge],
+  ])
+    assert.equal(decodeCopies(Buffer.from(bytes).toString("base64url")), undefined);
+});
+
+test("the copies of a shuffled blob fit into a URL", async () => {
+  const base = Array.from({ length: 2000 }, (_, sum) => ({ length: 2 ** 20, sum }));
+  const shuffled = base.map(({ length, sum }) => ({ length, sum: (sum * 777) % base.length }));
+  const copies = await runInSlices(findCopies(shuffled, base));
+  assert.ok(copies.length > 500 && encodeCopies(copies).length <= copiesTextMax);
+  assert.deepEqual(decodeCopies(encodeCopies(copies)), copies);
 });
 
 test("the base of a new path is its predecessor, or the only removed file of that shape", () => {

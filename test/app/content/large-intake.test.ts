@@ -17,7 +17,7 @@ import {
   neighbourRoutes,
 } from "../../../src/app/host/gateway/index.ts";
 import { decodeCopies, rangesBetween } from "../../../src/app/shared/api/index.ts";
-import { cutContent } from "../../../src/app/shared/chunk-sums/index.ts";
+import { cutBitsFor, cutContent } from "../../../src/app/shared/chunk-sums/index.ts";
 import { chunksDigest } from "../../../src/core/mirror/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
@@ -142,7 +142,10 @@ test("a source that lies about copies costs one attempt, and never a wrong blob"
   await there.putLarge({ ...blob, offset: 0 }, inPieces(next));
   const { chunkBytes, sums = [] } = (await there.sums(blob.digest)) ?? {};
   const cutsOf = async (bytes: Buffer): Promise<Buffer> => {
-    const numbers = (await cutContent(inPieces(bytes), 13)).flatMap((cut) => [cut.length, cut.sum]);
+    const numbers = (await cutContent(inPieces(bytes), cutBitsFor(bytes.length))).flatMap((cut) => [
+      cut.length,
+      cut.sum,
+    ]);
     return Buffer.from(Uint32Array.from(numbers).buffer).swap32();
   };
   const cuts = await cutsOf(next);

@@ -264,8 +264,8 @@ describe("large files that changed in part", () => {
       [`base=${old}&prefix=0&suffix=0&copies=x`, bytes, "BAD_REQUEST"],
       ...[
         { at: 0, baseAt: 0, length: 1000 },
-        { at: 0, baseAt: 2 ** 47, length: 1000 },
-        { at: 2 ** 47, baseAt: 0, length: 1000 },
+        { at: 0, baseAt: 2 ** 39, length: 1000 },
+        { at: 2 ** 39, baseAt: 0, length: 1000 },
       ].map(
         (copy) =>
           [

@@ -19,7 +19,13 @@ import {
   restRoute,
   sumsEndpoint,
 } from "../../shared/api/index.ts";
-import { enforceMinimumRate, type SsrfGuard } from "../../shared/http/index.ts";
+import { runInSlices } from "../../shared/async/index.ts";
+import {
+  enforceMinimumRate,
+  isTooSlow,
+  type MinimumRate,
+  type SsrfGuard,
+} from "../../shared/http/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
 import { putSpliced } from "./splice-blob.ts";
@@ -46,6 +52,9 @@ export class DeltaDownload {
    * Fetches only the delta against a stored blob. Returns false if they share nothing, or if the source's checksums
    * were wrong. Rejects if the source has no checksums: it does not have the blob yet, and a request for the whole blob
    * could succeed a moment later and transfer all of it.
+   *
+   * A delta of more than `changedMax` bytes is fetched only if its copies halve what a comparison from both ends leaves.
+   * It must arrive as soon as `changedMax` bytes at the minimum rate, so a slow source causes no longer delay.
    */
   async fetch(
     source: string,
@@ -56,30 +65,56 @@ export class DeltaDownload {
       ...timeouts
     }: { readonly base: Digest; readonly changedMax?: number } & SourceTimeouts,
   ): Promise<boolean> {
-    const { blobs, log, onBytes, signal, ssrfGuard } = this.#options;
+    const { blobs, signal, ssrfGuard } = this.#options;
     const options = { signal, ...timeouts, ssrfGuard };
     const sums = await call(source, sumsEndpoint, { digest }, options);
     const baseSize = blobs.size(base);
     if (sums?.size !== size || baseSize === undefined) return false;
-    const splice = await findSplice(
-      blobs,
-      { server: source, digest, sums, base, baseSize },
-      options,
+    const compared = { server: source, digest, sums, base, baseSize };
+    const found = await findSplice(blobs, compared, options).catch((error: unknown) => {
+      // The base was collected meanwhile, or is damaged.
+      if (!(error instanceof BlobError)) throw error;
+    });
+    if (found === undefined) return false;
+    const { splice, overlapBytes } = found;
+    const changed = size - splice.prefix - splice.suffix - totalLength(splice.copies ?? []);
+    if (changed === size || changed > Math.max(changedMax, (size - overlapBytes) / 2)) return false;
+    const { bytesPerMs, lagMs } = minimumRateFor(timeouts, "large");
+    const rate = { bytesPerMs: bytesPerMs * Math.max(1, changed / changedMax), lagMs };
+    return this.#apply(source, { digest, size, splice, changed }, { rate, options }).catch(
+      (error: unknown) => {
+        if (changed > changedMax && isTooSlow(error)) return false;
+        throw error;
+      },
     );
-    const shared = splice.prefix + splice.suffix + totalLength(splice.copies ?? []);
-    if (shared === 0 || size - shared > changedMax) return false;
+  }
+
+  /** Fetches the `changed` bytes that a splice does not copy, and stores the blob. */
+  async #apply(
+    source: string,
+    {
+      digest,
+      size,
+      splice,
+      changed,
+    }: {
+      readonly digest: Digest;
+      readonly size: number;
+      readonly splice: Splice;
+      readonly changed: number;
+    },
+    { rate, options }: { readonly rate: MinimumRate; readonly options: RequestOptions },
+  ): Promise<boolean> {
+    const { blobs, log, onBytes } = this.#options;
     const middle =
-      shared < size
+      changed > 0
         ? await requestRest(source, { digest, size, splice }, options)
         : Readable.from([]);
     try {
-      await putSpliced(
-        blobs,
-        { digest, size, offset: 0, splice },
-        enforceMinimumRate(middle, minimumRateFor(timeouts, "large")),
-      );
-      onBytes(source, size - shared);
-      return true;
+      const blob = { digest, size, offset: 0, splice };
+      const isStored = await putSpliced(blobs, blob, enforceMinimumRate(middle, rate));
+      if (isStored) onBytes(source, changed);
+      return isStored;
     } catch (error) {
       if (!(error instanceof BlobError)) throw error;
       log.debug({ source, digest }, "content: the delta does not apply to the stored blob");
@@ -107,7 +142,7 @@ async function findSplice(
     readonly baseSize: number;
   },
   options: RequestOptions,
-): Promise<Splice> {
+): Promise<{ readonly splice: Splice; readonly overlapBytes: number }> {
   const { size } = sums;
   const overlap =
     claimedOverlap(sums, { digest: base, size: baseSize }) ??
@@ -116,10 +151,10 @@ async function findSplice(
   const cuts = mayShareMore(overlap, [size, baseSize])
     ? await fetchCuts({ server, digest, size }, content, options)
     : undefined;
-  const copies = cuts === undefined ? [] : findCopies(cuts.remote, cuts.local);
-  return totalLength(copies) > overlap.prefix + overlap.suffix
-    ? { digest: base, prefix: 0, suffix: 0, copies }
-    : { digest: base, ...overlap };
+  const copies = cuts === undefined ? [] : await runInSlices(findCopies(cuts.remote, cuts.local));
+  const overlapBytes = overlap.prefix + overlap.suffix;
+  const shared = totalLength(copies) > overlapBytes ? { prefix: 0, suffix: 0, copies } : overlap;
+  return { splice: { digest: base, ...shared }, overlapBytes };
 }
 
 /** Requests the bytes of a blob that a splice does not copy. The caller must destroy the body. */

@@ -1,6 +1,8 @@
+import { limits } from "../../../core/base/index.ts";
 import {
   BlobError,
   type BlobStore,
+  chunkwiseReader,
   extentsOfSplice,
   fillExtents,
   type PartialBlob,
@@ -21,6 +23,12 @@ export async function putSpliced(
   if (extents === undefined)
     throw new BlobError("BLOB_CORRUPT", blob.digest, `the delta does not fit blob ${blob.digest}`);
   const isStored = blob.offset === 0 ? await blobs.putRecipe?.(blob, splice, middle) : undefined;
-  const copy = (start: number, end: number) => blobs.lend(splice.digest, { start, end });
+  const readShort = chunkwiseReader(baseSize, (start, end) =>
+    blobs.stream(splice.digest, start, end),
+  );
+  const copy = (start: number, end: number) =>
+    end - start < limits.blobChunkBytes
+      ? readShort(start, end)
+      : blobs.lend(splice.digest, { start, end });
   return isStored ?? blobs.putLarge(blob, fillExtents(extents, middle, copy));
 }

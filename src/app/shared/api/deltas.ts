@@ -1,6 +1,6 @@
 // Deltas that reuse bytes from anywhere in a base blob.
 
-import { bigEndian, type Digest, ok, readBigEndian } from "../../../core/base/index.ts";
+import { type Digest, limits, ok } from "../../../core/base/index.ts";
 import { type Endpoint, query, type Route } from "./endpoint.ts";
 
 /** `length` bytes that a blob has from `at` on, and its base from `baseAt` on. */
@@ -10,27 +10,59 @@ export interface Copy {
   readonly length: number;
 }
 
-/** Most copies in a delta. Their text must fit into the 8 KiB that proxies allow for a request line. */
-export const copiesMax = 256;
+/** Most copies in a delta. */
+export const copiesMax = 1024;
 
-/** Encodes copies for a URL: `at`, `baseAt` and `length` as u48 big-endian, in base64url. */
+/** Length limit of encoded copies. They must fit into the 8 KiB that proxies allow for a request line. */
+export const copiesTextMax = 7680;
+
+const noCopy: Copy = { at: 0, baseAt: 0, length: 0 };
+
+/**
+ * Encodes ascending copies for a URL, as LEB128 numbers in base64url. Each copy has three: its distance from the end of
+ * the previous copy, the change of `baseAt - at` in zigzag encoding, and its length.
+ */
 export function encodeCopies(copies: readonly Copy[]): string {
-  const numbers = copies.flatMap(({ at, baseAt, length }) => [at, baseAt, length]);
-  return Buffer.concat(numbers.map((number) => bigEndian(number, 6))).toString("base64url");
+  const numbers = copies.flatMap(({ at, baseAt, length }, i) => {
+    const last = copies[i - 1] ?? noCopy;
+    const shift = baseAt - at - (last.baseAt - last.at);
+    return [at - last.at - last.length, shift < 0 ? -2 * shift - 1 : 2 * shift, length];
+  });
+  return Buffer.from(numbers.flatMap(leb128)).toString("base64url");
 }
 
-/** Returns `undefined` unless the copies are well-formed, not empty, ascending and disjoint. */
+function leb128(number: number): readonly number[] {
+  return number < 128 ? [number] : [128 + (number % 128), ...leb128(Math.floor(number / 128))];
+}
+
+/** Returns no numbers if the last one is incomplete. */
+function readLeb128(bytes: Uint8Array): readonly number[] {
+  const numbers: number[] = [];
+  let [number, weight] = [0, 1];
+  for (const byte of bytes) {
+    [number, weight] = [number + (byte % 128) * weight, 128 * weight];
+    if (byte >= 128) continue;
+    numbers.push(number);
+    [number, weight] = [0, 1];
+  }
+  return weight === 1 ? numbers : [];
+}
+
+/** Returns `undefined` unless the copies are well-formed, not empty, and within the size limit of blobs. */
 export function decodeCopies(text: unknown): readonly Copy[] | undefined {
-  if (typeof text !== "string" || text.length > 24 * copiesMax) return undefined;
-  if (!/^(?:[\w-]{24})+$/.test(text)) return undefined;
-  const bytes = Buffer.from(text, "base64url");
-  const field = (i: number): number => readBigEndian(bytes.subarray(6 * i, 6 * i + 6));
+  if (typeof text !== "string" || text.length > copiesTextMax || !/^[\w-]+$/.test(text))
+    return undefined;
+  const numbers = readLeb128(Buffer.from(text, "base64url"));
+  if (numbers.length === 0 || numbers.length > 3 * copiesMax) return undefined;
   const copies: Copy[] = [];
-  for (let i = 0, end = 0; 6 * i < bytes.length; i += 3) {
-    const copy = { at: field(i), baseAt: field(i + 1), length: field(i + 2) };
-    if (copy.at < end || copy.length === 0) return undefined;
-    end = copy.at + copy.length;
-    copies.push(copy);
+  for (let i = 0; i < numbers.length; i += 3) {
+    const [gap = 0, zigzag = 0, length = 0] = numbers.slice(i, i + 3);
+    const last = copies.at(-1) ?? noCopy;
+    const shift = zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
+    const [at, baseAt] = [last.at + last.length + gap, last.baseAt + last.length + gap + shift];
+    const fits = length > 0 && baseAt >= 0 && Math.max(at, baseAt) + length <= limits.blobBytesMax;
+    if (!fits) return undefined;
+    copies.push({ at, baseAt, length });
   }
   return copies;
 }

@@ -18,6 +18,7 @@ export * from "./content.ts";
 export {
   type Copy,
   copiesMax,
+  copiesTextMax,
   cutListBytesMax,
   cutsEndpoint,
   decodeCopies,

@@ -16,11 +16,16 @@ const gear = Int32Array.from({ length: 256 }, (_, byte) =>
 );
 
 /**
- * Returns the base-2 logarithm of the normal chunk length for a blob of `size` bytes. It grows with the blob from 8 KiB
+ * Returns the base-2 logarithm of the normal chunk length for a blob of `size` bytes. It grows with the blob from 1 KiB
  * to 4 MiB, so that lists stay short.
  */
 export function cutBitsFor(size: number): number {
-  return Math.min(22, Math.max(13, Math.ceil(Math.log2(size)) - 15));
+  return Math.min(22, Math.max(10, Math.ceil(Math.log2(size)) - 14));
+}
+
+/** Returns the length in bytes that every chunk exceeds, except the last one of a blob. */
+export function shortestCut(bits: number): number {
+  return 1 << (bits - 2);
 }
 
 /** Returns the length of the first chunk of `bytes`, with normalized chunking at level 2. */
@@ -30,7 +35,7 @@ function firstCut(bytes: Uint8Array, bits: number): number {
   // The high bits of the hash depend on the most bytes.
   const [strict, loose] = [-1 << (30 - bits), -1 << (34 - bits)];
   let hash = 0;
-  for (let i = normal >> 2; i < end; i++) {
+  for (let i = shortestCut(bits); i < end; i++) {
     hash = ((hash << 1) + (gear[bytes[i] as number] as number)) | 0;
     if ((hash & (i < normal ? strict : loose)) === 0) return i + 1;
   }

@@ -4,4 +4,4 @@
  */
 
 export { ChunkSums } from "./chunk-sums.ts";
-export { type Cut, cutBitsFor, cutContent } from "./content-cuts.ts";
+export { type Cut, cutBitsFor, cutContent, shortestCut } from "./content-cuts.ts";

@@ -10,6 +10,7 @@ import {
   type UploadPosition,
   uploadLargeRoute,
 } from "../../../shared/api/index.ts";
+import { runInSlices } from "../../../shared/async/index.ts";
 import { discardBody, ServerError } from "../../../shared/http/index.ts";
 import { fetchCuts, findCopies, totalLength } from "./find-copies.ts";
 import { findOverlap, mayShareMore, type ReadLocal } from "./overlap.ts";
@@ -17,8 +18,11 @@ import { findOverlap, mayShareMore, type ReadLocal } from "./overlap.ts";
 /** Milliseconds that a writer may take to assemble a blob and make it durable. */
 const assembleTimeoutMs = 120_000;
 
-/** A base that is more than this many times as large as the blob is not searched for copies. */
-const baseFactorMax = 8;
+/**
+ * A blob of at least `bytes` is sent whole unless it shares this `fraction` with its base. Hosts relay a whole blob
+ * while it arrives, whereas each of them fetches a delta afterwards.
+ */
+const relayable = { bytes: 4 * 1024 * 1024, fraction: 1 / 4 };
 
 /** A blob of an open update, the local file with its content, and a stored blob that probably shares bytes with it. */
 interface DeltaBlob {
@@ -31,7 +35,7 @@ interface DeltaBlob {
 
 /**
  * Sends a blob as a delta against its base, and reports the bytes sent. Returns true if the writer has the blob now,
- * and false if the versions share nothing or the writer rejects the result.
+ * and false if the versions share too little or the writer rejects the result.
  */
 export async function sendDelta(
   { writer, signal }: { readonly writer: string; readonly signal: AbortSignal },
@@ -73,18 +77,20 @@ export async function sendDelta(
     }
   };
   const content = () => readRange(file, { start: 0, end: size }, () => undefined);
-  // The writer chose the size of the base, so it must not extend the timeout without bound.
-  const cuts =
-    mayShareMore({ prefix, suffix }, [size, sums.size]) && sums.size <= baseFactorMax * size
-      ? await fetchCuts({ server, digest: base, size: sums.size }, content, { signal })
-      : undefined;
-  const copies = cuts === undefined ? [] : findCopies(cuts.local, cuts.remote);
+  // A busy writer may not list its chunks in time. Any lasting fault ends the next request too.
+  const cuts = mayShareMore({ prefix, suffix }, [size, sums.size])
+    ? await fetchCuts({ server, digest: base, size: sums.size }, content, { signal }).catch(
+        () => undefined,
+      )
+    : undefined;
+  const copies = cuts === undefined ? [] : await runInSlices(findCopies(cuts.local, cuts.remote));
+  const sharedMin = size < relayable.bytes ? 1 : relayable.fraction * size;
+  if (Math.max(totalLength(copies), prefix + suffix) < sharedMin) return false;
   if (totalLength(copies) > prefix + suffix)
     return send(
       { base, prefix: 0, suffix: 0, copies: encodeCopies(copies) },
       rangesBetween(copies, size),
     );
-  if (prefix + suffix === 0) return false;
   return send({ base, prefix, suffix }, [{ start: prefix, end: size - suffix }]);
 }
 

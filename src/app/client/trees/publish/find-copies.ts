@@ -1,6 +1,13 @@
-import type { Digest } from "../../../../core/base/index.ts";
-import { type Copy, call, copiesMax, cutsEndpoint } from "../../../shared/api/index.ts";
-import { type Cut, cutBitsFor, cutContent } from "../../../shared/chunk-sums/index.ts";
+import type { Digest, Steps } from "../../../../core/base/index.ts";
+import {
+  type Copy,
+  call,
+  copiesMax,
+  copiesTextMax,
+  cutsEndpoint,
+  encodeCopies,
+} from "../../../shared/api/index.ts";
+import { type Cut, cutBitsFor, cutContent, shortestCut } from "../../../shared/chunk-sums/index.ts";
 import { defaultTimeoutMs, ServerError } from "../../../shared/http/index.ts";
 
 /** The least rate at which a server must cut a blob before it responds, bytes per millisecond. */
@@ -27,14 +34,15 @@ export async function fetchCuts(
       throw error;
     },
   );
-  if (list === undefined) return undefined;
+  const bits = cutBitsFor(size);
+  if (list === undefined || list.length > 8 * Math.ceil(size / shortestCut(bits))) return undefined;
   const view = new DataView(list.buffer, list.byteOffset, list.byteLength);
   const cuts = Array.from({ length: Math.floor(list.length / 8) }, (_, i) => ({
     length: view.getUint32(8 * i),
     sum: view.getUint32(8 * i + 4),
   }));
   if (totalLength(cuts) !== size) return undefined;
-  return { remote: cuts, local: await cutContent(local(), cutBitsFor(size)) };
+  return { remote: cuts, local: await cutContent(local(), bits) };
 }
 
 const keyOf = ({ length, sum }: Cut): string => `${length} ${sum}`;
@@ -43,11 +51,12 @@ const keyOf = ({ length, sum }: Cut): string => `${length} ${sum}`;
  * Returns the longest runs of chunks that a blob shares with its base, in the blob's order. Together they are no longer
  * than the base.
  */
-export function findCopies(blob: readonly Cut[], base: readonly Cut[]): readonly Copy[] {
-  const { keyAt, offsetOf } = indexCuts(base);
+export function* findCopies(blob: readonly Cut[], base: readonly Cut[]): Steps<readonly Copy[]> {
+  const { keyAt, offsetOf } = yield* indexCuts(base);
   const runs: Copy[] = [];
   let at = 0;
   for (const cut of blob) {
+    yield 1;
     const [key, last] = [keyOf(cut), runs.at(-1) ?? { at: 0, baseAt: 0, length: 0 }];
     // Among equal chunks, prefer the one that keeps the shift of the last run.
     const aligned = last.baseAt + at - last.at;
@@ -57,26 +66,35 @@ export function findCopies(blob: readonly Cut[], base: readonly Cut[]): readonly
     else if (baseAt !== undefined) runs.push({ at, baseAt, length: cut.length });
     at += cut.length;
   }
-  let left = totalLength(base);
-  const copies: Copy[] = [];
+  return longestRuns(runs, totalLength(base));
+}
+
+/** Returns as many of the longest runs as fit into a URL, shortened to `bytesMax` in total. */
+function longestRuns(runs: readonly Copy[], bytesMax: number): readonly Copy[] {
+  let left = bytesMax;
+  const longest: Copy[] = [];
   for (const run of runs.toSorted((a, b) => b.length - a.length).slice(0, copiesMax)) {
     const length = Math.min(left, run.length);
-    if (length > 0) copies.push({ ...run, length });
+    if (length > 0) longest.push({ ...run, length });
     left -= length;
   }
-  return copies.toSorted((a, b) => a.at - b.at);
+  for (let count = longest.length; ; count = Math.floor(0.9 * count)) {
+    const copies = longest.slice(0, count).toSorted((a, b) => a.at - b.at);
+    if (encodeCopies(copies).length <= copiesTextMax) return copies;
+  }
 }
 
 /** Indexes chunks. A repeated chunk, such as one of zeros, is found at the start of its longest repetition. */
-function indexCuts(cuts: readonly Cut[]): {
+function* indexCuts(cuts: readonly Cut[]): Steps<{
   readonly keyAt: ReadonlyMap<number, string>;
   readonly offsetOf: ReadonlyMap<string, number>;
-} {
+}> {
   const keyAt = new Map<number, string>();
   const offsetOf = new Map<string, number>();
   const longest = new Map<string, number>();
   let [at, start] = [0, 0];
   for (const cut of cuts) {
+    yield 1;
     const key = keyOf(cut);
     if (keyAt.get(start) !== key) start = at;
     keyAt.set(at, key);

@@ -25,9 +25,16 @@ export function claimedOverlap(
   return rest >= 0 && rest <= uncoveredBytesMax ? { prefix, suffix } : undefined;
 }
 
+/**
+ * Most times that one blob may be as large as the other in a search for copies. The remote blob's size sets both the
+ * timeout and the chunk length, so this bounds the wait, and the number of local chunks.
+ */
+const sizeFactorMax = 8;
+
 /** Whether two blobs could share many more bytes than their overlap, so that a search for copies may pay. */
 export function mayShareMore({ prefix, suffix }: Overlap, sizes: readonly number[]): boolean {
-  return Math.min(...sizes) - prefix - suffix > uncoveredBytesMax;
+  const [shorter, longer] = [Math.min(...sizes), Math.max(...sizes)];
+  return shorter - prefix - suffix > uncoveredBytesMax && longer <= sizeFactorMax * shorter;
 }
 
 /** Bytes to read at a time, but at least one chunk. */

@@ -1,7 +1,6 @@
-import { buffer } from "node:stream/consumers";
 import type { FastifyInstance, FastifyRequest } from "fastify";
-import { BoundedMap, type Digest, isDigest, limits } from "../../../../core/base/index.ts";
-import type { BlobStore } from "../../../../io/ports/index.ts";
+import { type Digest, isDigest, limits } from "../../../../core/base/index.ts";
+import { chunkwiseReader } from "../../../../io/ports/index.ts";
 import {
   cutListBytesMax,
   cutsEndpoint,
@@ -9,15 +8,11 @@ import {
   rangesBetween,
   restRoute,
 } from "../../../shared/api/index.ts";
-import { FairLimiter } from "../../../shared/async/index.ts";
-import { cutBitsFor, cutContent } from "../../../shared/chunk-sums/index.ts";
-import { clientOf } from "../limits/fair-share.ts";
 import { sendPieces } from "../limits/large-responses.ts";
 import { refuseCode } from "../responses.ts";
+import { CutLists } from "./cut-lists.ts";
 import type { GatewayHost } from "./host-api.ts";
 
-/** The number of cached lists. A list typically takes at most 256 KiB. */
-const cachedMax = 32;
 /** Size limit of a blob that is cut, bytes. The list of a larger one could exceed its limit. */
 const cutBlobBytesMax = (cutListBytesMax / 8) * 2 ** 20;
 
@@ -28,9 +23,18 @@ interface LargeBlob {
 
 /** Serves the content-defined chunks of large blobs, and the bytes that a delta lacks. */
 export function deltaRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
-  const lists = new BoundedMap<Digest, Promise<Buffer>>(cachedMax, "oldest");
-  // Both routes read far more than they send, so clients take turns.
-  const [cutting, reading] = [new FairLimiter(1), new FairLimiter(2)];
+  const lists = new CutLists();
+  async function* refetchOnError(
+    blob: LargeBlob,
+    pieces: AsyncIterable<Uint8Array>,
+  ): AsyncGenerator<Uint8Array> {
+    try {
+      yield* pieces;
+    } catch (error) {
+      currentHost().refetchBlob(blob);
+      throw error;
+    }
+  }
   const blobOf = (request: FastifyRequest): LargeBlob | undefined => {
     const { digest } = request.params as { digest: string };
     if (!isDigest(digest)) return undefined;
@@ -43,48 +47,27 @@ export function deltaRoutes(server: FastifyInstance, currentHost: () => GatewayH
   server.get(cutsEndpoint.route, async (request, reply) => {
     const blob = blobOf(request);
     if (blob === undefined) return refuseCode(reply, "NOT_FOUND", notFound);
-    let list = lists.get(blob.digest);
-    if (list === undefined) {
-      list = cutting.run(clientOf(request), () => listCuts(currentHost().blobs, blob));
-      lists.set(blob.digest, list);
-      list.catch(() => lists.delete(blob.digest));
-    }
-    const body = await list;
+    const read = () =>
+      refetchOnError(blob, currentHost().blobs.lend(blob.digest, { start: 0, end: blob.size }));
+    const body = await lists.get({ ...blob, read }, request);
     return reply.type("application/octet-stream").send(body);
   });
-  server.get(restRoute.route, async (request, reply) => {
+  // For a HEAD request, Fastify would read the whole response at full speed, and discard it.
+  server.get(restRoute.route, { exposeHeadRoute: false }, async (request, reply) => {
     const blob = blobOf(request);
     if (blob === undefined) return refuseCode(reply, "NOT_FOUND", notFound);
     const copies = decodeCopies((request.query as { copies?: unknown }).copies);
     if (copies === undefined)
       return refuseCode(reply, "BAD_REQUEST", "copies must be ascending ranges of the blob");
-    const [{ blobs }, client] = [currentHost(), clientOf(request)];
-    const read = (start: number, end: number): Promise<Buffer> =>
-      reading.run(client, () => buffer(blobs.stream(blob.digest, start, end)));
-    reply.type("application/octet-stream");
-    return sendPieces(request, reply, readRanges(rangesBetween(copies, blob.size), read));
+    const read = chunkwiseReader(blob.size, (start, end) =>
+      refetchOnError(blob, currentHost().blobs.stream(blob.digest, start, end)),
+    );
+    const ranges = rangesBetween(copies, blob.size);
+    async function* rest(): AsyncGenerator<Buffer> {
+      // A short piece must not keep its whole chunk in memory while the response stalls.
+      for (const { start, end } of ranges)
+        for await (const piece of read(start, end)) yield Buffer.from(piece);
+    }
+    return sendPieces(request, reply.type("application/octet-stream"), rest());
   });
-}
-
-async function listCuts(
-  blobs: Pick<BlobStore, "lend">,
-  { digest, size }: LargeBlob,
-): Promise<Buffer> {
-  const cuts = await cutContent(blobs.lend(digest, { start: 0, end: size }), cutBitsFor(size));
-  const list = Buffer.alloc(8 * cuts.length);
-  for (const [i, { length, sum }] of cuts.entries()) {
-    list.writeUInt32BE(length, 8 * i);
-    list.writeUInt32BE(sum, 8 * i + 4);
-  }
-  return list;
-}
-
-/** Reads a chunk at a time, so a stalled response holds little memory. */
-async function* readRanges(
-  ranges: readonly { readonly start: number; readonly end: number }[],
-  read: (start: number, end: number) => Promise<Buffer>,
-): AsyncGenerator<Buffer> {
-  for (const { start, end } of ranges)
-    for (let at = start; at < end; at += limits.blobChunkBytes)
-      yield await read(at, Math.min(end, at + limits.blobChunkBytes));
 }
