@@ -1,6 +1,6 @@
 import { parseArgs } from "node:util";
 import { algorithms } from "../src/app/shared/genesis/index.ts";
-import { printJson, printStderr, printTable } from "../src/cli/lib/output.ts";
+import { printJson, printLine, printStderr, printTable } from "../src/cli/lib/output.ts";
 import { benchBroadcast, benchSoak } from "./broadcast.ts";
 import { benchCommand } from "./command.ts";
 import { benchConsensus } from "./consensus.ts";
@@ -19,6 +19,8 @@ import { benchSigning } from "./signing.ts";
 import { benchStart, benchTrees } from "./state.ts";
 import { benchTail } from "./tail.ts";
 import { benchUplink } from "./uplink.ts";
+import { markdownOf, type WanRow } from "./wan/rows.ts";
+import { benchWan } from "./wan/sandbox.ts";
 import { benchWriteCheck } from "./write-check.ts";
 
 const { values, positionals } = parseArgs({
@@ -37,6 +39,8 @@ const { values, positionals } = parseArgs({
     consensus: { type: "string" },
     /** For `flood`: the `main.js` of another build, to measure that one instead. */
     program: { type: "string" },
+    /** For `wan`: the scenarios to run, separated by commas. */
+    only: { type: "string" },
   },
 });
 // Node 20 reads all these certificates at each start, which takes twice as long as the start itself. Nothing here needs them.
@@ -109,6 +113,7 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
       isSmall ? { rounds: 1, requests: 1, files: 5 } : { rounds: 15, requests: 25, files: 1000 },
     ),
   "write-check": async () => benchWriteCheck(isSmall ? 1 : 15),
+  wan: () => benchWan({ names: values.only?.split(","), isSmall }),
   soak: () => benchSoak(Number(values.minutes)),
 };
 const usual = [
@@ -149,6 +154,10 @@ for (const name of positionals.length === 0 ? usual : positionals) {
   const rows = await bench();
   results[name] = rows;
   if (values.json) continue;
+  if (name === "wan") {
+    for (const line of markdownOf(rows as readonly WanRow[])) printLine(line);
+    continue;
+  }
   const [first = {}] = rows;
   const heads = Object.keys(first);
   printTable(
