@@ -51,6 +51,8 @@ type File = Extract<Leaf, { kind: "file" }>;
 
 /** With fewer medium files, a shared response saves less than resuming an interrupted download can. */
 const mediumFilesMin = 4;
+/** Files that are written at once. One at a time, the trips to the thread pool take longer than the download. */
+const concurrentWrites = 8;
 
 /**
  * Downloads `leaves` into `directory`, and skips files that are already up to date. Each file gets its name only after
@@ -120,7 +122,7 @@ async function fillTarget({
     if (size <= limits.packedBlobBytesMax) small.add(digest);
     else if (size <= mediumBytesMax) medium.set(digest, size);
   }
-  const writeAll = async (blobs: AsyncIterable<BulkItem>): Promise<void> => {
+  const writeEach = async (blobs: AsyncIterable<BulkItem>): Promise<void> => {
     for await (const { digest, bytes } of blobs) {
       for (const { path, file } of byDigest.get(digest) ?? []) {
         await target.write(path, bytes, file.executable);
@@ -128,6 +130,12 @@ async function fillTarget({
       }
       byDigest.delete(digest);
     }
+  };
+  const writeAll = async (blobs: AsyncGenerator<BulkItem>): Promise<void> => {
+    // They share the generator, so a failure of one ends all.
+    const writers = Array.from({ length: concurrentWrites }, () => writeEach(blobs));
+    await Promise.allSettled(writers);
+    await Promise.all(writers);
   };
   await writeAll(client.smallBlobs([...small]));
   if (medium.size >= mediumFilesMin) {
@@ -182,6 +190,7 @@ class Target {
   readonly #directories = new Set<string>();
   /** Those that this export created, which have no earlier files. Bound: the same. */
   readonly #created = new Set<string>();
+  #writes = 0;
 
   constructor(root: string, partName: string) {
     this.#root = root;
@@ -191,7 +200,7 @@ class Target {
   /** Path in the private directory for unfinished files. Refuses anything else that has its name. */
   async #partPath(name: string): Promise<string> {
     const stat = await lstat(this.#partDirectory).catch(() => undefined);
-    if (stat === undefined) await mkdir(this.#partDirectory, { mode: 0o700 });
+    if (stat === undefined) await mkdir(this.#partDirectory, { mode: 0o700, recursive: true });
     else if (
       !stat.isDirectory() ||
       (process.getuid !== undefined && stat.uid !== process.getuid())
@@ -220,7 +229,7 @@ class Target {
   /** Removes the small files that killed processes left, and the directory itself if it is then empty. */
   async close(): Promise<void> {
     for (const name of await readdir(this.#partDirectory).catch(() => [])) {
-      const pid = Number(/^small-(\d+)$/.exec(name)?.[1]);
+      const pid = Number(/^small-(\d+)(-\d+)?$/.exec(name)?.[1]);
       if (pid > 0 && !isAlive(pid)) await rm(join(this.#partDirectory, name), { force: true });
     }
     await rmdir(this.#partDirectory).catch(() => undefined);
@@ -276,10 +285,10 @@ class Target {
   }
 
   async write(path: string, bytes: Uint8Array, executable: boolean): Promise<void> {
-    const temporary = await this.#partPath(`small-${process.pid}`);
-    await rm(temporary, { force: true });
+    const temporary = await this.#partPath(`small-${process.pid}-${this.#writes++}`);
     const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW;
-    const handle = await open(temporary, flags, executable ? 0o755 : 0o644);
+    const create = (): Promise<FileHandle> => open(temporary, flags, executable ? 0o755 : 0o644);
+    const handle = await create().catch(() => rm(temporary, { force: true }).then(create));
     try {
       await handle.writeFile(bytes);
       if (bytes.length > limits.packedBlobBytesMax) await handle.sync();
@@ -318,8 +327,8 @@ class Target {
 
   async #finish(path: string, temporary: string): Promise<void> {
     const fullPath = join(this.#root, path);
-    await this.#clear(fullPath);
-    await rename(temporary, fullPath);
+    const move = (): Promise<void> => rename(temporary, fullPath);
+    await move().catch(() => this.#clear(fullPath).then(move));
   }
 }
 
