@@ -1145,8 +1145,8 @@ export const mutants = [
   },
   {
     file: "app/client/trees/read/content-client.js",
-    find: "if (isRight)\n            for (const server of suspects)",
-    put: "if (true)\n            for (const server of suspects)",
+    find: "if (isRight)\n            convictSuspects(",
+    put: "if (true)\n            convictSuspects(",
     says: "who is right beside a wrong list of chunks is a liar",
   },
   {

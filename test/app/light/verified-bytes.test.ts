@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
-import { describe, test } from "node:test";
+import { describe, type TestContext, test } from "node:test";
 import { type MirrorClient, NoHonestServerError } from "../../../src/app/client/trees/index.ts";
 import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
 import { verifiedBytes } from "../../../src/app/host/light/verified-bytes.ts";
@@ -13,20 +13,6 @@ import { sha256 } from "../../../src/core/crypto/index.ts";
 import { chunksDigest } from "../../../src/core/mirror/index.ts";
 
 const chunk = limits.blobChunkBytes;
-
-/** A client whose servers serve `bytes` with a matching chunk list. */
-function clientWith(bytes: Buffer): MirrorClient {
-  const sums = new ChunkSums();
-  sums.update(bytes);
-  const list = sums.list();
-  return {
-    chunkList: () => Promise.resolve(list),
-    chunks: (_: unknown, __: unknown, { first, count }: { first: number; count: number }) =>
-      Promise.resolve(new Uint8Array(bytes.subarray(first * chunk, (first + count) * chunk))),
-    distantSources: [],
-    judgeChunks: () => undefined,
-  } as unknown as MirrorClient;
-}
 
 /** A server of one blob: its chunk list fits `content`, and its bytes are `served`. */
 async function serverOf(content: Buffer, served: Buffer): Promise<{ url: string; server: Server }> {
@@ -40,6 +26,13 @@ async function serverOf(content: Buffer, served: Buffer): Promise<{ url: string;
   });
   await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
   return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, server };
+}
+
+/** A client whose server serves `bytes` with a matching chunk list. */
+async function clientWith(t: TestContext, bytes: Buffer): Promise<MirrorClient> {
+  const { url, server } = await serverOf(bytes, bytes);
+  t.after(() => server.close().closeAllConnections());
+  return new ContentClient({ servers: [url] }) as MirrorClient;
 }
 
 function fileOf(content: Buffer, chunksOf: Buffer) {
@@ -70,8 +63,8 @@ async function collect(
 describe("large files through the proxy, verified chunk by chunk", () => {
   const right = randomBytes(9 * chunk + 17);
 
-  test("any range is exact to the byte", async () => {
-    const [client, file] = [clientWith(right), fileOf(right, right)];
+  test("any range is exact to the byte", async (t) => {
+    const [client, file] = [await clientWith(t, right), fileOf(right, right)];
     const ranges = [
       [0, right.length],
       [0, 1],
@@ -88,12 +81,13 @@ describe("large files through the proxy, verified chunk by chunk", () => {
       );
   });
 
-  test("a colluding publisher and server cannot pass off other bytes as the file", async () => {
+  test("a colluding publisher and server cannot pass off other bytes as the file", async (t) => {
     const other = randomBytes(right.length);
+    const client = await clientWith(t, other);
     const got: Uint8Array[] = [];
     const passing = async (): Promise<void> => {
       const wanted = { file: fileOf(right, other), url: "/demo/f", start: 0, end: right.length };
-      for await (const piece of verifiedBytes(clientWith(other), wanted, tmpdir())) got.push(piece);
+      for await (const piece of verifiedBytes(client, wanted, tmpdir())) got.push(piece);
     };
     await assert.rejects(passing(), NoHonestServerError);
     assert.ok(Buffer.concat(got).length < right.length, "the client received a whole false file");

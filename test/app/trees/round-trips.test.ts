@@ -1,21 +1,16 @@
 import assert from "node:assert/strict";
-import { createHash, randomBytes } from "node:crypto";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { json } from "node:stream/consumers";
 import { describe, type TestContext, test } from "node:test";
 import { rootOfLeaves } from "../../../src/app/client/trees/publish/local-root.ts";
-import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
 import { FetchedNodes } from "../../../src/app/client/trees/read/fetched-nodes.ts";
 import { ServerPool } from "../../../src/app/client/trees/read/server-pool.ts";
-import { SourceShares } from "../../../src/app/client/trees/read/source-shares.ts";
 import { parseHint, relatedNodes } from "../../../src/app/host/gateway/api/related-nodes.ts";
 import { relatedBytesMax } from "../../../src/app/shared/api/index.ts";
-import { ChunkSums } from "../../../src/app/shared/chunk-sums/index.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
-import { type Digest, limits } from "../../../src/core/base/index.ts";
+import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
-import { chunksDigest } from "../../../src/core/mirror/index.ts";
 
 async function serve(t: TestContext, listener: RequestListener): Promise<string> {
   const server = createServer(listener);
@@ -88,97 +83,5 @@ describe("requests for the directories along a path", () => {
       relatedNodes(read, [root], { root, path });
     for (const hint of [null, 1, { root }, { root, path: [1] }, { root: "", path: [] }])
       assert.equal(parseHint(hint), undefined);
-  });
-});
-
-describe("a download from several distant servers", () => {
-  class DistantClient extends ContentClient {
-    override get distantSources(): readonly string[] {
-      return this.standings.filter(({ isAvoided }) => !isAvoided).map(({ url }) => url);
-    }
-  }
-  type Kind = "honest" | "lying" | "hanging" | "dripping";
-
-  async function download(
-    t: TestContext,
-    kinds: readonly Kind[],
-    { start = 0, isListWrong = false } = {},
-  ) {
-    const content = randomBytes(40 * limits.blobChunkBytes + 5);
-    const sums = new ChunkSums();
-    sums.update(isListWrong ? Buffer.alloc(content.length) : content);
-    const list = sums.list();
-    const sent = kinds.map(() => 0);
-    const listenerOf =
-      (kind: Kind, i: number): RequestListener =>
-      (request, response) => {
-        if (request.url?.endsWith("/chunks")) return void response.end(list);
-        const [, from, to] = /bytes=(\d+)-(\d*)/.exec(request.headers.range ?? "") ?? [];
-        const part = content.subarray(Number(from ?? 0), to ? Number(to) + 1 : undefined);
-        sent[i] = (sent[i] ?? 0) + part.length;
-        if (kind === "hanging") return;
-        response.writeHead(from === undefined ? 200 : 206);
-        if (kind !== "dripping")
-          return void response.end(kind === "lying" ? Buffer.alloc(part.length) : part);
-        const timer = setInterval(() => response.write("x"), 100);
-        response.on("close", () => clearInterval(timer));
-      };
-    const servers = await Promise.all(kinds.map((kind, i) => serve(t, listenerOf(kind, i))));
-    const client = new DistantClient({ servers, timeoutMs: 2000 });
-    let pieces: Uint8Array[] = [content.subarray(0, start)];
-    await client.large(
-      { digest: sha256(content), size: content.length, chunks: chunksDigest(list) },
-      {
-        offset: async () => Buffer.concat(pieces).length,
-        hash: async () => createHash("sha256").update(Buffer.concat(pieces)),
-        write: async (piece) => void pieces.push(Buffer.from(piece)),
-        reset: async () => {
-          pieces = [];
-        },
-      },
-    );
-    assert.ok(Buffer.concat(pieces).equals(content));
-    const liars = client.lies.map(({ server }) => kinds[servers.indexOf(server)]);
-    return { sent, liars, size: content.length };
-  }
-
-  test("every server sends a part, and no byte is sent twice", async (t) => {
-    const { sent, size } = await download(t, ["honest", "honest", "honest", "honest"]);
-    assert.ok(sent.every((bytes) => bytes > 0));
-    assert.equal(
-      sent.reduce((a, b) => a + b),
-      size,
-    );
-  });
-
-  test("it resumes within a chunk", async (t) => {
-    const start = 3 * limits.blobChunkBytes;
-    const { sent, size } = await download(t, ["honest", "honest"], { start: start + 7 });
-    assert.equal(
-      sent.reduce((a, b) => a + b),
-      size - start,
-    );
-  });
-
-  test("it survives lying, hanging and dripping servers, and blames only the liar", async (t) => {
-    const { liars } = await download(t, ["honest", "lying", "hanging", "dripping"]);
-    assert.deepEqual(liars, ["lying"]);
-  });
-
-  test("a publisher's wrong chunk list neither stops it nor blames a server", async (t) => {
-    assert.deepEqual((await download(t, ["honest", "honest"], { isListWrong: true })).liars, []);
-  });
-
-  test("servers get requests in proportion to their speed", () => {
-    const shares = new SourceShares();
-    shares.begin("slow")(1000, 1);
-    shares.begin("fast")(3100, 1);
-    const chosen = Array.from({ length: 8 }, () => {
-      const server = shares.choose(["slow", "fast"]) ?? "";
-      shares.begin(server);
-      return server;
-    });
-    assert.equal(chosen.filter((server) => server === "slow").length, 2);
-    assert.equal(shares.hasRoom, false);
   });
 });

@@ -57,8 +57,9 @@ export type { PublishProgress } from "./publish/upload-progress.ts";
 export { walkLocal } from "./publish/walk-local.ts";
 export type { WitnessStatus } from "./publish/witnesses.ts";
 export { findRefusal, requestAny, requestQuorum, sortByResponsiveness } from "./read/any-server.ts";
-export { ContentClient } from "./read/content-client.ts";
+export { ContentClient, streamChunksOf } from "./read/content-client.ts";
 export { ExportError, type ExportResult, exportTree, isUnfinished } from "./read/export-tree.ts";
+export type { ChunkedFile } from "./read/fetch-chunks.ts";
 export { AbsentError, MirrorClient } from "./read/mirror-client.ts";
 export {
   invalidResponse,
@@ -67,7 +68,6 @@ export {
   quorumOf,
   ServerPool,
 } from "./read/server-pool.ts";
-export { type ChunkedFile, streamChunks } from "./read/stream-chunks.ts";
 export { type ClockReading, type HostClock, readClocks } from "./trust/clock-reading.ts";
 export { EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
 export { fetchHops, type VerifiedHop } from "./trust/epochs.ts";

@@ -8,7 +8,7 @@ import {
   exportTree,
   type MirrorClient,
   NoHonestServerError,
-  streamChunks,
+  streamChunksOf,
 } from "../../client/trees/index.ts";
 
 type File = Extract<Leaf, { kind: "file" }>;
@@ -41,7 +41,7 @@ export async function* verifiedBytes(
   if (list === undefined || !hasChunks(file)) return yield* streamViaDisk(client, range, spool);
   let hasStarted = false;
   try {
-    for await (const piece of streamChunks(client, { file, list, start, end })) {
+    for await (const piece of streamChunksOf(client, { file, list, start, end })) {
       hasStarted = true;
       yield piece;
     }

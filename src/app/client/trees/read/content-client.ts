@@ -1,13 +1,6 @@
-import {
-  BoundedMap,
-  type Digest,
-  equalBytes,
-  limits,
-  type Result,
-} from "../../../../core/base/index.ts";
+import { BoundedMap, type Digest, limits, type Result } from "../../../../core/base/index.ts";
 import { chunksDigest } from "../../../../core/mirror/index.ts";
-import { blobEndpoint, call, chunksEndpoint, urlAt } from "../../../shared/api/index.ts";
-import { ChunkSums } from "../../../shared/chunk-sums/index.ts";
+import { call, chunksEndpoint, urlAt } from "../../../shared/api/index.ts";
 import {
   type BulkItem,
   defaultTimeoutMs,
@@ -15,6 +8,7 @@ import {
   ServerError,
 } from "../../../shared/http/index.ts";
 import { fetchBulk, fetchMedium } from "./fetch-bulk.ts";
+import { type ChunkedFile, convictSuspects, fetchChunks } from "./fetch-chunks.ts";
 import { isBlob } from "./is-blob.ts";
 import { type BlobSink, downloadRemainder } from "./large-blob.ts";
 import {
@@ -25,19 +19,20 @@ import {
   ServerPool,
   smallHedgeMs,
 } from "./server-pool.ts";
-import { type ChunkedFile, streamChunks } from "./stream-chunks.ts";
+import { type ChunkRange, streamChunks } from "./stream-chunks.ts";
 
 /** A smaller file is not worth the round trip for its chunk list. */
 const dividedBytesMin = 8 * 1024 * 1024;
 const suspectFilesMax = 64;
 const done: Result<undefined> = { ok: true, value: undefined };
 
-/** Whether the bytes match the first digests of a chunk list. */
-function matchesChunkList(bytes: Uint8Array, list: Uint8Array): boolean {
-  const sums = new ChunkSums();
-  sums.update(bytes);
-  const actual = sums.list();
-  return equalBytes(actual, list.subarray(0, actual.length));
+/** {@link streamChunks} from the servers of a client. It is not a method, because those are public. */
+export function streamChunksOf(
+  client: ContentClient,
+  range: ChunkRange,
+): AsyncGenerator<Uint8Array> {
+  // Brackets give access to the protected member.
+  return streamChunks(client["pool"], range);
 }
 
 /** Fetches content by digest from untrusted servers, and verifies it before it returns it. */
@@ -72,11 +67,6 @@ export class ContentClient {
     return this.pool.order.map((url) => ({ url, isAvoided: this.pool.isAvoided(url) }));
   }
 
-  /** The servers among which a large download is divided. Empty on a local network, where one server suffices. */
-  get distantSources(): readonly string[] {
-    return this.pool.distantSources;
-  }
-
   /** Ranks these servers last, for example because they sent invalid data to an earlier client. */
   distrust(servers: Iterable<string>): void {
     this.pool.distrust(servers);
@@ -102,9 +92,11 @@ export class ContentClient {
       `the chunks of ${file.digest.slice(0, 16)}…`,
       async (server) => {
         const params = { digest: file.digest, bytes };
-        const list = new Uint8Array(
-          await call(server, chunksEndpoint, params, { timeoutMs: this.pool.timeoutMs }),
-        );
+        const options = {
+          timeoutMs: this.pool.timeoutMs,
+          onProgress: this.pool.timeRequest(server),
+        };
+        const list = new Uint8Array(await call(server, chunksEndpoint, params, options));
         if (list.length === bytes && chunksDigest(list) === file.chunks)
           return { ok: true, value: list };
         // The publisher chose the digest of the list. It may be wrong although the server is honest.
@@ -120,39 +112,18 @@ export class ContentClient {
 
   /**
    * Fetches `count` consecutive chunks of a file, starting at chunk `first`, and verifies each against `list` from
-   * {@link chunkList}. Tries the server `preferred` first.
+   * {@link chunkList}.
    */
-  chunks(
+  async chunks(
     file: ChunkedFile,
     list: Uint8Array,
-    {
-      first,
-      count,
-      preferred,
-    }: { readonly first: number; readonly count: number; readonly preferred?: string | undefined },
+    { first, count }: { readonly first: number; readonly count: number },
   ): Promise<Uint8Array> {
-    const start = first * limits.blobChunkBytes;
-    const end = Math.min(file.size, (first + count) * limits.blobChunkBytes);
-    const attempt = async (server: string): Promise<Result<Uint8Array>> => {
-      const params = { digest: file.digest, bytes: end - start };
-      const url = urlAt(server, blobEndpoint, params);
-      const headers = { range: `bytes=${start}-${end - 1}` };
-      const { timeoutMs } = this.pool;
-      const minimumRate = this.pool.firstTryOf(server);
-      const deadlineMs = this.pool.msFor(end - start);
-      const bytes = await call(server, blobEndpoint, params, {
-        headers,
-        timeoutMs,
-        deadlineMs,
-        minimumRate,
-      });
-      if (bytes.length < end - start)
-        throw new ServerError(url, 200, "CUT_SHORT", `received only ${bytes.length} bytes`);
-      if (matchesChunkList(bytes, list.subarray(32 * first))) return { ok: true, value: bytes };
-      this.#addSuspect(file.digest, server);
-      throw new ServerError(url, 206, "OTHER_CHUNKS", "the bytes do not match the chunk list");
-    };
-    return this.pool.first(`a part of ${file.digest.slice(0, 16)}…`, attempt, { preferred });
+    const onMismatch = (server: string): void => this.#addSuspect(file.digest, server);
+    const chunks: Uint8Array[] = [];
+    const onChunk = (bytes: Uint8Array): void => void chunks.push(bytes);
+    await fetchChunks(this.pool, { file, list, first, count, onChunk, onMismatch });
+    return Buffer.concat(chunks);
   }
 
   /**
@@ -169,10 +140,9 @@ export class ContentClient {
    * correct too, and the servers whose bytes differed from the list are recorded as dishonest.
    */
   judgeChunks(digest: Digest, isRight: boolean): void {
-    const detail = `a part of blob ${digest.slice(0, 16)}… has the wrong content`;
     const suspects = this.#suspects.get(digest) ?? [];
     this.#suspects.delete(digest);
-    if (isRight) for (const server of suspects) this.pool.lie(server, "WRONG_BYTES", detail);
+    if (isRight) convictSuspects(this.pool, digest, suspects);
   }
 
   /**
@@ -201,7 +171,7 @@ export class ContentClient {
     sink: BlobSink,
   ): Promise<void> {
     const { digest, size, chunks } = blob;
-    if (chunks !== undefined && size >= dividedBytesMin && this.distantSources.length > 1) {
+    if (chunks !== undefined && size >= dividedBytesMin && this.pool.distantSources.length > 1) {
       const file = { kind: "file", executable: false, digest, size, chunks } as const;
       if (await this.#fetchFromSeveral(file, sink)) return;
     }
@@ -225,9 +195,9 @@ export class ContentClient {
     try {
       const [list, start] = [await this.chunkList(file), await sink.offset()];
       if (start >= file.size) return false;
-      for await (const piece of streamChunks(this, { file, list, start, end: file.size }))
-        await sink.write(piece);
-      return start === 0 || (await sink.hash()).digest("hex") === file.digest;
+      const range = { file, list, start, end: file.size, hashBefore: await sink.hash() };
+      for await (const piece of streamChunks(this.pool, range)) await sink.write(piece);
+      return true;
     } catch (error) {
       if (error instanceof NoHonestServerError) return false;
       throw error;

@@ -181,8 +181,8 @@ function limitsFor(
   const firstTry = pool.firstTryOf(server);
   // At least one item must fit.
   const deadlineMs = timeoutMs + pool.msFor(mediumBytes ?? limits.packedBlobBytesMax);
-  if (mediumBytes === undefined)
-    return { timeoutMs, signal, deadlineMs, minimumRate: firstTry, related };
+  const common = { timeoutMs, signal, deadlineMs, onProgress: pool.timeRequest(server) };
+  if (mediumBytes === undefined) return { ...common, minimumRate: firstTry, related };
   const minimumRate = firstTry ?? { bytesPerMs: pool.pace, lagMs: timeoutMs };
-  return { timeoutMs, signal, deadlineMs, minimumRate, itemBytesMax: mediumBytesMax };
+  return { ...common, minimumRate, itemBytesMax: mediumBytesMax };
 }

@@ -74,6 +74,7 @@ const dayS = 86_400;
 interface SmallRequestOptions {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
+  readonly onProgress: () => void;
 }
 
 type Clock = Pick<WritersClock, "nowMs">;
@@ -132,7 +133,8 @@ export class MirrorClient extends ContentClient {
     const { timeoutMs } = this.pool;
     return this.pool.first(
       description,
-      (server, signal) => attempt(server, { timeoutMs, signal }),
+      (server, signal) =>
+        attempt(server, { timeoutMs, signal, onProgress: this.pool.timeRequest(server) }),
       {
         hedgeMs: smallHedgeMs,
       },
@@ -236,7 +238,8 @@ export class MirrorClient extends ContentClient {
 
   async #fetchHead(server: string, signal: AbortSignal): Promise<ReceivedHead> {
     const timeoutMs = this.pool.timeoutMs / 3;
-    const json = await call(server, headEndpoint, {}, { timeoutMs, signal });
+    const onProgress = this.pool.timeRequest(server);
+    const json = await call(server, headEndpoint, {}, { timeoutMs, signal, onProgress });
     const verified = await verifyAcrossEpochs(this.#trust, server, () =>
       verifyHead(this.#trust, json),
     );

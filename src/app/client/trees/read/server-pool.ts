@@ -65,8 +65,8 @@ export class ServerPool {
   readonly lies: Lie[] = [];
   readonly #onLie: (lie: Lie) => void;
   readonly #ranking: SourceRanking;
-  /** Milliseconds that the quickest successful request took. */
-  #quickestMs: number | undefined;
+  /** Server → the shortest time until a response began, milliseconds. Bound: the configured servers. */
+  readonly #quickestMs = new Map<string, number>();
 
   constructor({ servers, onLie, timeoutMs, patienceMs }: PoolOptions) {
     this.servers = servers.map((server) => server.replace(/\/+$/, ""));
@@ -94,13 +94,23 @@ export class ServerPool {
     return this.#ranking.order(this.servers);
   }
 
+  /** Starts to measure the round trip of a request that is sent now. Pass the result as its `onProgress`. */
+  timeRequest(server: string): () => void {
+    const sentMs = performance.now();
+    return () => {
+      const ms = performance.now() - sentMs;
+      this.#quickestMs.set(server, Math.min(ms, this.#quickestMs.get(server) ?? ms));
+    };
+  }
+
   /**
-   * The healthy servers, among which a download is divided. Empty if a server has responded within `nearMs`: then
-   * waiting for responses costs less than further requests do.
+   * The healthy servers, among which a download is divided. Empty if one of them has responded within `nearMs`, so that
+   * waiting for responses costs less than further requests do, or if none has responded yet.
    */
   get distantSources(): readonly string[] {
-    if ((this.#quickestMs ?? 0) < nearMs) return [];
-    return this.servers.filter((server) => this.#ranking.isHealthy(server));
+    const healthy = this.servers.filter((server) => this.#ranking.isHealthy(server));
+    const times = healthy.flatMap((server) => this.#quickestMs.get(server) ?? []);
+    return times.length > 0 && Math.min(...times) >= nearMs ? healthy : [];
   }
 
   /**
@@ -167,11 +177,11 @@ export class ServerPool {
           readonly url?: string | undefined;
           readonly hedgeMs?: number;
           readonly hasFallback?: boolean;
-          /** The server to try first. */
-          readonly preferred?: string | undefined;
+          /** Cancels the request, which then throws STOPPED. */
+          readonly signal?: AbortSignal | undefined;
         } = {},
   ): Promise<T> {
-    const { url, hedgeMs, hasFallback, preferred } =
+    const { url, hedgeMs, hasFallback, signal } =
       typeof options === "string" ? { url: options } : options;
     for (;;) {
       const { pace } = this;
@@ -180,8 +190,9 @@ export class ServerPool {
         isSlow = true;
       };
       try {
-        return await this.#tryAll(description, attempt, { url, hedgeMs, preferred, onSlow });
+        return await this.#tryAll(description, attempt, { url, hedgeMs, signal, onSlow });
       } catch (error) {
+        if (signal?.aborted === true) throw error;
         // The deadline of a small response does not depend on the minimum rate.
         const isSmall = hedgeMs !== undefined;
         if (!isSlow || isSmall || hasFallback || !this.#ranking.lowerMinimumRate(pace)) throw error;
@@ -195,18 +206,15 @@ export class ServerPool {
     options: {
       readonly url: string | undefined;
       readonly hedgeMs: number | undefined;
-      readonly preferred: string | undefined;
+      readonly signal: AbortSignal | undefined;
       /** Called when a server is dropped because it is slow. */
       readonly onSlow: () => void;
     },
   ): Promise<T> {
     const [lies, reasons]: [Lie[], string[]] = [[], []];
-    const isPreferred = (server: string): number => Number(server === options.preferred);
-    const startedMs = performance.now();
     const { responses } = await fanOut<string, T>({
-      selector: new OrderedSelector(
-        [...this.order].sort((a, b) => isPreferred(b) - isPreferred(a)),
-      ),
+      selector: new OrderedSelector(this.order),
+      signal: options.signal,
       hedgeMs: options.hedgeMs,
       request: async (server, { signal }) => {
         const send = async (): Promise<Result<T>> => attempt(server, signal);
@@ -224,11 +232,7 @@ export class ServerPool {
       isFinal,
       onLate: (server) => this.rememberLate(server),
     });
-    for (const value of responses.values()) {
-      const tookMs = performance.now() - startedMs;
-      this.#quickestMs = Math.min(this.#quickestMs ?? tookMs, tookMs);
-      return value;
-    }
+    for (const value of responses.values()) return value;
     throw new NoHonestServerError(description, lies, reasons);
   }
 }

@@ -1,102 +1,126 @@
-import { createHash } from "node:crypto";
-import { type Digest, limits } from "../../../../core/base/index.ts";
-import type { Leaf } from "../../../../core/mirror/index.ts";
-import { NoHonestServerError } from "./server-pool.ts";
+import { createHash, type Hash } from "node:crypto";
+import { setMaxListeners } from "node:events";
+import { limits } from "../../../../core/base/index.ts";
+import { Notifier } from "../../../shared/async/index.ts";
+import { type ChunkedFile, convictSuspects, fetchChunks } from "./fetch-chunks.ts";
+import { NoHonestServerError, type ServerPool } from "./server-pool.ts";
 import { SourceShares } from "./source-shares.ts";
 
-/** A large file whose leaf commits to a list of chunk digests. */
-export type ChunkedFile = Extract<Leaf, { kind: "file" }> & { readonly chunks: Digest };
-
-/** The members of `ContentClient` that a download uses. */
-interface ChunkSource {
-  readonly distantSources: readonly string[];
-  chunks(
-    file: ChunkedFile,
-    list: Uint8Array,
-    part: { first: number; count: number; preferred: string | undefined },
-  ): Promise<Uint8Array>;
-  judgeChunks(digest: Digest, isRight: boolean): void;
-}
-
-/** The chunks in one request, and the requests that may be in flight or wait for the consumer. */
-const plans = {
-  near: { chunks: 4, aheadMax: 1 },
-  distant: { chunks: 2, aheadMax: 16 },
-};
+/**
+ * The chunks that may be in flight or wait for a consumer. Concurrent downloads divide `shared` (48 MiB) among them, so
+ * that stalled consumers hold little memory each. A nearby server gets one request of `min` chunks at a time.
+ */
+const ahead = { min: 4, shared: 192 };
+/** One request takes at most this fraction of a download's chunks ahead. */
+const requestShareMax = 1 / 6;
+/** Interval at which the consumer looks for its chunk without being notified, milliseconds. */
+const recheckMs = 60_000;
+/** The number of downloads in progress. Bound: one weak entry per pool. */
+const downloads = new WeakMap<ServerPool, { count: number }>();
 
 /** Bytes `start` to before `end` of a file whose verified chunk list is `list`. */
-interface ChunkRange {
+export interface ChunkRange {
   readonly file: ChunkedFile;
   readonly list: Uint8Array;
   readonly start: number;
   readonly end: number;
+  /** A SHA-256 state over the bytes before `start`, if the caller has them. */
+  readonly hashBefore?: Hash;
 }
 
 /**
  * Yields a range of a file in order, each chunk verified against the chunk list. Distant servers are used at once,
- * each according to its speed. If the range is the whole file, its digest is verified before the last bytes are
+ * each according to its speed. If the range completes the file, its digest is verified before the last bytes are
  * yielded. Throws {@link NoHonestServerError}.
  */
 export async function* streamChunks(
-  client: ChunkSource,
+  pool: ServerPool,
   range: ChunkRange,
 ): AsyncGenerator<Uint8Array> {
-  const { file, start, end } = range;
-  const fileHash = start === 0 && end === file.size ? createHash("sha256") : undefined;
+  const { file, start, end, hashBefore = start === 0 ? createHash("sha256") : undefined } = range;
+  const fileHash = end === file.size ? hashBefore : undefined;
+  // They belong to this download: another leaf may have the same digest and another list.
+  const suspects = new Set<string>();
   let offset = start - (start % limits.blobChunkBytes);
-  for await (const bytes of fetchInOrder(client, range)) {
-    fileHash?.update(bytes);
-    // Only the publisher claims that these chunks make up the file. Verify that before the last of them is sent.
-    if (offset + bytes.length >= end && fileHash !== undefined) {
-      const matches = fileHash.digest("hex") === file.digest;
-      client.judgeChunks(file.digest, matches);
-      if (!matches) throw new NoHonestServerError("a file whose chunks match its digest", [], []);
-    }
-    yield bytes.subarray(Math.max(0, start - offset), Math.max(0, end - offset));
+  for await (const bytes of fetchInOrder(pool, range, suspects)) {
+    const piece = bytes.subarray(Math.max(0, start - offset), Math.max(0, end - offset));
     offset += bytes.length;
+    fileHash?.update(piece);
+    // Only the publisher claims that these chunks make up the file. Verify that before the last of them is sent.
+    if (offset >= end && fileHash !== undefined) {
+      const matches = fileHash.digest("hex") === file.digest;
+      if (!matches) throw new NoHonestServerError("a file whose chunks match its digest", [], []);
+      convictSuspects(pool, file.digest, suspects);
+    }
+    yield piece;
   }
 }
 
 /** Yields the chunks that cover a range, and fetches the next ones while the consumer works. */
 async function* fetchInOrder(
-  client: ChunkSource,
+  pool: ServerPool,
   { file, list, start, end }: ChunkRange,
+  suspects: Set<string>,
 ): AsyncGenerator<Uint8Array> {
-  const plan = client.distantSources.length > 0 ? plans.distant : plans.near;
-  const shares = new SourceShares();
-  const pending: Promise<Uint8Array>[] = [];
+  const [shares, changed, cancel] = [new SourceShares(), new Notifier(), new AbortController()];
+  const { signal } = cancel;
+  setMaxListeners(0, signal);
+  const concurrent = downloads.get(pool) ?? { count: 0 };
+  downloads.set(pool, concurrent);
+  const arrived = new Map<number, Uint8Array>();
   const last = Math.ceil(end / limits.blobChunkBytes);
-  let next = Math.floor(start / limits.blobChunkBytes);
-  const stop = (): void => {
-    next = last;
+  /** The first chunk that is not yielded yet, and the first that is not requested yet. */
+  let due = Math.floor(start / limits.blobChunkBytes);
+  let next = due;
+  const onChunk = (bytes: Uint8Array, index: number): void => {
+    arrived.set(index, bytes);
+    changed.notify();
   };
-  const request = async (first: number, count: number): Promise<Uint8Array> => {
-    const preferred = shares.choose(client.distantSources);
+  // The file's digest does not cover the fetched bytes before `start`, so it cannot prove that part of the list.
+  const onMismatch = (server: string, index: number): void => {
+    if (index * limits.blobChunkBytes >= start) suspects.add(server);
+  };
+  const request = async (first: number, count: number, preferred?: string): Promise<void> => {
     const [onEnd, startedMs] = [shares.begin(preferred ?? ""), performance.now()];
-    const bytes = await client.chunks(file, list, { first, count, preferred });
-    onEnd(bytes.length, performance.now() - startedMs);
+    await fetchChunks(pool, { file, list, first, count, preferred, onChunk, onMismatch, signal });
+    onEnd(count * limits.blobChunkBytes, performance.now() - startedMs);
     fill();
-    return bytes;
+  };
+  const nextShare = (): { readonly server?: string; readonly chunks: number } | undefined => {
+    if (next >= last || signal.aborted) return undefined;
+    const sources = pool.distantSources;
+    const isIdle = due + arrived.size === next;
+    if (sources.length === 0)
+      return isIdle && arrived.size <= ahead.min ? { chunks: ahead.min } : undefined;
+    const aheadMax = Math.max(ahead.min, ahead.shared / concurrent.count);
+    const share =
+      next - due < aheadMax ? shares.next(sources, last - due - arrived.size) : undefined;
+    const chunksMax = Math.max(2, Math.round(aheadMax * requestShareMax));
+    return share && { ...share, chunks: Math.min(share.chunks, chunksMax) };
   };
   const fill = (): void => {
-    while (next < last && shares.hasRoom && pending.length < plan.aheadMax) {
-      const count = Math.min(plan.chunks, last - next);
-      const response = request(next, count);
+    for (let share = nextShare(); share !== undefined; share = nextShare()) {
+      const count = Math.min(share.chunks, last - next);
+      request(next, count, share.server).catch((error: unknown) => cancel.abort(error));
       next += count;
-      // The error surfaces once the response is awaited.
-      response.catch(stop);
-      pending.push(response);
     }
   };
+  concurrent.count++;
   try {
-    fill();
-    for (let response = pending[0]; response !== undefined; response = pending[0]) {
-      const bytes = await response;
-      void pending.shift();
+    while (due < last) {
       fill();
-      yield bytes;
+      const bytes = arrived.get(due);
+      if (bytes === undefined) {
+        signal.throwIfAborted();
+        await changed.next(recheckMs, signal);
+      } else {
+        arrived.delete(due++);
+        yield bytes;
+      }
     }
   } finally {
-    stop();
+    concurrent.count--;
+    // A complete response ends by itself, and its connection stays open.
+    if (due < last) cancel.abort();
   }
 }
