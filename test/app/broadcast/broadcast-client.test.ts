@@ -8,6 +8,7 @@ import { readAppend } from "../../../src/core/mirror/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
 import { startTestNetwork, type TestNetwork } from "../../../testing/network/index.ts";
 import { type Answers, JsonServers, Refusal } from "../../support/http/json-servers.ts";
+import { passOn, serveFor } from "../../support/http/local-server.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 
 const { network, verifier, signer } = castOf();
@@ -169,6 +170,36 @@ describe("an appender and real hosts", () => {
       indexes,
       texts.map((_, i) => last + 1 + i),
     );
+  });
+
+  test("unordered calls go to all writers at once, and a delayed one stays within the window", async (t) => {
+    // The first batch is held back until every other batch of the window is acknowledged.
+    let release = (): void => undefined;
+    const released = new Promise<void>((resolve) => (release = resolve));
+    const submitted = net.writers.map(() => 0);
+    const total = () => submitted.reduce((sum, count) => sum + count);
+    const gates = net.writers.map((writer, i) =>
+      serveFor(t, async (request, response) => {
+        if (request.method === "POST") submitted[i] = (submitted[i] ?? 0) + 1;
+        if (request.method === "POST" && total() === 1) await released;
+        passOn(request, response, writer);
+      }),
+    );
+    const appender = appenderOf({ writers: await Promise.all(gates), ordered: false });
+    const texts = Array.from({ length: 150 }, (_, i) => `unordered ${i}`);
+    let acknowledged = 0;
+    const places = texts.map(async (text) => {
+      const [place] = await appender.append([Buffer.from(text)]);
+      if (++acknowledged === 47) setTimeout(release, 100);
+      return place?.index ?? -1;
+    });
+    await released;
+    assert.ok(total() < 60, `${total()} batches passed the delayed one`);
+    const indexes = await Promise.all(places);
+    assert.equal(Math.max(...indexes) - Math.min(...indexes), texts.length - 1);
+    assert.deepEqual(await Promise.all(indexes.map(messageAt)), texts);
+    for (const count of submitted) assert.ok(count >= 12, `a writer got ${count} batches`);
+    assert.throws(() => appenderOf({ ordered: false, sequence: 1 }), { code: "USAGE" });
   });
 
   test("a host holds a request for a position until the record is ordered", async () => {

@@ -1,4 +1,10 @@
-import { createServer, type RequestListener } from "node:http";
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  request,
+  type ServerResponse,
+} from "node:http";
 import type { AddressInfo } from "node:net";
 import type { TestContext } from "node:test";
 
@@ -11,4 +17,14 @@ export async function serveFor(t: TestContext, answer: RequestListener): Promise
     server.close();
   });
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** Answers a request as a proxy in front of a host would. */
+export function passOn(asked: IncomingMessage, response: ServerResponse, host: string): void {
+  const { url, method, headers } = asked;
+  asked.pipe(
+    request(`${host}${url}`, { method, headers }, (answer) =>
+      answer.pipe(response.writeHead(answer.statusCode ?? 500, answer.headers)),
+    ).on("error", () => response.destroy()),
+  );
 }

@@ -3,23 +3,14 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { copyFile, cp, readFile, rm, writeFile } from "node:fs/promises";
-import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
+import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { main } from "../../support/cli.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
-
-/** Answers a request as a proxy in front of a host would. */
-function passOn(asked: IncomingMessage, response: ServerResponse, host: string): void {
-  const { url, method, headers } = asked;
-  asked.pipe(
-    request(`${host}${url}`, { method, headers }, (answer) =>
-      answer.pipe(response.writeHead(answer.statusCode ?? 500, answer.headers)),
-    ),
-  );
-}
+import { passOn } from "../../support/http/local-server.ts";
 
 describe("common mistakes, and their error messages", () => {
   let net: Net;

@@ -23,7 +23,12 @@ const publisherOf = ({ net }: World): readonly string[] => ["--key", net.publish
 async function appendWith(world: World, callers: number, random: Prng): Promise<void> {
   const { signer } = await loadKeyFile(world.net.publisherKey, "publisher");
   const { group } = world.net.trust.network;
-  const appender = new Appender({ writers: world.writers, group, signer });
+  const appender = new Appender({
+    writers: world.writers,
+    group,
+    signer,
+    ordered: callers < 2 || random.below(2) === 0,
+  });
   await Promise.all(
     Array.from({ length: callers }, async () => {
       const text = `message ${random.next()}`;
