@@ -1688,7 +1688,7 @@ export const mutants = [
     says: "a connection that was slow once idles for minutes",
   },
   {
-    file: "app/host/content/content-swarm.js",
+    file: "app/host/content/offer-requests.js",
     find: "hasShare ||= isFull && ",
     put: "hasShare ||= offered.size > 0 && ",
     says: "a source that gives little keeps the others out",
@@ -1817,7 +1817,7 @@ export const mutants = [
   {
     file: "app/host/content/content-swarm.js",
     find: "progressTimeoutMs(wanted))",
-    put: "progressTimeoutMs(job.pieces))",
+    put: "progressTimeoutMs([{ size: 9e6 }]))",
     says: "a reader waits as long for the last part as for the whole file",
   },
   {

@@ -125,6 +125,6 @@ test("a host that is 100 small updates behind fetches them together", async (t) 
     } as never).advance(),
   );
   assert.ok([...stored.keys()].every((digest) => blobs.has(digest)));
-  // One by one it takes 200. The first heights have their turn while the look-ahead still runs.
-  assert.ok(requests.length < 100, `${requests.length} requests`);
+  // One by one it takes 200.
+  assert.ok(requests.length < 10, `${requests.length} requests`);
 });

@@ -9,6 +9,7 @@ import { ChunkedDownloads } from "../../../src/app/host/content/chunked-download
 import { ContentSwarm } from "../../../src/app/host/content/content-swarm.ts";
 import { ChangeLists, ContentFetcher, Offers } from "../../../src/app/host/content/index.ts";
 import { partBytes, piecesOf } from "../../../src/app/host/content/pieces.ts";
+import { Notifier } from "../../../src/app/shared/async/index.ts";
 import { ChunkSums } from "../../../src/app/shared/chunk-sums/index.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
@@ -172,6 +173,51 @@ describe("fetching an update from several sources", () => {
     await attempt(pieces.length + 1);
     assert.deepEqual([brought, missing.size], [pieces.length, 0]);
     assert.equal(read.mock.callCount(), 0);
+  });
+
+  /** Runs two fetches of one update from a source that offers everything. Returns what they requested, and how. */
+  async function twoFetches(isFast: boolean) {
+    const { url } = await sourceOf("silent");
+    const pieces = small.map((bytes) => ({ digest: digestOf(bytes), size: 1_000_000 }));
+    const sources = { neighbours: () => [url], writers: () => [] };
+    const swarm = new ContentSwarm(sources, new ChunkedDownloads(new SimBlobStore()));
+    if (isFast) swarm.load.onBytes(2 ** 50);
+    const seen = { requested: 0, running: 0, runningMax: 0 };
+    const overlap = new Notifier();
+    const run = (isOptional: boolean) => {
+      const missing = new Map(pieces.map(({ digest, size }) => [digest, size]));
+      const fetch = async (_: string, wanted: Map<Digest, number>) => {
+        seen.requested += wanted.size;
+        seen.runningMax = Math.max(seen.runningMax, ++seen.running);
+        overlap.notify();
+        await overlap.until(() => seen.runningMax === 4, { ms: isFast ? 20_000 : 30 });
+        for (const digest of wanted.keys()) missing.delete(digest);
+        wanted.clear();
+        seen.running--;
+        return true;
+      };
+      const job = {
+        pieces,
+        missing,
+        isOptional,
+        fetch,
+        isOver: () => false,
+        fetchPart: assert.fail,
+      };
+      return swarm.run(ref.digest, job as never).then(() => missing.size);
+    };
+    assert.deepEqual(await Promise.all([run(false), run(true)]), [0, 0]);
+    return seen;
+  }
+
+  test("on a fast link rounds overlap, and two fetches of an update request each piece once", async () => {
+    assert.deepEqual(await twoFetches(true), { requested: 60, running: 0, runningMax: 4 });
+  });
+
+  test("on a slow link, a prefetch and further rounds wait", async () => {
+    const { requested, runningMax } = await twoFetches(false);
+    assert.equal(requested, 60);
+    assert.ok(runningMax <= 2, `${runningMax} rounds at once`);
   });
 
   test("the swarm continues beyond its time-out as long as each round makes progress", async () => {

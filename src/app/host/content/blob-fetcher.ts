@@ -13,7 +13,7 @@ import { hostPolicy, outcomeOf, SourceRanking } from "../../shared/transfer/inde
 import type { Log } from "../telemetry/index.ts";
 import { BulkContent, bulkItemBytesMax } from "./bulk-content.ts";
 import { ChunkedDownloads } from "./chunked-downloads.ts";
-import { type ContentSources, ContentSwarm } from "./content-swarm.ts";
+import { ContentSwarm } from "./content-swarm.ts";
 import {
   type Bases,
   type BlobFetchOptions,
@@ -27,6 +27,7 @@ import {
 } from "./fetch-options.ts";
 import { LargeContent } from "./large-content.ts";
 import { missingBlobs } from "./missing-blobs.ts";
+import type { ContentSources } from "./offer-requests.ts";
 import { SlowSourceBudget } from "./slow-source-budget.ts";
 
 /** What to fetch from a source. */
@@ -86,12 +87,16 @@ export class BlobFetcher {
     this.#sources = options.sources;
     this.#log = options.log;
     this.#bandwidth = options.bandwidth;
-    this.#onBytes = options.onBytes;
+    const onBytes = (source: string, bytes: number): void => {
+      this.#swarm?.load.onBytes(bytes);
+      options.onBytes(source, bytes);
+    };
+    this.#onBytes = onBytes;
     const ssrfGuard = options.swarm?.ssrfGuard;
     this.chunked = new ChunkedDownloads(options.blobs, ssrfGuard);
     this.#swarm = options.swarm && new ContentSwarm(options.swarm, this.chunked);
-    this.#bulk = new BulkContent({ ...options, ssrfGuard, ranking: this.#ranking });
-    this.#large = new LargeContent({ ...options, ssrfGuard, signal: this.#stop.signal });
+    this.#bulk = new BulkContent({ ...options, onBytes, ssrfGuard, ranking: this.#ranking });
+    this.#large = new LargeContent({ ...options, onBytes, ssrfGuard, signal: this.#stop.signal });
   }
 
   stop(): void {
@@ -140,6 +145,7 @@ export class BlobFetcher {
       bases = noBases,
       needOf = () => "yes",
       isWanted = () => true,
+      isOptional = false,
     }: BlobFetchOptions,
   ): Promise<void> {
     let [failedRounds, lowProgressRounds] = [0, 0];
@@ -152,7 +158,7 @@ export class BlobFetcher {
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
       await runInSlices(dropUnneeded(missing, (digest) => needOf(digest) === "no"));
-      await this.#fetchFromSwarm(update, { missing, bases, isWanted });
+      await this.#fetchFromSwarm(update, { missing, bases, isWanted, isOptional });
     }
     while (missing.size > 0 && !this.isStopped && isWanted()) {
       const before = missing.size;
@@ -223,9 +229,10 @@ export class BlobFetcher {
       readonly missing: Map<Digest, number>;
       readonly bases: Bases;
       readonly isWanted: () => boolean;
+      readonly isOptional: boolean;
     },
   ): Promise<void> {
-    const { missing, bases, isWanted } = options;
+    const { missing, bases, isWanted, isOptional } = options;
     const deltaAttempts = new Map<Digest, Promise<void>>();
     // A source that has failed is used again only when the others offer little, so dropping it again would not help.
     const failed = new Set<string>();
@@ -237,6 +244,7 @@ export class BlobFetcher {
     await this.#swarm?.run(changes, {
       pieces,
       missing,
+      isOptional,
       isOver: () => this.isStopped || !isWanted(),
       signal: this.#stop.signal,
       fetch: async (source, batch, signal) => {

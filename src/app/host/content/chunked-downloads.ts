@@ -253,6 +253,9 @@ export class ChunkedDownloads {
    */
   async finish(blob: ChunkedBlob): Promise<boolean> {
     const { digest, size } = blob;
+    // Another fetch of the same update may be storing it.
+    const running = this.#downloads.get(digest)?.storing;
+    if (running !== undefined) await running;
     if (this.#blobs.has(digest)) return this.#blobs.size(digest) === size;
     const download = this.#downloads.get(digest);
     if (download?.claim !== claimKey(blob) || !download.isComplete) return false;

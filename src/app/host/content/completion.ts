@@ -9,6 +9,9 @@ import { fetchSmallUpdates, type UpcomingUpdate } from "./look-ahead.ts";
 /** A host that is at least `min` heights behind fetches the small updates of up to `max` heights together. */
 const lookAheadHeights = { min: 8, max: 256 };
 
+/** Later heights whose content is fetched beside that of the current one, so that the link does not idle between them. */
+const overlappingHeights = 2;
+
 interface CompletionDeps {
   readonly state: StateStore;
   readonly archive: Archive;
@@ -34,7 +37,10 @@ export class Completion {
   #running: Promise<void> | undefined;
   /** The newest height that a look-ahead has covered. */
   #lookedAheadTo = 0;
-  #isLookingAhead = false;
+  /** The running look-ahead, and the first height that it covers. */
+  #lookingAhead: { readonly from: number; readonly done: Promise<void> } | undefined;
+  /** The newest height that was prefetched on its own. */
+  #prefetchedTo = 0;
 
   constructor(deps: CompletionDeps) {
     this.#deps = deps;
@@ -86,8 +92,8 @@ export class Completion {
     const { archive, fetcher, retainer, newest, whenDecrypted } = this.#deps;
     const from = Math.max(this.#height + 1, this.#lookedAheadTo) + 1;
     const to = Math.min(newest(), this.#height + lookAheadHeights.max);
-    if (this.#isLookingAhead || to - from < lookAheadHeights.min) return;
-    [this.#isLookingAhead, this.#lookedAheadTo] = [true, to];
+    if (this.#lookingAhead !== undefined || to - from < lookAheadHeights.min) return;
+    this.#lookedAheadTo = to;
     const run = async (): Promise<void> => {
       const updates: UpcomingUpdate[] = [];
       for (let height = from; height <= to; height++) {
@@ -100,11 +106,51 @@ export class Completion {
       await fetchSmallUpdates(fetcher, updates);
     };
     // Whatever fails here is fetched again, and reported, when its height has its turn.
-    void run()
+    const done = run()
       .catch(() => undefined)
       .finally(() => {
-        this.#isLookingAhead = false;
+        this.#lookingAhead = undefined;
       });
+    this.#lookingAhead = { from, done };
+  }
+
+  /** Resolves when no other task is about to supply the content of a height. */
+  async #whenFetchable({
+    height,
+    by,
+  }: {
+    readonly height: number;
+    readonly by: Digest;
+  }): Promise<void> {
+    if (this.#lookingAhead !== undefined && height >= this.#lookingAhead.from)
+      await this.#lookingAhead.done;
+    await this.#deps.whenDecrypted(by);
+  }
+
+  /** Starts to fetch the heights that follow the current one. */
+  #prefetchNext(): void {
+    const { archive, fetcher, retainer, fileLookup } = this.#deps;
+    const last = this.#height + 1 + overlappingHeights;
+    for (
+      let height = Math.max(this.#height + 1, this.#prefetchedTo) + 1;
+      height <= last;
+      height++
+    ) {
+      const record = archive.height(height);
+      if (record === undefined) return;
+      this.#prefetchedTo = height;
+      if (record.changes === undefined) continue;
+      const ref = { digest: record.changes, bytes: record.changesBytes };
+      const hints = {
+        before: fileLookup(archive.height(height - 1)?.trees),
+        need: retainer.needAt(height),
+        isWanted: () => this.#height + 1 < height,
+      };
+      // Whatever fails here is fetched again, and reported, when its height has its turn.
+      void this.#whenFetchable(record)
+        .then(() => (hints.isWanted() ? fetcher.prefetch(ref, hints) : undefined))
+        .catch(() => undefined);
+    }
   }
 
   async #run(): Promise<void> {
@@ -114,11 +160,12 @@ export class Completion {
       const record = archive.height(this.#height + 1);
       if (record === undefined) return;
       this.#lookAhead();
+      this.#prefetchNext();
       if (record.changes !== undefined) {
         const ref = { digest: record.changes, bytes: record.changesBytes };
         const before = this.#deps.fileLookup(archive.height(this.#height)?.trees);
         const need = retainer.needAt(record.height);
-        await this.#deps.whenDecrypted(record.by);
+        await this.#whenFetchable(record);
         if (!(await fetcher.complete(ref, { before, need }))) return;
       }
       this.#markComplete(record.height, record.changes);

@@ -14,6 +14,7 @@ import {
   type BlobFetchOptions,
   type FetchHints,
   findBases,
+  type Need,
   needsByDigest,
   noBases,
 } from "./fetch-options.ts";
@@ -118,7 +119,8 @@ export class ContentFetcher {
 
   /**
    * Prefetches the content of an update before it is published, as far as the sources have it. Returns the change list
-   * if it is stored afterwards. Anything still missing is fetched once it is needed.
+   * if it is stored afterwards. Anything still missing is fetched once it is needed, also a blob whose earlier version
+   * has yet to arrive.
    */
   async prefetch(
     ref: ChangesRef,
@@ -134,8 +136,13 @@ export class ContentFetcher {
     const bases = before === undefined ? noBases : findBases(changes.value, before);
     const actualNeed =
       need === undefined ? ifAvailable : await runInSlices(needsByDigest(changes.value, need));
-    const needOf = (digest: Digest) => (actualNeed(digest) === "no" ? "no" : "best-effort");
-    const options = { bases, needOf, isWanted, update: swarmUpdate(ref, changes.value) };
+    const needOf = (digest: Digest): ReturnType<Need> => {
+      const base = bases.get(digest);
+      const lacksBase = base !== undefined && !this.#blobs.has(base);
+      return lacksBase || actualNeed(digest) === "no" ? "no" : "best-effort";
+    };
+    const update = swarmUpdate(ref, changes.value);
+    const options = { bases, needOf, isWanted, update, isOptional: true };
     await this.#fetcher.fetch(blobsOf(changes.value), options);
     return list;
   }

@@ -1,27 +1,23 @@
 import { randomBytes } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type Digest, Prng } from "../../../core/base/index.ts";
-import { type PieceSource, rarestFirst } from "../../../core/broadcast/index.ts";
-import { call, offersEndpoint } from "../../shared/api/index.ts";
-import type { SsrfGuard } from "../../shared/http/index.ts";
+import { rarestFirst } from "../../../core/broadcast/index.ts";
+import { forEachConcurrent } from "../../shared/async/index.ts";
 import { SourceRanking, swarmPolicy } from "../../shared/transfer/index.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
-import {
-  type BlobPart,
-  type ChunkedBlob,
-  hasBit,
-  type Piece,
-  setBit,
-  shareOf,
-  weightOf,
-} from "./pieces.ts";
+import { LinkLoad } from "./link-load.ts";
+import { type ContentSources, type MissingPiece, OfferRequests } from "./offer-requests.ts";
+import { type BlobPart, type ChunkedBlob, type Piece, shareOf, weightOf } from "./pieces.ts";
 import { runTransfers } from "./run-transfers.ts";
+import { TakenPieces } from "./taken-pieces.ts";
 
-/** The number of sources asked for offers in one round. Each round picks them anew. */
-const sourcesPerRound = 4;
-const timeoutMs = 2000;
 /** Bytes requested from one source in one round. */
 const bytesPerSource = 16 * 1024 * 1024;
+/** Rounds in progress at once while the sources offer full shares. One fills the link while the other starts or ends. */
+const overlappingRounds = 2;
+/** Parts requested from one source at a time, if the link has room. */
+const concurrentParts = 2;
+/** Interval at which a round that waits for room on the link checks again, milliseconds. */
+const roomPollMs = 200;
 const retryMs = { firstMs: 100, maxMs: 3000 };
 /** For this many rounds, a source that failed to deliver is used only if the others offer little. */
 const suspectRounds = 4;
@@ -35,15 +31,6 @@ const bytesPerMs = 1000;
 function progressTimeoutMs(wanted: readonly MissingPiece[]): number {
   const bytes = wanted.reduce((sum, { size }) => sum + size, 0);
   return Math.min(giveUpMs.longest, giveUpMs.least + bytes / bytesPerMs);
-}
-
-/** The hosts from which content is fetched. */
-export interface ContentSources {
-  /** The host that this one follows, then other neighbours. */
-  neighbours(): readonly string[];
-  /** The sources that every host knows: the writers. */
-  writers(): readonly string[];
-  readonly ssrfGuard?: SsrfGuard | undefined;
 }
 
 /** What to fetch of an update, and how. */
@@ -60,30 +47,45 @@ export interface SwarmJob {
   /** Fetches a part of a large blob. Returns false if the source failed. */
   readonly fetchPart: (source: string, part: BlobPart, signal: AbortSignal) => Promise<boolean>;
   readonly isOver: () => boolean;
+  /** If true, it runs only while the link has room beside other fetches. */
+  readonly isOptional?: boolean | undefined;
   /** Aborts all transfers. */
   readonly signal?: AbortSignal;
 }
 
-/** A missing piece: its index in the update, and its weight. */
-interface MissingPiece {
-  readonly piece: number;
-  readonly size: number;
+/** The state of one fetch. */
+interface Run extends SwarmJob {
+  readonly changes: Digest;
+  readonly taken: TakenPieces;
+  /** Rounds in progress. Bound: `overlappingRounds`. */
+  readonly rounds: Set<Promise<void>>;
+  /** Source → the last round in which it failed. Bound: the neighbours and writers. */
+  readonly failedInRound: Map<string, number>;
+  /**
+   * Sources that were aborted for being far slower than others. Such a source is used again only if the faster ones
+   * offer little, so it is not aborted a second time. Bound: the neighbours and writers.
+   */
+  readonly outpaced: Set<string>;
 }
 
 /**
  * Fetches the content of an update from a swarm, as in BitTorrent: hosts that want it exchange the pieces they have.
  */
 export class ContentSwarm {
+  /** The caller reports the bytes that arrive. */
+  readonly load = new LinkLoad();
   readonly #sources: ContentSources;
   readonly #chunked: ChunkedDownloads;
+  readonly #offers: OfferRequests;
   readonly #random = new Prng(randomBytes(4).readUInt32LE());
   readonly #ranking = new SourceRanking(swarmPolicy);
-  /** Identifies this host to sources, which remember what they offered it. */
-  readonly #name = randomBytes(8).toString("hex");
+  /** Change list → its pieces. Bound: the fetches in progress; removed when the last one of an update ends. */
+  readonly #taken = new Map<Digest, TakenPieces>();
 
   constructor(sources: ContentSources, chunked: ChunkedDownloads) {
     this.#sources = sources;
     this.#chunked = chunked;
+    this.#offers = new OfferRequests(sources, this.#ranking, this.#random);
   }
 
   /** Hosts to try first: the one that this host follows, then other neighbours in random order. */
@@ -94,61 +96,109 @@ export class ContentSwarm {
 
   /** Fetches until nothing is missing, or until there was no progress for a while. */
   async run(changes: Digest, job: SwarmJob): Promise<void> {
-    const { missing, isOver } = job;
-    const retry = new Backoff(retryMs);
-    let lastProgressMs = performance.now();
-    let missingBefore = Number.POSITIVE_INFINITY;
-    const share = shareOf(job.pieces);
-    const failedInRound = new Map<string, number>();
-    const outpaced = new Set<string>();
-    for (let round = 0; missing.size > 0 && !isOver(); round++) {
-      const wanted = await this.#missingPieces(job);
-      // What is still missing can be fetched only as a whole.
-      if (wanted.length === 0) return;
-      // Check for progress first: a round with large parts may take longer than the timeout.
-      if (wanted.length < missingBefore) {
-        retry.reset();
-        lastProgressMs = performance.now();
-      } else if (performance.now() >= lastProgressMs + progressTimeoutMs(wanted)) return;
-      else await sleep(retry.next() * (0.5 + Math.random()));
-      missingBefore = wanted.length;
-      const isSuspect = (source: string): boolean =>
-        outpaced.has(source) ||
-        round - (failedInRound.get(source) ?? Number.NEGATIVE_INFINITY) <= suspectRounds;
-      const holders = await this.#collectOffers(changes, wanted, { share, isSuspect });
-      const plan = rarestFirst(wanted, holders, { random: this.#random, bytesPerSource });
-      for (const source of plan.keys()) failedInRound.set(source, round);
-      for (const source of await this.#fetchAll(plan, job, outpaced)) failedInRound.delete(source);
+    const taken = this.#taken.get(changes) ?? new TakenPieces();
+    this.#taken.set(changes, taken);
+    taken.users++;
+    const rounds = new Set<Promise<void>>();
+    try {
+      const sources = { failedInRound: new Map(), outpaced: new Set<string>() };
+      await this.#runRounds({ ...job, ...sources, changes, taken, rounds });
+      await Promise.all(rounds);
+    } finally {
+      await Promise.allSettled(rounds);
+      if (--taken.users === 0) this.#taken.delete(changes);
     }
   }
 
-  /**
-   * Fetches from all sources of a round. Returns those that delivered all their pieces, and adds to `outpaced` those
-   * that were aborted for being far slower than others. Such a source is used again only if the faster ones offer
-   * little, so it is not aborted a second time.
-   */
+  async #runRounds(run: Run): Promise<void> {
+    const { missing, isOver, taken } = run;
+    const progress = new Progress();
+    for (let round = 0; missing.size > 0 && !isOver(); round++) {
+      // A wait for room is no lack of progress.
+      if (await this.#waitForRoom(run)) progress.restart();
+      if (isOver()) return;
+      taken.removeStored(missing);
+      const wanted = await this.#missingPieces(run);
+      // What is still missing can be fetched only as a whole.
+      if (wanted.length === 0) return;
+      if (wanted.every(({ piece }) => taken.isInTransit(piece))) {
+        await taken.nextEnd(retryMs.maxMs);
+        continue;
+      }
+      if (!(await progress.mayContinue(wanted, taken))) return;
+      await this.#startRound(run, wanted, round);
+    }
+  }
+
+  /** Waits while a further round would overload the link. Returns whether an optional fetch had to wait. */
+  async #waitForRoom({ rounds, isOptional = false, isOver, taken }: Run): Promise<boolean> {
+    let hasWaited = false;
+    while (!this.load.hasRoom && (isOptional || rounds.size > 0) && !isOver()) {
+      hasWaited ||= rounds.size === 0;
+      await Promise.race([...rounds, taken.nextEnd(roomPollMs)]);
+    }
+    return hasWaited;
+  }
+
+  /** Starts the transfers of a round, and resolves when the next round may start. */
+  async #startRound(run: Run, wanted: readonly MissingPiece[], round: number): Promise<void> {
+    const { changes, rounds, outpaced, failedInRound } = run;
+    const isSuspect = (source: string): boolean =>
+      outpaced.has(source) ||
+      round - (failedInRound.get(source) ?? Number.NEGATIVE_INFINITY) <= suspectRounds;
+    const share = shareOf(run.pieces);
+    this.load.rounds++;
+    const offers = this.#offers.collect(changes, freePieces(wanted, run), { share, isSuspect });
+    const transfers = offers
+      .then((holders) => {
+        // Another fetch may have taken pieces meanwhile.
+        const options = { random: this.#random, bytesPerSource };
+        return this.#fetchAll(rarestFirst(freePieces(wanted, run), holders, options), run, round);
+      })
+      .finally(() => this.load.rounds--);
+    rounds.add(transfers);
+    // A round that fails stays in the set, so that its error is thrown.
+    transfers.then(
+      () => rounds.delete(transfers),
+      () => undefined,
+    );
+    const holders = await offers;
+    const isPlentiful = holders.length > 0 && holders.every(({ isFull }) => isFull);
+    while (rounds.size >= (isPlentiful ? overlappingRounds : 1)) await Promise.race(rounds);
+  }
+
+  /** Fetches from all sources of a round. */
   async #fetchAll(
     plan: Iterable<readonly [source: string, pieces: readonly number[]]>,
-    job: SwarmJob,
-    outpaced: Set<string>,
-  ): Promise<readonly string[]> {
-    const delivered: string[] = [];
+    run: Run,
+    round: number,
+  ): Promise<void> {
+    const { taken, outpaced, failedInRound } = run;
     const transfers = Array.from(plan, ([source, indexes]) => {
-      const pieces = indexes.map((piece) => job.pieces[piece] as Piece);
-      const run = async (signal: AbortSignal): Promise<boolean> => {
-        const succeeded = await this.#fetchFrom(source, pieces, { ...job, signal });
-        if (succeeded) delivered.push(source);
-        else if (signal.aborted) outpaced.add(source);
-        return succeeded;
+      const pieces = indexes.map((piece) => run.pieces[piece] as Piece);
+      const fetch = async (signal: AbortSignal): Promise<boolean> => {
+        taken.begin(indexes);
+        try {
+          const succeeded = await this.#fetchFrom(source, pieces, { ...run, signal });
+          if (succeeded) failedInRound.delete(source);
+          else failedInRound.set(source, round);
+          if (!succeeded && signal.aborted) outpaced.add(source);
+          return succeeded;
+        } finally {
+          const digests = pieces.map(({ digest }) => digest);
+          taken.end(
+            indexes,
+            digests.filter((digest) => !run.missing.has(digest)),
+          );
+        }
       };
       return {
         weight: pieces.reduce((sum, piece) => sum + weightOf(piece), 0),
         isExempt: outpaced.has(source),
-        run,
+        run: fetch,
       };
     });
-    await runTransfers(transfers, job.signal);
-    return delivered;
+    await runTransfers(transfers, run.signal);
   }
 
   /** Returns the missing pieces, and completes large blobs of which all parts have arrived. */
@@ -178,91 +228,50 @@ export class ContentSwarm {
   async #fetchFrom(
     source: string,
     pieces: readonly Piece[],
-    { fetch, fetchPart, signal }: Required<SwarmJob>,
+    { fetch, fetchPart, signal }: SwarmJob & { readonly signal: AbortSignal },
   ): Promise<boolean> {
     const wholeBlobs = pieces.filter(({ part }) => part === undefined);
     const wanted = new Map(wholeBlobs.map(({ digest, size }) => [digest, size]));
     let succeeded =
       wholeBlobs.length === 0 || ((await fetch(source, wanted, signal)) && wanted.size === 0);
-    for (const { part } of pieces)
-      if (succeeded && part !== undefined) succeeded = await fetchPart(source, part, signal);
+    const parts = pieces.flatMap(({ part }) => part ?? []);
+    await forEachConcurrent(parts, this.load.hasRoom ? concurrentParts : 1, async (part) => {
+      if (succeeded && !(await fetchPart(source, part, signal))) succeeded = false;
+    });
     this.#ranking.record(source, succeeded ? "ok" : "failed");
     return succeeded;
   }
+}
 
-  /**
-   * Asks some sources what they offer: mostly neighbours, and one writer, since writers have the content first. Each is
-   * asked only for what the previous ones did not offer, because pieces that are offered and not fetched are withheld
-   * from other hosts. Suspect sources are skipped once another source has offered a full share.
-   */
-  async #collectOffers(
-    changes: Digest,
-    wanted: readonly MissingPiece[],
-    {
-      share,
-      isSuspect,
-    }: { readonly share: number; readonly isSuspect: (source: string) => boolean },
-  ): Promise<readonly PieceSource[]> {
-    const isAvailable = (source: string): boolean => !this.#ranking.isAvoided(source);
-    const neighbours = this.#random.shuffled(this.#sources.neighbours().filter(isAvailable));
-    const writers = this.#random.shuffled(this.#sources.writers().filter(isAvailable));
-    const candidates = [...new Set([...writers.slice(0, 1), ...neighbours, ...writers])].slice(
-      0,
-      sourcesPerRound,
-    );
-    const ordered = this.#random
-      .shuffled(candidates)
-      .toSorted((a, b) => Number(isSuspect(a)) - Number(isSuspect(b)));
-    let remaining = wanted;
-    const holders: PieceSource[] = [];
-    let hasShare = false;
-    for (const source of ordered) {
-      if (remaining.length === 0 || (hasShare && isSuspect(source))) break;
-      const bits = await this.#requestOffer(source, changes, remaining);
-      const available =
-        bits === undefined ? [] : remaining.filter(({ piece }) => hasBit(bits, piece));
-      // A source that offers everything may deliver nothing, so request no more than an honest source would offer.
-      const { offered, isFull } = pickShare(available, share, this.#random);
-      hasShare ||= isFull && !isSuspect(source);
-      remaining = remaining.filter(({ piece }) => !offered.has(piece));
-      holders.push({ source, has: (piece) => offered.has(piece) });
-    }
-    return holders;
+/** Paces the rounds of one fetch by their progress. */
+class Progress {
+  readonly #retry = new Backoff(retryMs);
+  #lastMs = performance.now();
+  #missing = Number.POSITIVE_INFINITY;
+
+  restart(): void {
+    this.#lastMs = performance.now();
   }
 
-  async #requestOffer(
-    source: string,
-    changes: Digest,
-    wanted: readonly MissingPiece[],
-  ): Promise<Uint8Array | undefined> {
-    const last = wanted.at(-1)?.piece ?? 0;
-    const bits = new Uint8Array(1 + (last >> 3));
-    for (const { piece } of wanted) setBit(bits, piece);
-    const options = { body: bits, timeoutMs, ssrfGuard: this.#sources.ssrfGuard };
-    return call(source, offersEndpoint, { changes, by: this.#name }, options).catch(() => {
-      this.#ranking.record(source, "failed");
-      return undefined;
-    });
+  /** Backs off if no piece has arrived since the last call. Returns false once none has arrived for too long. */
+  async mayContinue(wanted: readonly MissingPiece[], taken: TakenPieces): Promise<boolean> {
+    // Check for progress first: a round with large parts may take longer than the timeout.
+    if (wanted.length < this.#missing) {
+      this.#retry.reset();
+      this.restart();
+    } else if (performance.now() >= this.#lastMs + progressTimeoutMs(wanted)) return false;
+    else await taken.nextEnd(this.#retry.next() * (0.5 + Math.random()));
+    this.#missing = wanted.length;
+    return true;
   }
 }
 
-/** Picks consecutive pieces from a random position on, up to the one that fills the share. */
-function pickShare(
-  pieces: readonly MissingPiece[],
-  share: number,
-  random: Prng,
-): { readonly offered: ReadonlySet<number>; readonly isFull: boolean } {
-  // An honest offer exceeds the share by one piece at most. Accept all of it, since its source counts it as handed out.
-  const totalSize = pieces.reduce((sum, { size }) => sum + size, 0);
-  const largest = pieces.reduce((most, { size }) => Math.max(most, size), 0);
-  if (totalSize - largest < share)
-    return { offered: new Set(pieces.map(({ piece }) => piece)), isFull: totalSize >= share };
-  const from = random.below(pieces.length);
-  const offered = new Set<number>();
-  for (let [i, remaining] = [from, share]; remaining > 0; i++) {
-    const { piece, size } = pieces[i % pieces.length] as MissingPiece;
-    offered.add(piece);
-    remaining -= size;
-  }
-  return { offered, isFull: true };
+/** Returns the pieces that no fetch is transferring or has stored. */
+function freePieces(
+  wanted: readonly MissingPiece[],
+  { pieces, taken }: Run,
+): readonly MissingPiece[] {
+  return wanted.filter(
+    ({ piece }) => !taken.isInTransit(piece) && !taken.isStored((pieces[piece] as Piece).digest),
+  );
 }

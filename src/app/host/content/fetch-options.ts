@@ -33,6 +33,8 @@ export interface BlobFetchOptions {
   readonly hint?: string | undefined;
   /** The change list that names all these blobs, and its pieces. If set, they are fetched from the swarm first. */
   readonly update?: { readonly changes: Digest; readonly pieces: readonly Piece[] } | undefined;
+  /** If true, the swarm is used only while the link has room beside other fetches. */
+  readonly isOptional?: boolean;
   readonly bases?: Bases;
   readonly needOf?: ((digest: Digest) => ReturnType<Need>) | undefined;
 }

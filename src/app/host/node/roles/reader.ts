@@ -68,6 +68,8 @@ export class Reader implements ReaderRole, Service {
   readonly #withoutHistory = new Set<string>();
   /** Configured sources that had nothing newer. Bound: the configured sources. */
   readonly #withoutNewCommits = new Set<string>();
+  /** Calls for an older checkpoint since the running request for one began; 0 if none is running. */
+  #olderHeadCalls = 0;
   #problem: string | undefined;
   #halted: string | undefined;
   #upgradeRequired: Fault | undefined;
@@ -379,6 +381,8 @@ export class Reader implements ReaderRole, Service {
   #serveOlderCheckpoint(): void {
     const source = this.#upstream;
     if (source === undefined) return;
+    // Many heights may complete at once. One request after the running one covers them all.
+    if (this.#olderHeadCalls++ > 0) return;
     const { archive, heads, terminate } = this.#storage;
     void fetchOlderHead(this.#storage, source, {
       verifier: this.#verifier,
@@ -386,9 +390,13 @@ export class Reader implements ReaderRole, Service {
     })
       .catch(() => undefined)
       .then((older) => {
-        if (older === undefined) return;
-        archive.storeCheckpoint(older.due.size, older.note);
-        heads.onOlderHead(older);
+        const isOutdated = this.#olderHeadCalls > 1;
+        this.#olderHeadCalls = 0;
+        if (older !== undefined) {
+          archive.storeCheckpoint(older.due.size, older.note);
+          heads.onOlderHead(older);
+        }
+        if (isOutdated && !this.#poller.signal.aborted) this.#serveOlderCheckpoint();
       })
       .catch(terminate);
   }
