@@ -345,7 +345,7 @@ export class DagParticipant implements Consensus {
   #applyAll(peer: Author, results: Iterable<IntakeResult>, nowMs: number): void {
     for (const result of results) {
       if (result.kind === "input") {
-        this.#requests.onInput(result.input);
+        this.#requests.onInput(result.input, this.#time.read(nowMs));
         this.#stepDag(result.input, nowMs);
       } else if (result.kind === "fault") this.#fault(peer, result.code, result.detail);
       else if (result.kind === "misbehaviour")

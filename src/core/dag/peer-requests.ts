@@ -31,12 +31,11 @@ export class PeerRequests {
     this.stateTransfer = new StateTransfer(random);
   }
 
-  /** Records how a block arrived, before the state machine takes it. */
-  onInput(input: DagInput): void {
-    if (input.type !== "block") return;
-    const { ref, wire } = input.block;
-    if (input.delivery === "pushed") this.#pushGrace.onPushed(ref, wire.length);
-    else this.#pushGrace.onFetched(ref);
+  /** Records a pushed block, before the state machine takes it. */
+  onInput(input: DagInput, monotonicMs: number): void {
+    if (input.type !== "block" || input.delivery !== "pushed") return;
+    this.#pushGrace.advance(monotonicMs);
+    this.#pushGrace.onPushed(input.block.ref, input.block.wire.length);
   }
 
   /** Forgets the open requests to a peer, because its link is gone. */
@@ -75,6 +74,7 @@ export class PeerRequests {
     monotonicMs: number,
   ): PeerRequest[] {
     if (!this.synchroniser.isDue(monotonicMs)) return [];
+    this.#pushGrace.advance(monotonicMs);
     return this.synchroniser
       .requests(dag.admission.missing(), reachable, monotonicMs)
       .map(({ peer, names }) => ({ peer, message: { type: "fetch", refs: names } }));
