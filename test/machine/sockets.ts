@@ -25,7 +25,18 @@ export function favour(host: string): void {
   favoured = host;
 }
 
+let fixedDelayMs: number | undefined;
+
+/** Gives all lines the same delay in each direction, until there is a new network. */
+export function delayAll(ms: number): void {
+  fixedDelayMs = ms;
+}
+
+/** Name of a process → bytes that it has written to sockets since it was last cleared. */
+export const sentBytes = new Map<string, number>();
+
 function delayBetween(from: Life, to: Life): number {
+  if (fixedDelayMs !== undefined) return fixedDelayMs;
   if (favoured === undefined) return delayMs.least + someMs(delayMs.chance);
   return from.name === favoured || to.name === favoured ? 0.6 * delayMs.least : delayMs.least;
 }
@@ -118,6 +129,7 @@ export class MemorySocket extends Duplex {
     this.#touch();
     const bytes = Buffer.from(piece);
     this.bytesWritten += bytes.length;
+    sentBytes.set(this.life.name, (sentBytes.get(this.life.name) ?? 0) + bytes.length);
     this.#sending += bytes.length;
     this.#send((to) => to.#receive(bytes));
     if (this.#sending < windowBytes) done();
@@ -264,6 +276,8 @@ let clients = 0;
 /** Begins with a new machine, on which nobody listens. */
 export function newNetwork(): void {
   favoured = undefined;
+  fixedDelayMs = undefined;
+  sentBytes.clear();
   listeners.clear();
   ports = firstPort;
   clients = 0;

@@ -1,0 +1,25 @@
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+const story = fileURLToPath(new URL("../machine/long-links.js", import.meta.url));
+
+test("on long links, commands take few round trips, and every host sends one copy at most", async () => {
+  const { stdout } = await promisify(execFile)(process.execPath, [story]);
+  const counts = JSON.parse(stdout);
+  const most = {
+    publishOne: 12,
+    cat: 4,
+    ls: 4,
+    appendOne: 3.5,
+    copiesMax: 1.1,
+    copiesTotal: counts.hosts + 0.2,
+  };
+  for (const [name, limit] of Object.entries(most))
+    assert.ok(
+      counts[name] >= 1 && counts[name] <= limit,
+      `${name}: ${counts[name]}, limit ${limit}`,
+    );
+});
