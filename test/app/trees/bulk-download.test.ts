@@ -81,6 +81,14 @@ describe("bulk downloads", () => {
     assert.deepEqual(host.requests, ["POST", "POST"]);
   });
 
+  test("2100 small files take two requests on a fast link", async () => {
+    const blobs = randomBlobs(2100, 16);
+    const host = await mirror(blobs);
+    let count = 0;
+    for await (const _ of clientOf(host).smallBlobs(blobs.keys())) count++;
+    assert.deepEqual([count, host.requests], [2100, ["POST", "POST"]]);
+  });
+
   test("a host of an earlier release costs one more request, and is not blamed", async () => {
     const host = await mirror(medium, "old release");
     const client = clientOf(host);

@@ -49,7 +49,6 @@ export {
   getBytes,
   getJsonObject,
   getPieces,
-  groupsOf,
   isNatural,
   type JsonObject,
   linkedAbort,

@@ -334,20 +334,6 @@ export function writeBulkHeader(
   target.writeUInt32BE(length, 32);
 }
 
-/** Yields the distinct items in groups of at most `count`. */
-export function* groupsOf<T>(items: Iterable<T>, count: number): Generator<ReadonlySet<T>> {
-  const seen = new Set<T>();
-  let group = new Set<T>();
-  for (const item of items) {
-    if (seen.has(item)) continue;
-    seen.add(item);
-    if (group.add(item).size < count) continue;
-    yield group;
-    group = new Set();
-  }
-  if (group.size > 0) yield group;
-}
-
 /** The limits of a bulk request. */
 export type BulkOptions = Pick<
   RequestOptions,

@@ -2,12 +2,14 @@ import { type Digest, limits, type Result } from "../../../../core/base/index.ts
 import { nodeDigest, readNode } from "../../../../core/mirror/index.ts";
 import { getBulk, type NodeHint } from "../../../shared/api/index.ts";
 import { type ReadAheadQueue, readAhead } from "../../../shared/async/index.ts";
-import { type BulkItem, groupsOf, ServerError } from "../../../shared/http/index.ts";
+import { type BulkItem, ServerError } from "../../../shared/http/index.ts";
 import { isBlob } from "./is-blob.ts";
 import { invalidResponse, NoHonestServerError, type ServerPool } from "./server-pool.ts";
 
-/** Items in one request. */
+/** Items in one request, unless the link has proved fast. */
 const bulkCount = 1024;
+/** After a group that took less than this many milliseconds, the next is as large as hosts permit. */
+const quickGroupMs = 4000;
 /** A response of this many bytes may be incomplete because servers limit its size, not because they lack the rest. */
 const fullResponseBytes = limits.bulkBytesMax / 2;
 /** The next request starts once no more than this many bytes wait for the consumer. */
@@ -44,43 +46,14 @@ export function fetchBulk(
   related?: NodeHint,
 ): AsyncGenerator<BulkItem> {
   return readAhead(readAheadBytes, async (queue) => {
-    let previous: Promise<void> | undefined;
-    for (const group of groupsOf(digests, bulkCount)) {
-      const request = { kind, missing: new Set(group), queue, related };
-      const current = fetchGroup(pool, request);
-      await Promise.all([previous, current.mayOverlap]);
-      previous = current.done;
+    const all = [...new Set(digests)];
+    for (let [first, count] = [0, bulkCount]; first < all.length; ) {
+      const [missing, startedMs] = [new Set(all.slice(first, first + count)), performance.now()];
+      while (missing.size > 0) await requestOnce(pool, { kind, missing, queue, related });
+      first += count;
+      count = performance.now() - startedMs < quickGroupMs ? limits.bulkDigestsMax : bulkCount;
     }
-    await previous;
   });
-}
-
-/**
- * Fetches all items of a request. `mayOverlap` resolves when the next request may start: at the end, or halfway if a
- * distant server is fast enough for two responses. The link then stays busy during the next round trip.
- */
-function fetchGroup(
-  pool: ServerPool,
-  request: BulkRequest,
-): { readonly done: Promise<void>; readonly mayOverlap: Promise<void> } {
-  const { missing } = request;
-  const [half, startedMs] = [missing.size / 2, performance.now()];
-  let [bytes, onHalfway] = [0, (): void => undefined];
-  const halfway = new Promise<void>((resolve) => {
-    onHalfway = resolve;
-  });
-  const push: BulkRequest["queue"]["push"] = (item, itemBytes) => {
-    request.queue.push(item, itemBytes);
-    bytes += itemBytes;
-    const isFast = bytes > 4 * pool.pace * (performance.now() - startedMs);
-    if (missing.size <= half && isFast && pool.distantSources.length > 0) onHalfway();
-  };
-  const fetchAll = async (): Promise<void> => {
-    const queue = { ...request.queue, push };
-    while (missing.size > 0) await requestOnce(pool, { ...request, queue });
-  };
-  const done = fetchAll();
-  return { done, mayOverlap: Promise.race([done, halfway]) };
 }
 
 /**
