@@ -14,14 +14,19 @@ export interface AppendJob {
   readonly messageBytes: number;
   readonly task:
     | { readonly kind: "latency"; readonly count: number }
-    | { readonly kind: "appender" | "writers"; readonly lanes: number; readonly ms: number };
+    | {
+        readonly kind: "ordered" | "unordered" | "writers";
+        readonly lanes: number;
+        readonly ms: number;
+      };
 }
 
 const { genesisFile, keyFile, messageBytes, task } = JSON.parse(process.argv[2] ?? "") as AppendJob;
 const genesis = await loadGenesis(genesisFile);
 const { signer } = await loadKeyFile(keyFile, "publisher");
 const writers = genesis.writers.map(({ http }) => http);
-const appender = new Appender({ writers, group: genesis.group, signer });
+const ordered = task.kind !== "unordered";
+const appender = new Appender({ writers, group: genesis.group, signer, ordered });
 const message = Buffer.alloc(messageBytes, 1);
 const batch = Array.from({ length: 400 }, () => message);
 
@@ -47,7 +52,7 @@ async function messagesPerS(
 
 function measure(): Promise<number> {
   if (task.kind === "latency") return latencyMs(task.count);
-  if (task.kind === "appender") return messagesPerS(() => appender.append(batch), task);
+  if (task.kind !== "writers") return messagesPerS(() => appender.append(batch), task);
   return messagesPerS((lane) => appendMessages(writers[lane % writers.length] ?? "", batch), task);
 }
 

@@ -33,13 +33,14 @@ function throughputRow(name: string, mbits: number, messagesPerS: number): WanRo
   };
 }
 
-/** Appends through one `Appender`: single messages, and then eight calls at once. */
+/** Appends through one `Appender`: single messages, and then overlapping calls, in and out of order. */
 export const throughAppender: Scenario = async (setting) => {
   const { quality, sizes } = setting;
   const mbits = 20;
   await startWriters(setting, mbits);
   const latencyMs = await measure(setting, { kind: "latency", count: 7 * sizes.repeats });
-  const rate = await measure(setting, { kind: "appender", lanes: 8, ms: sizes.floodMs / 4 });
+  const ordered = await measure(setting, { kind: "ordered", lanes: 2, ms: sizes.floodMs / 8 });
+  const unordered = await measure(setting, { kind: "unordered", lanes: 48, ms: sizes.floodMs / 2 });
   return [
     {
       task: "`Appender`: one message",
@@ -48,7 +49,8 @@ export const throughAppender: Scenario = async (setting) => {
       baselineName: "one request",
       baseline: 1,
     },
-    throughputRow("`Appender`: throughput", mbits, rate),
+    throughputRow("`Appender`: throughput in call order", mbits, ordered),
+    throughputRow("`Appender`: throughput with `ordered: false`", mbits, unordered),
   ];
 };
 
