@@ -1,7 +1,7 @@
 import type { Hash } from "node:crypto";
 import type { Digest } from "../../../../core/base/index.ts";
-import { blobRoute, callStreaming } from "../../../shared/api/index.ts";
-import { enforceMinimumRate, type MinimumRate, ServerError } from "../../../shared/http/index.ts";
+import { defaultTimeoutMs, type MinimumRate, ServerError } from "../../../shared/http/index.ts";
+import { downloadRange } from "../../../shared/transfer/index.ts";
 
 /** Destination of a large blob. */
 export interface BlobSink {
@@ -30,17 +30,18 @@ export async function downloadRemainder(
 ): Promise<string | undefined> {
   let offset = await sink.offset();
   if (offset >= blob.size) return undefined;
-  const headers: Record<string, string> = offset > 0 ? { range: `bytes=${offset}-` } : {};
-  const { body, statusCode } = await callStreaming(server, blobRoute, blob, { headers });
-  if (offset > 0 && statusCode !== 206) {
-    body.destroy();
-    return "ignored the Range header";
-  }
-  for await (const piece of enforceMinimumRate(body, pace)) {
-    offset += piece.length;
-    if (offset > blob.size) return "sent more bytes than the file has";
-    hash.update(piece);
-    await sink.write(piece);
+  const limits = { timeoutMs: defaultTimeoutMs, minimumRate: pace };
+  const response = await downloadRange(server, blob, { start: offset, end: blob.size }, limits);
+  try {
+    if (response.start !== offset) return "ignored the Range header";
+    for await (const piece of response.pieces) {
+      offset += piece.length;
+      if (offset > blob.size) return "sent more bytes than the file has";
+      hash.update(piece);
+      await sink.write(piece);
+    }
+  } finally {
+    response.close();
   }
   if (offset < blob.size)
     throw new ServerError(
