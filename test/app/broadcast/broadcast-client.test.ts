@@ -131,6 +131,34 @@ test("an appender asks for confirmations before the writer responds, once per wr
   }
 });
 
+test("an unordered call that is repeated at once is sent while hosts remember its number", async (t) => {
+  const numbers = new Set<number>();
+  const attempts: { readonly sequence: number; readonly later: number }[] = [];
+  let onWindowFull = (): void => undefined;
+  const windowFull = new Promise<void>((resolve) => (onWindowFull = resolve));
+  const writer = await serveFor(t, async (request, response) => {
+    const read = readAppend(await buffer(request), network.group, verifier);
+    if (!read.ok) return void response.end("{}");
+    const { sequence, data } = read.value.record;
+    if (numbers.add(sequence).size === 48) onWindowFull();
+    if (Buffer.from(data).toString() === "0") {
+      await windowFull;
+      if (attempts.push({ sequence, later: numbers.size - 1 }) === 1)
+        return void response.writeHead(400).end(JSON.stringify({ code: "BAD_LENGTHS" }));
+    }
+    response.end(JSON.stringify({ index: 3, count: 1, record: read.value.id }));
+  });
+  const options = { writers: [writer], group: network.group, signer: signer("client") };
+  const appender = new Appender({ ...options, ordered: false });
+  await Promise.all(
+    Array.from({ length: 120 }, (_, i) => [Buffer.from(`${i}`)]).map((messages) =>
+      appender.append(messages).catch((repeats: unknown) => appender.append(messages, { repeats })),
+    ),
+  );
+  const first = { sequence: Math.min(...numbers), later: 47 };
+  assert.deepEqual(attempts, [first, first]);
+});
+
 describe("an appender and real hosts", () => {
   let net: TestNetwork;
   before(async () => {

@@ -39,8 +39,8 @@ interface FailedCall {
  * and however often, and remembers the last 64 of each client. With fewer than four writers, a single writer's
  * acknowledgement is trusted.
  *
- * Calls may overlap: they are appended in the order in which they were made, unless `ordered` is false. Any number of appenders can use one key,
- * but only one at a time.
+ * Calls may overlap: they are appended in the order in which they were made, unless `ordered` is false. Any number of
+ * appenders can use one key, but only one at a time.
  */
 export class Appender {
   readonly #options: {
@@ -156,7 +156,7 @@ export class Appender {
           sequence ??= this.#nextSequence();
           return this.#appendWithFailover(this.#sign(segment, sequence));
         };
-        const position = await (this.#window?.run(send) ?? send());
+        const position = await this.#schedule(send, sequence !== undefined);
         if (position !== "used") positions.push(position);
         else if (this.#hasExplicitSequence)
           throw new CodedError(
@@ -178,6 +178,12 @@ export class Appender {
       if (error instanceof Error) this.#failedCallsByError.set(error, failedCall);
       throw error;
     }
+  }
+
+  /** Sends a batch when it has its turn. `isRepeated` says that it has a sequence number already. */
+  #schedule<T>(send: () => Promise<T>, isRepeated: boolean): Promise<T> {
+    if (this.#window === undefined) return send();
+    return isRepeated ? this.#window.repeat(send) : this.#window.run(send);
   }
 
   /** Returns the next sequence number. The clock may have been behind when this appender was created. */
