@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Completion, ContentFetcher } from "../../../src/app/host/content/index.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { type Digest, limits } from "../../../src/core/base/index.ts";
@@ -15,6 +16,9 @@ import { changesDigest, encodeChanges } from "../../../src/core/mirror/index.ts"
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 
 type Behaviour = "current" | "released" | "lying";
+
+/** A source delays a blob of this size in a bulk response. */
+const lateBytes = 5000;
 
 /** Starts a source of these blobs, and adds the method of each request to `requests`. */
 async function serve(
@@ -33,6 +37,7 @@ async function serve(
     const max = behaviour === "released" ? limits.packedBlobBytesMax : body.itemBytesMax;
     for (const digest of body.digests) {
       const bytes = contentOf(digest);
+      if (bytes.length === lateBytes) await sleep(200);
       if (bytes.length <= max)
         response.write(Buffer.concat([bulkHeader(digest, bytes.length), bytes]));
     }
@@ -98,11 +103,12 @@ test("wrong bytes in a bulk response are not stored, and another source is used"
   assert.ok(warnings.length > 0);
 });
 
-test("a host that is 100 small updates behind fetches them together", async (t) => {
+/** Completes one update for each file size from one source. Returns the requests, and how often it sent a late file. */
+async function catchUp(t: TestContext, fileSizes: readonly number[]) {
   const stored = new Map<Digest, Uint8Array>();
-  const records = Array.from({ length: 100 }, (_, i) => {
-    const bytes = randomBytes(100);
-    const leaf = { kind: "file", digest: sha256(bytes), size: 100, executable: false } as const;
+  const records = fileSizes.map((size, i) => {
+    const bytes = randomBytes(size);
+    const leaf = { kind: "file", digest: sha256(bytes), size, executable: false } as const;
     const changes = [{ path: `f${i}`, leaf, expect: "absent" } as const];
     const list = encodeChanges({ tree: "t", baseHeight: 0, changes });
     stored.set(leaf.digest, bytes).set(changesDigest(list), list);
@@ -111,6 +117,7 @@ test("a host that is 100 small updates behind fetches them together", async (t) 
   const requests: string[] = [];
   const source = await serve(t, stored, { behaviour: "current", requests });
   const { fetcher, blobs } = await openFetcher(t, () => [source]);
+  const reads = t.mock.method(stored, "get");
   await new Promise<void>((done) =>
     new Completion({
       state: { get: () => undefined, write: () => undefined },
@@ -125,6 +132,16 @@ test("a host that is 100 small updates behind fetches them together", async (t) 
     } as never).advance(),
   );
   assert.ok([...stored.keys()].every((digest) => blobs.has(digest)));
+  const lateFiles = reads.mock.calls.filter(({ result }) => result?.length === lateBytes).length;
+  return { requests, lateFiles };
+}
+
+test("a host that is 100 small updates behind fetches them together", async (t) => {
+  const { requests } = await catchUp(t, Array(100).fill(100));
   // One by one it takes 200.
   assert.ok(requests.length < 10, `${requests.length} requests`);
+});
+
+test("without a swarm, a host that is a few updates behind fetches each file once", async (t) => {
+  assert.equal((await catchUp(t, [100, lateBytes])).lateFiles, 1);
 });

@@ -146,6 +146,7 @@ export class BlobFetcher {
       needOf = () => "yes",
       isWanted = () => true,
       isOptional = false,
+      isSwarmOnly = false,
     }: BlobFetchOptions,
   ): Promise<void> {
     let [failedRounds, lowProgressRounds] = [0, 0];
@@ -160,7 +161,7 @@ export class BlobFetcher {
       await runInSlices(dropUnneeded(missing, (digest) => needOf(digest) === "no"));
       await this.#fetchFromSwarm(update, { missing, bases, isWanted, isOptional });
     }
-    while (missing.size > 0 && !this.isStopped && isWanted()) {
+    while (missing.size > 0 && !isSwarmOnly && !this.isStopped && isWanted()) {
       const before = missing.size;
       const sources = this.#order(hint, lowProgressRounds);
       failedRounds = await this.#runRound(missing, {

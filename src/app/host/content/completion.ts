@@ -127,7 +127,10 @@ export class Completion {
     await this.#deps.whenDecrypted(by);
   }
 
-  /** Starts to fetch the heights that follow the current one. */
+  /**
+   * Starts to fetch the heights that follow the current one. Only the swarm is used, since it alone keeps a slow link
+   * from overload, and a blob from being requested again when its height has its turn.
+   */
   #prefetchNext(): void {
     const { archive, fetcher, retainer, fileLookup } = this.#deps;
     const last = this.#height + 1 + overlappingHeights;
@@ -148,7 +151,9 @@ export class Completion {
       };
       // Whatever fails here is fetched again, and reported, when its height has its turn.
       void this.#whenFetchable(record)
-        .then(() => (hints.isWanted() ? fetcher.prefetch(ref, hints) : undefined))
+        .then(() =>
+          hints.isWanted() ? fetcher.prefetch(ref, hints, { isSwarmOnly: true }) : undefined,
+        )
         .catch(() => undefined);
     }
   }

@@ -125,7 +125,9 @@ export class ContentFetcher {
   async prefetch(
     ref: ChangesRef,
     { before, isWanted, need }: Required<Pick<FetchHints, "before" | "isWanted" | "need">>,
+    { isSwarmOnly = false }: Pick<BlobFetchOptions, "isSwarmOnly"> = {},
   ): Promise<EncodedChanges | undefined> {
+    if (isSwarmOnly && ref.bytes > offeredListBytesMax) return undefined;
     await this.incoming.drain(ref.digest, undefined);
     const ifAvailable = (): "best-effort" => "best-effort";
     await this.#fetcher.fetch([[ref.digest, ref.bytes]], { needOf: ifAvailable, isWanted });
@@ -142,7 +144,7 @@ export class ContentFetcher {
       return lacksBase || actualNeed(digest) === "no" ? "no" : "best-effort";
     };
     const update = swarmUpdate(ref, changes.value);
-    const options = { bases, needOf, isWanted, update, isOptional: true };
+    const options = { bases, needOf, isWanted, update, isOptional: true, isSwarmOnly };
     await this.#fetcher.fetch(blobsOf(changes.value), options);
     return list;
   }

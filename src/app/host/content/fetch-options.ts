@@ -35,6 +35,8 @@ export interface BlobFetchOptions {
   readonly update?: { readonly changes: Digest; readonly pieces: readonly Piece[] } | undefined;
   /** If true, the swarm is used only while the link has room beside other fetches. */
   readonly isOptional?: boolean;
+  /** If true, what the swarm does not supply stays missing. */
+  readonly isSwarmOnly?: boolean;
   readonly bases?: Bases;
   readonly needOf?: ((digest: Digest) => ReturnType<Need>) | undefined;
 }
