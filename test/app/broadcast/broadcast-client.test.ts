@@ -159,6 +159,23 @@ test("an unordered call that is repeated at once is sent while hosts remember it
   assert.deepEqual(attempts, [first, first]);
 });
 
+test("unordered calls avoid a writer that responds just before the timeout", async (t) => {
+  const now = performance.now.bind(performance);
+  let lateResponses = 0;
+  t.mock.method(performance, "now", () => now() + 9000 * lateResponses);
+  const writers = [true, false].map((isLate) =>
+    serveFor(t, async (request, response) => {
+      const read = readAppend(await buffer(request), network.group, verifier);
+      if (read.ok && isLate) lateResponses++;
+      response.end(JSON.stringify(read.ok ? { index: 3, count: 1, record: read.value.id } : {}));
+    }),
+  );
+  const options = { group: network.group, signer: signer("client"), ordered: false };
+  const appender = new Appender({ ...options, writers: await Promise.all(writers) });
+  for (let i = 0; i < 6; i++) await appender.append([Buffer.from("m")]);
+  assert.equal(lateResponses, 1);
+});
+
 describe("an appender and real hosts", () => {
   let net: TestNetwork;
   before(async () => {

@@ -18,9 +18,9 @@ const signedMessageBytesMax = limits.messageBytesMax - 256;
 const queuedCallsMax = 1024;
 /** Timeout for all attempts to append one batch, milliseconds. */
 const batchTimeoutMs = 120_000;
-/** If a writer takes longer than this many milliseconds, the next batch goes to another writer. */
-const slowWriterMs = 500;
-/** How long concurrent batches avoid a writer that has failed, milliseconds. */
+/** If a writer takes longer than this many milliseconds, later batches go to other writers. */
+const slowWriterMs = { ordered: 500, concurrent: 3000 };
+/** How long concurrent batches avoid a writer that failed or was slow, milliseconds. */
 const failedWriterMs = { firstMs: 30_000, longestMs: 300_000 };
 
 /**
@@ -217,9 +217,10 @@ export class Appender {
       (position) => ({ position }),
       (error: unknown) => ({ error }),
     );
-    const isFailed = "error" in outcome;
+    const slowMs = this.#window === undefined ? slowWriterMs.ordered : slowWriterMs.concurrent;
+    const isFailed = "error" in outcome || performance.now() - startedMs > slowMs;
     if (this.#window === undefined) {
-      if (isFailed || performance.now() - startedMs > slowWriterMs) this.#writerIndex++;
+      if (isFailed) this.#writerIndex++;
     } else if (!isFailed) this.#failedWriters.recordSuccess(writer);
     else if (!this.#failedWriters.has(writer)) this.#failedWriters.recordFailure(writer);
     return outcome;
