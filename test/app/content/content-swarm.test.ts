@@ -176,9 +176,9 @@ describe("fetching an update from several sources", () => {
   });
 
   /** Runs two fetches of one update from a source that offers everything. Returns what they requested, and how. */
-  async function twoFetches(isFast: boolean) {
+  async function twoFetches(isFast: boolean, blobs = small) {
     const { url } = await sourceOf("silent");
-    const pieces = small.map((bytes) => ({ digest: digestOf(bytes), size: 1_000_000 }));
+    const pieces = blobs.map((bytes) => ({ digest: digestOf(bytes), size: 1_000_000 }));
     const sources = { neighbours: () => [url], writers: () => [] };
     const swarm = new ContentSwarm(sources, new ChunkedDownloads(new SimBlobStore()));
     if (isFast) swarm.load.onBytes(2 ** 50);
@@ -212,6 +212,10 @@ describe("fetching an update from several sources", () => {
 
   test("on a fast link rounds overlap, and two fetches of an update request each piece once", async () => {
     assert.deepEqual(await twoFetches(true), { requested: 60, running: 0, runningMax: 4 });
+  });
+
+  test("two fetches that are offered the same piece request it once", async () => {
+    assert.equal((await twoFetches(false, small.slice(0, 1))).requested, 1);
   });
 
   test("on a slow link, a prefetch and further rounds wait", async () => {
