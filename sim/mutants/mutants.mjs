@@ -1265,8 +1265,8 @@ export const mutants = [
   },
   {
     file: "app/host/content/blob-fetcher.js",
-    find: "while (missing.size > 0 && !this.isStopped && isWanted())",
-    put: "while (missing.size > 0 && !this.isStopped)",
+    find: "while (missing.size > 0 && !isSwarmOnly && !this.isStopped && isWanted())",
+    put: "while (missing.size > 0 && !isSwarmOnly && !this.isStopped)",
     says: "content is looked for that nobody wants",
   },
   {
