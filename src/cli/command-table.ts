@@ -31,7 +31,7 @@ export const commandTable: readonly CommandGroup[] = [
       {
         usage: "get <target> [to]",
         description: "download TREE or TREE/PATH, and verify every byte",
-        load: async () => (await import("./trees/tree-commands.ts")).getCommand,
+        load: async () => (await import("./trees/get-command.ts")).getCommand,
       },
       {
         usage: "ls [target]",

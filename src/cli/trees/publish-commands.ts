@@ -1,11 +1,9 @@
-import { existsSync } from "node:fs";
 import { open, writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { type Command, Option } from "commander";
 import {
   fetchNewestReceipt,
   fetchPolicy,
-  type LocalLeaf,
+  filesNeededToDelete,
   listEmbargoes,
   type MirrorClient,
   matchesLocalAfterPublish,
@@ -17,8 +15,6 @@ import {
   publishEmbargoed,
   refuseMassDeletion,
   refuseSecretFiles,
-  ScanCache,
-  scanDirectory,
   sortByResponsiveness,
   type Trust,
   type VerifiedHead,
@@ -34,9 +30,7 @@ import {
 } from "../../core/mirror/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import {
-  type CommonOptions,
   checkTree,
-  homeDirectory,
   loadRoleKey,
   openClient,
   selectServers,
@@ -45,10 +39,9 @@ import {
 } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
-import { progressBar } from "../lib/progress.ts";
 import { withTemporaryDirectory } from "../lib/temporary.ts";
 import { futureTime } from "../lib/time-flag.ts";
-import { Omissions } from "./omissions.ts";
+import { findLocalChanges, type LocalChanges, type LocalFlags } from "./local-changes.ts";
 import {
   printEmbargoed,
   printPlan,
@@ -60,12 +53,9 @@ import {
 import { withoutSignatures } from "./signatures.ts";
 import { reportPendingReasons } from "./waiting-notes.ts";
 
-export interface PublishFlags extends CommonOptions, PrivateKeysFlag {
+export interface PublishFlags extends LocalFlags, PrivateKeysFlag {
   readonly dryRun?: boolean;
   readonly delete?: boolean;
-  readonly checksum?: boolean;
-  /** Whether a path that a tree cannot store is an error instead of a warning. */
-  readonly strict?: boolean;
   /** Largest fraction of a tree's files that may be deleted at once, 0 to 1. */
   readonly maxDelete?: number;
   readonly receipt?: string;
@@ -86,6 +76,11 @@ export function publishCommand(program: Command): void {
     .option("--dry-run", "show what would change")
     .option("--delete", "delete files of the tree that are not in the directory")
     .addOption(maxDeleteOption())
+    .option(
+      "--files-from <file>",
+      "look only at the paths that this file lists, one per line; - for standard input",
+    )
+    .option("--from0", "the paths of --files-from are separated by NUL bytes")
     .option("--strict", "fail on paths that a tree cannot store, instead of skipping them")
     .addOption(allowPrivateKeysOption())
     .option("--checksum", "read every file, even those that look unchanged since the last run")
@@ -144,8 +139,6 @@ function rankWriters(
 
 /** Options of an import whose bytes the writers check at the source themselves. */
 interface ImportOptions {
-  /** Paths that the import has left out already. */
-  readonly omissions?: Omissions;
   readonly source?: UpdateSource;
   readonly timeoutS?: number;
 }
@@ -160,15 +153,13 @@ export async function publish(
   const { trust, client } = await openClient(options);
   const pendingHead = fetchBaseHead(client, tree);
   const rankedWriters = rankWriters(selectServers(options, trust));
-  const { local, cache, omissions } = await readLocal(directory, options);
+  const changes = await findLocalChanges(directory, { client, tree, head: pendingHead }, options);
+  const { local, cache, omissions, differences, signedPaths } = changes;
   const head = await pendingHead;
-  const differences =
-    cache?.differencesTo(await client.rootOf(head, tree), local) ??
-    (await client.differences(head, tree, local));
   const plan = planPublish({
     tree,
     baseHeight: head?.height ?? 0,
-    differences: await withoutSignatures(differences, { tree, local, trust, options }),
+    differences: await withoutSignatures(differences, { tree, local, signedPaths, trust, options }),
     delete: options.delete === true,
     localFiles: local.size,
     local,
@@ -179,11 +170,9 @@ export async function publish(
     await writeEarlierReceipt({ tree, head, trust, client }, options);
     return printUnchanged(options, { plan, omissions }, head);
   }
-  refuseMassDeletion(plan.deleted.length, {
-    total: plan.before,
-    where: JSON.stringify(tree),
-    share: options.maxDelete ?? 0.5,
-  });
+  const { maxDelete: share = 0.5 } = options;
+  const total = await changes.countFiles(plan, filesNeededToDelete(plan.deleted.length, share));
+  refuseMassDeletion(plan.deleted.length, { total, where: JSON.stringify(tree), share });
   const { signer } = await loadRoleKey(options, "publisher");
   if (options.embargo !== undefined) await checkEmbargoAllowed(tree, trust, options);
   await checkReceiptFile(options);
@@ -231,7 +220,7 @@ export async function publish(
 
 /** Shows what publishing would do, which includes refusing a secret. */
 async function dryRun(
-  { plan, omissions, local }: Pick<LocalRead, "local" | "omissions"> & { readonly plan: Plan },
+  { plan, omissions, local }: Pick<LocalChanges, "local" | "omissions"> & { readonly plan: Plan },
   options: PublishFlags,
 ): Promise<void> {
   await refuseSecretFiles(plan.changes, local, options);
@@ -260,7 +249,7 @@ function warnIfInterrupted<T>(tree: string, publishing: Promise<T>): Promise<T> 
  * files in the tree, which then differs from the directory.
  */
 async function cacheRoot(
-  context: Pick<LocalRead, "local" | "cache"> & {
+  context: Pick<LocalChanges, "local" | "cache"> & {
     readonly tree: string;
     readonly plan: Plan;
     readonly trust: Trust;
@@ -338,30 +327,6 @@ async function writeEarlierReceipt(
   await writeFile(file, `${JSON.stringify(receipt, null, 2)}\n`);
 }
 
-interface LocalRead {
-  readonly local: ReadonlyMap<string, LocalLeaf>;
-  readonly cache: ScanCache | undefined;
-  readonly omissions: Omissions;
-}
-
-async function readLocal(
-  directory: string,
-  options: PublishFlags & ImportOptions,
-): Promise<LocalRead> {
-  const bar = progressBar("reading", "files");
-  const cache = await openScanCache(directory, options);
-  const { omissions = new Omissions() } = options;
-  const local = await scanDirectory(directory, {
-    onFile: (done, total) => bar.update(done, total),
-    onOmitted: omissions.add,
-    onEmptyDirectory: omissions.addEmpty,
-    ...(cache === undefined ? {} : { cache }),
-  }).finally(() => bar.stop());
-  await cache?.save();
-  omissions.report(directory, options.strict === true);
-  return { local, cache, omissions };
-}
-
 function witnessOptions({
   source,
   timeoutS = 30,
@@ -371,13 +336,4 @@ function witnessOptions({
 > {
   if (source === undefined) return {};
   return { source, onWitnessed: witnessNotes(), witnessTimeoutMs: timeoutS * 1000 };
-}
-
-/** Opens the cache of earlier scans of the directory. `undefined` with `--checksum`, or without such a directory. */
-async function openScanCache(
-  directory: string,
-  options: PublishFlags,
-): Promise<ScanCache | undefined> {
-  if (options.checksum === true || !existsSync(directory)) return undefined;
-  return ScanCache.open(join(homeDirectory(options), "cache"), directory);
 }

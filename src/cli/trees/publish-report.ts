@@ -128,7 +128,7 @@ function countsText({ added, changed, deleted, kept }: Plan): string {
 }
 
 export function printUnchanged(
-  options: CommonOptions,
+  options: CommonOptions & { readonly filesFrom?: string },
   { plan, omissions }: PlanReport,
   head: VerifiedHead | undefined,
 ): void {
@@ -143,6 +143,10 @@ export function printUnchanged(
       uploadedBytes: 0,
     });
   const height = head?.height ?? 0;
+  if (options.filesFrom !== undefined)
+    return printLine(
+      `nothing to publish in the listed paths at height ${height}: ${countsText(plan)}`,
+    );
   printLine(
     // Nothing to add, and every path of the tree is missing here.
     plan.kept === plan.before

@@ -23,6 +23,8 @@ const isNarinfo = (path: string): boolean => path.endsWith(".narinfo");
 interface SignatureContext {
   readonly tree: string;
   readonly local: ReadonlyMap<string, LocalLeaf>;
+  /** Returns the local paths whose signatures matter. Default: all of `local`. */
+  readonly signedPaths?: () => Iterable<string>;
   readonly trust: EpochTrust;
   readonly options: CommonOptions;
 }
@@ -44,7 +46,7 @@ export async function withoutSignatures(
     ({ rule }) => rule.tree === context.tree,
   );
   if (rules.length === 0) return differences;
-  const generated = signaturePaths(rules, context.local.keys());
+  const generated = signaturePaths(rules, context.signedPaths?.() ?? context.local.keys());
   const own = differences.filter(({ path, after }) => after !== undefined && generated.has(path));
   const more = own.length > 1 ? ` and ${own.length - 1} more` : "";
   if (own.length > 0)

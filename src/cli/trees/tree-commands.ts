@@ -1,25 +1,19 @@
-import { createReadStream, existsSync, statSync } from "node:fs";
-import { mkdtemp, rm, rmdir } from "node:fs/promises";
+import { createReadStream } from "node:fs";
+import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { basename, dirname, extname, join, resolve } from "node:path";
+import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
 import {
   AbsentError,
-  directoriesAbove,
   exportTree,
-  isUnfinished,
+  fetchDifferences,
   type MirrorClient,
-  refuseMassDeletion,
   requestAny,
-  walkLocal,
 } from "../../app/client/trees/index.ts";
 import { call, type HeightRow, heightsEndpoint } from "../../app/shared/api/index.ts";
-import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import type { Leaf } from "../../core/mirror/index.ts";
-import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
-import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
   loadTrust,
@@ -28,10 +22,9 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { bytesText, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
-import { progressBar } from "../lib/progress.ts";
+import { bytesText, printJson, printLine, printTable } from "../lib/output.ts";
 import { logCommands } from "../messages/log-commands.ts";
-import { maxDeleteOption } from "./publish-commands.ts";
+import { getCommand } from "./get-command.ts";
 import {
   diffPath,
   fetchRequestedHead,
@@ -114,125 +107,6 @@ async function catLarge(
   }
 }
 
-/** `smalti get`: downloads and verifies files. */
-export function getCommand(program: Command): void {
-  withReadOptions(
-    program
-      .command("get <target> [to]")
-      .description("download TREE or TREE/PATH, and verify every byte"),
-  )
-    .option("--delete", "delete local files that are not in the tree")
-    .addOption(maxDeleteOption())
-    .addOption(bwlimitOption())
-    .action(withBwlimit(get));
-}
-
-interface GetOptions extends ReadOptions {
-  readonly delete?: boolean;
-  readonly maxDelete: number;
-}
-
-async function get(
-  target: string,
-  directory: string | undefined,
-  options: GetOptions,
-): Promise<void> {
-  const { client } = await openClient(options);
-  const head = await fetchRequestedHead(client, options, target);
-  const { tree, path } = splitTarget(target.replace(/\/+$/, ""));
-  const entry = await client.entry(head, tree, path);
-  const isDirectory = entry.kind === "directory";
-  const name = path.split("/").at(-1) ?? path;
-  const destination = isDirectory
-    ? { into: resolve(directory ?? (name || tree)), name }
-    : fileDestination(name, directory);
-  const { into } = destination;
-  checkDestination(into, target);
-  const leaves = isDirectory
-    ? await client.leavesBelow(entry.root)
-    : new Map([[destination.name, entry]]);
-  const extraneous = isDirectory ? await findExtraneous(into, leaves) : [];
-  if (options.delete === true) await deleteExtraneous(into, extraneous, options);
-  const sizes = [...leaves.values()].map((leaf) => (leaf.kind === "file" ? leaf.size : 0));
-  const totalBytes = sizes.reduce((sum, size) => sum + size, 0);
-  const bar = progressBar("fetch", "bytes");
-  const result = await exportTree(client, leaves, {
-    directory: into,
-    onBytes: (doneBytes) => bar.update(doneBytes, totalBytes),
-  }).finally(() => bar.stop());
-  const extraneousJson = options.delete === true ? { deleted: extraneous } : { kept: extraneous };
-  if (options.output === "json")
-    return printJson({
-      height: head.height,
-      directory: into,
-      ...result,
-      ...extraneousJson,
-      refused: client.lies,
-    });
-  printLine(
-    `${pc.green("verified")} ${result.files} files of ${target} at height ${head.height} in ${isDirectory ? into : join(into, destination.name)} (${result.unchanged} were up to date, ${bytesText(result.bytes)} fetched)`,
-  );
-  if (extraneous.length === 0) return;
-  printLine(
-    options.delete === true
-      ? `deleted ${extraneous.length} files that are not in the tree`
-      : `kept ${extraneous.length} files that are not in the tree (--delete removes them)`,
-  );
-}
-
-function checkDestination(into: string, target: string): void {
-  if (statSync(into, { throwIfNoEntry: false })?.isDirectory() === false)
-    throw new ConfigError(
-      "USAGE",
-      `${into} is not a directory; choose another destination for ${target}`,
-    );
-}
-
-/**
- * Returns the directory and the name for a single file. `to` is the file's new name if it is an existing file, or has
- * the same name or extension. Otherwise it is a directory.
- */
-function fileDestination(name: string, to = "."): { readonly into: string; readonly name: string } {
-  const stats = statSync(to, { throwIfNoEntry: false });
-  const looksLikeFile =
-    basename(to) === name || (extname(name) !== "" && extname(to) === extname(name));
-  const isName = stats === undefined ? looksLikeFile && !to.endsWith("/") : !stats.isDirectory();
-  const isDirectory = !isName;
-  const absolute = resolve(to);
-  return isDirectory
-    ? { into: absolute, name }
-    : { into: dirname(absolute), name: basename(absolute) };
-}
-
-/** Returns the files in a directory that are not in the tree, without those of unfinished downloads. */
-async function findExtraneous(
-  directory: string,
-  leaves: ReadonlyMap<string, Leaf>,
-): Promise<string[]> {
-  if (!existsSync(directory)) return [];
-  const { paths, unreadable } = await walkLocal(directory);
-  for (const path of unreadable)
-    printStderr(`ignored, since its name is not UTF-8: ${JSON.stringify(path)}`);
-  return paths.filter((path) => !leaves.has(path) && !isUnfinished(path)).sort();
-}
-
-/** Deletes files that are not in the tree. Call it before fetching, since they may occupy paths of the tree. */
-async function deleteExtraneous(
-  directory: string,
-  extraneous: readonly string[],
-  options: GetOptions,
-): Promise<void> {
-  if (extraneous.length === 0) return;
-  const { paths } = await walkLocal(directory);
-  const limit = { total: paths.length, where: directory, share: options.maxDelete };
-  refuseMassDeletion(extraneous.length, limit);
-  for (const path of extraneous) await rm(join(directory, path));
-  // Removes the directories that are empty now, innermost first.
-  const parents = new Set(extraneous.flatMap(directoriesAbove));
-  for (const path of [...parents].sort().reverse())
-    await rmdir(join(directory, path)).catch(() => undefined);
-}
-
 /** `smalti log`: lists published updates, and has the subcommands for ordered messages. */
 export function logCommand(program: Command): void {
   const log = withOutput(
@@ -311,13 +185,14 @@ async function diff(
   const { client } = await openClient(options);
   const after = b === undefined ? await client.newestHead() : await client.head(heightFlag(b));
   const before = await client.head(heightFlag(a));
-  const roots = [await client.rootOf(before, tree), await client.rootOf(after, tree)];
-  if (roots.every((root) => root === undefined))
+  const roots = {
+    before: await client.rootOf(before, tree),
+    after: await client.rootOf(after, tree),
+  };
+  if (roots.before === undefined && roots.after === undefined)
     throw new AbsentError(`there is no tree ${tree} at height ${before.height} or ${after.height}`);
-  const [old, now] = [await client.leaves(before, tree), await client.leaves(after, tree)];
-  const changes = [...new Set([...old.keys(), ...now.keys()])]
-    .sort()
-    .flatMap((path) => diffPath(path, old.get(path), now.get(path)));
+  const differences = await fetchDifferences(client, roots);
+  const changes = differences.flatMap((one) => diffPath(one.path, one.before, one.after));
   if (options.output === "json")
     return printJson({ tree, from: before.height, to: after.height, changes });
   for (const { kind, path } of changes) printLine(`${kind} ${path}`);

@@ -182,8 +182,10 @@ export { DirectoryStore } from "./tree/directory.ts";
 export {
   type DirectoryNode,
   directoriesIn,
+  loadNode,
   MissingNodeError,
   type NodeReader,
+  nibble,
   nodeBytesMax,
   nodeDigest,
   readNode,

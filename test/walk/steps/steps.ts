@@ -10,6 +10,7 @@ import { isCalmButForShares, sameText, statusOf, type World } from "../world.ts"
 import { accidents } from "./accidents.ts";
 import { buckets } from "./buckets.ts";
 import { cheats } from "./cheats.ts";
+import { followChanges } from "./copies.ts";
 import { embargoes } from "./embargoes.ts";
 import { handOvers } from "./hand-overs.ts";
 import { members } from "./members.ts";
@@ -101,6 +102,7 @@ export const operations = {
       world.model.files.set("large", files);
     },
   },
+  "listed paths are published, and a copy follows": { weight: 3, run: followChanges },
   "a large file grows a little": {
     weight: 3,
     run: async (world, random) => {

@@ -27,11 +27,14 @@ export {
   publishEmbargoed,
 } from "./publish/embargo.ts";
 export { fetchCuts, findCopies, totalLength } from "./publish/find-copies.ts";
+export { listedDifferences, scanListed } from "./publish/listed-paths.ts";
 export { LocalTreeError } from "./publish/local-error.ts";
+export { LocalPaths } from "./publish/local-paths.ts";
 export { type LocalLeaf, scanDirectory, scanFile } from "./publish/local-tree.ts";
 export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./publish/overlap.ts";
 export {
   directoriesAbove,
+  filesNeededToDelete,
   matchesLocalAfterPublish,
   type Plan,
   planPublish,
@@ -58,7 +61,9 @@ export { walkLocal } from "./publish/walk-local.ts";
 export type { WitnessStatus } from "./publish/witnesses.ts";
 export { findRefusal, requestAny, requestQuorum, sortByResponsiveness } from "./read/any-server.ts";
 export { ContentClient, streamChunksOf } from "./read/content-client.ts";
-export { ExportError, type ExportResult, exportTree, isUnfinished } from "./read/export-tree.ts";
+export { CopyRecord, type CopyState } from "./read/copy-record.ts";
+export { ExportError } from "./read/export-target.ts";
+export { type ExportResult, exportTree, isUnfinished, updateCopy } from "./read/export-tree.ts";
 export type { ChunkedFile } from "./read/fetch-chunks.ts";
 export { AbsentError, MirrorClient } from "./read/mirror-client.ts";
 export {
@@ -68,6 +73,7 @@ export {
   quorumOf,
   ServerPool,
 } from "./read/server-pool.ts";
+export { countLeaves, fetchDifferences } from "./read/tree-queries.ts";
 export { type ClockReading, type HostClock, readClocks } from "./trust/clock-reading.ts";
 export { EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
 export { fetchHops, type VerifiedHop } from "./trust/epochs.ts";

@@ -22,7 +22,8 @@ const scanConcurrency = 8;
 /** Files up to this size are read into memory. */
 const inMemoryBytesMax = limits.blobChunkBytes;
 
-interface ScanOptions {
+/** What a scan reports, and what it may skip. */
+export interface ScanOptions {
   /** Called after each path, with the number of scanned paths and their total. */
   readonly onFile?: (done: number, total: number) => void;
   /** Lets the scan skip files that have not changed since an earlier one. */
@@ -42,21 +43,34 @@ export async function scanDirectory(
   directory: string,
   options: ScanOptions = {},
 ): Promise<ReadonlyMap<string, LocalLeaf>> {
-  const { onFile, cache } = options;
-  if (!(await stat(directory).catch(() => undefined))?.isDirectory()) {
-    throw new LocalTreeError(`${directory} is not a directory`);
-  }
-  const omit = (path: string, reason: string): void => {
-    if (options.onOmitted === undefined)
-      throw new LocalTreeError(
-        `${JSON.stringify(path)} cannot be in a tree: ${reason}; leave it out`,
-      );
-    options.onOmitted(path, reason);
-  };
-  const root = await realpath(directory);
+  const root = await resolveDirectory(directory);
   const { paths, emptyDirectories, unreadable } = await walkLocal(root);
-  for (const path of unreadable) omit(path, "the name is not UTF-8");
+  for (const path of unreadable) omit(path, "the name is not UTF-8", options);
   for (const path of emptyDirectories) options.onEmptyDirectory?.(path);
+  return scanPaths(root, paths, options);
+}
+
+/** Returns the real path of a directory. Throws LocalTreeError if there is none. */
+export async function resolveDirectory(directory: string): Promise<string> {
+  if ((await stat(directory).catch(() => undefined))?.isDirectory()) return realpath(directory);
+  throw new LocalTreeError(`${directory} is not a directory`);
+}
+
+function omit(path: string, reason: string, { onOmitted }: ScanOptions): void {
+  if (onOmitted === undefined)
+    throw new LocalTreeError(
+      `${JSON.stringify(path)} cannot be in a tree: ${reason}; leave it out`,
+    );
+  onOmitted(path, reason);
+}
+
+/** Returns the leaves at existing paths below `root`, as {@link scanDirectory} does. */
+export async function scanPaths(
+  root: string,
+  paths: readonly string[],
+  options: ScanOptions,
+): Promise<ReadonlyMap<string, LocalLeaf>> {
+  const { onFile, cache } = options;
   const leaves = new Map<string, LocalLeaf>();
   const pool = new HashPool();
   let next = 0;
@@ -68,7 +82,7 @@ export async function scanDirectory(
       const result = scanLeaf(file, { cache, path, pool });
       // Most files are handled synchronously, and awaiting would take as long as scanning them.
       const leaf = result instanceof Promise ? await result : result;
-      if ("omitted" in leaf) omit(path, leaf.omitted);
+      if ("omitted" in leaf) omit(path, leaf.omitted, options);
       else leaves.set(path, { leaf, file });
       onFile?.(++done, paths.length);
       if (performance.now() < yieldAtMs) continue;

@@ -124,6 +124,11 @@ export function directoriesAbove(path: string): string[] {
   return names.slice(1).map((_, i) => names.slice(0, i + 1).join("/"));
 }
 
+/** Returns the number of files from which on so many deletions are allowed. */
+export function filesNeededToDelete(deleted: number, share: number): number {
+  return deleted <= deletionsAlwaysAllowed ? 0 : Math.ceil(deleted / share) + 1;
+}
+
 /**
  * Throws {@link TooManyDeletionsError} if more than a few files, and more than the fraction `share` of all, would be
  * deleted.

@@ -30,7 +30,7 @@ const version = 4;
 
 /**
  * Remembers a scanned directory so that the next scan reads only changed files. As in `git` and `rsync`, size, mtime,
- * ctime and inode tell whether a file changed. Only publishing uses it; verification reads every byte.
+ * ctime and inode tell whether a file changed. `publish` and `get` use it; `verify` reads every byte.
  */
 export class ScanCache {
   readonly #file: string;

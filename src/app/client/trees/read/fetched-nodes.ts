@@ -3,6 +3,7 @@ import {
   type DirectoryNode,
   DirectoryStore,
   type Entry,
+  loadNode,
   lookup,
   MissingNodeError,
   readNode,
@@ -104,6 +105,12 @@ export class FetchedNodes {
           if (!isComplete(child)) next.add(child);
       level = next;
     }
+  }
+
+  /** Fetches those of these nodes that are not stored yet. Returns a function that reads them. */
+  async loadAll(digests: Iterable<Digest>): Promise<(digest: Digest) => DirectoryNode> {
+    await this.#fetchMissing(digests, Number.POSITIVE_INFINITY);
+    return (digest) => loadNode(digest, (root) => this.#node(root));
   }
 
   /** Fetches the nodes that are not stored yet, at most the first `nodesMax`. Returns how many. */

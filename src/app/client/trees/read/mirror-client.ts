@@ -1,6 +1,7 @@
 import { CodedError, type Digest, type Result } from "../../../../core/base/index.ts";
 import {
   type Difference,
+  type DirectoryNode,
   type DirectoryStore,
   differences,
   type Entry,
@@ -407,6 +408,11 @@ export class MirrorClient extends ContentClient {
   /** Fetches the directories below `root` breadth first, at most `nodesMax` nodes. */
   prefetch(root: Digest, nodesMax: number): Promise<void> {
     return this.#nodes.prefetch(root, nodesMax);
+  }
+
+  /** Fetches directory nodes together. Returns a function that reads them, until {@link trim} clears the cache. */
+  fetchNodes(digests: Iterable<Digest>): Promise<(digest: Digest) => DirectoryNode> {
+    return this.#nodes.loadAll(digests);
   }
 
   /** Fetches all nodes of one directory, without its subdirectories. */

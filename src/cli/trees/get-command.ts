@@ -1,0 +1,114 @@
+import { statSync } from "node:fs";
+import { mkdir } from "node:fs/promises";
+import { basename, dirname, extname, join, resolve } from "node:path";
+import type { Command } from "commander";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
+import { pc } from "../lib/colours.ts";
+import { openClient } from "../lib/context.ts";
+import { bytesText, printJson, printLine } from "../lib/output.ts";
+import { type CopyFlags, type CopyReport, download, updateDirectory } from "./local-copy.ts";
+import { maxDeleteOption } from "./publish-commands.ts";
+import { fetchRequestedHead, type ReadOptions, splitTarget, withReadOptions } from "./reading.ts";
+
+/** `smalti get`: downloads and verifies files. */
+export function getCommand(program: Command): void {
+  withReadOptions(
+    program
+      .command("get <target> [to]")
+      .description("download TREE or TREE/PATH, and verify every byte"),
+  )
+    .option("--delete", "delete local files that are not in the tree")
+    .addOption(maxDeleteOption())
+    .option(
+      "--checksum",
+      "read every local file, even those that look unchanged since the last run",
+    )
+    .option(
+      "--trust-copy",
+      "assume that the copy is as the last run left it, and apply only what has changed in the tree",
+    )
+    .addOption(bwlimitOption())
+    .action(withBwlimit(get));
+}
+
+async function get(
+  target: string,
+  to: string | undefined,
+  options: ReadOptions & CopyFlags,
+): Promise<void> {
+  if (options.checksum === true && options.trustCopy === true)
+    throw new ConfigError(
+      "USAGE",
+      "--checksum reads every local file, and --trust-copy none; use one of them",
+    );
+  const { client } = await openClient(options);
+  const head = await fetchRequestedHead(client, options, target);
+  const { tree, path } = splitTarget(target.replace(/\/+$/, ""));
+  const entry = await client.entry(head, tree, path);
+  const isDirectory = entry.kind === "directory";
+  const lastName = path.split("/").at(-1) ?? path;
+  const { into, name } = isDirectory
+    ? { into: resolve(to ?? (lastName || tree)), name: "" }
+    : fileDestination(lastName, to);
+  checkDestination(into, target);
+  await mkdir(into, { recursive: true });
+  const report: CopyReport = isDirectory
+    ? await updateDirectory({ client, root: entry.root, directory: into }, options)
+    : {
+        ...(await download(client, new Map([[name, entry]]), { directory: into })),
+        extraneous: [],
+        isPartial: false,
+      };
+  const { height } = head;
+  if (options.output !== "json")
+    return printReport(report, `${target} at height ${height} in ${join(into, name)}`, options);
+  printJson({
+    height,
+    directory: into,
+    ...report.result,
+    ...(options.delete === true ? { deleted: report.extraneous } : { kept: report.extraneous }),
+    isPartial: report.isPartial,
+    refused: client.lies,
+  });
+}
+
+function printReport(
+  { result, extraneous, isPartial }: CopyReport,
+  what: string,
+  options: CopyFlags,
+): void {
+  printLine(
+    `${pc.green("verified")} ${result.files} ${isPartial ? "changed " : ""}files of ${what} (${result.unchanged} were up to date, ${bytesText(result.bytes)} fetched)`,
+  );
+  if (extraneous.length === 0) return;
+  printLine(
+    options.delete === true
+      ? `deleted ${extraneous.length} files that are not in the tree`
+      : `kept ${extraneous.length} files that are not in the tree (--delete removes them)`,
+  );
+}
+
+function checkDestination(into: string, target: string): void {
+  if (statSync(into, { throwIfNoEntry: false })?.isDirectory() === false)
+    throw new ConfigError(
+      "USAGE",
+      `${into} is not a directory; choose another destination for ${target}`,
+    );
+}
+
+/**
+ * Returns the directory and the name for a single file. `to` is the file's new name if it is an existing file, or has
+ * the same name or extension. Otherwise it is a directory.
+ */
+function fileDestination(name: string, to = "."): { readonly into: string; readonly name: string } {
+  const stats = statSync(to, { throwIfNoEntry: false });
+  const looksLikeFile =
+    basename(to) === name || (extname(name) !== "" && extname(to) === extname(name));
+  const isName = stats === undefined ? looksLikeFile && !to.endsWith("/") : !stats.isDirectory();
+  const isDirectory = !isName;
+  const absolute = resolve(to);
+  return isDirectory
+    ? { into: absolute, name }
+    : { into: dirname(absolute), name: basename(absolute) };
+}

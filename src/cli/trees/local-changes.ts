@@ -1,0 +1,163 @@
+// Finds what `publish` has to change: by a walk of the directory, or from a list of paths.
+
+import { existsSync, readdirSync } from "node:fs";
+import { join, posix } from "node:path";
+import {
+  countLeaves,
+  type LocalLeaf,
+  LocalPaths,
+  listedDifferences,
+  type MirrorClient,
+  type Plan,
+  ScanCache,
+  scanDirectory,
+  scanListed,
+  type VerifiedHead,
+} from "../../app/client/trees/index.ts";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { type Difference, isSignature } from "../../core/mirror/index.ts";
+import { type CommonOptions, homeDirectory } from "../lib/context.ts";
+import { printStderr } from "../lib/output.ts";
+import { progressBar } from "../lib/progress.ts";
+import { Omissions } from "./omissions.ts";
+import { readPathList } from "./path-list.ts";
+
+/** The options that select and read local files. */
+export interface LocalFlags extends CommonOptions {
+  readonly checksum?: boolean;
+  /** Whether a path that a tree cannot store is an error instead of a warning. */
+  readonly strict?: boolean;
+  readonly filesFrom?: string;
+  readonly from0?: boolean;
+  /** Paths that an import has left out already. */
+  readonly omissions?: Omissions;
+}
+
+/** The tree that a directory is compared with. */
+interface Remote {
+  readonly client: MirrorClient;
+  readonly tree: string;
+  /** Awaited only after the directory is read. */
+  readonly head: Promise<VerifiedHead | undefined>;
+}
+
+/** A directory, or the listed paths of it, compared with a tree. */
+export interface LocalChanges {
+  readonly local: ReadonlyMap<string, LocalLeaf>;
+  readonly differences: readonly Difference[];
+  readonly cache: ScanCache | undefined;
+  readonly omissions: Omissions;
+  /** Returns the local paths for which the writers may generate a signature that is among the differences. */
+  readonly signedPaths: () => Iterable<string>;
+  /** Returns the number of files in the tree, or a lower bound of at least `enough`. */
+  readonly countFiles: (plan: Plan, enough: number) => Promise<number>;
+}
+
+/** Reads a directory, reports what it leaves out, and compares it with a tree. */
+export function findLocalChanges(
+  directory: string,
+  remote: Remote,
+  options: LocalFlags,
+): Promise<LocalChanges> {
+  const { filesFrom, from0 } = options;
+  if (filesFrom !== undefined) return compareListed(directory, remote, { ...options, filesFrom });
+  if (from0 === true) throw new ConfigError("USAGE", "--from0 needs --files-from");
+  return compareAll(directory, remote, options);
+}
+
+async function compareAll(
+  directory: string,
+  { client, tree, head }: Remote,
+  options: LocalFlags,
+): Promise<LocalChanges> {
+  const bar = progressBar("reading", "files");
+  const isCached = options.checksum !== true && existsSync(directory);
+  const cache = isCached
+    ? await ScanCache.open(join(homeDirectory(options), "cache"), directory)
+    : undefined;
+  const { omissions = new Omissions() } = options;
+  const local = await scanDirectory(directory, {
+    onFile: (done, total) => bar.update(done, total),
+    onOmitted: omissions.add,
+    onEmptyDirectory: omissions.addEmpty,
+    ...(cache === undefined ? {} : { cache }),
+  }).finally(() => bar.stop());
+  await cache?.save();
+  omissions.report(directory, options.strict === true);
+  const differences =
+    cache?.differencesTo(await client.rootOf(await head, tree), local) ??
+    (await client.differences(await head, tree, local));
+  return {
+    local,
+    differences,
+    cache,
+    omissions,
+    signedPaths: () => local.keys(),
+    countFiles: async (plan) => plan.before,
+  };
+}
+
+async function compareListed(
+  directory: string,
+  { client, tree, head }: Remote,
+  options: LocalFlags & { readonly filesFrom: string },
+): Promise<LocalChanges> {
+  const { omissions = new Omissions(), filesFrom, from0: isNulSeparated = false } = options;
+  const onOmitted = omissions.add;
+  const paths = await readPathList(filesFrom, { isNulSeparated, onOmitted });
+  const bar = progressBar("reading", "files");
+  const onFile = (done: number, total: number): void => bar.update(done, total);
+  const listed = await scanListed(directory, paths, { onFile, onOmitted }).finally(() =>
+    bar.stop(),
+  );
+  omissions.report(directory, options.strict === true);
+  const root = await client.rootOf(await head, tree);
+  const { differences, unknown } = await listedDifferences(client, root, listed);
+  noteSkipped(
+    `it is neither in ${directory} nor in the tree; list paths relative to that directory`,
+    unknown,
+  );
+  noteSkipped(
+    "the files in a directory count only if they are listed",
+    withoutParents(listed.directories, paths),
+  );
+  return {
+    local: listed.local,
+    differences,
+    cache: undefined,
+    omissions,
+    signedPaths: () => [...listed.local.keys(), ...neighboursOfSignatures(directory, differences)],
+    countFiles: async (_, enough) => (root === undefined ? 0 : countLeaves(client, root, enough)),
+  };
+}
+
+function noteSkipped(reason: string, [first, ...others]: readonly string[]): void {
+  const more = others.length > 0 ? ` and ${others.length} more` : "";
+  if (first !== undefined) printStderr(`skipped ${JSON.stringify(first)}${more}: ${reason}`);
+}
+
+/** Returns the directories in which no path is listed. */
+function withoutParents(
+  directories: readonly string[],
+  paths: readonly string[],
+): readonly string[] {
+  const parents = new Set(paths.map(posix.dirname));
+  return directories.filter((path) => !parents.has(path));
+}
+
+/** Returns the local paths beside changed signatures. The file that one belongs to need not be listed. */
+function neighboursOfSignatures(
+  directory: string,
+  differences: readonly Difference[],
+): readonly string[] {
+  const parents = new Set(
+    differences.filter(({ path }) => isSignature(path)).map(({ path }) => posix.dirname(path)),
+  );
+  return [...parents].flatMap((parent) => {
+    const isThere =
+      new LocalPaths(directory).stat(parent)?.isDirectory() === true || parent === ".";
+    return isThere
+      ? readdirSync(join(directory, parent)).map((name) => posix.join(parent, name))
+      : [];
+  });
+}

@@ -1,0 +1,52 @@
+import { isUtf8 } from "node:buffer";
+import { readFile } from "node:fs/promises";
+import { buffer } from "node:stream/consumers";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { parsePath } from "../../core/mirror/index.ts";
+
+/**
+ * Reads the list of `--files-from`; `-` is standard input. Returns its distinct paths, without `.` and empty
+ * components. Reports those that a tree cannot store to `onOmitted`.
+ */
+export async function readPathList(
+  file: string,
+  {
+    isNulSeparated,
+    onOmitted,
+  }: {
+    readonly isNulSeparated: boolean;
+    readonly onOmitted: (path: string, reason: string) => void;
+  },
+): Promise<readonly string[]> {
+  const bytes = file === "-" ? await buffer(process.stdin) : await readFile(file);
+  if (!isNulSeparated && bytes.includes(0))
+    throw new ConfigError(
+      "USAGE",
+      `the list ${file} has NUL bytes; if they separate its paths, add --from0, and otherwise save it as UTF-8`,
+    );
+  // Latin-1 keeps every byte, so that one name that is not UTF-8 can be told from the others.
+  const text = bytes.toString("latin1");
+  const lines = isNulSeparated
+    ? text.split("\0")
+    : text.replace(/^\xef\xbb\xbf/, "").split(/\r\n?|\n/);
+  const paths = new Set<string>();
+  for (const line of lines) {
+    const raw = Buffer.from(line, "latin1");
+    const path = normalise(raw.toString(), file);
+    if (path === "") continue;
+    const names = parsePath(path);
+    if (!isUtf8(raw)) onOmitted(path, "the name is not UTF-8");
+    else if (names.ok) paths.add(path);
+    else onOmitted(path, names.error.detail);
+  }
+  return [...paths];
+}
+
+function normalise(line: string, file: string): string {
+  const names = line.split("/").filter((name) => name !== "" && name !== ".");
+  if (!names.includes("..")) return names.join("/");
+  throw new ConfigError(
+    "USAGE",
+    `the list ${file} has the path ${JSON.stringify(line)}; list paths relative to the directory, without ".."`,
+  );
+}

@@ -1,0 +1,164 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { main } from "../../support/cli.ts";
+import { type Net, startNet } from "../../support/hosts/net.ts";
+
+describe("commands whose cost follows the change", () => {
+  let net: Net;
+  before(async () => {
+    net = await startNet({ writers: 1, readers: 0 });
+  });
+  after(() => net.stop());
+
+  const at = (path: string): string => join(net.directory, path);
+  const read = (path: string): string => readFileSync(at(path), "utf8");
+  function write(directory: string, paths: readonly string[], text = "1"): void {
+    for (const path of paths) {
+      mkdirSync(dirname(at(`${directory}/${path}`)), { recursive: true });
+      writeFileSync(at(`${directory}/${path}`), `${path} ${text}`);
+    }
+  }
+  const publish = (tree: string, ...flags: string[]) =>
+    net.must("publish", at(tree), tree, ...flags);
+  function publishListed(tree: string, list: string, ...flags: string[]) {
+    writeFileSync(at("list"), list);
+    return net.run("publish", at(tree), tree, "--files-from", at("list"), ...flags);
+  }
+  const get = (tree: string, ...flags: string[]) =>
+    net.run("get", tree, at(`${tree}-copy`), ...flags);
+  const many = (directory: string, count: number) =>
+    Array.from({ length: count }, (_, i) => `${directory}/${i}`);
+
+  test("--files-from changes the listed paths, and no others", async () => {
+    write("listed", [
+      "same",
+      "changed",
+      "unlisted",
+      "gone",
+      "old/a",
+      "old/b",
+      "file",
+      "dir/a",
+      "real/a",
+      "via/a",
+    ]);
+    await publish("listed");
+    for (const path of ["gone", "old", "file", "dir", "via"])
+      rmSync(at(`listed/${path}`), { recursive: true });
+    write("listed", ["changed", "unlisted", "#new", "file/below", "dir", "fresh/a"], "2");
+    symlinkSync("real", at("listed/via"));
+    const list =
+      "\uFEFFsame\r\n./changed\r\n\r\n/gone\nold/\n#new\nfile/below\ndir\nvia/a\nfresh\ntypo\nunlisted/x\n";
+    assert.match((await publishListed("listed", list)).stderr, /KIND_CHANGED/);
+    const { stdout, stderr } = await publishListed(
+      "listed",
+      list,
+      "--delete",
+      "--dry-run",
+      "-o",
+      "json",
+    );
+    const { added, changed, deleted } = JSON.parse(stdout);
+    assert.deepEqual([added, changed], [["#new", "dir", "file/below"], ["changed"]]);
+    assert.deepEqual(deleted, ["dir/a", "file", "gone", "old/a", "old/b", "via/a"]);
+    assert.match(stderr, /"typo" and 1 more: it is neither.*"fresh": the files in a directory/s);
+    const args = [
+      main,
+      "publish",
+      at("listed"),
+      "listed",
+      "--delete",
+      "--files-from",
+      "-",
+      "--from0",
+    ];
+    const env = { ...process.env, SMALTI_HOME: net.directory };
+    execFileSync(process.execPath, args, {
+      input: [...added, ...changed, ...deleted].join("\0"),
+      env,
+    });
+    assert.match(
+      await publish("listed", "--delete", "--dry-run"),
+      /^A fresh\/a\nA via\nM unlisted\nwould/,
+    );
+  });
+
+  test("a bad list, or one that deletes most of a tree, publishes nothing", async () => {
+    write("guarded", [...many("most", 30), ...many("some", 12)]);
+    await publish("guarded");
+    assert.match((await publishListed("guarded", "a/../../b\n")).stderr, /without "\.\."/);
+    assert.match((await publishListed("guarded", "a\0b")).stderr, /add --from0/);
+    assert.equal((await net.run("publish", at("guarded"), "guarded", "--from0")).code, 2);
+    rmSync(at("guarded"), { recursive: true });
+    mkdirSync(at("guarded"));
+    assert.match((await publishListed("guarded", "most")).stdout, /nothing to publish.*30 kept/);
+    assert.match((await publishListed("guarded", "most", "--delete")).stderr, /30 of 42 files/);
+    assert.match((await publishListed("guarded", "some", "--delete")).stdout, /12 deleted/);
+  });
+
+  test("get believes sizes and times, unless --checksum is given", async () => {
+    write("quick", ["a", "b"]);
+    await publish("quick");
+    await get("quick");
+    write("quick-copy", ["a"], "9");
+    assert.match((await get("quick")).stdout, /1 were up to date/);
+    // Damage by the disk changes no metadata. The cache is edited to look like that.
+    write("quick-copy", ["a"], "9");
+    const { mtimeMs, ctimeMs, ino } = statSync(at("quick-copy/a"));
+    for (const name of readdirSync(at("cache/copies")).filter((one) => one.startsWith("scan-"))) {
+      const cache = JSON.parse(read(`cache/copies/${name}`));
+      for (const [path, row] of cache.files)
+        if (path === "a") row.splice(1, 3, mtimeMs, ctimeMs, ino);
+      writeFileSync(
+        at(`cache/copies/${name}`),
+        JSON.stringify({ ...cache, writtenMs: Date.now() + 60_000 }),
+      );
+    }
+    assert.match((await get("quick")).stdout, /2 were up to date/);
+    assert.match((await get("quick", "--checksum")).stdout, /1 were up to date/);
+    assert.equal(read("quick-copy/a"), "a 1");
+  });
+
+  test("--trust-copy applies only the changes, and checks all if it cannot know them", async () => {
+    write("trusted", ["same", "changed", "gone", "linked/a", "kind"]);
+    await publish("trusted");
+    const update = (...flags: string[]) => get("trusted", "--trust-copy", ...flags);
+    assert.match((await update()).stderr, /no complete earlier run/);
+    for (const path of ["gone", "linked", "kind"])
+      rmSync(at(`trusted/${path}`), { recursive: true });
+    write("trusted", ["changed", "kind/below"], "2");
+    await publish("trusted", "--delete");
+    write("trusted-copy", ["same"], "local edit");
+    write("outside", ["a"]);
+    rmSync(at("trusted-copy/linked"), { recursive: true });
+    symlinkSync(at("outside"), at("trusted-copy/linked"));
+    assert.match((await update("--delete")).stdout, /verified 2 changed files.*deleted 2 files/s);
+    const texts = ["trusted-copy/same", "trusted-copy/kind/below", "outside/a"].map(read);
+    assert.deepEqual(texts, ["same local edit", "kind/below 2", "a 1"]);
+
+    rmSync(at("trusted/changed"));
+    await publish("trusted", "--delete");
+    assert.match((await update()).stdout, /kept 1 files/);
+    assert.match((await update("--delete")).stderr, /an earlier run kept files/);
+    assert.ok(!existsSync(at("trusted-copy/changed")));
+
+    write("trusted", ["blocked"]);
+    await publish("trusted");
+    write("trusted-copy", ["blocked/a"]);
+    assert.match((await update()).stderr, /UNSAFE_TARGET/);
+    assert.match((await update("--delete")).stderr, /no complete earlier run/);
+    await net.must("verify", at("trusted-copy"), "trusted");
+  });
+});
