@@ -434,6 +434,16 @@ const stories: readonly Story[] = [
     consensus: "dag",
     steps: ["publish", "one client sends many expensive requests"],
   },
+  {
+    says: "a copy follows listed changes across an epoch, beside a lying relay",
+    consensus: "dag",
+    steps: [
+      "listed paths are published, and a copy follows",
+      "end the epoch",
+      "other writers fetch while an upload goes on",
+      "listed paths are published, and a copy follows",
+    ],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */
