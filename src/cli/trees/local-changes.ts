@@ -1,13 +1,14 @@
 // Finds what `publish` has to change: by a walk of the directory, or from a list of paths.
 
 import { existsSync, readdirSync } from "node:fs";
-import { join, posix } from "node:path";
+import { join, posix, resolve } from "node:path";
 import {
   countLeaves,
   type LocalLeaf,
   LocalPaths,
   listedDifferences,
   type MirrorClient,
+  NoHonestServerError,
   type Plan,
   ScanCache,
   scanDirectory,
@@ -111,8 +112,13 @@ async function compareListed(
     bar.stop(),
   );
   omissions.report(directory, options.strict === true);
-  const root = await client.rootOf(await head, tree);
+  const base = await head;
+  // Without a state, the tree would look empty, and a deletion would count as done.
+  if (base === undefined && listed.missing.length > 0)
+    throw new NoHonestServerError("the newest state", client.lies, ["see: smalti status"]);
+  const root = await client.rootOf(base, tree);
   const { differences, unknown } = await listedDifferences(client, root, listed);
+  refuseWrongBase(directory, unknown);
   noteSkipped(
     `it is neither in ${directory} nor in the tree; list paths relative to that directory`,
     unknown,
@@ -129,6 +135,20 @@ async function compareListed(
     signedPaths: () => [...listed.local.keys(), ...neighboursOfSignatures(directory, differences)],
     countFiles: async (_, enough) => (root === undefined ? 0 : countLeaves(client, root, enough)),
   };
+}
+
+/** Refuses paths that are absolute or begin with the directory, as `find DIR` prints them. */
+function refuseWrongBase(directory: string, unknown: readonly string[]): void {
+  const prefix = join(resolve(directory), "/");
+  const isInside = (file: string): boolean => file.startsWith(prefix) && existsSync(file);
+  const path = unknown.find(
+    (one) => [resolve(one), `/${one}`].some(isInside) && !existsSync(join(prefix, one)),
+  );
+  if (path === undefined) return;
+  throw new ConfigError(
+    "USAGE",
+    `the listed path ${JSON.stringify(path)} includes the directory ${directory}; list paths relative to it, as "find ." prints them there`,
+  );
 }
 
 function noteSkipped(reason: string, [first, ...others]: readonly string[]): void {

@@ -1,7 +1,7 @@
 // Brings a local directory up to date with a directory of a tree, for `get`.
 
-import { rm, rmdir } from "node:fs/promises";
-import { join } from "node:path";
+import { realpath, rm, rmdir } from "node:fs/promises";
+import { join, resolve } from "node:path";
 import {
   CopyRecord,
   type CopyState,
@@ -60,29 +60,40 @@ interface Work {
 /** Downloads what a directory lacks, and with `--delete` removes what it has too much. */
 export async function updateDirectory(copy: Copy, options: CopyFlags): Promise<CopyReport> {
   const { client, root, directory } = copy;
-  const caches = join(homeDirectory(options), "cache", "copies");
-  const record = await CopyRecord.open(caches, directory);
-  const last = await record.read();
+  const caches = await cachesOutside(directory, options);
+  const record = caches === undefined ? undefined : new CopyRecord(caches, directory);
+  const last = record?.read();
   const changes = options.trustCopy === true ? await planChanges(copy, last, options) : undefined;
   const work = changes ?? (await planAll(copy));
   const { leaves, extraneous } = work;
   const isPartial = changes !== undefined;
-  const cache = isPartial ? undefined : await ScanCache.open(caches, directory);
-  // With --checksum the cache is renewed, but not believed.
-  const digests =
-    cache && options.checksum === true
-      ? { leafOf: () => undefined, noteFile: cache.noteFile.bind(cache) }
-      : cache;
+  const cache =
+    isPartial || caches === undefined ? undefined : await ScanCache.open(caches, directory);
+  const digests = options.checksum === true ? writeOnly(cache) : cache;
   if (options.delete === true) await checkDeletions(directory, work, options.maxDelete);
-  await record.clear();
+  record?.begin();
   if (options.delete === true) await deleteFiles(directory, extraneous);
   const { result, isPlain } = await download(client, leaves, { directory, cache: digests });
   const hasExtraneous =
     options.delete !== true &&
     (extraneous.length > 0 || (isPartial && last?.hasExtraneous === true));
+  if (isPlain) record?.finish({ root, hasExtraneous });
   // Without a writable home, the next run only takes longer.
-  await Promise.allSettled([cache?.save(), isPlain && record.write({ root, hasExtraneous })]);
+  await cache?.save().catch(() => undefined);
   return { result, extraneous, isPartial };
+}
+
+/** Returns a cache that is renewed, but not believed. */
+function writeOnly(cache: ScanCache | undefined): Parameters<typeof updateCopy>[2]["cache"] {
+  return cache && { leafOf: () => undefined, noteFile: cache.noteFile.bind(cache) };
+}
+
+/** Returns the directory for the records, unless it is in the copy, where the tree could replace or delete them. */
+async function cachesOutside(directory: string, options: CopyFlags): Promise<string | undefined> {
+  const home = resolve(homeDirectory(options));
+  const caches = join(await realpath(home).catch(() => home), "cache", "copies");
+  const names = [directory, await realpath(directory)];
+  return names.some((name) => caches.startsWith(join(name, "/"))) ? undefined : caches;
 }
 
 /** Writes files with a progress bar. */
@@ -113,7 +124,8 @@ async function planChanges(
 ): Promise<Work | undefined> {
   const giveUp = (reason: string): undefined =>
     void printStderr(`checking the whole copy, since ${reason}`);
-  if (last === undefined) return giveUp("no complete earlier run is on record");
+  if (last === undefined)
+    return giveUp("no complete earlier run is on record for its current state");
   if (last.hasExtraneous && options.delete === true)
     return giveUp("an earlier run kept files that are not in the tree");
   const differences = await fetchDifferences(client, { before: last.root, after: root }).catch(

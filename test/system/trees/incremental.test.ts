@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import {
   existsSync,
   mkdirSync,
@@ -10,8 +11,10 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { CopyRecord } from "../../../src/app/client/trees/index.ts";
 import { main } from "../../support/cli.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 
@@ -132,18 +135,18 @@ describe("commands whose cost follows the change", () => {
   });
 
   test("--trust-copy applies only the changes, and checks all if it cannot know them", async () => {
-    write("trusted", ["same", "changed", "gone", "linked/a", "kind"]);
+    write("trusted", ["same", "changed", "gone", "sub/linked/a", "sub/stays", "kind"]);
     await publish("trusted");
     const update = (...flags: string[]) => get("trusted", "--trust-copy", ...flags);
     assert.match((await update()).stderr, /no complete earlier run/);
-    for (const path of ["gone", "linked", "kind"])
+    for (const path of ["gone", "sub/linked", "kind"])
       rmSync(at(`trusted/${path}`), { recursive: true });
     write("trusted", ["changed", "kind/below"], "2");
     await publish("trusted", "--delete");
     write("trusted-copy", ["same"], "local edit");
     write("outside", ["a"]);
-    rmSync(at("trusted-copy/linked"), { recursive: true });
-    symlinkSync(at("outside"), at("trusted-copy/linked"));
+    rmSync(at("trusted-copy/sub/linked"), { recursive: true });
+    symlinkSync(at("outside"), at("trusted-copy/sub/linked"));
     assert.match((await update("--delete")).stdout, /verified 2 changed files.*deleted 2 files/s);
     const texts = ["trusted-copy/same", "trusted-copy/kind/below", "outside/a"].map(read);
     assert.deepEqual(texts, ["same local edit", "kind/below 2", "a 1"]);
@@ -154,11 +157,77 @@ describe("commands whose cost follows the change", () => {
     assert.match((await update("--delete")).stderr, /an earlier run kept files/);
     assert.ok(!existsSync(at("trusted-copy/changed")));
 
-    write("trusted", ["blocked"]);
+    write("trusted", ["sub/blocked"]);
     await publish("trusted");
-    write("trusted-copy", ["blocked/a"]);
+    write("trusted-copy", ["sub/blocked/a"]);
     assert.match((await update()).stderr, /UNSAFE_TARGET/);
     assert.match((await update("--delete")).stderr, /no complete earlier run/);
     await net.must("verify", at("trusted-copy"), "trusted");
+  });
+
+  test("a list of deletions fails without a server, and one from find DIR is refused", async () => {
+    write("based", ["a"]);
+    const closed = createServer();
+    await once(
+      closed.on("connection", (socket) => socket.destroy()).listen(0, "127.0.0.1"),
+      "listening",
+    );
+    const url = `http://127.0.0.1:${(closed.address() as AddressInfo).port}`;
+    const { stderr } = await publishListed("based", "gone", "--delete", "--from", url);
+    closed.close();
+    assert.match(stderr, /NO_SERVER/);
+    assert.match((await publishListed("based", at("based/a"))).stderr, /includes the directory/);
+  });
+
+  test("--trust-copy checks all after a run with another home, and after a restart", async () => {
+    write("moved", ["d/a"]);
+    const { height } = JSON.parse(await publish("moved", "-o", "json"));
+    write("moved", ["d/a"], "2");
+    await publish("moved");
+    await get("moved");
+    await get(
+      "moved",
+      "--height",
+      `${height}`,
+      "--home",
+      at("other"),
+      "--genesis",
+      at("genesis.json"),
+    );
+    assert.equal(read("moved-copy/d/a"), "d/a 1");
+    await get("moved", "--trust-copy");
+    assert.equal(read("moved-copy/d/a"), "d/a 2");
+
+    // A power cut empties a file that was not synced.
+    writeFileSync(at("moved-copy/d/a"), "");
+    for (const name of readdirSync(at("cache/copies")).filter((one) => one.startsWith("copy-"))) {
+      const record = JSON.parse(read(`cache/copies/${name}`));
+      const bootMs = record.bootMs - 60_000;
+      writeFileSync(at(`cache/copies/${name}`), JSON.stringify({ ...record, bootMs }));
+    }
+    await get("moved", "--trust-copy");
+    assert.equal(read("moved-copy/d/a"), "d/a 2");
+  });
+
+  test("downloads that overlap record no version", async () => {
+    write("shared", ["a"]);
+    await publish("shared");
+    await get("shared");
+    const open = () => new CopyRecord(at("cache/copies"), at("shared-copy"));
+    const slow = open();
+    const state = slow.read();
+    assert.ok(state);
+    slow.begin();
+    assert.equal((await get("shared")).code, 0);
+    assert.equal(open().read(), undefined);
+    slow.finish(state);
+    assert.equal(open().read(), undefined);
+  });
+
+  test("get writes no record into the copy", async () => {
+    write("housed", ["a"]);
+    await publish("housed");
+    await get("housed", "--home", at("housed-copy/home"), "--genesis", at("genesis.json"));
+    assert.deepEqual(readdirSync(at("housed-copy")), ["a"]);
   });
 });

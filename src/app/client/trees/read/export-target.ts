@@ -214,7 +214,8 @@ function lstatIfAny(path: string): Stats | undefined {
   }
 }
 
-function isAlive(pid: number): boolean {
+/** Whether a process exists. */
+export function isAlive(pid: number): boolean {
   try {
     return process.kill(pid, 0);
   } catch (error) {

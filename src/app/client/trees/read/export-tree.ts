@@ -26,7 +26,8 @@ interface ExportProgress {
   readonly onBytes?: (done: number) => void;
 }
 
-const defaultPartDirectory = ".smalti-part";
+/** Name of the directory for unfinished files, unless the tree has that name. */
+export const defaultPartDirectory = ".smalti-part";
 /** With fewer medium files, a shared response saves less than resuming an interrupted download can. */
 const mediumFilesMin = 4;
 /** Files that are written at once. One at a time, the trips to the thread pool take longer than the download. */
