@@ -1,11 +1,11 @@
 // Finds what `publish` has to change: by a walk of the directory, or from a list of paths.
 
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join, posix, resolve } from "node:path";
 import {
   countLeaves,
+  fetchDescents,
   type LocalLeaf,
-  LocalPaths,
   listedDifferences,
   type MirrorClient,
   NoHonestServerError,
@@ -16,7 +16,8 @@ import {
   type VerifiedHead,
 } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { type Difference, isSignature } from "../../core/mirror/index.ts";
+import type { Digest } from "../../core/base/index.ts";
+import { type Difference, isSignature, signedFile } from "../../core/mirror/index.ts";
 import { type CommonOptions, homeDirectory } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
@@ -48,7 +49,7 @@ export interface LocalChanges {
   readonly differences: readonly Difference[];
   readonly cache: ScanCache | undefined;
   readonly omissions: Omissions;
-  /** Returns the local paths for which the writers may generate a signature that is among the differences. */
+  /** Returns the paths for which the writers may generate a signature that is among the differences. */
   readonly signedPaths: () => Iterable<string>;
   /** Returns the number of files in the tree, or a lower bound of at least `enough`. */
   readonly countFiles: (plan: Plan, enough: number) => Promise<number>;
@@ -127,12 +128,13 @@ async function compareListed(
     "the files in a directory count only if they are listed",
     withoutParents(listed.directories, paths),
   );
+  const unlisted = root === undefined ? [] : await unchangedSignedFiles(client, root, differences);
   return {
     local: listed.local,
     differences,
     cache: undefined,
     omissions,
-    signedPaths: () => [...listed.local.keys(), ...neighboursOfSignatures(directory, differences)],
+    signedPaths: () => [...listed.local.keys(), ...unlisted],
     countFiles: async (_, enough) => (root === undefined ? 0 : countLeaves(client, root, enough)),
   };
 }
@@ -165,19 +167,17 @@ function withoutParents(
   return directories.filter((path) => !parents.has(path));
 }
 
-/** Returns the local paths beside changed signatures. The file that one belongs to need not be listed. */
-function neighboursOfSignatures(
-  directory: string,
+/** Returns the files of the tree that stay while their signature would change. They need not be in the directory. */
+async function unchangedSignedFiles(
+  client: MirrorClient,
+  root: Digest,
   differences: readonly Difference[],
-): readonly string[] {
-  const parents = new Set(
-    differences.filter(({ path }) => isSignature(path)).map(({ path }) => posix.dirname(path)),
-  );
-  return [...parents].flatMap((parent) => {
-    const isThere =
-      new LocalPaths(directory).stat(parent)?.isDirectory() === true || parent === ".";
-    return isThere
-      ? readdirSync(join(directory, parent)).map((name) => posix.join(parent, name))
-      : [];
-  });
+): Promise<readonly string[]> {
+  const changed = new Set(differences.map(({ path }) => path));
+  const paths = [...changed]
+    .filter(isSignature)
+    .map(signedFile)
+    .filter((path) => !changed.has(path));
+  const descents = await fetchDescents(client, root, paths);
+  return paths.filter((path) => descents.get(path)?.entry?.kind === "file");
 }

@@ -164,6 +164,7 @@ export {
   type SigningRule,
   signatureFilePaths,
   signatureForms,
+  signedFile,
   signingRules,
   unsignedNarinfo,
   writeRule,

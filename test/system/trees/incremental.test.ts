@@ -17,6 +17,7 @@ import { after, before, describe, test } from "node:test";
 import { CopyRecord } from "../../../src/app/client/trees/index.ts";
 import { main } from "../../support/cli.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
+import { whenAll } from "../../support/scope.ts";
 
 describe("commands whose cost follows the change", () => {
   let net: Net;
@@ -175,7 +176,7 @@ describe("commands whose cost follows the change", () => {
     const url = `http://127.0.0.1:${(closed.address() as AddressInfo).port}`;
     const { stderr } = await publishListed("based", "gone", "--delete", "--from", url);
     closed.close();
-    assert.match(stderr, /NO_SERVER/);
+    assert.match(stderr, /no server could provide the newest state/);
     assert.match((await publishListed("based", at("based/a"))).stderr, /includes the directory/);
   });
 
@@ -223,6 +224,29 @@ describe("commands whose cost follows the change", () => {
     slow.finish(state);
     assert.equal(open().read(), undefined);
   });
+
+  test(
+    "a list cannot replace the writers' signature of a file that is only in the tree",
+    whenAll,
+    async (t) => {
+      const signing = await startNet({ writers: 4, readers: 0 });
+      t.after(() => signing.stop());
+      await signing.must("key", "create", "k");
+      await signing.must("key", "sign", "k", "signed/*.iso", "--as", "minisign");
+      write("signed", ["a.iso"]);
+      await signing.must("publish", at("signed"), "signed");
+      write("staged", ["a.iso.minisig"]);
+      writeFileSync(at("list"), "a.iso.minisig");
+      const stdout = await signing.must(
+        "publish",
+        at("staged"),
+        "signed",
+        "--files-from",
+        at("list"),
+      );
+      assert.match(stdout, /nothing to publish/);
+    },
+  );
 
   test("get writes no record into the copy", async () => {
     write("housed", ["a"]);

@@ -73,7 +73,7 @@ export {
   quorumOf,
   ServerPool,
 } from "./read/server-pool.ts";
-export { countLeaves, fetchDifferences } from "./read/tree-queries.ts";
+export { countLeaves, fetchDescents, fetchDifferences } from "./read/tree-queries.ts";
 export { type ClockReading, type HostClock, readClocks } from "./trust/clock-reading.ts";
 export { EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
 export { fetchHops, type VerifiedHop } from "./trust/epochs.ts";

@@ -107,7 +107,7 @@ export function isCovered({ path: pattern }: Pick<SigningRule, "path">, path: st
 }
 
 /** The file to which a signature belongs. */
-const signedFile = (path: string): string =>
+export const signedFile = (path: string): string =>
   path.endsWith("InRelease")
     ? `${path.slice(0, -"InRelease".length)}Release`
     : path.slice(0, path.lastIndexOf("."));
