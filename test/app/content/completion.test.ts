@@ -39,3 +39,27 @@ test("a host that joined by snapshot pauses while no source has a file", async (
   assert.equal(rounds, 1);
   assert.match(errors.join(), /no host has 1 files of height 5/);
 });
+
+test("heights that are executed while the current one is in transit are prefetched, two at most", async () => {
+  const records = [1, 2, 3, 4].map((height) => ({ height, changes: `list ${height}` }));
+  const prefetched: string[] = [];
+  let newest = 1;
+  const completion = new Completion({
+    state: { get: () => undefined },
+    archive: { height: (height: number) => (height <= newest ? records[height - 1] : undefined) },
+    fetcher: {
+      complete: () => new Promise(() => undefined),
+      prefetch: async ({ digest }: { digest: string }) => void prefetched.push(digest),
+    },
+    retainer: { needAt: () => undefined },
+    fileLookup: () => () => undefined,
+    whenDecrypted: () => Promise.resolve(),
+    newest: () => newest,
+    retry: (_: string, work: () => Promise<void>) => work(),
+  } as never);
+  for (; newest <= records.length; newest++) {
+    completion.advance();
+    await new Promise((done) => setImmediate(done));
+  }
+  assert.deepEqual(prefetched, ["list 2", "list 3"]);
+});

@@ -35,6 +35,8 @@ export class Completion {
   readonly #deps: CompletionDeps;
   #height: number;
   #running: Promise<void> | undefined;
+  /** Whether the content of the next height is being fetched. */
+  #isFetching = false;
   /** The newest height that a look-ahead has covered. */
   #lookedAheadTo = 0;
   /** The running look-ahead, and the first height that it covers. */
@@ -55,6 +57,8 @@ export class Completion {
 
   /** Starts to fetch the content of new heights, unless that is in progress. */
   advance(): void {
+    // Later heights are often executed while the content of the current one is in transit.
+    if (this.#isFetching) this.#fetchAhead();
     this.#running ??= this.#deps
       .retry("complete a height", () => this.#run())
       .finally(() => {
@@ -158,20 +162,26 @@ export class Completion {
     }
   }
 
+  #fetchAhead(): void {
+    this.#lookAhead();
+    this.#prefetchNext();
+  }
+
   async #run(): Promise<void> {
     const { archive, fetcher, retainer } = this.#deps;
     await this.#completeAfterSnapshot();
     while (!fetcher.isStopped) {
       const record = archive.height(this.#height + 1);
       if (record === undefined) return;
-      this.#lookAhead();
-      this.#prefetchNext();
+      this.#fetchAhead();
       if (record.changes !== undefined) {
         const ref = { digest: record.changes, bytes: record.changesBytes };
         const before = this.#deps.fileLookup(archive.height(this.#height)?.trees);
         const need = retainer.needAt(record.height);
         await this.#whenFetchable(record);
-        if (!(await fetcher.complete(ref, { before, need }))) return;
+        this.#isFetching = true;
+        const completing = fetcher.complete(ref, { before, need });
+        if (!(await completing.finally(() => (this.#isFetching = false)))) return;
       }
       this.#markComplete(record.height, record.changes);
     }

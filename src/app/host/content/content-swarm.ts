@@ -14,7 +14,7 @@ import { TakenPieces } from "./taken-pieces.ts";
 const bytesPerSource = 16 * 1024 * 1024;
 /** Rounds in progress at once while the sources offer full shares. One fills the link while the other starts or ends. */
 const overlappingRounds = 2;
-/** Parts requested from one source at a time, if the link has room. */
+/** Parts requested from one source at a time, on a fast link. */
 const concurrentParts = 2;
 /** Interval at which a round that waits for room on the link checks again, milliseconds. */
 const roomPollMs = 200;
@@ -235,7 +235,7 @@ export class ContentSwarm {
     let succeeded =
       wholeBlobs.length === 0 || ((await fetch(source, wanted, signal)) && wanted.size === 0);
     const parts = pieces.flatMap(({ part }) => part ?? []);
-    await forEachConcurrent(parts, this.load.hasRoom ? concurrentParts : 1, async (part) => {
+    await forEachConcurrent(parts, this.load.isFast ? concurrentParts : 1, async (part) => {
       if (succeeded && !(await fetchPart(source, part, signal))) succeeded = false;
     });
     this.#ranking.record(source, succeeded ? "ok" : "failed");

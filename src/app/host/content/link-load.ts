@@ -24,6 +24,11 @@ export class LinkLoad {
     return this.rounds === 0 || bytesPerMs >= (this.rounds + 1) * bytesPerMsAndRound;
   }
 
+  /** Whether the link is fast enough for several requests to each source. */
+  get isFast(): boolean {
+    return this.#recentBytes / averageMs >= 2 * bytesPerMsAndRound;
+  }
+
   get #recentBytes(): number {
     return this.#bytes * Math.exp(Math.min(0, this.#atMs - performance.now()) / averageMs);
   }
