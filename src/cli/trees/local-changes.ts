@@ -114,8 +114,8 @@ async function compareListed(
   );
   omissions.report(directory, options.strict === true);
   const base = await head;
-  // Without a state, the tree would look empty, and a deletion would count as done.
-  if (base === undefined && listed.missing.length > 0)
+  // Without a state, the tree would look empty, and a deletion would count as done. A first update needs none.
+  if (base === undefined && listed.missing.length > 0 && listed.local.size === 0)
     throw new NoHonestServerError("the newest state", client.lies, ["see: smalti status"]);
   const root = await client.rootOf(base, tree);
   const { differences, unknown } = await listedDifferences(client, root, listed);

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
+import { until } from "../../support/until.ts";
 
 test("pipelined requests run a bounded number at a time, and all are answered", async () => {
   const server = configureServer();
@@ -36,7 +37,9 @@ test("pipelined requests run a bounded number at a time, and all are answered", 
     const body = "x".repeat(300_000);
     socket.write(`PUT /body HTTP/1.1\r\nHost: a\r\nContent-Length: ${body.length}\r\n`);
     socket.write(`Content-Type: application/vnd.smalti.stream\r\n\r\n${body}`);
-    await sleep(300);
+    await until(() => begun.length >= limits.httpPipelinedMax, 60_000, "the requests have begun");
+    // Any further request would begin now.
+    await sleep(100);
     assert.equal(begun.length, limits.httpPipelinedMax);
     for (let i = 0; i < 2000 && answers() < asked + 1; i++) {
       begun.shift()?.();

@@ -137,7 +137,7 @@ describe("bulk downloads", () => {
     await writeFile(join(directory, ".smalti-part", digest), bytes.subarray(0, 1000));
     const host = await mirror(medium);
     await exportAndCompare(clientOf(host));
-    assert.deepEqual(host.requests, ["POST", "POST", "GET bytes=1000-"]);
+    assert.deepEqual(host.requests, ["POST", "POST", `GET bytes=1000-${bytes.length - 1}`]);
   });
 
   test("a consumer that stops ends the download, and no server is blamed", async () => {

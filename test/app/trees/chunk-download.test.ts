@@ -173,6 +173,12 @@ describe("a download from several distant servers", () => {
     assert.ok(total() - content.length <= 32 * 24 * chunk);
   });
 
+  test("a request is short until all servers are measured", () => {
+    const shares = new SourceShares();
+    shares.begin("first")(100 * chunk, 1000);
+    assert.deepEqual(shares.next(["first", "second"], 1000), { server: "first", chunks: 4 });
+  });
+
   test("each server has one request, sized by its speed, and a very slow one has none", () => {
     const shares = new SourceShares();
     const rates = { crawling: 0.25, slow: 1, fast: 3 };

@@ -3,6 +3,7 @@ import {
   constants,
   createReadStream,
   lstatSync,
+  mkdirSync,
   readFileSync,
   readlinkSync,
   type Stats,
@@ -58,9 +59,10 @@ export class Target {
   }
 
   /** Path in the private directory for unfinished files. Refuses anything else that has its name. */
-  async #partPath(name: string): Promise<string> {
-    const stat = await lstat(this.#partDirectory).catch(() => undefined);
-    if (stat === undefined) await mkdir(this.#partDirectory, { mode: 0o700, recursive: true });
+  #partPath(name: string): string {
+    // Synchronous, so that concurrent writes do not both try to create it.
+    const stat = lstatIfAny(this.#partDirectory);
+    if (stat === undefined) mkdirSync(this.#partDirectory, { mode: 0o700 });
     else if (
       !stat.isDirectory() ||
       (process.getuid !== undefined && stat.uid !== process.getuid())
@@ -73,7 +75,7 @@ export class Target {
   /** Whether the file system distinguishes names that differ only in case, Unicode form or invisible characters. */
   async distinguishesNames(): Promise<boolean> {
     const name = `probe-${process.pid}-\u00e9`;
-    const probe = await this.#partPath(name);
+    const probe = this.#partPath(name);
     const others = [name.toUpperCase(), name.normalize("NFD"), name.replace("b", "b\u200b")].map(
       (other) => join(this.#partDirectory, other),
     );
@@ -154,18 +156,22 @@ export class Target {
   }
 
   async write(path: string, bytes: Uint8Array, file: File): Promise<void> {
-    const temporary = await this.#partPath(`small-${process.pid}-${this.#writes++}`);
+    const temporary = this.#partPath(`small-${process.pid}-${this.#writes++}`);
     const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW;
     const create = (): Promise<FileHandle> =>
       open(temporary, flags, file.executable ? 0o755 : 0o644);
     const handle = await create().catch(() => rm(temporary, { force: true }).then(create));
-    try {
+    const fill = async (): Promise<void> => {
       await handle.writeFile(bytes);
       if (bytes.length > limits.packedBlobBytesMax) await handle.sync();
-    } finally {
-      await handle.close();
+    };
+    try {
+      await fill().finally(() => handle.close());
+      await this.#finish(path, temporary, file);
+    } catch (error) {
+      await rm(temporary, { force: true });
+      throw error;
     }
-    await this.#finish(path, temporary, file);
   }
 
   /** Returns the names of the unfinished files. That of an interrupted download is its digest. */
@@ -178,7 +184,7 @@ export class Target {
     { client, path, file }: { client: MirrorClient; path: string; file: File },
     onBytes: (offset: number) => void,
   ): Promise<void> {
-    const temporary = await this.#partPath(file.digest);
+    const temporary = this.#partPath(file.digest);
     const stats = await lstat(temporary).catch(() => undefined);
     // Resume only into a regular file with a single name: a hard link may be another user's file.
     if (stats !== undefined && (!stats.isFile() || stats.nlink !== 1))

@@ -8,6 +8,8 @@ const requestsMax = 8;
  * a queue on the path, after which TCP is slower for seconds.
  */
 const requestMs = 8000;
+/** Chunks of one request while some server is not measured yet. */
+const unsettledChunksMax = 4;
 /** A server that needs more than `chunkMs` milliseconds for a chunk is left out if another is `factor` times as fast. */
 const leftOut = { chunkMs: 2000, factor: 4 };
 
@@ -45,7 +47,9 @@ export class SourceShares {
       (rate * requestMs) / limits.blobChunkBytes,
       (remaining * rate) / totalRate,
     );
-    return { server, chunks: Math.ceil(chunks) };
+    // Its rate will fall once the others share the link, and a long request would then be dropped as too slow.
+    const isSettled = useful.every((other) => other.rate !== undefined);
+    return { server, chunks: Math.ceil(isSettled ? chunks : Math.min(chunks, unsettledChunksMax)) };
   }
 
   /** Records the start of a request. Returns a function that records its end, with its bytes and milliseconds. */

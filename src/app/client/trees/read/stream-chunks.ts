@@ -15,8 +15,8 @@ const ahead = { min: 4, shared: 192 };
 const requestShareMax = 1 / 6;
 /** Interval at which the consumer looks for its chunk without being notified, milliseconds. */
 const recheckMs = 60_000;
-/** The number of downloads in progress. Bound: one weak entry per pool. */
-const downloads = new WeakMap<ServerPool, { count: number }>();
+/** The downloads in progress, and the chunks that they are ahead together. Bound: one weak entry per pool. */
+const downloads = new WeakMap<ServerPool, { count: number; chunks: number }>();
 
 /** Bytes `start` to before `end` of a file whose verified chunk list is `list`. */
 export interface ChunkRange {
@@ -65,7 +65,7 @@ async function* fetchInOrder(
   const [shares, changed, cancel] = [new SourceShares(), new Notifier(), new AbortController()];
   const { signal } = cancel;
   setMaxListeners(0, signal);
-  const concurrent = downloads.get(pool) ?? { count: 0 };
+  const concurrent = downloads.get(pool) ?? { count: 0, chunks: 0 };
   downloads.set(pool, concurrent);
   const arrived = new Map<number, Uint8Array>();
   const last = Math.ceil(end / limits.blobChunkBytes);
@@ -92,7 +92,9 @@ async function* fetchInOrder(
     const isIdle = due + arrived.size === next;
     if (sources.length === 0)
       return isIdle && arrived.size <= ahead.min ? { chunks: ahead.min } : undefined;
-    const aheadMax = Math.max(ahead.min, ahead.shared / concurrent.count);
+    // Downloads that began earlier may still hold a larger share.
+    const free = ahead.shared - (concurrent.chunks - (next - due));
+    const aheadMax = Math.max(ahead.min, Math.min(free, ahead.shared / concurrent.count));
     const share =
       next - due < aheadMax ? shares.next(sources, last - due - arrived.size) : undefined;
     const chunksMax = Math.max(2, Math.round(aheadMax * requestShareMax));
@@ -103,6 +105,7 @@ async function* fetchInOrder(
       const count = Math.min(share.chunks, last - next);
       request(next, count, share.server).catch((error: unknown) => cancel.abort(error));
       next += count;
+      concurrent.chunks += count;
     }
   };
   concurrent.count++;
@@ -115,11 +118,13 @@ async function* fetchInOrder(
         await changed.next(recheckMs, signal);
       } else {
         arrived.delete(due++);
+        concurrent.chunks--;
         yield bytes;
       }
     }
   } finally {
     concurrent.count--;
+    concurrent.chunks -= next - due;
     // A complete response ends by itself, and its connection stays open.
     if (due < last) cancel.abort();
   }
