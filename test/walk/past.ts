@@ -444,6 +444,20 @@ const stories: readonly Story[] = [
       "listed paths are published, and a copy follows",
     ],
   },
+  {
+    says: "a resharing ends while a writer is down, and nothing is ordered afterwards",
+    consensus: "dag",
+    lie: "corrupt",
+    seed: 12,
+    steps: [
+      { name: "the writers sign a file", seed: 806044107 },
+      { name: "lose two writers, and refound the network", seed: 911926193 },
+      { name: "set a register", seed: 193701615 },
+      { name: "the writers make a key", seed: 729272955 },
+      { name: "stop a writer", seed: 874699918 },
+      { name: "end the epoch", seed: 416520266 },
+    ],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

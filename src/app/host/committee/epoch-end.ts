@@ -79,6 +79,8 @@ export class EpochEnd implements Service {
   start(): void {
     void every(pollEveryMs, this.#stop.signal, () => {
       this.#endIfExpired();
+      // A resharing may end while an erasure is in progress, and no later message then triggers another.
+      this.#eraseIfDue();
       void this.#findLaterEpoch();
     });
     this.poll();
@@ -101,10 +103,13 @@ export class EpochEnd implements Service {
       void this.#logFailure("announce keys for the next epoch", () => this.#announceKeys());
       void this.#logFailure("end the epoch", () => this.#endAfterTimeout(endingMs));
     }
-    if (hasCertified(this.#deps.network, this.#deps.heads) && !this.#isErasing) {
-      this.#isErasing = true;
-      void this.#logFailure("erase the keys of the last epoch", () => this.#erase());
-    }
+    this.#eraseIfDue();
+  }
+
+  #eraseIfDue(): void {
+    if (this.#isErasing || !hasCertified(this.#deps.network, this.#deps.heads)) return;
+    this.#isErasing = true;
+    void this.#logFailure("erase the keys of the last epoch", () => this.#erase());
   }
 
   #advance(): void {
@@ -168,7 +173,7 @@ export class EpochEnd implements Service {
     const { epoch } = network;
     const { erased, isKeeping } = await eraseUnneededKeys({ ...this.#deps, role: this.#writer });
     if (erased > 0) log.info({ epoch, files: erased }, "erased the keys of earlier epochs");
-    // A resharing is still in progress. Its messages are ordered, which triggers another poll.
+    // A resharing is still in progress, so a later poll tries again.
     if (isKeeping) {
       this.#isErasing = false;
       return;
