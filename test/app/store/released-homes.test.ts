@@ -34,6 +34,12 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false } of 
       const isOut = async (): Promise<boolean> =>
         (await run("cat", "later/secret.txt", ...state())).stdout === "not yet\n";
       await until(isOut, 30_000, "the release appears");
+      // One height releases it, and the next removes its encrypted copy.
+      await until(
+        () => writer.status().height >= expected.height + 2,
+        30_000,
+        "the copy is removed",
+      );
       const kept = await fetch(`${writer.http}/@${expected.height}/later/secret.txt`);
       assert.equal(kept.status, 404);
       const { height, stateDigest } = writer.status();

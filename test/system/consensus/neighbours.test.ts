@@ -23,8 +23,11 @@ describe("more readers than the writers have places for followers", () => {
 
   before(async () => {
     process.env["SMALTI_MIRROR_PLACES"] = "1";
+    // A rate limit keeps hosts out of relay chains, so that all content goes through the swarm.
+    process.env["SMALTI_REPLICATION_BWLIMIT_IN"] = "10G";
     net = await startNet({ writers: 4, readers: 6 });
     delete process.env["SMALTI_MIRROR_PLACES"];
+    delete process.env["SMALTI_REPLICATION_BWLIMIT_IN"];
   });
   after(() => net.stop());
 
