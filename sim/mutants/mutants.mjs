@@ -1887,7 +1887,7 @@ export const mutants = [
     says: "a client stays with a server that drips",
   },
   {
-    file: "app/client/trees/publish/publish.js",
+    file: "app/client/trees/publish/submit.js",
     find: "++submissions > trust.network.faults.f",
     put: "++submissions > 0",
     says: "a writer that keeps an upload delays its publisher for two minutes",

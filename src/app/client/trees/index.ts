@@ -42,17 +42,9 @@ export {
 } from "./publish/plan.ts";
 export { certifiedPolicy, fetchPolicy } from "./publish/policy-version.ts";
 export { refuseSecret, refuseSecretFiles } from "./publish/private-keys.ts";
-export {
-  ApprovalNeededError,
-  ConflictError,
-  changePublisher,
-  fetchNewestReceipt,
-  fetchReceipt,
-  type Published,
-  publishChanges,
-  RefusedError,
-  resubmit,
-} from "./publish/publish.ts";
+export { changePublisher, publishChanges, resubmit } from "./publish/publish.ts";
+export { ApprovalNeededError, ConflictError, RefusedError } from "./publish/publish-errors.ts";
+export { fetchNewestReceipt, fetchReceipt, type Published } from "./publish/receipts.ts";
 export { renamedBases } from "./publish/renamed-bases.ts";
 export { ScanCache } from "./publish/scan-cache.ts";
 export { shareRecipients } from "./publish/share-keys.ts";

@@ -30,7 +30,8 @@ import { fileChangedError, toLocalTreeError } from "./local-error.ts";
 import { type LocalLeaf, scanDirectory } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
-import { type Published, publishChanges } from "./publish.ts";
+import { publishChanges } from "./publish.ts";
+import type { Published } from "./receipts.ts";
 import { shareRecipients } from "./share-keys.ts";
 import type { PublishProgress } from "./upload-progress.ts";
 

@@ -1,12 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
-import {
-  CodedError,
-  compareText,
-  type Digest,
-  runToEnd,
-  toBase64,
-} from "../../../../core/base/index.ts";
+import { compareText, type Digest, runToEnd } from "../../../../core/base/index.ts";
 import type { Signer } from "../../../../core/crypto/index.ts";
 import {
   type Change,
@@ -18,104 +11,21 @@ import {
   signUpdate,
   type UpdateSource,
 } from "../../../../core/mirror/index.ts";
-import { type Trust, type VerifiedReceipt, verifyReceipt } from "../../../../core/proof/index.ts";
-import {
-  call,
-  changePolicyEndpoint,
-  newestUpdateEndpoint,
-  updateStatusEndpoint,
-  urlAt,
-} from "../../../shared/api/index.ts";
-import {
-  fanOut,
-  linkedAbort,
-  minBytesPerMs,
-  OrderedSelector,
-  ServerError,
-} from "../../../shared/http/index.ts";
-import { agreedRefusal, requestAny, sortByResponsiveness } from "../read/any-server.ts";
-import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
+import type { Trust } from "../../../../core/proof/index.ts";
+import { call, changePolicyEndpoint } from "../../../shared/api/index.ts";
+import { sortByResponsiveness } from "../read/any-server.ts";
 import { EarlyFetches } from "./early-fetches.ts";
 import { findChanged, suggestsChange } from "./find-changed.ts";
 import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
 import { policyVersion } from "./policy-version.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
-import { type Replication, untilStalled } from "./replication.ts";
-import { settleTimeoutMs } from "./stepwise-upload.ts";
+import { ConflictError, RefusedError } from "./publish-errors.ts";
+import { agreementThreshold, type Published } from "./receipts.ts";
+import { submitWithFailover, type UpdateBytes } from "./submit.ts";
 import { Upload } from "./upload.ts";
 import { type PublishProgress, UploadProgress } from "./upload-progress.ts";
-import { NotWitnessedError, type WitnessStatus, waitForWitnesses } from "./witnesses.ts";
-
-/** Another publisher changed the same paths first. Nothing of this update was applied. */
-export class ConflictError extends Error {
-  override readonly name = "ConflictError";
-  readonly code = "CONFLICT";
-  /** The conflicting paths. */
-  readonly paths: readonly string[];
-  constructor(tree: string, paths: readonly string[]) {
-    const lines = paths.slice(0, 10).map((path) => `\n  ${path}`);
-    const more = paths.length > lines.length ? `\n  … and ${paths.length - lines.length} more` : "";
-    super(
-      `another publisher changed ${paths.length} of these paths in "${tree}" first; nothing was applied:${lines.join("")}${more}\nlook at the newest state (smalti diff, smalti get), then publish again`,
-    );
-    this.paths = paths;
-  }
-}
-
-/** The update was ordered, and then refused for a reason other than a conflict. `code` is the outcome in upper case. */
-export class RefusedError extends Error {
-  override readonly name = "RefusedError";
-  readonly code: string;
-  constructor(outcome: string) {
-    super(`the update was ordered and refused: ${outcome}`);
-    this.code = outcome.toUpperCase().replaceAll("-", "_");
-  }
-}
-
-/** The update is ordered, and takes effect once other publishers have signed it too. */
-export class ApprovalNeededError extends Error {
-  override readonly name = "ApprovalNeededError";
-  readonly code = "APPROVAL_NEEDED";
-  /** The update's id, which the other publishers approve. */
-  readonly id: Digest;
-  /** Number of signatures still needed. */
-  readonly missing: number;
-  constructor(id: Digest, missing: number) {
-    super(
-      `${missing} more publisher${missing === 1 ? "" : "s"} must sign the update within a day: smalti publisher approve ${id.slice(0, 16)}`,
-    );
-    this.id = id;
-    this.missing = missing;
-  }
-}
-
-/** The result of a published update. */
-export interface Published {
-  /** The receipt as JSON. It can be verified offline with the genesis alone. */
-  readonly receipt: unknown;
-  /** What the receipt proves. */
-  readonly verified: VerifiedReceipt;
-  /** The writer that accepted the update. */
-  readonly writer: string;
-  /** Bytes of content sent, including those sent to writers that failed or were slow. */
-  readonly uploadedBytes: number;
-}
-
-type Settled = Omit<Published, "uploadedBytes">;
-
-const waitS = 20;
-/** Milliseconds between two requests, in case a writer ignores `wait`. */
-const receiptPollMs = 100;
-
-/**
- * A writer counts as slow once the receipt takes `factor` times as long as the submission, plus `extraMs` milliseconds.
- * It may be withholding the update or its content from the other writers. That is checked again every `everyMs`
- * milliseconds for as long as they fetch the content at the minimum rate.
- */
-const slowWriter = { factor: 4, extraMs: 3000, everyMs: 30_000 };
-/** Bytes of a change list that the slowest writer executes per millisecond. */
-const executedBytesPerMs = 100;
+import { type WitnessStatus, waitForWitnesses } from "./witnesses.ts";
 
 /**
  * Publishes changes through the first of `writers` that accepts them. If that writer fails or is slow, the same signed
@@ -226,12 +136,6 @@ function sizesOf(changes: readonly Change[]): ReadonlyMap<Digest, number> {
   return sizes;
 }
 
-/** Size of an update's change list, and of the list and the blobs together. */
-interface UpdateBytes {
-  readonly list: number;
-  readonly total: number;
-}
-
 function bytesOf({ length }: Uint8Array, sizes: ReadonlyMap<Digest, number>): UpdateBytes {
   return { list: length, total: [...sizes.values()].reduce((sum, size) => sum + size, length) };
 }
@@ -259,214 +163,6 @@ export async function resubmit(options: {
     (writer, signal) => upload.sendTo(writer, { signal }),
   );
   return verified.outcome;
-}
-
-/**
- * Submits a record to one writer after another until there is a receipt. A single writer's refusal may be dishonest, so
- * a refusal counts only if more than f writers agree on it.
- */
-async function submitWithFailover(
-  trust: Trust,
-  {
-    writers,
-    id,
-    onSlowWriter,
-    bytes = { list: 0, total: 0 },
-  }: {
-    readonly writers: readonly string[];
-    readonly id: Digest;
-    readonly bytes?: UpdateBytes;
-    readonly onSlowWriter?: ((writer: string) => void) | undefined;
-  },
-  submit: (writer: string, signal: AbortSignal) => Promise<void>,
-): Promise<Settled> {
-  const { writers: committee, quorum } = trust.network;
-  const replication: Replication = {
-    id,
-    totalBytes: bytes.total,
-    writers: committee.map(({ http }) => http),
-    quorum,
-  };
-  const timeoutMs = settleTimeoutMs + bytes.list / executedBytesPerMs;
-  let submissions = 0;
-  const outcome = await fanOut<string, Settled>({
-    selector: new OrderedSelector(writers),
-    request: async (writer, { signal, onError }) => {
-      const startedMs = performance.now();
-      await submit(writer, signal);
-      const overdueMs = slowWriter.extraMs + slowWriter.factor * (performance.now() - startedMs);
-      // One of f + 1 writers is honest, so another would not help.
-      const isLast = ++submissions > trust.network.faults.f || writer === writers.at(-1);
-      const tryNext = (): void => {
-        onSlowWriter?.(writer);
-        onError("its receipt is late");
-      };
-      const watch = linkedAbort(signal);
-      const slow = { firstMs: overdueMs, everyMs: slowWriter.everyMs, minBytesPerMs };
-      if (!isLast) untilStalled(replication, slow, watch.signal).then(tryNext, () => undefined);
-      let isStalled = false;
-      const stall = { firstMs: timeoutMs, everyMs: timeoutMs, minBytesPerMs: 0 };
-      untilStalled(replication, stall, watch.signal).then(
-        () => (isStalled = true),
-        () => undefined,
-      );
-      const waiting = { writer, all: writers, signal, isStalled: () => isStalled };
-      return awaitReceipt(trust, waiting, id).finally(() => {
-        watch.abort();
-        watch.end();
-      });
-    },
-    // The update is ordered already. Another writer could do no more.
-    isFinal: (error) => error instanceof NotWitnessedError || error instanceof ApprovalNeededError,
-  });
-  for (const response of outcome.responses.values()) return response;
-  const errors = [...outcome.errors].map(([writer, error]) =>
-    error instanceof ServerError
-      ? error
-      : new CodedError("NO_SERVER", `${writer}: ${causeOf(error)}`),
-  );
-  const writerErrors = errors.filter((error) => !isNotAWriter(error));
-  const refusal = agreedRefusal(writerErrors, agreementThreshold(trust, writers));
-  if (refusal) throw refusal;
-  const lines = errors.map(({ message }) => `\n  ${message}`);
-  throw new CodedError("NO_QUORUM", `no writer accepted the update${lines.join("")}`);
-}
-
-function isNotAWriter(error: unknown): boolean {
-  return error instanceof ServerError && error.code === "NOT_A_WRITER";
-}
-
-function causeOf(error: unknown): string {
-  const { cause } = error as { cause?: { code?: string } };
-  return cause?.code ?? String(error);
-}
-
-/** Returns how many writers must agree so that one of them is honest: f + 1, or all if fewer are given. */
-function agreementThreshold({ network }: Trust, writers: readonly string[]): number {
-  return Math.min(network.faults.f + 1, writers.length);
-}
-
-/**
- * Waits until the outcome of an update is certified, and verifies the receipt. Polls the writer that accepted the
- * update first, then the others in rotation: any of them can supply the receipt, and one that always responds "pending"
- * must not block progress. Throws {@link ApprovalNeededError} once more than f writers report missing signatures.
- */
-async function awaitReceipt(
-  trust: Trust,
-  {
-    writer,
-    all,
-    signal,
-    isStalled,
-  }: {
-    readonly writer: string;
-    readonly all: readonly string[];
-    readonly signal: AbortSignal;
-    readonly isStalled: () => boolean;
-  },
-  id: Digest,
-): Promise<Settled> {
-  const servers = [writer, ...all.filter((other) => other !== writer)];
-  const missingByServer = new Map<string, number>();
-  for (let i = 0; !isStalled(); i++) {
-    const server = servers[i % servers.length] ?? writer;
-    try {
-      const settled = await pollReceipt(trust, server, { id, signal });
-      if (typeof settled !== "number") return { ...settled, writer };
-      missingByServer.set(server, settled);
-    } catch (error) {
-      // Errors of other servers say nothing about the writer that accepted the update.
-      if (server === writer) throw error;
-    }
-    const missing = agreedCount([...missingByServer.values()], agreementThreshold(trust, all));
-    if (missing > 0) throw new ApprovalNeededError(id, missing);
-    await sleep(receiptPollMs, undefined, { signal });
-  }
-  throw new CodedError(
-    "NO_QUORUM",
-    `${writer}: ${id} made no progress for ${settleTimeoutMs / 1000} s, but may still be published; see smalti status, and run the same command again`,
-  );
-}
-
-/** Returns the positive number that occurs at least `times` times, or 0 if there is none. */
-function agreedCount(counts: readonly number[], times: number): number {
-  const isAgreed = (count: number): boolean =>
-    counts.filter((other) => other === count).length >= times;
-  return counts.find((count) => count > 0 && isAgreed(count)) ?? 0;
-}
-
-/** Returns the verified receipt or, while the server has none, the number of signatures that it reports as missing. */
-async function pollReceipt(
-  trust: Trust,
-  server: string,
-  { id, signal }: { readonly id: Digest; readonly signal: AbortSignal },
-): Promise<Pick<Published, "receipt" | "verified"> | number> {
-  const options = { timeoutMs: (waitS + 10) * 1000, signal };
-  const { state, receipt, missingApprovals } = await call(
-    server,
-    updateStatusEndpoint,
-    { id, waitS },
-    options,
-  );
-  if (state !== "settled") return state === "pending" ? missingApprovals : 0;
-  const verified = await verifyAcrossEpochs(trust, server, () => verifyReceipt(trust, receipt));
-  if (!verified.ok)
-    throw new ServerError(
-      server,
-      200,
-      verified.error.code,
-      `the receipt does not verify: ${verified.error.detail}`,
-    );
-  if (verified.value.id !== id)
-    throw new ServerError(server, 200, "WRONG_PROOF", "the receipt is for another update");
-  return { receipt: withHops(receipt, trust), verified: verified.value };
-}
-
-/** Returns the verified receipt of an update. Any server can supply it. Throws NO_SERVER if none has one. */
-export async function fetchReceipt(
-  trust: Trust,
-  servers: readonly string[],
-  id: Digest,
-): Promise<VerifiedReceipt> {
-  const { response } = await requestAny(servers, async (server, signal) => {
-    const settled = await pollReceipt(trust, server, { id, signal });
-    if (typeof settled !== "number") return settled.verified;
-    throw new ServerError(server, 404, "NOT_FOUND", "it has no receipt for this update");
-  });
-  return response;
-}
-
-/**
- * Returns the receipt of the newest update of a tree, and what it proves. Any server can supply it. Throws NO_SERVER if
- * none has one.
- */
-export async function fetchNewestReceipt(
-  trust: Trust,
-  servers: readonly string[],
-  tree: string,
-): Promise<Pick<Published, "receipt" | "verified">> {
-  const { response } = await requestAny(servers, async (server, signal) => {
-    const params = { limit: 1, tree };
-    const id = await call(server, newestUpdateEndpoint, params, { signal });
-    const settled = id === undefined ? 0 : await pollReceipt(trust, server, { id, signal });
-    if (typeof settled === "number" || settled.verified.tree !== tree)
-      throw new ServerError(
-        urlAt(server, newestUpdateEndpoint, params),
-        404,
-        "NOT_FOUND",
-        `it has no receipt for ${tree}`,
-      );
-    return settled;
-  });
-  return response;
-}
-
-/**
- * Adds the hops (epoch-change proofs) that lead to the receipt's epoch, so that the genesis alone verifies it offline.
- */
-function withHops(receipt: unknown, { hops = [] }: Trust): unknown {
-  if (hops.length === 0) return receipt;
-  return { ...(receipt as object), epochs: hops.map(toBase64) };
 }
 
 /**

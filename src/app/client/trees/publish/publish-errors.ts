@@ -1,0 +1,44 @@
+import type { Digest } from "../../../../core/base/index.ts";
+
+/** Another publisher changed the same paths first. Nothing of this update was applied. */
+export class ConflictError extends Error {
+  override readonly name = "ConflictError";
+  readonly code = "CONFLICT";
+  /** The conflicting paths. */
+  readonly paths: readonly string[];
+  constructor(tree: string, paths: readonly string[]) {
+    const lines = paths.slice(0, 10).map((path) => `\n  ${path}`);
+    const more = paths.length > lines.length ? `\n  … and ${paths.length - lines.length} more` : "";
+    super(
+      `another publisher changed ${paths.length} of these paths in "${tree}" first; nothing was applied:${lines.join("")}${more}\nlook at the newest state (smalti diff, smalti get), then publish again`,
+    );
+    this.paths = paths;
+  }
+}
+
+/** The update was ordered, and then refused for a reason other than a conflict. `code` is the outcome in upper case. */
+export class RefusedError extends Error {
+  override readonly name = "RefusedError";
+  readonly code: string;
+  constructor(outcome: string) {
+    super(`the update was ordered and refused: ${outcome}`);
+    this.code = outcome.toUpperCase().replaceAll("-", "_");
+  }
+}
+
+/** The update is ordered, and takes effect once other publishers have signed it too. */
+export class ApprovalNeededError extends Error {
+  override readonly name = "ApprovalNeededError";
+  readonly code = "APPROVAL_NEEDED";
+  /** The update's id, which the other publishers approve. */
+  readonly id: Digest;
+  /** Number of signatures still needed. */
+  readonly missing: number;
+  constructor(id: Digest, missing: number) {
+    super(
+      `${missing} more publisher${missing === 1 ? "" : "s"} must sign the update within a day: smalti publisher approve ${id.slice(0, 16)}`,
+    );
+    this.id = id;
+    this.missing = missing;
+  }
+}
