@@ -63,3 +63,36 @@ test("heights that are executed while the current one is in transit are prefetch
   }
   assert.deepEqual(prefetched, ["list 2", "list 3"]);
 });
+
+test("a height does not wait for the decryption of a later one", { timeout: 20_000 }, async () => {
+  const records = Array.from({ length: 20 }, (_, i) => ({
+    height: i + 1,
+    changes: "list",
+    by: i + 1,
+    changesBytes: 2 ** 20,
+  }));
+  const reached = await new Promise<number>((resolve) => {
+    const timer = setTimeout(() => resolve(completion.height), 10_000);
+    const completion: Completion = new Completion({
+      state: { get: () => undefined, write: () => undefined },
+      archive: { height: (height: number) => records[height - 1] },
+      fetcher: {
+        complete: async () => true,
+        prefetch: async () => undefined,
+        fetchAvailable: async () => 0,
+      },
+      retainer: { needAt: () => undefined },
+      fileLookup: () => () => undefined,
+      whenDecrypted: (by: number) => (by === 20 ? new Promise(() => undefined) : Promise.resolve()),
+      newest: () => records.length,
+      retry: (_: string, work: () => Promise<void>) => work(),
+      onComplete: (height: number) => {
+        if (height < 19) return;
+        clearTimeout(timer);
+        resolve(height);
+      },
+    } as never);
+    completion.advance();
+  });
+  assert.equal(reached, 19);
+});

@@ -93,7 +93,7 @@ export class Completion {
 
   /** Starts to fetch the small updates of later heights in the background, if this host is far behind. */
   #lookAhead(): void {
-    const { archive, fetcher, retainer, newest, whenDecrypted } = this.#deps;
+    const { archive, fetcher, retainer, newest } = this.#deps;
     const from = Math.max(this.#height + 1, this.#lookedAheadTo) + 1;
     const to = Math.min(newest(), this.#height + lookAheadHeights.max);
     if (this.#lookingAhead !== undefined || to - from < lookAheadHeights.min) return;
@@ -103,7 +103,6 @@ export class Completion {
       for (let height = from; height <= to; height++) {
         const record = archive.height(height);
         if (record?.changes === undefined) continue;
-        await whenDecrypted(record.by);
         const ref = { digest: record.changes, bytes: record.changesBytes };
         updates.push({ ref, need: retainer.needAt(height) });
       }
