@@ -10,11 +10,14 @@ import {
   type MirrorClient,
   NoHonestServerError,
   type Plan,
+  quorumOf,
+  requestQuorum,
   ScanCache,
   scanDirectory,
   scanListed,
   type VerifiedHead,
 } from "../../app/client/trees/index.ts";
+import { call, statusEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import type { Digest } from "../../core/base/index.ts";
 import { type Difference, isSignature, signedFile } from "../../core/mirror/index.ts";
@@ -114,8 +117,8 @@ async function compareListed(
   );
   omissions.report(directory, options.strict === true);
   const base = await head;
-  // Without a state, the tree would look empty, and a deletion would count as done. A first update needs none.
-  if (base === undefined && listed.missing.length > 0 && listed.local.size === 0)
+  // Without a state, the tree would look empty, and a deletion would count as done.
+  if (base === undefined && listed.missing.length > 0 && !(await isNewNetwork(client.servers)))
     throw new NoHonestServerError("the newest state", client.lies, ["see: smalti status"]);
   const root = await client.rootOf(base, tree);
   const { differences, unknown } = await listedDifferences(client, root, listed);
@@ -137,6 +140,16 @@ async function compareListed(
     signedPaths: () => [...listed.local.keys(), ...unlisted],
     countFiles: async (_, enough) => (root === undefined ? 0 : countLeaves(client, root, enough)),
   };
+}
+
+/** Whether more servers than can be faulty report that nothing is published yet. */
+async function isNewNetwork(servers: readonly string[]): Promise<boolean> {
+  const statuses = await requestQuorum(servers, (server, signal) =>
+    call(server, statusEndpoint, {}, { signal }),
+  );
+  return (
+    statuses.filter(({ height }) => height === 0).length > servers.length - quorumOf(servers.length)
+  );
 }
 
 /** Refuses paths that are absolute or begin with the directory, as `find DIR` prints them. */

@@ -1,8 +1,10 @@
 import { isUtf8 } from "node:buffer";
-import { readFile } from "node:fs/promises";
-import { buffer } from "node:stream/consumers";
+import { createReadStream } from "node:fs";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { parsePath } from "../../core/mirror/index.ts";
+
+/** Size limit of a list, bytes. It is held in memory. */
+const listBytesMax = 256 * 1024 * 1024;
 
 /**
  * Reads the list of `--files-from`; `-` is standard input. Returns its distinct paths, without `.` and empty
@@ -18,7 +20,7 @@ export async function readPathList(
     readonly onOmitted: (path: string, reason: string) => void;
   },
 ): Promise<readonly string[]> {
-  const bytes = file === "-" ? await buffer(process.stdin) : await readFile(file);
+  const bytes = await readList(file);
   if (!isNulSeparated && bytes.includes(0))
     throw new ConfigError(
       "USAGE",
@@ -40,6 +42,21 @@ export async function readPathList(
     else onOmitted(path, names.error.detail);
   }
   return [...paths];
+}
+
+async function readList(file: string): Promise<Buffer> {
+  const pieces: Buffer[] = [];
+  let bytes = 0;
+  for await (const piece of file === "-" ? process.stdin : createReadStream(file)) {
+    bytes += piece.length;
+    if (bytes > listBytesMax)
+      throw new ConfigError(
+        "USAGE",
+        `the list ${file} is longer than 256 MiB; publish it in parts`,
+      );
+    pieces.push(piece);
+  }
+  return Buffer.concat(pieces);
 }
 
 function normalise(line: string, file: string): string {

@@ -17,6 +17,7 @@ import { after, before, describe, test } from "node:test";
 import { CopyRecord } from "../../../src/app/client/trees/index.ts";
 import { main } from "../../support/cli.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
+import { passOn, serveFor } from "../../support/http/local-server.ts";
 import { whenAll } from "../../support/scope.ts";
 
 describe("commands whose cost follows the change", () => {
@@ -178,6 +179,33 @@ describe("commands whose cost follows the change", () => {
     closed.close();
     assert.match(stderr, /no server could provide the newest state/);
     assert.match((await publishListed("based", at("based/a"))).stderr, /includes the directory/);
+  });
+
+  test("a listed deletion is not skipped when only the newest state is unavailable", async (t) => {
+    write("headless", ["gone"]);
+    await publish("headless");
+    rmSync(at("headless/gone"));
+    write("headless", ["new"]);
+    const gate = await serveFor(t, (request, response) => {
+      if (request.url?.includes("/head") === true) response.writeHead(503).end();
+      else passOn(request, response, net.host("w0").http);
+    });
+    const { code, stderr } = await publishListed(
+      "headless",
+      "gone\nnew",
+      "--delete",
+      "--from",
+      gate,
+    );
+    assert.equal(code, 5, stderr);
+    const endless = await net.run(
+      "publish",
+      at("headless"),
+      "headless",
+      "--files-from",
+      "/dev/zero",
+    );
+    assert.match(endless.stderr, /longer than 256 MiB/);
   });
 
   test("--trust-copy checks all after a run with another home, and after a restart", async () => {

@@ -1,9 +1,13 @@
 import { compareText, type Digest } from "../../../../core/base/index.ts";
 import type { Difference, Leaf } from "../../../../core/mirror/index.ts";
+import { forEachConcurrent } from "../../../shared/async/index.ts";
 import type { MirrorClient } from "../read/mirror-client.ts";
 import { differs, fetchDescents } from "../read/tree-queries.ts";
 import { LocalPaths } from "./local-paths.ts";
 import { type LocalLeaf, resolveDirectory, type ScanOptions, scanPaths } from "./local-tree.ts";
+
+/** Deleted directories that are listed at once. Each takes a round trip per level. */
+const concurrentDirectories = 16;
 
 /** What a directory has at the paths of a list. */
 export interface ListedPaths {
@@ -51,12 +55,12 @@ export async function listedDifferences(
   });
   const entries = new Map(found);
   const before = new Map<string, Leaf>();
-  for (const [path, entry] of entries) {
+  await forEachConcurrent([...entries], concurrentDirectories, async ([path, entry]) => {
     if (entry.kind !== "directory") before.set(path, entry);
     else if (!isDirectory.has(path))
       for (const [below, leaf] of await client.leavesBelow(entry.root))
         before.set(`${path}/${below}`, leaf);
-  }
+  });
   const differences = [...new Set([...before.keys(), ...local.keys()])]
     .sort(compareText)
     .map((path) => ({ path, before: before.get(path), after: local.get(path)?.leaf }))
