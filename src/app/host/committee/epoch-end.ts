@@ -171,7 +171,12 @@ export class EpochEnd implements Service {
   async #erase(): Promise<void> {
     const { network, nodeKey, log } = this.#deps;
     const { epoch } = network;
-    const { erased, isKeeping } = await eraseUnneededKeys({ ...this.#deps, role: this.#writer });
+    const erasing = eraseUnneededKeys({ ...this.#deps, role: this.#writer });
+    const { erased, isKeeping } = await erasing.catch((error: unknown) => {
+      // A later poll tries again.
+      this.#isErasing = false;
+      throw error;
+    });
     if (erased > 0) log.info({ epoch, files: erased }, "erased the keys of earlier epochs");
     // A resharing is still in progress, so a later poll tries again.
     if (isKeeping) {
