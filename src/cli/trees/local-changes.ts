@@ -142,14 +142,13 @@ async function compareListed(
   };
 }
 
-/** Whether more servers than can be faulty report that nothing is published yet. */
+/** Whether more servers than can be faulty report that nothing is published yet, and none reports otherwise. */
 async function isNewNetwork(servers: readonly string[]): Promise<boolean> {
   const statuses = await requestQuorum(servers, (server, signal) =>
     call(server, statusEndpoint, {}, { signal }),
   );
-  return (
-    statuses.filter(({ height }) => height === 0).length > servers.length - quorumOf(servers.length)
-  );
+  const faultyMax = servers.length - quorumOf(servers.length);
+  return statuses.length > faultyMax && statuses.every(({ height }) => height === 0);
 }
 
 /** Refuses paths that are absolute or begin with the directory, as `find DIR` prints them. */

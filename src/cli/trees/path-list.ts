@@ -3,8 +3,8 @@ import { createReadStream } from "node:fs";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { parsePath } from "../../core/mirror/index.ts";
 
-/** Size limit of a list, bytes. It is held in memory. */
-const listBytesMax = 256 * 1024 * 1024;
+/** Limits on a list, which is held in memory. */
+const listMax = { bytes: 256 * 1024 * 1024, lines: 4_000_000 };
 
 /**
  * Reads the list of `--files-from`; `-` is standard input. Returns its distinct paths, without `.` and empty
@@ -29,8 +29,13 @@ export async function readPathList(
   // Latin-1 keeps every byte, so that one name that is not UTF-8 can be told from the others.
   const text = bytes.toString("latin1");
   const lines = isNulSeparated
-    ? text.split("\0")
-    : text.replace(/^\xef\xbb\xbf/, "").split(/\r\n?|\n/);
+    ? text.split("\0", listMax.lines + 1)
+    : text.replace(/^\xef\xbb\xbf/, "").split(/\r\n?|\n/, listMax.lines + 1);
+  if (lines.length > listMax.lines)
+    throw new ConfigError(
+      "USAGE",
+      `the list ${file} has over 4 million lines; publish it in parts`,
+    );
   const paths = new Set<string>();
   for (const line of lines) {
     const raw = Buffer.from(line, "latin1");
@@ -49,7 +54,7 @@ async function readList(file: string): Promise<Buffer> {
   let bytes = 0;
   for await (const piece of file === "-" ? process.stdin : createReadStream(file)) {
     bytes += piece.length;
-    if (bytes > listBytesMax)
+    if (bytes > listMax.bytes)
       throw new ConfigError(
         "USAGE",
         `the list ${file} is longer than 256 MiB; publish it in parts`,

@@ -206,6 +206,10 @@ describe("commands whose cost follows the change", () => {
       "/dev/zero",
     );
     assert.match(endless.stderr, /longer than 256 MiB/);
+    assert.match(
+      (await publishListed("headless", "a\n".repeat(4_000_001))).stderr,
+      /4 million lines/,
+    );
   });
 
   test("--trust-copy checks all after a run with another home, and after a restart", async () => {

@@ -60,13 +60,13 @@ export class Target {
 
   /** Path in the private directory for unfinished files. Refuses anything else that has its name. */
   #partPath(name: string): string {
-    // Synchronous, so that concurrent writes do not both try to create it.
-    const stat = lstatIfAny(this.#partDirectory);
-    if (stat === undefined) mkdirSync(this.#partDirectory, { mode: 0o700 });
-    else if (
-      !stat.isDirectory() ||
-      (process.getuid !== undefined && stat.uid !== process.getuid())
-    ) {
+    const create = (): Stats => {
+      // Another export may create it at the same time, so the result is checked too.
+      mkdirSync(this.#partDirectory, { mode: 0o700, recursive: true });
+      return lstatSync(this.#partDirectory);
+    };
+    const stat = lstatIfAny(this.#partDirectory) ?? create();
+    if (!stat.isDirectory() || (process.getuid !== undefined && stat.uid !== process.getuid())) {
       throw new ExportError("UNSAFE_TARGET", `${this.#partDirectory} is in the way: remove it`);
     }
     return join(this.#partDirectory, name);
