@@ -197,12 +197,13 @@ describe("streamed uploads and relays", () => {
     const other = relayOf("t");
     assert.equal(await post(relayUrl("x"), ticket), "BAD_REQUEST");
     assert.equal(await post(relayUrl(), Buffer.alloc(8, 255)), "TOO_LONG");
-    assert.equal(await post(relayUrl(), ticket, other.list), "NOT_NAMED");
-    assert.equal(
-      await post(relayUrl(), ticket, list, item(other.blob, other.content)),
-      "NOT_NAMED",
-    );
-    assert.equal(await post(relayUrl(), ticket, list, item(blob, other.content)), "BLOB_CORRUPT");
+    // Each stream has an update of its own: the chain may bring an earlier one back to this host.
+    const [first, second, third] = [relayOf("t"), relayOf("t"), relayOf("t")];
+    assert.equal(await post(relayUrl(), first.ticket, other.list), "NOT_NAMED");
+    const unnamed = item(other.blob, other.content);
+    assert.equal(await post(relayUrl(), second.ticket, second.list, unnamed), "NOT_NAMED");
+    const corrupt = item(third.blob, other.content);
+    assert.equal(await post(relayUrl(), third.ticket, third.list, corrupt), "BLOB_CORRUPT");
     const cut = item(blob, content.subarray(megabyte));
     assert.equal(await post(relayUrl(), ticket, list, cut), "BAD_REQUEST");
     const partial = join(hosts[1]?.host.home ?? "", "data", "blobs", "partial");
