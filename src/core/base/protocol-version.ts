@@ -8,7 +8,7 @@ import type { Fault } from "./result.ts";
 export const protocolVersions = {
   /** Every network whose genesis names no version starts here. */
   oldest: 1,
-  newest: 2,
+  newest: 3,
   /** The first release that supports the newest version. */
   newestSince: "0.3.0",
   /** The highest number that a message, a state or a genesis can name. */
@@ -29,6 +29,8 @@ const introducedIn = {
   shareKeys: 2,
   /** A batch takes effect only if everything that it wrote can be decoded again. */
   checkedWrites: 2,
+  /** A large update is staged in parts, and takes effect with a last small one. */
+  staging: 3,
 } as const;
 
 /** Whether a protocol version has a rule. */
