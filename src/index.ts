@@ -2,7 +2,7 @@
  * smalti as a library.
  *
  * - Read trees from untrusted servers: {@link MirrorClient}, {@link exportTree}.
- * - Publish: {@link scanDirectory}, {@link planPublish}, {@link publishChanges}.
+ * - Publish: {@link scanDirectory}, {@link planPublish}, {@link publishChanges}; {@link publishStream} for any size.
  * - Use the totally ordered broadcast: {@link Appender}, {@link BroadcastReader}.
  * - Use atomic registers: {@link registersOf}.
  * - Run a host: {@link startNode}, {@link createTestnet}.
@@ -45,13 +45,16 @@ export {
   MirrorClient,
   NoHonestServerError,
   type Plan,
+  type PlannedChange,
   type Published,
   type PublishProgress,
   planPublish,
   publishChanges,
+  publishStream,
   RefusedError,
   ServerError,
   StaleError,
+  type StreamOptions,
   scanDirectory,
   type VerifiedHead,
   type VerifiedReceipt,

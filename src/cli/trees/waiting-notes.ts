@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { EpochTrust } from "../../app/client/trees/index.ts";
 import type { PublicKey } from "../../core/base/index.ts";
+import { releasedTreeName } from "../../core/mirror/index.ts";
 import { printStderr } from "../lib/output.ts";
 
 /** Delay before a command explains why its update is pending, and the poll interval, milliseconds. */
@@ -52,7 +53,7 @@ async function fetchReasons(
   const waiting = await settledReports(trust);
   if (!waiting.isSettled) return [];
   const own = waiting.updates.filter(
-    (update) => update.tree === tree && update.publisher === publisher,
+    (update) => releasedTreeName(update.tree) === tree && update.publisher === publisher,
   );
   const unreachable = [...waiting.writers].flatMap(([name, report]) =>
     report === undefined ? [name] : [],

@@ -145,7 +145,17 @@ export const limits = {
   sourceUrlBytesMax: 2048,
   /** Order time that an update may stay incomplete. Then it is refused as `expired`. */
   pendingUpdateMs: 86_400_000,
-  /** Encoded change list, in bytes. A larger one is refused; publish in parts. */
+  /** Open stages of large updates. The first part of another one is refused as `busy`. */
+  stagesMax: 256,
+  /** Open stages of one publisher. A further one replaces the one that has been idle longest. */
+  stagesPerPublisherMax: 4,
+  /** Order time that a stage may wait for its next part. Then the next published update removes it. */
+  stageIdleMs: 604_800_000,
+  /** The same, once its publisher has completed another large update of that tree. */
+  stageAbandonedMs: 3_600_000,
+  /** Changes by others to a tree between two parts of a large update of it. More are a conflict. */
+  stageMergeChangesMax: 50_000,
+  /** Encoded change list, in bytes. A larger one is refused; a large update is staged in several. */
   changeListBytesMax: 268_435_456,
   /** Changes in one change list. A longer list is refused. */
   changesMax: 1_000_000,

@@ -1,4 +1,4 @@
-import { assert, bigEndian, limits } from "../base/index.ts";
+import { assert, bigEndian, hasRule, limits } from "../base/index.ts";
 import { configurationDigest } from "../committee/index.ts";
 import { type Appended, onAppend, readAppend } from "./append.ts";
 import { EmbargoRelease } from "./embargo/embargo-release.ts";
@@ -26,6 +26,7 @@ import type { OutcomeCode } from "./leaves.ts";
 import { Ledger } from "./ledger.ts";
 import type { SkipSet } from "./skip-set.ts";
 import type { BatchTask } from "./skips.ts";
+import { Staging } from "./staging/staging.ts";
 import type { MirrorState, PendingUpdate } from "./state.ts";
 import { onShareKeys } from "./threshold/share-keys.ts";
 import { SignatureGate } from "./threshold/signature-gate.ts";
@@ -34,9 +35,9 @@ import { ThresholdKeys } from "./threshold/threshold-keys.ts";
 import type { ChangeList } from "./tree/changes.ts";
 import { DirectoryStore } from "./tree/directory.ts";
 import type { NodeReader } from "./tree/directory-node.ts";
-import { isPlainTreeName, isTreeName } from "./tree/path.ts";
-import { recordingHistory } from "./tree/path-history.ts";
-import { applyingChanges } from "./tree/tree.ts";
+import type { Entry } from "./tree/entry.ts";
+import { isPlainTreeName, isStagingTreeName, isTreeName } from "./tree/path.ts";
+import { type HistoryWriter, recordingHistory } from "./tree/path-history.ts";
 import { PublishingBudget } from "./update/commit-budget.ts";
 import { PendingUpdates } from "./update/pending-updates.ts";
 import { forbiddenPath, mayApprove, mayWrite, withApproval } from "./update/policy.ts";
@@ -76,6 +77,7 @@ export class Execution {
   readonly #releases: EmbargoRelease;
   readonly #thresholdKeys: ThresholdKeys;
   readonly #gate: SignatureGate;
+  readonly #staging: Staging;
   /** Bound: one entry per client record of the commit (`commitBytesMax`). */
   readonly #appends: (Appended | undefined)[] = [];
   readonly #budget = new PublishingBudget();
@@ -102,6 +104,7 @@ export class Execution {
       enterUnit: (update) => skips.enter({ update }),
       leaveUnit: () => this.#leaveUnit(),
     });
+    this.#staging = new Staging(ledger, this.#store);
     this.#embargoes = new Embargoes(ledger, config);
     this.#releases = new EmbargoRelease({
       ledger,
@@ -314,8 +317,13 @@ export class Execution {
 
   #isPermitted({ record }: SignedUpdate): boolean {
     const { policy, tsMs } = this.#ledger.state;
+    if (isStagingTreeName(record.tree) && !this.#hasStaging) return false;
     const isValidName = this.#hasEmbargoes ? isTreeName : isPlainTreeName;
     return isValidName(record.tree) && mayWrite(policy, record, tsMs);
+  }
+
+  get #hasStaging(): boolean {
+    return hasRule("staging", this.#ledger.state);
   }
 
   get #hasEmbargoes(): boolean {
@@ -362,14 +370,14 @@ export class Execution {
     if (this.#gate.isWaiting(update.id)) return;
     const changes = yield* this.#allowedChanges(update);
     if (changes === undefined || (yield* this.#gate.beginWait(update, changes))) return;
-    const { trees } = this.#ledger.state;
-    const tree = this.#store.get(trees, update.record.tree);
-    const root = tree?.kind === "directory" ? tree.root : undefined;
-    const applied = yield* applyingChanges(this.#store, root, changes.changes);
+    const applied = yield* this.#staging.apply(changes);
     if (applied.kind === "conflict") {
       yield* this.#gate.onConflict(update, changes, applied.paths);
       return this.#pending.finish(update, "conflict", { conflicts: applied.paths });
     }
+    const { trees, height, tsMs } = this.#ledger.state;
+    const tree = this.#store.get(trees, update.record.tree);
+    const root = tree?.kind === "directory" ? tree.root : undefined;
     const signed = this.#gate.signedBy(update);
     const edit = { changes: changes.changes, before: root, after: applied.root };
     if (!isEditAllowed(update.record, edit)) return this.#pending.finish(update, "refused");
@@ -378,17 +386,20 @@ export class Execution {
       applied.root === undefined
         ? undefined
         : { kind: "directory" as const, root: applied.root, count: applied.count };
-    const newTrees = this.#store.edit(trees, new Map([[update.record.tree, entry]]));
+    const history: HistoryWriter = {
+      get: (key) => this.#ledger.get(key),
+      put: (key, value) => this.#ledger.writes.set(key, value),
+      at: { tsMs, height: height + 1 },
+    };
+    if (!isStagingTreeName(changes.tree)) yield* recordingHistory(changes, history);
+    const removed = yield* this.#staging.advance((signed ?? update).record, changes, history);
+    const edits = new Map<string, Entry | undefined>(removed.map((name) => [name, undefined]));
+    const newTrees = this.#store.edit(trees, edits.set(update.record.tree, entry));
     this.#ledger.state = { ...this.#ledger.state, trees: newTrees?.root };
     const { approvedBy = [] } = this.#pending.get(update.id) ?? {};
     if (signed !== undefined) this.#pending.finish(signed, "published", { sharesNextHeight: true });
     this.#pending.finish(update, "published");
     this.#releases.onPublished(update, { approvedBy, treeExists: entry !== undefined });
-    yield* recordingHistory(changes, {
-      get: (key) => this.#ledger.get(key),
-      put: (key, value) => this.#ledger.writes.set(key, value),
-      at: this.#ledger.state,
-    });
   }
 
   /**
@@ -406,15 +417,18 @@ export class Execution {
     const matchesRecord =
       changes.ok &&
       changes.value.tree === update.record.tree &&
-      encoded.bytes.length === list.bytes;
+      encoded.bytes.length === list.bytes &&
+      (changes.value.stage === undefined || this.#hasStaging);
     if (!matchesRecord) return this.#pending.finish(update, "malformed");
-    if (!this.#budget.takeChanges(publisher, changes.value.changes.length))
-      return this.#refuseOrDefer(update, "busy");
+    const count = changes.value.changes.length + this.#staging.mergedChangesMax(changes.value);
+    if (!this.#budget.takeChanges(publisher, count)) return this.#refuseOrDefer(update, "busy");
     const { policy, tsMs } = this.#ledger.state;
     const paths = changes.value.changes.map(({ path }) => path);
     if (forbiddenPath(policy, update.record, { tsMs, paths }) !== undefined)
       return this.#refuseOrDefer(update, "not-permitted");
-    return changes.value;
+    const { record: owner } = this.#gate.signedBy(update) ?? update;
+    const outcome = yield* this.#staging.refusal(owner, changes.value);
+    return outcome === undefined ? changes.value : this.#pending.finish(update, outcome);
   }
 
   /** Refuses an update for a temporary reason. An update that execution itself issued stays pending instead. */

@@ -98,6 +98,7 @@ export {
   type OutcomeRecord,
 } from "./records.ts";
 export type { SkipLeaf } from "./skips.ts";
+export { stagingRoots } from "./staging/stage.ts";
 export {
   decodeState,
   encodeState,
@@ -178,7 +179,9 @@ export {
   decodeChanges,
   encodeChanges,
   encodingChanges,
+  type StageLink,
 } from "./tree/changes.ts";
+export { changesBetween } from "./tree/changes-between.ts";
 export { DirectoryStore } from "./tree/directory.ts";
 export {
   type DirectoryNode,
@@ -204,13 +207,16 @@ export { MirroredSet } from "./tree/mirrored-set.ts";
 export {
   exportCollisions,
   isPlainTreeName,
+  isStagingTreeName,
   isTreeName,
   nameFault,
   parsePath,
   parseTreePath,
   releasedTreeName,
   sealedTreeName,
+  stagingTreeName,
 } from "./tree/path.ts";
+export { PathHistory } from "./tree/path-history.ts";
 export {
   applyChanges,
   type Descent,

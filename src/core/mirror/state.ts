@@ -34,6 +34,7 @@ import {
 import { emptyFrontier, type Frontier } from "../crypto/index.ts";
 import { matrixOf, type OpinionMatrix, statementShape, statementValue } from "../opinion/index.ts";
 import { type Embargo, embargoShape, embargoValue } from "./embargo/embargo-state.ts";
+import { type Stages, stageShape, stageValue } from "./staging/stage.ts";
 import {
   type OpenSigning,
   openSigningShape,
@@ -139,6 +140,8 @@ export interface MirrorState {
   readonly signings: ReadonlyMap<Digest, OpenSigning>;
   /** The keys to which shares are encrypted, by the block key of their writer. */
   readonly shareKeys: ReadonlyMap<PublicKey, ShareKeys>;
+  /** Bound: `stagesMax`, `stagesPerPublisherMax` per publisher; removed by their switch, or after `stageIdleMs`. */
+  readonly stages: Stages;
 }
 
 /** The maximum number of other groups that can be admitted. A split adds at most one. */
@@ -186,6 +189,7 @@ export function genesisState({ policy, commit, timeMs, protocol }: MirrorGenesis
     thresholdKeys: new Map(),
     signings: new Map(),
     shareKeys: new Map(),
+    stages: new Map(),
   };
 }
 
@@ -290,6 +294,7 @@ function optionalFields(state: MirrorState): readonly Value[] {
     [...signings].map(openSigningValue),
     protocol === protocolVersions.oldest ? null : [protocol, protocolRelease],
     [...state.shareKeys.values()].map(shareKeysValue),
+    [...state.stages].map(stageValue),
   ];
   const isEmpty = (value: Value | undefined): boolean =>
     value === null || (Array.isArray(value) && value.length === 0);
@@ -323,7 +328,7 @@ const readerProofsShape: Shape<readonly [Author, number]> = (value, what) => {
 };
 
 const stateShape: Shape<MirrorState> = (value, what) => {
-  const [height, trees, policy, commit, tsMs, messages, log, ...more] = fields(13, 7)(value, what);
+  const [height, trees, policy, commit, tsMs, messages, log, ...more] = fields(13, 8)(value, what);
   const [opinions, convicted, readerProofs, origins, pending, checkpointMs, quotaUsage, ...later] =
     more;
   const [
@@ -333,6 +338,7 @@ const stateShape: Shape<MirrorState> = (value, what) => {
     signings = [],
     protocol,
     keys = [],
+    stages = [],
   ] = later;
   const [messageCount, appends, forgottenMs = 0] = fields(2, 1)(messages, `${what}.messages`);
   const [index, hash] = fields(2)(commit, `${what}.commit`);
@@ -377,6 +383,7 @@ const stateShape: Shape<MirrorState> = (value, what) => {
     ),
     signings: new Map(list(openSigningShape, limits.signingsMax)(signings, `${what}.signings`)),
     shareKeys: shareKeysByWriter(keys, `${what}.shareKeys`),
+    stages: new Map(list(stageShape, limits.stagesMax)(stages, `${what}.stages`)),
   };
 };
 

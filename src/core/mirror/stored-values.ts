@@ -64,7 +64,7 @@ const checks: Readonly<Record<keyof typeof keySpaces, ValueCheck>> = {
   update: decodedBy(decodeOutcome),
   leaf: decodedBy(decodeLeaf),
   hash: ofLength(32),
-  history: ofLength(6),
+  history: (value, key) => ofLength(value.length === 7 ? 7 : 6)(value, key),
   lastChange: ofLength(6),
   due: decodedBy(decodeDue),
   checkpoint: notReplicated,

@@ -398,6 +398,7 @@ function subscriberState(state: MirrorState): MirrorState {
     thresholdKeys: new Map(),
     signings: new Map(),
     shareKeys: new Map(),
+    stages: new Map(),
   } satisfies Required<MirrorState>;
 }
 

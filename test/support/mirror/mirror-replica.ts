@@ -14,6 +14,7 @@ import {
   messageKinds,
   type OrderedMessage,
   type SkipLeaf,
+  type StageLink,
   signUpdate,
   type UpdateSource,
 } from "../../../src/core/mirror/index.ts";
@@ -98,9 +99,15 @@ export function update(
     tree = "tree",
     tooLong = 0,
     source,
-  }: { readonly tree?: string; readonly tooLong?: number; readonly source?: UpdateSource } = {},
+    stage,
+  }: {
+    readonly tree?: string;
+    readonly tooLong?: number;
+    readonly source?: UpdateSource;
+    readonly stage?: StageLink;
+  } = {},
 ): { id: Digest; message: OrderedMessage } {
-  const bytes = encodeChanges({ tree, baseHeight: 0, changes });
+  const bytes = encodeChanges({ tree, baseHeight: 0, changes, stage });
   replica.changes.set(changesDigest(bytes), new EncodedChanges(bytes));
   const record = {
     group,

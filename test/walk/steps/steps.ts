@@ -16,6 +16,7 @@ import { handOvers } from "./hand-overs.ts";
 import { members } from "./members.ts";
 import { relayWrongBytes } from "./relays.ts";
 import { splits } from "./split.ts";
+import { stageUpdate } from "./staging.ts";
 import { strangers } from "./strangers.ts";
 import { jointKeys } from "./threshold-keys.ts";
 
@@ -103,6 +104,7 @@ export const operations = {
     },
   },
   "listed paths are published, and a copy follows": { weight: 3, run: followChanges },
+  "an update is staged in parts": { weight: 3, run: stageUpdate },
   "a large file grows a little": {
     weight: 3,
     run: async (world, random) => {

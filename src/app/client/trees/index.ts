@@ -48,6 +48,12 @@ export { fetchNewestReceipt, fetchReceipt, type Published } from "./publish/rece
 export { renamedBases } from "./publish/renamed-bases.ts";
 export { ScanCache } from "./publish/scan-cache.ts";
 export { shareRecipients } from "./publish/share-keys.ts";
+export {
+  contentOf,
+  type PlannedChange,
+  publishStream,
+  type StreamOptions,
+} from "./publish/staged-publish.ts";
 export type { PublishProgress } from "./publish/upload-progress.ts";
 export { walkLocal } from "./publish/walk-local.ts";
 export type { WitnessStatus } from "./publish/witnesses.ts";

@@ -4,7 +4,13 @@ import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { BoundedMap, CodedError, type Digest } from "../../../core/base/index.ts";
-import type { ChangeList, EncodedChanges, SignedUpdate } from "../../../core/mirror/index.ts";
+import {
+  type ChangeList,
+  type EncodedChanges,
+  isStagingTreeName,
+  releasedTreeName,
+  type SignedUpdate,
+} from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type { WitnessReport } from "../../shared/api/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
@@ -91,8 +97,9 @@ export class Witness {
   ): Promise<boolean> {
     const { tree, source } = update.record;
     const changes = await runInSlices(list.read());
+    const target = isStagingTreeName(tree) ? releasedTreeName(tree) : tree;
     const configured = this.#imports.find(
-      (entry) => entry.tree === tree && entry.kind === source?.kind && entry.url === source.url,
+      (entry) => entry.tree === target && entry.kind === source?.kind && entry.url === source.url,
     );
     if (configured === undefined || !changes.ok) {
       this.#report(update.id, "not-asked", "this host's [[import]] settings name no such source");

@@ -1,5 +1,11 @@
 import type { Digest } from "../../../core/base/index.ts";
-import { lookup, MissingNodeError, stateKeys } from "../../../core/mirror/index.ts";
+import {
+  isStagingTreeName,
+  lookup,
+  MissingNodeError,
+  releasedTreeName,
+  stateKeys,
+} from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type { Config } from "../config/index.ts";
 import {
@@ -20,7 +26,11 @@ import { Retainer } from "./retainer.ts";
 function fileLookup({ directories }: Pick<Archive, "directories">, trees?: Digest): PreviousDigest {
   return (tree, path) => {
     try {
-      const entry = lookup(directories, trees, [tree, ...path.split("/")]);
+      // Before its first part and after its switch, the files of a staging tree are in its target.
+      const isInTarget =
+        isStagingTreeName(tree) && lookup(directories, trees, [tree]) === undefined;
+      const name = isInTarget ? releasedTreeName(tree) : tree;
+      const entry = lookup(directories, trees, [name, ...path.split("/")]);
       return entry?.kind === "file" ? entry.digest : undefined;
     } catch (error) {
       if (error instanceof MissingNodeError) return undefined;

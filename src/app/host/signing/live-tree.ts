@@ -1,11 +1,5 @@
-import { type Digest, readBigEndian } from "../../../core/base/index.ts";
-import {
-  fingerprint,
-  hashedPath,
-  type Leaf,
-  lookup,
-  stateKeys,
-} from "../../../core/mirror/index.ts";
+import type { Digest } from "../../../core/base/index.ts";
+import { fingerprint, type Leaf, lookup, PathHistory } from "../../../core/mirror/index.ts";
 import type { SignerDeps } from "./signing.ts";
 
 /** Paths that are watched for one update. Each costs a lookup whenever the trees change. */
@@ -61,7 +55,6 @@ export class LiveTree {
 
   /** Order time at which a path last changed, milliseconds; 0 if it never did. */
   changedMs(path: string): number {
-    const stored = this.#deps.store.state.get(stateKeys.lastChange(hashedPath(this.#name, path)));
-    return stored === undefined ? 0 : readBigEndian(stored);
+    return new PathHistory(this.#deps.store.state, this.#name).latestMs(path);
   }
 }

@@ -154,7 +154,7 @@ export class SignedUpdates {
     const record = defined(updateOf(wire), "a pending update can be read");
     const decoded = await runInSlices((await fetcher.lists.read(record.changes.digest)).read());
     if (!decoded.ok) throw new CodedError(decoded.error.code, decoded.error.detail);
-    const { tree, baseHeight, changes } = decoded.value;
+    const { tree, baseHeight, changes, stage } = decoded.value;
     const { keys } = this.#signing;
     const { policy } = role.state;
     const treeRules = signingRules(policy).filter(
@@ -216,6 +216,7 @@ export class SignedUpdates {
     await this.#publisher.publish({
       tree,
       baseHeight,
+      stage,
       nonce: id.slice(0, 32),
       signed,
       publisherKey: first.key,

@@ -5,6 +5,7 @@ import {
   decodeOutcome,
   EncodedChanges,
   encodingChanges,
+  type StageLink,
   stateKeys,
   type UpdateSource,
   updateBody,
@@ -22,6 +23,8 @@ const smallAtOnce = 256;
 export interface Publication {
   readonly tree: string;
   readonly baseHeight: number;
+  /** The stage of a large update that it switches to. */
+  readonly stage?: StageLink | undefined;
   readonly nonce: string;
   readonly source?: UpdateSource;
   readonly signed: SignedChanges;
@@ -65,7 +68,7 @@ export class ThresholdPublisher {
     const { store, fetcher, network } = this.#deps;
     const { tree, baseHeight, nonce, source, signed, publisherKey, isCancelled, onStored } =
       publication;
-    const list = { tree, baseHeight, changes: signed.changes };
+    const list = { tree, baseHeight, changes: signed.changes, stage: publication.stage };
     const bytes = await runInSlices(encodingChanges(list));
     const digest = sha256(bytes);
     const blobs = [...signed.blobs, { digest, bytes }];

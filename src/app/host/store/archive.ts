@@ -24,10 +24,10 @@ import {
   encodeStateBody,
   findAppended,
   type HeightRecord,
-  hashedPath,
   lookup,
   type NodeReader,
   type OutcomeRecord,
+  PathHistory,
   policyDigest,
   type SkipLeaf,
   stateDigest,
@@ -321,11 +321,7 @@ export class Archive {
 
   /** Returns the order time, milliseconds, at which a path last changed as of `height`. */
   changedMs(tree: string, path: string, height: number): number | undefined {
-    const hashed = hashedPath(tree, path);
-    const start = stateKeys.history(hashed, 0);
-    const range = { start, end: stateKeys.history(hashed, height + 1), reverse: true, limit: 1 };
-    for (const [, value] of this.#state.range(range)) return readBigEndian(value);
-    return undefined;
+    return new PathHistory(this.#state, tree).last(path, height)?.atMs;
   }
 
   /**
@@ -337,18 +333,11 @@ export class Archive {
     height: number,
   ): { readonly from?: number; readonly until?: number } {
     const [tree = ""] = path.split("/");
-    const hashed = hashedPath(tree, path.slice(tree.length + 1));
-    const heightInKey = ([key]: readonly [string, Uint8Array]): number =>
-      Number.parseInt(key.slice(-12), 16);
-    const [start, now, end] = [0, height + 1, 2 ** 47].map((bound) =>
-      stateKeys.history(hashed, bound),
-    );
-    const before = { start: start ?? "", end: now ?? "", reverse: true, limit: 1 };
-    const [last] = this.#state.range(before);
-    const [next] = this.#state.range({ start: now ?? "", end: end ?? "", limit: 1 });
+    const [history, inTree] = [new PathHistory(this.#state, tree), path.slice(tree.length + 1)];
+    const [last, next] = [history.last(inTree, height), history.next(inTree, height)];
     return {
-      ...(last === undefined ? {} : { from: heightInKey(last) }),
-      ...(next === undefined ? {} : { until: heightInKey(next) - 1 }),
+      ...(last === undefined ? {} : { from: last.height }),
+      ...(next === undefined ? {} : { until: next - 1 }),
     };
   }
 

@@ -21,7 +21,7 @@ import type { Ledger } from "../ledger.ts";
 import type { MirrorState } from "../state.ts";
 import { announcedRecipients, areAnnounced, areSameRecipients } from "../threshold/share-keys.ts";
 import type { Change } from "../tree/changes.ts";
-import { releasedTreeName } from "../tree/path.ts";
+import { isSealedTreeName } from "../tree/path.ts";
 import { mayWrite } from "../update/policy.ts";
 import type { SignedUpdate, UpdateRecord } from "../update/update.ts";
 import { decodeSeal, type Embargo, encodeSeal, type Seal } from "./embargo-state.ts";
@@ -80,7 +80,7 @@ export function embargoRefusal(
 ): OutcomeCode | undefined {
   if (record.embargo === undefined) return undefined;
   const terms = embargoTerms(record);
-  const isSealedTree = releasedTreeName(record.tree) !== record.tree;
+  const isSealedTree = isSealedTreeName(record.tree);
   if (terms === undefined || !isSealedTree || !areTermsValid(terms, state)) return "malformed";
   const existing = findEmbargo(state, record.tree)?.[1];
   if (terms.sealed === undefined) return existing && isEncrypted(existing) ? undefined : "refused";
@@ -130,7 +130,7 @@ interface Edit {
  * Whether an update may make this edit. A sealed tree is created in one update, and afterwards allows only deletions.
  */
 export function isEditAllowed(record: UpdateRecord, { changes, before, after }: Edit): boolean {
-  if (releasedTreeName(record.tree) === record.tree) return true;
+  if (!isSealedTreeName(record.tree)) return true;
   const terms = embargoTerms(record);
   if (terms === undefined) return changes.every(({ leaf }) => leaf === undefined);
   return terms.sealed === undefined ? before === after : before === undefined;

@@ -15,6 +15,7 @@ import {
 import {
   arrayHead,
   bytes,
+  digest,
   encode,
   fields,
   IncrementalDecoder,
@@ -28,7 +29,7 @@ import {
 } from "../../codec/index.ts";
 import { sha256 } from "../../crypto/index.ts";
 import { type Leaf, leafShape, leafValue } from "./entry.ts";
-import { isTreeName, parsePath } from "./path.ts";
+import { isStagingTreeName, isTreeName, parsePath, releasedTreeName } from "./path.ts";
 
 /** The change of one path. `leaf: undefined` deletes it. `expect` is what the publisher saw there. */
 export interface Change {
@@ -43,6 +44,14 @@ export interface ChangeList {
   /** The height of the state that the publisher saw. */
   readonly baseHeight: number;
   readonly changes: readonly Change[];
+  /** The stage that the list continues: as its next part if `tree` is the staging tree, and otherwise as its switch. */
+  readonly stage?: StageLink | undefined;
+}
+
+/** Names a staging tree, and the change list of its last part. */
+export interface StageLink {
+  readonly name: string;
+  readonly follows: Digest;
 }
 
 function expectValue(expect: Change["expect"]): Value {
@@ -63,9 +72,12 @@ export function encodeChanges(changes: ChangeList): Uint8Array {
 }
 
 /** {@link encodeChanges} in steps: a long list takes seconds. */
-export function* encodingChanges({ tree, baseHeight, changes }: ChangeList): Steps<Uint8Array> {
+export function* encodingChanges(list: ChangeList): Steps<Uint8Array> {
+  const { tree, baseHeight, changes, stage } = list;
   const sorted = changes.toSorted((a, b) => compareText(a.path, b.path));
-  const pieces = [arrayHead(3), encode(tree), encode(baseHeight), arrayHead(sorted.length)];
+  const pieces = [arrayHead(stage === undefined ? 3 : 4), encode(tree), encode(baseHeight)];
+  if (stage !== undefined) pieces.push(encode([stage.name, fromHex(stage.follows)]));
+  pieces.push(arrayHead(sorted.length));
   for (let i = 0; i < sorted.length; i += changesPerStep) {
     const values = sorted
       .slice(i, i + changesPerStep)
@@ -121,7 +133,7 @@ export function* readingChanges(encoded: Uint8Array): Steps<Result<ChangeList>> 
   const pieces = new IncrementalDecoder(encoded, itemsPerChange);
   const head = readHead(pieces, encoded.length);
   if (!head.ok) return head;
-  const { tree, baseHeight, count } = head.value;
+  const { count, ...fieldsBefore } = head.value;
   const density = new Density(encoded.length);
   if (density.isTooMany(count)) return density.fault;
   const changes: Change[] = [];
@@ -138,7 +150,7 @@ export function* readingChanges(encoded: Uint8Array): Steps<Result<ChangeList>> 
   assert(changes.length > 0, "a change list changes something");
   const end = pieces.end();
   if (!end.ok) return end;
-  const list = { tree, baseHeight, changes };
+  const list = { ...fieldsBefore, changes };
   blobsRead.set(list, sizes);
   return ok(list);
 }
@@ -155,16 +167,20 @@ function hasOtherSize({ leaf }: Change, sizes: Map<Digest, number>): boolean {
 function readHead(
   pieces: IncrementalDecoder,
   listBytes: number,
-): Result<{ readonly tree: string; readonly baseHeight: number; readonly count: number }> {
+): Result<Head & { readonly count: number }> {
   if (listBytes > limits.changeListBytesMax)
     return fail("MALFORMED_SHAPE", "the change list is too long");
   const fieldCount = pieces.array();
   if (!fieldCount.ok) return fieldCount;
-  if (fieldCount.value !== 3) return fail("MALFORMED_SHAPE", "changes has 3 fields");
-  const [tree, baseHeight] = [pieces.value(), pieces.value()];
-  if (!tree.ok) return tree;
-  if (!baseHeight.ok) return baseHeight;
-  const head = readValue([tree.value, baseHeight.value], headShape, "changes");
+  if (fieldCount.value !== 3 && fieldCount.value !== 4)
+    return fail("MALFORMED_SHAPE", "changes has 3 or 4 fields");
+  const values: Value[] = [];
+  while (values.length < fieldCount.value - 1) {
+    const value = pieces.value();
+    if (!value.ok) return value;
+    values.push(value.value);
+  }
+  const head = readValue(values, headShape, "changes");
   const count = pieces.array();
   if (!head.ok) return head;
   if (!count.ok) return count;
@@ -176,12 +192,20 @@ function readHead(
   return ok({ ...head.value, count: count.value });
 }
 
-const headShape: Shape<{ readonly tree: string; readonly baseHeight: number }> = (value, what) => {
-  const [tree, baseHeight] = fields(2)(value, what);
-  return {
+type Head = Omit<ChangeList, "changes">;
+
+const headShape: Shape<Head> = (value, what) => {
+  const [tree, baseHeight, link] = fields(2, 1)(value, what);
+  const head = {
     tree: text(limits.treeNameBytesMax)(tree, `${what}.tree`),
     baseHeight: natural()(baseHeight, `${what}.baseHeight`),
   };
+  if (link === undefined) return head;
+  const [staging, follows] = fields(2)(link, `${what}.stage`);
+  const name = text(limits.treeNameBytesMax)(staging, `${what}.stage.name`);
+  const isOfTree = head.tree === name || head.tree === releasedTreeName(name);
+  require(isTreeName(name) && isStagingTreeName(name) && isOfTree, `${what}.stage is of its tree`);
+  return { ...head, stage: { name, follows: digest(follows, `${what}.stage.follows`) } };
 };
 
 /** Reads the next change. Its path must sort after `previousPath`. */

@@ -49,6 +49,16 @@ interface Edit extends HashedName {
 /** An entry that remains after an edit. Its name is hashed only if its bucket is split. */
 type RemainingEntry = NamedEntry & Partial<HashedName>;
 
+/** One side of a comparison: a node, the entries of a bucket that belong below an inner node's child, or nothing. */
+type Side = Digest | readonly NamedEntry[] | undefined;
+
+/** The entries of a name in two versions of a directory. */
+interface EntryPair {
+  readonly name: string;
+  readonly before: Entry | undefined;
+  readonly after: Entry | undefined;
+}
+
 /** Reads and edits directories, on top of any store of nodes. */
 export class DirectoryStore implements Directories {
   readonly #read: NodeSource;
@@ -130,6 +140,26 @@ export class DirectoryStore implements Directories {
     else
       for (const child of node.children)
         if (child !== null) yield* this.#collecting(child.root, into);
+  }
+
+  /**
+   * Yields the entries of two directories that are not in a node that both share, by name, and between them the work
+   * done, as {@link Steps} do. The entries of a pair may be equal.
+   */
+  *comparing(before: Side, after: Side, depth = 0): Generator<EntryPair | number> {
+    if (before === after) return;
+    const nodes = [before, after].map((side) => this.#nodeOf(side));
+    yield 2 * nodeWork;
+    const [old, current] = nodes as [DirectoryNode, DirectoryNode];
+    if (old.kind === "bucket" && current.kind === "bucket")
+      return yield* pairByName(old.entries, current.entries);
+    const [left, right] = [childrenOf(old, depth), childrenOf(current, depth)];
+    for (let i = 0; i < 16; i++) yield* this.comparing(left[i], right[i], depth + 1);
+  }
+
+  #nodeOf(side: Side): DirectoryNode {
+    if (typeof side === "string") return loadNode(side, this.#read);
+    return { kind: "bucket", entries: side ?? [] };
   }
 
   /** Sets the entry of each name in `edits`, or removes it. Returns the new directory; `undefined` once it is empty. */
@@ -266,6 +296,24 @@ export class DirectoryStore implements Directories {
     this.#write(root, bytes);
     return root;
   }
+}
+
+function childrenOf(node: DirectoryNode, depth: number): readonly Side[] {
+  if (node.kind === "inner") return node.children.map((child) => child?.root);
+  const groups = groupByNibble(node.entries, depth);
+  return Array.from({ length: 16 }, (_, slot) => groups.get(slot));
+}
+
+function* pairByName(
+  before: readonly NamedEntry[],
+  after: readonly NamedEntry[],
+): Generator<EntryPair> {
+  const remaining = new Map(before.map(({ name, entry }) => [name, entry]));
+  for (const { name, entry } of after) {
+    yield { name, before: remaining.get(name), after: entry };
+    remaining.delete(name);
+  }
+  for (const [name, entry] of remaining) yield { name, before: entry, after: undefined };
 }
 
 function groupByNibble<T extends HashedName | RemainingEntry>(

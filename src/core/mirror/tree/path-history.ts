@@ -1,40 +1,178 @@
-import { assert, bigEndian, readBigEndian, type Steps } from "../../base/index.ts";
+// When each path changed. HTTP dates have a resolution of one second, so two changes of a path never get the same
+// second. A client that sends `If-Modified-Since` then misses none.
+//
+// The changes of a staged update take effect at its switch, which cannot write a key for each of them. So there are
+// three more kinds of entries, under names that no path has:
+//
+// - `PATH/`, at the height of a part: the part changed PATH. The value names the stage by the height that opened it.
+// - `/HEIGHT`, at the height of a switch: the time of the switch of that stage.
+// - the empty path, at the height of a switch: the tree was empty before, so every path changed.
+
+import { assert, bigEndian, concatBytes, readBigEndian, type Steps } from "../../base/index.ts";
 import { hashedPath, stateKeys } from "../keys.ts";
-import type { MirrorState } from "../state.ts";
+import type { Stage } from "../staging/stage.ts";
 import type { ChangeList } from "./changes.ts";
 
-/**
- * Records when each path of a published list changed. HTTP dates have a resolution of one second, so two changes of a
- * path never get the same second. A client that sends `If-Modified-Since` then misses none.
- */
+/** The store of a batch, and the height and order time of an update. */
+export interface HistoryWriter {
+  readonly get: (key: string) => Uint8Array | undefined;
+  readonly put: (key: string, value: Uint8Array) => void;
+  readonly at: { readonly tsMs: number; readonly height: number };
+}
+
+/** The earliest time that the next change of a hashed path may get. */
+function floorOf(hashed: string, get: HistoryWriter["get"]): number {
+  const latest = get(stateKeys.lastChange(hashed));
+  return latest === undefined ? 0 : (Math.floor(readBigEndian(latest) / 1000) + 1) * 1000;
+}
+
+/** Records when each path of a published list changed. */
 export function* recordingHistory(
   { tree, changes }: ChangeList,
-  {
-    get,
-    put,
-    at: { tsMs, height },
-  }: {
-    readonly get: (key: string) => Uint8Array | undefined;
-    readonly put: (key: string, value: Uint8Array) => void;
-    readonly at: Pick<MirrorState, "tsMs" | "height">;
-  },
+  { get, put, at: { tsMs, height } }: HistoryWriter,
 ): Steps<void> {
   assert(height > 0, "what is published has a height");
+  const earliestMs = Math.max(tsMs, floorOf(hashedPath(tree, ""), get));
   let stamp = bigEndian(tsMs, 6);
   for (const { path } of changes) {
     yield 1;
     const hashed = hashedPath(tree, path);
-    const latest = get(stateKeys.lastChange(hashed));
-    const floorMs =
-      latest === undefined ? 0 : (Math.floor(readBigEndian(latest) / 1000) + 1) * 1000;
-    const atMs = Math.max(tsMs, floorMs);
-    assert(
-      latest === undefined || readBigEndian(latest) < atMs,
-      "each change of a path is later than the previous one",
-    );
+    const atMs = Math.max(earliestMs, floorOf(hashed, get));
     // Nearly all paths of a list change at the same time, so they share one stamp.
     if (readBigEndian(stamp) !== atMs) stamp = bigEndian(atMs, 6);
     put(stateKeys.history(hashed, height), stamp);
     put(stateKeys.lastChange(hashed), stamp);
   }
+}
+
+/** Records the paths of a part for `tree`, if `isListed`. Returns the earliest time that its switch may get. */
+export function* recordingPart(
+  part: Pick<ChangeList, "tree" | "changes"> & Pick<Stage, "opened"> & { isListed: boolean },
+  { get, put, at }: HistoryWriter,
+): Steps<number> {
+  const reference = concatBytes([Uint8Array.of(1), bigEndian(part.opened, 6)]);
+  let floorMs = 0;
+  for (const { path } of part.changes) {
+    yield 1;
+    floorMs = Math.max(floorMs, floorOf(hashedPath(part.tree, path), get));
+    if (part.isListed)
+      put(stateKeys.history(hashedPath(part.tree, `${path}/`), at.height), reference);
+  }
+  return floorMs;
+}
+
+/** Records that the parts of a stage take effect. */
+export function recordSwitch(tree: string, stage: Stage, { get, put, at }: HistoryWriter): void {
+  const whole = hashedPath(tree, "");
+  const stamp = bigEndian(Math.max(at.tsMs, stage.floorMs, floorOf(whole, get)), 6);
+  put(stateKeys.lastChange(whole), stamp);
+  // Tells lookups that the tree has had a switch. Its time is 0, so a rewind of the state keeps it.
+  put(stateKeys.lastChange(hashedPath(tree, "/")), bigEndian(0, 6));
+  put(stateKeys.history(hashedPath(tree, `/${stage.opened}`), at.height), stamp);
+  if (stage.createsTree) put(stateKeys.history(whole, at.height), stamp);
+}
+
+/** The stored state, in key order. */
+interface HistoryReader {
+  get(key: string): Uint8Array | undefined;
+  range(range: {
+    readonly start: string;
+    readonly end: string;
+    readonly reverse?: boolean;
+    readonly limit?: number;
+  }): Iterable<readonly [string, Uint8Array]>;
+}
+
+/** A change of a path: its height, and its time in POSIX milliseconds. */
+interface PathChange {
+  readonly height: number;
+  readonly atMs: number;
+}
+
+const heightsEnd = 2 ** 47;
+/** References to stages that one lookup follows. Further ones belong to stages that were abandoned in a row. */
+const referencesMax = 64;
+
+/** Reads the history of the paths of one tree. */
+export class PathHistory {
+  readonly #store: HistoryReader;
+  readonly #tree: string;
+
+  constructor(store: HistoryReader, tree: string) {
+    this.#store = store;
+    this.#tree = tree;
+  }
+
+  /** The last change of a path at or below a height; `undefined` if none is recorded. */
+  last(path: string, height: number): PathChange | undefined {
+    const below = { from: 0, to: height + 1, reverse: true };
+    const own = this.#first(path, below);
+    if (!this.#hasSwitched) return own;
+    const changes = [own, this.#first("", below), ...this.#switches(path, height).slice(-1)];
+    return changes
+      .filter((change) => change !== undefined)
+      .filter((change) => change.height <= height)
+      .sort((a, b) => b.height - a.height || b.atMs - a.atMs)[0];
+  }
+
+  /** The time of the newest change of a path, POSIX milliseconds; 0 if none is recorded. */
+  latestMs(path: string): number {
+    const own = this.#store.get(stateKeys.lastChange(hashedPath(this.#tree, path)));
+    const staged = this.#hasSwitched ? this.last(path, heightsEnd) : undefined;
+    return Math.max(own === undefined ? 0 : readBigEndian(own), staged?.atMs ?? 0);
+  }
+
+  /** The height of the first change of a path above a height; `undefined` if there is none. */
+  next(path: string, height: number): number | undefined {
+    const above = { from: height + 1, to: heightsEnd };
+    const changes = [this.#first(path, above), ...this.#switches(path, height)];
+    for (const [, reference] of this.#entries(`${path}/`, above, referencesMax))
+      changes.push(this.#switchOf(reference));
+    const later = changes.map((change) => change?.height ?? 0).filter((other) => other > height);
+    return later.length === 0 ? undefined : Math.min(...later);
+  }
+
+  get #hasSwitched(): boolean {
+    return this.#store.get(stateKeys.lastChange(hashedPath(this.#tree, "/"))) !== undefined;
+  }
+
+  /** The switches of the parts up to a height that changed a path, the newest first, down to one within that height. */
+  #switches(path: string, height: number): PathChange[] {
+    const switches: PathChange[] = [];
+    const below = { from: 0, to: height + 1, reverse: true };
+    for (const [, reference] of this.#entries(`${path}/`, below, referencesMax)) {
+      const change = this.#switchOf(reference);
+      if (change === undefined) continue;
+      switches.push(change);
+      if (change.height <= height) break;
+    }
+    return switches;
+  }
+
+  #switchOf(reference: Uint8Array): PathChange | undefined {
+    return this.#first(`/${readBigEndian(reference.subarray(1))}`, { from: 0, to: heightsEnd });
+  }
+
+  #first(path: string, heights: Heights): PathChange | undefined {
+    for (const [key, value] of this.#entries(path, heights, 1))
+      return { height: Number.parseInt(key.slice(-12), 16), atMs: readBigEndian(value) };
+    return undefined;
+  }
+
+  #entries(
+    path: string,
+    { from, to, reverse = false }: Heights,
+    limit: number,
+  ): Iterable<readonly [string, Uint8Array]> {
+    const hashed = hashedPath(this.#tree, path);
+    const [start, end] = [stateKeys.history(hashed, from), stateKeys.history(hashed, to)];
+    return this.#store.range({ start, end, reverse, limit });
+  }
+}
+
+/** The heights from `from` to `to`, exclusive. */
+interface Heights {
+  readonly from: number;
+  readonly to: number;
+  readonly reverse?: boolean;
 }

@@ -3,17 +3,17 @@ import { assert, fail, isLongerThan, limits, ok, type Result } from "../../base/
 assert(limits.treeNameBytesMax <= limits.nameBytesMax, "a tree is an entry of a directory");
 assert(2 * limits.pathDepthMax <= limits.pathBytesMax, "the deepest path is not too long");
 
-const treeName = /^[A-Za-z0-9][A-Za-z0-9._+-]*(~[0-9a-f]{8})?$/;
+const treeName = /^[A-Za-z0-9][A-Za-z0-9._+-]*(~[0-9a-fs][0-9a-f]{7})?$/;
 
 /**
  * Whether a tree may have this name: at most 64 letters, digits, `.`, `_`, `+` and `-`, a letter or digit first. The name of
- * a sealed tree ends in `~` and eight digits.
+ * a sealed tree ends in `~` and eight digits, and that of a staging tree in `~s` and seven.
  */
 export function isTreeName(name: string): boolean {
   return name.length <= limits.treeNameBytesMax && treeName.test(name);
 }
 
-/** Whether a name is valid for a tree that is not sealed. */
+/** Whether a name is valid for a tree that is neither sealed nor staging. */
 export function isPlainTreeName(name: string): boolean {
   return isTreeName(name) && !name.includes("~");
 }
@@ -23,7 +23,22 @@ export function sealedTreeName(tree: string, random: string): string {
   return `${tree}~${random}`;
 }
 
-/** The name of the tree that a sealed tree targets. Any other name is returned unchanged. */
+/** The name of a staging tree for a large update of `tree`. `random` is seven hexadecimal digits. */
+export function stagingTreeName(tree: string, random: string): string {
+  return `${tree}~s${random}`;
+}
+
+/** Whether a valid name is that of a staging tree. */
+export function isStagingTreeName(name: string): boolean {
+  return name.includes("~s");
+}
+
+/** Whether a valid name is that of a sealed tree. */
+export function isSealedTreeName(name: string): boolean {
+  return name.includes("~") && !isStagingTreeName(name);
+}
+
+/** The name of the tree that a sealed or staging tree targets. Any other name is returned unchanged. */
 export function releasedTreeName(tree: string): string {
   const end = tree.indexOf("~");
   return end < 0 ? tree : tree.slice(0, end);

@@ -105,7 +105,7 @@ export type Applied =
   | { readonly kind: "conflict"; readonly paths: readonly string[] };
 
 /** The conflicting paths that a leaf of the log names: their number and total length are bounded. */
-function namedConflicts(paths: readonly string[]): readonly string[] {
+export function namedConflicts(paths: readonly string[]): readonly string[] {
   let bytes = 0;
   return paths.slice(0, limits.conflictPathsMax).filter((path) => {
     bytes += utf8(path).length;

@@ -22,7 +22,7 @@ import {
 } from "../../codec/index.ts";
 import { isSoundKey, taggedDigest } from "../../crypto/index.ts";
 import { isSigningPattern, noRule, readRule } from "../threshold/signing-rules.ts";
-import { isPlainTreeName, parsePath, releasedTreeName } from "../tree/path.ts";
+import { isPlainTreeName, isSealedTreeName, parsePath, releasedTreeName } from "../tree/path.ts";
 import type { PolicyRecord, UpdateRecord } from "./update.ts";
 
 /** Who may write which trees. It is part of the replicated state. */
@@ -133,7 +133,7 @@ function covers(pattern: string, name: string): boolean {
   return pattern.endsWith("*") ? name.startsWith(pattern.slice(0, -1)) : pattern === name;
 }
 
-/** Whether a pattern covers a tree. A pattern that covers a tree also covers its sealed trees. */
+/** Whether a pattern covers a tree. A pattern that covers a tree also covers its sealed and staging trees. */
 export function treeCovers(pattern: string, tree: string): boolean {
   return covers(pattern, tree) || covers(pattern, releasedTreeName(tree));
 }
@@ -167,7 +167,7 @@ function permittedPaths(
       .map(splitPattern)
       .filter((parts) => treeCovers(parts.tree, tree))
       // Only a publisher that may write the whole tree may seal content for it.
-      .filter(({ path }) => path === undefined || releasedTreeName(tree) === tree)
+      .filter(({ path }) => path === undefined || !isSealedTreeName(tree))
       .map(({ path }) => path)
   );
 }

@@ -9,12 +9,15 @@ import {
   newEmbargo,
   type OrderedMessage,
   releasedMark,
+  releasedTreeName,
   rescheduleTerms,
   type SigningRequest,
+  type StageLink,
   signAppend,
   signApproval,
   signedSource,
   signUpdate,
+  stagingTreeName,
   type UpdateRecord,
   updateBody,
   updateOf,
@@ -52,9 +55,14 @@ export class Publishers {
   }
 
   /** Makes a change list available, sometimes a damaged one, and returns an unsigned record that names it. */
-  #record(publisher: string, tree: string, changes = this.#changes()): UpdateRecord {
+  #record(
+    publisher: string,
+    tree: string,
+    changes = this.#changes(),
+    stage?: StageLink,
+  ): UpdateRecord {
     const { dice, lists, network } = this.#world;
-    const sound = encodeChanges({ tree, baseHeight: 0, changes });
+    const sound = encodeChanges({ tree, baseHeight: 0, changes, stage });
     this.#mutator.learn(sound);
     const bytes = dice.chance(0.1) ? this.#mutator.mutate(sound) : sound;
     const digest = changesDigest(bytes);
@@ -82,6 +90,22 @@ export class Publishers {
     const source = { kind: "http", url: "http://a", observers: dice.below(6) };
     const wire = this.#sign(dice.chance(0.15) ? { ...record, source } : record);
     return messageOf(this.#world, ["update", wire]);
+  }
+
+  /** Opens a stage, continues one or switches to it. */
+  staged(): OrderedMessage {
+    const { dice, state } = this.#world;
+    const [name, stage] = (dice.chance(0.7) ? dice.pick(state.stages) : undefined) ?? [];
+    const record =
+      name === undefined || stage === undefined
+        ? this.#record(this.#publisher, stagingTreeName(dice.oneOf(...trees), dice.hex(4).slice(1)))
+        : this.#record(
+            dice.chance(0.9) ? stage.publisher : this.#publisher,
+            dice.oneOf(name, releasedTreeName(name)),
+            this.#changes(),
+            { name, follows: stage.last },
+          );
+    return messageOf(this.#world, ["update", this.#sign(record)]);
   }
 
   /** An update of a file that the signing rule names. */

@@ -24,13 +24,13 @@ const kindNames = new Map<number, string>(
 export const expected: readonly string[] = [
   ...Object.keys(messageKinds),
   ...["epoch", "upgrade", "writer left", "refounding", "split", "snapshot"],
-  ...["event convicted", "event unsealed", "event joint-key"],
+  ...["event convicted", "event unsealed", "event joint-key", "switch"],
 ];
 
 /** Does something, or returns messages to order. */
 type Action = (() => OrderedMessage | readonly OrderedMessage[]) | (() => void);
 
-/** One history, drawn from a seed. Even seeds begin at protocol version 2, odd ones at version 1. */
+/** One history, drawn from a seed. Even seeds begin at protocol version 2 or 3, odd ones at version 1. */
 class Run {
   readonly world: FuzzWorld;
   readonly #mutator: Mutator;
@@ -79,6 +79,7 @@ class Run {
     return [
       [12, () => publishers.update()],
       [5, () => publishers.embargo()],
+      [6, () => publishers.staged()],
       [2, () => [change(world, "grant"), publishers.update()]],
       [3, () => this.#publishTogether()],
       [2, () => publishers.approvals()],
@@ -168,6 +169,7 @@ class Run {
     const done = world.order(this.batch, applications);
     if (applications > 0) world.count("application");
     for (const event of done.events) world.count(`event ${nameOf(event)}`);
+    if (done.state.stages.size < before.stages.size) world.count("switch");
     if (hasSignedUpdate(done)) world.count("signed update");
     // Only a batch of one message shows which message had an effect.
     const [only, ...more] = this.batch;

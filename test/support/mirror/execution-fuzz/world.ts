@@ -115,7 +115,9 @@ export class FuzzWorld {
         writers: Array.from({ length: n }, () => this.newMember()),
         administrators: [dice.newKey().publicKey, dice.newKey().publicKey],
         publishers: publishers.map((key, i) => ({ key, name: `p${i}`, trees: ["*"] })),
-        ...(seed % 2 === 0 ? { protocol: 2 } : { embargoes: true, jointKeys: true }),
+        ...(seed % 2 === 0
+          ? { protocol: seed % 4 === 0 ? 2 : 3 }
+          : { embargoes: true, jointKeys: true }),
       },
       [dag],
     );

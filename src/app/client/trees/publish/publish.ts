@@ -3,9 +3,12 @@ import { compareText, type Digest, runToEnd } from "../../../../core/base/index.
 import type { Signer } from "../../../../core/crypto/index.ts";
 import {
   type Change,
+  type ChangeList,
   changesDigest,
   EncodedChanges,
   encodeChanges,
+  isStagingTreeName,
+  releasedTreeName,
   type SignedUpdate,
   signPolicy,
   signUpdate,
@@ -41,7 +44,9 @@ export async function publishChanges(options: {
   /** Whether to try `writers` in the given order. By default, a round trip finds those that respond. */
   readonly keepOrder?: boolean;
   readonly signer: Signer;
-  readonly plan: Pick<Plan, "tree" | "baseHeight" | "changes"> & Partial<Pick<Plan, "bases">>;
+  readonly plan: Pick<Plan, "tree" | "baseHeight" | "changes"> &
+    Partial<Pick<Plan, "bases">> &
+    Pick<ChangeList, "stage">;
   readonly local: ReadonlyMap<string, LocalLeaf>;
   /** External archive against which enough writers must verify the content before the update is published. */
   readonly source?: UpdateSource;
@@ -123,7 +128,11 @@ export async function publishChanges(options: {
   });
   progress.enter("done", published.writer);
   const { outcome, conflicts } = published.verified;
-  if (outcome === "conflict") throw new ConflictError(plan.tree, conflicts);
+  if (outcome === "conflict")
+    throw new ConflictError(
+      isStagingTreeName(plan.tree) ? releasedTreeName(plan.tree) : plan.tree,
+      conflicts,
+    );
   if (outcome !== "published") throw new RefusedError(outcome);
   return { ...published, uploadedBytes: progress.doneBytes };
 }

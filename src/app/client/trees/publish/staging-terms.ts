@@ -1,0 +1,74 @@
+import { hasRule, limits, type PublicKey } from "../../../../core/base/index.ts";
+import {
+  isCovered,
+  isSignature,
+  isTreeName,
+  missingApprovals,
+  signedFile,
+  signingRules,
+  stagingTreeName,
+  type UpdateSource,
+} from "../../../../core/mirror/index.ts";
+import type { Trust } from "../../../../core/proof/index.ts";
+import { call, readProtocolStatus, statusReleaseEndpoint } from "../../../shared/api/index.ts";
+import { requestQuorum } from "../read/any-server.ts";
+import { certifiedPolicy } from "./policy-version.ts";
+import { agreementThreshold } from "./receipts.ts";
+
+/** Whether an update can be staged in parts, and how. */
+export type StagingTerms =
+  | {
+      readonly kind: "possible";
+      /** Whether the writers sign a path. Such a change must be part of the switch. */
+      readonly isSigned: (path: string) => boolean;
+    }
+  /** `reason` completes the sentence "It cannot be sent in parts, because …". */
+  | { readonly kind: "impossible"; readonly reason: string };
+
+/** The kinds of sources whose files the writers check one by one. Others need an index in the same update. */
+const divisibleSources: readonly string[] = ["dir", "rsync", "http", "apt"];
+
+interface Intent {
+  readonly trust: Trust;
+  readonly writers: readonly string[];
+  readonly publisher: PublicKey;
+  readonly tree: string;
+  readonly source?: UpdateSource | undefined;
+}
+
+/** Finds out from the writers whether a publisher can stage an update of a tree. */
+export async function fetchStagingTerms(intent: Intent): Promise<StagingTerms> {
+  const { trust, writers, publisher, tree, source } = intent;
+  const impossible = (reason: string): StagingTerms => ({ kind: "impossible", reason });
+  if (!isTreeName(stagingTreeName(tree, "0000000")))
+    return impossible(`the name of its tree is longer than ${limits.treeNameBytesMax - 9}`);
+  if (source !== undefined && !divisibleSources.includes(source.kind))
+    return impossible(`the writers check a source of the kind ${source.kind} as a whole`);
+  const [isTooOld, policy] = await Promise.all([
+    lacksStaging(trust, writers),
+    certifiedPolicy(trust, writers),
+  ]);
+  if (isTooOld)
+    return impossible("the network's protocol version is below 3; see: smalti epoch upgrade");
+  if (policy === undefined) return { kind: "possible", isSigned: () => false };
+  if (missingApprovals(policy, { publisher, approvedBy: new Set([publisher]) }, Date.now()) > 0)
+    return impossible("other publishers must approve it");
+  const rules = signingRules(policy).filter(({ rule }) => rule.tree === tree);
+  const isSigned = (path: string): boolean =>
+    rules.some(
+      ({ rule }) =>
+        isCovered(rule, path) || (isSignature(path) && isCovered(rule, signedFile(path))),
+    );
+  return { kind: "possible", isSigned };
+}
+
+/** Whether so many writers report an older protocol version that one of them is honest. */
+async function lacksStaging(trust: Trust, writers: readonly string[]): Promise<boolean> {
+  const statuses = await requestQuorum(writers, (writer, signal) =>
+    call(writer, statusReleaseEndpoint, {}, { signal }),
+  );
+  const older = statuses.filter(
+    (status) => !hasRule("staging", { protocol: readProtocolStatus(status).version }),
+  );
+  return older.length >= agreementThreshold(trust, writers);
+}

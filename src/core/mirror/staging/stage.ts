@@ -1,0 +1,73 @@
+import { type Digest, fromHex, limits, type PublicKey } from "../../base/index.ts";
+import {
+  digest,
+  fields,
+  natural,
+  optional,
+  publicKey,
+  type Shape,
+  text,
+  type Value,
+} from "../../codec/index.ts";
+
+/** An open staging tree: a copy of its target tree, to which the parts of a large update are applied. */
+export interface Stage {
+  readonly publisher: PublicKey;
+  /** Digest of the source that all parts name; `undefined` if they name none. */
+  readonly source: Digest | undefined;
+  /** The height of its first part, which identifies it in the history of paths. */
+  readonly opened: number;
+  /** Digest of the change list of its last part. */
+  readonly last: Digest;
+  /** Order time of its last part, POSIX milliseconds. */
+  readonly lastMs: number;
+  /** The root that the target tree had at the last part. */
+  readonly base: Digest | undefined;
+  /** The earliest time that its changes may get in the history of paths, POSIX milliseconds. */
+  readonly floorMs: number;
+  /** Whether the target tree was empty at some part, so that the history of paths does not list that part. */
+  readonly createsTree: boolean;
+}
+
+/** Open stages by the name of their staging tree, the least recently continued first. */
+export type Stages = ReadonlyMap<string, Stage>;
+
+/** The roots, apart from those of the current trees, whose directory nodes execution may still read. */
+export function stagingRoots({ stages }: { readonly stages: Stages }): readonly Digest[] {
+  return [...stages.values()].flatMap(({ base }) => base ?? []);
+}
+
+export function stageValue([name, stage]: readonly [string, Stage]): Value {
+  const { publisher, source, opened, last, lastMs, base, floorMs, createsTree } = stage;
+  return [
+    name,
+    fromHex(publisher),
+    source === undefined ? null : fromHex(source),
+    opened,
+    fromHex(last),
+    lastMs,
+    base === undefined ? null : fromHex(base),
+    floorMs,
+    Number(createsTree),
+  ];
+}
+
+export const stageShape: Shape<readonly [string, Stage]> = (value, what) => {
+  const [name, publisher, source, opened, last, lastMs, base, floorMs, creates] = fields(9)(
+    value,
+    what,
+  );
+  return [
+    text(limits.treeNameBytesMax)(name, `${what}.name`),
+    {
+      publisher: publicKey(publisher, `${what}.publisher`),
+      source: optional(digest)(source, `${what}.source`) ?? undefined,
+      opened: natural()(opened, `${what}.opened`),
+      last: digest(last, `${what}.last`),
+      lastMs: natural()(lastMs, `${what}.lastMs`),
+      base: optional(digest)(base, `${what}.base`) ?? undefined,
+      floorMs: natural()(floorMs, `${what}.floorMs`),
+      createsTree: natural(1)(creates, `${what}.createsTree`) === 1,
+    },
+  ];
+};
