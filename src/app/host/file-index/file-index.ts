@@ -1,7 +1,11 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { bigEndian, type Digest, readBigEndian } from "../../../core/base/index.ts";
 import {
+  type Change,
   type ChangeList,
+  changesBetween,
+  isStagingTreeName,
+  MissingNodeError,
   type HeightRecord,
   type Leaf,
   stateKeys,
@@ -83,6 +87,8 @@ export class FileIndex {
       const record = this.#archive.height(next);
       const list = record && (await this.#readChanges(record));
       if (list === undefined) await this.#addAll(this.#completeHeight());
+      else if (isStagingTreeName(list.tree)) this.#store([], next);
+      else if (list.stage !== undefined) await this.#addSwitch(list.tree, next);
       else await this.#add(list.changes, { tree: list.tree, height: next });
     }
   }
@@ -90,24 +96,43 @@ export class FileIndex {
   /** The changes that led to a height; `undefined` if their list is not stored locally. */
   async #readChanges(
     record: HeightRecord,
-  ): Promise<Pick<ChangeList, "tree" | "changes"> | undefined> {
+  ): Promise<Omit<ChangeList, "baseHeight"> | undefined> {
     if (record.changes === undefined) return { tree: "", changes: [] };
     const list = await this.#lists.read(record.changes).catch(() => undefined);
     const decoded = list && (await runInSlices(list.read()));
     return decoded?.ok === true ? decoded.value : undefined;
   }
 
+  /** Adds the files of a staged update, which its last change list does not name. */
+  async #addSwitch(tree: string, height: number): Promise<void> {
+    const rootAt = (at: number): Digest | undefined => {
+      const record = this.#archive.height(at);
+      const entry = record && this.#archive.entry(record, tree, []);
+      return entry?.kind === "directory" ? entry.root : undefined;
+    };
+    try {
+      const roots = { before: rootAt(height - 1), after: rootAt(height) };
+      await this.#add(changesBetween(this.#archive.directories, roots), { tree, height });
+    } catch (error) {
+      if (!(error instanceof MissingNodeError)) throw error;
+      await this.#addAll(this.#completeHeight());
+    }
+  }
+
   async #add(
-    changes: ChangeList["changes"],
+    changes: Iterable<Change | number>,
     { tree, height }: { readonly tree: string; readonly height: number },
   ): Promise<void> {
     let entries: Entries = [];
-    for (const { path, leaf } of changes) {
+    for (const change of changes) {
+      if (typeof change === "number") continue;
+      const { path, leaf } = change;
       entries.push(...indexEntries(leaf, { path: `${tree}/${path}`, height }));
       if (entries.length < entriesPerWrite) continue;
       this.#state.write(entries);
       entries = [];
       await setImmediate();
+      if (this.#isStopped()) return;
     }
     this.#store(entries, height);
   }
@@ -128,9 +153,10 @@ export class FileIndex {
       for (const { name, entry } of await runInSlices(
         this.#archive.directories.listing(directory.root),
       ))
-        if (entry.kind === "directory")
+        if (entry.kind !== "directory")
+          entries.push(...indexEntries(entry, { path: `${path}${name}`, height }));
+        else if (path !== "" || !isStagingTreeName(name))
           directories.push({ root: entry.root, path: `${path}${name}/` });
-        else entries.push(...indexEntries(entry, { path: `${path}${name}`, height }));
       if (entries.length > 0) this.#state.write(entries);
     }
     this.#store([], height);

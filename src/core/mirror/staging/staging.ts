@@ -14,7 +14,7 @@ import type { UpdateRecord } from "../update/update.ts";
 import type { Stage } from "./stage.ts";
 
 /**
- * Large updates, from protocol version 3 on (`docs/decisions/62-staged-updates.md`). Each part is an update of a staging
+ * Large updates, from protocol version 3 on (`docs/decisions/65-staged-updates.md`). Each part is an update of a staging
  * tree, which starts as a copy of its target. The last update, the switch, is one of the target: it continues from the
  * staging tree, and removes it.
  */
