@@ -226,6 +226,7 @@ export {
   leavesOf,
   lookup,
 } from "./tree/tree.ts";
+export { type WalkItem, walkChanges } from "./tree/walk-changes.ts";
 export {
   type EarlyFetchRequest,
   readFetchRequest,

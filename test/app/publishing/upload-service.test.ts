@@ -46,7 +46,14 @@ test("an update submitted while the epoch ends is refused; later it is ordered o
       return digest === content ? 7 : bytes.length;
     },
   } as unknown as BlobStore;
-  const parts = { network, blobs, intake: blobs, writer, lists: new ChangeLists(blobs) };
+  const parts = {
+    network,
+    blobs,
+    intake: blobs,
+    writer,
+    lists: new ChangeLists(blobs),
+    renewLease: () => undefined,
+  };
   const service = new UploadService(verifier, () => parts);
   const opened = await service.open(update.wire);
   assert.ok(opened.ok && opened.value.state === "open");
@@ -68,7 +75,14 @@ test("the content of an update in the order is taken, although a new update woul
   const state = { ...initialState(network), pending };
   const writer = { state, hasOutcome: () => false } as unknown as UploadWriter;
   const blobs = { has: () => false, size: () => undefined } as unknown as BlobStore;
-  const parts = { network, blobs, intake: blobs, writer, lists: new ChangeLists(blobs) };
+  const parts = {
+    network,
+    blobs,
+    intake: blobs,
+    writer,
+    lists: new ChangeLists(blobs),
+    renewLease: () => undefined,
+  };
   const service = new UploadService(verifier, () => parts);
   assert.equal((await service.open(update.wire)).ok, false);
   pending.set(update.id, {});

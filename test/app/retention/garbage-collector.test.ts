@@ -1,47 +1,166 @@
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
-import { GarbageCollector } from "../../../src/app/host/retention/garbage-collector.ts";
-import { createMetrics } from "../../../src/app/host/telemetry/index.ts";
+import fc from "fast-check";
+import { UploadLeases } from "../../../src/app/host/retention/index.ts";
+import { MarkFilter } from "../../../src/app/host/retention/mark-filter.ts";
+import { Height } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
-import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
+import { encodeChanges, type SignedUpdate, stateKeys } from "../../../src/core/mirror/index.ts";
+import { encodeOutcome } from "../../../src/core/mirror/records.ts";
+import { changeTo, digestOfText, RetainingHost } from "../../support/storage/retaining-host.ts";
 
-test("a collection requested during a dry run really removes the blobs", async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), "smalti-gc-"));
-  const state = await openStateStore(join(directory, "state"));
-  const blobs = await openBlobStore(join(directory, "blobs"), state);
-  t.after(async () => {
-    await blobs.close();
-    await state.close();
-    await rm(directory, { recursive: true });
-  });
-  const bytes = Buffer.from("no height names this");
-  const digest = sha256(bytes);
-  await blobs.putSmall([{ digest, bytes }]);
-  const empty = { log: { size: 0 }, pending: new Map(), commit: { index: 0 }, height: 0 };
-  const parts = {
-    store: { recoveredUntil: 0, blobs },
-    metrics: createMetrics(),
-    log: { info: () => undefined },
-    heads: { servedHeight: 1 },
-    role: { state: empty },
-    archive: { height: () => undefined },
-    content: { height: 1, retainer: { setRetained: () => undefined } },
-    fetcher: { fetchAvailable: async () => 0 },
-    config: { retain: { heights: "1", daily: 0, monthly: 0 } },
-  } as never;
-  const collector = new GarbageCollector(parts, undefined);
+const dayMs = 86_400_000;
+
+async function hostWithGarbage(): Promise<RetainingHost> {
+  const host = new RetainingHost({ retain: { heights: "1" } });
+  await host.store(["garbage"]);
+  await host.publish("demo", { a: "live" });
+  return host;
+}
+
+test("a collection requested during a dry run really removes the blobs", async () => {
+  const host = await hostWithGarbage();
+  const collector = host.collector();
   const [dry, again, real] = await Promise.all([
     collector.run({ isDry: true }),
     collector.run({ isDry: true }),
     collector.run(),
   ]);
   assert.equal(dry, again, "concurrent dry runs share one run");
-  assert.equal(dry.removed, 1);
-  assert.equal(real.removed, 1);
-  assert.equal(blobs.has(digest), false);
+  assert.deepEqual([dry.removed, real.removed], [1, 1]);
+  assert.deepEqual([host.has("garbage"), host.has("live")], [false, true]);
   await collector.stop();
   await assert.rejects(collector.run(), { name: "AbortError" });
+});
+
+test("a host without heights collects no garbage: it may have the last copies", async () => {
+  const host = new RetainingHost({ retain: { heights: "1" } });
+  await host.store(["garbage"]);
+  await assert.rejects(host.collector().run(), { code: "INCOMPLETE" });
+  assert.ok(host.has("garbage"));
+});
+
+test("nor does one that still executes its log: later heights may name anything", async () => {
+  const host = await hostWithGarbage();
+  host.recoveredUntil = 1;
+  await assert.rejects(host.collector().run(), { code: "INCOMPLETE" });
+  assert.ok(host.has("garbage"));
+});
+
+test("nor does one that cannot read a directory", async () => {
+  const host = await hostWithGarbage();
+  const tree = host.archive.directories.get(host.executed.trees, "demo");
+  assert.ok(tree?.kind === "directory");
+  host.state.write([[stateKeys.node(tree.root), undefined]]);
+  await assert.rejects(host.collector().run(), { code: "STORAGE_STATE_CORRUPT" });
+  assert.ok(host.has("live"));
+});
+
+test("property: a collection keeps exactly the mirrored files of retained heights", async () => {
+  // With forty names, directories change between one bucket and several.
+  const path = fc.tuple(fc.constantFrom("", "x/", "y/"), fc.nat(40)).map(([at, n]) => `${at}${n}`);
+  const text = fc.option(fc.nat(300).map(String), { nil: undefined, freq: 2 });
+  const files = fc.array(fc.tuple(path, text), { maxLength: 90, size: "max" });
+  const updates = fc.array(fc.tuple(fc.constantFrom("a", "b", "a~s0000000"), files), {
+    minLength: 1,
+  });
+  const trees = fc.constantFrom([], ["a"], ["a/x", "b"]);
+  const check = fc.asyncProperty(updates, fc.nat(3), trees, async (all, older, trees) => {
+    const host = new RetainingHost({ retain: { heights: String(older + 1) }, trees });
+    const isMirrored = (at: string): boolean =>
+      trees.length === 0 || trees.some((tree) => at.replace(/~\w+/, "").startsWith(`${tree}/`));
+    const [current, expected] = [new Map<string, string | undefined>(), new Set<string>()];
+    for (const [i, [tree, changes]] of all.entries()) {
+      await host.publish(tree, Object.fromEntries(changes));
+      for (const [at, content] of changes) current.set(`${tree}/${at}`, content);
+      for (const [at, content] of i + older + 1 < all.length ? [] : current)
+        if (content !== undefined && isMirrored(at)) expected.add(digestOfText(content));
+    }
+    await host.collector().run();
+    const left = new Set<string>();
+    for await (const { digest } of host.blobs.all()) left.add(digest);
+    assert.deepEqual(left, expected);
+  });
+  await fc.assert(check, { numRuns: 25 });
+});
+
+test("content that a height names again during the sweep stays", async () => {
+  const host = await hostWithGarbage();
+  const all = host.blobs.all.bind(host.blobs);
+  host.blobs.all = async function* () {
+    yield* all();
+    host.execute("demo", { b: "garbage" });
+  };
+  assert.equal((await host.collector().run()).removed, 0);
+});
+
+test("a periodic run reads only what the dropped heights changed, until that is worth a collection", async () => {
+  const host = new RetainingHost({ retain: { heights: "2" } });
+  const files = (count: number, version: string): Record<string, string> =>
+    Object.fromEntries(Array.from({ length: count }, (_, i) => [`${i % 400}/${i}`, version + i]));
+  await host.publish("demo", files(4000, "first"));
+  assert.ok(await host.collector().runIfDue(), "nothing is known about the store yet");
+  const readsOfRun = async (): Promise<number> => {
+    host.nodeReads = 0;
+    assert.equal(await host.collector().runIfDue(), undefined);
+    return host.nodeReads;
+  };
+  assert.ok((await readsOfRun()) <= 1);
+  for (const version of ["a", "b", "c"]) await host.publish("demo", files(1, version));
+  const reads = await readsOfRun();
+  assert.ok(reads <= 30, `${reads} nodes were read`);
+  // Neither of these two is enough by itself, and the host restarts between them.
+  await host.publish("demo", files(60, "d"));
+  await host.publish("demo", files(60, "e"));
+  await readsOfRun();
+  await host.publish("demo", { other: "other" });
+  await host.publish("demo", files(60, "f"));
+  await host.publish("demo", { other: undefined });
+  assert.equal((await host.collector().runIfDue())?.removed, 3 * 60 + 3);
+});
+
+test("the content of an upload outlives a restart, until it is published or idle for two weeks", async () => {
+  const host = await hostWithGarbage();
+  const leases = new UploadLeases(host.state, host.archive);
+  const upload = async (text: string, idleMs: number): Promise<SignedUpdate> => {
+    const bytes = encodeChanges({ tree: "demo", baseHeight: 0, changes: [changeTo("a", text)] });
+    const changes = { digest: sha256(bytes), bytes: bytes.length };
+    await host.blobs.putSmall([{ digest: changes.digest, bytes }]);
+    await host.store([text]);
+    const update = { id: digestOfText(text), record: { publisher: text, changes } } as never;
+    leases.renew(update, Date.now() - 30 * dayMs);
+    leases.renew(update, Date.now() - idleMs);
+    return update;
+  };
+  await upload("running", 13 * dayMs);
+  await upload("abandoned", 15 * dayMs);
+  for (const outcome of ["published", "conflict"] as const) {
+    const record = { outcome, height: Height(0), leaf: 0, conflicts: [], wire: new Uint8Array(0) };
+    host.state.write([[stateKeys.update((await upload(outcome, 0)).id), encodeOutcome(record)]]);
+  }
+  await host.collector().run();
+  const kept = ["running", "abandoned", "published", "conflict"].filter((text) => host.has(text));
+  assert.deepEqual(kept, ["running", "conflict"]);
+});
+
+test("a publisher's leases replace only its own", () => {
+  const host = new RetainingHost({ retain: {} });
+  const leases = new UploadLeases(host.state, host.archive);
+  for (let i = 0; i < 300; i++) {
+    const digest = digestOfText(String(i));
+    const record = { publisher: i === 0 ? "bob" : "alice", changes: { digest } };
+    leases.renew({ id: digest, record } as never, i);
+  }
+  const lists = leases.lists(300);
+  assert.equal(lists.length, 257);
+  assert.ok(["0", "299"].every((text) => lists.includes(digestOfText(text))));
+});
+
+test("a filter that has grown misses no mark, and invents few", () => {
+  const filter = new MarkFilter();
+  const hashes = Array.from({ length: 90_000 }, (_, i) => digestOfText(String(i)));
+  const others = hashes.splice(70_000);
+  for (const hash of hashes) filter.add(hash);
+  assert.ok(hashes.every((hash) => filter.has(hash)));
+  assert.ok(others.filter((hash) => filter.has(hash)).length < 100);
 });

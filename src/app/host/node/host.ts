@@ -7,6 +7,7 @@ import { ConfigError, splitsIn } from "../../shared/genesis/index.ts";
 import { RoughtimeUdpServer } from "../committee/index.ts";
 import { type Config, homeOf, isWildcardAddress, splitEndpoint } from "../config/index.ts";
 import { UploadService } from "../publishing/index.ts";
+import { UploadLeases } from "../retention/index.ts";
 import type { HostStore } from "../store/index.ts";
 import { openAdmin } from "./admin.ts";
 import { type Epoch, openEpoch } from "./epoch.ts";
@@ -85,6 +86,8 @@ class Host {
         blobs: store.blobs,
         intake,
         lists,
+        renewLease: (update) =>
+          new UploadLeases(store.state, storage.archive).renew(update, Date.now()),
         writer: defined(writer, "only a writer accepts uploads"),
       };
     });

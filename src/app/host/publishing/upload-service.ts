@@ -52,6 +52,8 @@ export interface UploadDeps {
   readonly intake: Pick<BlobStore, "putLarge">;
   readonly writer: UploadWriter;
   readonly lists: ChangeLists;
+  /** Called for each request of an upload, so that garbage collection keeps its content after a restart too. */
+  readonly renewLease: (update: SignedUpdate) => void;
 }
 
 /**
@@ -174,6 +176,7 @@ export class UploadService {
       return fail("NOT_OPEN", "no such update is open on this writer; send its record first");
     this.#open.delete(id);
     this.#open.set(id, upload);
+    this.#currentDeps().renewLease(upload.update);
     return ok(upload);
   }
 

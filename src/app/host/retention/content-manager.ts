@@ -17,9 +17,8 @@ import {
 } from "../content/index.ts";
 import type { Archive, HostStore } from "../store/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
-import { backfillTrees } from "./backfill.ts";
 import { MirroredTrees } from "./mirrored-trees.ts";
-import { fetchRetainedContent } from "./retained-content.ts";
+import { fetchContentOfHeights } from "./retained-content.ts";
 import { Retainer } from "./retainer.ts";
 
 /** Finds the file at a path in the trees under `trees`. The result is a hint: an unreadable node counts as no file. */
@@ -88,8 +87,7 @@ export class ContentManager {
       whenDecrypted: deps.decryptedContent,
       retainer: this.retainer,
       retry: (name, work) => tasks.run(name, work),
-      fetchTrees: (height) =>
-        backfillTrees({ ...this.#backfillDeps, holding: this.retainer.holding }, height),
+      fetchTrees: (height) => this.#fetchContent({ newest: height, oldest: height }),
       onComplete: deps.onComplete,
     });
     this.#lostBlobs = new LostBlobs((blob, isWanted) =>
@@ -97,11 +95,10 @@ export class ContentManager {
     );
   }
 
-  get #backfillDeps(): Pick<ContentManagerDeps, "archive" | "fetcher"> & {
-    readonly blobs: BlobStore;
-  } {
+  #fetchContent(heights: { readonly newest: number; readonly oldest: number }): Promise<number> {
     const { archive, fetcher, store } = this.#deps;
-    return { archive, fetcher, blobs: store.blobs };
+    const { holding } = this.retainer;
+    return fetchContentOfHeights({ archive, fetcher, blobs: store.blobs, holding }, heights);
   }
 
   /** Newest height up to which all content is stored locally. */
@@ -142,6 +139,6 @@ export class ContentManager {
    * newest complete height no host had.
    */
   fetchRetained(): Promise<number> {
-    return fetchRetainedContent({ ...this.#backfillDeps, retainer: this.retainer }, this.height);
+    return this.#fetchContent({ newest: this.height, oldest: this.retainer.firstRetained });
   }
 }

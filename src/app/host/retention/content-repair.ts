@@ -1,4 +1,3 @@
-import { setImmediate } from "node:timers/promises";
 import { CodedError } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
@@ -18,11 +17,10 @@ import type { Archive } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import type { ContentManager } from "./content-manager.ts";
-import { walkTrees } from "./walk-trees.ts";
+import { HeightWalker } from "./height-walker.ts";
 
 /** Minimum interval in milliseconds between a scan for missing content and one that a report triggers. */
 const scanIntervalMs = 600_000;
-const stepsPerYield = 2000;
 
 interface ContentRepairDeps {
   /** The group in the newest epoch that this host knows. */
@@ -146,7 +144,7 @@ export class ContentRepair implements Service {
       trees.filter(({ tree }) => previous.has(tree)),
       { ...options, self },
     );
-    if (adopted.length === 0) return;
+    if (adopted.length === 0 || this.#deps.fetcher.isStopped) return;
     log.info({ trees: adopted, copies }, "these trees have too few copies; adopting them");
     mirroredTrees.adopt(adopted);
     this.#startScan();
@@ -166,14 +164,14 @@ export class ContentRepair implements Service {
 
   /** Bytes of a tree's files at the newest served height. A file counts once for each of its paths. */
   async #measureTree(tree: string): Promise<number> {
-    const { archive, heads } = this.#deps;
-    const holding = new MirroredSet([tree]);
+    const { archive, fetcher, heads } = this.#deps;
+    const options = { holding: new MirroredSet([tree]), isStopped: () => fetcher.isStopped };
     const trees = archive.height(heads.servedHeight)?.trees;
-    let [bytes, steps] = [0, 0];
-    for (const item of walkTrees(archive.nodes, trees, { seen: new Set(), holding })) {
-      if (item.kind === "file") bytes += item.size;
-      if (++steps % stepsPerYield === 0) await setImmediate();
-    }
+    let bytes = 0;
+    await new HeightWalker(archive.nodes, options).walk(trees, (item) => {
+      if (item.kind === "leaf" && item.leaf.kind === "file") bytes += item.leaf.size;
+      return undefined;
+    });
     return bytes;
   }
 }

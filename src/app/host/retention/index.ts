@@ -4,7 +4,9 @@
  * - Policy: `retention.ts` selects the retained heights, `mirrored-trees.ts` the trees, and `retainer.ts` applies both.
  * - Repair: `backfill.ts`, `retained-content.ts` and `content-repair.ts` fetch missing content, and the last also
  *   adopts trees with too few copies. `scrubber.ts` finds damaged blobs.
- * - Garbage collection: `garbage-collector.ts` removes the blobs that no retained height references.
+ * - Garbage collection: `garbage-collector.ts` removes the blobs that no retained height references. `live-set.ts`
+ *   marks the others, `upload-leases.ts` protects running uploads, and `collection-schedule.ts` decides when it runs.
+ * - All of them find files with `height-walker.ts`, which compares one height with another.
  */
 
 export { backfillChangeLists } from "./backfill.ts";
@@ -15,4 +17,5 @@ export { GarbageCollector } from "./garbage-collector.ts";
 export { MirroredTrees } from "./mirrored-trees.ts";
 export { decodeRetained, isHeightRetained, type RetainedHeights } from "./retention.ts";
 export { Scrubber } from "./scrubber.ts";
+export { UploadLeases } from "./upload-leases.ts";
 export { walkTrees } from "./walk-trees.ts";

@@ -1,30 +1,36 @@
-import type { Digest } from "../../../core/base/index.ts";
+import type { MirroredSet } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type { ContentFetcher } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
-import { backfillTrees } from "./backfill.ts";
-import type { Retainer } from "./retainer.ts";
+import { damagedDirectoryError, HeightWalker } from "./height-walker.ts";
+import { MissingContent } from "./missing-content.ts";
 
 /**
- * Fetches all missing content of the retained heights, newest first, as far as other hosts have it. Returns how many
- * files of the newest height no host had.
+ * Fetches the missing content of the heights from `newest` down to `oldest`, as far as other hosts have it. Returns how
+ * many files of the newest height no host had. Rejects if a directory cannot be read.
  */
-export async function fetchRetainedContent(
+export async function fetchContentOfHeights(
   deps: {
     readonly archive: Archive;
     readonly fetcher: Pick<ContentFetcher, "fetchAvailable" | "isStopped">;
     readonly blobs: Pick<BlobStore, "has">;
-    readonly retainer: Retainer;
+    readonly holding: MirroredSet;
   },
-  newest: number,
+  { newest, oldest }: { readonly newest: number; readonly oldest: number },
 ): Promise<number> {
-  const { retainer, fetcher } = deps;
-  const { holding } = retainer;
-  const seen = new Set<Digest>();
-  let unavailableAtNewest = 0;
-  for (let height = newest; height >= retainer.firstRetained && !fetcher.isStopped; height--) {
-    const unavailable = await backfillTrees({ ...deps, holding }, height, seen);
-    if (height === newest) unavailableAtNewest = unavailable;
-  }
-  return unavailableAtNewest;
+  const { archive, blobs, fetcher, holding } = deps;
+  const walker = new HeightWalker(archive.nodes, { holding, isStopped: () => fetcher.isStopped });
+  const missing = new MissingContent(blobs, (wanted) => fetcher.fetchAvailable(wanted));
+  const walk = (height: number): Promise<void> =>
+    walker.walk(archive.height(height)?.trees, (item) => {
+      if (item.kind === "missing") throw damagedDirectoryError(item.root);
+      return missing.check(item);
+    });
+  await walk(newest);
+  await missing.flush();
+  const { unavailable } = missing;
+  for (let height = newest - 1; height >= oldest && !fetcher.isStopped; height--)
+    await walk(height);
+  await missing.flush();
+  return unavailable;
 }

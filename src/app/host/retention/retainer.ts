@@ -52,6 +52,11 @@ export class Retainer {
     return this.mirroredTrees.wanted;
   }
 
+  /** The retained heights, as of the last garbage collection. */
+  get retained(): RetainedHeights {
+    return this.#retained;
+  }
+
   /** Whether this host guarantees the content of a height, as of the last garbage collection. */
   keeps(height: number): boolean {
     return isHeightRetained(this.#retained, height);

@@ -1,0 +1,161 @@
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
+import { CodedError, type Digest } from "../../../core/base/index.ts";
+import type { Verifier } from "../../../core/crypto/index.ts";
+import { decodeLeaf, type MirroredSet, readUpdate } from "../../../core/mirror/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+import { runInSlices } from "../../shared/async/index.ts";
+import type { ContentFetcher } from "../content/index.ts";
+import type { Role } from "../loop/index.ts";
+import type { Archive } from "../store/index.ts";
+import type { ContentManager } from "./content-manager.ts";
+import { damagedDirectoryError, HeightWalker } from "./height-walker.ts";
+import { MarkFilter } from "./mark-filter.ts";
+import type { MissingContent } from "./missing-content.ts";
+import type { RetainedHeights } from "./retention.ts";
+
+/** Leaves or changes that are marked between two turns of the event loop. */
+const marksPerTurn = 2000;
+/** Delay in milliseconds before another attempt to read what was executed but not stored yet. */
+const storeRetryMs = 5;
+
+/** What marking reads. */
+export interface LiveSetDeps {
+  readonly verifier: Verifier;
+  readonly store: { readonly blobs: BlobStore };
+  readonly archive: Archive;
+  readonly content: ContentManager;
+  readonly fetcher: ContentFetcher;
+  readonly role: Pick<Role, "state">;
+}
+
+interface LiveSetOptions {
+  readonly retained: RetainedHeights;
+  /** The change lists of running uploads. */
+  readonly uploads: readonly Digest[];
+  readonly signal: AbortSignal;
+}
+
+/** The mark phase of a garbage collection: the blobs that are needed. It grows while the host runs. */
+export class LiveSet {
+  readonly blobs: MarkFilter = new MarkFilter();
+  readonly #deps: LiveSetDeps;
+  readonly #options: LiveSetOptions;
+  readonly #holding: MirroredSet;
+  readonly #files: HeightWalker;
+  /**
+   * Maps each pending update to the digest of its change list, or to `read` once that list was read. Bound:
+   * `pendingUpdatesMax` plus the updates accepted during the collection.
+   */
+  readonly #pending = new Map<Digest, Digest | "read">();
+  #walkedHeight: number;
+  #walkedLeaves = 0;
+
+  constructor(deps: LiveSetDeps, options: LiveSetOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#holding = deps.content.retainer.holding;
+    const isStopped = (): boolean => options.signal.aborted;
+    this.#files = new HeightWalker(deps.archive.nodes, { holding: this.#holding, isStopped });
+    // Incomplete heights are needed even if they are not retained.
+    this.#walkedHeight = Math.min(options.retained.from - 1, deps.content.height);
+  }
+
+  /** The number of files, directory nodes, heights and leaves that were read so far. */
+  get work(): number {
+    return this.#files.items + this.#walkedLeaves;
+  }
+
+  /** Marks everything that is needed now, and passes the files to `missing`. Rejects if a directory cannot be read. */
+  async mark(missing: MissingContent): Promise<void> {
+    const { retained, uploads } = this.#options;
+    for (const list of uploads) await this.#markList(list);
+    for (const height of [...retained.more].sort((a, b) => a - b))
+      await this.#markTrees(this.#deps.archive.height(height)?.trees, missing);
+    await this.#advance(missing);
+    await missing.flush();
+  }
+
+  /**
+   * Marks what was accepted or executed since, and then calls `remove`, with no other code in between. Rejects once the
+   * host leaves the epoch or mirrors more trees, because the marks do not cover those.
+   */
+  async whenCurrent<T>(remove: () => T): Promise<Awaited<T>> {
+    while (!this.#isCurrent) await this.#advance(undefined);
+    this.#options.signal.throwIfAborted();
+    if (this.#deps.content.retainer.holding !== this.#holding)
+      throw new CodedError("INCOMPLETE", "this host adopted trees meanwhile; try again later");
+    return await remove();
+  }
+
+  get #isCurrent(): boolean {
+    const { role, store } = this.#deps;
+    const { log, pending, height } = role.state;
+    if (this.#walkedLeaves < log.size || this.#walkedHeight < height) return false;
+    for (const id of pending.keys()) {
+      const list = this.#pending.get(id);
+      if (list === undefined || (list !== "read" && store.blobs.has(list))) return false;
+    }
+    return true;
+  }
+
+  async #advance(missing: MissingContent | undefined): Promise<void> {
+    const { archive, role } = this.#deps;
+    this.#options.signal.throwIfAborted();
+    for (const { id, wire } of [...role.state.pending.values()])
+      if (this.#pending.get(id) !== "read") await this.#markUpdate(id, wire);
+    for (let next = archive.height(this.#walkedHeight + 1); next !== undefined; ) {
+      await this.#markTrees(next.trees, missing);
+      this.#walkedHeight = next.height;
+      next = archive.height(this.#walkedHeight + 1);
+    }
+    await this.#markLog();
+    // Heights and leaves are stored shortly after their execution.
+    if (!this.#isCurrent) await sleep(storeRetryMs);
+  }
+
+  async #markTrees(trees: Digest | undefined, missing: MissingContent | undefined): Promise<void> {
+    await this.#files.walk(trees, (item) => {
+      if (item.kind === "missing") throw damagedDirectoryError(item.root);
+      if (item.kind === "leaf" && item.leaf.kind === "file") this.blobs.add(item.leaf.digest);
+      return missing?.check(item);
+    });
+    this.#options.signal.throwIfAborted();
+  }
+
+  /** Marks the change lists of finished updates. */
+  async #markLog(): Promise<void> {
+    const { archive, role } = this.#deps;
+    for (; this.#walkedLeaves < role.state.log.size; this.#walkedLeaves++) {
+      const stored = archive.leaf(this.#walkedLeaves);
+      if (stored === undefined) return;
+      const leaf = decodeLeaf(stored);
+      if (leaf.ok && leaf.value.kind === "update") this.blobs.add(leaf.value.changes);
+      if (this.#walkedLeaves % marksPerTurn === marksPerTurn - 1) await setImmediate();
+    }
+  }
+
+  async #markUpdate(id: Digest, wire: Uint8Array): Promise<void> {
+    const update = readUpdate(wire, undefined, this.#deps.verifier);
+    const list = update.ok ? update.value.record.changes.digest : undefined;
+    this.#pending.set(id, list === undefined || (await this.#markList(list)) ? "read" : list);
+  }
+
+  /** Marks a change list and its content. Returns false if the list is not stored. */
+  async #markList(digest: Digest): Promise<boolean> {
+    const { fetcher, store } = this.#deps;
+    this.blobs.add(digest);
+    if (!store.blobs.has(digest)) return false;
+    const list = await fetcher.lists.read(digest).catch((error: unknown) => {
+      // The store drops a damaged blob. After any other error, the content must not count as garbage.
+      if (store.blobs.has(digest)) throw error;
+    });
+    if (list === undefined) return false;
+    const decoded = await runInSlices(list.read());
+    // A malformed list references no blobs.
+    for (const [i, { leaf }] of (decoded.ok ? decoded.value.changes : []).entries()) {
+      if (leaf?.kind === "file") this.blobs.add(leaf.digest);
+      if (i % marksPerTurn === marksPerTurn - 1) await setImmediate();
+    }
+    return true;
+  }
+}

@@ -1,0 +1,44 @@
+import type { Digest } from "../../../core/base/index.ts";
+import type { WalkItem } from "../../../core/mirror/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+
+/** Blobs that are requested at once. */
+const fetchBatchSize = 4096;
+
+/** Fetches in batches the files of a walk that are not stored. */
+export class MissingContent {
+  readonly #blobs: Pick<BlobStore, "has">;
+  readonly #fetch: (wanted: ReadonlyMap<Digest, number>) => Promise<number>;
+  /** Sizes in bytes. Bound: `fetchBatchSize` (4096). */
+  #batch = new Map<Digest, number>();
+  /** Blobs that were not stored. One with several paths may count once in each batch. */
+  count = 0;
+  /** Those of them that no host had. */
+  unavailable = 0;
+
+  /** `fetch` returns how many of the blobs are still missing. */
+  constructor(
+    blobs: Pick<BlobStore, "has">,
+    fetch: (wanted: ReadonlyMap<Digest, number>) => Promise<number>,
+  ) {
+    this.#blobs = blobs;
+    this.#fetch = fetch;
+  }
+
+  /** Returns a promise if the item fills a batch. */
+  check(item: WalkItem): Promise<void> | undefined {
+    if (item.kind !== "leaf" || item.leaf.kind !== "file") return undefined;
+    const { digest, size } = item.leaf;
+    if (!this.#blobs.has(digest)) this.#batch.set(digest, size);
+    return this.#batch.size < fetchBatchSize ? undefined : this.flush();
+  }
+
+  /** Fetches the current batch. */
+  async flush(): Promise<void> {
+    const batch = this.#batch;
+    if (batch.size === 0) return;
+    this.#batch = new Map();
+    this.count += batch.size;
+    this.unavailable += await this.#fetch(batch);
+  }
+}
