@@ -6,7 +6,6 @@ import { put } from "../support/clients/ecosystem.ts";
 import { ecosystems } from "../support/clients/ecosystems.ts";
 import { joinerOf } from "../support/hosts/joiner.ts";
 import { type HostProcess, type Net, startNet, until } from "../support/hosts/net.ts";
-import { isRootRemembered } from "../support/hosts/publishing.ts";
 import { isLong } from "../support/scope.ts";
 import { needing, needTools, runTool, type Tool } from "../support/tools.ts";
 
@@ -94,7 +93,6 @@ describe("a key that the writers hold together", needing(...tools), () => {
       await put(join(source, file), file.endsWith("Release") ? `Origin: ${text}` : text);
     const publish = ["publish", source, "signed", "--delete", "--key", net.testnet.publisherKey];
     assert.match(await net.must(...publish, ...from()), /published/);
-    assert.ok(!(await isRootRemembered(net, source)), "the tree has signatures besides");
     assert.match(await net.must(...publish, ...from()), /nothing to publish/);
     const copy = join(net.directory, `copy-${generation}`);
     await net.must("get", "signed", copy, ...from());

@@ -1,37 +1,41 @@
 // Finds what `publish` has to change: by a walk of the directory, or from a list of paths.
 
-import { existsSync } from "node:fs";
-import { join, posix, resolve } from "node:path";
+import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import {
+  batchesOf,
+  compareIndex,
   countLeaves,
-  fetchDescents,
+  type EpochTrust,
+  findRenamedBases,
+  indexDirectory,
   type LocalLeaf,
-  listedDifferences,
   type MirrorClient,
-  NoHonestServerError,
-  type Plan,
-  quorumOf,
-  requestQuorum,
-  ScanCache,
-  scanDirectory,
-  scanListed,
+  type OrderedDifference,
+  resolveDirectory,
+  ScanFiles,
+  Spool,
   type VerifiedHead,
 } from "../../app/client/trees/index.ts";
-import { call, statusEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import type { Digest } from "../../core/base/index.ts";
-import { type Difference, isSignature, signedFile } from "../../core/mirror/index.ts";
 import { type CommonOptions, homeDirectory } from "../lib/context.ts";
-import { printStderr } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
+import type { Compared, Directory } from "./compared.ts";
+import { compareList } from "./listed-changes.ts";
 import { Omissions } from "./omissions.ts";
-import { readPathList } from "./path-list.ts";
+import { withoutSignatures } from "./signatures.ts";
+
+/** Differences that are read between two iterations of the event loop. */
+const sliceDifferences = 4096;
 
 /** The options that select and read local files. */
 export interface LocalFlags extends CommonOptions {
   readonly checksum?: boolean;
   /** Whether a path that a tree cannot store is an error instead of a warning. */
   readonly strict?: boolean;
+  /** Whether the removals will be published. Only then can a removed file be the base of a renamed one. */
+  readonly delete?: boolean;
   readonly filesFrom?: string;
   readonly from0?: boolean;
   /** Paths that an import has left out already. */
@@ -41,155 +45,140 @@ export interface LocalFlags extends CommonOptions {
 /** The tree that a directory is compared with. */
 interface Remote {
   readonly client: MirrorClient;
+  readonly trust: EpochTrust;
   readonly tree: string;
   /** Awaited only after the directory is read. */
   readonly head: Promise<VerifiedHead | undefined>;
 }
 
-/** A directory, or the listed paths of it, compared with a tree. */
-export interface LocalChanges {
-  readonly local: ReadonlyMap<string, LocalLeaf>;
-  readonly differences: readonly Difference[];
-  readonly cache: ScanCache | undefined;
-  readonly omissions: Omissions;
-  /** Returns the paths for which the writers may generate a signature that is among the differences. */
-  readonly signedPaths: () => Iterable<string>;
-  /** Returns the number of files in the tree, or a lower bound of at least `enough`. */
-  readonly countFiles: (plan: Plan, enough: number) => Promise<number>;
+/** A path at which the tree (`before`) and the directory (`after`) differ. */
+export interface LocalDifference extends OrderedDifference {
+  /** `undefined` for a removal. */
+  readonly local: LocalLeaf | undefined;
+  /** Content of the tree against which a delta is worth trying: that of the same path, or of a similar name. */
+  readonly base: Digest | undefined;
 }
 
-/** Reads a directory, reports what it leaves out, and compares it with a tree. */
-export function findLocalChanges(
+/** A directory, or the listed paths of it, compared with a tree. The writers' signatures are no differences. */
+export interface LocalChanges {
+  /** `removed` are the paths that only the tree has. With a list, `localFiles` counts only the listed files. */
+  readonly counts: Readonly<Record<"added" | "changed" | "removed" | "localFiles", number>>;
+  readonly omissions: Omissions;
+  /**
+   * Yields the differences depth first, from a temporary file if there are many; each call starts again. A removal
+   * comes before the addition that needs it. A directory of more than 256 names is in the order of its trie, not of
+   * its names.
+   */
+  differences(): AsyncIterable<LocalDifference>;
+  /** Returns the number of files in the tree, or a lower bound of at least `enough`. */
+  countFiles(enough: number): Promise<number>;
+  /** Releases the temporary file. */
+  close(): void;
+}
+
+/** Reads a directory, reports what it leaves out, and compares it with a tree. The caller closes the result. */
+export async function findLocalChanges(
   directory: string,
   remote: Remote,
   options: LocalFlags,
 ): Promise<LocalChanges> {
-  const { filesFrom, from0 } = options;
-  if (filesFrom !== undefined) return compareListed(directory, remote, { ...options, filesFrom });
-  if (from0 === true) throw new ConfigError("USAGE", "--from0 needs --files-from");
-  return compareAll(directory, remote, options);
+  const { filesFrom, from0, omissions = new Omissions() } = options;
+  if (filesFrom === undefined && from0 === true)
+    throw new ConfigError("USAGE", "--from0 needs --files-from");
+  const root = await resolveDirectory(directory);
+  const local = { name: directory, root, omissions, isStrict: options.strict === true };
+  const [all, kept] = [new Spool<OrderedDifference>(), new Spool<OrderedDifference>()];
+  let compared: Compared | undefined;
+  try {
+    compared = await (filesFrom === undefined
+      ? compareAll(local, remote, { ...options, into: all })
+      : compareList(local, remote, { file: filesFrom, isNulSeparated: from0 === true, into: all }));
+    const { hasFiles, lookUp, localFiles, treeRoot } = compared;
+    const spool = await withoutSignatures(all, { ...remote, root, hasFiles, options, into: kept });
+    if (spool !== all) all.close();
+    const bases = await findRenamedBases(spool, { isDeleting: options.delete === true, lookUp });
+    const counts = { ...countKinds(spool), localFiles };
+    return {
+      counts,
+      omissions,
+      differences: () => withLocalFiles(spool, root, bases),
+      countFiles: async (enough) => {
+        if (filesFrom === undefined) return localFiles - counts.added + counts.removed;
+        return treeRoot === undefined ? 0 : countLeaves(remote.client, treeRoot, enough);
+      },
+      close: () => spool.close(),
+    };
+  } catch (error) {
+    all.close();
+    kept.close();
+    throw error;
+  } finally {
+    compared?.close();
+  }
 }
 
 async function compareAll(
-  directory: string,
+  { name, root, omissions, isStrict }: Directory,
   { client, tree, head }: Remote,
-  options: LocalFlags,
-): Promise<LocalChanges> {
-  const bar = progressBar("reading", "files");
-  const isCached = options.checksum !== true && existsSync(directory);
-  const cache = isCached
-    ? await ScanCache.open(join(homeDirectory(options), "cache"), directory)
-    : undefined;
-  const { omissions = new Omissions() } = options;
-  const local = await scanDirectory(directory, {
-    onFile: (done, total) => bar.update(done, total),
-    onOmitted: omissions.add,
-    onEmptyDirectory: omissions.addEmpty,
-    ...(cache === undefined ? {} : { cache }),
-  }).finally(() => bar.stop());
-  await cache?.save();
-  omissions.report(directory, options.strict === true);
-  const differences =
-    cache?.differencesTo(await client.rootOf(await head, tree), local) ??
-    (await client.differences(await head, tree, local));
-  return {
-    local,
-    differences,
-    cache,
-    omissions,
-    signedPaths: () => local.keys(),
-    countFiles: async (plan) => plan.before,
-  };
+  options: LocalFlags & { readonly into: Spool<OrderedDifference> },
+): Promise<Compared> {
+  const files = new ScanFiles(join(homeDirectory(options), "cache"), root);
+  const { current, previous } = files;
+  try {
+    const bar = progressBar("reading", "files");
+    const localFiles = await indexDirectory(root, files, {
+      isChecksum: options.checksum === true,
+      onFile: (done) => bar.update(done, undefined),
+      onOmitted: omissions.add,
+      onEmptyDirectory: omissions.addEmpty,
+    }).finally(() => bar.stop());
+    omissions.report(name, isStrict);
+    const treeRoot = await client.rootOf(await head, tree);
+    for await (const batch of compareIndex(treeRoot, { client, current, previous })) {
+      for (const difference of batch) options.into.push(difference);
+      await setImmediate();
+    }
+    const entryAt = current.finder();
+    return {
+      localFiles,
+      treeRoot,
+      hasFiles: async () => (path) => (entryAt(path)?.kind ?? "directory") !== "directory",
+      lookUp: async () => (path) => {
+        const entry = entryAt(path);
+        return entry?.kind === "file" ? entry.digest : undefined;
+      },
+      close: () => files.close(),
+    };
+  } catch (error) {
+    files.close();
+    throw error;
+  }
 }
 
-async function compareListed(
-  directory: string,
-  { client, tree, head }: Remote,
-  options: LocalFlags & { readonly filesFrom: string },
-): Promise<LocalChanges> {
-  const { omissions = new Omissions(), filesFrom, from0: isNulSeparated = false } = options;
-  const onOmitted = omissions.add;
-  const paths = await readPathList(filesFrom, { isNulSeparated, onOmitted });
-  const bar = progressBar("reading", "files");
-  const onFile = (done: number, total: number): void => bar.update(done, total);
-  const listed = await scanListed(directory, paths, { onFile, onOmitted }).finally(() =>
-    bar.stop(),
-  );
-  omissions.report(directory, options.strict === true);
-  const base = await head;
-  // Without a state, the tree would look empty, and a deletion would count as done.
-  if (base === undefined && listed.missing.length > 0 && !(await isNewNetwork(client.servers)))
-    throw new NoHonestServerError("the newest state", client.lies, ["see: smalti status"]);
-  const root = await client.rootOf(base, tree);
-  const { differences, unknown } = await listedDifferences(client, root, listed);
-  refuseWrongBase(directory, unknown);
-  noteSkipped(
-    `it is neither in ${directory} nor in the tree; list paths relative to that directory`,
-    unknown,
-  );
-  noteSkipped(
-    "the files in a directory count only if they are listed",
-    withoutParents(listed.directories, paths),
-  );
-  const unlisted = root === undefined ? [] : await unchangedSignedFiles(client, root, differences);
-  return {
-    local: listed.local,
-    differences,
-    cache: undefined,
-    omissions,
-    signedPaths: () => [...listed.local.keys(), ...unlisted],
-    countFiles: async (_, enough) => (root === undefined ? 0 : countLeaves(client, root, enough)),
-  };
+function countKinds(
+  differences: Iterable<OrderedDifference>,
+): Record<"added" | "changed" | "removed", number> {
+  const counts = { added: 0, changed: 0, removed: 0 };
+  for (const { before, after } of differences) {
+    if (after === undefined) counts.removed++;
+    else if (before === undefined) counts.added++;
+    else counts.changed++;
+  }
+  return counts;
 }
 
-/** Whether more servers than can be faulty report that nothing is published yet, and none reports otherwise. */
-async function isNewNetwork(servers: readonly string[]): Promise<boolean> {
-  const statuses = await requestQuorum(servers, (server, signal) =>
-    call(server, statusEndpoint, {}, { signal }),
-  );
-  const faultyMax = servers.length - quorumOf(servers.length);
-  return statuses.length > faultyMax && statuses.every(({ height }) => height === 0);
-}
-
-/** Refuses paths that are absolute or begin with the directory, as `find DIR` prints them. */
-function refuseWrongBase(directory: string, unknown: readonly string[]): void {
-  const prefix = join(resolve(directory), "/");
-  const isInside = (file: string): boolean => file.startsWith(prefix) && existsSync(file);
-  const path = unknown.find(
-    (one) => [resolve(one), `/${one}`].some(isInside) && !existsSync(join(prefix, one)),
-  );
-  if (path === undefined) return;
-  throw new ConfigError(
-    "USAGE",
-    `the listed path ${JSON.stringify(path)} includes the directory ${directory}; list paths relative to it, as "find ." prints them there`,
-  );
-}
-
-function noteSkipped(reason: string, [first, ...others]: readonly string[]): void {
-  const more = others.length > 0 ? ` and ${others.length} more` : "";
-  if (first !== undefined) printStderr(`skipped ${JSON.stringify(first)}${more}: ${reason}`);
-}
-
-/** Returns the directories in which no path is listed. */
-function withoutParents(
-  directories: readonly string[],
-  paths: readonly string[],
-): readonly string[] {
-  const parents = new Set(paths.map(posix.dirname));
-  return directories.filter((path) => !parents.has(path));
-}
-
-/** Returns the files of the tree that stay while their signature would change. They need not be in the directory. */
-async function unchangedSignedFiles(
-  client: MirrorClient,
-  root: Digest,
-  differences: readonly Difference[],
-): Promise<readonly string[]> {
-  const changed = new Set(differences.map(({ path }) => path));
-  const paths = [...changed]
-    .filter(isSignature)
-    .map(signedFile)
-    .filter((path) => !changed.has(path));
-  const descents = await fetchDescents(client, root, paths);
-  return paths.filter((path) => descents.get(path)?.entry?.kind === "file");
+async function* withLocalFiles(
+  differences: Iterable<OrderedDifference>,
+  root: string,
+  renamed: ReadonlyMap<Digest, Digest>,
+): AsyncGenerator<LocalDifference> {
+  for (const batch of batchesOf(differences, sliceDifferences)) {
+    for (const { path, before, after, isReplaced } of batch) {
+      const local = after && { leaf: after, file: `${root}/${path}` };
+      const old = before?.kind === "file" ? before.digest : undefined;
+      const base = after?.kind === "file" ? (old ?? renamed.get(after.digest)) : undefined;
+      yield { path, before, after, isReplaced, local, base };
+    }
+    await setImmediate();
+  }
 }

@@ -1,67 +1,73 @@
 import { isUtf8 } from "node:buffer";
 import { createReadStream } from "node:fs";
+import { PathSet } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { parsePath } from "../../core/mirror/index.ts";
 
-/** Limits on a list, which is held in memory. */
-const listMax = { bytes: 256 * 1024 * 1024, lines: 4_000_000 };
+/** A longer line is not a path, bytes. */
+const lineBytesMax = 1024 * 1024;
+
+type OnOmitted = (path: string, reason: string) => void;
 
 /**
  * Reads the list of `--files-from`; `-` is standard input. Returns its distinct paths, without `.` and empty
- * components. Reports those that a tree cannot store to `onOmitted`.
+ * components; the caller closes the set. Reports those that a tree cannot store to `onOmitted`.
  */
 export async function readPathList(
   file: string,
   {
     isNulSeparated,
     onOmitted,
-  }: {
-    readonly isNulSeparated: boolean;
-    readonly onOmitted: (path: string, reason: string) => void;
-  },
-): Promise<readonly string[]> {
-  const bytes = await readList(file);
-  if (!isNulSeparated && bytes.includes(0))
-    throw new ConfigError(
-      "USAGE",
-      `the list ${file} has NUL bytes; if they separate its paths, add --from0, and otherwise save it as UTF-8`,
-    );
-  // Latin-1 keeps every byte, so that one name that is not UTF-8 can be told from the others.
-  const text = bytes.toString("latin1");
-  const lines = isNulSeparated
-    ? text.split("\0", listMax.lines + 1)
-    : text.replace(/^\xef\xbb\xbf/, "").split(/\r\n?|\n/, listMax.lines + 1);
-  if (lines.length > listMax.lines)
-    throw new ConfigError(
-      "USAGE",
-      `the list ${file} has over 4 million lines; publish it in parts`,
-    );
-  const paths = new Set<string>();
-  for (const line of lines) {
-    const raw = Buffer.from(line, "latin1");
-    const path = normalise(raw.toString(), file);
-    if (path === "") continue;
-    const names = parsePath(path);
-    if (!isUtf8(raw)) onOmitted(path, "the name is not UTF-8");
-    else if (names.ok) paths.add(path);
-    else onOmitted(path, names.error.detail);
+  }: { readonly isNulSeparated: boolean; readonly onOmitted: OnOmitted },
+): Promise<PathSet> {
+  const paths = new PathSet();
+  try {
+    for await (const lines of readLines(file, isNulSeparated))
+      for (const line of lines) addLine(paths, Buffer.from(line, "latin1"), { file, onOmitted });
+    return paths;
+  } catch (error) {
+    paths.close();
+    throw error;
   }
-  return [...paths];
 }
 
-async function readList(file: string): Promise<Buffer> {
-  const pieces: Buffer[] = [];
-  let bytes = 0;
+/** Yields lines in Latin-1, which keeps every byte, so that one name that is not UTF-8 can be told from the others. */
+async function* readLines(
+  file: string,
+  isNulSeparated: boolean,
+): AsyncGenerator<readonly string[]> {
+  // A NUL marks the first line, which may begin with a byte order mark.
+  let rest = "\0";
   for await (const piece of file === "-" ? process.stdin : createReadStream(file)) {
-    bytes += piece.length;
-    if (bytes > listMax.bytes)
+    if (!isNulSeparated && piece.includes(0))
       throw new ConfigError(
         "USAGE",
-        `the list ${file} is longer than 256 MiB; publish it in parts`,
+        `the list ${file} has NUL bytes; if they separate its paths, add --from0, and otherwise save it as UTF-8`,
       );
-    pieces.push(piece);
+    const lines = (rest + piece.toString("latin1")).split(isNulSeparated ? "\0" : /[\r\n]/);
+    rest = lines.pop() ?? "";
+    if (rest.length > lineBytesMax)
+      throw new ConfigError("USAGE", `the list ${file} has a line of over 1 MiB, which is no path`);
+    yield lines.map(withoutStart);
   }
-  return Buffer.concat(pieces);
+  yield [withoutStart(rest)];
+}
+
+function withoutStart(line: string): string {
+  return line.startsWith("\0") ? line.slice(1).replace(/^\xef\xbb\xbf/, "") : line;
+}
+
+function addLine(
+  paths: PathSet,
+  line: Buffer,
+  { file, onOmitted }: { readonly file: string; readonly onOmitted: OnOmitted },
+): void {
+  const path = normalise(line.toString(), file);
+  if (path === "") return;
+  const names = parsePath(path);
+  if (!isUtf8(line)) onOmitted(path, "the name is not UTF-8");
+  else if (names.ok) paths.add(path);
+  else onOmitted(path, names.error.detail);
 }
 
 function normalise(line: string, file: string): string {

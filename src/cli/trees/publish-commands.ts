@@ -2,11 +2,10 @@ import { open, writeFile } from "node:fs/promises";
 import { type Command, Option } from "commander";
 import {
   fetchNewestReceipt,
-  fetchPolicy,
   filesNeededToDelete,
+  type LocalLeaf,
   listEmbargoes,
   type MirrorClient,
-  matchesLocalAfterPublish,
   NoHonestServerError,
   type Plan,
   type Published,
@@ -20,12 +19,11 @@ import {
   type VerifiedHead,
 } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { CodedError, limits } from "../../core/base/index.ts";
+import { CodedError, type Digest, limits } from "../../core/base/index.ts";
 import {
   isTreeName,
   releasedTreeName,
   sealedTreeName,
-  signingRules,
   type UpdateSource,
 } from "../../core/mirror/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
@@ -41,7 +39,12 @@ import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
 import { withTemporaryDirectory } from "../lib/temporary.ts";
 import { futureTime } from "../lib/time-flag.ts";
-import { findLocalChanges, type LocalChanges, type LocalFlags } from "./local-changes.ts";
+import {
+  findLocalChanges,
+  type LocalChanges,
+  type LocalDifference,
+  type LocalFlags,
+} from "./local-changes.ts";
 import {
   printEmbargoed,
   printPlan,
@@ -50,7 +53,6 @@ import {
   UploadView,
   witnessNotes,
 } from "./publish-report.ts";
-import { withoutSignatures } from "./signatures.ts";
 import { reportPendingReasons } from "./waiting-notes.ts";
 
 export interface PublishFlags extends LocalFlags, PrivateKeysFlag {
@@ -153,25 +155,25 @@ export async function publish(
   const { trust, client } = await openClient(options);
   const pendingHead = fetchBaseHead(client, tree);
   const rankedWriters = rankWriters(selectServers(options, trust));
-  const changes = await findLocalChanges(directory, { client, tree, head: pendingHead }, options);
-  const { local, cache, omissions, differences, signedPaths } = changes;
+  const changes = await findLocalChanges(
+    directory,
+    { client, trust, tree, head: pendingHead },
+    options,
+  );
+  const { omissions } = changes;
   const head = await pendingHead;
-  const plan = planPublish({
+  const { plan, local } = await collectPlan(changes, {
     tree,
     baseHeight: head?.height ?? 0,
-    differences: await withoutSignatures(differences, { tree, local, signedPaths, trust, options }),
     delete: options.delete === true,
-    localFiles: local.size,
-    local,
-  });
+  }).finally(() => changes.close());
   if (options.dryRun === true) return dryRun({ plan, omissions, local }, options);
   if (plan.changes.length === 0) {
-    await cache?.saveRoot(local);
     await writeEarlierReceipt({ tree, head, trust, client }, options);
     return printUnchanged(options, { plan, omissions }, head);
   }
   const { maxDelete: share = 0.5 } = options;
-  const total = await changes.countFiles(plan, filesNeededToDelete(plan.deleted.length, share));
+  const total = await changes.countFiles(filesNeededToDelete(plan.deleted.length, share));
   refuseMassDeletion(plan.deleted.length, { total, where: JSON.stringify(tree), share });
   const { signer } = await loadRoleKey(options, "publisher");
   if (options.embargo !== undefined) await checkEmbargoAllowed(tree, trust, options);
@@ -215,12 +217,36 @@ export async function publish(
     isJson: options.output === "json",
     isToSeveral: upload.isToSeveral,
   });
-  await cacheRoot({ tree, plan, local, cache, trust, client }, published);
+}
+
+/** Plans one update with all the changes. */
+async function collectPlan(
+  changes: LocalChanges,
+  options: { readonly tree: string; readonly baseHeight: number; readonly delete: boolean },
+): Promise<{ readonly plan: Plan; readonly local: ReadonlyMap<string, LocalLeaf> }> {
+  const differences: LocalDifference[] = [];
+  const local = new Map<string, LocalLeaf>();
+  const bases = new Map<Digest, Digest>();
+  for await (const difference of changes.differences()) {
+    const { path, after, base } = difference;
+    differences.push(difference);
+    if (difference.local !== undefined) local.set(path, difference.local);
+    if (after?.kind === "file" && base !== undefined) bases.set(after.digest, base);
+  }
+  const plan = planPublish({ ...options, differences, localFiles: changes.counts.localFiles });
+  return { plan: { ...plan, bases }, local };
 }
 
 /** Shows what publishing would do, which includes refusing a secret. */
 async function dryRun(
-  { plan, omissions, local }: Pick<LocalChanges, "local" | "omissions"> & { readonly plan: Plan },
+  {
+    plan,
+    omissions,
+    local,
+  }: Pick<LocalChanges, "omissions"> & {
+    readonly plan: Plan;
+    readonly local: ReadonlyMap<string, LocalLeaf>;
+  },
   options: PublishFlags,
 ): Promise<void> {
   await refuseSecretFiles(plan.changes, local, options);
@@ -242,32 +268,6 @@ function warnIfInterrupted<T>(tree: string, publishing: Promise<T>): Promise<T> 
   };
   for (const signal of signals) process.on(signal, warn);
   return publishing.finally(stop);
-}
-
-/**
- * Caches the root of the tree, which speeds up the next run. Does nothing if no server responds, or if the writers sign
- * files in the tree, which then differs from the directory.
- */
-async function cacheRoot(
-  context: Pick<LocalChanges, "local" | "cache"> & {
-    readonly tree: string;
-    readonly plan: Plan;
-    readonly trust: Trust;
-    readonly client: MirrorClient;
-  },
-  { verified: { state }, writer }: Published,
-): Promise<void> {
-  const { tree, plan, local, cache, trust, client } = context;
-  if (cache === undefined || state === undefined || !matchesLocalAfterPublish(plan, state.height))
-    return;
-  const servers = [...new Set([writer, ...client.standings.map(({ url }) => url)])];
-  const [root, policy] = await Promise.all([
-    client.rootOf(state, tree).catch(() => undefined),
-    fetchPolicy(state, trust, servers).catch(() => undefined),
-  ]);
-  if (root === undefined || policy === undefined) return;
-  if (signingRules(policy).every(({ rule }) => rule.tree !== tree))
-    await cache.saveRoot(local, root);
 }
 
 /**

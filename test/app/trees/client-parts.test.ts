@@ -1,35 +1,16 @@
 import assert from "node:assert/strict";
 import { lstatSync } from "node:fs";
-import {
-  chmod,
-  mkdir,
-  mkdtemp,
-  readdir,
-  readFile,
-  rm,
-  symlink,
-  utimes,
-  writeFile,
-} from "node:fs/promises";
+import { chmod, mkdir, mkdtemp, readdir, readFile, rm, utimes, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
-import {
-  findOverlap,
-  matchesLocalAfterPublish,
-  type Plan,
-  planPublish,
-  ScanCache,
-  scanDirectory,
-} from "../../../src/app/client/trees/index.ts";
-import { rootOfLeaves } from "../../../src/app/client/trees/publish/local-root.ts";
+import { findOverlap, ScanCache, scanDirectory } from "../../../src/app/client/trees/index.ts";
 import { ServerPool } from "../../../src/app/client/trees/read/server-pool.ts";
-import { CodedError, type Digest, Prng } from "../../../src/core/base/index.ts";
+import { CodedError, type Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
-import { DirectoryStore, differences, type Leaf } from "../../../src/core/mirror/index.ts";
 
 const chunkBytes = 8;
 
@@ -179,101 +160,6 @@ describe("the scan cache", () => {
       await writeFile(file, JSON.stringify({ ...saved, files: [...saved.files, row] }));
       assert.equal(await digestNow(), sha256(Buffer.from("one")), JSON.stringify(row));
     }
-  });
-
-  type Leaves = Awaited<ReturnType<typeof scanDirectory>>;
-
-  /** Scans and saves like a run ten seconds after the last change. */
-  async function nextRun(
-    keepsRoot: boolean,
-  ): Promise<{ readonly cache: ScanCache; readonly local: Leaves }> {
-    const cache = await ScanCache.open(caches, directory);
-    const local = await scanDirectory(directory, { cache });
-    const now = Date.now;
-    Date.now = () => now() + 10_000;
-    try {
-      await cache.save();
-      if (keepsRoot) await cache.saveRoot(local);
-    } finally {
-      Date.now = now;
-    }
-    return { cache, local };
-  }
-
-  const change: readonly ((path: string, text: string) => Promise<unknown>)[] = [
-    (path, text) => rm(path, { force: true }).then(() => writeFile(path, text)),
-    (path) => rm(path, { force: true }),
-    (path, text) => rm(path, { force: true }).then(() => symlink(text, path)),
-    (path) => chmod(path, 0o755).catch(() => undefined),
-    (path) => utimes(path, longAgo(), longAgo()).catch(() => undefined),
-  ];
-
-  test("the differences to the last run's tree equal those of the trees", async () => {
-    const random = new Prng(7);
-    for (const name of ["a", "b"]) await mkdir(join(directory, name));
-    let before: Leaves = new Map();
-    const counts = { told: 0, changed: 0 };
-    for (let run = 0; run < 60; run++) {
-      for (let i = random.below(6); i > 0; i--) {
-        const path = join(directory, ["a", "b"][random.below(2)] ?? "", `${random.below(6)}`);
-        await change[random.below(change.length)]?.(path, `text ${random.below(3)}`);
-      }
-      const { cache, local } = await nextRun(true);
-      const nodes = new Map<Digest, Uint8Array>();
-      const [from, to] = [rootOfLeaves(before, nodes), rootOfLeaves(local, nodes)];
-      const store = new DirectoryStore(
-        (root) => nodes.get(root),
-        () => undefined,
-      );
-      const told = cache.differencesTo(from, local);
-      if (from !== undefined) {
-        assert.deepEqual(told, [...differences(store, { before: from, after: to })], `run ${run}`);
-        counts.told++;
-        counts.changed += told?.length ?? 0;
-      }
-      assert.equal(cache.differencesTo(to === from ? undefined : to, local), undefined);
-      before = local;
-    }
-    assert.ok(counts.told > 40 && counts.changed > 40, JSON.stringify(counts));
-  });
-
-  test("differences are known only to the root of the saved rows", async () => {
-    await writeFile(join(directory, "file"), "one");
-    const { local } = await nextRun(true);
-    const root = rootOfLeaves(local);
-    assert.deepEqual((await nextRun(true)).cache.differencesTo(root, local), []);
-    await writeFile(join(directory, "file"), "three");
-    // This run was interrupted: it saved its rows, but not its root.
-    await nextRun(false);
-    const { cache, local: now } = await nextRun(false);
-    assert.equal(cache.differencesTo(root, now), undefined);
-    assert.equal(cache.differencesTo(rootOfLeaves(now), now), undefined);
-  });
-
-  test("a root that includes a file which grew during the scan is not saved", async () => {
-    await writeFile(join(directory, "file"), "one");
-    const { local } = await nextRun(false);
-    const grown: Leaf = { kind: "file", digest: wrong, size: 9, executable: false };
-    const all = new Map([...local, ["grown", { leaf: grown, file: "" }] as const]);
-    await (await nextRun(false)).cache.saveRoot(all);
-    assert.equal((await nextRun(false)).cache.differencesTo(rootOfLeaves(all), local), undefined);
-    await (await nextRun(false)).cache.saveRoot(local);
-    assert.deepEqual((await nextRun(false)).cache.differencesTo(rootOfLeaves(local), local), []);
-  });
-
-  test("a published tree equals the directory unless it kept files or skipped a height", () => {
-    const before: Leaf = { kind: "link", target: "there" };
-    const plan = (isDelete: boolean): Plan =>
-      planPublish({
-        tree: "t",
-        baseHeight: 6,
-        differences: [{ path: "gone", before, after: undefined }],
-        delete: isDelete,
-      });
-    assert.equal(matchesLocalAfterPublish(plan(true), 7), true);
-    assert.equal(matchesLocalAfterPublish(plan(true), 8), false);
-    assert.equal(matchesLocalAfterPublish(plan(true), undefined), false);
-    assert.equal(matchesLocalAfterPublish(plan(false), 7), false);
   });
 
   test("the working directory is scanned like any other", async () => {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { mkdtemp, open, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -85,10 +85,8 @@ describe("hashing large files", () => {
   test("a system error after a wait for a file is an error of the local tree", async () => {
     const file = join(directory, "large");
     await writeFile(file, Buffer.alloc(600_000));
-    const cache = {
-      leafOf: () => undefined,
-      noteFile: () => readFileSync(join(directory, "absent")),
-    };
+    // The file vanishes between `lstat` and the read.
+    const cache = { leafOf: () => rmSync(file) };
     await assert.rejects(scanDirectory(directory, { cache: cache as never }), {
       name: "LocalTreeError",
     });

@@ -1,6 +1,5 @@
-import { mkdir, readFile, realpath, writeFile } from "node:fs/promises";
+import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { sha256Text } from "../../../src/core/crypto/index.ts";
 import type { HostProcess, Net } from "./net.ts";
 
 let count = 0;
@@ -22,12 +21,4 @@ export async function publishText(
   const from = file.from === undefined ? running : [file.from.http];
   const out = await net.must("publish", directory, file.tree, "-o", "json", "--from", ...from);
   return (JSON.parse(out) as { height: number }).height;
-}
-
-/** Whether `publish` knows the root of the tree that equals its last scan of a directory. */
-export async function isRootRemembered(net: Net, directory: string): Promise<boolean> {
-  const name = `scan-${sha256Text(await realpath(directory)).slice(0, 32)}`;
-  const saved = (ending: string) => readFile(join(net.directory, "cache", name + ending), "utf8");
-  const root = await saved(".root.json").catch(() => "{}");
-  return JSON.parse(root).of === JSON.parse(await saved(".json")).id;
 }

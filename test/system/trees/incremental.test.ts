@@ -205,11 +205,8 @@ describe("commands whose cost follows the change", () => {
       "--files-from",
       "/dev/zero",
     );
-    assert.match(endless.stderr, /longer than 256 MiB/);
-    assert.match(
-      (await publishListed("headless", "a\n".repeat(4_000_001))).stderr,
-      /4 million lines/,
-    );
+    assert.match(endless.stderr, /has NUL bytes/);
+    assert.match((await publishListed("headless", "a".repeat(2 ** 21))).stderr, /over 1 MiB/);
   });
 
   test("--trust-copy checks all after a run with another home, and after a restart", async () => {

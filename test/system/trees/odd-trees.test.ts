@@ -8,7 +8,7 @@ import { limits, Prng } from "../../../src/core/base/index.ts";
 import { LightProcess } from "../../support/hosts/light.ts";
 import { seedOf } from "../../support/hosts/load.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
-import { isRootRemembered, publishText } from "../../support/hosts/publishing.ts";
+import { publishText } from "../../support/hosts/publishing.ts";
 import { HostileServer } from "../../support/http/hostile-server.ts";
 import { fetchRaw, talk } from "../../support/http/raw-http.ts";
 import { publisherOf } from "../../support/mirror/publisher.ts";
@@ -74,7 +74,6 @@ describe("unusual trees and requests", () => {
     ]);
     await writeTree(at("equal"), tree);
     const first = await publish(at("equal"), "equal");
-    assert.ok(await isRootRemembered(net, at("equal")));
     for (const server of servers) {
       await rm(at("copy"), { recursive: true, force: true });
       await net.must("get", "equal", at("copy"), "--from", server);

@@ -20,6 +20,7 @@ export { type AuditReport, auditMirror } from "./audit/audit.ts";
 export { type FileAvailability, sampleAvailability } from "./audit/availability.ts";
 export { type DurabilityReport, fetchDurabilityReport } from "./audit/durability.ts";
 export { requestSigned } from "./audit/served-receipt.ts";
+export { compareIndex, type OrderedDifference } from "./publish/compare-tries.ts";
 export {
   changeEmbargo,
   listEmbargoes,
@@ -27,15 +28,15 @@ export {
   publishEmbargoed,
 } from "./publish/embargo.ts";
 export { fetchCuts, findCopies, totalLength } from "./publish/find-copies.ts";
-export { listedDifferences, scanListed } from "./publish/listed-paths.ts";
+export { indexDirectory } from "./publish/index-directory.ts";
+export { compareListed, type ListedPath, PathSet, scanListed } from "./publish/listed-paths.ts";
 export { LocalTreeError } from "./publish/local-error.ts";
 export { LocalPaths } from "./publish/local-paths.ts";
-export { type LocalLeaf, scanDirectory, scanFile } from "./publish/local-tree.ts";
+export { type LocalLeaf, resolveDirectory, scanDirectory, scanFile } from "./publish/local-tree.ts";
 export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./publish/overlap.ts";
 export {
   directoriesAbove,
   filesNeededToDelete,
-  matchesLocalAfterPublish,
   type Plan,
   planPublish,
   refuseMassDeletion,
@@ -45,9 +46,11 @@ export { refuseSecret, refuseSecretFiles } from "./publish/private-keys.ts";
 export { changePublisher, publishChanges, resubmit } from "./publish/publish.ts";
 export { ApprovalNeededError, ConflictError, RefusedError } from "./publish/publish-errors.ts";
 export { fetchNewestReceipt, fetchReceipt, type Published } from "./publish/receipts.ts";
-export { renamedBases } from "./publish/renamed-bases.ts";
+export { findRenamedBases, renamedBases } from "./publish/renamed-bases.ts";
 export { ScanCache } from "./publish/scan-cache.ts";
+export { ScanFiles } from "./publish/scan-files.ts";
 export { shareRecipients } from "./publish/share-keys.ts";
+export { batchesOf, Spool } from "./publish/spool.ts";
 export {
   contentOf,
   type PlannedChange,

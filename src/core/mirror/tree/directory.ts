@@ -3,6 +3,7 @@ import {
   BoundedMap,
   compareText,
   type Digest,
+  defined,
   fromHex,
   runToEnd,
   type Steps,
@@ -182,6 +183,16 @@ export class DirectoryStore implements Directories {
     const subtree = yield* this.#update(root, list, 0);
     assert(subtree === undefined || subtree.count > 0, "an empty directory has no node");
     return subtree;
+  }
+
+  /** Digest of the subtrie with these entries, whose hashed names share their first `depth` digits. */
+  subtrie(entries: readonly NamedEntry[], depth: number): Digest {
+    return defined(runToEnd(this.#build(entries, depth)), "a subtrie with entries").root;
+  }
+
+  /** Digest of the subtrie that sixteen subtries form. */
+  joined(children: readonly (Child | null)[]): Digest {
+    return defined(this.#inner(children), "a subtrie with entries").root;
   }
 
   /** Number of entries of a directory. Reads only its top node. */

@@ -1,69 +1,165 @@
-import { compareText, type Digest } from "../../../../core/base/index.ts";
-import type { Difference, Leaf } from "../../../../core/mirror/index.ts";
-import { forEachConcurrent } from "../../../shared/async/index.ts";
-import type { MirrorClient } from "../read/mirror-client.ts";
-import { differs, fetchDescents } from "../read/tree-queries.ts";
+// Compares a tree with the listed paths of a directory, in batches.
+
+import type { Digest } from "../../../../core/base/index.ts";
+import type { Descent, Leaf } from "../../../../core/mirror/index.ts";
+import { fetchDescents } from "../read/tree-queries.ts";
+import {
+  compareTries,
+  type NodeClient,
+  type OrderedDifference,
+  type Task,
+  tasksFor,
+} from "./compare-tries.ts";
 import { LocalPaths } from "./local-paths.ts";
-import { type LocalLeaf, resolveDirectory, type ScanOptions, scanPaths } from "./local-tree.ts";
+import { type ScanOptions, scanPaths } from "./local-tree.ts";
+import { batchesOf, SortedSpool, type Spool } from "./spool.ts";
 
-/** Deleted directories that are listed at once. Each takes a round trip per level. */
-const concurrentDirectories = 16;
+/** Paths that are read, or looked up in the tree, together. */
+const batchPaths = 4096;
 
-/** What a directory has at the paths of a list. */
-export interface ListedPaths {
-  /** The files and links. */
-  readonly local: ReadonlyMap<string, LocalLeaf>;
-  /** Directories. What is in them counts only if it is listed too. */
-  readonly directories: readonly string[];
-  readonly missing: readonly string[];
+/** A listed path, and what the directory has there. What is in a directory counts only if it is listed too. */
+export type ListedPath = readonly [path: string, found: Leaf | "directory" | "missing"];
+
+/** A set of paths of any size, in which the paths below a directory follow it directly. */
+export class PathSet {
+  readonly #keys = new SortedSpool();
+  #added = 0;
+
+  /** `path` must be valid in a tree. */
+  add(path: string): void {
+    // NUL sorts before every character of a name.
+    this.#keys.add(path.replaceAll("/", "\0"));
+    this.#added++;
+  }
+
+  /** The number of paths, including repetitions. */
+  get added(): number {
+    return this.#added;
+  }
+
+  *[Symbol.iterator](): Generator<string> {
+    for (const key of this.#keys) yield key.replaceAll("\0", "/");
+  }
+
+  close(): void {
+    this.#keys.close();
+  }
 }
 
-/** Reads only these paths of a directory, which must be valid in a tree. Throws LocalTreeError. */
+/** Reads these paths of the directory `root`, a real path. Returns the number of files and links. Throws LocalTreeError. */
 export async function scanListed(
-  directory: string,
+  root: string,
+  paths: PathSet,
+  { into, onFile, ...options }: ScanOptions & { readonly into: Spool<ListedPath> },
+): Promise<number> {
+  let [done, fileCount] = [0, 0];
+  for (const batch of batchesOf(paths, batchPaths)) {
+    const others = findOthers(root, batch);
+    const files = batch.filter((path) => !others.has(path));
+    const local = await scanPaths(root, files, {
+      ...options,
+      onFile: (count) => onFile?.(done + count, paths.added),
+    });
+    for (const path of batch) {
+      const found = others.get(path) ?? local.get(path)?.leaf;
+      if (found !== undefined) into.push([path, found]);
+    }
+    done += batch.length;
+    fileCount += local.size;
+  }
+  return fileCount;
+}
+
+/** Finds the paths that are neither files nor links. */
+function findOthers(
+  root: string,
   paths: readonly string[],
-  options: ScanOptions,
-): Promise<ListedPaths> {
-  const root = await resolveDirectory(directory);
+): ReadonlyMap<string, "directory" | "missing"> {
   const localPaths = new LocalPaths(root);
-  const [files, directories, missing]: [string[], string[], string[]] = [[], [], []];
+  const others = new Map<string, "directory" | "missing">();
   for (const path of paths) {
     const stat = localPaths.stat(path);
-    if (stat === undefined) missing.push(path);
-    else (stat.isDirectory() ? directories : files).push(path);
+    if (stat === undefined) others.set(path, "missing");
+    else if (stat.isDirectory()) others.set(path, "directory");
   }
-  return { local: await scanPaths(root, files, options), directories, missing };
+  return others;
 }
 
 /**
- * Returns the differences between a tree (`before`) and the listed paths (`after`), sorted by path. They include what
- * the tree has in the way of a listed file. `unknown` are the paths that exist on neither side.
+ * Yields the differences between a tree and the listed paths, depth first. They include what the tree has in the way of
+ * a listed file. Reports the paths that exist on neither side to `onUnknown`.
  */
-export async function listedDifferences(
-  client: Pick<MirrorClient, "fetchNodes" | "leavesBelow">,
-  root: Digest | undefined,
-  { local, directories, missing }: ListedPaths,
-): Promise<{ readonly differences: readonly Difference[]; readonly unknown: readonly string[] }> {
-  const paths = [...local.keys(), ...directories, ...missing];
-  const descents = root === undefined ? [] : await fetchDescents(client, root, paths);
-  const [isMissing, isDirectory] = [new Set(missing), new Set(directories)];
-  const found = [...descents].flatMap(([path, { entry, depth }]) => {
-    const reached = path.split("/").slice(0, depth).join("/");
+export async function* compareListed(
+  listed: Iterable<ListedPath>,
+  {
+    client,
+    root,
+    onUnknown,
+  }: {
+    readonly client: NodeClient;
+    readonly root: Digest | undefined;
+    readonly onUnknown: (path: string) => void;
+  },
+): AsyncGenerator<readonly OrderedDifference[]> {
+  const planner = new ListPlanner();
+  for (const batch of batchesOf(listed, batchPaths)) {
+    const paths = batch.map(([path]) => path);
+    client.trim(batchPaths);
+    const descents = root === undefined ? undefined : await fetchDescents(client, root, paths);
+    const tasks = batch.flatMap(([path, found]) => {
+      const inTree = reachedBy(path, descents?.get(path));
+      if (found === "missing" && inTree?.path !== path) onUnknown(path);
+      return planner.next([path, found], inTree);
+    });
+    yield* compareTries(tasks, { client });
+  }
+  yield* compareTries(planner.release(), { client });
+}
+
+/** What a tree has at a path, or the file or link that it has above it. */
+interface Reached {
+  readonly path: string;
+  readonly entry: NonNullable<Descent["entry"]>;
+}
+
+function reachedBy(path: string, descent: Descent | undefined): Reached | undefined {
+  if (descent?.entry === undefined) return undefined;
+  return { path: path.split("/").slice(0, descent.depth).join("/"), entry: descent.entry };
+}
+
+/** Turns sorted paths into tasks, so that nothing is removed twice. */
+class ListPlanner {
+  /** The last path at and below which the tree keeps nothing. */
+  #cleared: string | undefined;
+  /** A file of the tree that is a directory here. Its removal waits until it is known whether an addition needs it. */
+  #held: Reached | undefined;
+
+  next([path, found]: ListedPath, inTree: Reached | undefined): readonly Task[] {
+    const earlier =
+      this.#held === undefined || path.startsWith(`${this.#held.path}/`) ? [] : this.release();
+    const isCleared = this.#cleared !== undefined && path.startsWith(`${this.#cleared}/`);
+    return [...earlier, ...this.#tasks([path, found], isCleared ? undefined : inTree)];
+  }
+
+  /** Returns the removal that is held back, if any. */
+  release(isReplaced = false): readonly Task[] {
+    const held = this.#held;
+    if (held === undefined) return [];
+    [this.#held, this.#cleared] = [undefined, held.path];
+    return tasksFor(held.path, { before: held.entry, after: undefined }, isReplaced);
+  }
+
+  #tasks([path, found]: ListedPath, inTree: Reached | undefined): readonly Task[] {
+    const after = typeof found === "string" ? undefined : found;
+    if (inTree?.path === path && found !== "directory") {
+      this.#cleared = path;
+      return tasksFor(path, { before: inTree.entry, after });
+    }
     // A path that does not exist here says nothing about the file that the tree has above it.
-    const isUnrelated = reached !== path && isMissing.has(path);
-    return entry === undefined || isUnrelated ? [] : [[reached, entry] as const];
-  });
-  const entries = new Map(found);
-  const before = new Map<string, Leaf>();
-  await forEachConcurrent([...entries], concurrentDirectories, async ([path, entry]) => {
-    if (entry.kind !== "directory") before.set(path, entry);
-    else if (!isDirectory.has(path))
-      for (const [below, leaf] of await client.leavesBelow(entry.root))
-        before.set(`${path}/${below}`, leaf);
-  });
-  const differences = [...new Set([...before.keys(), ...local.keys()])]
-    .sort(compareText)
-    .map((path) => ({ path, before: before.get(path), after: local.get(path)?.leaf }))
-    .filter(differs);
-  return { differences, unknown: missing.filter((path) => !entries.has(path)) };
+    if (found === "missing") return [];
+    if (inTree !== undefined && inTree.entry.kind !== "directory") this.#held = inTree;
+    return after === undefined
+      ? []
+      : [...this.release(true), ...tasksFor(path, { before: undefined, after })];
+  }
 }

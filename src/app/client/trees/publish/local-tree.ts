@@ -1,12 +1,10 @@
-import { isUtf8 } from "node:buffer";
-import { lstatSync, readFileSync, readlinkSync, type Stats } from "node:fs";
 import { realpath, stat } from "node:fs/promises";
 import { setImmediate } from "node:timers/promises";
-import { compareText, type Digest, limits } from "../../../../core/base/index.ts";
-import { sha256 } from "../../../../core/crypto/index.ts";
-import { chunksDigest, type Leaf, parsePath } from "../../../../core/mirror/index.ts";
+import { compareText, type Digest } from "../../../../core/base/index.ts";
+import type { Leaf } from "../../../../core/mirror/index.ts";
 import { HashPool } from "./hash-pool.ts";
-import { LocalTreeError, toLocalTreeError } from "./local-error.ts";
+import { LocalTreeError } from "./local-error.ts";
+import { type Omitted, readLeaf, scanConcurrency, statOf } from "./read-leaf.ts";
 import type { ScanCache } from "./scan-cache.ts";
 import { walkLocal, yieldIntervalMs } from "./walk-local.ts";
 
@@ -17,10 +15,6 @@ export interface LocalLeaf {
   /** Its path on the local file system. */
   readonly file: string;
 }
-
-const scanConcurrency = 8;
-/** Files up to this size are read into memory. */
-const inMemoryBytesMax = limits.blobChunkBytes;
 
 /** What a scan reports, and what it may skip. */
 export interface ScanOptions {
@@ -114,86 +108,27 @@ export async function scanFile(file: string): Promise<LocalLeaf> {
   }
 }
 
-interface Omitted {
-  readonly omitted: string;
-}
-
-function scanLeaf(file: string, context: ScanContext): Promise<Leaf> | Leaf | Omitted {
-  const fail = (error: unknown): never => {
-    throw toLocalTreeError(file, error);
-  };
-  try {
-    const result = readLeaf(file, context);
-    return result instanceof Promise ? result.catch(fail) : result;
-  } catch (error) {
-    return fail(error);
-  }
-}
-
-/**
- * No update can name a path that starts with U+FEFF, and hosts of earlier releases stop at such a name at any depth.
- */
-const nameWithBom = /(^|\/)\uFEFF/;
-
-function readLeaf(file: string, context: ScanContext): Promise<Leaf> | Leaf | Omitted {
-  if (nameWithBom.test(context.path)) return { omitted: "a name begins with a byte order mark" };
-  const stat = lstatSync(file);
-  const cached = stat.isFile() ? context.cache?.leafOf(context.path, stat) : undefined;
-  if (cached !== undefined) return cached;
-  const names = parsePath(context.path);
-  if (!names.ok) return { omitted: names.error.detail };
-  if (stat.isSymbolicLink()) return readLink(file, context);
-  if (!stat.isFile()) return { omitted: "it is neither a file nor a link" };
-  const executable = (stat.mode & 0o111) !== 0;
-  if (stat.size > inMemoryBytesMax) return hashLargeFile(file, { stat, executable, context });
-  // A synchronous read of a small file costs less than a stream or the thread pool.
-  const bytes = readFileSync(file);
-  return addToCache(context, stat, {
-    kind: "file",
-    digest: sha256(bytes),
-    size: bytes.length,
-    executable,
-  });
-}
-
-/** Reads a link as bytes, and omits it if its target is not UTF-8: decoding would alter the target. */
-function readLink(file: string, context: ScanContext): Leaf | Omitted {
-  const target = readlinkSync(file, "buffer");
-  if (!isUtf8(target)) return { omitted: "the link's target is not UTF-8" };
-  if (target.toString().startsWith("\uFEFF"))
-    return { omitted: "the link's target begins with a byte order mark" };
-  if (target.length > limits.symlinkBytesMax)
-    return { omitted: `the link's target is longer than ${limits.symlinkBytesMax} bytes` };
-  context.cache?.noteLink(context.path, target.toString());
-  return { kind: "link", target: target.toString() };
-}
-
-/** Path of a file in the tree, with the caches and threads of the scan. */
+/** Path of a file in the tree, with the cache and threads of the scan. */
 interface ScanContext {
   readonly cache: ScanCache | undefined;
   readonly path: string;
   readonly pool: HashPool;
 }
 
-type FileLeaf = Extract<Leaf, { kind: "file" }>;
-
-function addToCache(context: ScanContext, stat: Stats, leaf: FileLeaf): FileLeaf {
-  if (leaf.size === stat.size) context.cache?.noteFile(context.path, stat, leaf);
-  return leaf;
-}
-
-async function hashLargeFile(
+function scanLeaf(
   file: string,
-  { stat, executable, context }: { stat: Stats; executable: boolean; context: ScanContext },
-): Promise<FileLeaf> {
-  const { digest, size, sums } = await context.pool.hash(file, stat.size);
-  return addToCache(context, stat, {
-    kind: "file",
-    digest,
-    size,
-    executable,
-    chunks: chunksDigest(sums),
-  });
+  { cache, path, pool }: ScanContext,
+): Promise<Leaf> | Leaf | Omitted {
+  const stat = statOf(file);
+  const cached = stat.isFile() ? cache?.leafOf(path, stat) : undefined;
+  if (cached !== undefined) return cached;
+  const note = (leaf: Leaf): Leaf => {
+    if (leaf.kind === "file" && leaf.size === stat.size) cache?.noteFile(path, stat, leaf);
+    return leaf;
+  };
+  const result = readLeaf(file, { path, stat, pool });
+  if (result instanceof Promise) return result.then(note);
+  return "omitted" in result ? result : note(result);
 }
 
 /** Maps each digest to a local file with that content. */

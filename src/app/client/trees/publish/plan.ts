@@ -37,14 +37,6 @@ export interface Plan {
 }
 
 /**
- * Whether the tree equals the local directory after the plan was published as `height`. This holds if the tree keeps no
- * other path and no other update came in between.
- */
-export function matchesLocalAfterPublish(plan: Plan, height: number | undefined): boolean {
-  return plan.kept === 0 && height === plan.baseHeight + 1;
-}
-
-/**
  * Plans the changes that turn a tree (`before` in each difference) into a local directory (`after`). Without `delete`,
  * paths that exist only in the tree are kept. Throws KIND_CHANGED if such a path conflicts with a new one, because one
  * is a directory and the other is not.

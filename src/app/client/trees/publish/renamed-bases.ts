@@ -1,5 +1,5 @@
 import type { Digest } from "../../../../core/base/index.ts";
-import type { Change } from "../../../../core/mirror/index.ts";
+import type { Change, Difference } from "../../../../core/mirror/index.ts";
 
 /** A smaller file is not worth the requests that a wrong guess costs, bytes. */
 const renamedBytesMin = 4 * 1024 * 1024;
@@ -50,4 +50,63 @@ export function renamedBases(
     if (base !== undefined && base !== leaf.digest) bases.set(leaf.digest, base);
   }
   return bases;
+}
+
+/**
+ * Applies {@link renamedBases} to a list of differences that need not fit in memory. `lookUp` returns the content of
+ * paths that are not in the list. Without `isDeleting`, the removals are not part of the update.
+ */
+export async function findRenamedBases(
+  differences: Iterable<Difference>,
+  {
+    isDeleting,
+    lookUp,
+  }: {
+    readonly isDeleting: boolean;
+    readonly lookUp: (paths: readonly string[]) => Promise<(path: string) => Digest | undefined>;
+  },
+): Promise<ReadonlyMap<Digest, Digest>> {
+  const large: Difference[] = [];
+  for (const difference of differences) {
+    const { after } = difference;
+    const isLarge = after?.kind === "file" && after.size >= renamedBytesMin;
+    if (isLarge && large.push(difference) === guessesMax) break;
+  }
+  const added = large.flatMap(({ path, before }) => (before?.kind === "file" ? [] : [path]));
+  if (added.length === 0) return new Map();
+  const predecessors = new Set(added.flatMap(predecessorsOf));
+  const { known, removed } = findRelated(
+    differences,
+    predecessors,
+    new Set(isDeleting ? added.map(shapeOf) : []),
+  );
+  const listed = new Map(
+    [...large, ...known, ...removed].map(({ path, before }) => [path, before]),
+  );
+  const unchanged = await lookUp([...predecessors].filter((path) => !listed.has(path)));
+  const changes = [...large, ...removed].map(
+    ({ path, after }) => ({ path, leaf: after, expect: "anything" }) as const,
+  );
+  return renamedBases(changes, (path) => {
+    if (!listed.has(path)) return unchanged(path);
+    const leaf = listed.get(path);
+    return leaf?.kind === "file" ? leaf.digest : undefined;
+  });
+}
+
+/** Returns the differences at these paths, and up to two removals of each shape, which shows whether one is alone. */
+function findRelated(
+  differences: Iterable<Difference>,
+  paths: ReadonlySet<string>,
+  shapes: ReadonlySet<string>,
+): { readonly known: readonly Difference[]; readonly removed: readonly Difference[] } {
+  const known: Difference[] = [];
+  const removed = new Map([...shapes].map((shape): [string, Difference[]] => [shape, []]));
+  for (const difference of differences) {
+    if (paths.has(difference.path)) known.push(difference);
+    const similar =
+      difference.after === undefined ? removed.get(shapeOf(difference.path)) : undefined;
+    if (similar !== undefined && similar.length < 2) similar.push(difference);
+  }
+  return { known, removed: [...removed.values()].flat() };
 }

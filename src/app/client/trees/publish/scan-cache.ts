@@ -2,9 +2,8 @@ import { createHash, randomUUID } from "node:crypto";
 import { realpathSync, type Stats } from "node:fs";
 import { mkdir, readFile, rename, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { compareText, type Digest, isDigest } from "../../../../core/base/index.ts";
-import { type Difference, type Leaf, sameLeaf } from "../../../../core/mirror/index.ts";
-import { rootOfLeaves } from "./local-root.ts";
+import { type Digest, isDigest } from "../../../../core/base/index.ts";
+import type { Leaf } from "../../../../core/mirror/index.ts";
 
 /**
  * Row of a file: size, mtime, ctime, inode, 1 if executable, digest, and for a large file the digest of its chunk list.
@@ -19,8 +18,6 @@ type FileLeaf = Extract<Leaf, { kind: "file" }>;
 interface SavedScan {
   readonly rows: ReadonlyMap<string, Row>;
   readonly writtenMs: number;
-  /** Identifies these rows, so that a saved root can name the rows that it belongs to. */
-  readonly id: string;
 }
 
 /** Milliseconds. File systems have coarse clocks: a file modified this shortly before the save is read again. */
@@ -30,31 +27,25 @@ const version = 4;
 
 /**
  * Remembers a scanned directory so that the next scan reads only changed files. As in `git` and `rsync`, size, mtime,
- * ctime and inode tell whether a file changed. `publish` and `get` use it; `verify` reads every byte.
+ * ctime and inode tell whether a file changed. It is held in memory; `publish` has a `ScanIndex` instead.
  */
 export class ScanCache {
   readonly #file: string;
   /** Bound: the rows of the last scan of one directory; never modified. */
   readonly #saved: SavedScan;
-  readonly #root: Digest | undefined;
   /** The rows of the current scan. Bound: one per local file. */
   readonly #scanned = new Map<string, Row>();
-  #id: string;
   #isDirty = false;
 
-  private constructor(file: string, saved: SavedScan, root: Digest | undefined) {
+  private constructor(file: string, saved: SavedScan) {
     this.#file = file;
     this.#saved = saved;
-    this.#id = saved.id;
-    this.#root = root;
   }
 
   /** Opens the cache of `directory` below `caches`. If it is missing, damaged or of an unknown version, it is empty. */
   static async open(caches: string, directory: string): Promise<ScanCache> {
-    const name = createHash("sha256").update(realpathSync(directory)).digest("hex").slice(0, 32);
-    const file = join(caches, `scan-${name}.json`);
-    const saved = await readRows(file);
-    return new ScanCache(file, saved, await readRoot(rootFile(file), saved.id));
+    const file = `${scanCacheStem(caches, directory)}.json`;
+    return new ScanCache(file, await readRows(file));
   }
 
   /** Returns the leaf of an unchanged file, `undefined` if the file must be read. */
@@ -81,73 +72,23 @@ export class ScanCache {
     this.#isDirty = true;
   }
 
-  /** Records the target of a symbolic link. */
-  noteLink(path: string, target: string): void {
-    this.#scanned.set(path, [target]);
-    const [before] = this.#saved.rows.get(path) ?? [];
-    if (before !== target) this.#isDirty = true;
-  }
-
-  /**
-   * Returns the differences between a tree and the directory in path order, provided that the tree's `root` is the one
-   * saved for this cache. No entry of the tree is needed then. Returns `undefined` for any other tree.
-   */
-  differencesTo(
-    root: Digest | undefined,
-    local: ReadonlyMap<string, { readonly leaf: Leaf }>,
-  ): readonly Difference[] | undefined {
-    if (root === undefined || root !== this.#root) return undefined;
-    const { rows } = this.#saved;
-    const differences: Difference[] = [];
-    const compare = (path: string, row: Row | undefined): void => {
-      const [before, after] = [row && leafFromRow(row), local.get(path)?.leaf];
-      const isSame = before !== undefined && after !== undefined && sameLeaf(before, after);
-      if (!isSame) differences.push({ path, before, after });
-    };
-    // An unchanged file keeps its row object.
-    rows.forEach((row, path) => {
-      if (row !== this.#scanned.get(path)) compare(path, row);
-    });
-    for (const path of local.keys()) if (!rows.has(path)) compare(path, undefined);
-    return differences.sort((a, b) => compareText(a.path, b.path));
-  }
-
   /** Writes the rows of the current scan, if they differ from the saved ones. */
   async save(): Promise<void> {
     if (!this.#isDirty && this.#scanned.size === this.#saved.rows.size) return;
-    this.#id = randomUUID();
     const files = [...this.#scanned];
-    await replaceFile(this.#file, { version, id: this.#id, writtenMs: Date.now(), files });
-  }
-
-  /**
-   * Saves the root of the directory as it was scanned. Does nothing if the root is known, or if a file that grew during
-   * the scan has a leaf but no row. `proven` is the root of a tree that is known to be equal. A failed write only slows
-   * down the next run.
-   */
-  async saveRoot(
-    local: ReadonlyMap<string, { readonly leaf: Leaf }>,
-    proven?: Digest,
-  ): Promise<void> {
-    const isKnown = this.#root !== undefined && this.#id === this.#saved.id;
-    if (isKnown || local.size !== this.#scanned.size) return;
-    const root = proven ?? rootOfLeaves(local);
-    if (root === undefined) return;
-    await replaceFile(rootFile(this.#file), { of: this.#id, root }).catch(() => undefined);
+    await replaceFile(this.#file, { version, id: randomUUID(), writtenMs: Date.now(), files });
   }
 }
 
-function leafFromRow(row: Row): Leaf {
-  return row.length === 1 ? { kind: "link", target: row[0] } : fileLeafFromRow(row);
+/** Returns the path of a directory's cache files, without their endings. */
+export function scanCacheStem(caches: string, directory: string): string {
+  const name = createHash("sha256").update(realpathSync(directory)).digest("hex").slice(0, 32);
+  return join(caches, `scan-${name}`);
 }
 
 function fileLeafFromRow([size, , , , isExecutable, digest, chunks]: FileRow): FileLeaf {
   const leaf = { kind: "file", digest, size, executable: isExecutable === 1 } as const;
   return chunks === undefined ? leaf : { ...leaf, chunks };
-}
-
-function rootFile(file: string): string {
-  return file.replace(/\.json$/, ".root.json");
 }
 
 /** Does not sync: after a power cut the files are read again. */
@@ -167,7 +108,7 @@ async function readSaved(file: string): Promise<Readonly<Record<string, unknown>
   }
 }
 
-const emptyScan: SavedScan = { rows: new Map(), writtenMs: 0, id: "" };
+const emptyScan: SavedScan = { rows: new Map(), writtenMs: 0 };
 
 function isRow(row: unknown): row is Row {
   return Array.isArray(row) && (row.length === 1 || isDigest(row[5]));
@@ -184,10 +125,5 @@ async function readRows(file: string): Promise<SavedScan> {
     if (typeof entry?.[0] !== "string" || !isRow(entry[1])) return emptyScan;
     rows.set(entry[0], entry[1]);
   }
-  return { rows, writtenMs, id };
-}
-
-async function readRoot(file: string, id: string): Promise<Digest | undefined> {
-  const { of: scanId, root } = await readSaved(file);
-  return id !== "" && scanId === id && isDigest(root) ? root : undefined;
+  return { rows, writtenMs };
 }

@@ -61,3 +61,21 @@ function readEntries(directory: string): readonly Entry[] {
     throw toLocalTreeError(directory, error);
   }
 }
+
+/** Returns the names in a directory, and apart from them those that are not UTF-8. Throws LocalTreeError. */
+export function readNames(directory: string): {
+  readonly names: readonly string[];
+  readonly unreadable: readonly string[];
+} {
+  try {
+    const names = readdirSync(directory);
+    if (!names.some((name) => name.includes("\uFFFD"))) return { names, unreadable: [] };
+    const raw = readdirSync(directory, "buffer");
+    return {
+      names: raw.filter((name) => isUtf8(name)).map(String),
+      unreadable: raw.filter((name) => !isUtf8(name)).map(String),
+    };
+  } catch (error) {
+    throw toLocalTreeError(directory.replace(/(?<=.)\/$/, ""), error);
+  }
+}

@@ -1,0 +1,179 @@
+// Finds the changes at the paths of a list.
+
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import {
+  compareListed,
+  fetchDescents,
+  type ListedPath,
+  type MirrorClient,
+  NoHonestServerError,
+  type OrderedDifference,
+  quorumOf,
+  requestQuorum,
+  Spool,
+  scanListed,
+  type VerifiedHead,
+} from "../../app/client/trees/index.ts";
+import { call, statusEndpoint } from "../../app/shared/api/index.ts";
+import { ConfigError } from "../../app/shared/genesis/index.ts";
+import type { Digest } from "../../core/base/index.ts";
+import type { Entry } from "../../core/mirror/index.ts";
+import { printStderr } from "../lib/output.ts";
+import { progressBar } from "../lib/progress.ts";
+import type { Compared, Directory } from "./compared.ts";
+import { readPathList } from "./path-list.ts";
+
+interface ListOptions {
+  readonly file: string;
+  readonly isNulSeparated: boolean;
+  /** Receives the differences. */
+  readonly into: Spool<OrderedDifference>;
+}
+
+/** Compares the listed paths of a directory with a tree, and reports those that it skips. */
+export async function compareList(
+  directory: Directory,
+  {
+    client,
+    tree,
+    head,
+  }: {
+    readonly client: MirrorClient;
+    readonly tree: string;
+    readonly head: Promise<VerifiedHead | undefined>;
+  },
+  options: ListOptions,
+): Promise<Compared> {
+  const { name } = directory;
+  const listed = new Spool<ListedPath>();
+  try {
+    const localFiles = await readListed(directory, options, listed);
+    const base = await head;
+    // Without a state, the tree would look empty, and a deletion would count as done.
+    if (base === undefined && hasMissing(listed) && !(await isNewNetwork(client.servers)))
+      throw new NoHonestServerError("the newest state", client.lies, ["see: smalti status"]);
+    const root = await client.rootOf(base, tree);
+    const unknown = new Skipped();
+    const onUnknown = (path: string): void => {
+      refuseWrongBase(name, path);
+      unknown.add(path);
+    };
+    for await (const batch of compareListed(listed, { client, root, onUnknown }))
+      for (const difference of batch) options.into.push(difference);
+    unknown.print(
+      `it is neither in ${name} nor in the tree; list paths relative to that directory`,
+    );
+    directoriesAlone(listed).print("the files in a directory count only if they are listed");
+    return {
+      localFiles,
+      treeRoot: root,
+      ...queries(client, root, options.into),
+      close: () => undefined,
+    };
+  } finally {
+    listed.close();
+  }
+}
+
+async function readListed(
+  { name, root, omissions, isStrict }: Directory,
+  { file, isNulSeparated }: ListOptions,
+  into: Spool<ListedPath>,
+): Promise<number> {
+  const onOmitted = omissions.add;
+  const paths = await readPathList(file, { isNulSeparated, onOmitted });
+  const bar = progressBar("reading", "files");
+  const onFile = (done: number, total: number): void => bar.update(done, total);
+  const fileCount = await scanListed(root, paths, { onFile, onOmitted, into }).finally(() => {
+    bar.stop();
+    paths.close();
+  });
+  omissions.report(name, isStrict);
+  return fileCount;
+}
+
+/** Answers from the tree and the differences, since a file that is not listed need not be in the directory. */
+function queries(
+  client: MirrorClient,
+  root: Digest | undefined,
+  differences: Iterable<OrderedDifference>,
+): Pick<Compared, "hasFiles" | "lookUp"> {
+  const inTree = async (paths: readonly string[]): Promise<(path: string) => Entry | undefined> => {
+    const descents = root === undefined ? undefined : await fetchDescents(client, root, paths);
+    return (path) => {
+      const descent = descents?.get(path);
+      return descent?.depth === path.split("/").length ? descent.entry : undefined;
+    };
+  };
+  return {
+    hasFiles: async (paths) => {
+      const wanted = new Set(paths);
+      const changed = new Map<string, boolean>();
+      for (const { path, after } of differences)
+        if (wanted.has(path)) changed.set(path, after !== undefined);
+      const entryAt = await inTree(paths.filter((path) => !changed.has(path)));
+      return (path) => changed.get(path) ?? (entryAt(path)?.kind ?? "directory") !== "directory";
+    },
+    lookUp: async (paths) => {
+      const entryAt = await inTree(paths);
+      return (path) => {
+        const entry = entryAt(path);
+        return entry?.kind === "file" ? entry.digest : undefined;
+      };
+    },
+  };
+}
+
+function hasMissing(listed: Iterable<ListedPath>): boolean {
+  for (const [, found] of listed) if (found === "missing") return true;
+  return false;
+}
+
+/** Whether more servers than can be faulty report that nothing is published yet, and none reports otherwise. */
+async function isNewNetwork(servers: readonly string[]): Promise<boolean> {
+  const statuses = await requestQuorum(servers, (server, signal) =>
+    call(server, statusEndpoint, {}, { signal }),
+  );
+  const faultyMax = servers.length - quorumOf(servers.length);
+  return statuses.length > faultyMax && statuses.every(({ height }) => height === 0);
+}
+
+/** Refuses a path that is absolute or begins with the directory, as `find DIR` prints it. */
+function refuseWrongBase(directory: string, path: string): void {
+  const prefix = join(resolve(directory), "/");
+  const isInside = (file: string): boolean => file.startsWith(prefix) && existsSync(file);
+  if (![resolve(path), `/${path}`].some(isInside) || existsSync(join(prefix, path))) return;
+  throw new ConfigError(
+    "USAGE",
+    `the listed path ${JSON.stringify(path)} includes the directory ${directory}; list paths relative to it, as "find ." prints them there`,
+  );
+}
+
+/** The first of the paths that are skipped for one reason, and their number. */
+class Skipped {
+  #first: string | undefined;
+  #count = 0;
+
+  add(path: string): void {
+    this.#first ??= path;
+    this.#count++;
+  }
+
+  print(reason: string): void {
+    const more = this.#count > 1 ? ` and ${this.#count - 1} more` : "";
+    if (this.#count > 0) printStderr(`skipped ${JSON.stringify(this.#first)}${more}: ${reason}`);
+  }
+}
+
+/** Finds the listed directories in which no path is listed. */
+function directoriesAlone(listed: Iterable<ListedPath>): Skipped {
+  const skipped = new Skipped();
+  let directory: string | undefined;
+  for (const [path, found] of listed) {
+    if (directory !== undefined && !path.startsWith(`${directory}/`)) skipped.add(directory);
+    directory = found === "directory" ? path : undefined;
+  }
+  if (directory !== undefined) skipped.add(directory);
+  return skipped;
+}
