@@ -147,8 +147,7 @@ export const commandTable: readonly CommandGroup[] = [
       },
       {
         usage: "fsck",
-        description:
-          "check a stopped host's data: the transparency log, directories, and all file content",
+        description: "check a host's data: the transparency log, directories, and all file content",
         load: async () => (await import("./hosts/fsck-command.ts")).fsckCommand,
       },
       {

@@ -1,6 +1,8 @@
 import type { Command } from "commander";
 import { homeOf, loadConfig, loadGenesis } from "../../app/host/config/index.ts";
-import { type FsckReport, fsck } from "../../app/host/fsck/index.ts";
+import { fsck } from "../../app/host/fsck/index.ts";
+import { blobStoreOptions } from "../../app/host/node/index.ts";
+import type { FsckReport } from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { rebuildWarning } from "../../io/ports/index.ts";
 import { pc } from "../lib/colours.ts";
@@ -12,42 +14,48 @@ interface FsckFlags extends CommonOptions {
   readonly repair?: boolean;
 }
 
-/** `smalti fsck`: checks the data of a stopped host, from the log down to every byte. */
+/** `smalti fsck`: checks the data of a running or stopped host, from the log down to every byte. */
 export function fsckCommand(program: Command): void {
   withOutput(
     withHome(
       program
         .command("fsck")
         .description(
-          "check a stopped host's data: the transparency log, directories, and all file content",
+          "check a host's data: the transparency log, directories, and all file content",
         ),
     ),
   )
     .option("--repair", "fetch missing or damaged content from other hosts")
     .option(
       "--from <url...>",
-      "hosts to fetch from (default: the hosts that this one follows, and the writers)",
+      "hosts from which a stopped host fetches (default: the hosts that this one follows, and the writers)",
     )
     .action(run);
 }
 
 async function run(options: FsckFlags): Promise<void> {
   const directory = homeDirectory(options);
+  const isChosen = options.from !== undefined;
   const bar = progressBar("checking", "files");
   const report = await fsck(directory, {
-    servers: options.repair === true ? await neighbours(directory, options) : [],
-    onFile: (done, total) => bar.update(done, total),
+    repair:
+      options.repair === true
+        ? { servers: await neighbours(directory, options), isChosen }
+        : undefined,
+    onFiles: (files) => bar.update(files, undefined),
+    blobOptions: blobStoreOptions,
   }).finally(() => bar.stop());
   if (options.output === "json") printJson(report);
   else printReport(report);
   const unrepaired = report.problems.filter(({ isRepaired }) => !isRepaired);
-  if (unrepaired.length === 0) return;
+  const remaining = unrepaired.length + report.unlisted.unrepaired;
+  if (remaining === 0) return;
   const advice = unrepaired.some(({ kind }) => kind !== "file")
-    ? `the state is damaged: move data/state away and start the host, which rebuilds it; ${rebuildWarning}`
+    ? `the state is damaged: stop the host, move data/state away and start the host, which rebuilds it; ${rebuildWarning}`
     : options.repair === true
-      ? "no host could supply the content; try other hosts with --from"
-      : "repair them with --repair, or start the host, which fetches content when clients request it";
-  throw new CodedError("INCOMPLETE", `${unrepaired.length} problems remain; ${advice}`);
+      ? "no host could supply the content; stop the host, and try other hosts with --from"
+      : "repair them with --repair; a running host also fetches content when clients request it";
+  throw new CodedError("INCOMPLETE", `${remaining} problems remain; ${advice}`);
 }
 
 async function neighbours(directory: string, options: FsckFlags): Promise<readonly string[]> {
@@ -57,7 +65,8 @@ async function neighbours(directory: string, options: FsckFlags): Promise<readon
   return [...new Set([...config.sync.from, ...writers.map(({ http }) => http)])];
 }
 
-function printReport({ leaves, heights, directories, files, bytes, problems }: FsckReport): void {
+function printReport(report: FsckReport): void {
+  const { leaves, heights, directories, files, bytes, problems, unlisted } = report;
   printLine(
     `${leaves} leaves, ${heights} heights, ${directories} directory nodes, ${files} files (${bytesText(bytes)}) checked`,
   );
@@ -65,5 +74,7 @@ function printReport({ leaves, heights, directories, files, bytes, problems }: F
     printLine(
       `${isRepaired ? pc.green("repaired") : pc.red("damaged")} ${kind} ${what}: ${detail}`,
     );
+  const more = unlisted.repaired + unlisted.unrepaired;
+  if (more > 0) printLine(`and ${more} more problems, of which ${unlisted.repaired} are repaired`);
   if (problems.length === 0) printLine(pc.green("everything matches the log"));
 }

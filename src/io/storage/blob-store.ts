@@ -289,6 +289,8 @@ export class FileBlobStore implements BlobStore {
     const records = await this.#packs.readRun(positions, sizes).catch(() => []);
     for (const [i, { digest }] of run.entries()) {
       const bytes = records[i];
+      // A cached copy must not hide damage on the disk.
+      if (bytes === undefined) this.#recent.delete(digest);
       if (bytes !== undefined) yield { digest, bytes };
       else yield* this.#readOne(digest);
     }

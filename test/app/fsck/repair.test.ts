@@ -4,7 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { repair } from "../../../src/app/host/fsck/fsck.ts";
+import { repair } from "../../../src/app/host/fsck/repair.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { serveFor } from "../../support/http/local-server.ts";
@@ -30,9 +30,8 @@ test("a repair continues an interrupted one, with or without range requests", as
         if (start >= size) return void response.writeHead(416).end();
         response.writeHead(206).end(bytes.subarray(start));
       });
-      const damaged = new Map([[digest, { size, detail: "" }]]);
-      const whole = await repair(blobs, damaged, [server]);
-      assert.deepEqual([...whole], [digest], `${present} bytes, ranges: ${knowsRanges}`);
+      await repair(blobs, new Map([[digest, size]]), [server]);
+      assert.ok(blobs.has(digest), `${present} bytes, ranges: ${knowsRanges}`);
       assert.deepEqual(Buffer.from(await blobs.read(digest)), bytes);
     }
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { cp, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -40,8 +40,24 @@ describe("smalti fsck", () => {
     await writeFile(path, bytes);
   }
 
-  test("fsck refuses to run while the host runs", async () => {
-    const ran = await fsck();
+  test("a running host checks and repairs its own data", async () => {
+    assert.match((await fsck()).stdout, /3 files .* checked\neverything matches the log/);
+    // The host now has this file in its cache.
+    assert.equal(await (await fetch(`${reader.http}/@1/demo/a.txt`)).text(), "one");
+    const packs = join(blobs(), "packs");
+    for (const pack of await readdir(packs)) await damage(join(packs, pack), "one");
+    const found = await fsck();
+    assert.equal(found.code, 7, found.stderr);
+    const repaired = await fsck("--repair");
+    assert.equal(repaired.code, 0, repaired.stderr);
+    assert.match(repaired.stdout, /repaired file/);
+    assert.match((await fsck("--repair", "--from", net.host("w0").http)).stderr, /omit --from/);
+  });
+
+  test("the running host does not answer for a copy of its home", async () => {
+    const copy = join(net.directory, "copy");
+    await cp(reader.host.home, copy, { recursive: true });
+    const ran = await smalti(["fsck", "--home", copy]);
     assert.equal(ran.code, 8, ran.stderr);
     assert.match(ran.stderr, /IDENTITY_IN_USE/);
   });

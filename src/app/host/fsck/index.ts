@@ -1,7 +1,10 @@
 /**
- * `smalti fsck`: checks the data of a stopped host against its newest certified checkpoint, from the
- * transparency log down to the SHA-256 of every file, and repairs missing or damaged files from other
- * servers. The result is an `FsckReport`. Everything is in `fsck.ts`.
+ * `smalti fsck`: checks a host's data against its newest certified checkpoint, from the transparency log down to the
+ * SHA-256 of every file, and repairs missing or damaged files. Its memory does not depend on the size of the trees.
+ *
+ * Read `data-check.ts` first. `fsck.ts` runs that check on the data of a stopped host, or requests it from a running
+ * host, where `fsck-route.ts` runs it. `walk-difference.ts` finds the files, and `check-files.ts` reads them.
  */
 
-export { type FsckReport, fsck } from "./fsck.ts";
+export { fsck } from "./fsck.ts";
+export { fsckRoutes } from "./fsck-route.ts";

@@ -23,6 +23,7 @@ import {
 } from "../../shared/api/index.ts";
 import type { SplitService } from "../committee/index.ts";
 import { splitEndpoint, version } from "../config/index.ts";
+import { fsckRoutes } from "../fsck/index.ts";
 import { listenOn, withoutSchemas } from "../gateway/index.ts";
 import type { HostStore } from "../store/index.ts";
 import type { Epoch } from "./epoch.ts";
@@ -94,6 +95,12 @@ export async function openAdmin(
       .gateway.use(retentionFeature)
       .collector.run({ isDry: (request.body as { dry?: unknown } | null)?.dry === true }),
   );
+  fsckRoutes(server, () => {
+    const { host, storage } = current();
+    const { store, content, fetcher } = storage;
+    const holding = content.retainer.mirroredTrees.served;
+    return { directory: host.home.dataDirectory, store, holding, fetcher };
+  });
   blobRoutes(server, () => current().storage.store);
   decisionRoutes(server, current);
   return { server, port: await listenOn(server, { host: address, port }) };

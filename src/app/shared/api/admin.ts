@@ -85,6 +85,47 @@ export const collectGarbageEndpoint: Endpoint<NoParams, CollectionReport> = {
   parse: (body) => parseReport(body, collectionSchema(), "the report of a garbage collection"),
 };
 
+/** Data that do not match the certified transparency log. */
+export interface FsckProblem {
+  readonly kind: "log" | "height" | "directory" | "file";
+  /** Depending on `kind`: a size of the transparency log or the index of a leaf, a height, or a digest. */
+  readonly what: string;
+  readonly detail: string;
+  readonly isRepaired: boolean;
+}
+
+/** The number of problems that a {@link FsckReport} lists. */
+export const fsckProblemsMax = 10_000;
+
+/** What a check of a host's data found and repaired. */
+export interface FsckReport {
+  readonly leaves: number;
+  readonly heights: number;
+  readonly directories: number;
+  readonly files: number;
+  readonly bytes: number;
+  readonly problems: readonly FsckProblem[];
+  /** The numbers of further problems. */
+  readonly unlisted: { readonly repaired: number; readonly unrepaired: number };
+}
+
+/** A line of the response to {@link fsckRoute}: progress, or at the end the result. */
+export type FsckLine =
+  | { readonly files: number }
+  | { readonly report: FsckReport }
+  | { readonly code: string; readonly message: string };
+
+/**
+ * Takes `{ directory, repair }`, and checks the host's data while the connection is open. `directory` is optional; if
+ * the host's data are elsewhere, it responds with 404. Returns a {@link FsckLine} as JSON every second.
+ */
+export const fsckRoute: Route<NoParams> = {
+  method: "POST",
+  route: "/fsck",
+  url: () => "/fsck",
+  requestType: "application/json",
+};
+
 /** Where a host stores its content. A host without a bucket reports only `in`. */
 export type BlobStoreReport = Pick<BlobsReport, "in"> & Partial<BlobsReport>;
 

@@ -1,0 +1,159 @@
+import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { type CheckedData, checkData } from "../../../src/app/host/fsck/data-check.ts";
+import { encodeRetained } from "../../../src/app/host/retention/retention.ts";
+import { bigEndian, type Digest, Height } from "../../../src/core/base/index.ts";
+import { sha256, sha256Text } from "../../../src/core/crypto/index.ts";
+import {
+  applyChanges,
+  type Change,
+  DirectoryStore,
+  loadNode,
+  MirroredSet,
+  type NodeReader,
+  stateKeys,
+} from "../../../src/core/mirror/index.ts";
+import { encodeHeightRecord } from "../../../src/core/mirror/records.ts";
+import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
+
+const fileCount = 1200;
+const pathOf = (i: number): string => `t/d${i % 40}/f${i}`;
+const version = (name: string, indexes: readonly number[]): Record<string, string> =>
+  Object.fromEntries(indexes.map((i) => [pathOf(i), `${name} ${i}`]));
+const upTo = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
+
+function nodesBelow(root: Digest, read: NodeReader): Digest[] {
+  const node = loadNode(root, read);
+  const below = node.kind === "inner" ? node.children : node.entries.map(({ entry }) => entry);
+  return [
+    root,
+    ...below.flatMap((child) => (child && "root" in child ? nodesBelow(child.root, read) : [])),
+  ];
+}
+
+/** The stores of a host whose height 1 has `fileCount` files in 40 directories. */
+async function hostData(t: TestContext) {
+  const directory = await mkdtemp(join(tmpdir(), "smalti-check-"));
+  const state = await openStateStore(join(directory, "state"));
+  const blobs = await openBlobStore(join(directory, "blobs"), state);
+  t.after(async () => {
+    await blobs.close();
+    await state.close();
+    await rm(directory, { recursive: true });
+  });
+  const written: Digest[] = [];
+  const read = (root: Digest) => state.get(stateKeys.node(root));
+  const directories = new DirectoryStore(read, (root, node) => {
+    written.push(root);
+    state.write([[stateKeys.node(root), node]]);
+  });
+  let [height, trees] = [0, undefined as Digest | undefined];
+  /** Stores a new height. Returns the function that makes it the newest one. */
+  const prepare = async (files: Record<string, string>): Promise<() => void> => {
+    const contents = Object.entries(files).map(([path, text]) => {
+      const bytes = Buffer.from(text);
+      return { path, bytes, digest: sha256(bytes) };
+    });
+    await blobs.putSmall(contents);
+    const changes = contents.map(({ path, bytes, digest }): Change => {
+      const leaf = { kind: "file", digest, size: bytes.length, executable: false } as const;
+      return { path, leaf, expect: "anything" };
+    });
+    const applied = applyChanges(directories, trees, changes);
+    assert.ok(applied.kind === "applied");
+    trees = applied.root;
+    const zero = sha256Text("");
+    const fields = { height: Height(++height), trees, tsMs: 0, leaf: 0, policy: zero };
+    const record = encodeHeightRecord({
+      ...fields,
+      by: zero,
+      tree: "t",
+      changes: zero,
+      changesBytes: 1,
+    });
+    return () =>
+      state.write([
+        [stateKeys.height(height), record],
+        [stateKeys.complete, bigEndian(height, 6)],
+      ]);
+  };
+  const publish = async (files: Record<string, string>) => (await prepare(files))();
+  await publish(version("old", upTo(fileCount)));
+  const retain = (from: number, more: number[] = []): void =>
+    state.write([[stateKeys.retainedHeights, encodeRetained({ from, more: new Set(more) })]]);
+  const check = (options: Partial<CheckedData> = {}) =>
+    checkData({
+      state,
+      blobs,
+      holding: new MirroredSet(),
+      fetch: undefined,
+      signal: t.signal,
+      onFiles: () => undefined,
+      ...options,
+    });
+  return { state, blobs, written, prepare, publish, retain, check };
+}
+
+test("an older height costs only its differences, and content with two paths is read once", async (t) => {
+  const { publish, check, written } = await hostData(t);
+  for (const i of upTo(10)) await publish(version("new", [i]));
+  await publish({ "t/copy": "old 500" });
+  const { files, directories, problems } = await check();
+  assert.deepEqual([files, directories, problems], [fileCount + 10, written.length, []]);
+});
+
+test("only retained heights are checked", async (t) => {
+  const { state, blobs, publish, retain, check, written } = await hostData(t);
+  const top = written.at(-1) as Digest;
+  await publish(version("new", [0]));
+  await publish(version("newer", [0]));
+  state.write([[stateKeys.node(top), undefined]]);
+  await blobs.remove([sha256Text("new 0")]);
+  const found = async (): Promise<string[]> => (await check()).problems.map(({ what }) => what);
+  retain(3);
+  assert.deepEqual(await found(), []);
+  retain(3, [1]);
+  assert.deepEqual(await found(), [top]);
+  retain(2);
+  assert.deepEqual(await found(), [sha256Text("new 0")]);
+});
+
+test("what a collection removes during the check is no damage, and hides none", async (t) => {
+  const { state, blobs, prepare, retain, check, written } = await hostData(t);
+  // One file changes in every directory.
+  const advance = await prepare(version("new", upTo(40)));
+  const live = new Set(
+    nodesBelow(written.at(-1) as Digest, (root) => state.get(stateKeys.node(root))),
+  );
+  const garbage = written.filter((root) => !live.has(root));
+  const lost = upTo(40).map((i) => sha256Text(`old ${40 + i}`));
+  await blobs.remove(lost);
+  let removal: Promise<void> | undefined;
+  const collect = (): Promise<void> => {
+    advance();
+    retain(2);
+    state.write(garbage.map((root) => [stateKeys.node(root), undefined]));
+    return blobs.remove(upTo(40).map((i) => sha256Text(`old ${i}`)));
+  };
+  const onFiles = (): void => {
+    removal ??= collect();
+  };
+  const { problems } = await check({ onFiles });
+  await removal;
+  assert.deepEqual(problems.map(({ what }) => what).sort(), lost.sort());
+});
+
+test("a check lets other work run, and ends when it is aborted", async (t) => {
+  const { check } = await hostData(t);
+  const stop = new AbortController();
+  let checked = 0;
+  const onFiles = (files: number): void => {
+    checked = files;
+    setImmediate(() => stop.abort());
+  };
+  await assert.rejects(check({ signal: stop.signal, onFiles }), { name: "AbortError" });
+  assert.equal(checked, 256);
+});
