@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import { stripVTControlCharacters } from "node:util";
 import Table from "cli-table3";
 import { hasColours, pc } from "./colours.ts";
@@ -6,6 +7,9 @@ import { redactSecrets } from "./redact.ts";
 
 export { exitCodeOf, exitCodes } from "./exit-codes.ts";
 export { printable } from "./printable.ts";
+
+/** Characters of a long result that are written at once. */
+const pieceLength = 65_536;
 
 export type Format = "table" | "json";
 
@@ -33,6 +37,36 @@ export function printEvent(event: object): void {
 /** Prints a machine-readable result as one JSON document. */
 export function printJson(value: unknown): void {
   process.stdout.write(`${printableJson(value, 2)}\n`);
+}
+
+/** Like {@link printJson}. A field that is an async iterable is printed as a list, without being held in memory. */
+export async function printJsonStream(document: object): Promise<void> {
+  let piece = "{";
+  const print = async (text: string): Promise<void> => {
+    piece += text;
+    if (piece.length < pieceLength) return;
+    if (!process.stdout.write(piece)) await once(process.stdout, "drain");
+    piece = "";
+  };
+  const fields = Object.entries(document).filter(([, value]) => value !== undefined);
+  for (const [i, [key, value]] of fields.entries()) {
+    await print(`${i === 0 ? "" : ","}\n  ${JSON.stringify(key)}: `);
+    if (Symbol.asyncIterator in Object(value)) await printItems(value, print);
+    else await print(printableJson(value, 2).replaceAll("\n", "\n  "));
+  }
+  process.stdout.write(`${piece}\n}\n`);
+}
+
+async function printItems(
+  items: AsyncIterable<unknown>,
+  print: (text: string) => Promise<void>,
+): Promise<void> {
+  let before = "[";
+  for await (const item of items) {
+    await print(`${before}\n${printableJson(item, 2)}`.replaceAll("\n", "\n    "));
+    before = ",";
+  }
+  await print(before === "[" ? "[]" : "\n  ]");
 }
 
 /** Maximum number of rows to lay out at once: layout time is quadratic in the number of rows. */

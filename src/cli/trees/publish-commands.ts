@@ -1,25 +1,26 @@
 import { open, writeFile } from "node:fs/promises";
 import { type Command, Option } from "commander";
 import {
+  contentOf,
+  type EpochTrust,
   fetchNewestReceipt,
   filesNeededToDelete,
-  type LocalLeaf,
   listEmbargoes,
   type MirrorClient,
   NoHonestServerError,
-  type Plan,
   type Published,
-  planPublish,
-  publishChanges,
   publishEmbargoed,
+  publishStream,
   refuseMassDeletion,
   refuseSecretFiles,
+  type StreamOptions,
   sortByResponsiveness,
   type Trust,
   type VerifiedHead,
 } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { CodedError, type Digest, limits } from "../../core/base/index.ts";
+import { CodedError, limits } from "../../core/base/index.ts";
+import type { Signer } from "../../core/crypto/index.ts";
 import {
   isTreeName,
   releasedTreeName,
@@ -39,12 +40,8 @@ import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
 import { withTemporaryDirectory } from "../lib/temporary.ts";
 import { futureTime } from "../lib/time-flag.ts";
-import {
-  findLocalChanges,
-  type LocalChanges,
-  type LocalDifference,
-  type LocalFlags,
-} from "./local-changes.ts";
+import { findLocalChanges, type LocalFlags } from "./local-changes.ts";
+import { collectPlan, planStream, type StreamedPlan } from "./publish-plan.ts";
 import {
   printEmbargoed,
   printPlan,
@@ -160,97 +157,96 @@ export async function publish(
     { client, trust, tree, head: pendingHead },
     options,
   );
-  const { omissions } = changes;
-  const head = await pendingHead;
-  const { plan, local } = await collectPlan(changes, {
-    tree,
-    baseHeight: head?.height ?? 0,
-    delete: options.delete === true,
-  }).finally(() => changes.close());
-  if (options.dryRun === true) return dryRun({ plan, omissions, local }, options);
-  if (plan.changes.length === 0) {
-    await writeEarlierReceipt({ tree, head, trust, client }, options);
-    return printUnchanged(options, { plan, omissions }, head);
+  try {
+    const head = await pendingHead;
+    const planning = { tree, baseHeight: head?.height ?? 0, delete: options.delete === true };
+    const plan = await planStream(changes, planning);
+    if (options.dryRun === true) return await dryRun(plan, options);
+    if (plan.total === 0) {
+      await writeEarlierReceipt({ tree, head, trust, client }, options);
+      return printUnchanged(plan, options);
+    }
+    const [{ deleted }, { maxDelete: share = 0.5 }] = [plan.counts, options];
+    const total = await changes.countFiles(filesNeededToDelete(deleted, share));
+    refuseMassDeletion(deleted, { total, where: JSON.stringify(tree), share });
+    const { signer } = await loadRoleKey(options, "publisher");
+    if (options.embargo !== undefined) await checkEmbargoAllowed(tree, trust, options);
+    await checkReceiptFile(options);
+    const { allowPrivateKeys = false, embargo: untilMs } = options;
+    const sender = { trust, ...(await rankedWriters()), signer, allowPrivateKeys };
+    if (untilMs === undefined) await publishNow(plan, sender, options);
+    else await publishLater(plan, sender, { ...options, untilMs });
+  } finally {
+    changes.close();
   }
-  const { maxDelete: share = 0.5 } = options;
-  const total = await changes.countFiles(filesNeededToDelete(plan.deleted.length, share));
-  refuseMassDeletion(plan.deleted.length, { total, where: JSON.stringify(tree), share });
-  const { signer } = await loadRoleKey(options, "publisher");
-  if (options.embargo !== undefined) await checkEmbargoAllowed(tree, trust, options);
-  await checkReceiptFile(options);
-  const upload = new UploadView();
-  const [startedAt, untilMs] = [performance.now(), options.embargo];
-  const { allowPrivateKeys = false } = options;
-  const publishOptions = {
-    trust,
-    ...(await rankedWriters()),
-    signer,
-    plan,
-    local,
-    allowPrivateKeys,
-    ...upload.listeners,
-  };
-  if (untilMs !== undefined) {
-    // Imported lazily: it loads the threshold-signing code, which other updates do not need.
-    await (await import("../threshold-keys/signing-obstacles.ts")).warnIfUnsignable(publishOptions);
-    const sealed = await withTemporaryDirectory(
-      "an encrypted copy of the changed files",
-      (directory) => publishEmbargoed({ ...publishOptions, untilMs, directory }),
-    ).finally(() => upload.stop());
-    await saveReceipt(sealed, options);
-    return printEmbargoed({ plan, omissions }, sealed, { ...options, untilMs });
-  }
-  const stopReporting = reportPendingReasons(trust, {
+}
+
+/** Who publishes, and through which writers. */
+interface Sender {
+  readonly trust: EpochTrust;
+  readonly writers: readonly string[];
+  readonly keepOrder: boolean;
+  readonly signer: Signer;
+  readonly allowPrivateKeys: boolean;
+}
+
+async function publishNow(
+  plan: StreamedPlan,
+  sender: Sender,
+  options: PublishFlags & ImportOptions,
+): Promise<void> {
+  const { tree, baseHeight, total: count } = plan;
+  const [upload, startedAt] = [new UploadView(), performance.now()];
+  const stopReporting = reportPendingReasons(sender.trust, {
     tree,
-    publisher: signer.publicKey,
+    publisher: sender.signer.publicKey,
     isUploading: () => upload.isUploading,
   });
-  const publishing = publishChanges({ ...publishOptions, ...witnessOptions(options) });
+  const publishing = publishStream({
+    ...sender,
+    ...upload.listeners,
+    ...witnessOptions(options),
+    tree,
+    baseHeight,
+    count,
+    changes: plan.changes(),
+    onStaged: (staged) => upload.noteStaged(staged, count),
+  });
   const published = await warnIfInterrupted(tree, publishing).finally(() => {
     stopReporting();
     upload.stop();
   });
   await saveReceipt(published, options);
-  printPublished({ plan, omissions }, published, {
-    writers: trust.network.writers.length,
+  printPublished(plan, published, {
+    writers: sender.trust.network.writers.length,
     seconds: (performance.now() - startedAt) / 1000,
     isJson: options.output === "json",
     isToSeveral: upload.isToSeveral,
   });
 }
 
-/** Plans one update with all the changes. */
-async function collectPlan(
-  changes: LocalChanges,
-  options: { readonly tree: string; readonly baseHeight: number; readonly delete: boolean },
-): Promise<{ readonly plan: Plan; readonly local: ReadonlyMap<string, LocalLeaf> }> {
-  const differences: LocalDifference[] = [];
-  const local = new Map<string, LocalLeaf>();
-  const bases = new Map<Digest, Digest>();
-  for await (const difference of changes.differences()) {
-    const { path, after, base } = difference;
-    differences.push(difference);
-    if (difference.local !== undefined) local.set(path, difference.local);
-    if (after?.kind === "file" && base !== undefined) bases.set(after.digest, base);
-  }
-  const plan = planPublish({ ...options, differences, localFiles: changes.counts.localFiles });
-  return { plan: { ...plan, bases }, local };
+async function publishLater(
+  plan: StreamedPlan,
+  sender: Sender,
+  options: PublishFlags & { readonly untilMs: number },
+): Promise<void> {
+  const release = { ...sender, ...(await collectPlan(plan)), untilMs: options.untilMs };
+  // Imported lazily: it loads the threshold-signing code, which other updates do not need.
+  await (await import("../threshold-keys/signing-obstacles.ts")).warnIfUnsignable(release);
+  const upload = new UploadView();
+  const sealed = await withTemporaryDirectory(
+    "an encrypted copy of the changed files",
+    (directory) => publishEmbargoed({ ...release, ...upload.listeners, directory }),
+  ).finally(() => upload.stop());
+  await saveReceipt(sealed, options);
+  printEmbargoed(plan, sealed, options);
 }
 
 /** Shows what publishing would do, which includes refusing a secret. */
-async function dryRun(
-  {
-    plan,
-    omissions,
-    local,
-  }: Pick<LocalChanges, "omissions"> & {
-    readonly plan: Plan;
-    readonly local: ReadonlyMap<string, LocalLeaf>;
-  },
-  options: PublishFlags,
-): Promise<void> {
-  await refuseSecretFiles(plan.changes, local, options);
-  printPlan({ plan, omissions }, options);
+async function dryRun(plan: StreamedPlan, options: PublishFlags): Promise<void> {
+  for await (const change of plan.changes())
+    await refuseSecretFiles([change], contentOf([change]).local, options);
+  await printPlan(plan, options);
 }
 
 /** Prints a warning if a signal ends the command while an update is in flight, since the update cannot be recalled. */
@@ -330,10 +326,7 @@ async function writeEarlierReceipt(
 function witnessOptions({
   source,
   timeoutS = 30,
-}: ImportOptions): Pick<
-  Parameters<typeof publishChanges>[0],
-  "source" | "onWitnessed" | "witnessTimeoutMs"
-> {
+}: ImportOptions): Pick<StreamOptions, "source" | "onWitnessed" | "witnessTimeoutMs"> {
   if (source === undefined) return {};
   return { source, onWitnessed: witnessNotes(), witnessTimeoutMs: timeoutS * 1000 };
 }

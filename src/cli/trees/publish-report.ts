@@ -1,20 +1,22 @@
 import type {
-  Plan,
   Published,
   PublishedEmbargo,
   PublishProgress,
-  VerifiedHead,
   WitnessStatus,
 } from "../../app/client/trees/index.ts";
 import { pc } from "../lib/colours.ts";
 import type { CommonOptions } from "../lib/context.ts";
-import { bytesText, printJson, printLine, printStderr } from "../lib/output.ts";
+import { bytesText, printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
-import type { Omissions } from "./omissions.ts";
+import type { ChangeKind, StreamedPlan } from "./publish-plan.ts";
+
+/** Milliseconds between two notes on the progress of a staged update. */
+const stagedNoteMs = 60_000;
 
 /** Shows the upload of an update, which may go to one writer after another. */
 export class UploadView {
   #bar = progressBar("upload", "bytes");
+  #nextNoteMs = 0;
   isToSeveral = false;
   /** Whether content is being sent. */
   isUploading = false;
@@ -26,13 +28,24 @@ export class UploadView {
     },
     onLate: (writer: string): void => {
       this.isToSeveral = true;
-      this.stop();
-      printStderr(
+      this.#note(
         `${writer} has the update, but the receipt is late; sending it to another writer too`,
       );
-      this.#bar = progressBar("upload", "bytes");
     },
   };
+
+  /** Reports how many changes of a large update are staged, at most once in `stagedNoteMs`. */
+  noteStaged(staged: number, total: number): void {
+    if (performance.now() < this.#nextNoteMs) return;
+    this.#nextNoteMs = performance.now() + stagedNoteMs;
+    this.#note(`${staged} of ${total} changes are staged; the tree changes once all are`);
+  }
+
+  #note(text: string): void {
+    this.stop();
+    printStderr(text);
+    this.#bar = progressBar("upload", "bytes");
+  }
 
   stop(): void {
     this.#bar.stop();
@@ -57,14 +70,8 @@ export function witnessNotes(
   };
 }
 
-/** A plan, published or not, and what was left out of it. */
-interface PlanReport {
-  readonly plan: Plan;
-  readonly omissions: Omissions;
-}
-
 export function printPublished(
-  { plan, omissions }: PlanReport,
+  plan: StreamedPlan,
   { receipt, verified, writer, uploadedBytes }: Published,
   details: {
     readonly writers: number;
@@ -73,12 +80,7 @@ export function printPublished(
     readonly isToSeveral: boolean;
   },
 ): void {
-  const { tree } = plan;
-  const counts = {
-    added: plan.added.length,
-    changed: plan.changed.length,
-    deleted: plan.deleted.length,
-  };
+  const { tree, counts, omissions } = plan;
   const { height, id, signers, source } = verified;
   if (details.isJson)
     return printJson({
@@ -101,12 +103,12 @@ export function printPublished(
 }
 
 export function printEmbargoed(
-  { plan, omissions }: PlanReport,
+  plan: StreamedPlan,
   { receipt, verified, writer, uploadedBytes, release, sealedTree }: PublishedEmbargo,
   { output, untilMs }: CommonOptions & { readonly untilMs: number },
 ): void {
   const until = new Date(untilMs).toISOString();
-  const { tree } = plan;
+  const { tree, omissions } = plan;
   const { id, height, signers } = verified;
   if (output === "json") {
     const sealed = { tree, until, id, release, sealedTree, height };
@@ -121,56 +123,40 @@ export function printEmbargoed(
   printLine(`to see the outcome afterwards: smalti why ${release.slice(0, 16)}`);
 }
 
-function countsText({ added, changed, deleted, kept }: Plan): string {
+function countsText({ counts: { added, changed, deleted }, kept }: StreamedPlan): string {
   const keptText =
     kept > 0 ? `, ${kept} kept that are only in the tree (--delete removes them)` : "";
-  return `${added.length} added, ${changed.length} changed, ${deleted.length} deleted${keptText}`;
+  return `${added} added, ${changed} changed, ${deleted} deleted${keptText}`;
 }
 
 export function printUnchanged(
+  plan: StreamedPlan,
   options: CommonOptions & { readonly filesFrom?: string },
-  { plan, omissions }: PlanReport,
-  head: VerifiedHead | undefined,
 ): void {
+  const { tree, baseHeight: height, counts, omissions } = plan;
   if (options.output === "json")
-    return printJson({
-      tree: plan.tree,
-      height: head?.height ?? 0,
-      added: 0,
-      changed: 0,
-      deleted: 0,
-      ...omissions.json,
-      uploadedBytes: 0,
-    });
-  const height = head?.height ?? 0;
+    return printJson({ tree, height, ...counts, ...omissions.json, uploadedBytes: 0 });
   if (options.filesFrom !== undefined)
     return printLine(
       `nothing to publish in the listed paths at height ${height}: ${countsText(plan)}`,
     );
   printLine(
-    // Nothing to add, and every path of the tree is missing here.
-    plan.kept === plan.before
-      ? `nothing to publish: there are no files${height > 0 ? `; to delete those in ${plan.tree}: --delete` : ""}`
-      : `nothing to publish: ${plan.tree} is up to date at height ${height}`,
+    plan.localFiles === 0
+      ? `nothing to publish: there are no files${height > 0 ? `; to delete those in ${tree}: --delete` : ""}`
+      : `nothing to publish: ${tree} is up to date at height ${height}`,
   );
 }
 
-export function printPlan({ plan, omissions }: PlanReport, options: CommonOptions): void {
-  const { added, changed, deleted } = plan;
+export async function printPlan(plan: StreamedPlan, options: CommonOptions): Promise<void> {
+  const { tree, baseHeight, kept, omissions } = plan;
+  async function* pathsOf(kind: ChangeKind): AsyncGenerator<string> {
+    if (plan.counts[kind] > 0) for await (const { path } of plan.changes(kind)) yield path;
+  }
+  const [added, changed, deleted] = [pathsOf("added"), pathsOf("changed"), pathsOf("deleted")];
   if (options.output === "json")
-    return printJson({
-      tree: plan.tree,
-      baseHeight: plan.baseHeight,
-      added,
-      changed,
-      deleted,
-      kept: plan.kept,
-      ...omissions.json,
-    });
-  for (const path of added) printLine(pc.green(`A ${path}`));
-  for (const path of changed) printLine(pc.yellow(`M ${path}`));
-  for (const path of deleted) printLine(pc.red(`D ${path}`));
-  printLine(
-    `would publish to ${plan.tree} on top of height ${plan.baseHeight}: ${countsText(plan)}`,
-  );
+    return printJsonStream({ tree, baseHeight, added, changed, deleted, kept, ...omissions.json });
+  for await (const path of added) printLine(pc.green(`A ${path}`));
+  for await (const path of changed) printLine(pc.yellow(`M ${path}`));
+  for await (const path of deleted) printLine(pc.red(`D ${path}`));
+  printLine(`would publish to ${tree} on top of height ${baseHeight}: ${countsText(plan)}`);
 }

@@ -35,6 +35,7 @@ export { LocalPaths } from "./publish/local-paths.ts";
 export { type LocalLeaf, resolveDirectory, scanDirectory, scanFile } from "./publish/local-tree.ts";
 export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./publish/overlap.ts";
 export {
+  changeOf,
   directoriesAbove,
   filesNeededToDelete,
   type Plan,

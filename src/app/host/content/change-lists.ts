@@ -6,7 +6,7 @@ import type { BlobStore } from "../../../io/ports/index.ts";
 /** A list that is unused for this long is evicted, milliseconds. */
 const idleMs = 60_000;
 /** A new list of at least `memoryBytes` evicts other such lists that have been unused for `idleMs`. */
-const large = { memoryBytes: 16 * 1024 * 1024, idleMs: 3000 };
+const large = { memoryBytes: 4 * 1024 * 1024, idleMs: 3000 };
 
 /**
  * Reads the change lists of updates for the whole host, and caches the most recently used ones. Publishing, fetching,

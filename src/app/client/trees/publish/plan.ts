@@ -63,19 +63,23 @@ export function planPublish(options: {
   };
   const differences = [...options.differences];
   for (const difference of differences) {
-    const { path, before, after } = difference;
+    const { path, after } = difference;
     if (after === undefined && !options.delete) {
       kept.add(path);
       continue;
     }
     listOf(difference).push(path);
-    const expect = before === undefined ? "absent" : fingerprint(before);
-    changes.push({ path, leaf: after, expect });
+    changes.push(changeOf(difference));
   }
   refuseKindChanges(tree, kept, added);
   const bases = chooseBases(changes, differences, options.local);
   const before = (options.localFiles ?? 0) - added.length + deleted.length + kept.size;
   return { tree, baseHeight, added, changed, deleted, kept: kept.size, before, changes, bases };
+}
+
+/** The change that removes a difference, provided that the path still holds what it held `before`. */
+export function changeOf({ path, before, after }: Difference): Change {
+  return { path, leaf: after, expect: before === undefined ? "absent" : fingerprint(before) };
 }
 
 function chooseBases(
