@@ -151,6 +151,11 @@ export const commandTable: readonly CommandGroup[] = [
         load: async () => (await import("./hosts/fsck-command.ts")).fsckCommand,
       },
       {
+        usage: "downgrade",
+        description: "convert a stopped host's data, so that release 0.2.0 can open it",
+        load: async () => (await import("./hosts/downgrade-command.ts")).downgradeCommand,
+      },
+      {
         usage: "blobs",
         description: "show or move the running host's content store: local disk or S3 bucket",
         load: async () => (await import("./hosts/blobs-command.ts")).blobsCommand,

@@ -12,6 +12,11 @@ const cachedLocationsMax = 65_536;
 const rejectionsMax = 4 * cachedLocationsMax;
 const pageEntries = 2000;
 
+/** Key space of the suspects: large blobs whose files may remain, although they were removed or found damaged. */
+const suspectSpace = { start: "blob-suspect/", end: "blob-suspect0" };
+const noBytes = new Uint8Array(0);
+
+const suspectKey = (digest: Digest): string => `${suspectSpace.start}${digest}`;
 const indexKey = (digest: Digest): string => `b/${digest}`;
 
 /** Maps each blob to its location on disk. */
@@ -68,13 +73,39 @@ export class BlobIndex {
 
   /** Replaces the entry of a damaged blob by a tombstone, so that its file is not indexed again. */
   markDamaged(digest: Digest): void {
-    this.#cache.delete(digest);
-    this.#state.write([[indexKey(digest), new Uint8Array(0)]]);
+    this.#drop([digest], noBytes);
   }
 
   remove(digests: readonly Digest[]): void {
-    for (const digest of digests) this.#cache.delete(digest);
-    this.#state.write(digests.map((digest) => [indexKey(digest), undefined]));
+    this.#drop(digests, undefined);
+  }
+
+  #drop(digests: readonly Digest[], value: Uint8Array | undefined): void {
+    const entries: (readonly [string, Uint8Array | undefined])[] = [];
+    for (const digest of digests) {
+      if (this.get(digest)?.kind === "large") entries.push([suspectKey(digest), noBytes]);
+      this.#cache.delete(digest);
+      entries.push([indexKey(digest), value]);
+    }
+    this.#state.write(entries);
+  }
+
+  /** Whether a large blob was dropped from the index, and its files have not been checked since. */
+  isSuspect(digest: Digest): boolean {
+    return this.#state.get(suspectKey(digest)) !== undefined;
+  }
+
+  /** Yields the suspects in pages. The caller clears each page before it asks for the next. */
+  *suspects(): Generator<readonly Digest[]> {
+    for (;;) {
+      const page = [...this.#state.range({ ...suspectSpace, limit: pageEntries })];
+      if (page.length === 0) return;
+      yield page.map(([key]) => key.slice(suspectSpace.start.length) as Digest);
+    }
+  }
+
+  clearSuspects(digests: readonly Digest[]): void {
+    this.#state.write(digests.map((digest) => [suspectKey(digest), undefined]));
   }
 
   /**

@@ -26,7 +26,10 @@ import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
 import { ImmutableBlobFiles, packEndMark, packedUntil } from "./immutable-blob-files.ts";
 import { type IndexEntry, type LargeBlobs, openLargeBlobs } from "./large-blobs.ts";
+import { LargeDirectory } from "./large-directory.ts";
 import { largeName, rotatingBuffers } from "./large-files.ts";
+import { LargeJournal } from "./large-journal.ts";
+import { LargeRecovery } from "./large-recovery.ts";
 import { PackCompaction } from "./pack-compaction.ts";
 import { packedRecords } from "./packed-records.ts";
 import { RecentBlobs } from "./recent-blobs.ts";
@@ -38,6 +41,10 @@ import { headBytes } from "./record-reader.ts";
  * codes.
  */
 const damageCodes: ReadonlySet<string> = new Set(["STORAGE_LOG_CORRUPT", "ENOENT", "EIO"]);
+/** State-store key that is set while no blob is a recipe (delta), because recipes are turned off. */
+const expandedKey = "blob-expanded";
+/** Small blobs that are indexed again between two waits for the state store. */
+const reindexBatchSize = 32_768;
 
 /**
  * Opens a blob store. Small blobs are packed into the segments of a record log. Each large blob has a file of its own
@@ -63,9 +70,10 @@ export async function openBlobStore(
     claimedBucket &&
     new ColdFiles(directory, { cacheBytes: 0, ...coldOptions, index, bucket: claimedBucket });
   await mkdir(join(directory, "packs"), { recursive: true, mode: 0o700 });
-  const large = await openLargeBlobs(directory, cold);
+  const large = await openLargeBlobs(directory, { state: index, cold });
   if (mark === undefined && cold !== undefined) {
     coldOptions.onRecovery?.();
+    await large.journal.invalidate();
     await cold.recover();
   }
   const durable =
@@ -85,14 +93,26 @@ export async function openBlobStore(
   try {
     await store.reindex(durable);
     await store.removeStalePartials();
-    const toExpand = hasRecipes ? [] : await large.files.all();
-    for (const [digest, isRecipe] of toExpand) if (isRecipe) await store.expandRecipe(digest);
+    await store.applyRecipeSetting(hasRecipes);
   } catch (error) {
     await store.close();
     throw error;
   }
   cold?.start(new ImmutableBlobFiles({ store, packs, index, large: large.files }));
   return store;
+}
+
+/**
+ * Converts a blob store that is not open to data format 2, in which all large files are in one directory. After a crash
+ * it can run again, and {@link openBlobStore} undoes it.
+ */
+export async function flattenBlobStore(directory: string, index: StateStore): Promise<void> {
+  await mkdir(join(directory, "large"), { recursive: true, mode: 0o700 });
+  // Earlier releases do not maintain these records.
+  index.write([[expandedKey, undefined]]);
+  await index.flushed();
+  await new LargeJournal(directory, index).remove();
+  await new LargeDirectory(directory).flatten();
 }
 
 /** A blob store in files. */
@@ -126,36 +146,30 @@ export class FileBlobStore implements BlobStore {
 
   /** Indexes blobs that were stored after the index was last durable. `from` is the end of the indexed packs. */
   async reindex(from: Position): Promise<void> {
-    const unindexed: [Digest, BlobLocation][] = [];
-    for await (const { position, type, bytes } of this.#packs.scan(from))
-      if (type === packedType)
-        unindexed.push([sha256(bytes), { kind: "packed", position, size: bytes.length }]);
-    // A previous process may have ended after it renamed a file, and before the name was durable.
-    await this.#large.files.syncNames();
-    for (const [digest, isRecipe] of await this.#large.files.all()) {
-      const size = await this.#checkUnindexed(digest, isRecipe);
-      if (size !== undefined) unindexed.push([digest, { kind: "large", size }]);
+    await new LargeRecovery({ state: this.#state, index: this.#index, large: this.#large }).run();
+    let unindexed: [Digest, BlobLocation][] = [];
+    for await (const { position, type, bytes } of this.#packs.scan(from)) {
+      if (type !== packedType) continue;
+      if (unindexed.length === reindexBatchSize) {
+        await this.#state.flushed();
+        this.#index.set(unindexed);
+        unindexed = [];
+      }
+      unindexed.push([sha256(bytes), { kind: "packed", position, size: bytes.length }]);
     }
     // Writing the mark also records that the bucket was listed.
     if (unindexed.length > 0 || this.cold !== undefined)
       this.#index.set(unindexed, packEndMark(this.#packs));
   }
 
-  /** Returns the size of a large blob that is missing from the index but belongs in it. Removes unusable files. */
-  async #checkUnindexed(digest: Digest, isRecipe: boolean): Promise<number | undefined> {
-    const isKnown = this.#index.hasEntry(digest);
-    // An earlier release cannot read recipes, and marks them as damaged.
-    if (isKnown && (!isRecipe || this.has(digest))) return undefined;
-    // Either the blob was removed and a previous process ended before it deleted all files, or it was stored again
-    // since.
-    const needsVerification =
-      isKnown ||
-      new ColdIndex(this.#state).isPendingDeletion(largeName(digest)) ||
-      (isRecipe && !(await this.#large.files.hasChecksums(digest)));
-    const isIntact = !needsVerification || (await this.#large.files.verify(digest));
-    const size = isIntact ? await this.#large.files.size(digest) : undefined;
-    if (size === undefined) await this.#large.remove(digest);
-    return size;
+  /** Expands all recipes (deltas) at the first start after they were turned off. */
+  async applyRecipeSetting(hasRecipes: boolean): Promise<void> {
+    const isExpanded = this.#state.get(expandedKey) !== undefined;
+    if (hasRecipes !== isExpanded) return;
+    if (!hasRecipes)
+      for await (const digest of this.#large.files.recipes()) await this.expandRecipe(digest);
+    this.#state.write([[expandedKey, hasRecipes ? undefined : new Uint8Array(0)]]);
+    await this.#state.flushed();
   }
 
   has(digest: Digest): boolean {
@@ -388,10 +402,12 @@ export class FileBlobStore implements BlobStore {
     for (const digest of digests) this.#recent.delete(digest);
     this.#index.remove(digests);
     if (large.length === 0) return;
-    // The entry is removed first. A crash in between leaves a file without an entry, which the next start indexes
-    // again. An entry without a file would count as damage.
+    // The entry is removed first, since an entry without a file would count as damage. After a crash in between, the
+    // next start removes the files.
     await this.#state.flushed();
     for (const digest of large) if (!this.has(digest)) await this.#large.remove(digest);
+    await this.#large.files.directory.sync(large);
+    this.#index.clearSuspects(large);
   }
 
   removeStalePartials(): Promise<number> {
@@ -406,6 +422,7 @@ export class FileBlobStore implements BlobStore {
 
   async close(): Promise<void> {
     await this.cold?.close();
+    await this.#large.journal.close();
     await this.#packs.close();
   }
 }

@@ -1,10 +1,11 @@
 import { constants } from "node:fs";
-import { open, stat, truncate } from "node:fs/promises";
-import { join } from "node:path";
+import { mkdir, open, stat, truncate } from "node:fs/promises";
+import { dirname } from "node:path";
 import { BoundedMap } from "../../core/base/index.ts";
-import { writeFully } from "../files/index.ts";
+import { syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
 import type { ColdIndex } from "./cold-index.ts";
+import { localPath } from "./large-directory.ts";
 
 /** Unit in which bytes are restored. The next read is likely to need adjacent ones. */
 const restoreUnitBytes = 1024 * 1024;
@@ -61,7 +62,7 @@ export class ColdCache {
   }
 
   #path(name: string): string {
-    return join(this.#deps.directory, name);
+    return localPath(this.#deps.directory, name);
   }
 
   /**
@@ -200,6 +201,8 @@ export class ColdCache {
 
 /** Extends a file to `size` bytes by a hole, and creates it if it is missing. Returns its size, which may be larger. */
 export async function extendFile(path: string, size: number): Promise<number> {
+  const created = await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+  if (created !== undefined) await syncDirectory(dirname(created));
   const file = await open(path, constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW, 0o600);
   try {
     const before = (await file.stat()).size;

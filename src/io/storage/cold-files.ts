@@ -1,5 +1,4 @@
 import { open, stat } from "node:fs/promises";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff } from "../../core/base/index.ts";
 import { syncDirectory } from "../files/index.ts";
@@ -8,6 +7,7 @@ import { isBlobObjectName, packName, packNumber } from "./blob-location.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdCache, extendFile } from "./cold-cache.ts";
 import { ColdIndex } from "./cold-index.ts";
+import { localPath } from "./large-directory.ts";
 
 /** Most concurrent uploads. */
 const uploadConcurrency = 4;
@@ -143,7 +143,7 @@ export class ColdFiles {
   }
 
   #path(name: string): string {
-    return join(this.#directory, name);
+    return localPath(this.#directory, name);
   }
 
   // ── notifications from the blob store ──

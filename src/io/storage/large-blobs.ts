@@ -4,11 +4,18 @@ import { basename, join } from "node:path";
 import { LRUCache } from "lru-cache";
 import { type Digest, isDigest } from "../../core/base/index.ts";
 import { writeFully } from "../files/index.ts";
-import { BlobError, type PartialBlob, type Splice, StorageError } from "../ports/index.ts";
+import {
+  BlobError,
+  type PartialBlob,
+  type Splice,
+  type StateStore,
+  StorageError,
+} from "../ports/index.ts";
 import { type BlobHasher, hashPrefix, writeChecksumFile } from "./checksums.ts";
 import type { ColdFiles } from "./cold-files.ts";
 import { DraftRecipe, removeRecipe } from "./draft-recipe.ts";
 import { ignoreDataLoss, LargeFiles, largeName } from "./large-files.ts";
+import { LargeJournal } from "./large-journal.ts";
 import { tagSourceErrors, toWriteError, writeReceived } from "./receiving.ts";
 import { Uploads } from "./uploads.ts";
 
@@ -37,25 +44,27 @@ interface ReceivedBlob {
 
 type ClientBlob = Pick<PartialBlob, "digest"> & { readonly by?: string | undefined };
 
-/** Opens the large blobs of a directory, and creates its subdirectories. */
-export async function openLargeBlobs(directory: string, cold?: ColdFiles): Promise<LargeBlobs> {
+/** Opens the large blobs of a directory. Creates its subdirectories, and moves the files of earlier formats. */
+export async function openLargeBlobs(
+  directory: string,
+  { state, cold }: { readonly state: StateStore; readonly cold: ColdFiles | undefined },
+): Promise<LargeBlobs> {
   await rm(join(directory, "drafts"), { recursive: true, force: true });
   for (const name of ["large", "partial"])
     await mkdir(join(directory, name), { recursive: true, mode: 0o700 });
-  const names = new Set(await readdir(join(directory, "large")));
-  // A previous process may have ended while it created, removed or expanded a recipe.
-  for (const name of names) {
-    const digest = name.slice(0, 64);
-    const isOrphaned = names.has(digest) || !names.has(`${digest}.recipe`);
-    if (name.endsWith(".new")) await rm(join(directory, "large", name));
-    if (name.endsWith(".base") && isOrphaned) await removeRecipe(join(directory, "large", digest));
+  const large = new LargeBlobs(directory, new LargeJournal(directory, state), cold);
+  await large.journal.open();
+  if (large.files.directory.hasFlatFiles) {
+    await large.journal.invalidate();
+    await large.files.directory.fanOut();
   }
-  return new LargeBlobs(directory, cold);
+  return large;
 }
 
 /** Receives and removes large blobs. The SHA-256 is verified before a blob is stored. */
 export class LargeBlobs {
   readonly files: LargeFiles;
+  readonly journal: LargeJournal;
   /** Maps the digest of each new recipe to the splice from which it was made. The least recently used is dropped. */
   readonly splices: LRUCache<Digest, Splice> = new LRUCache({ max: splicesMax });
   readonly #directory: string;
@@ -65,7 +74,8 @@ export class LargeBlobs {
   /** Blobs that are being moved to their final names. Bound: one per upload or fetch that is being completed. */
   readonly #completing = new Map<Digest, Promise<void>>();
 
-  constructor(directory: string, cold: ColdFiles | undefined) {
+  constructor(directory: string, journal: LargeJournal, cold: ColdFiles | undefined) {
+    this.journal = journal;
     this.#directory = directory;
     this.#cold = cold;
     this.files = new LargeFiles(directory, cold?.cache);
@@ -166,7 +176,7 @@ export class LargeBlobs {
       // A damaged whole file of this blob would take precedence over the recipe.
       await rm(this.files.path(blob.digest), { force: true });
       await draft.moveTo(this.files.path(blob.digest));
-      await this.files.syncNames();
+      await this.files.directory.sync([blob.digest]);
       // Other hosts find copies themselves, so that no host passes on a claim that it cannot bound.
       if (blob.splice.copies === undefined) this.splices.set(blob.digest, blob.splice);
     };
@@ -274,9 +284,16 @@ export class LargeBlobs {
     while (this.#completing.has(digest)) await this.#completing.get(digest)?.catch(() => undefined);
     const store = async (): Promise<void> => {
       // A file that is not in the index is damaged or incomplete, so it is replaced.
-      if (index.isStored()) await discard();
-      else await writeChecksumFile(this.files.checksumPath(digest), sums).then(commit);
+      if (index.isStored()) return discard().then(index.markStored);
+      await this.files.directory.prepare(digest);
+      // The two syncs run at once, and both end before a failure is reported.
+      const checksums = writeChecksumFile(this.files.checksumPath(digest), sums);
+      const steps = [this.journal.begin(digest), checksums];
+      await Promise.allSettled(steps);
+      await Promise.all(steps);
+      await commit();
       index.markStored();
+      this.journal.finish(digest);
     };
     const storing = store().finally(() => this.#completing.delete(digest));
     this.#completing.set(digest, storing);
@@ -287,7 +304,7 @@ export class LargeBlobs {
     const path = this.files.path(blob.digest);
     await handle.sync();
     await rename(this.#partialPath(blob), path);
-    await this.files.syncNames();
+    await this.files.directory.sync([blob.digest]);
     await removeRecipe(path);
     this.#cold?.notifyWork();
   }

@@ -1,8 +1,6 @@
 import { constants } from "node:fs";
-import { open, readdir, stat } from "node:fs/promises";
-import { join } from "node:path";
-import { type Digest, isDigest, limits } from "../../core/base/index.ts";
-import { syncDirectory } from "../files/index.ts";
+import { open, stat } from "node:fs/promises";
+import { type Digest, limits } from "../../core/base/index.ts";
 import { BlobError } from "../ports/index.ts";
 import {
   type BlobFile,
@@ -15,6 +13,7 @@ import {
   writeChecksumFile,
 } from "./checksums.ts";
 import type { ColdCache } from "./cold-cache.ts";
+import { LargeDirectory } from "./large-directory.ts";
 import { RecipeFile, totalExtentLength } from "./recipe.ts";
 
 const chunkBytes = limits.blobChunkBytes;
@@ -24,32 +23,28 @@ const chunkBytes = limits.blobChunkBytes;
  * CRC-32 of each chunk. The checksums protect against bit rot: every piece is verified before it is returned.
  */
 export class LargeFiles {
-  readonly #directory: string;
+  readonly directory: LargeDirectory;
   readonly #cold: ColdCache | undefined;
   /** Running recomputations of lost checksum files. Bound: one per blob that is being read. */
   readonly #recomputing = new Map<Digest, Promise<void>>();
 
   constructor(directory: string, cold: ColdCache | undefined) {
-    this.#directory = directory;
+    this.directory = new LargeDirectory(directory);
     this.#cold = cold;
   }
 
   path(digest: Digest): string {
-    return join(this.#directory, largeName(digest));
+    return this.directory.path(digest);
   }
 
   checksumPath(digest: Digest): string {
     return `${this.path(digest)}.chunks`;
   }
 
-  /** The blobs that have files, whether they are in the index or not, and whether each is a recipe. */
-  async all(): Promise<ReadonlyMap<Digest, boolean>> {
-    const blobs = new Map<Digest, boolean>();
-    for (const name of await readdir(join(this.#directory, "large"))) {
-      const digest = name.replace(/\.recipe$/, "");
-      if (isDigest(digest)) blobs.set(digest, digest !== name);
-    }
-    return blobs;
+  /** The blobs that are recipes, whether they are in the index or not. It lists all files. */
+  async *recipes(): AsyncGenerator<Digest> {
+    for await (const names of this.directory.list())
+      for (const name of names) if (name.endsWith(".recipe")) yield name.slice(0, 64) as Digest;
   }
 
   /** Whether a blob's files match its digest. If so, it rewrites the checksum file. */
@@ -63,14 +58,6 @@ export class LargeFiles {
     if (hasher?.digest() !== digest) return false;
     await writeChecksumFile(this.checksumPath(digest), hasher);
     return true;
-  }
-
-  hasChecksums(digest: Digest): Promise<boolean> {
-    return stat(this.checksumPath(digest)).then(Boolean, ignoreDataLoss).then(Boolean);
-  }
-
-  syncNames(): Promise<void> {
-    return syncDirectory(join(this.#directory, "large"));
   }
 
   /** Returns a blob's size according to its files; `undefined` for a damaged recipe. */
@@ -121,6 +108,7 @@ export class LargeFiles {
     for await (const piece of this.#cold?.read(largeName(digest)) ?? []) hasher.update(piece);
     if (hasher.digest() !== digest)
       throw new BlobError("BLOB_CORRUPT", digest, `the bucket does not have blob ${digest}`);
+    await this.directory.prepare(digest);
     await writeChecksumFile(this.checksumPath(digest), hasher);
   }
 
@@ -192,7 +180,7 @@ export class LargeFiles {
   }
 }
 
-/** Returns the name of a blob's file within the directory. */
+/** Returns the name of a blob's file in a bucket. */
 export function largeName(digest: Digest): string {
   return `large/${digest}`;
 }

@@ -22,6 +22,7 @@ import {
 import { encodeCopies, uploadLargeRoute } from "../../../src/app/shared/api/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
+import { largePath } from "../../support/storage/large-files.ts";
 
 const MiB = 2 ** 20;
 const old = bytesOf(1, 2 * MiB);
@@ -182,7 +183,7 @@ test("the rest of a blob is sent within the host's rate limit", async (t) => {
 test("a host that finds a blob damaged while it serves a delta fetches it again", async (t) => {
   for (const path of ["cuts", `rest?copies=${encodeCopies([{ at: 1, baseAt: 0, length: 1 }])}`]) {
     const host = await hostOf(t, [old]);
-    await writeFile(join(host.directory, "blobs", "large", digestOf(old)), swapped);
+    await writeFile(largePath(host.directory, digestOf(old)), swapped);
     await fetch(`${host.urlOf(old)}/${path}`)
       .then((response) => response.arrayBuffer())
       .catch(() => undefined);

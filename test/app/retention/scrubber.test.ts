@@ -11,6 +11,7 @@ import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts"
 import { flipByte } from "../../support/consensus/signed-blocks.ts";
 import { until } from "../../support/hosts/net.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
+import { largePath } from "../../support/storage/large-files.ts";
 
 const dayMs = 86_400_000;
 
@@ -26,7 +27,7 @@ test("scrubbing finds a damaged blob when its turn comes in the period", async (
         inPieces(bytes),
       );
     const lost = digestOf(all[2] ?? bytesOf(0, 1));
-    await flipByte(join(directory, "blobs", "large", lost), 200_000, 8);
+    await flipByte(largePath(directory, lost), 200_000, 8);
     const wanted: Digest[] = [];
     const parts = {
       blobs,

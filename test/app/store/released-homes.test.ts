@@ -71,6 +71,12 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false } of 
       }
       assert.equal(await must("cat", "files/small.txt", ...state()), text);
       assert.equal((await must("cat", "files/below/large.txt", ...state())).length, 207_000);
+      const large = await readdir(join(work, "net", "w0", "data", "blobs", "large"));
+      assert.deepEqual(
+        [...new Set(large.map(({ length }) => length))],
+        [2],
+        "only shards are left",
+      );
       assert.equal(await must("cat", "files/small.txt", "--height", "1", ...state()), "first\n");
       const told = await must("log", "tail", "--count", String(tail), ...state());
       assert.equal(told, "0\tone\n1\ttwo\n2\tthree\n");
@@ -146,7 +152,8 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false } of 
         try {
           for (const name of lost) await rm(join(data, "state", name));
           const isBegun = lost.includes("data.mdb");
-          assert.equal(await migrateData(data), isBegun ? dataFormat : format);
+          const hasFormatFile = format >= 2;
+          assert.equal(await migrateData(data), isBegun && !hasFormatFile ? dataFormat : format);
           assert.equal(await readFile(join(data, "format"), "utf8"), `${dataFormat}\n`);
           assert.equal(await migrateData(data), dataFormat);
           const isKept = !isBegun && format > 0;

@@ -11,6 +11,7 @@ import {
 } from "../../../src/io/storage/index.ts";
 import { flipByte } from "../../support/consensus/signed-blocks.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
+import { largePath } from "../../support/storage/large-files.ts";
 
 /** A bucket in memory. */
 class MemoryBucket implements Bucket {
@@ -130,7 +131,7 @@ describe("recovery of the blob store from disk damage", () => {
   test("parts fetched to repair a damaged blob are kept until the blob is complete", async () => {
     await during(async (store) => {
       await store.putLarge(whole, inPieces(large));
-      await flipByte(join(directory, "blobs", "large", whole.digest), 5, 1);
+      await flipByte(largePath(directory, whole.digest), 5, 1);
       await assert.rejects(store.read(whole.digest), BlobError);
       await store.putPart({ digest: whole.digest, by: "parts", offset: 0 }, [large]);
       await store.compact();

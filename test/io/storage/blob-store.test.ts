@@ -26,6 +26,7 @@ import {
 } from "../../../src/io/storage/index.ts";
 import { flipByte } from "../../support/consensus/signed-blocks.ts";
 import { onLinux } from "../../support/scope.ts";
+import { largePath } from "../../support/storage/large-files.ts";
 
 const small = Buffer.from("a small blob");
 const large = Buffer.alloc(700_000, "large ");
@@ -57,8 +58,7 @@ describe("blob store", () => {
     store.putSmall([{ digest: digestOf(bytes), bytes }]);
   const putLarge = (offset = 0, bytes: Uint8Array = large): Promise<boolean> =>
     store.putLarge({ digest: digestOf(large), size: large.length, offset }, pieces(bytes));
-  const largeFile = (suffix = ""): string =>
-    join(directory, "blobs", "large", `${digestOf(large)}${suffix}`);
+  const largeFile = (suffix = ""): string => largePath(directory, `${digestOf(large)}${suffix}`);
 
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), "smalti-blobs-"));

@@ -12,6 +12,7 @@ import {
   openBlobStore,
   openStateStore,
 } from "../../../src/io/storage/index.ts";
+import { largePath } from "../../support/storage/large-files.ts";
 import { PlainBucket } from "../../support/storage/plain-bucket.ts";
 import { until } from "../../support/until.ts";
 
@@ -82,7 +83,7 @@ test("a file that is read while its space is freed stays", async (t) => {
     });
   const work = async (store: FileBlobStore, directory: string): Promise<void> => {
     const blob = await keep(store, 12 * 2 ** 20);
-    const path = join(directory, large(blob.digest));
+    const path = largePath(join(directory, ".."), blob.digest);
     await until(() => statSync(path).blocks === 0, 20_000, "the file is in the bucket alone");
     assert.ok(await read(store, blob));
     const isRead = new Promise<boolean>((resolve, reject) => {
@@ -108,7 +109,7 @@ test("a file that the disk lost is read from the bucket", async () => {
   await withStore(bucket, async (store, directory) => {
     const blob = await keep(store);
     await until(() => store.cold?.report().isSettled === true, 20_000, "all is in the bucket");
-    await rm(join(directory, large(blob.digest)));
+    await rm(largePath(join(directory, ".."), blob.digest));
     assert.ok(await read(store, blob));
     assert.deepEqual(bucket.removed, []);
   });

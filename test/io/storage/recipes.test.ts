@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtemp, readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -8,12 +8,14 @@ import { putSpliced } from "../../../src/app/host/content/index.ts";
 import type { StateStore } from "../../../src/io/ports/index.ts";
 import {
   type FileBlobStore,
+  flattenBlobStore,
   openBlobStore,
   openStateStore,
 } from "../../../src/io/storage/index.ts";
 import { splicedExtents } from "../../../src/io/storage/recipe.ts";
 import { flipByte } from "../../support/consensus/signed-blocks.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
+import { largeNames, largePath } from "../../support/storage/large-files.ts";
 import { PlainBucket } from "../../support/storage/plain-bucket.ts";
 import { until } from "../../support/until.ts";
 
@@ -24,8 +26,8 @@ describe("a large blob that differs little from a stored one", () => {
   let index: StateStore;
   let store: FileBlobStore;
   const fileOf = (bytes: Uint8Array, ending = ""): string =>
-    join(directory, "blobs", "large", `${digestOf(bytes)}${ending}`);
-  const names = (): Promise<string[]> => readdir(join(directory, "blobs", "large"));
+    largePath(directory, `${digestOf(bytes)}${ending}`);
+  const names = (): Promise<string[]> => largeNames(directory);
   const isRecipe = async (bytes: Uint8Array): Promise<boolean> =>
     (await names()).includes(`${digestOf(bytes)}.recipe`);
   const isRead = async (bytes: Buffer): Promise<boolean> =>
@@ -162,6 +164,7 @@ describe("a large blob that differs little from a stored one", () => {
   test("is found again after a release that cannot read it has forgotten it", async () => {
     const second = await insert(first, 600_000);
     index.write([[`b/${digestOf(second)}`, new Uint8Array(0)]]);
+    await flattenBlobStore(join(directory, "blobs"), index);
     await reopen();
     assert.ok(await isRead(second));
   });
@@ -190,7 +193,10 @@ describe("a large blob that differs little from a stored one", () => {
 
   test("leaves nothing if the host died between its two files", async () => {
     const before = await names();
-    await writeFile(fileOf(Buffer.from("other"), ".base"), "base");
+    const other = Buffer.from("other");
+    await mkdir(join(fileOf(other), ".."), { recursive: true });
+    await writeFile(join(directory, "blobs", "journal", digestOf(other)), "");
+    await writeFile(fileOf(other, ".base"), "base");
     await reopen();
     assert.deepEqual(await names(), before);
   });

@@ -14,6 +14,7 @@ import {
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
+import { largePath } from "../../support/storage/large-files.ts";
 
 let net: Net;
 before(async () => {
@@ -207,7 +208,7 @@ test("a published file that all writers have lost is a problem", async () => {
   const everything = ["check", "--sample", "300"];
   assert.match(await net.must(...everything), /^healthy/);
   for (const { host } of net.writers)
-    await rm(join(host.home, "data", "blobs", "large", sha256(text)), { force: true });
+    await rm(largePath(join(host.home, "data"), sha256(text)), { force: true });
   const { code, stdout } = await net.run(...everything);
   assert.equal(code, 7);
   assert.match(stdout, /large\/file is published, but only 0 of 4 writers have it/);

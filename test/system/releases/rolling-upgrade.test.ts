@@ -113,6 +113,7 @@ for (const { commit, named, hasShares } of [
           const host = net.host(one);
           const [acked, published] = [load.acked.length, load.published.length];
           await host.end();
+          if (program !== main) await net.must("downgrade", "--home", host.host.home);
           host.program = program;
           await host.start();
           const isServed = (): boolean =>

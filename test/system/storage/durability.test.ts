@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
+import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { type Net, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
 import { convictedAt, startTuned } from "../../support/hosts/repute.ts";
+import { largeNames } from "../../support/storage/large-files.ts";
 
 interface Report {
   readonly reports: number;
@@ -84,13 +85,14 @@ describe("audits of the copies of each tree", () => {
   test("an audit restores lost content; copies of a stopped host do not count", async () => {
     const [lost, gone] = [net.host("r0"), net.host("r1")];
     await Promise.all([lost.end(), gone.end("SIGKILL")]);
-    const files = join(lost.host.home, "data", "blobs", "large");
-    assert.equal((await readdir(files)).length, 2);
+    const data = join(lost.host.home, "data");
+    const files = join(data, "blobs", "large");
+    assert.equal((await largeNames(data)).length, 2);
     await rm(files, { recursive: true });
     await mkdir(files);
     await lost.start();
     await until(
-      async () => (await readdir(files)).length === 2,
+      async () => (await largeNames(data)).length === 2,
       60_000,
       "an audit requested the file, and it was restored",
     );

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { type HostProcess, type Net, smalti, startNet } from "../../support/hosts/net.ts";
+import { largeNames, largePath } from "../../support/storage/large-files.ts";
 
 describe("smalti fsck", () => {
   let net: Net;
@@ -77,10 +78,10 @@ describe("smalti fsck", () => {
   });
 
   test("fsck reports damaged files, and repairs them from neighbours", async () => {
-    const [name = ""] = (await readdir(join(blobs(), "large"))).filter(
+    const [name = ""] = (await largeNames(join(blobs(), ".."))).filter(
       (file) => !file.includes("."),
     );
-    await damage(join(blobs(), "large", name));
+    await damage(largePath(join(blobs(), ".."), name));
     const packs = join(blobs(), "packs");
     for (const pack of await readdir(packs)) await damage(join(packs, pack), "two");
     const found = await fsck("-o", "json");

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { appendFile, mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
+import { appendFile, mkdtemp, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -10,6 +10,7 @@ import { type HostProcess, type Net, smalti, until } from "../../support/hosts/n
 import { startTuned } from "../../support/hosts/repute.ts";
 import { freshReader } from "../../support/hosts/split.ts";
 import { isLong } from "../../support/scope.ts";
+import { largeNames, largePath } from "../../support/storage/large-files.ts";
 
 /** How often old content is published again while hosts collect garbage. */
 const again = isLong ? 12 : 4;
@@ -68,7 +69,7 @@ describe("garbage collection in running hosts", () => {
   test("a collection removes old content, but not that of recent and named heights", async () => {
     const report = await gc(reader);
     assert.equal(report.removed, 2);
-    const files = await readdir(join(reader.host.home, "data", "blobs", "large"));
+    const files = await largeNames(join(reader.host.home, "data"));
     assert.equal(files.filter((name) => !name.endsWith(".chunks")).length, 3);
     for (const [height, version] of [
       [2, 2],
@@ -217,10 +218,10 @@ describe("garbage collection in running hosts", () => {
       smalti(["fsck", "--home", reader.host.home, "-o", "json"]);
     const whole = await fsck();
     assert.equal(whole.code, 0, whole.stdout + whole.stderr);
-    const large = join(reader.host.home, "data", "blobs", "large");
-    const [name = ""] = (await readdir(large)).filter((one) => !one.endsWith(".chunks"));
-    assert.ok((await stat(join(large, name))).size > 0);
-    await rm(join(large, name));
+    const data = join(reader.host.home, "data");
+    const [name = ""] = (await largeNames(data)).filter((one) => !one.endsWith(".chunks"));
+    assert.ok((await stat(largePath(data, name))).size > 0);
+    await rm(largePath(data, name));
     assert.notEqual((await fsck()).code, 0);
   });
 });

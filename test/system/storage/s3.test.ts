@@ -67,8 +67,8 @@ describe("a blob store with an S3 bucket", () => {
     const used = async (): Promise<number> => {
       let bytes = 0;
       for (const place of ["packs", "large"])
-        for (const name of await readdir(join(directory, "blobs", place)))
-          if (!name.endsWith(".chunks"))
+        for (const name of await readdir(join(directory, "blobs", place), { recursive: true }))
+          if (name.length > 2 && !name.endsWith(".chunks"))
             bytes += (await stat(join(directory, "blobs", place, name))).blocks * 512;
       return bytes;
     };

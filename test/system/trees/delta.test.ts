@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdir, mkdtemp, readdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import { createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
@@ -14,6 +14,7 @@ import { signFetchRequest } from "../../../src/core/mirror/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
 import { type Publisher, publisherOf } from "../../support/mirror/publisher.ts";
+import { largeNames, largePath } from "../../support/storage/large-files.ts";
 
 const wholeBytes = 24 * 1024 * 1024;
 const fetchedMax = 1024 * 1024;
@@ -93,10 +94,7 @@ describe("large files that changed in part", () => {
     }
     const recipe = `${digest}.recipe`;
     for (const { host } of hosts)
-      assert.ok(
-        (await readdir(join(host.home, "data", "blobs", "large"))).includes(recipe),
-        host.name,
-      );
+      assert.ok((await largeNames(join(host.home, "data"))).includes(recipe), host.name);
   });
 
   test("after two insertions far apart, every link carries little, also under a new name", async (t) => {
@@ -125,7 +123,7 @@ describe("large files that changed in part", () => {
         const served = await (await fetch(`${http}/images/${name}`)).arrayBuffer();
         assert.ok(bytes.equals(Buffer.from(served)), host.name);
         // The writer that received the upload has a small recipe only if the publisher sent a small delta.
-        const recipe = join(host.home, "data", "blobs", "large", `${sha256(bytes)}.recipe`);
+        const recipe = largePath(join(host.home, "data"), `${sha256(bytes)}.recipe`);
         assert.ok((await stat(recipe)).size < fetchedMax, host.name);
       }
     }
@@ -153,7 +151,7 @@ describe("large files that changed in part", () => {
           30_000,
           "it has the file",
         );
-        const path = join(writer.host.home, "data", "blobs", "large", sha256(bytes));
+        const path = largePath(join(writer.host.home, "data"), sha256(bytes));
         await rename(path, `${path}.away`);
         const answer = await fetch(`${writer.http}/.smalti/v1/blobs/${sha256(bytes)}/chunks`);
         const said = Buffer.from(await answer.arrayBuffer());

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
-import { appendFile, readdir, stat, writeFile } from "node:fs/promises";
+import { appendFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
+import { largeNames, largePath } from "../../support/storage/large-files.ts";
 import type { Operation } from "../operation.ts";
 import { anyWriter, isCalm, type WalkHost, type World } from "../world.ts";
 import { start, stop } from "./accidents.ts";
@@ -20,9 +21,9 @@ export async function compareBucket(world: World): Promise<void> {
   assert.deepEqual(bucket.deleted, [], "nobody deletes content in the bucket");
   for (const { name, home } of inBucket(world)) {
     const { signer } = await loadKeyFile(join(home, "config", "keys", "node.json"), "node");
-    const directory = join(home, "data", "blobs", "large");
-    for (const file of (await readdir(directory)).filter((one) => /^[0-9a-f]{64}$/.test(one))) {
-      const { blocks, size } = await stat(join(directory, file));
+    const directory = join(home, "data");
+    for (const file of (await largeNames(directory)).filter((one) => /^[0-9a-f]{64}$/.test(one))) {
+      const { blocks, size } = await stat(largePath(directory, file));
       const kept = bucket.objects.get(`${signer.publicKey.slice(0, 16)}/large/${file}`);
       if (blocks === 0) assert.equal(kept?.length, size, `the bucket has what ${name} has freed`);
     }

@@ -7,7 +7,7 @@ import { type BlobStoreOptions, openBlobStore, openStateStore } from "../../../i
 import type { FsckReport } from "../../shared/api/index.ts";
 import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { MirroredTrees } from "../retention/index.ts";
-import { readDataFormat, readGroupEpoch } from "../store/index.ts";
+import { migrateData, readDataFormat, readGroupEpoch } from "../store/index.ts";
 import { checkData } from "./data-check.ts";
 import { repair } from "./repair.ts";
 import { requestCheck } from "./request-check.ts";
@@ -74,6 +74,7 @@ async function checkStopped(
   const names = await readdir(home.dataDirectory).catch((): string[] => []);
   const hasRun = names.includes("log");
   if (hasRun && !names.includes("state")) throw missingStateError(home);
+  await migrateData(home.dataDirectory);
   const state = await openStateStore(join(home.dataDirectory, "state"));
   const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, blobOptions).catch(
     async (error: unknown) => {

@@ -4,14 +4,17 @@ import { decode } from "../../../core/codec/index.ts";
 import { stateKeys } from "../../../core/mirror/index.ts";
 import { replaceFile } from "../../../io/files/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
-import { openStateStore } from "../../../io/storage/index.ts";
+import { flattenBlobStore, openStateStore } from "../../../io/storage/index.ts";
 import { toStorageError } from "./open-store.ts";
 
 /**
  * Format version of the data directories that this program writes. `docs/reference/formats.md` says what each version
  * changed. Each increment needs a new entry in {@link migrations}.
  */
-export const dataFormat = 2;
+export const dataFormat = 3;
+
+/** The version to which {@link downgradeData} converts. */
+const previousFormat = 2;
 
 /** File that holds the format version of the directory. */
 const formatFileName = "format";
@@ -27,6 +30,8 @@ const migrations: readonly ((directory: string) => Promise<void>)[] = [
   // The encoding of the state changed. The host rebuilds the state from the write-ahead log.
   removeState,
   // Blobs may be recipes (deltas) from now on. Existing files stay as they are.
+  async () => undefined,
+  // The blob store moves its large files into shards when it opens. By then the format file keeps earlier releases out.
   async () => undefined,
 ];
 
@@ -52,6 +57,30 @@ export async function migrateData(
     if ((await readFormatFile(formatFile)) !== dataFormat)
       await replaceFile(formatFile, `${dataFormat}\n`);
     return version;
+  } catch (error) {
+    throw toStorageError(error, directory);
+  }
+}
+
+/**
+ * Converts a data directory that is not open to the format of release 0.2.0, unless it is that old already. The format
+ * file changes last, so after a crash earlier releases still refuse the directory. Returns the resulting version. Throws
+ * STORAGE_*.
+ */
+export async function downgradeData(directory: string): Promise<number> {
+  try {
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    const version = await readDataFormat(directory);
+    // Without a format file, the state alone does not tell the later versions apart.
+    if (version === 0 || version === previousFormat) return version;
+    const state = await openStateStore(join(directory, "state"));
+    try {
+      await flattenBlobStore(join(directory, "blobs"), state);
+    } finally {
+      await state.close();
+    }
+    await replaceFile(join(directory, formatFileName), `${previousFormat}\n`);
+    return previousFormat;
   } catch (error) {
     throw toStorageError(error, directory);
   }

@@ -9,7 +9,13 @@
  */
 
 export { Archive, type CertifiedHead, type PinnedTrees } from "./archive.ts";
-export { dataFormat, migrateData, readDataFormat, removeState } from "./data-format.ts";
+export {
+  dataFormat,
+  downgradeData,
+  migrateData,
+  readDataFormat,
+  removeState,
+} from "./data-format.ts";
 export {
   type ContestedRefounding,
   decideContest,
