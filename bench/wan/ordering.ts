@@ -39,7 +39,7 @@ export const throughAppender: Scenario = async (setting) => {
   const mbits = 20;
   await startWriters(setting, mbits);
   const latencyMs = await measure(setting, { kind: "latency", count: 7 * sizes.repeats });
-  const ordered = await measure(setting, { kind: "ordered", lanes: 2, ms: sizes.floodMs / 8 });
+  const ordered = await measure(setting, { kind: "ordered", lanes: 48, ms: sizes.floodMs });
   const unordered = await measure(setting, { kind: "unordered", lanes: 48, ms: sizes.floodMs / 2 });
   return [
     {

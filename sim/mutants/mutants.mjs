@@ -1966,6 +1966,20 @@ export const mutants = [
     says: "concurrent batches push a repeated one out of the window",
   },
   {
+    file: "core/mirror/append.js",
+    find: "number === sequence - 1",
+    put: "true",
+    test: "core/mirror/append",
+    says: "a chained record may overtake its predecessor",
+  },
+  {
+    file: "app/client/broadcast/appender.js",
+    find: " || other === sign(!isChained).id",
+    put: "",
+    test: "app/broadcast/broadcast-client",
+    says: "a batch that was ordered as a chained record counts as another one",
+  },
+  {
     file: "core/dag/push-grace.js",
     find: " - waitedMs;",
     put: ";",

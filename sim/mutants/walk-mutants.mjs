@@ -2,7 +2,7 @@
 const usedIsAcknowledged = [
   "app/client/broadcast/appender.js",
   'if (position !== "used")',
-  'if (position === "used") positions.push({ index: 0, count: 1 });\n                else if (true)',
+  'if (position === "used") return { index: 0, count: 1 };\n            else if (true)',
 ];
 
 export const walkMutants = [
@@ -25,7 +25,7 @@ export const walkMutants = [
   {
     file: "app/client/broadcast/appender.js",
     find: "const positions = this.#queueTail.then(",
-    put: "progress.sequence = this.#sequence;\n        const positions = Promise.resolve().then(",
+    put: "for (const batch of batches) batch.sequence = this.#sequence;\n        const positions = Promise.resolve().then(",
     also: usedIsAcknowledged,
     says: "calls of one appender share a number, and a used number counts as an acknowledgement",
     by: "walk",

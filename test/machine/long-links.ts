@@ -43,6 +43,8 @@ async function countAll(world: World): Promise<object> {
   await append();
   const appendOne = await roundTripsOf(append);
 
+  const appendMany = await roundTripsOf(() => Promise.all(Array.from({ length: 200 }, append)));
+
   const sizes = [...Array<number>(10).fill(200_000), 4_000_000];
   await mkdir(join(directory, "more"));
   for (const [i, size] of sizes.entries())
@@ -52,7 +54,8 @@ async function countAll(world: World): Promise<object> {
   await sleep(30_000);
   const copies = [...sentBytes.values()].map((bytes) => bytes / 6_000_000);
   const [copiesMax, copiesTotal] = [Math.max(...copies), copies.reduce((sum, one) => sum + one)];
-  return { publishOne, cat, ls, appendOne, copiesMax, copiesTotal, hosts: world.servers.length };
+  const roundTrips = { publishOne, cat, ls, appendOne, appendMany };
+  return { ...roundTrips, copiesMax, copiesTotal, hosts: world.servers.length };
 }
 
 await simulated.play(1, async () => {

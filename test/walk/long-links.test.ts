@@ -14,6 +14,8 @@ test("on long links, commands take few round trips, and every host sends one cop
     cat: 4,
     ls: 4,
     appendOne: 3.5,
+    // One at a time, these 200 calls would take 700.
+    appendMany: 35,
     copiesMax: 1.1,
     copiesTotal: counts.hosts + 0.2,
   };

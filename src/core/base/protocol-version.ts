@@ -29,6 +29,8 @@ const introducedIn = {
   shareKeys: 2,
   /** A batch takes effect only if everything that it wrote can be decoded again. */
   checkedWrites: 2,
+  /** A client's record can require that the one with the previous sequence number is ordered before it. */
+  chainedAppends: 3,
   /** A large update is staged in parts, and takes effect with a last small one. */
   staging: 3,
 } as const;

@@ -1,9 +1,11 @@
 import {
   assert,
   type Digest,
+  type Fault,
   fail,
   fromHex,
   hasDatedRule,
+  hasRule,
   limits,
   ok,
   PublicKey,
@@ -19,6 +21,7 @@ import {
   natural,
   publicKey,
   read,
+  require,
   type Shape,
 } from "../codec/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
@@ -44,6 +47,11 @@ export interface AppendRecord {
   readonly lengths: Uint8Array;
   /** The messages back to back. */
   readonly data: Uint8Array;
+  /**
+   * Present if the record counts only after the one with the previous number (protocol version 3). A client can then
+   * have many records in flight, and no writer can reorder them.
+   */
+  readonly isChained?: true;
 }
 
 export type SignedAppend = Signed<AppendRecord>;
@@ -58,20 +66,23 @@ const clockNumbersMin = 2 ** 48;
 const aheadMs = 1000;
 
 const appendShape: Shape<AppendRecord> = (value, what) => {
-  const [group, client, sequence, lengths, data] = fields(5)(value, what);
+  const [group, client, sequence, lengths, data, chained] = fields(5, 1)(value, what);
+  require(chained === undefined || chained === 1, `${what}.chained is 1 or absent`);
   return {
     group: digest(group, `${what}.group`),
     client: publicKey(client, `${what}.client`),
     sequence: natural()(sequence, `${what}.sequence`),
     lengths: bytes(limits.messageBytesMax)(lengths, `${what}.lengths`),
     data: bytes(limits.messageBytesMax)(data, `${what}.data`),
+    ...(chained === 1 && { isChained: true }),
   };
 };
 
 /** Signs a record with its client's key. */
 export function signAppend(record: AppendRecord, signer: Signer): SignedAppend {
   const { group, client, sequence, lengths, data } = record;
-  const body = encode([fromHex(group), fromHex(client), sequence, lengths, data]);
+  const chained = record.isChained === true ? [1] : [];
+  const body = encode([fromHex(group), fromHex(client), sequence, lengths, data, ...chained]);
   return signBody("append", { record, body, signer });
 }
 
@@ -211,16 +222,19 @@ interface Context {
 
 /**
  * Assigns message indexes to an ordered record, or returns those that it already has. Error codes: OLD_SEQUENCE for a number
- * that is or may be forgotten.
+ * that is or may be forgotten; OUT_OF_ORDER for a chained record before its predecessor; those of {@link unsupportedAppend}.
  */
 export function onAppend(
-  { client, sequence, lengths }: AppendRecord,
+  record: AppendRecord,
   { get, state }: Context,
 ): Result<{
   readonly appended: Appended;
   readonly forgottenMs: number;
   readonly writes: readonly (readonly [string, Uint8Array | undefined])[];
 }> {
+  const unsupported = unsupportedAppend(record, state);
+  if (unsupported !== undefined) return { ok: false, error: unsupported };
+  const { client, sequence, lengths } = record;
   const { messages: next, appends: lastRecordNumber } = state;
   const key = stateKeys.appender(client);
   const known = decodeClient(get(key));
@@ -237,6 +251,8 @@ export function onAppend(
   }
   if (isForgotten(sequence, known, state))
     return fail("OLD_SEQUENCE", `only the last ${windowMax} numbers of a client are remembered`);
+  if (record.isChained === true && !window.some(([number]) => number === sequence - 1))
+    return fail("OUT_OF_ORDER", "the record with the previous number is not ordered");
   const count = lengths.length / 4;
   assert(count > 0, "a record has messages");
   assert(Number.isInteger(count), "every length is a 32-bit number");
@@ -260,6 +276,15 @@ export function onAppend(
       [key, value],
     ],
   });
+}
+
+/** Returns MALFORMED_SHAPE for a record that the protocol version does not know, as older releases do. */
+export function unsupportedAppend(
+  { isChained }: AppendRecord,
+  state: Pick<MirrorState, "protocol">,
+): Fault | undefined {
+  if (isChained === undefined || hasRule("chainedAppends", state)) return undefined;
+  return { code: "MALFORMED_SHAPE", detail: "a chained record needs protocol version 3" };
 }
 
 /** Whether a number that is not remembered may have been used. */

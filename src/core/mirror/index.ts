@@ -22,6 +22,7 @@ export {
   numbersPerMs,
   readAppend,
   signAppend,
+  unsupportedAppend,
 } from "./append.ts";
 export { decodeSeal, type Embargo, hasShare } from "./embargo/embargo-state.ts";
 export {

@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
-import { after, afterEach, before, describe, test } from "node:test";
+import { after, afterEach, before, describe, type TestContext, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { Appender, appendMessages, tailMessages } from "../../../src/app/client/broadcast/index.ts";
 import { readAppend } from "../../../src/core/mirror/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
@@ -131,6 +132,46 @@ test("an appender asks for confirmations before the writer responds, once per wr
   }
 });
 
+test("an appender sends no chained record unless a writer offers it", async (t) => {
+  const chained: boolean[] = [];
+  const writer = await serveFor(t, async (request, response) => {
+    const read = readAppend(await buffer(request), network.group, verifier);
+    if (read.ok) chained.push(read.value.record.isChained === true);
+    response.end(JSON.stringify(read.ok ? { index: 3, count: 1, record: read.value.id } : {}));
+  });
+  const appender = new Appender({ writers: [writer], group: network.group, signer: signer("c") });
+  await Promise.all([1, 2, 3].map(() => appender.append([Buffer.from("m")])));
+  assert.deepEqual(chained, [false, false, false]);
+});
+
+test("a pipelined call that failed is resumed under the numbers of all its batches", async (t) => {
+  const taken = new Map<number, string>();
+  const sent = new Map<number, Set<number>>();
+  let isRefusing = true;
+  const writer = await serveFor(t, async (request, response) => {
+    const read = readAppend(await buffer(request), network.group, verifier);
+    if (!read.ok) return void response.end("{}");
+    const { sequence, data } = read.value.record;
+    const nth = data.length - 40_000;
+    sent.set(nth, (sent.get(nth) ?? new Set()).add(sequence));
+    // The network orders every batch, but this writer denies it of the second.
+    if (!taken.has(sequence)) taken.set(sequence, read.value.id);
+    if (isRefusing && nth === 1) {
+      while (sent.size < 4) await setImmediate();
+      return void response.writeHead(400).end(JSON.stringify({ code: "WRONG_GROUP" }));
+    }
+    response.end(
+      JSON.stringify({ index: nth, count: 1, record: taken.get(sequence), mayChain: true }),
+    );
+  });
+  const appender = new Appender({ writers: [writer], group: network.group, signer: signer("c") });
+  const call = [0, 1, 2, 3].map((nth) => Buffer.alloc(40_000 + nth));
+  await assert.rejects(appender.append(call), { code: "WRONG_GROUP" });
+  isRefusing = false;
+  assert.equal((await appender.append(call)).length, 4);
+  assert.equal(taken.size, 4);
+});
+
 test("an unordered call that is repeated at once is sent while hosts remember its number", async (t) => {
   const numbers = new Set<number>();
   const attempts: { readonly sequence: number; readonly later: number }[] = [];
@@ -215,6 +256,61 @@ describe("an appender and real hosts", () => {
       indexes,
       texts.map((_, i) => last + 1 + i),
     );
+  });
+
+  /**
+   * Appends 30 overlapping calls through proxies, and checks their order. `relay` handles each chained record, which it
+   * gets with its number among them. Returns the number of all records that were sent.
+   */
+  async function appendPipelined(
+    t: TestContext,
+    relay: (nth: number, forward: (query?: string) => Promise<Response>) => Promise<Response>,
+  ): Promise<number> {
+    let [posts, chainedPosts] = [0, 0];
+    const proxies = net.writers.map((writer) =>
+      serveFor(t, async (request, response) => {
+        if (request.method === "POST") posts++;
+        if (request.method !== "POST" || request.url?.includes("?wait") !== true)
+          return passOn(request, response, writer);
+        const headers = { "content-type": "application/octet-stream" };
+        const how = { method: "POST", headers, body: await buffer(request) };
+        const reply = await relay(++chainedPosts, (query = "?wait=30") =>
+          fetch(`${writer}/.smalti/v1/log/once${query}`, how),
+        );
+        response.writeHead(reply.status).end(await reply.text());
+      }),
+    );
+    const appender = appenderOf({ writers: await Promise.all(proxies) });
+    const texts = Array.from({ length: 30 }, (_, i) => `pipelined ${i}`);
+    const places = await Promise.all(texts.map((text) => appender.append([Buffer.from(text)])));
+    const indexes = places.map(([place]) => place?.index ?? -1);
+    assert.deepEqual(
+      indexes,
+      texts.map((_, i) => (indexes[0] ?? 0) + i),
+    );
+    assert.deepEqual(await Promise.all(indexes.map(messageAt)), texts);
+    assert.ok(chainedPosts > 20, `${chainedPosts} chained records`);
+    return posts;
+  }
+
+  test("ordered calls are in flight together, and a writer restores their order", async (t) => {
+    let onOvertaken = (): void => undefined;
+    const overtaken = new Promise<void>((resolve) => (onOvertaken = resolve));
+    const posts = await appendPipelined(t, async (nth, forward) => {
+      if (nth === 7) onOvertaken();
+      if (nth === 1) await overtaken;
+      return forward();
+    });
+    assert.equal(posts, 30);
+  });
+
+  test("a writer that drops a chained batch or its response cannot reorder or repeat calls", async (t) => {
+    const failure = (): Response => new Response("{}", { status: 503 });
+    await appendPipelined(t, async (nth, forward) => {
+      if (nth === 3) return failure();
+      const reply = await forward(nth < 8 ? "" : undefined);
+      return nth === 20 ? failure() : reply;
+    });
   });
 
   test("unordered calls go to all writers at once, and a delayed one stays within the window", async (t) => {

@@ -89,6 +89,26 @@ describe("appended messages are ordered once", () => {
     assert.deepEqual(run([wireOf(5), wireOf(6), wireOf(163)]), ["none", "none", "66+1 again"]);
   });
 
+  const chained = (sequence: number): Uint8Array =>
+    signAppend({ ...recordOf(sequence, ["m"]), isChained: true }, client).wire;
+
+  test("a chained record counts only after its predecessor, and only once", () => {
+    state = { ...state, protocol: 3 };
+    assert.deepEqual(run([chained(0), chained(2), wireOf(0), chained(2), chained(1)]), [
+      "none",
+      "none",
+      "0+1",
+      "none",
+      "1+1",
+    ]);
+    assert.deepEqual(run([chained(2), wireOf(2), chained(1)]), ["2+1", "2+1 again", "1+1 again"]);
+  });
+
+  test("before protocol version 3, a chained record is ignored", () => {
+    state = { ...state, protocol: 2 };
+    assert.deepEqual(run([wireOf(0), chained(1), chained(0)]), ["0+1", "none", "none"]);
+  });
+
   test("each client has its own sequence numbers", () => {
     const other = signer("another client");
     assert.deepEqual(run([wireOf(0), wireOf(0, ["m"], other)]), ["0+1", "1+1"]);

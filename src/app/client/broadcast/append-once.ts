@@ -20,6 +20,8 @@ const confirmTimeoutMs = 1000;
 const confirmPollMs = 50;
 /** Seconds for which another writer holds a request for a batch that is not ordered yet. */
 const confirmWaitS = 5;
+/** Seconds for which a writer holds a chained batch until its predecessor arrives. */
+const predecessorWaitS = 5;
 /** Milliseconds for which requests that are no longer needed stay open. */
 const confirmLingerMs = 250;
 
@@ -33,7 +35,9 @@ export interface BatchPosition {
 export interface SignedBatch {
   readonly segment: Segment;
   readonly sequence: number;
-  readonly id: Digest;
+  readonly isChained: boolean;
+  /** Whether a record has this batch's number and messages. It may have been signed with or without a chain. */
+  isSame(record: Digest): boolean;
   readonly wire: Uint8Array;
   readonly client: PublicKey;
 }
@@ -46,20 +50,23 @@ export function byzantineMax(writers: readonly string[]): number {
 /**
  * Submits a batch to one writer. Returns the result on which more writers agree than can be Byzantine: the position of
  * the batch, or `used` if other messages have its sequence number. Throws WRONG_ANSWER if too few agree.
+ * `mayChain` is the writer's claim that the network accepts chained records.
  */
 export async function appendOnce(
   batch: SignedBatch,
   writer: string,
-  writers: readonly string[],
-): Promise<BatchPosition | "used"> {
-  const options = { body: batch.wire, timeoutMs: writerTimeoutMs };
+  { writers, signal }: { readonly writers: readonly string[]; readonly signal?: AbortSignal },
+): Promise<{ readonly position: BatchPosition | "used"; readonly mayChain: boolean }> {
+  const options = { body: batch.wire, timeoutMs: writerTimeoutMs, ...(signal && { signal }) };
   const needed = byzantineMax(writers) + 1;
-  const submitted = call(writer, appendOnceEndpoint, {}, options);
+  const params = batch.isChained ? { waitS: predecessorWaitS } : {};
+  const submitted = call(writer, appendOnceEndpoint, params, options);
   const others = needed > 1 ? writers.filter((other) => other !== writer) : [];
   const confirmations = new Confirmations(batch, others);
   try {
     const response = await submitted;
-    return await confirm(new Votes(batch, needed), { writer, response }, confirmations);
+    const position = await confirm(new Votes(batch, needed), { writer, response }, confirmations);
+    return { position, mayChain: response?.mayChain === true };
   } finally {
     confirmations.end();
   }
@@ -104,7 +111,7 @@ class Votes {
     const position = { index, count };
     const isOwn =
       record !== undefined
-        ? record === this.#batch.id
+        ? this.#batch.isSame(record)
         : await hasMessagesAt(host, position, this.#batch.segment);
     if (isOwn === undefined) return false;
     const vote = isOwn ? `${index} ${count}` : "used";

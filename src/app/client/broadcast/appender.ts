@@ -1,13 +1,14 @@
 import { randomInt } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError, type Digest, defined, limits } from "../../../core/base/index.ts";
-import { type Segment, segmentOf } from "../../../core/consensus/index.ts";
+import { segmentOf } from "../../../core/consensus/index.ts";
 import { type Signer, sha256, sha256Bytes } from "../../../core/crypto/index.ts";
 import { messageKinds, numbersPerMs, signAppend } from "../../../core/mirror/index.ts";
 import { PeerBackoff, ServerError } from "../../shared/http/index.ts";
 import { sortByResponsiveness } from "../trees/index.ts";
 import { appendOnce, type BatchPosition, byzantineMax, type SignedBatch } from "./append-once.ts";
 import { checkMessages } from "./broadcast-client.ts";
+import { type Attempt, type Batch, Pipeline } from "./pipeline.ts";
 import { SequenceWindow } from "./sequence-window.ts";
 
 /** Maximum size in bytes of the batch under one sequence number, unless a single message is longer. */
@@ -18,18 +19,18 @@ const signedMessageBytesMax = limits.messageBytesMax - 256;
 const queuedCallsMax = 1024;
 /** Timeout for all attempts to append one batch, milliseconds. */
 const batchTimeoutMs = 120_000;
-/** If a writer takes longer than this many milliseconds, later batches go to other writers. */
-const slowWriterMs = { ordered: 500, concurrent: 3000 };
+/**
+ * If a writer takes longer than this many milliseconds, later batches go to other writers. A pipelined batch gets its
+ * time once for each batch in flight; after a change of writers, TCP starts slowly again.
+ */
+const slowWriterMs = { alone: 500, pipelined: 1000, concurrent: 3000 };
 /** How long concurrent batches avoid a writer that failed or was slow, milliseconds. */
 const failedWriterMs = { firstMs: 30_000, longestMs: 300_000 };
 
-/**
- * A failed call: the positions of its ordered batches, and the sequence number of the next, which may be ordered too.
- */
-interface FailedCall {
+/** A call and its batches. Those that have a number and no position may be ordered too. */
+interface Call {
   readonly digest: Digest;
-  readonly positions: readonly BatchPosition[];
-  readonly sequence: number | undefined;
+  readonly batches: readonly Omit<Batch, "segment">[];
 }
 
 /**
@@ -52,6 +53,8 @@ export class Appender {
   readonly #hasExplicitSequence: boolean;
   /** Present if calls run concurrently. */
   readonly #window: SequenceWindow | undefined;
+  /** Present if calls are ordered, and their numbers are this appender's own choice. */
+  readonly #pipeline: Pipeline | undefined;
   readonly #failedWriters = new PeerBackoff(failedWriterMs);
   #sequence: number;
   #writerIndex = 0;
@@ -60,12 +63,12 @@ export class Appender {
   #queueTail: Promise<unknown> = Promise.resolve();
   #queuedCalls = 0;
   /** The last failed call, until the next call is made. The next call resumes it if it has the same messages. */
-  #lastFailedCall: FailedCall | undefined;
+  #lastFailedCall: Call | undefined;
   /**
    * The failed call behind each error that this appender threw. Bound: an entry lives as long as the caller keeps the
    * error.
    */
-  readonly #failedCallsByError = new WeakMap<object, FailedCall>();
+  readonly #failedCallsByError = new WeakMap<object, Call>();
 
   /**
    * `writers` are the base URLs of writers, `group` is the network's identity, and `signer` is the client's key.
@@ -73,7 +76,8 @@ export class Appender {
    * last call. Default: numbers derived from the clock, above all that the key has used.
    *
    * With `ordered: false`, up to 48 overlapping calls run at once, spread over the writers. Each call's messages keep
-   * their order, but calls may overtake each other. Default: true, which costs one consensus latency per batch.
+   * their order, but calls may overtake each other. Default: true, which sends all batches through one writer. It
+   * has one batch in flight if `sequence` is given, or if the network's protocol version is below 3.
    *
    * Throws NO_SERVER if `writers` is empty, and USAGE if `sequence` is given with `ordered: false`.
    */
@@ -94,11 +98,21 @@ export class Appender {
     this.#window = options.ordered === false ? new SequenceWindow() : undefined;
     this.#hasExplicitSequence = options.sequence !== undefined;
     this.#sequence = options.sequence ?? sequenceFromClock();
+    const isPipelined = this.#window === undefined && !this.#hasExplicitSequence;
+    this.#pipeline = isPipelined
+      ? new Pipeline({
+          nextSequence: () => this.#sequence++,
+          sendChained: (batch, how) => this.#attempt(this.#sign(batch, true), [], how),
+        })
+      : undefined;
   }
 
   /** Sequence number of the next batch; after an error, that of the first batch that may not be ordered. */
   get sequence(): number {
-    return this.#lastFailedCall?.sequence ?? this.#sequence;
+    const unconfirmed = this.#lastFailedCall?.batches.find(
+      ({ position }) => position === undefined,
+    );
+    return unconfirmed?.sequence ?? this.#sequence;
   }
 
   /**
@@ -110,7 +124,7 @@ export class Appender {
    *
    * Throws `ServerError` or `CodedError` if no writer acknowledges a batch within two minutes, or if more writers
    * reject it than can be Byzantine. Throws NOT_BYTES and MESSAGE_TOO_LONG before anything is sent, SEQUENCE_USED if
-   * the given `sequence` was used for other messages, and BUSY if 1024 calls are already queued.
+   * a sequence number was used for other messages, and BUSY if 1024 calls are already queued.
    */
   async append(
     messages: readonly Uint8Array[],
@@ -132,51 +146,58 @@ export class Appender {
     );
     const failedCall =
       repeats instanceof Error ? this.#failedCallsByError.get(repeats) : this.#lastFailedCall;
-    const progress =
-      failedCall?.digest === digest ? failedCall : { digest, positions: [], sequence: undefined };
+    const earlier = failedCall?.digest === digest ? failedCall.batches : [];
+    const batches = segments.map((segment, i): Batch => {
+      const { sequence, position } = earlier[i] ?? {};
+      return { segment, sequence, position, isResumed: sequence !== undefined };
+    });
     this.#lastFailedCall = undefined;
     this.#queuedCalls++;
-    const positions = this.#queueTail.then(() => this.#appendAll(segments, progress));
+    this.#pipeline?.add(batches.filter(({ position }) => position === undefined));
+    const positions = this.#queueTail.then(() => this.#appendAll(batches, digest));
     const ended = positions.catch(() => undefined).finally(() => this.#queuedCalls--);
     if (this.#window === undefined) this.#queueTail = ended;
     return positions;
   }
 
-  /** Appends the segments of a call that have no position yet. */
-  async #appendAll(
-    segments: readonly Segment[],
-    progress: FailedCall,
-  ): Promise<readonly BatchPosition[]> {
-    const positions = [...progress.positions];
-    let { sequence } = progress;
+  /** Appends the batches of a call that have no position yet. */
+  async #appendAll(batches: readonly Batch[], digest: Digest): Promise<readonly BatchPosition[]> {
+    const positions: BatchPosition[] = [];
     try {
-      while (positions.length < segments.length) {
-        const segment = defined(segments[positions.length], "a segment is left");
-        const send = (): Promise<BatchPosition | "used"> => {
-          sequence ??= this.#nextSequence();
-          return this.#appendWithFailover(this.#sign(segment, sequence));
-        };
-        const position = await this.#schedule(send, sequence !== undefined);
-        if (position !== "used") positions.push(position);
-        else if (this.#hasExplicitSequence)
-          throw new CodedError(
-            "SEQUENCE_USED",
-            `sequence number ${sequence} of this key was already used for other messages, so these were not appended; omit the sequence option to get an unused number`,
-          );
-        sequence = undefined;
+      for (const batch of batches) {
+        batch.position ??= await this.#appendBatch(batch);
+        positions.push(batch.position);
+        this.#pipeline?.remove([batch]);
       }
       return positions;
     } catch (error) {
+      this.#pipeline?.remove(batches);
       // A retry can never succeed with a sequence number that has other messages, or that the hosts have forgotten.
-      const isSequenceSpent = /^(SEQUENCE_USED|OLD_SEQUENCE)$/.test((error as CodedError).code);
-      const failedCall = {
-        digest: progress.digest,
-        positions,
-        sequence: isSequenceSpent ? undefined : sequence,
-      };
-      this.#lastFailedCall = failedCall;
-      if (error instanceof Error) this.#failedCallsByError.set(error, failedCall);
+      if (/^(SEQUENCE_USED|OLD_SEQUENCE)$/.test((error as CodedError).code))
+        defined(batches[positions.length], "the batch that failed").sequence = undefined;
+      this.#lastFailedCall = { digest, batches: batches.map(({ segment: _, ...rest }) => rest) };
+      if (error instanceof Error) this.#failedCallsByError.set(error, this.#lastFailedCall);
       throw error;
+    }
+  }
+
+  /** Appends one batch. If other messages have its sequence number, it takes a new one where that keeps the order. */
+  async #appendBatch(batch: Batch): Promise<BatchPosition> {
+    const send = (): Promise<BatchPosition | "used"> => {
+      batch.sequence ??= this.#nextSequence();
+      return this.#appendWithFailover(batch);
+    };
+    for (; ; batch.sequence = undefined) {
+      const position = await this.#schedule(send, batch.sequence !== undefined);
+      if (position !== "used") return position;
+      if (!this.#hasExplicitSequence && this.#pipeline?.isFirstFollowed !== true) continue;
+      const advice = this.#hasExplicitSequence
+        ? "omit the sequence option to get an unused number"
+        : "use a key in one appender at a time";
+      throw new CodedError(
+        "SEQUENCE_USED",
+        `sequence number ${batch.sequence} of this key was already used for other messages, so these were not appended; ${advice}`,
+      );
     }
   }
 
@@ -192,12 +213,16 @@ export class Appender {
     return this.#sequence++;
   }
 
-  #sign(segment: Segment, sequence: number): SignedBatch {
+  #sign({ segment, sequence: number }: Batch, isChained: boolean): SignedBatch {
     const { group, signer } = this.#options;
-    const { lengths, data } = segment;
+    const sequence = defined(number, "a batch is numbered before it is sent");
     const client = signer.publicKey;
-    const { id, wire } = signAppend({ group, client, sequence, lengths, data }, signer);
-    return { segment, sequence, id, wire, client };
+    const record = { group, client, sequence, lengths: segment.lengths, data: segment.data };
+    const sign = (withChain: boolean): { readonly id: Digest; readonly wire: Uint8Array } =>
+      signAppend(withChain ? { ...record, isChained: true } : record, signer);
+    const { id, wire } = sign(isChained);
+    const isSame = (other: Digest): boolean => other === id || other === sign(!isChained).id;
+    return { segment, sequence, isChained, isSame, wire, client };
   }
 
   /** Returns the writers, with unresponsive ones last. */
@@ -206,24 +231,33 @@ export class Appender {
     return this.#sortedWriters;
   }
 
-  /** Tries one writer. If it fails or is slow, the next attempt goes to another one. */
-  async #tryWriter(
+  /** Sends a batch to the next writer. `tried` are those that it has tried in the current pass. */
+  async #attempt(
     batch: SignedBatch,
-    writer: string,
-    writers: readonly string[],
-  ): Promise<{ readonly position: BatchPosition | "used" } | { readonly error: unknown }> {
+    tried: readonly string[],
+    { depth, signal }: { readonly depth: number; readonly signal?: AbortSignal } = { depth: 1 },
+  ): Promise<Attempt> {
+    const writers = await this.#writers();
+    const writer = this.#nextWriter(writers, tried);
     const startedMs = performance.now();
-    const outcome = await appendOnce(batch, writer, writers).then(
-      (position) => ({ position }),
+    const outcome = await appendOnce(batch, writer, { writers, ...(signal && { signal }) }).catch(
       (error: unknown) => ({ error }),
     );
-    const slowMs = this.#window === undefined ? slowWriterMs.ordered : slowWriterMs.concurrent;
-    const isFailed = "error" in outcome || performance.now() - startedMs > slowMs;
-    if (this.#window === undefined) {
-      if (isFailed) this.#writerIndex++;
+    return { ...outcome, writer, depth, tookMs: performance.now() - startedMs };
+  }
+
+  /** Judges a writer by an attempt. If it failed or was slow, the next attempt goes to another one. */
+  #record(attempt: Attempt, writers: readonly string[]): void {
+    const { writer, depth, tookMs } = attempt;
+    const isOrdered = this.#window === undefined;
+    const orderedMs = depth === 1 ? slowWriterMs.alone : slowWriterMs.pipelined * depth;
+    const slowMs = isOrdered ? orderedMs : slowWriterMs.concurrent;
+    const isFailed = "error" in attempt || tookMs > slowMs;
+    this.#pipeline?.record(attempt);
+    if (isOrdered) {
+      if (isFailed && writer === this.#nextWriter(writers, [])) this.#writerIndex++;
     } else if (!isFailed) this.#failedWriters.recordSuccess(writer);
     else if (!this.#failedWriters.has(writer)) this.#failedWriters.recordFailure(writer);
-    return outcome;
   }
 
   /**
@@ -239,15 +273,25 @@ export class Appender {
   }
 
   /** Returns the position of a batch, or `used` if other messages have its sequence number. */
-  async #appendWithFailover(batch: SignedBatch): Promise<BatchPosition | "used"> {
+  async #appendWithFailover(batch: Batch): Promise<BatchPosition | "used"> {
     const writers = await this.#writers();
+    const early = await this.#pipeline?.begin(batch);
+    if (early !== undefined) this.#record(early, writers);
+    if (early !== undefined && "position" in early) return early.position;
+    return this.#tryAllWriters(this.#sign(batch, false), writers);
+  }
+
+  async #tryAllWriters(
+    batch: SignedBatch,
+    writers: readonly string[],
+  ): Promise<BatchPosition | "used"> {
     const rejecters = new Set<string>();
     const endMs = performance.now() + batchTimeoutMs;
     for (let tried: string[] = []; ; ) {
-      const writer = this.#nextWriter(writers, tried);
-      const outcome = await this.#tryWriter(batch, writer, writers);
-      if ("position" in outcome) return outcome.position;
-      const { error } = outcome;
+      const attempt = await this.#attempt(batch, tried);
+      this.#record(attempt, writers);
+      if ("position" in attempt) return attempt.position;
+      const { error, writer } = attempt;
       if (error instanceof ServerError && finalCodes.has(error.code)) rejecters.add(writer);
       if (rejecters.size > byzantineMax(writers) || performance.now() > endMs) throw error;
       if (tried.push(writer) < writers.length) continue;

@@ -12,6 +12,7 @@ const statusByCode: Readonly<Record<string, number>> = {
   NOTHING_TO_PARDON: 409,
   OTHER_GROUP: 409,
   OTHER_EPOCH: 409,
+  OUT_OF_ORDER: 409,
   REFOUNDED_EARLIER: 409,
   TOO_FEW_SIGNATURES: 409,
   HISTORY_GONE: 410,

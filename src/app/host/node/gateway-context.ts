@@ -73,7 +73,7 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
       await notifier.until(() => (heads.served?.due.height ?? 0) > height, wait);
     },
     append: (segment) => role.append(segment),
-    appendOnce: (wire) => role.appendOnce(wire),
+    appendOnce: (wire, wait) => role.appendOnce(wire, wait),
     appended: async (client, sequence, wait) => {
       await notifier.until(() => archive.recordPosition(client, sequence) !== undefined, wait);
       return feed.recordAt(client, sequence);

@@ -5,8 +5,10 @@
  * - A new host loads a state snapshot with `SnapshotFetcher`, and backfills older batches with `HistoryFetcher`.
  * - `Heads` tracks the newest certified checkpoint, and the newest one that can be served.
  * - `MessageFeed` streams the ordered messages to clients, and `Tickets` tells submitters their position.
+ * - `AppendGate` keeps the chained records of a client in order.
  */
 
+export { AppendGate } from "./append-gate.ts";
 export type { CommitConsumer } from "./commit-poller.ts";
 export { CommitPoller } from "./commit-poller.ts";
 export type { FollowResponse } from "./follow-response.ts";

@@ -13,25 +13,30 @@ export interface AppendedRecord {
   readonly index: number;
   readonly count: number;
   readonly record: Digest | undefined;
+  /** Set in the response to an append if the network accepts chained records. */
+  readonly mayChain?: true;
 }
 
-function readPosition({ index, count, record }: JsonObject): AppendedRecord | undefined {
+function readPosition({ index, count, record, mayChain }: JsonObject): AppendedRecord | undefined {
   if (!isNatural(index) || !isNatural(count)) return undefined;
-  return { index, count, record: isDigest(record) ? record : undefined };
+  const id = isDigest(record) ? record : undefined;
+  return { index, count, record: id, ...(mayChain === true && { mayChain }) };
 }
 
 /**
  * Takes a client's signed and numbered record of messages, and orders it once. Returns the position of the record that
- * has this number. Clients get `undefined` if the reply has none.
+ * has this number. Clients get `undefined` if the reply has none. A chained record waits up to `waitS` seconds for its
+ * predecessor.
  */
-export const appendOnceEndpoint: Endpoint<NoParams, AppendedRecord | undefined> = {
-  method: "POST",
-  isIdempotent: true,
-  route: "/.smalti/v1/log/once",
-  url: () => "/.smalti/v1/log/once",
-  replyBytesMax: jsonBytesMax,
-  parse: (body) => mapObject(body, readPosition),
-};
+export const appendOnceEndpoint: Endpoint<{ readonly waitS?: number }, AppendedRecord | undefined> =
+  {
+    method: "POST",
+    isIdempotent: true,
+    route: "/.smalti/v1/log/once",
+    url: ({ waitS }) => `/.smalti/v1/log/once${query({ wait: waitS })}`,
+    replyBytesMax: jsonBytesMax,
+    parse: (body) => mapObject(body, readPosition),
+  };
 
 /**
  * Returns the position of a client's record with this number, like {@link appendOnceEndpoint}. Waits up to `waitS`

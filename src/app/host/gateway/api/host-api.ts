@@ -73,9 +73,9 @@ export interface GatewayHost extends TreeHost {
   append(segment: Segment): Promise<Result<{ readonly index: number; readonly count: number }>>;
   /**
    * Orders a client's numbered record, once. Resolves with the record that has this number, which may be another one.
-   * Error codes: those of the record, OLD_SEQUENCE.
+   * A chained record waits for its predecessor. Error codes: those of the record, OLD_SEQUENCE, OUT_OF_ORDER.
    */
-  appendOnce(wire: Uint8Array): Promise<Result<AppendedRecord>>;
+  appendOnce(wire: Uint8Array, wait: Wait): Promise<Result<AppendedRecord>>;
   /** Returns the record of a client with this number, if it is remembered and ordered within the wait. */
   appended(client: PublicKey, sequence: number, wait: Wait): Promise<AppendedRecord | undefined>;
   /**

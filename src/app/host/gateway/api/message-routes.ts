@@ -19,10 +19,14 @@ import { Waiters } from "../limits/waiters.ts";
 import { bodyOf, isLoopback, parseNatural, refuseCode, sendResult } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
 
+/** Chained records that may wait for their predecessors. Each has at most 64 KiB. */
+const waitingRecordsMax = 256;
+
 /** Accepts messages for the broadcast, and serves those that are ordered. */
 export function messageRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   recordPositionRoute(server, currentHost);
   const waiters = new Waiters();
+  const chainedRecords = new Waiters(waitingRecordsMax);
   const options = { bodyLimit: limits.appendBytesMax };
   server.post(appendEndpoint.route, options, async (request, reply) => {
     if (!mayAppend(currentHost(), request)) return refuseAppend(reply);
@@ -39,7 +43,10 @@ export function messageRoutes(server: FastifyInstance, currentHost: () => Gatewa
     { bodyLimit: limits.messageBytesMax },
     async (request, reply) => {
       if (!mayAppend(currentHost(), request)) return refuseAppend(reply);
-      return sendResult(reply, await currentHost().appendOnce(bodyOf(request)));
+      const position = await chainedRecords.run(request, reply, (wait) =>
+        currentHost().appendOnce(bodyOf(request), wait),
+      );
+      return sendResult(reply, position);
     },
   );
   server.get(tailRoute.route, async (request, reply) => {

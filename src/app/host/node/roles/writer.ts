@@ -5,6 +5,7 @@ import {
   type Digest,
   type Fault,
   fail,
+  hasRule,
   limits,
   ok,
   type Result,
@@ -17,6 +18,7 @@ import {
   messageKinds,
   readAppend,
   type SignedUpdate,
+  unsupportedAppend,
 } from "../../../../core/mirror/index.ts";
 import type { SignedStatement } from "../../../../core/opinion/index.ts";
 import type {
@@ -28,11 +30,11 @@ import type {
 import type { SplitPlan } from "../../../../core/split/index.ts";
 import type { Links } from "../../../../io/transport/index.ts";
 import type { AppendedRecord, WitnessReport } from "../../../shared/api/index.ts";
-import type { Service } from "../../../shared/async/index.ts";
+import type { Service, Wait } from "../../../shared/async/index.ts";
 import { type DelegatedEffect, HostLoop, type WriterRole } from "../../loop/index.ts";
 import { HeldUpdates, type UploadWriter, type Witness } from "../../publishing/index.ts";
 import type { LogRequest } from "../../store/index.ts";
-import { PeerRequestQueue, readBack } from "../../sync/index.ts";
+import { AppendGate, PeerRequestQueue, readBack } from "../../sync/index.ts";
 import type { EpochStorage } from "../epoch-storage.ts";
 import { Bans } from "./bans.ts";
 import { SharedEffects } from "./effects.ts";
@@ -70,6 +72,7 @@ export class Writer implements WriterRole, UploadWriter, Service {
   } as const;
   readonly #updates: HeldUpdates;
   readonly #witness: Witness;
+  readonly #appendGate: AppendGate;
   /**
    * Callers that wait for signed opinions, served in order. Bound: one request, because later ones share its result;
    * resolved in the next loop iteration.
@@ -100,6 +103,10 @@ export class Writer implements WriterRole, UploadWriter, Service {
     this.#verifier = verifier;
     this.#witness = witness;
     this.#connect = options.connect;
+    this.#appendGate = new AppendGate(
+      storage.notifier,
+      (client, sequence) => storage.archive.recordPosition(client, sequence) !== undefined,
+    );
     this.#shared = new SharedEffects(storage, this);
     this.#updates = new HeldUpdates({
       ...storage,
@@ -365,15 +372,20 @@ export class Writer implements WriterRole, UploadWriter, Service {
     this.push({ type: "submit", ticket, segment });
   }
 
-  async appendOnce(wire: Uint8Array): Promise<Result<AppendedRecord>> {
+  async appendOnce(wire: Uint8Array, wait: Wait): Promise<Result<AppendedRecord>> {
     const { network, feed } = this.#storage;
     const parsed = readAppend(wire, network.group, this.#verifier);
     if (!parsed.ok) return parsed;
-    const appended = await this.append(segmentOf(messageKinds.append, [wire]));
+    const { record } = parsed.value;
+    const unsupported = unsupportedAppend(record, this.state);
+    if (unsupported !== undefined) return { ok: false, error: unsupported };
+    const appended = await this.#appendGate.pass(record, wait, () =>
+      this.append(segmentOf(messageKinds.append, [wire])),
+    );
     if (!appended.ok) return appended;
-    const { client, sequence } = parsed.value.record;
-    const known = await feed.recordAt(client, sequence);
-    return ok(known ?? { ...appended.value, record: undefined });
+    const known = await feed.recordAt(record.client, record.sequence);
+    const position = known ?? { ...appended.value, record: undefined };
+    return ok(hasRule("chainedAppends", this.state) ? { ...position, mayChain: true } : position);
   }
 
   async append(segment: Segment): Promise<Result<{ index: number; count: number }>> {
