@@ -3,6 +3,7 @@
  *
  * - Record log (`record-log.ts`): append-only segments with checksums. It backs the write-ahead log and the blob packs.
  * - State store (`state-store.ts`): LMDB with checksums. `state-thread.ts` commits large batches in a worker thread.
+ *   Keys that are hashes are in sorted runs (`runs/run-format.ts`), which each commit merges a little (`state-commit.ts`).
  * - Blob store (`blob-store.ts`): small blobs are packed (`pack-compaction.ts`). Large ones (`large-blobs.ts`) are
  *   whole files, or recipes: deltas against an earlier version (`recipe.ts`). `blob-index.ts` locates both kinds.
  *   After a crash, `large-journal.ts` names the large blobs that the index may lack.
@@ -15,4 +16,5 @@ export { type FileBlobStore, flattenBlobStore, openBlobStore } from "./blob-stor
 export { openRecordLog } from "./record-log.ts";
 export { openS3Bucket } from "./s3-bucket.ts";
 export type { S3Credentials } from "./s3-requests.ts";
+export type { StateStoreOptions } from "./state-commit.ts";
 export { type LmdbStateStore, openStateStore } from "./state-store.ts";

@@ -1,6 +1,6 @@
 import { type Digest, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
-import type { BlobStore, StateStore } from "../ports/index.ts";
+import type { BlobStore, Position, StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { type BlobLocation, packedType, packName } from "./blob-location.ts";
 import type { ColdFiles } from "./cold-files.ts";
@@ -11,6 +11,19 @@ import type { FileRecordLog } from "./record-log.ts";
 const earlySealDivisor = 16;
 /** Blobs that are moved between two syncs. */
 const moveBatchSize = 64;
+/** Live blobs that one scan of the index collects, unless a single segment has more. */
+const collectedMax = 131_072;
+
+/** The number and the bytes of the live blobs of a segment. */
+interface Usage {
+  count: number;
+  bytes: number;
+}
+
+interface SparseSegment {
+  readonly segment: number;
+  readonly bytes: number;
+}
 
 type Store = Pick<BlobStore, "has" | "size" | "readMany"> & {
   readonly cold: ColdFiles | undefined;
@@ -38,19 +51,30 @@ export class PackCompaction {
   /** Returns the number of bytes that it freed. */
   async run(): Promise<number> {
     let freed = 0;
-    await this.#sealSparse();
-    for (const { segment, bytes, live } of await this.#findSparse()) {
-      await this.#move(live);
-      await this.#state.flushed();
-      const mark = this.#state.get(packedUntil);
-      const isBeforeMark = mark !== undefined && readBigEndian(mark.subarray(0, 4)) > segment;
-      // A damaged blob cannot be moved. Its segment stays until a read notices the damage.
-      if (!isBeforeMark || live.some((digest) => this.#segmentOf(digest) === segment)) continue;
-      this.#store.cold?.scheduleDeletion(packName(segment));
-      await this.#packs.empty(segment);
-      freed += bytes - live.reduce((sum, digest) => sum + (this.#store.size(digest) ?? 0), 0);
+    const { end } = this.#packs;
+    const usage = await this.#measure(end);
+    await this.#sealSparse(usage, end);
+    const sparse = (await this.#packs.sealed()).filter(
+      ({ segment, bytes }) => bytes > 0 && (usage.get(segment)?.bytes ?? bytes) < bytes / 2,
+    );
+    for (const group of inGroups(sparse, usage)) {
+      const live = await this.#collect(group);
+      for (const one of group) freed += await this.#compact(one, live.get(one.segment) ?? []);
     }
     return freed;
+  }
+
+  /** Returns the number of bytes that it freed. */
+  async #compact({ segment, bytes }: SparseSegment, live: readonly Digest[]): Promise<number> {
+    await this.#move(live);
+    await this.#state.flushed();
+    const mark = this.#state.get(packedUntil);
+    const isBeforeMark = mark !== undefined && readBigEndian(mark.subarray(0, 4)) > segment;
+    // A damaged blob cannot be moved. Its segment stays until a read notices the damage.
+    if (!isBeforeMark || live.some((digest) => this.#segmentOf(digest) === segment)) return 0;
+    this.#store.cold?.scheduleDeletion(packName(segment));
+    await this.#packs.empty(segment);
+    return bytes - live.reduce((sum, digest) => sum + (this.#store.size(digest) ?? 0), 0);
   }
 
   #segmentOf(digest: Digest): number | undefined {
@@ -58,37 +82,39 @@ export class PackCompaction {
     return location?.kind === "packed" ? location.position.segment : undefined;
   }
 
+  /** Measures the segments up to that of `end`. */
+  async #measure(end: Position): Promise<ReadonlyMap<number, Usage>> {
+    const usage = new Map<number, Usage>();
+    for (let i = 0; i <= end.segment; i++) usage.set(i, { count: 0, bytes: 0 });
+    for await (const [, location] of this.#index.entries()) {
+      const used = location.kind === "packed" ? usage.get(location.position.segment) : undefined;
+      if (used === undefined) continue;
+      used.count++;
+      used.bytes += location.size;
+    }
+    return usage;
+  }
+
   /** Seals the current segment if it is large and mostly unused, so that it can be compacted too. */
-  async #sealSparse(): Promise<void> {
-    const { segment, offset } = this.#packs.end;
+  async #sealSparse(
+    usage: ReadonlyMap<number, Usage>,
+    { segment, offset }: Position,
+  ): Promise<void> {
+    if (segment !== this.#packs.end.segment) return;
     if (offset < this.#packs.segmentBytes / earlySealDivisor) return;
-    let live = 0;
-    for await (const [, location] of this.#index.entries())
-      if (location.kind === "packed" && location.position.segment === segment)
-        live += location.size;
-    if (live >= offset / 2) return;
+    if ((usage.get(segment)?.bytes ?? 0) >= offset / 2) return;
     await this.#packs.seal();
     const mark = packEndMark(this.#packs);
     await this.#packs.sync();
     this.#index.set([], mark);
   }
 
-  /** Returns the sealed segments that are less than half live, with their live blobs. */
-  async #findSparse(): Promise<
-    readonly { readonly segment: number; readonly bytes: number; readonly live: Digest[] }[]
-  > {
-    const sealed = await this.#packs.sealed();
-    const segments = sealed.map(({ segment, bytes }) => ({ segment, bytes, live: [] as Digest[] }));
-    const liveBytes = sealed.map(() => 0);
-    for await (const [digest, location] of this.#index.entries()) {
-      if (location.kind !== "packed") continue;
-      const { segment } = location.position;
-      segments[segment]?.live.push(digest);
-      liveBytes[segment] = (liveBytes[segment] ?? 0) + location.size;
-    }
-    return segments.filter(
-      ({ segment, bytes }) => bytes > 0 && (liveBytes[segment] ?? 0) < bytes / 2,
-    );
+  /** Returns the live blobs of sealed segments. */
+  async #collect(group: readonly SparseSegment[]): Promise<ReadonlyMap<number, Digest[]>> {
+    const live = new Map(group.map(({ segment }) => [segment, [] as Digest[]]));
+    for await (const [digest, location] of this.#index.entries())
+      if (location.kind === "packed") live.get(location.position.segment)?.push(digest);
+    return live;
   }
 
   /** Copies small blobs to the end of the packs. */
@@ -112,4 +138,22 @@ export class PackCompaction {
       );
     }
   }
+}
+
+/** Groups segments so that the live blobs of a group fit in memory. */
+function* inGroups(
+  segments: readonly SparseSegment[],
+  usage: ReadonlyMap<number, Usage>,
+): Generator<readonly SparseSegment[]> {
+  let [group, total]: [SparseSegment[], number] = [[], 0];
+  for (const one of segments) {
+    const count = usage.get(one.segment)?.count ?? 0;
+    if (group.length > 0 && total + count > collectedMax) {
+      yield group;
+      [group, total] = [[], 0];
+    }
+    group.push(one);
+    total += count;
+  }
+  if (group.length > 0) yield group;
 }

@@ -1,8 +1,11 @@
 import { crc32 } from "node:zlib";
-import { open, type RootDatabase } from "lmdb";
+import { open, type RootDatabase, type Transaction } from "lmdb";
+import { rebuildWarning, StorageError } from "../ports/index.ts";
+import { type Manifest, manifestId, type Pages } from "./runs/run-format.ts";
+import type { KeyRange } from "./runs/run-reader.ts";
 
-/** An LMDB database. Each stored value begins with a checksum. */
-export type StateDatabase = RootDatabase<Buffer, string>;
+/** A text key is that of a direct entry. A number is the id of a page of a run; numbers sort before all texts. */
+type DatabaseKey = string | number;
 
 /** A message with entries for the worker thread that writes them. */
 export interface EntryBatch {
@@ -13,40 +16,82 @@ export interface EntryBatch {
   readonly bytes: Uint8Array;
 }
 
-/** Opens the database in a directory, or creates it. */
-export function openDatabase(directory: string): StateDatabase {
-  return open<Buffer, string>({
-    path: directory,
-    encoding: "binary",
-    compression: false,
-    noSubdir: false,
-  });
+/** Selects a snapshot to read from. By default, a read sees the running write transaction or the newest commit. */
+export interface ReadOptions {
+  readonly transaction?: Transaction;
 }
 
 const checksumBytes = 4;
 
 /** CRC-32 of key and value. It protects against bit rot, not against forgery. */
-function entryChecksum(key: string, value: Uint8Array): number {
-  return crc32(value, crc32(key));
+function entryChecksum(key: DatabaseKey, value: Uint8Array): number {
+  return crc32(value, typeof key === "string" ? crc32(key) : key >>> 0);
 }
 
-/** Writes an entry, or removes it if the value is `undefined`. Call it within a transaction. */
-export function putEntry(
-  database: StateDatabase,
-  key: string,
-  value: Uint8Array | undefined,
-): void {
-  if (value === undefined) return void database.remove(key);
-  const bytes = Buffer.allocUnsafe(checksumBytes + value.length);
-  bytes.writeUInt32BE(entryChecksum(key, value), 0);
-  bytes.set(value, checksumBytes);
-  void database.put(key, bytes);
-}
+/** An LMDB database in which each value begins with a checksum. Reads throw STORAGE_STATE_CORRUPT. */
+export class StateDatabase {
+  readonly lmdb: RootDatabase<Buffer, DatabaseKey>;
+  readonly #directory: string;
 
-/** Returns the value of a stored entry; `undefined` if its checksum is wrong. */
-export function checkedValue(key: string, stored: Buffer): Buffer | undefined {
-  const value = stored.subarray(checksumBytes);
-  const isValid =
-    stored.length >= checksumBytes && stored.readUInt32BE(0) === entryChecksum(key, value);
-  return isValid ? value : undefined;
+  /** Opens the database in a directory, or creates it. */
+  constructor(directory: string) {
+    this.#directory = directory;
+    this.lmdb = open({ path: directory, encoding: "binary", compression: false, noSubdir: false });
+  }
+
+  get(key: DatabaseKey, options?: ReadOptions): Buffer | undefined {
+    const stored = this.lmdb.get(key, options);
+    return stored === undefined ? undefined : this.#verify(key, stored);
+  }
+
+  /** Writes an entry, or removes it if the value is `undefined`. Call it within a transaction. */
+  put(key: DatabaseKey, value: Uint8Array | undefined): void {
+    if (value === undefined) return void this.lmdb.remove(key);
+    const bytes = Buffer.allocUnsafe(checksumBytes + value.length);
+    bytes.writeUInt32BE(entryChecksum(key, value), 0);
+    bytes.set(value, checksumBytes);
+    void this.lmdb.put(key, bytes);
+  }
+
+  /** Yields the direct entries of a range. */
+  *range(
+    { start, end, reverse = false }: KeyRange,
+    options?: ReadOptions,
+  ): Generator<readonly [string, Uint8Array]> {
+    // In reverse, LMDB begins at `end` itself, which is not part of the range.
+    const from = reverse ? { start: end, reverse } : { start };
+    for (const { key, value } of this.lmdb.getRange({ ...from, ...options })) {
+      if (reverse ? key === end : typeof key === "number") continue;
+      if (typeof key !== "string" || key >= end || key < start) return;
+      yield [key, this.#verify(key, value)];
+    }
+  }
+
+  /** Returns the manifest of the runs; `undefined` if the store has only direct entries. */
+  manifest(options?: ReadOptions): Manifest | undefined {
+    const page = this.get(manifestId, options);
+    return page && (JSON.parse(page.toString()) as Manifest);
+  }
+
+  pages(options?: ReadOptions): Pages {
+    return {
+      read: (id) => this.get(id, options) ?? this.#fail(id),
+      put: (id, bytes) => this.put(id, bytes),
+      remove: (id) => this.put(id, undefined),
+    };
+  }
+
+  #verify(key: DatabaseKey, stored: Buffer): Buffer {
+    const value = stored.subarray(checksumBytes);
+    const isValid =
+      stored.length >= checksumBytes && stored.readUInt32BE(0) === entryChecksum(key, value);
+    return isValid ? value : this.#fail(key);
+  }
+
+  #fail(key: DatabaseKey): never {
+    throw new StorageError(
+      "STORAGE_STATE_CORRUPT",
+      `the state store ${this.#directory} is damaged at key ${key}; move the directory away, and the host will rebuild it; ${rebuildWarning}`,
+    );
+  }
 }

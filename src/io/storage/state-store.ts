@@ -2,13 +2,14 @@ import { mkdir } from "node:fs/promises";
 import { Overlay } from "../../core/base/index.ts";
 import {
   type FrozenState,
-  rebuildWarning,
   type StateStore,
   type StateValue,
   StorageError,
 } from "../ports/index.ts";
-import { checkedValue, openDatabase, putEntry, type StateDatabase } from "./state-database.ts";
+import { commitEntries, dissolveRuns, type StateStoreOptions } from "./state-commit.ts";
+import { StateDatabase } from "./state-database.ts";
 import { WritingThread } from "./state-thread.ts";
+import { StoredEntries } from "./stored-entries.ts";
 
 type Entries = Overlay<StateValue>;
 
@@ -21,10 +22,13 @@ function* resolveEntries(entries: Entries): Iterable<readonly [string, Uint8Arra
 }
 
 /** Opens the state store in a directory, or creates it. Throws STORAGE_STATE_CORRUPT. */
-export async function openStateStore(directory: string): Promise<LmdbStateStore> {
+export async function openStateStore(
+  directory: string,
+  options: StateStoreOptions = {},
+): Promise<LmdbStateStore> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   try {
-    return new LmdbStateStore(directory, openDatabase(directory));
+    return new LmdbStateStore(directory, new StateDatabase(directory), options);
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
     throw new StorageError(
@@ -51,11 +55,14 @@ const commitDelayMs = 1000;
 /**
  * A state store in LMDB. Written entries are visible immediately, and reach LMDB up to a second later, many in one
  * transaction: a transaction costs more than most writes, and after a crash the write-ahead log restores the state. A
- * worker thread runs the commits that would block the event loop. Uncommitted entries are read from memory.
+ * worker thread runs the commits that would block the event loop. Uncommitted entries are read from memory. Keys that
+ * are hashes go to sorted runs (`docs/decisions/64-sorted-runs.md`).
  */
 export class LmdbStateStore implements StateStore {
   readonly #directory: string;
   readonly #database: StateDatabase;
+  readonly #options: StateStoreOptions;
+  readonly #stored: StoredEntries;
   readonly #writer: WritingThread;
   /**
    * Entries for the next transaction. Bound: `inlineMax` (4096) entries or one second; while the worker thread commits,
@@ -70,17 +77,18 @@ export class LmdbStateStore implements StateStore {
   /** Consecutive commits that had more than `burst.entries` entries. */
   #burstLength = 0;
 
-  constructor(directory: string, database: StateDatabase) {
+  constructor(directory: string, database: StateDatabase, options: StateStoreOptions) {
     this.#directory = directory;
     this.#database = database;
-    this.#writer = new WritingThread(directory);
+    this.#writer = new WritingThread(directory, options);
+    this.#options = options;
+    this.#stored = new StoredEntries(database);
   }
 
   get(key: string): Uint8Array | undefined {
     const layer = this.#pending.layerWith(key) ?? this.#committing.layerWith(key);
     if (layer !== undefined) return resolveValue(layer.get(key));
-    const stored = this.#database.get(key);
-    return stored === undefined ? undefined : this.#verify(key, stored);
+    return this.#stored.get(key);
   }
 
   write(...parts: readonly Iterable<readonly [string, StateValue]>[]): void {
@@ -121,10 +129,8 @@ export class LmdbStateStore implements StateStore {
 
   #commitInline(): void {
     try {
-      this.#database.transactionSync(() => {
-        for (const [key, value] of resolveEntries(this.#pending))
-          putEntry(this.#database, key, value);
-      });
+      commitEntries(this.#database, resolveEntries(this.#pending), this.#options);
+      this.#stored.refresh();
       this.#pending.clear();
     } catch (error) {
       throw this.#recordFailure(error);
@@ -139,7 +145,8 @@ export class LmdbStateStore implements StateStore {
       .then(
         () => {
           // Otherwise the main thread would keep reading the state from before the commit.
-          this.#database.resetReadTxn();
+          this.#database.lmdb.resetReadTxn();
+          this.#stored.refresh();
           this.#committing = new Overlay();
         },
         (error) => void this.#recordFailure(error),
@@ -152,8 +159,11 @@ export class LmdbStateStore implements StateStore {
 
   #recordFailure(error: unknown): StorageError {
     const reason = error instanceof Error ? error.message : String(error);
+    // A merge of runs reads, and may find damage. An error from the worker thread keeps its code, but not its class.
+    const isDamage =
+      error instanceof Error && "code" in error && error.code === "STORAGE_STATE_CORRUPT";
     this.#failure = new StorageError(
-      "STORAGE_WRITE_FAILED",
+      isDamage ? "STORAGE_STATE_CORRUPT" : "STORAGE_WRITE_FAILED",
       `cannot write ${this.#directory}: ${reason}`,
       { cause: error },
     );
@@ -178,7 +188,7 @@ export class LmdbStateStore implements StateStore {
   }
 
   keys({ start, end }: { readonly start: string; readonly end: string }): readonly string[] {
-    const keys = new Set(this.#database.getKeys({ start, end }));
+    const keys = new Set(this.#stored.keys({ start, end }));
     for (const [key, value] of this.#uncommitted({ start, end }))
       if (resolveValue(value) === undefined) keys.delete(key);
       else keys.add(key);
@@ -196,7 +206,7 @@ export class LmdbStateStore implements StateStore {
     const sign = range.reverse === true ? -1 : 1;
     const uncommitted = this.#uncommitted(range).sort(([a], [b]) => (a < b ? -sign : sign));
     let next = 0;
-    for (const entry of this.#stored(range)) {
+    for (const entry of this.#stored.range(range)) {
       const [key] = entry;
       for (; next < uncommitted.length; next++) {
         const candidate = uncommitted[next];
@@ -216,39 +226,26 @@ export class LmdbStateStore implements StateStore {
     return [...entries];
   }
 
-  *#stored(range: {
-    readonly start: string;
-    readonly end: string;
-    readonly reverse?: boolean;
-  }): Iterable<readonly [string, Uint8Array]> {
-    const { start, end, reverse = false } = range;
-    // In reverse, LMDB begins at `end` itself, which is not part of the range.
-    for (const { key, value } of this.#database.getRange(
-      reverse ? { start: end, reverse } : { start },
-    )) {
-      if (key >= end && reverse) continue;
-      if (key >= end || key < start) return;
-      yield [key, this.#verify(key, value)];
-    }
-  }
-
   async flushed(): Promise<void> {
     await this.#allCommitted();
-    await this.#database.flushed;
+    await this.#database.lmdb.flushed;
   }
 
   async frozen(): Promise<FrozenState> {
     await this.#allCommitted();
-    const transaction = this.#database.useReadTransaction();
-    const database = this.#database;
-    const verify = (key: string, value: Buffer): Uint8Array => this.#verify(key, value);
-    return {
-      *range({ start, end }) {
-        for (const { key, value } of database.getRange({ start, end, transaction }))
-          yield [key, verify(key, value)];
-      },
-      close: () => transaction.done(),
-    };
+    return this.#stored.freeze();
+  }
+
+  /** Converts the store to data format 2, which has no sorted runs. Nothing else may use it in the meantime. */
+  async dissolveRuns(): Promise<void> {
+    await this.#allCommitted();
+    try {
+      dissolveRuns(this.#database);
+    } catch (error) {
+      throw this.#recordFailure(error);
+    }
+    this.#stored.refresh();
+    await this.flushed();
   }
 
   /** Resolves once everything written so far is committed to LMDB. Throws the failure if there was one. */
@@ -266,16 +263,7 @@ export class LmdbStateStore implements StateStore {
     } finally {
       clearTimeout(this.#timer);
       await this.#writer.end();
-      await this.#database.close();
+      await this.#database.lmdb.close();
     }
-  }
-
-  #verify(key: string, stored: Buffer): Uint8Array {
-    const value = checkedValue(key, stored);
-    if (value !== undefined) return value;
-    throw new StorageError(
-      "STORAGE_STATE_CORRUPT",
-      `the state store ${this.#directory} is damaged at key ${key}; move the directory away, and the host will rebuild it; ${rebuildWarning}`,
-    );
   }
 }

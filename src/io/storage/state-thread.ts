@@ -1,6 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
 import { CodedError } from "../../core/base/index.ts";
+import type { StateStoreOptions } from "./state-commit.ts";
 import type { EntryBatch } from "./state-database.ts";
 
 type Entry = readonly [string, Uint8Array | undefined];
@@ -11,19 +12,19 @@ const entriesPerMessage = 1024;
  * Idle time before the thread exits, milliseconds. Large commits often come in series, and starting a thread takes
  * longer than one commit.
  */
-const defaultIdleMs = 5000;
+const idleMs = 5000;
 
 /** A worker thread that writes many entries in one transaction. It exits after it has been idle for a while. */
 export class WritingThread {
   readonly #directory: string;
-  readonly #idleMs: number;
+  readonly #options: StateStoreOptions;
   #thread: Worker | undefined;
   #idleTimer: NodeJS.Timeout | undefined;
   #ended: Promise<void> = Promise.resolve();
 
-  constructor(directory: string, idleMs: number = defaultIdleMs) {
+  constructor(directory: string, options: StateStoreOptions) {
     this.#directory = directory;
-    this.#idleMs = idleMs;
+    this.#options = options;
   }
 
   /** Writes entries in one transaction, and resolves when they are durable. Await it before the next call. */
@@ -42,13 +43,13 @@ export class WritingThread {
       await thread.terminate();
       throw error;
     }
-    this.#idleTimer = setTimeout(() => void this.end(), this.#idleMs).unref();
+    this.#idleTimer = setTimeout(() => void this.end(), idleMs).unref();
     thread.unref();
   }
 
   #start(): Worker {
     const thread = new Worker(new URL("./state-writer.js", import.meta.url), {
-      workerData: this.#directory,
+      workerData: { directory: this.#directory, options: this.#options },
       execArgv: [],
       // Nearly everything that it allocates either lives until the commit or dies immediately.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },

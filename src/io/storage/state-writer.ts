@@ -1,33 +1,38 @@
 import { parentPort, workerData } from "node:worker_threads";
-import { type EntryBatch, openDatabase, putEntry } from "./state-database.ts";
+import type { RunEntry } from "./runs/sorted-table.ts";
+import { commitEntries, type StateStoreOptions } from "./state-commit.ts";
+import { type EntryBatch, StateDatabase } from "./state-database.ts";
+
+const { directory, options } = workerData as { directory: string; options: StateStoreOptions };
 
 /**
  * Main module of the worker thread. It collects the entries of all messages. After `"write"` it writes them in one
  * transaction, and replies once that is durable. An error ends the thread.
  */
-const database = openDatabase(String(workerData));
+const database = new StateDatabase(directory);
 /** Bound: the messages of one transaction; emptied after its commit. */
 let batches: readonly EntryBatch[] = [];
 
 parentPort?.on("message", (message: EntryBatch | "write" | "end") => {
   if (message === "write") void write();
-  else if (message === "end") void database.close().then(() => parentPort?.close());
+  else if (message === "end") void database.lmdb.close().then(() => parentPort?.close());
   else batches = [...batches, message];
 });
 
-async function write(): Promise<void> {
-  database.transactionSync(() => {
-    for (const { keys, sizes, bytes } of batches) {
-      let from = 0;
-      keys.forEach((key, index) => {
-        const size = sizes[index];
-        const end = from + (size ?? 0);
-        putEntry(database, key, size === undefined ? undefined : bytes.subarray(from, end));
-        from = end;
-      });
+function* received(): Generator<RunEntry> {
+  for (const { keys, sizes, bytes } of batches) {
+    let from = 0;
+    for (const [index, key] of keys.entries()) {
+      const size = sizes[index];
+      yield [key, size === undefined ? undefined : bytes.subarray(from, from + size)];
+      from += size ?? 0;
     }
-  });
+  }
+}
+
+async function write(): Promise<void> {
+  commitEntries(database, received(), options);
   batches = [];
-  await database.flushed;
+  await database.lmdb.flushed;
   parentPort?.postMessage("written");
 }

@@ -32,6 +32,7 @@ const migrations: readonly ((directory: string) => Promise<void>)[] = [
   // Blobs may be recipes (deltas) from now on. Existing files stay as they are.
   async () => undefined,
   // The blob store moves its large files into shards when it opens. By then the format file keeps earlier releases out.
+  // The state store writes new entries to sorted runs, and keeps reading the existing ones.
   async () => undefined,
 ];
 
@@ -76,6 +77,7 @@ export async function downgradeData(directory: string): Promise<number> {
     const state = await openStateStore(join(directory, "state"));
     try {
       await flattenBlobStore(join(directory, "blobs"), state);
+      await state.dissolveRuns();
     } finally {
       await state.close();
     }

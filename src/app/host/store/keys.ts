@@ -1,7 +1,13 @@
-import { padded } from "../../../core/mirror/index.ts";
+import { keySpaces, padded } from "../../../core/mirror/index.ts";
 
 /** First letters of the keys that index the write-ahead log. Those of the replicated state are in `keySpaces`. */
 export const logSpaces = { batch: "c", certificate: "v", round: "r" } as const;
+
+/** The key spaces that get a key per file, and whose keys are hashes. `b` and `f` are those of the blob store. */
+export const hashedSpaces: readonly string[] = [
+  ...["b", "f"],
+  ...[keySpaces.node, keySpaces.history, keySpaces.lastChange, keySpaces.file],
+];
 
 /** State-store keys that are local to this host: the index of the write-ahead log, and metadata. */
 export const logKeys = {

@@ -13,9 +13,11 @@ import {
   openBlobStore,
   openRecordLog,
   openStateStore,
+  type StateStoreOptions,
 } from "../../../io/storage/index.ts";
 import { EpochTrail, trailDirectoryName } from "./epochs/epoch-trail.ts";
 import { durableEnd, failedMarker, HostStore, type StoreResources } from "./host-store.ts";
+import { hashedSpaces } from "./keys.ts";
 import { copiesDirectoryName } from "./log/certificate-copies.ts";
 
 /** The operations that open and remove the parts of a data directory. Tests and the simulation replace them. */
@@ -23,7 +25,7 @@ export interface StorageBackend {
   /** Directory of the host's keys, and of records that must outlive the data. Default: the data directory. */
   readonly keysDirectory?: string;
   readonly files: FileSystem;
-  readonly openState: (directory: string) => Promise<StateStore>;
+  readonly openState: (directory: string, options?: StateStoreOptions) => Promise<StateStore>;
   readonly openBlobs: (directory: string, state: StateStore) => Promise<BlobStore>;
   readonly removeAll: (path: string) => Promise<void>;
 }
@@ -88,7 +90,7 @@ async function open(
   if (!hasLog)
     for (const name of [trailDirectoryName, copiesDirectoryName, "state"])
       await backend.removeAll(join(directory, name));
-  const state = await backend.openState(stateDirectory);
+  const state = await backend.openState(stateDirectory, { hashedSpaces });
   const opened: { close(): Promise<void> }[] = [state];
   try {
     const trail = new EpochTrail(files, directory);

@@ -1,0 +1,177 @@
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, describe, type TestContext, test } from "node:test";
+import { Prng } from "../../../src/core/base/index.ts";
+import { type LmdbStateStore, openStateStore } from "../../../src/io/storage/index.ts";
+import { StateDatabase } from "../../../src/io/storage/state-database.ts";
+
+const layout = {
+  directEntriesMax: 40,
+  pageBytes: 256,
+  sectionBytes: 1024,
+  smallBytes: 512,
+  fanIn: 3,
+};
+const hex = (n: number): string => createHash("sha256").update(`${n}`).digest("hex").slice(0, 24);
+const texts = (entries: Iterable<readonly [string, Uint8Array]>): string[][] =>
+  Array.from(entries, ([key, value]) => [key, Buffer.from(value).toString()]);
+const all = { start: "a", end: "z" };
+
+describe("a state store with sorted runs", () => {
+  let directory: string;
+  let store: LmdbStateStore;
+  const open = (): Promise<LmdbStateStore> =>
+    openStateStore(directory, { hashedSpaces: ["b", "p"], layout });
+
+  beforeEach(async () => {
+    directory = await mkdtemp(join(tmpdir(), "smalti-runs-"));
+    store = await open();
+  });
+  afterEach(async () => {
+    await store.close();
+    await rm(directory, { recursive: true, force: true });
+  });
+
+  /** Commits `count` keys from number `first` on. */
+  function commit(first: number, count: number, value: Uint8Array | undefined): Promise<void> {
+    store.write(Array.from({ length: count }, (_, i) => [`b/${hex(first + i)}`, value]));
+    return store.flushed();
+  }
+
+  /** Runs `work` on the database of the closed store, and opens the store again. */
+  async function onDisk<T>(work: (database: StateDatabase) => T): Promise<T> {
+    await store.close();
+    const database = new StateDatabase(directory);
+    const result = work(database);
+    await database.lmdb.close();
+    store = await open();
+    return result;
+  }
+  const pageIds = ({ lmdb }: StateDatabase): number[] =>
+    [...lmdb.getKeys()].filter((key) => typeof key === "number");
+
+  const countReads = (t: TestContext): (() => number) => {
+    const { mock } = t.mock.method(StateDatabase.prototype, "get");
+    return () => mock.calls.filter(({ arguments: [key] }) => typeof key === "number").length;
+  };
+
+  test("behaves like a map through merges, snapshots and reopenings", async () => {
+    const random = new Prng(Number(process.env["SMALTI_SEED"] ?? 1));
+    const model = new Map<string, string>();
+    const anyKey = (): string =>
+      `${"bcp".charAt(random.below(3))}/${hex(random.below(150))}/${"1é3".charAt(random.below(3))}`;
+    const expected = ({ start, end }: typeof all): string[][] =>
+      [...model].filter(([key]) => key >= start && key < end).sort(([a], [b]) => (a < b ? -1 : 1));
+    const change = (removalsIn10: number): [string, Uint8Array | undefined] => {
+      const key = anyKey();
+      const value = `${random.next()}`.repeat(random.below(9) === 0 ? 40 : random.below(2));
+      if (random.below(10) < removalsIn10) model.delete(key);
+      else model.set(key, value);
+      return [key, model.has(key) ? Buffer.from(value) : undefined];
+    };
+    const compare = (): void => {
+      const prefix = anyKey().slice(0, -1);
+      for (const range of [
+        { start: anyKey(), end: anyKey() },
+        { start: prefix, end: `${prefix}é` },
+      ]) {
+        assert.deepEqual(texts(store.range(range)), expected(range));
+        assert.deepEqual(
+          texts(store.range({ ...range, reverse: true })),
+          expected(range).reverse(),
+        );
+        assert.deepEqual(
+          store.keys(range),
+          expected(range).map(([key]) => key),
+        );
+      }
+      for (const key of Array.from({ length: 30 }, anyKey))
+        assert.equal(store.get(key)?.toString(), model.get(key));
+    };
+    for (let round = 0; round < 6; round++) {
+      const [frozen, then] = [await store.frozen(), expected(all)];
+      const begun = store.range(all)[Symbol.iterator]();
+      const head = begun.next();
+      for (let step = 0; step < 15; step++) {
+        const length = 1 + random.below(2 ** random.below(9));
+        store.write(Array.from({ length }, () => change(round % 4 === 3 ? 9 : 1)));
+        await store.flushed();
+        compare();
+      }
+      assert.deepEqual(texts(frozen.range(all)), then);
+      const rest = texts({ [Symbol.iterator]: () => begun });
+      assert.deepEqual(head.done === true ? [] : [...texts([head.value]), ...rest], then);
+      frozen.close();
+      if (round % 3 === 2) await onDisk(() => undefined);
+    }
+    assert.ok((await onDisk(pageIds)).length > 20);
+    await store.dissolveRuns();
+    assert.deepEqual(await onDisk(pageIds), []);
+    assert.deepEqual(texts(store.range({ ...all, reverse: true })), expected(all).reverse());
+  });
+
+  test("rewrites an entry once per tier, and reads about one page to find it", async (t) => {
+    const value = new Uint8Array(8);
+    // These commits fill four tiers.
+    for (let i = 0; i < 81; i++) await commit(50 * i, 50, value);
+    const manifest = await onDisk((database) => database.manifest());
+    const [written = 0, live] = [manifest?.nextId, (await onDisk(pageIds)).length];
+    assert.ok(written < 6 * live, `${written} pages were written for ${live}`);
+    assert.ok((manifest?.spaces["b"]?.runs.length ?? 99) <= 12);
+    const reads = countReads(t);
+    await onDisk(() => undefined);
+    assert.equal(reads(), 0, "a start reads no run");
+    const lookUp = (first: number): number => {
+      const before = reads();
+      for (let i = first; i < first + 4000; i += 4)
+        assert.equal(store.get(`b/${hex(i)}`)?.length, first === 0 ? 8 : undefined);
+      return reads() - before;
+    };
+    // The first lookups fill the cache of sections.
+    lookUp(0);
+    assert.ok(lookUp(0) < 1100);
+    assert.ok(lookUp(9000) < 150);
+    const before = reads();
+    for (let i = 9000; i < 9100; i++)
+      assert.deepEqual(store.keys({ start: `b/${hex(i)}/`, end: `b/${hex(i)}0` }), []);
+    assert.ok(reads() - before < 30, "the filters also answer for the range of one digest");
+  });
+
+  test("frees the pages of removed entries, also in commits to other keys", async () => {
+    for (let i = 0; i < 4; i++) await commit(200 * i, 200, new Uint8Array(8));
+    await commit(0, 800, undefined);
+    for (let i = 0; i < 40; i++) {
+      store.write([["other", Uint8Array.of(i)]]);
+      await store.flushed();
+    }
+    assert.deepEqual(await onDisk(pageIds), [0], "only the manifest is left");
+  });
+
+  test("stays readable while the worker thread replaces its runs", async () => {
+    const key = `b/${hex(0)}`;
+    await commit(0, 50, Uint8Array.of(1));
+    assert.equal(store.get(key)?.[0], 1);
+    const committing = commit(50, 5000, Uint8Array.of(2));
+    let isDone = false;
+    const done = committing.finally(() => {
+      isDone = true;
+    });
+    while (!isDone) {
+      assert.equal(store.get(key)?.[0], 1);
+      await new Promise((resolve) => setTimeout(resolve, 1));
+    }
+    await done;
+    assert.deepEqual([store.get(key)?.[0], store.get(`b/${hex(5049)}`)?.[0]], [1, 2]);
+  });
+
+  test("reports a missing page as damage, in a read and in a merge", async () => {
+    await commit(0, 50, new Uint8Array(8));
+    await onDisk((database) => database.lmdb.transactionSync(() => database.put(1, undefined)));
+    const isDamage = { code: "STORAGE_STATE_CORRUPT" };
+    assert.throws(() => texts(store.range(all)), isDamage);
+    await assert.rejects(commit(50, 5000, new Uint8Array(8)), isDamage);
+  });
+});
