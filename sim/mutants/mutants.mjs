@@ -1649,6 +1649,13 @@ export const mutants = [
   // ── serving and fetching ──
   {
     file: "app/host/gateway/files/bare-requests.js",
+    find: " && !this.#isReading; i++",
+    put: "; i++",
+    says: "a later response overtakes one whose body is being read",
+    test: "app/gateway/direct-files",
+  },
+  {
+    file: "app/host/gateway/files/bare-requests.js",
     find: "socket.read(0);",
     put: "",
     says: "a connection that is handed over loses its back-pressure",

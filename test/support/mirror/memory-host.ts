@@ -43,6 +43,12 @@ export class MemoryHost {
     this.#trees = applied.root;
   }
 
+  /** Like {@link host}, but it offers its nodes as a host that stores them does. */
+  get storingHost(): TreeHost {
+    const { host } = this;
+    return { ...host, archive: { ...host.archive, nodes: (root) => this.#nodes.get(root) } };
+  }
+
   get host(): TreeHost {
     const { directories } = this;
     return {
@@ -56,8 +62,8 @@ export class MemoryHost {
       },
       blobs: {
         has: (digest) => this.#contents.has(digest),
-        stream: (digest) => this.#stream(digest),
-        lend: (digest) => this.#stream(digest),
+        stream: (digest, start, end) => this.#stream(digest, { start, end }),
+        lend: (digest, range) => this.#stream(digest, range),
       },
       status: () => ({ moniker: "memory" }),
       refetchBlob: () => undefined,
@@ -65,8 +71,11 @@ export class MemoryHost {
     };
   }
 
-  async *#stream(digest: Digest): AsyncGenerator<Uint8Array> {
+  async *#stream(
+    digest: Digest,
+    { start, end }: { readonly start: number; readonly end: number },
+  ): AsyncGenerator<Uint8Array> {
     this.blobsRead++;
-    yield this.#contents.get(digest) ?? Buffer.alloc(0);
+    yield this.#contents.get(digest)?.subarray(start, end) ?? Buffer.alloc(0);
   }
 }

@@ -1,13 +1,15 @@
-import type { Server } from "node:http";
+import { type Server, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
 import type { FastifyInstance } from "fastify";
 import { limits } from "../../../../core/base/index.ts";
 import { keepAliveGraceMs } from "../limits/idle-connections.ts";
+import type { DirectResponse } from "./direct-files.ts";
+import { type PlainRequest, readPlainRequest } from "./plain-requests.ts";
 
-/** Cached responses that are ready to be written to a socket. */
-export interface CachedResponses {
-  /** Whether a request with these header fields (names and values alternating) may get a cached response. */
-  isCacheable(fields: readonly string[]): boolean;
+/** Responses that need no framework. */
+export interface FastResponses {
+  /** Begins the response for a file that is not cached, if that needs no framework. Never throws. */
+  directResponse(url: string, request: PlainRequest): DirectResponse | undefined;
   /** Returns the complete response to a GET on a keep-alive connection, if one is cached. Never throws. */
   rawResponse(url: string): Buffer | undefined;
 }
@@ -22,10 +24,10 @@ const plainGet =
 const firstRequestTimeoutMs = 1000;
 
 /**
- * The fast path: sends cached responses on the raw socket, at half their cost in Node's HTTP server. The first request
+ * The fast path: sends small files on the raw socket, at half their cost in Node's HTTP server. The first request
  * of another kind hands the connection to that server permanently (`docs/decisions/54-bare-requests.md`).
  */
-export function serveBareRequests(framework: FastifyInstance, cache: CachedResponses): void {
+export function serveBareRequests(framework: FastifyInstance, cache: FastResponses): void {
   const { server } = framework;
   const listeners = server.listeners("connection");
   const bare = new Set<Socket>();
@@ -45,28 +47,27 @@ export function serveBareRequests(framework: FastifyInstance, cache: CachedRespo
   });
 }
 
-/** Returns the status line and headers of a cached response, with the fields that Node would add to `headers`. */
-export function encodeResponseHead(
-  server: Server,
-  headers: readonly string[],
-  date: string,
-): Buffer {
-  const keepAlive = `timeout=${Math.floor(server.keepAliveTimeout / 1000)}`;
-  const fields = [...headers, "Date", date, "Connection", "keep-alive", "Keep-Alive", keepAlive];
-  const lines = fields.map((text, i) => (i % 2 === 0 ? `${text}: ` : `${text}\r\n`));
-  return Buffer.from(`HTTP/1.1 200 OK\r\n${lines.join("")}\r\n`, "latin1");
+/** Returns the status line and headers of a response, with the fields that Node would add to `headers`. */
+export function responseHead(server: Server, status: number, headers: readonly string[]): string {
+  let head = `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n`;
+  for (let i = 0; i < headers.length; i += 2) head += `${headers[i]}: ${headers[i + 1]}\r\n`;
+  const [date, timeoutS] = [
+    new Date(Date.now()).toUTCString(),
+    Math.floor(server.keepAliveTimeout / 1000),
+  ];
+  return `${head}Date: ${date}\r\nConnection: keep-alive\r\nKeep-Alive: timeout=${timeoutS}\r\n\r\n`;
 }
 
 interface ConnectionDeps {
   readonly server: Server;
-  readonly cache: CachedResponses;
+  readonly cache: FastResponses;
   /** The connections that Node's server does not own. Bound: `httpConnectionsMax` open connections. */
   readonly bare: Set<Socket>;
   readonly handOver: (socket: Socket) => void;
 }
 
 /**
- * A connection on which all requests so far had cached responses. It buffers no partial request, and one response at
+ * A connection on which all requests so far had fast responses. It buffers no partial request, and one response at
  * most.
  */
 class BareConnection {
@@ -74,11 +75,15 @@ class BareConnection {
   readonly #deps: ConnectionDeps;
   /** The header fields of the last request served, if any. A client nearly always sends the same ones again. */
   #fields: string | undefined;
+  /** What `#fields` says. */
+  #request: PlainRequest | undefined;
+  /** Set while the body of a response is read. Further requests then wait in the socket. */
+  #isReading = false;
 
   readonly #listeners = Object.entries({
     data: (chunk: Buffer) => this.#onData(chunk),
     timeout: () => this.#onTimeout(),
-    end: () => this.#socket.end(),
+    end: () => this.#isReading || this.#socket.end(),
     error: () => this.#socket.destroy(),
     close: () => this.#deps.bare.delete(this.#socket),
   });
@@ -97,36 +102,55 @@ class BareConnection {
   #onData(chunk: Buffer): void {
     const text = chunk.toString("latin1", 0, limits.httpHeaderBytesMax);
     let offset = 0;
-    for (let i = 0; i < limits.httpPipelinedMax && offset < text.length; i++) {
+    for (let i = 0; i < limits.httpPipelinedMax && offset < text.length && !this.#isReading; i++) {
       plainGet.lastIndex = offset;
-      const [request = "", url = "", fields = ""] = plainGet.exec(text) ?? [];
-      if (request === "" || !this.#respond(url, fields)) break;
-      offset += request.length;
+      const match = plainGet.exec(text);
+      if (match === null || !this.#respond(match)) break;
+      offset += match[0].length;
     }
-    if (offset < chunk.length) this.#handOver(chunk.subarray(offset));
+    if (offset === chunk.length) return;
+    if (this.#isReading) this.#socket.pause().unshift(chunk.subarray(offset));
+    else this.#handOver(chunk.subarray(offset));
   }
 
-  #respond(url: string, fields: string): boolean {
+  #respond([text, url = "", fields = ""]: RegExpExecArray): boolean {
     const { cache } = this.#deps;
     // Node's server handles backpressure from a client that does not read.
     if (this.#socket.writableLength > 0) return false;
-    const wire = cache.rawResponse(url);
-    if (wire === undefined || (fields !== this.#fields && !this.#isCacheable(fields))) return false;
+    const request = fields === this.#fields ? this.#request : readFields(fields);
+    if (request === undefined) return false;
+    const cached = request.isUnconditional ? cache.rawResponse(url) : undefined;
+    // A cache may keep the URL, and a substring would keep all the text that was read with it.
+    const response = cached ?? cache.directResponse(Buffer.from(url).toString(), request);
+    if (response === undefined) return false;
     if (this.#fields === undefined) this.#keepAlive();
-    this.#fields = fields;
-    this.#socket.write(wire);
+    [this.#fields, this.#request] = [fields, request];
+    if ("status" in response) this.#send(response, text);
+    else this.#socket.write(response);
     return true;
   }
 
-  #isCacheable(fields: string): boolean {
-    const pairs = [...fields.matchAll(/([^:]+): (.*)\r\n/g)].flatMap((line) => line.slice(1));
-    const staysOpen = !/^connection: (?!keep-alive\r)/im.test(fields);
-    return staysOpen && this.#deps.cache.isCacheable(pairs);
+  /** If the content cannot be read, the framework gets the request, and reports the error. */
+  #send({ status, headers, body }: DirectResponse, request: string): void {
+    const socket = this.#socket;
+    const head = responseHead(this.#deps.server, status, headers);
+    if (body === undefined) return void socket.write(head, "latin1");
+    this.#isReading = true;
+    const finish = (bytes: Buffer | undefined): void => {
+      this.#isReading = false;
+      if (socket.destroyed) return;
+      if (bytes !== undefined) socket.write(joined(head, bytes));
+      if (socket.readableEnded) return void socket.end();
+      socket.resume();
+      if (bytes === undefined) this.#handOver(Buffer.from(request, "latin1"));
+    };
+    body.then(finish, () => finish(undefined));
   }
 
   #onTimeout(): void {
     const [socket, { server }] = [this.#socket, this.#deps];
     if (this.#fields === undefined) return this.#handOver();
+    if (this.#isReading) return this.#keepAlive();
     if (socket.writableLength === 0 || socket.timeout === server.timeout)
       return void socket.destroy();
     // A slow client gets as much time as in Node's server, until it has read its response.
@@ -145,9 +169,26 @@ class BareConnection {
     for (const [event, listener] of this.#listeners) socket.off(event, listener);
     this.#deps.bare.delete(socket);
     socket.setTimeout(0);
+    // Node's server reads below the stream, so what waited there must reach it first.
+    const unserved = rest === undefined ? [] : [rest];
+    while (socket.readableLength > 0) unserved.push(socket.read() as Buffer);
     // Requests the next chunk now. The stream would otherwise do that later, and undo a pause by the server.
     socket.read(0);
     this.#deps.handOver(socket);
-    if (rest !== undefined) socket.unshift(rest);
+    if (unserved.length > 0) socket.unshift(Buffer.concat(unserved));
   }
+}
+
+function readFields(fields: string): PlainRequest | undefined {
+  if (/^connection: (?!keep-alive\r)/im.test(fields)) return undefined;
+  return readPlainRequest(
+    [...fields.matchAll(/([^:]+): (.*)\r\n/g)].flatMap((line) => line.slice(1)),
+  );
+}
+
+function joined(head: string, body: Buffer): Buffer {
+  const bytes = Buffer.allocUnsafe(head.length + body.length);
+  bytes.write(head, "latin1");
+  bytes.set(body, head.length);
+  return bytes;
 }

@@ -1,6 +1,5 @@
 import type { FastifyRequest } from "fastify";
 import { lookup } from "mrmime";
-import { fromHex, toBase64 } from "../../../../core/base/index.ts";
 import type { Leaf } from "../../../../core/mirror/index.ts";
 import { referenceTo } from "../references.ts";
 import { ociTree } from "./oci.ts";
@@ -31,7 +30,7 @@ export function urlPath(names: readonly string[]): string {
   return names.map((name) => `/${encodeURIComponent(name).replaceAll("%40", "@")}`).join("");
 }
 
-export function cacheControlFor(location: TreeLocation): string {
+export function cacheControlFor(location: Pick<TreeLocation, "isImmutable">): string {
   return location.isImmutable ? "public, max-age=31536000, immutable" : "no-cache";
 }
 
@@ -75,7 +74,7 @@ function contentTypeFor(name: string): string {
 
 export function fileHeaders(
   host: TreeHost,
-  location: TreeLocation,
+  location: Pick<TreeLocation, "via" | "record" | "tree" | "names" | "isImmutable">,
   file: File,
 ): Readonly<Record<string, string>> {
   const name = location.names.at(-1) ?? "";
@@ -89,7 +88,7 @@ export function fileHeaders(
   return {
     "smalti-height": String(location.record.height),
     etag: `"${file.digest}"`,
-    "repr-digest": `sha-256=:${toBase64(fromHex(file.digest))}:`,
+    "repr-digest": `sha-256=:${Buffer.from(file.digest, "hex").toString("base64")}:`,
     "accept-ranges": "bytes",
     "cache-control": cacheControlFor(location),
     ...(canRunScripts(name) ? { "content-security-policy": sandboxPolicy } : {}),

@@ -1,8 +1,13 @@
-import type { RequestListener, Server } from "node:http";
+import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import type { FastifyInstance } from "fastify";
 import { LRUCache } from "lru-cache";
-import type { Digest } from "../../../../core/base/index.ts";
-import { type CachedResponses, encodeResponseHead, serveBareRequests } from "./bare-requests.ts";
+import { BoundedSet, type Digest } from "../../../../core/base/index.ts";
+import { apiPrefix } from "../../../shared/api/index.ts";
+import { hasSpareTime } from "../limits/fair-share.ts";
+import { notePending } from "../limits/pipelines.ts";
+import { type FastResponses, responseHead, serveBareRequests } from "./bare-requests.ts";
+import { DirectFiles, type DirectResponse } from "./direct-files.ts";
+import { type PlainRequest, readPlainRequest } from "./plain-requests.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
 
 /** A response as it was sent, and what it depends on. */
@@ -22,67 +27,88 @@ const bytesMax = { all: 16 * 1024 * 1024, each: 64 * 1024 };
 /** Memory overhead of a response, besides its body and its URL. */
 const entryBytes = 2048;
 
+/** The number of files that are remembered until their second request. */
+const requestedOnceMax = 4096;
+
 /**
- * Request headers on which the response for a file does not depend, unless the client accepts JSON. Bound: eleven
- * constant names.
+ * Serves plain requests for files before Fastify sees them: frequently requested small files from a cache, and others
+ * by {@link DirectFiles}.
  */
-const ignorableHeaders: ReadonlySet<string> = new Set([
-  "accept",
-  "accept-encoding",
-  "accept-language",
-  "cache-control",
-  "connection",
-  "host",
-  "pragma",
-  "user-agent",
-  "x-forwarded-for",
-  "x-forwarded-proto",
-  "x-real-ip",
-]);
-
-function isCacheable(fields: readonly string[]): boolean {
-  let hosts = 0;
-  for (let i = 0; i < fields.length; i += 2) {
-    const name = fields[i]?.toLowerCase() ?? "";
-    if (
-      !ignorableHeaders.has(name) ||
-      (name === "accept" && fields[i + 1]?.includes("json") === true)
-    )
-      return false;
-    if (name === "host") hosts++;
-  }
-  return hosts === 1;
-}
-
-/** Caches the responses for small, frequently requested files, and serves them before Fastify sees the request. */
-export class HotFiles implements CachedResponses {
-  readonly isCacheable = isCacheable;
+export class HotFiles implements FastResponses {
   readonly #responses = new LRUCache<string, CachedResponse>({
     maxSize: bytesMax.all,
     maxEntrySize: bytesMax.each + entryBytes,
     sizeCalculation: ({ body }, url) => body.length + url.length + entryBytes,
   });
-  readonly #server: Server;
+  readonly #requestedOnce = new BoundedSet<Digest>(requestedOnceMax, "all");
+  readonly #framework: FastifyInstance;
   readonly #currentHost: () => TreeHost;
   /** The host that produced the cached responses. Each epoch has a new one. */
   #host: TreeHost | undefined;
+  #direct: DirectFiles | undefined;
 
   constructor(framework: FastifyInstance, currentHost: () => TreeHost) {
     const { server } = framework;
-    this.#server = server;
+    this.#framework = framework;
     this.#currentHost = currentHost;
     const listeners = server.listeners("request") as RequestListener[];
     server.removeAllListeners("request");
     server.on("request", (request, response) => {
-      const { method, url = "", rawHeaders } = request;
-      const cached = this.#find(url);
-      // A response without a socket is queued behind an earlier one on its connection. The Fastify hooks count those.
-      const isHit = cached !== undefined && method === "GET" && response.socket !== null;
-      if (isHit && isCacheable(rawHeaders))
-        response.writeHead(200, cached.headers).end(cached.body);
-      else for (const listener of listeners) listener.call(server, request, response);
+      const passOn = (): void => {
+        for (const listener of listeners) listener.call(server, request, response);
+      };
+      if (!this.#tryServe(request, response, passOn)) passOn();
     });
     serveBareRequests(framework, this);
+  }
+
+  /** Serves a request that Node's server parsed. Calls `passOn` later if the content cannot be read. */
+  #tryServe(
+    { method, url = "", rawHeaders, socket }: IncomingMessage,
+    response: ServerResponse,
+    passOn: () => void,
+  ): boolean {
+    // A response without a socket is queued behind an earlier one on its connection. The Fastify hooks count those.
+    const isFirst = method === "GET" && response.socket !== null;
+    const request =
+      isFirst && !url.startsWith(apiPrefix) ? readPlainRequest(rawHeaders) : undefined;
+    if (request === undefined) return false;
+    const cached = request.isUnconditional ? this.#find(url) : undefined;
+    if (cached !== undefined) {
+      response.writeHead(200, cached.headers).end(cached.body);
+      return true;
+    }
+    const direct = this.directResponse(url, request);
+    if (direct === undefined) return false;
+    const send = (body?: Buffer): void =>
+      void response.writeHead(direct.status, direct.headers).end(body);
+    if (direct.body === undefined) send();
+    else {
+      notePending(socket, response);
+      direct.body.then(send, passOn);
+    }
+    return true;
+  }
+
+  directResponse(url: string, request: PlainRequest): DirectResponse | undefined {
+    try {
+      const host = this.#useCurrentHost();
+      // On a busy host, the framework queues the requests of each client.
+      if (!hasSpareTime(this.#framework)) return undefined;
+      const response = this.#direct?.respond(url, request);
+      if (response?.status !== 200) return response;
+      if (this.#requestedOnce.has(response.digest)) {
+        const remember = this.#writerFor(host, url, response.digest);
+        response.body?.then(
+          (body) => remember(response.headers, body),
+          () => undefined,
+        );
+      } else this.#requestedOnce.add(response.digest);
+      return response;
+    } catch {
+      // Fastify will hit the same error, and report it to the client.
+      return undefined;
+    }
   }
 
   rawResponse(url: string): Buffer | undefined {
@@ -90,11 +116,7 @@ export class HotFiles implements CachedResponses {
     const second = Math.floor(Date.now() / 1000);
     if (cached === undefined || cached.wire?.second === second) return cached?.wire?.bytes;
     // Use a new buffer, since the old one may still be in transit to a slow client.
-    const head = encodeResponseHead(
-      this.#server,
-      cached.headers,
-      new Date(1000 * second).toUTCString(),
-    );
+    const head = Buffer.from(responseHead(this.#framework.server, 200, cached.headers), "latin1");
     const bytes = Buffer.allocUnsafeSlow(head.length + cached.body.length);
     bytes.set(head);
     bytes.set(cached.body, head.length);
@@ -108,24 +130,45 @@ export class HotFiles implements CachedResponses {
     { host, request, reply }: TreeExchange & { readonly host: TreeHost },
     digest: Digest,
   ): (body: Buffer) => void {
-    const dependencies = { height: host.servedHeight, mirrors: host.healthyMirrors?.(), digest };
+    const { url = "", rawHeaders } = request.raw;
+    const remember = this.#writerFor(host, url, digest);
     return (body) => {
-      const { url = "", rawHeaders } = request.raw;
       // A proxy must check for a newer state on every request.
-      if (host !== this.#host || host.fetchNode !== undefined || url.includes("?")) return;
-      if (!isCacheable(rawHeaders)) return;
+      if (host.fetchNode !== undefined || url.includes("?")) return;
+      if (readPlainRequest(rawHeaders)?.isUnconditional !== true) return;
       const fields = Object.entries(reply.getHeaders());
-      const headers = fields.flatMap(([name, value]) => [name, String(value)]);
-      this.#responses.set(url, { ...dependencies, headers, body });
+      remember(
+        fields.flatMap(([name, value]) => [name, String(value)]),
+        body,
+      );
     };
+  }
+
+  /** Returns a function that caches a response which depends on the present height and mirrors. */
+  #writerFor(
+    host: TreeHost,
+    url: string,
+    digest: Digest,
+  ): (headers: string[], body: Buffer) => void {
+    const dependencies = { height: host.servedHeight, mirrors: host.healthyMirrors?.(), digest };
+    return (headers, body) => {
+      if (host === this.#host) this.#responses.set(url, { ...dependencies, headers, body });
+    };
+  }
+
+  #useCurrentHost(): TreeHost {
+    const host = this.#currentHost();
+    if (host === this.#host) return host;
+    this.#responses.clear();
+    this.#direct = new DirectFiles(host);
+    this.#host = host;
+    return host;
   }
 
   /** Returns the cached response for a URL, if Fastify would still send the same one. */
   #find(url: string): CachedResponse | undefined {
     try {
-      const host = this.#currentHost();
-      if (host !== this.#host) this.#responses.clear();
-      this.#host = host;
+      const host = this.#useCurrentHost();
       const cached = this.#responses.get(url);
       if (cached === undefined) return undefined;
       const isCurrent =

@@ -1,4 +1,4 @@
-import type { FastifyReply, FastifyRequest } from "fastify";
+import type { FastifyReply } from "fastify";
 import rangeParser from "range-parser";
 import { type Digest, limits } from "../../../../core/base/index.ts";
 import { enterFlow, refuseFlow } from "../limits/large-responses.ts";
@@ -7,24 +7,21 @@ import { refuse } from "../refuse.ts";
 import { type Piece, streamResponse } from "./stream-response.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
 
-/** Whether `If-Range` holds: the file is still the one of which the client has a part. */
-function isIfRangeMet(condition: string | string[] | undefined, reply: FastifyReply): boolean {
-  return (
-    condition === undefined ||
-    condition === reply.getHeader("etag") ||
-    condition === reply.getHeader("last-modified")
-  );
-}
-
 /** Returns the requested byte range, `undefined` for the whole file, or `"unsatisfiable"` for a range past its end. */
-function parseRange(
-  request: FastifyRequest,
-  reply: FastifyReply,
-  size: number,
+export function parseRange(
+  {
+    range,
+    "if-range": condition,
+  }: { readonly range?: string | undefined; readonly "if-range"?: unknown },
+  {
+    size,
+    etag,
+    lastModified,
+  }: { readonly size: number; readonly etag: unknown; readonly lastModified: unknown },
 ): { start: number; end: number } | "unsatisfiable" | undefined {
-  const { range } = request.headers;
-  if (range === undefined || request.method !== "GET") return undefined;
-  if (!isIfRangeMet(request.headers["if-range"], reply)) return undefined;
+  // `If-Range` holds if the file is still the one of which the client has a part.
+  const isSameFile = condition === undefined || condition === etag || condition === lastModified;
+  if (range === undefined || !isSameFile) return undefined;
   // Clients that always ask for a range from the beginning expect an empty file, not an error.
   if (size === 0 && /^\s*bytes\s*=\s*(0+-|-)/i.test(range)) return undefined;
   // An unknown range unit is ignored, whatever the size (RFC 9110 §14.2).
@@ -52,7 +49,12 @@ export async function sendBlob(
 ): Promise<FastifyReply> {
   const { host, request, reply } = exchange;
   if (!host.blobs.has(blob.digest)) return refuseMissing(exchange, blob, height);
-  const range = parseRange(request, reply, blob.size);
+  const current = {
+    size: blob.size,
+    etag: reply.getHeader("etag"),
+    lastModified: reply.getHeader("last-modified"),
+  };
+  const range = request.method === "GET" ? parseRange(request.headers, current) : undefined;
   if (range === "unsatisfiable") {
     reply.removeHeader("etag").removeHeader("repr-digest").removeHeader("last-modified");
     reply.header("content-range", `bytes */${blob.size}`);
@@ -68,18 +70,25 @@ export async function sendBlob(
       return await sendLarge(exchange, ({ stretchBytes, isAhead }) =>
         host.blobs.lend(blob.digest, { start, end, stretchBytes, isAhead }),
       );
-    const pieces = host.blobs.stream(blob.digest, start, end);
-    const parts: Uint8Array[] = [];
-    for await (const piece of pieces) parts.push(piece);
-    const [only] = parts;
-    // A single piece is sent without a copy.
-    const isSinglePiece = parts.length === 1 && only !== undefined;
-    const body = isSinglePiece ? asBuffer(only) : Buffer.concat(parts);
+    const body = await readSmall(host, blob.digest, { start, end });
     if (range === undefined) exchange.onBody?.(body);
     return reply.send(body);
   } catch (error) {
     return refuseUnreadable(exchange, blob, error);
   }
+}
+
+/** Reads a range of a small blob. */
+export async function readSmall(
+  { blobs }: Pick<TreeHost, "blobs">,
+  digest: Digest,
+  { start, end }: { readonly start: number; readonly end: number },
+): Promise<Buffer> {
+  const parts: Uint8Array[] = [];
+  for await (const piece of blobs.stream(digest, start, end)) parts.push(piece);
+  const [only] = parts;
+  // A single piece is sent without a copy.
+  return parts.length === 1 && only !== undefined ? asBuffer(only) : Buffer.concat(parts);
 }
 
 async function sendLarge(

@@ -1,6 +1,6 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Digest } from "../../../../core/base/index.ts";
-import type { MissingNodeError } from "../../../../core/mirror/index.ts";
+import type { MissingNodeError, NodeReader } from "../../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../../io/ports/index.ts";
 import type { Archive, PinnedTrees } from "../../store/index.ts";
 
@@ -10,8 +10,10 @@ export interface TreeHost {
   readonly servedHeight: number;
   readonly archive: Pick<Archive, "directories" | "entry" | "descend" | "changedMs"> & {
     height(height: number): PinnedTrees | undefined;
+    /** Reads directory nodes that this host wrote or verified. Absent on a proxy. */
+    readonly nodes?: NodeReader;
   };
-  readonly blobs: Pick<BlobStore, "has" | "stream" | "lend">;
+  readonly blobs: Pick<BlobStore, "has" | "stream" | "lend" | "cold">;
   status(): { readonly moniker: string };
   /** Fetches a blob again that a client requested and the disk lost. */
   refetchBlob(blob: { readonly digest: Digest; readonly size: number }): void;

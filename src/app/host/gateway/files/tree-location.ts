@@ -62,7 +62,10 @@ interface Resolved {
  * Resolves a path. Follows symbolic links to files and directories inside the tree. Refuses a link that leads out of
  * the tree, and more than {@link linkHopsMax} links.
  */
-export function resolvePath(host: TreeHost, location: TreeLocation): Resolved | Refusal {
+export function resolvePath(
+  host: { readonly archive: Pick<TreeHost["archive"], "descend"> },
+  location: Pick<TreeLocation, "record" | "tree" | "names">,
+): Resolved | Refusal {
   let { names } = location;
   const via: string[] = [];
   for (let hops = 0; hops <= linkHopsMax; hops++) {

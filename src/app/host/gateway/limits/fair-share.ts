@@ -67,6 +67,11 @@ function admitInOrder(request: FastifyRequest, scheduler: FairScheduler): Promis
   return admission;
 }
 
+/** Whether the server has time to spare, so that a request may be served now without the framework. */
+export function hasSpareTime(server: FastifyInstance): boolean {
+  return schedulerOf(server).tryEnter();
+}
+
 /** Resolves when the client of an admitted request may use the event loop again. */
 export function waitForFairShare(request: FastifyRequest): Promise<void> {
   return schedulerOf(request.server).acquire(clientOf(request));

@@ -66,6 +66,13 @@ function releaseSlot(pipeline: Pipeline, socket: Socket): void {
   if (pipeline.active-- === limits.httpPipelinedMax) socket.resume();
 }
 
+/** Records a response that is prepared without the framework, for {@link maySendError}. */
+export function notePending(socket: Socket, response: ServerResponse): void {
+  const { open } = pipelineOf(socket);
+  open.add(response);
+  response.once("close", () => open.delete(response));
+}
+
 /**
  * Whether the client would read an error as the response to its last request. It would not while it waits for an
  * earlier response, or after the response has started.

@@ -1,0 +1,116 @@
+import { type Digest, limits } from "../../../../core/base/index.ts";
+import { descend, parseTreePath } from "../../../../core/mirror/index.ts";
+import type { PinnedTrees } from "../../store/index.ts";
+import { normaliseTarget } from "../request-target.ts";
+import { capAtNow, type File, fileHeaders } from "./file-headers.ts";
+import { linkHeader } from "./mirror-links.ts";
+import { ociTree } from "./oci.ts";
+import type { PlainRequest } from "./plain-requests.ts";
+import { isFresh } from "./preconditions.ts";
+import { rewriteKindFor } from "./rewritten-files.ts";
+import { parseRange, readSmall } from "./send-blob.ts";
+import { StoredNodes } from "./stored-nodes.ts";
+import type { TreeHost } from "./tree-host.ts";
+import { resolvePath, type TreeLocation } from "./tree-location.ts";
+
+/** A response whose body is still to be read. */
+export interface DirectResponse {
+  readonly status: 200 | 206 | 304;
+  /** Names and values, alternating. */
+  readonly headers: string[];
+  readonly digest: Digest;
+  /** Rejects if the content cannot be read. */
+  readonly body: Promise<Buffer> | undefined;
+}
+
+/** A file of the newest state. */
+interface FoundFile
+  extends Pick<TreeLocation, "record" | "tree" | "names" | "via" | "isImmutable"> {
+  readonly file: File;
+}
+
+const constantHeaders = [
+  ...["access-control-allow-origin", "*"],
+  ...["x-content-type-options", "nosniff"],
+  ...["vary", "accept-datetime"],
+];
+
+/** A path inside a tree, without a query and without a pin. */
+const plainPath = /^\/[A-Za-z0-9][^?#]*$/;
+
+/**
+ * Builds the usual responses for files without the framework, which takes most of the time of a small one. They equal
+ * those of `tree-routes.ts`, which keeps every other case: directories, past heights, large bodies and errors.
+ */
+export class DirectFiles {
+  readonly #host: TreeHost;
+  readonly #resolver: Parameters<typeof resolvePath>[0] | undefined;
+  #record: PinnedTrees | undefined;
+
+  constructor(host: TreeHost) {
+    this.#host = host;
+    const { nodes } = host.archive;
+    // A proxy checks for a newer state on every request, and a read from a bucket may be too slow to repeat.
+    const isLocal = host.fetchNode === undefined && host.blobs.cold === undefined;
+    const stored = isLocal && nodes !== undefined ? new StoredNodes(nodes) : undefined;
+    this.#resolver = stored && {
+      archive: { descend: ({ trees }, path) => descend(stored, trees, path) },
+    };
+  }
+
+  /** Begins the response to a `GET`. Returns `undefined` if it needs the framework. Throws the errors of the store. */
+  respond(url: string, request: PlainRequest): DirectResponse | undefined {
+    const found = this.#find(url);
+    if (found === undefined) return undefined;
+    const { digest, size } = found.file;
+    const isSmall = size <= limits.packedBlobBytesMax;
+    if ((!isSmall && request.isUnconditional) || !this.#host.blobs.has(digest)) return undefined;
+    const fields = fileHeaders(this.#host, found, found.file);
+    const { etag = "", "last-modified": changed = "", "content-type": type = "" } = fields;
+    // The order's time may be ahead of this host's.
+    if (capAtNow(changed) !== changed) return undefined;
+    const headers = this.#headersFor(url, fields);
+    if (!request.isUnconditional && isFresh(request.fields, { etag, lastModified: changed }))
+      return { status: 304, headers, digest, body: undefined };
+    const range = parseRange(request.fields, { etag, lastModified: fields["last-modified"], size });
+    if (!isSmall || range === "unsatisfiable") return undefined;
+    const { start, end } = range ?? { start: 0, end: size };
+    headers.push("content-type", type, "content-length", String(end - start));
+    if (range !== undefined) headers.push("content-range", `bytes ${start}-${end - 1}/${size}`);
+    const body = readSmall(this.#host, digest, { start, end });
+    return { status: range === undefined ? 200 : 206, headers, digest, body };
+  }
+
+  #find(url: string): FoundFile | undefined {
+    if (this.#resolver === undefined || !plainPath.test(url) || normaliseTarget(url) !== url)
+      return undefined;
+    const { archive, servedHeight } = this.#host;
+    if (this.#record?.height !== servedHeight) this.#record = archive.height(servedHeight);
+    const record = this.#record;
+    const path = parseTreePath(decodeURIComponent(url.slice(1)));
+    if (record === undefined || !path.ok) return undefined;
+    const [tree = "", ...names] = path.value;
+    const resolved = resolvePath(this.#resolver, { record, tree, names });
+    if (tree === ociTree || "status" in resolved || resolved.entry.kind !== "file")
+      return undefined;
+    if (rewriteKindFor(resolved.names, undefined) !== undefined) return undefined;
+    return {
+      file: resolved.entry,
+      record,
+      tree,
+      names: resolved.names,
+      via: resolved.via,
+      isImmutable: false,
+    };
+  }
+
+  /** The headers of all responses for a file, given its own `fields`. */
+  #headersFor(url: string, fields: Readonly<Record<string, string>>): string[] {
+    const host = this.#host;
+    const headers = [...constantHeaders];
+    for (const name in fields) if (name !== "content-type") headers.push(name, fields[name] ?? "");
+    const mirrors = host.healthyMirrors?.();
+    if (mirrors !== undefined) headers.push("link", linkHeader(mirrors, { rawPath: url, host }));
+    return headers;
+  }
+}

@@ -1,0 +1,112 @@
+import { BoundedMap, type Digest } from "../../../../core/base/index.ts";
+import { sha256Text } from "../../../../core/crypto/index.ts";
+import {
+  type Entry,
+  loadNode,
+  MissingNodeError,
+  type NodeReader,
+  nibble,
+} from "../../../../core/mirror/index.ts";
+
+/** Cached subdirectories and inner nodes. They take about 3 MB and 4 MB. */
+const cachedMax = { directories: 8192, innerNodes: 4096 };
+
+/** The start of a bucket's encoding, and of a bucket with one entry: `[0, [`. */
+const oneEntryHead = Uint8Array.of(0x82, 0, 0x81);
+
+/**
+ * Looks up names in directory nodes that this host wrote or verified. It decodes only the wanted entry of a bucket,
+ * since decoding all of them costs more than the rest of a response. Nodes never change, so its caches stay valid.
+ */
+export class StoredNodes {
+  readonly #read: NodeReader;
+  /** By the root of the parent and the name. */
+  readonly #directories = new BoundedMap<string, Entry>(cachedMax.directories, "all");
+  /** The encodings of inner nodes. */
+  readonly #innerNodes = new BoundedMap<Digest, Buffer>(cachedMax.innerNodes, "all");
+
+  constructor(read: NodeReader) {
+    this.#read = read;
+  }
+
+  /** The entry with this name, or `undefined`. Throws `MissingNodeError`. */
+  get(root: Digest | undefined, name: string): Entry | undefined {
+    const key = root + name;
+    const cached = this.#directories.get(key);
+    if (cached !== undefined) return cached;
+    const entry = this.#find(root, name);
+    if (entry?.kind === "directory") this.#directories.set(key, entry);
+    return entry;
+  }
+
+  #find(top: Digest | undefined, name: string): Entry | undefined {
+    let hash: Digest | undefined;
+    for (let [root, depth] = [top, 0]; root !== undefined; depth++) {
+      const node = this.#load(root);
+      if (node[1] === 0) return entryIn(node, root, name);
+      hash ??= sha256Text(name);
+      root = childIn(node, nibble(hash, depth));
+    }
+    return undefined;
+  }
+
+  #load(root: Digest): Buffer {
+    const cached = this.#innerNodes.get(root);
+    if (cached !== undefined) return cached;
+    const bytes = this.#read(root);
+    if (bytes === undefined) throw new MissingNodeError(root);
+    const node = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+    // The copy does not keep a larger buffer in memory.
+    if (node[1] !== 0) this.#innerNodes.set(root, Buffer.from(new Uint8Array(node).buffer));
+    return node;
+  }
+}
+
+/** Returns a child of an inner node, which is `[1, [child, …]]`. A child is `null` or `[root, count]`. */
+function childIn(node: Buffer, slot: number): Digest | undefined {
+  let offset = 3;
+  for (let i = 0; i < slot; i++) offset = itemEnd(node, offset);
+  if (node[offset] !== 0x82) return undefined;
+  const start = headEnd(node, offset + 1);
+  return node.toString("hex", start, start + 32) as Digest;
+}
+
+/** Returns an entry of a bucket, which is `[0, [[name, value], …]]`. */
+function entryIn(node: Buffer, root: Digest, name: string): Entry | undefined {
+  const length = Buffer.byteLength(name);
+  for (let offset = headEnd(node, 2); offset < node.length; ) {
+    const [start, end] = [headEnd(node, offset + 1), itemEnd(node, offset)];
+    if (
+      argumentAt(node, offset + 1) === length &&
+      node.toString("utf8", start, start + length) === name
+    ) {
+      const only = loadNode(root, () => Buffer.concat([oneEntryHead, node.subarray(offset, end)]));
+      return only.kind === "bucket" ? only.entries[0]?.entry : undefined;
+    }
+    offset = end;
+  }
+  return undefined;
+}
+
+/** The end of the head of a CBOR item. From 24 on, its low bits give the size of its argument (RFC 8949 §3). */
+function headEnd(node: Buffer, offset: number): number {
+  const low = (node[offset] ?? 0) & 31;
+  return offset + 1 + (low < 24 ? 0 : 1 << (low - 24));
+}
+
+/** The length of a string or an array. In a node, it is below 65 536. */
+function argumentAt(node: Buffer, offset: number): number {
+  const low = (node[offset] ?? 0) & 31;
+  return low < 24 ? low : node.readUIntBE(offset + 1, 1 << (low - 24));
+}
+
+function itemEnd(node: Buffer, start: number): number {
+  let offset = start;
+  for (let items = 1; items > 0; items--) {
+    const type = (node[offset] ?? 0) >> 5;
+    const isString = type === 2 || type === 3;
+    if (type === 4) items += argumentAt(node, offset);
+    offset = headEnd(node, offset) + (isString ? argumentAt(node, offset) : 0);
+  }
+  return offset;
+}
