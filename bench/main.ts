@@ -1,6 +1,7 @@
 import { parseArgs } from "node:util";
 import { algorithms } from "../src/app/shared/genesis/index.ts";
 import { printJson, printLine, printStderr, printTable } from "../src/cli/lib/output.ts";
+import { benchArchive } from "./archive/archive.ts";
 import { benchBroadcast, benchSoak } from "./broadcast.ts";
 import { benchCommand } from "./command.ts";
 import { benchConsensus } from "./consensus.ts";
@@ -39,7 +40,11 @@ const { values, positionals } = parseArgs({
     consensus: { type: "string" },
     /** For `flood`: the `main.js` of another build, to measure that one instead. */
     program: { type: "string" },
-    /** For `wan`: the scenarios to run, separated by commas. */
+    /** For `archive`: number of files. */
+    files: { type: "string", default: "100000" },
+    /** For `archive`: where it works, and keeps the generated tree for the next run. */
+    dir: { type: "string" },
+    /** For `wan` and `archive`: the scenarios to run, separated by commas. */
     only: { type: "string" },
   },
 });
@@ -113,6 +118,13 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
       isSmall ? { rounds: 1, requests: 1, files: 5 } : { rounds: 15, requests: 25, files: 1000 },
     ),
   "write-check": async () => benchWriteCheck(isSmall ? 1 : 15),
+  archive: () =>
+    benchArchive({
+      files: isSmall ? 200 : Number(values.files),
+      directory: values.dir,
+      names: values.only?.split(","),
+      isSmall,
+    }),
   wan: () => benchWan({ names: values.only?.split(","), isSmall }),
   soak: () => benchSoak(Number(values.minutes)),
 };

@@ -11,7 +11,7 @@ const run = promisify(execFile);
 type Row = Readonly<Record<string, unknown>>;
 
 /** Benchmarks of `npm run bench`, too small for meaningful figures: the test shows only that they work. */
-const quick = ["serve", "start"];
+const quick = ["serve", "start", "archive"];
 const slow = [
   "followers",
   "growth",
@@ -33,6 +33,8 @@ const slow = [
   "write-check",
 ];
 const names = isLong ? [...quick, ...slow] : quick;
+/** The scenarios of `archive`. */
+const only = isLong ? [] : ["--only", "list,cold"];
 
 /** Benchmark → check that the measured work was done. */
 const checks: Readonly<Record<string, (rows: readonly Row[]) => void>> = {
@@ -42,6 +44,13 @@ const checks: Readonly<Record<string, (rows: readonly Row[]) => void>> = {
       1,
       "all servers sent the same bytes",
     ),
+  archive: (rows) => {
+    for (const task of ["first publish", "publish 10 changes from a list", "cold files, Range"])
+      assert.ok(
+        rows.some((row) => row["task"] === task && Number(row["cpuS"]) > 0),
+        task,
+      );
+  },
   start: (rows) =>
     assert.ok(
       rows.every((row) => Number(row["records"]) >= 5000),
@@ -68,7 +77,7 @@ const checks: Readonly<Record<string, (rows: readonly Row[]) => void>> = {
 };
 
 test("benchmarks run, and do the work that they measure", { timeout: 300_000 }, async () => {
-  const { stdout } = await run(process.execPath, [main, "--small", "--json", ...names], {
+  const { stdout } = await run(process.execPath, [main, "--small", "--json", ...only, ...names], {
     maxBuffer: 1 << 24,
   });
   const results = JSON.parse(stdout) as Readonly<Record<string, readonly Row[]>>;
