@@ -770,6 +770,13 @@ export const mutants = [
     says: "a client that left is waited for",
   },
   {
+    file: "cli/trees/import-journal.js",
+    find: "await rm(file);",
+    put: "",
+    says: "an import misses what an interrupted run fetched",
+    test: "cli/import-run",
+  },
+  {
     file: "app/client/trees/publish/open-part.js",
     find: "old.whole?.subtrie.count === rows.length &&",
     put: "",

@@ -6,6 +6,7 @@ import type { Command } from "commander";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { currentBandwidth } from "../../app/shared/http/index.ts";
 import {
+  type ImportProgress,
   openSource,
   parseSourceKind,
   type SourceOptions,
@@ -29,6 +30,7 @@ import { bytesText, printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { progressBar } from "../lib/progress.ts";
 import { addTimeoutOption } from "../lib/timeout-flag.ts";
+import { fetchAndPublish } from "./import-run.ts";
 import { Omissions } from "./omissions.ts";
 import { maxDeleteOption, type PublishFlags, publish } from "./publish-commands.ts";
 
@@ -142,41 +144,55 @@ export function* splitDelay(ms: number): Generator<number> {
 async function importOnce(spec: SourceSpec, tree: string, flags: ImportFlags): Promise<void> {
   const login = spec.login?.password ? spec.login : await netrcLogin(spec, flags);
   const source = await openSource({ ...spec, login, also: flags.also }, sourceSelection(flags));
+  const from = await witnessedSource(spec, flags);
+  const staging = stagingDirectory(spec, tree, flags);
+  const { keep: isKeeping = false, ...options } = flags;
+  let omissions = new Omissions();
+  await fetchAndPublish({
+    source,
+    staging,
+    isKeeping,
+    isDryRun: flags.dryRun === true,
+    isStrict: flags.strict === true,
+    fetch: (progress, published) => {
+      omissions = new Omissions();
+      // A local directory is read in place.
+      const label = flags.output === "json" || spec.kind === "dir" ? undefined : spec.url;
+      return withProgress(label, (shown) =>
+        source.fetch(staging, { ...shown, ...progress, onOmitted: omissions.add }, published),
+      );
+    },
+    publish: (directory, importer) =>
+      publish(directory, tree, {
+        ...options,
+        delete: !isKeeping,
+        timeoutS: flags.timeout,
+        omissions,
+        importer,
+        ...(from === undefined ? {} : { source: from }),
+      }),
+  });
+}
+
+/** Shows the progress of a fetch. With `url`, also prints how much it fetched. */
+async function withProgress(
+  url: string | undefined,
+  fetch: (progress: ImportProgress) => Promise<string>,
+): Promise<string> {
   const bar = progressBar("fetching", "bytes");
   let [files, bytes] = [0, 0];
-  const omissions = new Omissions();
-  const staging = stagingDirectory(spec, tree, flags);
-  const directory = await source
-    .fetch(staging, {
-      onFile: () => {
-        files++;
-      },
-      onBytes: (count) => {
-        bytes += count;
-        bar.update(bytes, undefined);
-      },
-      onNote: (text) => printStderr(`note: ${text}`),
-      onOmitted: omissions.add,
-    })
-    .finally(() => bar.stop());
-  // A local directory is read in place.
-  if (flags.output !== "json" && spec.kind !== "dir")
-    printStderr(`${files} files fetched from ${spec.url}, ${bytesText(bytes)}`);
-  const { keep: _, ...options } = flags;
-  const from = await witnessedSource(spec, flags);
-  let isPublished = false;
-  try {
-    await publish(directory, tree, {
-      ...options,
-      delete: flags.keep !== true,
-      timeoutS: flags.timeout,
-      omissions,
-      ...(from === undefined ? {} : { source: from }),
-    });
-    isPublished = flags.dryRun !== true;
-  } finally {
-    if (!isPublished) await source.onNotPublished?.(staging);
-  }
+  const directory = await fetch({
+    onFile: () => {
+      files++;
+    },
+    onBytes: (count) => {
+      bytes += count;
+      bar.update(bytes, undefined);
+    },
+    onNote: (text) => printStderr(`note: ${text}`),
+  }).finally(() => bar.stop());
+  if (url !== undefined) printStderr(`${files} files fetched from ${url}, ${bytesText(bytes)}`);
+  return directory;
 }
 
 /**

@@ -4,58 +4,53 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import {
   compareListed,
+  countListedFiles,
   fetchDescents,
   type ListedPath,
   type MirrorClient,
   NoHonestServerError,
   type OrderedDifference,
+  type PathSet,
   quorumOf,
   requestQuorum,
   Spool,
   scanListed,
-  type VerifiedHead,
 } from "../../app/client/trees/index.ts";
 import { call, statusEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import type { Digest } from "../../core/base/index.ts";
+import { type Digest, limits } from "../../core/base/index.ts";
 import type { Entry } from "../../core/mirror/index.ts";
 import { printStderr } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
-import type { Compared, Directory } from "./compared.ts";
-import { readPathList } from "./path-list.ts";
+import type { Compared, Directory, Remote } from "./compared.ts";
+import { type RefusalFlags, refuseTooManyFiles } from "./early-refusal.ts";
 
-interface ListOptions {
-  readonly file: string;
-  readonly isNulSeparated: boolean;
+interface ListOptions extends RefusalFlags {
   /** Receives the differences. */
   readonly into: Spool<OrderedDifference>;
+  /** Whether a program made the list, so that it is normal to skip some of its paths. */
+  readonly isQuiet: boolean;
 }
 
-/** Compares the listed paths of a directory with a tree, and reports those that it skips. */
+/** Compares the listed paths of a directory with a tree, and reports those that it skips. Closes `paths`. */
 export async function compareList(
-  directory: Directory,
-  {
-    client,
-    tree,
-    head,
-  }: {
-    readonly client: MirrorClient;
-    readonly tree: string;
-    readonly head: Promise<VerifiedHead | undefined>;
-  },
+  directory: Directory & { readonly paths: PathSet },
+  remote: Remote,
   options: ListOptions,
 ): Promise<Compared> {
-  const { name } = directory;
+  const { client, tree, head } = remote;
+  const { name, paths } = directory;
   const listed = new Spool<ListedPath>();
   try {
-    const localFiles = await readListed(directory, options, listed);
-    const base = await head;
-    // Without a state, the tree would look empty, and a deletion would count as done.
-    if (base === undefined && hasMissing(listed) && !(await isNewNetwork(client.servers)))
-      throw new NoHonestServerError("the newest state", client.lies, ["see: smalti status"]);
-    const root = await client.rootOf(base, tree);
+    if (paths.added > limits.changesMax)
+      await refuseTooManyFiles(countListedFiles(directory.root, paths), remote, options);
+    const localFiles = await readListed(directory, paths, listed);
+    // Without a state, a deletion would count as done.
+    if (hasMissing(listed)) await requireState(remote);
+    const root = await client.rootOf(await head, tree);
     const unknown = new Skipped();
     const onUnknown = (path: string): void => {
+      if (options.isQuiet) return;
       refuseWrongBase(name, path);
       unknown.add(path);
     };
@@ -64,7 +59,8 @@ export async function compareList(
     unknown.print(
       `it is neither in ${name} nor in the tree; list paths relative to that directory`,
     );
-    directoriesAlone(listed).print("the files in a directory count only if they are listed");
+    if (!options.isQuiet)
+      directoriesAlone(listed).print("the files in a directory count only if they are listed");
     return {
       localFiles,
       treeRoot: root,
@@ -72,23 +68,22 @@ export async function compareList(
       close: () => undefined,
     };
   } finally {
+    paths.close();
     listed.close();
   }
 }
 
 async function readListed(
   { name, root, omissions, isStrict }: Directory,
-  { file, isNulSeparated }: ListOptions,
+  paths: PathSet,
   into: Spool<ListedPath>,
 ): Promise<number> {
   const onOmitted = omissions.add;
-  const paths = await readPathList(file, { isNulSeparated, onOmitted });
   const bar = progressBar("reading", "files");
   const onFile = (done: number, total: number): void => bar.update(done, total);
-  const fileCount = await scanListed(root, paths, { onFile, onOmitted, into }).finally(() => {
-    bar.stop();
-    paths.close();
-  });
+  const fileCount = await scanListed(root, paths, { onFile, onOmitted, into }).finally(() =>
+    bar.stop(),
+  );
   omissions.report(name, isStrict);
   return fileCount;
 }
@@ -128,6 +123,12 @@ function queries(
 function hasMissing(listed: Iterable<ListedPath>): boolean {
   for (const [, found] of listed) if (found === "missing") return true;
   return false;
+}
+
+/** Throws {@link NoHonestServerError} if a tree looks empty only because no server provided the newest state. */
+export async function requireState({ client, head }: Remote): Promise<void> {
+  if ((await head) === undefined && !(await isNewNetwork(client.servers)))
+    throw new NoHonestServerError("the newest state", client.lies, ["see: smalti status"]);
 }
 
 /** Whether more servers than can be faulty report that nothing is published yet, and none reports otherwise. */

@@ -6,31 +6,33 @@ import {
   batchesOf,
   compareIndex,
   countLeaves,
-  type EpochTrust,
+  countLocalFiles,
   findRenamedBases,
   indexDirectory,
   type LocalLeaf,
-  type MirrorClient,
   type OrderedDifference,
+  type PathSet,
   resolveDirectory,
   ScanFiles,
   Spool,
-  type VerifiedHead,
 } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import type { Digest } from "../../core/base/index.ts";
-import { type CommonOptions, homeDirectory } from "../lib/context.ts";
+import { homeDirectory } from "../lib/context.ts";
 import { progressBar } from "../lib/progress.ts";
-import type { Compared, Directory } from "./compared.ts";
-import { compareList } from "./listed-changes.ts";
+import type { Compared, Directory, Remote } from "./compared.ts";
+import { type RefusalFlags, refuseTooManyFiles } from "./early-refusal.ts";
+import type { ImportHooks } from "./import-hooks.ts";
+import { compareList, requireState } from "./listed-changes.ts";
 import { Omissions } from "./omissions.ts";
+import { readPathList } from "./path-list.ts";
 import { withoutSignatures } from "./signatures.ts";
 
 /** Differences that are read between two iterations of the event loop. */
 const sliceDifferences = 4096;
 
 /** The options that select and read local files. */
-export interface LocalFlags extends CommonOptions {
+export interface LocalFlags extends RefusalFlags {
   readonly checksum?: boolean;
   /** Whether a path that a tree cannot store is an error instead of a warning. */
   readonly strict?: boolean;
@@ -40,15 +42,7 @@ export interface LocalFlags extends CommonOptions {
   readonly from0?: boolean;
   /** Paths that an import has left out already. */
   readonly omissions?: Omissions;
-}
-
-/** The tree that a directory is compared with. */
-interface Remote {
-  readonly client: MirrorClient;
-  readonly trust: EpochTrust;
-  readonly tree: string;
-  /** Awaited only after the directory is read. */
-  readonly head: Promise<VerifiedHead | undefined>;
+  readonly importer?: ImportHooks;
 }
 
 /** A path at which the tree (`before`) and the directory (`after`) differ. */
@@ -90,12 +84,18 @@ export async function findLocalChanges(
   const [all, kept] = [new Spool<OrderedDifference>(), new Spool<OrderedDifference>()];
   let compared: Compared | undefined;
   try {
-    compared = await (filesFrom === undefined
+    const paths = await pathsToCompare(remote, { ...options, omissions });
+    compared = await (paths === undefined
       ? compareAll(local, remote, { ...options, into: all })
-      : compareList(local, remote, { file: filesFrom, isNulSeparated: from0 === true, into: all }));
-    const { hasFiles, lookUp, localFiles, treeRoot } = compared;
+      : compareList({ ...local, paths }, remote, {
+          ...options,
+          into: all,
+          isQuiet: filesFrom === undefined,
+        }));
+    const { hasFiles, lookUp, localFiles, treeRoot, localRoot } = compared;
     const spool = await withoutSignatures(all, { ...remote, root, hasFiles, options, into: kept });
     if (spool !== all) all.close();
+    await options.importer?.onCompared({ treeRoot, localRoot, differences: spool });
     const bases = await findRenamedBases(spool, { isDeleting: options.delete === true, lookUp });
     const counts = { ...countKinds(spool), localFiles };
     return {
@@ -103,7 +103,7 @@ export async function findLocalChanges(
       omissions,
       differences: () => withLocalFiles(spool, root, bases),
       countFiles: async (enough) => {
-        if (filesFrom === undefined) return localFiles - counts.added + counts.removed;
+        if (paths === undefined) return localFiles - counts.added + counts.removed;
         return treeRoot === undefined ? 0 : countLeaves(remote.client, treeRoot, enough);
       },
       close: () => spool.close(),
@@ -117,18 +117,38 @@ export async function findLocalChanges(
   }
 }
 
+/** Returns `undefined` if the whole directory must be compared. */
+async function pathsToCompare(
+  { client, tree, head }: Remote,
+  { filesFrom, from0, importer, omissions }: LocalFlags & { readonly omissions: Omissions },
+): Promise<PathSet | undefined> {
+  if (filesFrom !== undefined)
+    return readPathList(filesFrom, { isNulSeparated: from0 === true, onOmitted: omissions.add });
+  const root = importer?.changedPaths && (await client.rootOf(await head, tree));
+  return root && importer?.changedPaths?.(client, root);
+}
+
 async function compareAll(
   { name, root, omissions, isStrict }: Directory,
-  { client, tree, head }: Remote,
+  remote: Remote,
   options: LocalFlags & { readonly into: Spool<OrderedDifference> },
 ): Promise<Compared> {
+  const { client, tree, head } = remote;
+  const { overlay, onLeaf } = options.importer ?? {};
+  // Without a state, an import would fetch again all that it has published.
+  if ((overlay?.size ?? 0) > 0) await requireState(remote);
   const files = new ScanFiles(join(homeDirectory(options), "cache"), root);
   const { current, previous } = files;
   try {
+    // Counting is quick compared with a first scan, which reads every file.
+    const total = previous === undefined ? await countLocalFiles(root) : undefined;
+    await refuseTooManyFiles(total ?? 0, remote, options);
     const bar = progressBar("reading", "files");
     const localFiles = await indexDirectory(root, files, {
       isChecksum: options.checksum === true,
-      onFile: (done) => bar.update(done, undefined),
+      onFile: (done) => bar.update(done, total && Math.max(done, total)),
+      overlay,
+      onLeaf,
       onOmitted: omissions.add,
       onEmptyDirectory: omissions.addEmpty,
     }).finally(() => bar.stop());
@@ -142,6 +162,7 @@ async function compareAll(
     return {
       localFiles,
       treeRoot,
+      localRoot: current.top?.root,
       hasFiles: async () => (path) => (entryAt(path)?.kind ?? "directory") !== "directory",
       lookUp: async () => (path) => {
         const entry = entryAt(path);

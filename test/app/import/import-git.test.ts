@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { mkdir, mkdtemp, readdir, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
+import { readdirSync, statSync } from "node:fs";
+import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
@@ -98,6 +99,12 @@ describe("git import", () => {
   }
   const packs = async (directory: string): Promise<readonly string[]> =>
     (await readdir(join(directory, "objects/pack"))).filter((name) => name.endsWith(".pack"));
+
+  test("the published packs share their bytes with the clone", async () => {
+    const packs = join((await imported(await repository())).directory, "objects/pack");
+    const links = readdirSync(packs).map((name) => statSync(join(packs, name)).nlink);
+    assert.deepEqual(links, [2, 2]);
+  });
 
   test("accepts old faults that git clone accepts, and refuses what harms clients", async () => {
     const author = "a <a@example.invalid> 1 +0000";
@@ -322,7 +329,9 @@ describe("git import", () => {
     const { directory } = await imported(source, staging);
     assert.deepEqual((await readdir(staging)).sort(), ["clone", "packs", "repository"]);
     const [pack = ""] = await packs(directory);
-    await truncate(join(directory, "objects/pack", pack), 10);
+    // Where hard links do not work, the pack is a copy.
+    await rm(join(directory, "objects/pack", pack));
+    await put(join(directory, "objects/pack", pack), "PACK");
     await imported(source, staging);
     assert.equal(await readFile(join(await cloned(directory), "file"), "utf8"), "1");
   });

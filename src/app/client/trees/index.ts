@@ -20,7 +20,7 @@ export { type AuditReport, auditMirror } from "./audit/audit.ts";
 export { type FileAvailability, sampleAvailability } from "./audit/availability.ts";
 export { type DurabilityReport, fetchDurabilityReport } from "./audit/durability.ts";
 export { requestSigned } from "./audit/served-receipt.ts";
-export { compareIndex, type OrderedDifference } from "./publish/compare-tries.ts";
+export { compareIndex, compareTrees, type OrderedDifference } from "./publish/compare-tries.ts";
 export {
   changeEmbargo,
   listEmbargoes,
@@ -29,11 +29,18 @@ export {
 } from "./publish/embargo.ts";
 export { fetchCuts, findCopies, totalLength } from "./publish/find-copies.ts";
 export { indexDirectory } from "./publish/index-directory.ts";
-export { compareListed, type ListedPath, PathSet, scanListed } from "./publish/listed-paths.ts";
+export {
+  compareListed,
+  countListedFiles,
+  type ListedPath,
+  PathSet,
+  scanListed,
+} from "./publish/listed-paths.ts";
 export { LocalTreeError } from "./publish/local-error.ts";
 export { LocalPaths } from "./publish/local-paths.ts";
 export { type LocalLeaf, resolveDirectory, scanDirectory, scanFile } from "./publish/local-tree.ts";
 export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./publish/overlap.ts";
+export { type Overlay, overlayOf } from "./publish/overlay.ts";
 export {
   changeOf,
   directoriesAbove,
@@ -58,8 +65,9 @@ export {
   publishStream,
   type StreamOptions,
 } from "./publish/staged-publish.ts";
+export { fetchStagingTerms } from "./publish/staging-terms.ts";
 export type { PublishProgress } from "./publish/upload-progress.ts";
-export { walkLocal } from "./publish/walk-local.ts";
+export { countLocalFiles, walkLocal } from "./publish/walk-local.ts";
 export type { WitnessStatus } from "./publish/witnesses.ts";
 export { findRefusal, requestAny, requestQuorum, sortByResponsiveness } from "./read/any-server.ts";
 export { ContentClient, streamChunksOf } from "./read/content-client.ts";

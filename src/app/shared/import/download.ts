@@ -2,12 +2,14 @@ import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { type FileHandle, lstat, open } from "node:fs/promises";
 import { pipeline } from "node:stream/promises";
+import { limits } from "../../../core/base/index.ts";
 import {
   type ArchiveRequestOptions,
   type ArchiveResponse,
   readBody,
   TransientError,
 } from "./archive-transport.ts";
+import type { PublishedFile } from "./published-files.ts";
 import { SourceError } from "./source.ts";
 
 /** Expected properties of a download. */
@@ -38,6 +40,28 @@ export function strongestHash(
   return undefined;
 }
 
+/** Returns the strongest hash that an index gives, in the form of {@link PublishedFile.hashes}. */
+export function checkedHashes(expected: ExpectedContent): readonly string[] {
+  const strongest = strongestHash(expected);
+  return strongest === undefined ? [] : [`${strongest.algorithm}:${strongest.hex}`];
+}
+
+/** Whether a published file has the size and hash that an index gives. False if it gives no hash that is known. */
+export function publishedMatches(
+  { leaf, hashes }: PublishedFile,
+  expected: ExpectedContent,
+): boolean {
+  if (leaf.size !== (expected.size ?? leaf.size)) return false;
+  const known = [...hashes, `sha256:${leaf.digest}`];
+  // An archive that adds a stronger hash to its indices is not fetched again.
+  for (const algorithm of hashAlgorithms) {
+    const hex = expected[algorithm]?.toLowerCase();
+    if (hex !== undefined && known.some((hash) => hash.startsWith(`${algorithm}:`)))
+      return known.includes(`${algorithm}:${hex}`);
+  }
+  return false;
+}
+
 /** Whether a local file has the size and hash that an index gives. False if it gives no hash. */
 export async function fileMatches(file: string, expected: ExpectedContent): Promise<boolean> {
   const expectedHash = strongestHash(expected);
@@ -47,6 +71,13 @@ export async function fileMatches(file: string, expected: ExpectedContent): Prom
   const hash = createHash(expectedHash.algorithm);
   await pipeline(createReadStream(file), hash);
   return hash.digest("hex") === expectedHash.hex;
+}
+
+function refuseTooLarge(url: string, bytes: number): void {
+  if (bytes > limits.blobBytesMax)
+    throw new SourceError(
+      `${url} is larger than ${limits.blobBytesMax / 2 ** 40} TiB, the limit for one file`,
+    );
 }
 
 interface DownloadOptions {
@@ -71,6 +102,7 @@ export class Download {
   }
 
   static async open(file: string, options: DownloadOptions): Promise<Download> {
+    refuseTooLarge(options.url, options.expected.size ?? 0);
     return new Download(await open(file, "w"), options);
   }
 
@@ -102,7 +134,11 @@ export class Download {
       );
     }
     if (statusCode !== 206) await this.#restart(etag, headers["content-encoding"] !== undefined);
-    for await (const piece of readBody(response)) await this.#append(piece);
+    for await (const piece of readBody(response)) {
+      // Inside the loop, so that the error also ends the response.
+      refuseTooLarge(this.#options.url, Number(headers["content-length"]));
+      await this.#append(piece);
+    }
   }
 
   #continues(range: string | string[] | undefined, etag: string | undefined): boolean {
@@ -118,8 +154,7 @@ export class Download {
   }
 
   async #append(piece: Buffer): Promise<void> {
-    const max =
-      this.#options.expected.size ?? this.#options.expected.max ?? Number.POSITIVE_INFINITY;
+    const max = this.#options.expected.size ?? this.#options.expected.max ?? limits.blobBytesMax;
     if (this.#length + piece.length > max)
       throw new SourceError(`${this.#options.url} is longer than ${max} bytes`);
     await this.#handle.write(piece, 0, piece.length, this.#length);

@@ -87,6 +87,7 @@ export class DirectorySource implements Source {
 
 /** A module of an rsync daemon, read with the program `rsync`. */
 export class RsyncSource implements Source {
+  readonly reportsChanges = true;
   readonly #url: string;
 
   constructor(url: string) {

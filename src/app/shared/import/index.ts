@@ -4,7 +4,8 @@
  *
  * `apt/`, `git/`, `http/`, `npm/`, `pypi/` and `rsync/` each handle one kind of archive; `files.ts` has the sources for
  * directories and rsync modules. Among the HTTP-based sources, only `staging.ts` turns a source's paths into local
- * files, and `ssrf-guard.ts` keeps redirects and links out of the private network.
+ * files, and `ssrf-guard.ts` keeps redirects and links out of the private network. `published-files.ts` lets
+ * them delete what they have published.
  */
 
 export { withoutLogin } from "./login.ts";
@@ -16,4 +17,5 @@ export {
   type SourceSpec,
   sourceKinds,
 } from "./open.ts";
-export type { Claim, Mismatch, Source, UpdateContent } from "./source.ts";
+export { PublishedFiles } from "./published-files.ts";
+export type { Claim, ImportProgress, Mismatch, Source, UpdateContent } from "./source.ts";

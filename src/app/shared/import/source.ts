@@ -1,5 +1,6 @@
 import { BoundedMap } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
+import type { PublishedFiles } from "./published-files.ts";
 
 /** An external archive cannot be read, or contradicts its own index. */
 export class SourceError extends Error {
@@ -36,6 +37,7 @@ export interface UpdateContent {
   readonly work: string;
 }
 
+/** What a source reports while it fetches. */
 export interface ImportProgress {
   readonly onFile?: (path: string) => void;
   readonly onBytes?: (bytes: number) => void;
@@ -43,12 +45,19 @@ export interface ImportProgress {
   readonly onNote?: (text: string) => void;
   /** Reports a path of the source that is omitted. */
   readonly onOmitted?: (path: string, why: string) => void;
+  /** Reports a path that may have been added, changed or removed; `undefined` if it has no valid name. */
+  readonly onChanged?: (path: string | undefined) => void;
 }
 
 /** One kind of archive that a tree can follow. */
 export interface Source {
-  /** Fetches the current content of the source and returns the directory to publish. `work` persists between calls. */
-  fetch(work: string, progress: ImportProgress): Promise<string>;
+  /** Whether {@link fetch} reports every change of its directory to `onChanged`. */
+  readonly reportsChanges?: boolean;
+  /**
+   * Fetches the current content of the source and returns the directory to publish. `work` persists between calls. The
+   * files that remain in `published` afterwards belong to the content too, although the directory lacks them.
+   */
+  fetch(work: string, progress: ImportProgress, published?: PublishedFiles): Promise<string>;
   /**
    * Compares the claims with the source, which this host reads itself. Returns the differences, none if the source has
    * all of it. Paths without a claim are not checked: a tree may follow a part of its source.

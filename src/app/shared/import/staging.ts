@@ -3,15 +3,13 @@ import { lstat, mkdir, open, readdir, readFile, rename, rm, rmdir } from "node:f
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { parsePath } from "../../../core/mirror/index.ts";
+import {
+  type Evidence,
+  type PublishedFile,
+  PublishedFiles,
+  type Validator,
+} from "./published-files.ts";
 import { SourceError } from "./source.ts";
-
-/** Validators that a server sent with a file. While they stay the same, the file counts as unchanged. */
-export interface Validator {
-  readonly etag?: string | undefined;
-  /** The `Last-Modified` header, verbatim. */
-  readonly modified?: string | undefined;
-  readonly size: number;
-}
 
 /** A validator and the identity of its file, which an interrupted import may have replaced since. */
 interface StoredValidator extends Validator {
@@ -32,7 +30,8 @@ const identityOf = ({ ino, size, mtimeMs, ctimeMs }: Stats): string =>
 /**
  * Working directory of an import, kept between runs. The imported content is below {@link tree}. Unfinished files and
  * validators are beside it, where no path of the source can lead. Every path of the source is checked before use, and
- * may turn from a file into a directory or back between runs.
+ * may turn from a file into a directory or back between runs. A file that is published need not stay: see {@link
+ * PublishedFiles}.
  */
 export class Staging {
   readonly #directory: string;
@@ -43,18 +42,37 @@ export class Staging {
    * index).
    */
   readonly #kept = new Set<string>();
+  /** The hashes that staged files have matched in this run. Bound: the staged files. */
+  readonly #hashes = new Map<string, readonly string[]>();
+  /** Paths whose content stays after it is published. Bound: the indices of an archive. */
+  readonly #pinned = new Set<string>();
+  readonly #published: PublishedFiles;
   #temporaryCount = 0;
 
-  private constructor(directory: string, validators: Map<string, StoredValidator>) {
+  private constructor(
+    directory: string,
+    validators: Map<string, StoredValidator>,
+    published: PublishedFiles,
+  ) {
     this.#directory = directory;
     this.#validators = validators;
+    this.#published = published;
   }
 
-  static async open(directory: string): Promise<Staging> {
+  static async open(
+    directory: string,
+    published = new PublishedFiles(directory),
+  ): Promise<Staging> {
     await rm(join(directory, "unfinished"), { recursive: true, force: true });
     await mkdir(join(directory, "unfinished"), { recursive: true });
     await mkdir(join(directory, "tree"), { recursive: true });
-    return new Staging(directory, await readValidators(join(directory, "validators.json")));
+    // An interrupted import may have staged another version of a published file.
+    if (published.files.size > 0) await forgetStaged(published, join(directory, "tree"));
+    return new Staging(
+      directory,
+      await readValidators(join(directory, "validators.json")),
+      published,
+    );
   }
 
   /** The directory to publish. */
@@ -74,13 +92,27 @@ export class Staging {
     return this.#kept.has(path);
   }
 
-  /** Marks a path as present at the source, with its local file up to date. */
-  keep(path: string): void {
+  /** Marks a path as present at the source, with its file up to date. `hashes` are those that it has matched. */
+  keep(path: string, hashes: readonly string[] = []): void {
     this.#kept.add(path);
+    if (hashes.length > 0 && !this.#published.files.has(path)) this.#hashes.set(path, hashes);
   }
 
-  /** Returns the stored validators of a local file, `undefined` if the file is missing or was replaced. */
+  /** Makes the content of a path stay after it is published, because later runs read it. Call it before the download. */
+  pin(path: string): void {
+    this.#pinned.add(path);
+    this.#published.forget(path);
+  }
+
+  /** Returns what is known of a file whose content was deleted after it was published. */
+  published(path: string): PublishedFile | undefined {
+    return this.#published.files.get(path);
+  }
+
+  /** Returns the stored validators of a file, `undefined` if the file is missing or was replaced. */
   async validatorOf(path: string): Promise<Validator | undefined> {
+    const published = this.published(path);
+    if (published !== undefined) return published.validator;
     const stored = this.#validators.get(path);
     const stats = await lstat(this.file(path)).catch(() => undefined);
     return stats?.isFile() === true && identityOf(stats) === stored?.file ? stored : undefined;
@@ -96,7 +128,7 @@ export class Staging {
   ): Promise<boolean> {
     const file = this.file(path);
     const temporary = join(this.#directory, "unfinished", String(this.#temporaryCount++));
-    this.#validators.delete(path);
+    this.#forget(path);
     try {
       const validator = await write(temporary);
       if (validator === undefined) return false;
@@ -120,9 +152,15 @@ export class Staging {
   }
 
   remove(path: string): Promise<void> {
-    this.#validators.delete(path);
+    this.#forget(path);
     this.#kept.delete(path);
     return rm(this.file(path), { force: true, recursive: true });
+  }
+
+  #forget(path: string): void {
+    this.#validators.delete(path);
+    this.#hashes.delete(path);
+    this.#published.forget(path);
   }
 
   /** Removes what blocks a path: a file where a parent directory belongs, or a directory where the file belongs. */
@@ -141,7 +179,12 @@ export class Staging {
   /** Removes files that the source no longer has, and saves the validators. */
   async finish(): Promise<string> {
     await prune(this.tree, this.#kept);
-    const current = [...this.#validators].filter(([path]) => this.#kept.has(path));
+    for (const path of this.#published.files.keys())
+      if (!this.#kept.has(path)) this.#published.forget(path);
+    this.#published.offer(await this.#disposable());
+    const current = [...this.#validators].filter(
+      ([path]) => this.#kept.has(path) && this.published(path) === undefined,
+    );
     const temporary = join(this.#directory, "unfinished", "validators");
     const handle = await open(temporary, "w");
     await handle
@@ -149,6 +192,30 @@ export class Staging {
       .finally(() => handle.close());
     await rename(temporary, join(this.#directory, "validators.json"));
     return this.tree;
+  }
+
+  async #disposable(): Promise<ReadonlyMap<string, Evidence>> {
+    const files = new Map<string, Evidence>();
+    for (const path of this.#kept) {
+      // `publish` reads such a file to compare it with the copy that the writers have signed.
+      const isNeeded = this.#pinned.has(path) || path.endsWith(".narinfo");
+      if (isNeeded || this.published(path) !== undefined) continue;
+      const stored = await this.validatorOf(path);
+      const validator = stored && {
+        etag: stored.etag,
+        modified: stored.modified,
+        size: stored.size,
+      };
+      files.set(path, { hashes: this.#hashes.get(path) ?? [], validator });
+    }
+    return files;
+  }
+}
+
+async function forgetStaged(published: PublishedFiles, tree: string, prefix = ""): Promise<void> {
+  for (const entry of await readdir(join(tree, prefix), { withFileTypes: true })) {
+    published.forget(prefix + entry.name);
+    if (entry.isDirectory()) await forgetStaged(published, tree, `${prefix}${entry.name}/`);
   }
 }
 

@@ -82,7 +82,7 @@ export function tasksFor(
   return from === undefined ? [...own, below] : [below, ...own];
 }
 
-/** Where the two sides are read. A branch of the tree that is in `previous` need not be fetched. */
+/** Where the two sides are read. A branch that is in neither index is fetched. */
 interface Sources {
   readonly client: NodeClient;
   readonly previous?: ScanIndex | undefined;
@@ -120,7 +120,7 @@ function takeStep(stack: Task[]): readonly Task[] {
     const task = stack.pop();
     if (task === undefined) break;
     step.push(task);
-    nodes += isDifference(task) ? 0 : task.before.branches.length;
+    nodes += isDifference(task) ? 0 : task.before.branches.length + task.after.branches.length;
     entries += isDifference(task) ? 1 : Math.min(blockEntriesMax, sizeOf(task));
   }
   return step;
@@ -140,10 +140,10 @@ interface OpenedSide extends Side {
 
 function readLocally(comparison: Comparison, { previous, current }: Sources): Opened {
   const after = openSide(comparison.after, current);
-  if (after.branches.length > 0)
+  if (current !== undefined && after.branches.length > 0)
     throw new CodedError(
       "LOCAL_CHANGED",
-      `${current?.file.path} was damaged while it was in use; run the command again`,
+      `${current.file.path} was damaged while it was in use; run the command again`,
     );
   const isLarge = sizeOf(comparison) > blockEntriesMax && comparison.depth < depthMax;
   return { ...comparison, isLarge, before: openSide(comparison.before, previous), after };
@@ -164,18 +164,19 @@ function openSide({ entries, branches }: Side, index: ScanIndex | undefined): Op
   return side;
 }
 
-const remoteNodes = ({ before }: Opened): readonly Digest[] =>
-  before.branches.map(({ root }) => root);
+const remoteNodes = ({ before, after }: Opened): readonly Digest[] =>
+  [...before.branches, ...after.branches].map(({ root }) => root);
 
 /** Takes a comparison one level down its tries, or into the subdirectories once all its entries are known. */
 function advance(opened: Opened, read: (digest: Digest) => DirectoryNode): readonly Task[] {
   const { prefix, depth, isReplaced } = opened;
-  const old = [...opened.before.nodes, ...remoteNodes(opened).map(read)];
+  const nodesOf = ({ nodes, branches }: OpenedSide): readonly DirectoryNode[] => [
+    ...nodes,
+    ...branches.map(({ root }) => read(root)),
+  ];
+  const [old, current] = [nodesOf(opened.before), nodesOf(opened.after)];
   if (opened.isLarge) {
-    const [from, to] = [
-      split(opened.before, old, depth),
-      split(opened.after, opened.after.nodes, depth),
-    ];
+    const [from, to] = [split(opened.before, old, depth), split(opened.after, current, depth)];
     return from.flatMap((before, digit) => {
       const after = to[digit] ?? sideOf(undefined);
       const root = before.branches[0]?.root;
@@ -183,7 +184,7 @@ function advance(opened: Opened, read: (digest: Digest) => DirectoryNode): reado
       return isSame ? [] : [{ prefix, depth: depth + 1, before, after, isReplaced }];
     });
   }
-  const [before, after] = [gather(opened.before, old), gather(opened.after, opened.after.nodes)];
+  const [before, after] = [gather(opened.before, old), gather(opened.after, current)];
   const comparison = { prefix, depth, before, after, isReplaced };
   return before.branches.length + after.branches.length > 0
     ? [comparison]
@@ -227,10 +228,26 @@ export async function* compareIndex(
   const { client, previous, current } = sources;
   if (root === current.top?.root) return;
   const top = root === previous?.top?.root ? previous?.top : root && (await fetchTop(client, root));
-  const [before, after] = [top, current.top].map(
-    (branch): Entry | undefined => branch && { kind: "directory", ...branch },
-  );
-  yield* compareTries(tasksFor("", { before, after }), sources);
+  yield* compareTries(tasksAtTop(top, current.top), sources);
+}
+
+/** Yields the differences between two trees; `undefined` stands for an absent one. */
+export async function* compareTrees(
+  client: NodeClient,
+  { before, after }: { readonly before: Digest | undefined; readonly after: Digest },
+): AsyncGenerator<readonly OrderedDifference[]> {
+  if (before === after) return;
+  const [from, to] = await Promise.all([
+    before && fetchTop(client, before),
+    fetchTop(client, after),
+  ]);
+  yield* compareTries(tasksAtTop(from, to), { client });
+}
+
+function tasksAtTop(before: Branch | undefined, after: Branch | undefined): readonly Task[] {
+  const entry = (branch: Branch | undefined): Entry | undefined =>
+    branch && { kind: "directory", ...branch };
+  return tasksFor("", { before: entry(before), after: entry(after) });
 }
 
 async function fetchTop(client: NodeClient, root: Digest): Promise<Branch> {

@@ -7,14 +7,18 @@ import { sha256Text } from "../../../../core/crypto/index.ts";
 import { type Leaf, nibble } from "../../../../core/mirror/index.ts";
 import { HashPool } from "./hash-pool.ts";
 import { type EarlierBlock, OpenPart } from "./open-part.ts";
+import type { Overlay } from "./overlay.ts";
 import { readLeaf, scanConcurrency, statOf } from "./read-leaf.ts";
 import type { ScanCache } from "./scan-cache.ts";
 import type { ScanFiles } from "./scan-files.ts";
 import {
   blockEntriesMax,
+  type FileRow,
   isCurrent,
+  leafOf,
   type Row,
   rowOf,
+  rowWithoutFile,
   type ScanIndex,
   type Subtrie,
   subtrieOf,
@@ -27,6 +31,10 @@ export interface IndexOptions {
   readonly isChecksum?: boolean;
   /** Milliseconds between two saves, which is the most work that a killed process loses. Default: 5 s. */
   readonly saveEveryMs?: number;
+  /** Files that count as part of the directory. What is on the disk takes precedence. */
+  readonly overlay?: Overlay | undefined;
+  /** Called for each file and link that is on the disk. */
+  readonly onLeaf?: ((path: string, leaf: Leaf) => void) | undefined;
   /** Called with the number of files and links so far. */
   readonly onFile?: (done: number) => void;
   /** Called for each path that a tree cannot hold. */
@@ -64,7 +72,12 @@ interface Position {
   readonly prefix: string;
   readonly part: OpenPart;
   readonly earlier: readonly Earlier[];
+  readonly overlay: Overlay | undefined;
+  /** The names that are on the disk; `undefined` if all are. */
+  readonly onDisk?: ReadonlySet<string> | undefined;
 }
+
+type EarlierRows = EarlierBlock & Pick<Earlier, "index">;
 
 type WalkOptions = IndexOptions & { readonly legacy: ScanCache | undefined };
 
@@ -92,7 +105,10 @@ class Walk {
 
   async run(earlier: readonly Earlier[]): Promise<void> {
     try {
-      await this.#directory({ prefix: "", part: this.#top, earlier });
+      await this.#directory(
+        { prefix: "", part: this.#top, earlier, overlay: this.#options.overlay },
+        true,
+      );
       while (this.#hashing.size > 0) await this.#pause(0);
     } finally {
       this.#isStopped = true;
@@ -101,10 +117,16 @@ class Walk {
     }
   }
 
-  #directory(position: Position): Promise<void> {
-    const { prefix } = position;
-    const { names, unreadable } = readNames(`${this.#root}/${prefix}`);
+  #directory(position: Position, isOnDisk: boolean): Promise<void> {
+    const { prefix, overlay } = position;
+    const { names, unreadable } = isOnDisk
+      ? readNames(`${this.#root}/${prefix}`)
+      : { names: [], unreadable: [] };
     for (const name of unreadable) this.#options.onOmitted(prefix + name, "the name is not UTF-8");
+    if (overlay !== undefined && overlay.size > 0)
+      return this.#part({ ...position, onDisk: new Set(names) }, [
+        ...new Set([...names, ...overlay.keys()]),
+      ]);
     if (names.length + unreadable.length === 0 && prefix !== "")
       this.#options.onEmptyDirectory(prefix.slice(0, -1));
     return this.#part(position, names);
@@ -117,7 +139,8 @@ class Walk {
     position.part.release();
   }
 
-  async #fork({ prefix, part, earlier }: Position, names: readonly string[]): Promise<void> {
+  async #fork(position: Position, names: readonly string[]): Promise<void> {
+    const { part, earlier } = position;
     const groups = Array.from({ length: 16 }, (): string[] => []);
     for (const name of names) groups[nibble(sha256Text(name), part.depth)]?.push(name);
     const records = earlier.map((old) => ({ ...old, record: old.index.read(old.subtrie)?.record }));
@@ -126,30 +149,46 @@ class Walk {
         const child = record === undefined || "rows" in record ? subtrie : record.children[digit];
         return child ? [{ index, subtrie: child }] : [];
       });
-      await this.#part({ prefix, part: part.open(digit), earlier: below }, group);
+      await this.#part({ ...position, part: part.open(digit), earlier: below }, group);
     }
   }
 
-  async #block({ prefix, part, earlier }: Position, names: readonly string[]): Promise<void> {
+  async #block(position: Position, names: readonly string[]): Promise<void> {
+    const { part, earlier } = position;
     const blocks = earlier.map((old) => readEarlier(old, part.depth, names));
     part.beginBlock(blocks);
     for (const name of names) {
-      const path = prefix + name;
-      const stat = statOf(`${this.#root}/${path}`);
-      if (stat.isDirectory()) {
-        const below = blocks.flatMap(({ index, rows }) => {
-          const subtrie = subtrieOf(rows.get(name));
-          return subtrie === undefined ? [] : [{ index, subtrie }];
-        });
-        await this.#directory({ prefix: `${path}/`, part: part.open(name), earlier: below });
-      } else {
-        const row = currentRow(blocks, name, stat);
-        if (row === undefined) this.#read(part, { name, path, stat });
-        else this.#add(part, row);
-      }
+      const subdirectory = this.#entry(position, name, blocks);
+      // Most names are files, and awaiting would take as long as scanning them.
+      if (subdirectory !== undefined) await subdirectory;
       if (this.#hashing.size >= scanConcurrency || performance.now() >= this.#yieldAtMs)
         await this.#pause(scanConcurrency - 1);
     }
+  }
+
+  #entry(
+    { prefix, part, overlay, onDisk }: Position,
+    name: string,
+    blocks: readonly EarlierRows[],
+  ): Promise<void> | undefined {
+    const path = prefix + name;
+    const extra = overlay?.get(name);
+    const stat = onDisk?.has(name) === false ? undefined : statOf(`${this.#root}/${path}`);
+    if (stat?.isDirectory() === false) this.#leaf(part, { name, path, stat }, blocks);
+    else if (stat === undefined && extra !== undefined && "kind" in extra)
+      this.#add(part, rowWithoutFile(name, extra, blocks.at(-1)?.rows.get(name)));
+    else {
+      const earlier = blocks.flatMap(({ index, rows }) => {
+        const subtrie = subtrieOf(rows.get(name));
+        return subtrie === undefined ? [] : [{ index, subtrie }];
+      });
+      const below = { prefix: `${path}/`, part: part.open(name), earlier };
+      return this.#directory(
+        { ...below, overlay: extra instanceof Map ? extra : undefined },
+        stat !== undefined,
+      );
+    }
+    return undefined;
   }
 
   #add(part: OpenPart, row: Row): void {
@@ -158,16 +197,28 @@ class Walk {
     this.#options.onFile?.(this.fileCount);
   }
 
-  #read(part: OpenPart, { name, path, stat }: { name: string; path: string; stat: Stats }): void {
+  #leaf(
+    part: OpenPart,
+    { name, path, stat }: { name: string; path: string; stat: Stats },
+    blocks: readonly EarlierBlock[],
+  ): void {
+    const { legacy, onLeaf, onOmitted } = this.#options;
+    const row = currentRow(blocks, name, stat);
+    if (row !== undefined) {
+      onLeaf?.(path, leafOf(row));
+      this.#add(part, row);
+      return;
+    }
     const atMs = Date.now();
-    const cached = stat.isFile() ? this.#options.legacy?.leafOf(path, stat) : undefined;
+    const cached = stat.isFile() ? legacy?.leafOf(path, stat) : undefined;
     const result = cached ?? readLeaf(`${this.#root}/${path}`, { path, stat, pool: this.#pool });
     const add = (leaf: Leaf): void => {
       this.hasReadFiles ||= leaf.kind === "file";
+      onLeaf?.(path, leaf);
       this.#add(part, rowOf(name, leaf, { stat, atMs }));
     };
     if (result instanceof Promise) this.#finishLater(part, result, add);
-    else if ("omitted" in result) this.#options.onOmitted(path, result.omitted);
+    else if ("omitted" in result) onOmitted(path, result.omitted);
     else add(result);
   }
 
@@ -199,7 +250,11 @@ class Walk {
   }
 }
 
-function currentRow(blocks: readonly EarlierBlock[], name: string, stat: Stats): Row | undefined {
+function currentRow(
+  blocks: readonly EarlierBlock[],
+  name: string,
+  stat: Stats,
+): FileRow | undefined {
   for (const { rows } of blocks) {
     const row = rows.get(name);
     if (row !== undefined && isCurrent(row, stat)) return row;
@@ -212,7 +267,7 @@ function readEarlier(
   { index, subtrie }: Earlier,
   depth: number,
   names: readonly string[],
-): EarlierBlock & Pick<Earlier, "index"> {
+): EarlierRows {
   const found = index.read(subtrie);
   const rows = new Map<string, Row>();
   if (found !== undefined && "rows" in found.record && found.record.depth === depth) {

@@ -70,6 +70,14 @@ export async function scanListed(
   return fileCount;
 }
 
+/** Counts the files and links among these paths of the directory `root`, without reading any. */
+export function countListedFiles(root: string, paths: PathSet): number {
+  let count = 0;
+  for (const batch of batchesOf(paths, batchPaths))
+    count += batch.length - findOthers(root, batch).size;
+  return count;
+}
+
 /** Finds the paths that are neither files nor links. */
 function findOthers(
   root: string,

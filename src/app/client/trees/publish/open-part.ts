@@ -34,6 +34,7 @@ export class OpenPart {
   #rows: Row[] | undefined;
   /** Subdirectories by name, or the parts of a fork by digit. Bound: `blockEntriesMax`. */
   readonly #below = new Map<string | number, OpenPart>();
+  /** Bound: one for each index file of the directory. */
   #earlier: readonly EarlierBlock[] = [];
   /** One for the walk itself, and one for each unfinished file and part. */
   #waiting = 1;

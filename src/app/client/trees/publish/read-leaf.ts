@@ -4,7 +4,7 @@ import { limits } from "../../../../core/base/index.ts";
 import { sha256 } from "../../../../core/crypto/index.ts";
 import { chunksDigest, type Leaf, parsePath } from "../../../../core/mirror/index.ts";
 import type { HashPool } from "./hash-pool.ts";
-import { toLocalTreeError } from "./local-error.ts";
+import { LocalTreeError, toLocalTreeError } from "./local-error.ts";
 
 /** Large files that a scan hashes at once. */
 export const scanConcurrency = 8;
@@ -53,6 +53,10 @@ function read(file: string, { path, stat, pool }: LeafContext): Promise<Leaf> | 
   if (!names.ok) return { omitted: names.error.detail };
   if (stat.isSymbolicLink()) return readLink(file);
   if (!stat.isFile()) return { omitted: "it is neither a file nor a link" };
+  if (stat.size > limits.blobBytesMax)
+    throw new LocalTreeError(
+      `${file} is larger than ${limits.blobBytesMax / 2 ** 40} TiB, the limit for one file; split it, or leave it out`,
+    );
   const executable = (stat.mode & 0o111) !== 0;
   if (stat.size > inMemoryBytesMax)
     return pool.hash(file, stat.size).then(({ digest, size, sums }) => ({

@@ -29,7 +29,7 @@ export interface Subtrie extends Extent {
 }
 
 /** Name, size, mtime, ctime (milliseconds), inode, 1 if executable, digest, and the digest of the chunk list. */
-type FileRow = readonly [string, number, number, number, number, 0 | 1, Digest, Digest?];
+export type FileRow = readonly [string, number, number, number, number, 0 | 1, Digest, Digest?];
 /** A file, a link with its target, or a subdirectory. */
 export type Row = FileRow | readonly [string, string] | readonly [string, Subtrie];
 
@@ -55,8 +55,19 @@ export function rowOf(
   return chunks === undefined ? row : [...row, chunks];
 }
 
+/** Returns the row of a leaf that is not on the disk: the `earlier` one, if that has the same leaf. */
+export function rowWithoutFile(name: string, leaf: Leaf, earlier: Row | undefined): Row {
+  if (leaf.kind === "link") return [name, leaf.target];
+  const { size, executable, digest, chunks } = leaf;
+  const bit = executable ? 1 : 0;
+  if (earlier?.[1] === size && earlier[5] === bit && earlier[6] === digest && earlier[7] === chunks)
+    return earlier;
+  const row = [name, size, 0, -1, 0, bit, digest] as const;
+  return chunks === undefined ? row : [...row, chunks];
+}
+
 /** Whether a row still describes a file. As in `git` and `rsync`, size, times and inode tell. */
-export function isCurrent(row: Row, stat: Stats): boolean {
+export function isCurrent(row: Row, stat: Stats): row is FileRow {
   return (
     row.length > 2 &&
     row[1] === stat.size &&
@@ -75,7 +86,11 @@ export function entryOf(row: Row): Entry {
       ? { kind: "link", target: value }
       : { kind: "directory", ...value };
   }
-  const [, size, , , , isExecutable, digest, chunks] = row;
+  return leafOf(row);
+}
+
+/** Returns the file that a row stands for. */
+export function leafOf([, size, , , , isExecutable, digest, chunks]: FileRow): Leaf {
   const leaf = { kind: "file", digest, size, executable: isExecutable === 1 } as const;
   return chunks === undefined ? leaf : { ...leaf, chunks };
 }

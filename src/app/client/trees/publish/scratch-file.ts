@@ -18,6 +18,7 @@ export class ScratchFile {
   readonly path: string;
   #fd: number | undefined;
   #written = 0;
+  /** Bound: `bufferedBytesMax`. */
   #buffered: Uint8Array[] = [];
   #length = 0;
 

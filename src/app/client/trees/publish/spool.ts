@@ -7,7 +7,9 @@ const pageItems = 1024;
 /** A list of JSON values that moves to a temporary file as it grows. It can be iterated several times. */
 export class Spool<T> {
   #file: ScratchFile | undefined;
+  /** Bound: one for each `pageItems` items. */
   readonly #pages: Extent[] = [];
+  /** Bound: `pageItems`. */
   #tail: T[] = [];
 
   push(item: T): void {
@@ -30,6 +32,7 @@ export class Spool<T> {
 /** A set of strings that is sorted in temporary files (external merge sort). */
 export class SortedSpool {
   readonly #runItems: number;
+  /** Bound: one for each `runItems` strings. */
   readonly #runs: Spool<string>[] = [];
   /** Bound: `runItems`. */
   readonly #unsorted = new Set<string>();

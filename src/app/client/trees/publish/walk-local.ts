@@ -62,6 +62,30 @@ function readEntries(directory: string): readonly Entry[] {
   }
 }
 
+/** Counts the files and links below a directory, without reading or keeping any. Throws as {@link walkLocal}. */
+export async function countLocalFiles(root: string): Promise<number> {
+  let [count, yieldAtMs] = [0, performance.now() + yieldIntervalMs];
+  const pending = [root];
+  for (let directory = pending.pop(); directory !== undefined; directory = pending.pop()) {
+    count += countEntries(directory, pending);
+    if (performance.now() < yieldAtMs) continue;
+    await setImmediate();
+    yieldAtMs = performance.now() + yieldIntervalMs;
+  }
+  return count;
+}
+
+/** Counts the files and links of one directory, and adds its subdirectories to `pending`. */
+function countEntries(directory: string, pending: string[]): number {
+  let count = 0;
+  for (const entry of readEntries(directory)) {
+    if (typeof entry.name !== "string" && !isUtf8(entry.name)) continue;
+    if (entry.isDirectory()) pending.push(`${directory}/${entry.name.toString()}`);
+    else if (entry.isFile() || entry.isSymbolicLink()) count++;
+  }
+  return count;
+}
+
 /** Returns the names in a directory, and apart from them those that are not UTF-8. Throws LocalTreeError. */
 export function readNames(directory: string): {
   readonly names: readonly string[];

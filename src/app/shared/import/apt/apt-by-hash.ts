@@ -41,7 +41,11 @@ export async function keepEarlierIndices(
   ]
     .filter(({ atMs }) => now - atMs < retentionMs)
     .slice(0, versionsMax);
-  for (const { paths } of earlier) for (const path of paths) staging.keep(path);
+  for (const path of earlier.flatMap(({ paths }) => paths)) {
+    // The source may no longer have it.
+    staging.pin(path);
+    staging.keep(path);
+  }
   await write(work, { current: [...current], earlier });
 }
 

@@ -67,7 +67,7 @@ export class Suite {
   async fetchRelease(): Promise<Release | undefined> {
     const { url, staging, keyring, progress } = this.#context;
     for (const name of releaseNames)
-      await this.#fetchFile(this.#dist + name, { max: releaseBytesMax });
+      await this.#fetchIndex(this.#dist + name, { max: releaseBytesMax });
     const found = releaseNames.find((name) => staging.has(this.#dist + name));
     const hasRelease = found !== undefined && found !== "Release.gpg";
     if (!hasRelease && this.isFlat && keyring === undefined) return undefined;
@@ -131,7 +131,13 @@ export class Suite {
     return true;
   }
 
-  #fetchFile(path: string, expected?: ExpectedContent, from = path): Promise<boolean> {
+  /** Fetches a file that describes the archive. Later runs read it again, so its content stays. */
+  #fetchIndex(path: string, expected: ExpectedContent, from = path): Promise<boolean> {
+    this.#context.staging.pin(path);
+    return this.#fetchFile(path, expected, from);
+  }
+
+  #fetchFile(path: string, expected: ExpectedContent, from = path): Promise<boolean> {
     const { web, url, staging } = this.#context;
     return web.download(urlBelow(url, from), { staging, path }, expected);
   }
@@ -184,7 +190,7 @@ export class Suite {
       fetched.push(path);
       // Reads the local copy if its hash matches, else the archive's file of this name.
       for (const hashPath of names)
-        if (await this.#fetchFile(hashPath, expected)) byHash?.push(hashPath);
+        if (await this.#fetchIndex(hashPath, expected)) byHash?.push(hashPath);
     }
     return fetched;
   }
@@ -195,9 +201,9 @@ export class Suite {
     expected: ExpectedContent,
   ): Promise<boolean> {
     try {
-      return await this.#fetchFile(path, expected);
+      return await this.#fetchIndex(path, expected);
     } catch (error) {
-      for (const name of names) if (await this.#fetchFile(path, expected, name)) return true;
+      for (const name of names) if (await this.#fetchIndex(path, expected, name)) return true;
       throw error;
     }
   }

@@ -1,4 +1,5 @@
 import { ArchiveClient, urlBelow } from "../http/archive-client.ts";
+import type { PublishedFiles } from "../published-files.ts";
 import {
   type Claim,
   type ImportProgress,
@@ -25,14 +26,14 @@ export class AptSource implements Source {
     this.#options = options;
   }
 
-  async fetch(work: string, progress: ImportProgress): Promise<string> {
+  async fetch(work: string, progress: ImportProgress, published?: PublishedFiles): Promise<string> {
     if (this.#options.suites.length === 0)
       throw new SourceError(
         "name at least one suite: --suite stable, or --suite ./ of a flat archive",
       );
     const web = new ArchiveClient(this.#guard, progress);
     try {
-      const staging = await Staging.open(work);
+      const staging = await Staging.open(work, published);
       const archive = { ...this.#options, web, url: this.#url, staging, work, progress };
       const suites = new Map<Suite, Release | undefined>();
       for (const name of this.#options.suites) {

@@ -1,6 +1,6 @@
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream, existsSync } from "node:fs";
-import { cp, mkdir, mkdtemp, open, readdir, readFile, rm, stat } from "node:fs/promises";
+import { cp, link, mkdir, mkdtemp, open, readdir, readFile, rm, stat } from "node:fs/promises";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
@@ -94,11 +94,13 @@ export class GitSource implements Source {
   }
 }
 
+const isPackFile = (path: string): boolean => /\.(pack|idx)$/.test(path);
+
 /** Packs never change, but an interrupted import may have copied a part of one. */
 async function isCopied(from: string, to: string): Promise<boolean> {
   const [source, copy] = [await stat(from), await stat(to).catch(() => undefined)];
   if (copy?.size !== source.size) return false;
-  return /\.(pack|idx)$/.test(from) || (await readFile(from)).equals(await readFile(to));
+  return isPackFile(from) || (await readFile(from)).equals(await readFile(to));
 }
 
 /**
@@ -120,7 +122,10 @@ async function copy(
   { from, to, progress }: { from: string; to: string; progress: ImportProgress },
 ): Promise<void> {
   await mkdir(dirname(join(to, path)), { recursive: true });
-  await cp(join(from, path), join(to, path));
+  await rm(join(to, path), { force: true });
+  const copyBytes = (): Promise<void> => cp(join(from, path), join(to, path));
+  // Git never changes a pack, so the clone and the published repository can share it.
+  await (isPackFile(path) ? link(join(from, path), join(to, path)).catch(copyBytes) : copyBytes());
   progress.onFile?.(path);
   progress.onBytes?.((await stat(join(to, path))).size);
 }

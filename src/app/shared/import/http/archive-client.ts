@@ -12,7 +12,15 @@ import {
   readBody,
   TransientError,
 } from "../archive-transport.ts";
-import { Download, type ExpectedContent, fileMatches, strongestHash } from "../download.ts";
+import {
+  checkedHashes,
+  Download,
+  type ExpectedContent,
+  fileMatches,
+  publishedMatches,
+  strongestHash,
+} from "../download.ts";
+import type { Validator } from "../published-files.ts";
 import {
   type Claim,
   contentMismatch,
@@ -24,7 +32,7 @@ import {
   unexpectedPath,
 } from "../source.ts";
 import type { SourceSsrfGuard } from "../ssrf-guard.ts";
-import type { Staging, Validator } from "../staging.ts";
+import type { Staging } from "../staging.ts";
 
 export { concurrentRequestsMax, DirectoryError, type ExpectedContent };
 
@@ -134,8 +142,13 @@ export class ArchiveClient {
     { staging, path }: { readonly staging: Staging; readonly path: string },
     expected: ExpectedContent = {},
   ): Promise<boolean> {
-    if (await fileMatches(staging.file(path), expected)) {
-      staging.keep(path);
+    const published = staging.published(path);
+    const isKnown =
+      published === undefined
+        ? await fileMatches(staging.file(path), expected)
+        : publishedMatches(published, expected);
+    if (isKnown) {
+      staging.keep(path, checkedHashes(expected));
       return true;
     }
     const stored =
@@ -147,8 +160,10 @@ export class ArchiveClient {
     const exists = await staging.writeFile(path, (temporary) =>
       this.#save(url, temporary, expected),
     );
-    if (exists) this.#progress.onFile?.(path);
-    return exists;
+    if (!exists) return false;
+    staging.keep(path, checkedHashes(expected));
+    this.#progress.onFile?.(path);
+    return true;
   }
 
   /** Sends a HEAD request and compares the entity tag, modification date and size with the stored ones. */

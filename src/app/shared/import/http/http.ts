@@ -1,6 +1,7 @@
 import { Parser } from "htmlparser2";
 import { limits } from "../../../../core/base/index.ts";
 import { nameFault, parsePath } from "../../../../core/mirror/index.ts";
+import type { PublishedFiles } from "../published-files.ts";
 import {
   type Claim,
   forEachFailFast,
@@ -126,10 +127,10 @@ export class HttpSource implements Source {
     this.#url = `${guard.url.replace(/\/+$/, "")}/`;
   }
 
-  async fetch(work: string, progress: ImportProgress): Promise<string> {
+  async fetch(work: string, progress: ImportProgress, published?: PublishedFiles): Promise<string> {
     const web = new ArchiveClient(this.#guard, progress);
     try {
-      const staging = await Staging.open(work);
+      const staging = await Staging.open(work, published);
       let files = await this.#listRecursively(web, [""], progress);
       for (let count = 0; files.size > 0; ) {
         count += files.size;

@@ -2,6 +2,7 @@ import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import ssri from "ssri";
 import { ArchiveClient, concurrentRequestsMax } from "../http/archive-client.ts";
+import type { PublishedFiles } from "../published-files.ts";
 import {
   type Claim,
   contentMismatch,
@@ -77,7 +78,7 @@ export class NpmSource implements Source {
     this.#selection = selection;
   }
 
-  async fetch(work: string, progress: ImportProgress): Promise<string> {
+  async fetch(work: string, progress: ImportProgress, published?: PublishedFiles): Promise<string> {
     const selection = selectFromRegistry(this.#selection, progress);
     if (selection.size === 0)
       throw new SourceError(
@@ -85,7 +86,7 @@ export class NpmSource implements Source {
       );
     const web = new ArchiveClient(this.#guard, progress);
     try {
-      const staging = await Staging.open(work);
+      const staging = await Staging.open(work, published);
       await forEachFailFast(selection, concurrentRequestsMax, async ([name, versions]) => {
         const upstream = await this.#fetchPackument(web, name);
         if (upstream === undefined && isFromOtherRegistry(versions, this.#url))
@@ -268,8 +269,10 @@ async function fetchTarball(
 ): Promise<boolean> {
   const file = staging.file(path);
   if (hashes.length > 0) {
-    if ((await findMismatch(file, hashes)) === undefined) {
-      staging.keep(path);
+    const published = staging.published(path);
+    const isKnown = hashes.every((hash) => published?.hashes.includes(hash));
+    if (isKnown || (await findMismatch(file, hashes)) === undefined) {
+      staging.keep(path, hashes);
       return true;
     }
     await staging.remove(path);
@@ -279,7 +282,10 @@ async function fetchTarball(
     return false;
   }
   const mismatch = await findMismatch(file, hashes);
-  if (mismatch === undefined) return true;
+  if (mismatch === undefined) {
+    staging.keep(path, hashes);
+    return true;
+  }
   await staging.remove(path);
   throw new SourceError(
     `${url} does not have the integrity ${mismatch}, which its packument or the lock file gives`,

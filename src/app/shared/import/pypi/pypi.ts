@@ -4,6 +4,7 @@ import {
   concurrentRequestsMax,
   type ExpectedContent,
 } from "../http/archive-client.ts";
+import type { PublishedFiles } from "../published-files.ts";
 import {
   type Claim,
   contentMismatch,
@@ -78,12 +79,12 @@ export class PypiSource implements Source {
     this.#projects = projects;
   }
 
-  async fetch(work: string, progress: ImportProgress): Promise<string> {
+  async fetch(work: string, progress: ImportProgress, published?: PublishedFiles): Promise<string> {
     if (this.#projects.size === 0)
       throw new SourceError("no projects were selected; use --package NAME[==VERSION] …");
     const web = new ArchiveClient(this.#guard, progress);
     try {
-      const staging = await Staging.open(work);
+      const staging = await Staging.open(work, published);
       await forEachFailFast(this.#projects, concurrentRequestsMax, async ([name, versions]) => {
         const upstream = await this.#fetchProjectPage(web, name);
         if (upstream === undefined) throw new SourceError(`${this.#url} has no project ${name}`);

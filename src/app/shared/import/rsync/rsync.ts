@@ -1,3 +1,4 @@
+import { isUtf8 } from "node:buffer";
 import { mkdir, rm } from "node:fs/promises";
 import { resolve } from "node:path";
 import { currentBandwidth } from "../../http/index.ts";
@@ -101,9 +102,10 @@ const transferFlags = [
   ...[temporaryPattern, ...temporaryDirectories.map((name) => `${name}/`)].map(
     (pattern) => `--filter=hide ${pattern}`,
   ),
-  // What happened to a path (`recv` or `del.`), its length, and the path.
+  // What happened to a path (`recv` or `del.`), its length, what changed, and the path. Without `%i`, rsync would not
+  // report a change of permissions.
   "--outbuf=L",
-  "--out-format=%o %l %n",
+  "--out-format=%o %l %i|%n",
 ];
 
 /** Lists the files that are named like rsync's temporary files. `others` are in Latin-1: one character per byte. */
@@ -155,15 +157,20 @@ const unescapePath = (printed: string): string => latin1ToUtf8(unescapeBytes(pri
 const escapePattern = (path: string): string =>
   /[*?[]/.test(path) ? path.replace(/[\\*?[]/g, "\\$&") : path;
 
-/** Reports progress from a line of rsync's output. Ignores directories, which end with a slash. */
-function reportLine(line: string, { onFile, onBytes, onOmitted }: ImportProgress): void {
+/** Reports a line of rsync's output. The path of a directory ends with a slash. */
+function reportLine(line: string, progress: ImportProgress): void {
   const [, skipped] = /^skipping non-regular file "(.*)"$/.exec(line) ?? [];
   if (skipped !== undefined)
-    return onOmitted?.(unescapePath(skipped), "it is neither a file nor a link");
-  const [, bytes, path] = /^recv (\d+) (.*[^/])$/.exec(line) ?? [];
-  if (path === undefined) return;
-  onFile?.(unescapePath(path));
-  onBytes?.(Number(bytes));
+    return progress.onOmitted?.(unescapePath(skipped), "it is neither a file nor a link");
+  const [, bytes, item = "", printed] = /^(?:recv|del\.) (\d+) ([^|]+)\|(.*)$/.exec(line) ?? [];
+  if (printed === undefined) return progress.onChanged?.(undefined);
+  // A tree has no times or permissions of directories.
+  if (item.startsWith(".d") || printed === "./") return;
+  const name = Buffer.from(unescapeBytes(printed).replace(/\/$/, ""), "latin1");
+  progress.onChanged?.(isUtf8(name) ? name.toString() : undefined);
+  if (!/^[>c][^d]/.test(item)) return;
+  progress.onFile?.(name.toString());
+  progress.onBytes?.(Number(bytes));
 }
 
 /** Emits a note on what happened to some paths, and lists the first few. */

@@ -1,0 +1,81 @@
+// One run of an import: fetches a source into its staging directory, publishes that, and deletes what is no longer needed.
+
+import { overlayOf } from "../../app/client/trees/index.ts";
+import { type ImportProgress, PublishedFiles, type Source } from "../../app/shared/import/index.ts";
+import { CodedError } from "../../core/base/index.ts";
+import { printStderr } from "../lib/output.ts";
+import type { Comparison, ImportHooks } from "./import-hooks.ts";
+import { ImportJournal } from "./import-journal.ts";
+
+/** The two steps of an import, and how it publishes. */
+export interface ImportRun {
+  readonly source: Source;
+  readonly staging: string;
+  readonly isDryRun: boolean;
+  readonly isKeeping: boolean;
+  readonly isStrict: boolean;
+  /** Calls `source.fetch`, and reports its progress. */
+  readonly fetch: (
+    progress: Pick<ImportProgress, "onChanged">,
+    published?: PublishedFiles,
+  ) => Promise<string>;
+  readonly publish: (directory: string, hooks: ImportHooks) => Promise<void>;
+}
+
+/** The tree lacks files whose content the staging directory no longer has. */
+class ContentGoneError extends CodedError {}
+
+/** Fetches and publishes a source once. */
+export async function fetchAndPublish(run: ImportRun): Promise<void> {
+  if (run.source.reportsChanges === true) return publishReported(run);
+  const published = await PublishedFiles.open(run.staging);
+  try {
+    await publishStaged(run, published);
+  } catch (error) {
+    if (!(error instanceof ContentGoneError)) throw error;
+    printStderr("note: the tree lacks files that were imported before; fetching them again");
+    await publishStaged(run, published);
+  }
+}
+
+async function publishReported(run: ImportRun): Promise<void> {
+  const { staging, isKeeping, isStrict } = run;
+  const journal = await ImportJournal.begin(staging, { isKeeping, isStrict });
+  try {
+    await publish(run, await run.fetch({ onChanged: (path) => journal.add(path) }), journal);
+  } finally {
+    journal.close();
+  }
+}
+
+async function publishStaged(run: ImportRun, published: PublishedFiles): Promise<void> {
+  const directory = await run.fetch({}, published);
+  await publish(run, directory, {
+    overlay: overlayOf(published.files),
+    onLeaf: (path, leaf) => published.noteLeaf(path, leaf),
+    onCompared: async (comparison) =>
+      run.isDryRun ? undefined : requireContent(comparison, published),
+  });
+  if (!run.isDryRun) await published.release(directory);
+}
+
+async function publish(run: ImportRun, directory: string, hooks: ImportHooks): Promise<void> {
+  let isPublished = false;
+  try {
+    await run.publish(directory, hooks);
+    isPublished = !run.isDryRun;
+  } finally {
+    if (!isPublished) await run.source.onNotPublished?.(run.staging);
+  }
+}
+
+/** Forgets the files that would have to be uploaded although their content is gone, and throws if there are any. */
+function requireContent({ differences }: Comparison, published: PublishedFiles): void {
+  const known = published.files.size;
+  for (const { path, after } of differences) if (after !== undefined) published.forget(path);
+  if (published.files.size < known)
+    throw new ContentGoneError(
+      "CONFLICT",
+      "another publisher changed the tree during the import; run the command again",
+    );
+}
