@@ -158,7 +158,7 @@ export async function benchBroadcast(options: {
 }
 
 /** Saturates the writers for a long time, to show how their memory develops. One row per minute. */
-export async function benchSoak(minutes: number): Promise<readonly BroadcastRow[]> {
+export async function benchBroadcastSoak(minutes: number): Promise<readonly BroadcastRow[]> {
   return warmed(4, 5000, async (net) => {
     const rows: BroadcastRow[] = [];
     for (let minute = 1; minute <= minutes; minute++)

@@ -2,7 +2,7 @@ import { parseArgs } from "node:util";
 import { algorithms } from "../src/app/shared/genesis/index.ts";
 import { printJson, printLine, printStderr, printTable } from "../src/cli/lib/output.ts";
 import { benchArchive } from "./archive/archive.ts";
-import { benchBroadcast, benchSoak } from "./broadcast.ts";
+import { benchBroadcast, benchBroadcastSoak } from "./broadcast.ts";
 import { benchCommand } from "./command.ts";
 import { benchConsensus } from "./consensus.ts";
 import { benchArrivals, benchBoundaries } from "./epochs.ts";
@@ -17,6 +17,7 @@ import { benchReaders } from "./readers.ts";
 import { benchRegisters } from "./registers.ts";
 import { benchServe } from "./serve.ts";
 import { benchSigning } from "./signing.ts";
+import { benchSoak } from "./soak.ts";
 import { benchStart, benchTrees } from "./state.ts";
 import { benchTail } from "./tail.ts";
 import { benchUplink } from "./uplink.ts";
@@ -31,7 +32,8 @@ const { values, positionals } = parseArgs({
     /** Runs everything once, so small that it says nothing about speed: for tests. */
     small: { type: "boolean", default: false },
     minutes: { type: "string", default: "10" },
-    heights: { type: "string", default: "2000" },
+    /** For `growth` (default 2000) and `soak` (default 100 000): number of heights. */
+    heights: { type: "string" },
     /** For `registers`: number of registers when a new writer joins; several, separated by commas. */
     registers: { type: "string", default: "1000,100000" },
     /** For `readers`: number of readers. */
@@ -111,7 +113,7 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
         ? { readers: 3, largeBytes: MiB, files: 20, idleS: 1 }
         : { readers: Number(values.readers), largeBytes: 64 * MiB, files: 1000, idleS: 30 },
     ),
-  growth: () => benchGrowth(isSmall ? 10 : Number(values.heights), isSmall ? 2 : 24),
+  growth: () => benchGrowth(isSmall ? 10 : Number(values.heights ?? 2000), isSmall ? 2 : 24),
   signing: () => (isSmall ? benchSigning([4], 1) : benchSigning([4, 13], 5)),
   protocols: () =>
     benchProtocols(
@@ -126,7 +128,13 @@ const benches: Readonly<Record<string, () => Promise<readonly object[]>>> = {
       isSmall,
     }),
   wan: () => benchWan({ names: values.only?.split(","), isSmall }),
-  soak: () => benchSoak(Number(values.minutes)),
+  "broadcast-soak": () => benchBroadcastSoak(Number(values.minutes)),
+  soak: () =>
+    benchSoak(
+      isSmall
+        ? { heights: 6, epochs: 1, trees: 2, retained: 2 }
+        : { heights: Number(values.heights ?? 100_000), epochs: 10, trees: 24, retained: 100 },
+    ),
 };
 const usual = [
   "broadcast",

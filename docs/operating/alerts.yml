@@ -42,6 +42,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} skipped a part of an ordered batch because of a bug. Run smalti check for details"
+      - alert: SmaltiSnapshotMissing
+        expr: smalti_state_snapshot_missing > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has no state snapshot of the current epoch. Its log says why"
       - alert: SmaltiUpgradeRequired
         expr: smalti_upgrade_required > 0
         labels: { severity: critical }

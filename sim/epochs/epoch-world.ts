@@ -11,12 +11,7 @@ import {
 import type { AcceptedBatch } from "../../src/core/consensus/index.ts";
 import { readNote, type Signer, type Verifier } from "../../src/core/crypto/index.ts";
 import { dag, dagGenesisSettings } from "../../src/core/dag/index.ts";
-import {
-  cutSnapshot,
-  type DueRecord,
-  messageKinds,
-  signChange,
-} from "../../src/core/mirror/index.ts";
+import { type DueRecord, messageKinds, signChange } from "../../src/core/mirror/index.ts";
 import { collector, pbft, votingGenesisSettings } from "../../src/core/pbft/index.ts";
 import { verifyCertified } from "../../src/core/proof/index.ts";
 import type { ConsensusName } from "../consensus/plan.ts";
@@ -26,6 +21,7 @@ import { EpochHost } from "./epoch-host.ts";
 import { EpochLedger, storedLogSize } from "./epoch-ledger.ts";
 import type { EpochReplayer } from "./epoch-replayer.ts";
 import type { EpochNode, EpochWorldContext } from "./epoch-world-context.ts";
+import { sharedEntriesDigest } from "./shared-entries.ts";
 
 const startMs = 1_700_000_000_000;
 
@@ -392,9 +388,7 @@ export class EpochWorld implements EpochWorldContext {
     for (const { name, isUp, state } of this.hosts) {
       const size = isUp ? storedLogSize(state) : undefined;
       if (size === undefined) continue;
-      const hash = createHash("sha256");
-      for (const piece of cutSnapshot(state, new Uint8Array(0))) hash.update(piece);
-      const digest = hash.digest("hex");
+      const digest = sharedEntriesDigest(state);
       const other = seen.get(size) ?? { name, digest };
       seen.set(size, other);
       if (other.digest !== digest)

@@ -175,9 +175,9 @@ export const broadcastMutants = [
     says: "readers: a path with the same prefix counts as held",
   },
   {
-    file: "app/host/retention/walk-trees.js",
-    find: "if (next.names === undefined)\n            seen.add(next.root);",
-    put: "seen.add(next.root);",
-    says: "readers: a directory visited in part counts as visited",
+    file: "core/mirror/tree/walk-changes.js",
+    find: 'const isWhole = coverage === "all";',
+    put: "const isWhole = true;",
+    says: "readers: a directory that is mirrored in part counts as whole",
   },
 ];

@@ -1552,15 +1552,15 @@ export const mutants = [
     says: "a state with another log is taken over",
   },
   {
-    file: "app/host/store/epochs/state-transfer.js",
-    find: "if (removals.length > 0)",
+    file: "app/host/store/epochs/entry-replacer.js",
+    find: "if (!this.#keptSpaces.includes(end.charAt(0)))",
     put: "if (false)",
     says: "what a host had beyond the snapshot stays",
   },
   {
     file: "app/host/store/epochs/snapshot-files.js",
-    find: "bytesRead === bytes && sha256(content) === digest",
-    put: "bytesRead === bytes",
+    find: "content?.length === bytes && sha256(content) === digest",
+    put: "content?.length === bytes",
     says: "a piece that the disk or a server bent is taken",
   },
   {

@@ -31,6 +31,7 @@ const troubles: Readonly<Record<string, Series>> = {
   ],
   SmaltiConviction: [['smalti_convicted_hosts{instance="w0"}', "1x180"]],
   SmaltiExecutionSkipped: [['smalti_execution_skips_total{instance="w0"}', "0x60 1x120"]],
+  SmaltiSnapshotMissing: [['smalti_state_snapshot_missing{instance="w0"}', "1x180"]],
   SmaltiUpgradeRequired: [['smalti_upgrade_required{instance="r0"}', "1x180"]],
   SmaltiNotConfirmed: [['smalti_confirmed_timestamp_seconds{instance="w0"}', "60x180"]],
   SmaltiDiskFull: [

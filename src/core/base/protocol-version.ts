@@ -33,6 +33,8 @@ const introducedIn = {
   chainedAppends: 3,
   /** A large update is staged in parts, and takes effect with a last small one. */
   staging: 3,
+  /** A state snapshot omits the directories and the path history of earlier heights. */
+  snapshotsWithoutHistory: 3,
 } as const;
 
 /** Whether a protocol version has a rule. */

@@ -99,6 +99,12 @@ export {
   type OutcomeRecord,
 } from "./records.ts";
 export type { SkipLeaf } from "./skips.ts";
+export {
+  isAlwaysHeld,
+  isLastChangeNeeded,
+  selectedEntries,
+  stampBytes,
+} from "./snapshot-contents.ts";
 export { stagingRoots } from "./staging/stage.ts";
 export {
   decodeState,
@@ -114,6 +120,7 @@ export {
   decodeSnapshotRecord,
   encodeSnapshotList,
   isSlice,
+  PieceCutter,
   readPiece,
   readSnapshotList,
   replicatedSpaces,
@@ -121,6 +128,7 @@ export {
   type SnapshotList,
   type SnapshotRecord,
   snapshotRef,
+  stateSlices,
 } from "./state-snapshot.ts";
 export { decryptShare, findHolder, type KeyShare } from "./threshold/key-dealer.ts";
 export { findFaultyMessage } from "./threshold/key-evidence.ts";

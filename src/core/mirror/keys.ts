@@ -83,6 +83,8 @@ export const stateKeys = {
   firstHeight: "meta/begun",
   /** The heights whose content this host retains. */
   retainedHeights: "meta/kept",
+  /** The height from which on this host has all directories, if it may lack earlier ones. */
+  directoriesFrom: "meta/directories-from",
   /**
    * The trees that this host stores completely, and those that it adopted because they had too few copies
    * (`app/host/retention`).

@@ -16,7 +16,7 @@ import { sha256 } from "../crypto/index.ts";
 import { keySpaces, padded, stateKeys } from "./keys.ts";
 
 /**
- * Snapshots for state transfer [RL]: the whole replicated state at the end of an epoch, in pieces. A host that has them
+ * Snapshots for state transfer [RL]: the replicated state at the end of an epoch, in pieces. A host that has them
  * need not execute the history. All hosts cut a state into the same pieces, so a quorum can vouch for one digest.
  */
 
@@ -49,29 +49,56 @@ assert(
   "a slice fits into every piece as its last entry",
 );
 
-interface Entries {
+/** The entries of a store, in key order. */
+export interface StoredEntries {
   range(range: { readonly start: string; readonly end: string }): Iterable<SnapshotEntry>;
 }
 
-function* snapshotEntries(store: Entries, state: Uint8Array): Generator<SnapshotEntry> {
-  for (const space of replicatedSpaces)
-    yield* store.range({ start: `${space}/`, end: `${space}0` });
+/** The last entries of a snapshot: the slices of an encoded {@link MirrorState}. */
+export function* stateSlices(state: Uint8Array): Generator<SnapshotEntry> {
   for (let i = 0; i * sliceBytes < state.length; i++)
     yield [sliceKey(i), state.subarray(i * sliceBytes, (i + 1) * sliceBytes)];
 }
 
-/** Cuts a snapshot into its pieces: the entries of the store, then `state`, an encoded {@link MirrorState}. */
-export function* cutSnapshot(store: Entries, state: Uint8Array): Generator<Uint8Array> {
-  let piece: SnapshotEntry[] = [];
-  let length = 0;
-  for (const entry of snapshotEntries(store, state)) {
-    piece.push(entry);
-    length += entry[0].length + entry[1].length;
-    if (length < limits.snapshotPieceBytes) continue;
-    yield encode(piece);
-    [piece, length] = [[], 0];
+/** Cuts a sequence of entries into pieces. */
+export class PieceCutter {
+  /** Bound: `snapshotPieceBytes` and one more entry. */
+  #entries: SnapshotEntry[] = [];
+  #length = 0;
+
+  /** Returns a piece if the entry completes one. */
+  add(entry: SnapshotEntry): Uint8Array | undefined {
+    this.#entries.push(entry);
+    this.#length += entry[0].length + entry[1].length;
+    return this.#length < limits.snapshotPieceBytes ? undefined : this.end();
   }
-  if (piece.length > 0) yield encode(piece);
+
+  /** Returns the remaining entries as a piece, if there are any. */
+  end(): Uint8Array | undefined {
+    const entries = this.#entries;
+    [this.#entries, this.#length] = [[], 0];
+    return entries.length === 0 ? undefined : encode(entries);
+  }
+}
+
+function* snapshotEntries(store: StoredEntries, state: Uint8Array): Generator<SnapshotEntry> {
+  for (const space of replicatedSpaces)
+    yield* store.range({ start: `${space}/`, end: `${space}0` });
+  yield* stateSlices(state);
+}
+
+/**
+ * Cuts a snapshot of protocol version 1 or 2 into its pieces: all replicated entries of the store, then `state`, an
+ * encoded {@link MirrorState}. Later versions select entries by `snapshot-contents.ts`.
+ */
+export function* cutSnapshot(store: StoredEntries, state: Uint8Array): Generator<Uint8Array> {
+  const cutter = new PieceCutter();
+  for (const entry of snapshotEntries(store, state)) {
+    const piece = cutter.add(entry);
+    if (piece !== undefined) yield piece;
+  }
+  const last = cutter.end();
+  if (last !== undefined) yield last;
 }
 
 const entryShape: Shape<SnapshotEntry> = (value, what) => {

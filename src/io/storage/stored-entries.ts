@@ -69,8 +69,11 @@ export class StoredEntries {
   freeze(): FrozenState {
     const spaces = this.#currentSpaces();
     const transaction = this.#database.lmdb.useReadTransaction();
+    const { read } = this.#database.pages({ transaction });
+    const runsOf = (range: KeyRange): readonly Run[] =>
+      this.#reader.candidates(runsIn(spaces, range), range, read);
     return {
-      range: (range) => this.#merge(runsIn(spaces, range), range, { transaction }),
+      range: (range) => this.#merge(runsOf(range), range, { transaction }),
       close: () => transaction.done(),
     };
   }

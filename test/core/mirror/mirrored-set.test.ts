@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { walkTrees } from "../../../src/app/host/retention/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import {
@@ -9,6 +8,7 @@ import {
   DirectoryStore,
   MirroredSet,
   type NodeReader,
+  walkChanges,
 } from "../../../src/core/mirror/index.ts";
 
 test("a host holds all of a path, a part of it, or nothing", () => {
@@ -32,7 +32,7 @@ test("a host holds all of a path, a part of it, or nothing", () => {
 const name = fc.constantFrom("a", "b", "c", "d");
 const path = fc.array(name, { minLength: 2, maxLength: 4 }).map((names) => names.join("/"));
 
-/** Digests of the files that two walks with one shared `seen` visit. Equal paths in two trees have equal content. */
+/** Digests of the files that a walk visits. Equal paths in two trees have equal content. */
 function walked(files: readonly string[], holding: MirroredSet): ReadonlySet<Digest> {
   const nodes = new Map<string, Uint8Array>();
   const read: NodeReader = (root) => nodes.get(root);
@@ -44,10 +44,9 @@ function walked(files: readonly string[], holding: MirroredSet): ReadonlySet<Dig
   }));
   const made = applyChanges(store, undefined, changes);
   assert.ok(made.kind !== "conflict");
-  const [seen, met] = [new Set<Digest>(), new Set<Digest>()];
-  for (let twice = 0; twice < 2; twice++)
-    for (const one of walkTrees(read, made.root, { seen, holding }))
-      if (one.kind === "file") met.add(one.digest);
+  const met = new Set<Digest>();
+  for (const one of walkChanges(read, made.root, { holding }))
+    if (one.kind === "leaf" && one.leaf.kind === "file") met.add(one.leaf.digest);
   return met;
 }
 
@@ -62,7 +61,7 @@ test("a directory held in part in one tree is still visited as a whole in anothe
     assert.equal(walked(files, new MirroredSet(patterns)).size, 2, patterns.join());
 });
 
-test("property: a walk visits exactly the held files, whatever was visited before", () => {
+test("property: a walk visits exactly the held files", () => {
   fc.assert(
     fc.property(
       fc.uniqueArray(path, { maxLength: 25 }),

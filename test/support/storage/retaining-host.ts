@@ -132,7 +132,7 @@ export class RetainingHost {
           return executed.height;
         },
       },
-      content: { height: Number.POSITIVE_INFINITY, retainer },
+      content: { height: Number.POSITIVE_INFINITY, retainer, fetchDirectories: async () => true },
       role: { state: executed },
       fetcher: {
         lists: new ChangeLists(blobs),

@@ -15,6 +15,7 @@ const quick = ["serve", "start", "archive"];
 const slow = [
   "followers",
   "growth",
+  "soak",
   "broadcast",
   "mirror",
   "flood",
@@ -62,6 +63,7 @@ const checks: Readonly<Record<string, (rows: readonly Row[]) => void>> = {
       "the followers got answers",
     ),
   flood: (rows) => assert.ok(rows.every((row) => Number(row["servedPerS"]) > 0)),
+  soak: (rows) => assert.equal(rows.at(-1)?.["heights"], 6),
   growth: (rows) => assert.equal(rows.at(-1)?.["heights"], 10),
   broadcast: (rows) => assert.ok(rows.every((row) => Number(row["messagesPerS"]) > 0)),
   boundaries: (rows) => {

@@ -9,8 +9,10 @@ import type { CollectionReport } from "../../../src/app/shared/api/index.ts";
 import { type HostProcess, type Net, smalti, until } from "../../support/hosts/net.ts";
 import { startTuned } from "../../support/hosts/repute.ts";
 import { freshReader } from "../../support/hosts/split.ts";
+import { publisherOf } from "../../support/mirror/publisher.ts";
 import { isLong } from "../../support/scope.ts";
 import { largeNames, largePath } from "../../support/storage/large-files.ts";
+import { changeTo, digestOfText } from "../../support/storage/retaining-host.ts";
 
 /** How often old content is published again while hosts collect garbage. */
 const again = isLong ? 12 : 4;
@@ -73,7 +75,6 @@ describe("garbage collection in running hosts", () => {
     assert.equal(files.filter((name) => !name.endsWith(".chunks")).length, 3);
     for (const [height, version] of [
       [2, 2],
-      [3, 2],
       [4, 3],
       [5, 4],
       ["second", 2],
@@ -91,13 +92,13 @@ describe("garbage collection in running hosts", () => {
       assert.equal(gone.status, 410, path);
       assert.equal(((await gone.json()) as { code: string }).code, "NOT_KEPT");
     }
-    // Content that a kept height shares is served for a removed height too.
-    assert.equal(await (await at(1, "same.txt")).text(), "always the same");
-    // The listing of a removed height is still proven. Its content is available from other mirrors.
-    assert.match(
-      await net.must("ls", "demo", "--height", "1", "--from", reader.http),
-      /version\.txt/,
-    );
+    // The directories of a dropped height are gone too. A client does not take that for a lie.
+    for (const path of ["/@1/demo/same.txt", "/@1/demo/", "/.smalti/proof/1/demo/same.txt"])
+      assert.equal((await fetch(reader.http + path)).status, 410, path);
+    const listed = await net.run("ls", "demo", "--height", "1", "--from", reader.http);
+    assert.match(listed.stderr, /no longer keep this height/);
+    assert.doesNotMatch(listed.stderr, /rejected|VERIFICATION_FAILED/);
+    assert.match(await net.must("ls", "demo", "--height", "2", "--from", reader.http), /version/);
     assert.equal((await at(1, "version.txt", net.host("r1"))).status, 200);
     const cat = [
       "cat",
@@ -164,11 +165,6 @@ describe("garbage collection in running hosts", () => {
 
   test("a host fetches removed content again once its height gets a name", async () => {
     await gc(reader);
-    assert.equal(
-      (await at(3, "version.txt")).status,
-      200,
-      "height 3 has the content of height 2, which has a name",
-    );
     await publish(5);
     await publish(6);
     await net.agree(last - 1);
@@ -210,6 +206,29 @@ describe("garbage collection in running hosts", () => {
       5,
       String(large.length),
     );
+  });
+
+  test("a collection after a restart keeps the content of an unfinished upload", async () => {
+    const [writer, text] = [net.host("w3"), "not published yet"];
+    const changes = [changeTo("unfinished", text)];
+    const { update, bytes } = (await publisherOf(net)).sign({
+      tree: "demo",
+      baseHeight: 0,
+      changes,
+    });
+    const send = async (method: string, path: string, body: Uint8Array): Promise<void> => {
+      const type = method === "PUT" ? "application/vnd.smalti.stream" : "application/octet-stream";
+      const request = { method, body, headers: { "content-type": type } };
+      const answer = await fetch(`${writer.http}/.smalti/v1/updates${path}`, request);
+      assert.equal(answer.status, 200, await answer.text());
+    };
+    await send("POST", "", update.wire);
+    await send("PUT", `/${update.id}/changes`, bytes);
+    await send("PUT", `/${update.id}/blobs/${digestOfText(text)}?offset=0`, Buffer.from(text));
+    await writer.end();
+    await writer.start();
+    await net.agree(last);
+    assert.equal((await gc(writer)).removed, 0);
   });
 
   test("fsck ignores removed content, and reports missing content of kept heights", async () => {

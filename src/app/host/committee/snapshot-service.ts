@@ -30,7 +30,7 @@ import {
   SnapshotFetcher,
   type TransferProgress,
 } from "../sync/index.ts";
-import type { Log } from "../telemetry/index.ts";
+import type { Log, Metrics } from "../telemetry/index.ts";
 
 /**
  * Interval at which a follower polls for a useful state snapshot, and a writer checks whether its state transfer is
@@ -63,6 +63,7 @@ interface SnapshotDeps {
   readonly registers: { readonly isComplete: boolean };
   readonly sources: readonly string[];
   readonly log: Log;
+  readonly metrics: Pick<Metrics, "snapshotMissing">;
   readonly fatal: (error: unknown) => void;
   readonly advanceEpoch: () => void;
 }
@@ -122,6 +123,7 @@ export class SnapshotService implements Service {
     if (!this.#isFarBehind(newest.epoch)) await removeOrphanedPieces(store);
     const ended = store.takeEnded();
     if (ended !== undefined) await this.#create(ended);
+    this.#reportMissing();
     while (!this.#isStopped && readUnconfirmedSnapshot(store.state)?.epoch === network.epoch) {
       // Adoption would remove the pieces that are being fetched.
       if (this.#fetcher === undefined) this.#adopting = this.#adopt();
@@ -148,6 +150,18 @@ export class SnapshotService implements Service {
       log.error({ reason: String(error) }, "cannot make a snapshot of the state");
       await removeOrphanedPieces(store);
     }
+  }
+
+  /** Makes it visible if this host has no snapshot of an epoch that should have one. */
+  #reportMissing(): void {
+    const { store, network, log, metrics } = this.#deps;
+    const { epoch, parent } = network;
+    const isExpected = parent?.network.group === network.group && parent.at.refounded === undefined;
+    const snapshots = [readOfferedSnapshot(store.state), readUnconfirmedSnapshot(store.state)];
+    const isMissing = isExpected && snapshots.every((snapshot) => snapshot?.epoch !== epoch);
+    if (this.#isStopped) return;
+    metrics.snapshotMissing.set(Number(isMissing));
+    if (isMissing) log.warn({ epoch }, "this host has no snapshot of the state for this epoch");
   }
 
   /** Orders the message that this host needs nothing more from earlier epochs. */
@@ -179,6 +193,7 @@ export class SnapshotService implements Service {
         "the state of this host differs from that of a quorum; check it with: smalti fsck",
       );
     await offerSnapshot(store, certified.digest === snapshot.digest ? snapshot : undefined);
+    this.#reportMissing();
     const start = epochOf(network, snapshot.epoch)?.parent?.at;
     if (config.retain.history === "epoch" && start !== undefined)
       await store.forget({ commit: start.commit.index, epoch: snapshot.epoch });
@@ -282,20 +297,29 @@ export class SnapshotService implements Service {
   async #backfill(): Promise<void> {
     const { content, tasks, fetcher, store, log } = this.#deps;
     const stored = store.state.get(stateKeys.firstHeight);
-    if (stored === undefined && store.past.until === undefined) return;
+    if (stored === undefined && store.past.until === undefined) return this.#retryDirectories();
     const startHeight = stored === undefined ? 0 : readBigEndian(stored);
     await tasks.run("fetch the past", async () => {
       // The newest content comes first. Later heights arrive through normal replication.
       while (content.height < startHeight && !this.#isStopped) await this.#pause();
       for (let isDone = false; !isDone; ) {
         isDone = await this.#fetchHistory();
-        await content.fetchRetained();
+        await content.fetchRetained(this.#stop.signal);
         if (this.#isStopped || fetcher.isStopped) return;
         store.state.write([[stateKeys.firstHeight, undefined]]);
         store.past.isBackfillPaused = !isDone;
         if (!isDone) await this.#pause(historyRetryMs);
       }
       log.info({ height: startHeight }, "everything that is kept of the past is here");
+    });
+  }
+
+  /** A host that keeps all heights asks for the directories that it still lacks, once per start and epoch. */
+  async #retryDirectories(): Promise<void> {
+    const { archive, config, content, tasks } = this.#deps;
+    if (config.retain.heights !== "all" || archive.directoriesFrom === 0) return;
+    await tasks.run("fetch past directories", async () => {
+      if (content.height >= archive.directoriesFrom) await content.fetchRetained(this.#stop.signal);
     });
   }
 

@@ -224,7 +224,7 @@ export const schema = v.strictObject({
     }),
     {},
   ),
-  /** Heights whose content is kept. The transparency log, directories and change lists are always kept. */
+  /** Heights whose content and directories are kept. The transparency log is always kept. */
   retain: v.optional(
     v.strictObject({
       heights: v.optional(

@@ -4,10 +4,10 @@ import {
   type Change,
   type ChangeList,
   changesBetween,
-  isStagingTreeName,
-  MissingNodeError,
   type HeightRecord,
+  isStagingTreeName,
   type Leaf,
+  MissingNodeError,
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
@@ -94,9 +94,7 @@ export class FileIndex {
   }
 
   /** The changes that led to a height; `undefined` if their list is not stored locally. */
-  async #readChanges(
-    record: HeightRecord,
-  ): Promise<Omit<ChangeList, "baseHeight"> | undefined> {
+  async #readChanges(record: HeightRecord): Promise<Omit<ChangeList, "baseHeight"> | undefined> {
     if (record.changes === undefined) return { tree: "", changes: [] };
     const list = await this.#lists.read(record.changes).catch(() => undefined);
     const decoded = list && (await runInSlices(list.read()));
@@ -173,7 +171,7 @@ export class FileIndex {
     const range = { start, end: `${stateKeys.fileAt(digest, 2 ** 47, "")}`, reverse: true };
     for (const [key, value] of this.#state.range({ ...range, limit: scannedMax })) {
       const [, , height = ""] = key.split("/");
-      const indexedHeight = Number.parseInt(height, 16);
+      const indexedHeight = this.#readableHeight(Number.parseInt(height, 16), value);
       const path = Buffer.from(value).toString();
       const file = this.#fileAt(path, indexedHeight);
       if (file?.digest !== digest) continue;
@@ -184,6 +182,18 @@ export class FileIndex {
     const isCurrent = ({ until }: FileLocation): boolean => until === null;
     const past = found.filter((location) => !isCurrent(location));
     return [...found.filter(isCurrent), ...past].slice(0, resultsMax);
+  }
+
+  /** Returns `height`, or the first height that has all directories if those of the path were dropped. */
+  #readableHeight(height: number, path: Uint8Array): number {
+    const { directoriesFrom } = this.#archive;
+    try {
+      if (height < directoriesFrom) this.#fileAt(Buffer.from(path).toString(), height);
+      return height;
+    } catch (error) {
+      if (error instanceof MissingNodeError) return directoriesFrom;
+      throw error;
+    }
   }
 
   /** Returns the files of the newest height that have this name, in any directory. */

@@ -144,6 +144,8 @@ class DataCheck {
   #take(item: WalkItem, height: number): void {
     if (item.kind === "directory") this.#counts.directories++;
     else if (item.kind === "damaged") {
+      // No host may have had the directories of a height before the snapshot with which this one began.
+      if (height < this.#archive.directoriesFrom) return;
       const detail = `missing or damaged at height ${height}`;
       this.#report({ kind: "directory", what: item.root, detail });
     } else if (!this.#recent.has(item))

@@ -23,3 +23,12 @@ export interface Refusal {
   /** Whether nothing is at the path and no symbolic link was followed. */
   readonly isAbsent?: boolean;
 }
+
+/** For a request that lacked a directory of a height: returns the refusal, unless this host should have it. */
+export function refusalIfDropped(
+  { directoriesFrom = 0 }: { readonly directoriesFrom?: number },
+  height: number,
+): Refusal | undefined {
+  const message = `this host no longer keeps height ${height}; try another mirror`;
+  return height < directoriesFrom ? { status: 410, code: "NOT_KEPT", message } : undefined;
+}

@@ -104,6 +104,7 @@ export function openEpochStorage(
   const content = new ContentManager({
     decryptedContent: (update) => decryptor.whenDecrypted(update),
     settings: config,
+    sources: writers,
     store,
     archive,
     fetcher,

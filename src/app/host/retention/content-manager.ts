@@ -18,8 +18,10 @@ import {
 import type { Archive, HostStore } from "../store/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { MirroredTrees } from "./mirrored-trees.ts";
+import { httpNodeRequest, PastDirectories } from "./past-directories.ts";
 import { fetchContentOfHeights } from "./retained-content.ts";
 import { Retainer } from "./retainer.ts";
+import { heightsNewestFirst } from "./retention.ts";
 
 /** Finds the file at a path in the trees under `trees`. The result is a hint: an unreadable node counts as no file. */
 function fileLookup({ directories }: Pick<Archive, "directories">, trees?: Digest): PreviousDigest {
@@ -43,6 +45,8 @@ interface ContentManagerDeps {
   readonly store: Pick<HostStore, "state" | "past"> & { readonly blobs: BlobStore };
   readonly archive: Archive;
   readonly fetcher: ContentFetcher;
+  /** Base URLs of the hosts that may have the directories of past heights. */
+  readonly sources: () => readonly string[];
   readonly tasks: RetryingTasks;
   readonly log: Log;
   readonly metrics: Metrics;
@@ -135,10 +139,32 @@ export class ContentManager {
   }
 
   /**
-   * Fetches all missing content of the retained heights, as far as other hosts have it. Returns how many files of the
-   * newest complete height no host had.
+   * Fetches the missing directories of heights, which are in descending order, as far as other hosts have them. Returns
+   * whether this host now has all of them.
    */
-  fetchRetained(): Promise<number> {
-    return this.#fetchContent({ newest: this.height, oldest: this.retainer.firstRetained });
+  async fetchDirectories(heights: Iterable<number>, signal: AbortSignal): Promise<boolean> {
+    const { archive, fetcher, sources, store } = this.#deps;
+    if (archive.directoriesFrom === 0) return true;
+    const isStopped = (): boolean => signal.aborted || fetcher.isStopped;
+    const request = httpNodeRequest(signal);
+    return new PastDirectories({ state: store.state, archive, sources, request, isStopped }).fetch(
+      heights,
+    );
+  }
+
+  /**
+   * Fetches all missing directories and content of the retained heights, as far as other hosts have them. Returns how
+   * many files of the newest complete height no host had.
+   */
+  async fetchRetained(signal: AbortSignal): Promise<number> {
+    const { archive, settings, store } = this.#deps;
+    const [newest, from] = [this.height, this.retainer.firstRetained];
+    const heights = heightsNewestFirst({ from, more: new Set() }, newest);
+    const hasAll =
+      (await this.fetchDirectories(heights, signal)) && newest >= archive.directoriesFrom;
+    // From now on, a missing directory is damage.
+    if (hasAll && settings.retain.heights === "all")
+      store.state.write([[stateKeys.directoriesFrom, undefined]]);
+    return this.#fetchContent({ newest, oldest: from });
   }
 }

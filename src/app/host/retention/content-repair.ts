@@ -45,6 +45,7 @@ interface ContentRepairDeps {
  */
 export class ContentRepair implements Service {
   readonly #deps: ContentRepairDeps;
+  readonly #stop = new AbortController();
   #running: Promise<void> | undefined;
   #lastScanMs = Number.NEGATIVE_INFINITY;
   /** Trees that had too few copies at the last check. Bound: the trees of the network. */
@@ -71,6 +72,7 @@ export class ContentRepair implements Service {
   }
 
   async stop(): Promise<void> {
+    this.#stop.abort();
     await this.#running;
   }
 
@@ -93,8 +95,8 @@ export class ContentRepair implements Service {
     const { mirroredTrees } = content.retainer;
     await tasks.run("fetch missing content", async () => {
       const { wanted } = mirroredTrees;
-      const unavailable = await content.fetchRetained();
-      if (fetcher.isStopped) return;
+      const unavailable = await content.fetchRetained(this.#stop.signal);
+      if (fetcher.isStopped || this.#stop.signal.aborted) return;
       if (unavailable > 0)
         throw new CodedError(
           "INCOMPLETE",

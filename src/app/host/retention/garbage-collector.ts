@@ -1,16 +1,19 @@
 import { setImmediate } from "node:timers/promises";
 import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
-import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
+import { epochOf, type Network } from "../../../core/committee/index.ts";
+import { stateKeys } from "../../../core/mirror/index.ts";
 import type { CollectionReport } from "../../shared/api/index.ts";
 import { every, runInSlices, type Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
 import { heightAt, snapshotsTree } from "../gateway/index.ts";
+import { type HostStore, readOfferedSnapshot } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { CollectionSchedule } from "./collection-schedule.ts";
 import { LiveSet, type LiveSetDeps } from "./live-set.ts";
 import { MissingContent } from "./missing-content.ts";
-import { type RetainedHeights, selectRetainedHeights } from "./retention.ts";
+import { prunerFor } from "./prune-history.ts";
+import { heightsNewestFirst, type RetainedHeights, selectRetainedHeights } from "./retention.ts";
 import { UploadLeases } from "./upload-leases.ts";
 
 /** Blobs that are checked and removed in one iteration of the event loop. */
@@ -24,11 +27,8 @@ export interface BlobReservations {
 
 interface CollectorDeps extends LiveSetDeps {
   readonly config: Pick<Config, "retain">;
-  readonly store: {
-    readonly state: StateStore;
-    readonly blobs: BlobStore;
-    readonly recoveredUntil: number;
-  };
+  readonly network: Network;
+  readonly store: Pick<HostStore, "state" | "blobs" | "batches" | "recoveredUntil">;
   readonly heads: Heads;
   readonly log: Log;
   readonly metrics: Metrics;
@@ -38,9 +38,9 @@ interface CollectorDeps extends LiveSetDeps {
 type SweepTotals = Record<"blobs" | "bytes" | "removed" | "removedBytes", number>;
 
 /**
- * Online mark-and-sweep garbage collection: removes content that no retained height references. A height is retained if
- * the settings say so, if it has a name, or if its content is not complete yet. All change lists are kept, because
- * other hosts need them to execute past batches. So is the content of unfinished updates.
+ * Online mark-and-sweep garbage collection: removes the content and the history that no retained height references. A
+ * height is retained if the settings say so, if it has a name, or if its content is not complete yet. The content of
+ * unfinished updates stays, and so do the change lists that other hosts need to execute this host's batches.
  */
 export class GarbageCollector implements Service {
   readonly #deps: CollectorDeps;
@@ -132,14 +132,28 @@ export class GarbageCollector implements Service {
     const startedAt = performance.now();
     const { newest, retained } = await this.#selectRetained();
     if (!isDry) content.retainer.setRetained(retained);
-    const uploads = new UploadLeases(store.state, archive).lists(Date.now());
-    const live = new LiveSet(this.#deps, { retained, uploads, signal: this.#stop.signal });
+    const { signal } = this.#stop;
+    const pruner = prunerFor({ state: store.state, archive, retained }, this.#deps.role.state);
+    if (!isDry) await content.fetchDirectories(heightsNewestFirst(retained, newest), signal);
+    // While a host fetches its past, it may store content whose directories are yet to come.
+    const isFetchingPast = store.state.get(stateKeys.firstHeight) !== undefined;
+    if (isFetchingPast && archive.directoriesFrom > 0)
+      throw new CodedError("INCOMPLETE", "this host is still fetching its past; try again later");
+    const live = new LiveSet(this.#deps, {
+      retained,
+      uploads: new UploadLeases(store.state, archive).lists(Date.now()),
+      firstLeaf: pruner === undefined ? 0 : this.#firstNeededLeaf(retained),
+      pruner: isDry ? undefined : pruner,
+      directoriesFrom: archive.directoriesFrom,
+      signal,
+    });
     // A height may have been named after its content was removed.
     const missing = new MissingContent(store.blobs, async (wanted) =>
       isDry ? wanted.size : fetcher.fetchAvailable(wanted),
     );
     await live.mark(missing);
     const { bytes, ...swept } = await this.#sweep(live, isDry);
+    await live.pruneHistory();
     const freedBytes = isDry ? 0 : await store.blobs.compact();
     const seconds = (performance.now() - startedAt) / 1000;
     if (!isDry) {
@@ -156,8 +170,24 @@ export class GarbageCollector implements Service {
       fetched: missing.count - missing.unavailable,
       seconds,
     };
-    log.info({ ...report, isDry }, "garbage collection finished");
+    log.info(
+      { ...report, removedEntries: pruner?.removed ?? 0, isDry },
+      "garbage collection finished",
+    );
     return report;
+  }
+
+  /**
+   * Returns the first leaf of the log whose change list must stay. A list goes one epoch after its batch, because a
+   * follower may have received that batch without the list, and only together with its height.
+   */
+  #firstNeededLeaf({ from }: RetainedHeights): number {
+    const { archive, config, network, role, store } = this.#deps;
+    const offered = config.retain.history === "epoch" && readOfferedSnapshot(store.state);
+    const start = offered ? epochOf(network, offered.epoch - 1)?.parent?.at : undefined;
+    if (start === undefined || store.batches.has(start.commit.index)) return 0;
+    const first = Math.min(from, ...[...role.state.stages.values()].map(({ opened }) => opened));
+    return Math.min(start.size, archive.height(first - 1)?.leaf ?? 0);
   }
 
   /**

@@ -6,6 +6,7 @@
  *   adopts trees with too few copies. `scrubber.ts` finds damaged blobs.
  * - Garbage collection: `garbage-collector.ts` removes the blobs that no retained height references. `live-set.ts`
  *   marks the others, `upload-leases.ts` protects running uploads, and `collection-schedule.ts` decides when it runs.
+ * - History: `prune-history.ts` removes directories and path history, and `past-directories.ts` fetches directories.
  * - All of them find files with `height-walker.ts`, which compares one height with another.
  */
 
@@ -18,4 +19,3 @@ export { MirroredTrees } from "./mirrored-trees.ts";
 export { decodeRetained, isHeightRetained, type RetainedHeights } from "./retention.ts";
 export { Scrubber } from "./scrubber.ts";
 export { UploadLeases } from "./upload-leases.ts";
-export { walkTrees } from "./walk-trees.ts";

@@ -1,7 +1,12 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { CodedError, type Digest } from "../../../core/base/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
-import { decodeLeaf, type MirroredSet, readUpdate } from "../../../core/mirror/index.ts";
+import {
+  decodeLeaf,
+  type MirroredSet,
+  readUpdate,
+  type WalkItem,
+} from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { ContentFetcher } from "../content/index.ts";
@@ -11,6 +16,7 @@ import type { ContentManager } from "./content-manager.ts";
 import { damagedDirectoryError, HeightWalker } from "./height-walker.ts";
 import { MarkFilter } from "./mark-filter.ts";
 import type { MissingContent } from "./missing-content.ts";
+import type { HistoryPruner } from "./prune-history.ts";
 import type { RetainedHeights } from "./retention.ts";
 
 /** Leaves or changes that are marked between two turns of the event loop. */
@@ -32,6 +38,12 @@ interface LiveSetOptions {
   readonly retained: RetainedHeights;
   /** The change lists of running uploads. */
   readonly uploads: readonly Digest[];
+  /** The change lists of updates that finished before this leaf of the log are not needed. */
+  readonly firstLeaf: number;
+  /** Receives all trees of the retained heights, if this host removes history from its state. */
+  readonly pruner: HistoryPruner | undefined;
+  /** Heights below this one may lack directories. */
+  readonly directoriesFrom: number;
   readonly signal: AbortSignal;
 }
 
@@ -42,13 +54,15 @@ export class LiveSet {
   readonly #options: LiveSetOptions;
   readonly #holding: MirroredSet;
   readonly #files: HeightWalker;
+  /** Walks for the pruner, if this host mirrors only some trees. */
+  readonly #allTrees: HeightWalker | undefined;
   /**
    * Maps each pending update to the digest of its change list, or to `read` once that list was read. Bound:
    * `pendingUpdatesMax` plus the updates accepted during the collection.
    */
   readonly #pending = new Map<Digest, Digest | "read">();
   #walkedHeight: number;
-  #walkedLeaves = 0;
+  #walkedLeaves: number;
 
   constructor(deps: LiveSetDeps, options: LiveSetOptions) {
     this.#deps = deps;
@@ -56,13 +70,16 @@ export class LiveSet {
     this.#holding = deps.content.retainer.holding;
     const isStopped = (): boolean => options.signal.aborted;
     this.#files = new HeightWalker(deps.archive.nodes, { holding: this.#holding, isStopped });
+    if (options.pruner !== undefined && !this.#holding.isAll)
+      this.#allTrees = new HeightWalker(deps.archive.nodes, { isStopped });
+    this.#walkedLeaves = options.firstLeaf;
     // Incomplete heights are needed even if they are not retained.
     this.#walkedHeight = Math.min(options.retained.from - 1, deps.content.height);
   }
 
   /** The number of files, directory nodes, heights and leaves that were read so far. */
   get work(): number {
-    return this.#files.items + this.#walkedLeaves;
+    return this.#files.items + (this.#allTrees?.items ?? 0) + this.#walkedLeaves;
   }
 
   /** Marks everything that is needed now, and passes the files to `missing`. Rejects if a directory cannot be read. */
@@ -70,7 +87,7 @@ export class LiveSet {
     const { retained, uploads } = this.#options;
     for (const list of uploads) await this.#markList(list);
     for (const height of [...retained.more].sort((a, b) => a - b))
-      await this.#markTrees(this.#deps.archive.height(height)?.trees, missing);
+      await this.#markTrees({ height, trees: this.#deps.archive.height(height)?.trees }, missing);
     await this.#advance(missing);
     await missing.flush();
   }
@@ -85,6 +102,15 @@ export class LiveSet {
     if (this.#deps.content.retainer.holding !== this.#holding)
       throw new CodedError("INCOMPLETE", "this host adopted trees meanwhile; try again later");
     return await remove();
+  }
+
+  /** Removes from the state what only dropped heights need, if this host does so. */
+  async pruneHistory(): Promise<void> {
+    const { pruner } = this.#options;
+    const whenCurrent = (remove: () => void): Promise<void> => this.whenCurrent(remove);
+    await pruner?.prune(whenCurrent);
+    // The index also has the files of trees that are not mirrored.
+    if (this.#holding.isAll) await pruner?.pruneIndex(this.blobs, whenCurrent);
   }
 
   get #isCurrent(): boolean {
@@ -104,7 +130,7 @@ export class LiveSet {
     for (const { id, wire } of [...role.state.pending.values()])
       if (this.#pending.get(id) !== "read") await this.#markUpdate(id, wire);
     for (let next = archive.height(this.#walkedHeight + 1); next !== undefined; ) {
-      await this.#markTrees(next.trees, missing);
+      await this.#markTrees(next, missing);
       this.#walkedHeight = next.height;
       next = archive.height(this.#walkedHeight + 1);
     }
@@ -113,13 +139,23 @@ export class LiveSet {
     if (!this.#isCurrent) await sleep(storeRetryMs);
   }
 
-  async #markTrees(trees: Digest | undefined, missing: MissingContent | undefined): Promise<void> {
+  async #markTrees(
+    { height, trees }: { readonly height: number; readonly trees: Digest | undefined },
+    missing: MissingContent | undefined,
+  ): Promise<void> {
+    const { pruner, directoriesFrom, signal } = this.#options;
+    const markHistory = (item: WalkItem): undefined => {
+      if (item.kind === "missing" && height >= directoriesFrom)
+        throw damagedDirectoryError(item.root);
+      pruner?.mark(item);
+    };
     await this.#files.walk(trees, (item) => {
-      if (item.kind === "missing") throw damagedDirectoryError(item.root);
+      markHistory(item);
       if (item.kind === "leaf" && item.leaf.kind === "file") this.blobs.add(item.leaf.digest);
       return missing?.check(item);
     });
-    this.#options.signal.throwIfAborted();
+    await this.#allTrees?.walk(trees, markHistory);
+    signal.throwIfAborted();
   }
 
   /** Marks the change lists of finished updates. */

@@ -7,7 +7,7 @@ import { MissingContent } from "./missing-content.ts";
 
 /**
  * Fetches the missing content of the heights from `newest` down to `oldest`, as far as other hosts have it. Returns how
- * many files of the newest height no host had. Rejects if a directory cannot be read.
+ * many files of the newest height no host had. Rejects if a directory that this host must have cannot be read.
  */
 export async function fetchContentOfHeights(
   deps: {
@@ -23,7 +23,8 @@ export async function fetchContentOfHeights(
   const missing = new MissingContent(blobs, (wanted) => fetcher.fetchAvailable(wanted));
   const walk = (height: number): Promise<void> =>
     walker.walk(archive.height(height)?.trees, (item) => {
-      if (item.kind === "missing") throw damagedDirectoryError(item.root);
+      if (item.kind === "missing" && height >= archive.directoriesFrom)
+        throw damagedDirectoryError(item.root);
       return missing.check(item);
     });
   await walk(newest);

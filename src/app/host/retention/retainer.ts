@@ -59,7 +59,10 @@ export class Retainer {
 
   /** Whether this host guarantees the content of a height, as of the last garbage collection. */
   keeps(height: number): boolean {
-    return isHeightRetained(this.#retained, height);
+    if (!isHeightRetained(this.#retained, height)) return false;
+    const archive = this.#archive;
+    const trees = height < archive.directoriesFrom ? archive.height(height)?.trees : undefined;
+    return trees === undefined || archive.nodes(trees) !== undefined;
   }
 
   /** First height from which all heights are retained, by the current settings and time. */

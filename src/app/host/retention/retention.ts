@@ -1,7 +1,7 @@
 import { encode, fields, list, natural, read, type Shape } from "../../../core/codec/index.ts";
 import type { Config } from "../config/index.ts";
 
-/** The heights whose content a host retains. It keeps the directories of all heights. */
+/** The heights that a host retains. */
 export interface RetainedHeights {
   /** All heights from this one on are retained. */
   readonly from: number;
@@ -14,6 +14,15 @@ export const retainAll: RetainedHeights = { from: 1, more: new Set() };
 /** Whether the content of a height is retained. */
 export function isHeightRetained({ from, more }: RetainedHeights, height: number): boolean {
   return height >= from || more.has(height);
+}
+
+/** Yields the retained heights from `newest` down. */
+export function* heightsNewestFirst(
+  { from, more }: RetainedHeights,
+  newest: number,
+): Generator<number> {
+  for (let height = newest; height >= from; height--) yield height;
+  yield* [...more].sort((a, b) => b - a);
 }
 
 /** The published heights and their times, to which the retention settings are applied. */

@@ -302,6 +302,12 @@ export class Archive {
     };
   }
 
+  /** The height from which on this host has all directories. Of earlier heights, it may have some or none. */
+  get directoriesFrom(): number {
+    const stored = this.#state.get(stateKeys.directoriesFrom);
+    return stored === undefined ? 0 : readBigEndian(stored);
+  }
+
   get nodes(): NodeReader {
     return (root) => this.#state.get(stateKeys.node(root));
   }

@@ -16,7 +16,8 @@ export async function removeKeys(
     const page = [...state.range({ start: from, end, limit: pageSize })].map(([key]) => key);
     const last = page.at(-1);
     if (last === undefined) return;
-    state.write(page.filter(shouldRemove).map((key) => [key, undefined] as const));
+    const removals = page.filter(shouldRemove).map((key) => [key, undefined] as const);
+    if (removals.length > 0) state.write(removals);
     await state.flushed();
     from = `${last}\0`;
   }

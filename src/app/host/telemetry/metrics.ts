@@ -98,6 +98,10 @@ export function createMetrics() {
       "execution_skips_total",
       "Parts of batches that execution skipped because of a bug",
     ),
+    snapshotMissing: gauge(
+      "state_snapshot_missing",
+      "1 if this host failed to make the state snapshot of the current epoch",
+    ),
     gcDeleted: counter(
       "gc_deleted_total",
       "Blobs removed because no retained height references them",

@@ -51,7 +51,8 @@ export function* recordingPart(
   { get, put, at }: HistoryWriter,
 ): Steps<number> {
   const reference = concatBytes([Uint8Array.of(1), bigEndian(part.opened, 6)]);
-  let floorMs = 0;
+  // Hosts may have removed the times that are past, so those must not affect the result.
+  let floorMs = at.tsMs;
   for (const { path } of part.changes) {
     yield 1;
     floorMs = Math.max(floorMs, floorOf(hashedPath(part.tree, path), get));

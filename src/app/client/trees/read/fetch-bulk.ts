@@ -129,7 +129,12 @@ async function fetchFromServer(
       if (bytes > limits.bulkBytesMax) break;
     }
     if (isLacking(request, bytes))
-      throw new ServerError(server, 404, "NOT_FOUND", `${missing.size} of the ${name} are missing`);
+      throw new ServerError(
+        server,
+        404,
+        "NOT_FOUND",
+        `${missing.size} of the ${name} are missing; the server may no longer keep this height`,
+      );
   } catch (error) {
     // The consumer has stopped, which is not the server's fault.
     if (queue.signal.aborted) return { ok: true, value: undefined };

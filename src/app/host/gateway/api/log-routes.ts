@@ -1,8 +1,8 @@
 import type { FastifyInstance, FastifyReply } from "fastify";
 import { bigEndian } from "../../../../core/base/index.ts";
 import { consistencyProof } from "../../../../core/crypto/index.ts";
-import { parseTreePath } from "../../../../core/mirror/index.ts";
-import { writeConsistency, writePathProof } from "../../../../core/proof/index.ts";
+import { MissingNodeError, parseTreePath } from "../../../../core/mirror/index.ts";
+import { type PathProof, writeConsistency, writePathProof } from "../../../../core/proof/index.ts";
 import {
   checkpointEndpoint,
   consistencyEndpoint,
@@ -12,6 +12,7 @@ import {
   proofEndpoint,
   tileEndpoint,
 } from "../../../shared/api/index.ts";
+import { type Refusal, refusalIfDropped, refuse } from "../refuse.ts";
 import { parseNatural, refuseCode } from "../responses.ts";
 import type { GatewayHost } from "./host-api.ts";
 
@@ -100,19 +101,30 @@ function readTile(host: GatewayHost, { level, index, width }: Tile): Uint8Array[
   });
 }
 
+/** Returns the proof of a path at the height that `text` names, or why this host cannot give it. */
+function provePath(host: GatewayHost, text: string, path: string): PathProof | Refusal {
+  const { head, served, servedHeight, archive } = host;
+  const height = parseNatural(text);
+  const message = `this host does not serve height ${text}`;
+  const notFound = { status: 404, code: "NOT_FOUND", message };
+  if (text === "latest" && served) return archive.newestPathProof(path, served) ?? notFound;
+  if (height === undefined || height > servedHeight || head === undefined) return notFound;
+  try {
+    return archive.pathProof(height, path, head) ?? notFound;
+  } catch (error) {
+    const refusal = error instanceof MissingNodeError && refusalIfDropped(archive, height);
+    if (!refusal) throw error;
+    return refusal;
+  }
+}
+
 function proofRoutes(server: FastifyInstance, currentHost: () => GatewayHost): void {
   server.get(proofEndpoint.route, (request, reply) => {
     const { height: text, "*": path } = request.params as { height: string; "*": string };
-    const height = parseNatural(text);
     const names = parseTreePath(path.replace(/\/$/, ""));
     if (!names.ok) return refuseCode(reply, names.error.code, names.error.detail);
-    const { head, served, servedHeight, archive } = currentHost();
-    const name = names.value.join("/");
-    const isServed = height !== undefined && height <= servedHeight && head !== undefined;
-    const newest = text === "latest" && served ? archive.newestPathProof(name, served) : undefined;
-    const proof = isServed ? archive.pathProof(height, name, head) : newest;
-    if (proof === undefined)
-      return refuseCode(reply, "NOT_FOUND", `this host does not serve height ${text}`);
+    const proof = provePath(currentHost(), text, names.value.join("/"));
+    if ("code" in proof) return refuse(reply, proof.status, proof.code, proof.message);
     return reply
       .header("cache-control", "no-cache")
       .type("text/plain; charset=utf-8")

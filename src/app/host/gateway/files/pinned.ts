@@ -1,6 +1,6 @@
 import { limits } from "../../../../core/base/index.ts";
 import type { PinnedTrees } from "../../store/index.ts";
-import type { Refusal } from "../refuse.ts";
+import { type Refusal, refusalIfDropped } from "../refuse.ts";
 import type { TreeHost } from "./tree-host.ts";
 
 /** The tree whose files name heights: `snapshots/NAME` holds a height in decimal digits. */
@@ -104,6 +104,16 @@ export async function pinnedState(
   const isPast = pin?.kind === "time" && height < host.servedHeight;
   const isImmutable = pin?.kind === "height" || isPast;
   return { record, rest, isImmutable, isRegister: registerHeight !== undefined };
+}
+
+/** Returns the refusal for a URL that lacked a directory, if it pins a height whose directories this host need not have. */
+export async function droppedHeightRefusal(
+  host: TreeHost,
+  path: string,
+): Promise<Refusal | undefined> {
+  const pinned = await pinnedState(host, path);
+  if (pinned === undefined || "code" in pinned) return undefined;
+  return refusalIfDropped(host.archive, pinned.record.height);
 }
 
 async function resolvePin(host: TreeHost, pin: Pin): Promise<number | undefined> {

@@ -12,6 +12,7 @@ export interface TreeHost {
     height(height: number): PinnedTrees | undefined;
     /** Reads directory nodes that this host wrote or verified. Absent on a proxy. */
     readonly nodes?: NodeReader;
+    readonly directoriesFrom?: number;
   };
   readonly blobs: Pick<BlobStore, "has" | "stream" | "lend" | "cold">;
   status(): { readonly moniker: string };

@@ -25,6 +25,7 @@ import { type ListingPage, Listings, type PageQuery } from "./listings.ts";
 import { redirectToTime } from "./memento.ts";
 import { linkHeader, redirectToMirror, sendMetalink, sendMirrorList } from "./mirror-links.ts";
 import { isManifest, manifestHeaders, ociTree, refuseOci } from "./oci.ts";
+import { droppedHeightRefusal } from "./pinned.ts";
 import { arePreconditionsMet, isFresh } from "./preconditions.ts";
 import { type RewrittenFile, rewriteKindFor, sendRewritten } from "./rewritten-files.ts";
 import { sendBlob } from "./send-blob.ts";
@@ -80,10 +81,22 @@ async function serveWithRetry(
     try {
       return await serve({ ...context, host });
     } catch (error) {
-      if (!(error instanceof MissingNodeError) || host.fetchNode === undefined) throw error;
+      if (!(error instanceof MissingNodeError)) throw error;
+      if (host.fetchNode === undefined) return refuseDropped({ ...context, host }, error);
       await host.fetchNode(error, context.request);
     }
   }
+}
+
+/** Responds with 410 if the request is for a height that this host has dropped. Otherwise throws the error. */
+async function refuseDropped(
+  { host, request, reply }: RequestContext,
+  error: MissingNodeError,
+): Promise<FastifyReply> {
+  const [rawPath = "/"] = (request.raw.url ?? "/").split("?");
+  const refusal = await droppedHeightRefusal(host, decodePath(rawPath) ?? "/");
+  if (refusal === undefined) throw error;
+  return refuse(reply, refusal.status, refusal.code, refusal.message);
 }
 
 async function serve(context: RequestContext): Promise<FastifyReply> {

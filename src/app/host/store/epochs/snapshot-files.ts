@@ -1,10 +1,18 @@
 import { constants } from "node:fs";
 import { join } from "node:path";
-import { type Digest, isDigest } from "../../../../core/base/index.ts";
+import { type Digest, isDigest, limits } from "../../../../core/base/index.ts";
 import type { SnapshotRef } from "../../../../core/committee/index.ts";
-import { sha256 } from "../../../../core/crypto/index.ts";
+import { sha256, sha256Text } from "../../../../core/crypto/index.ts";
 import { writeFully } from "../../../../io/files/index.ts";
-import type { FileSystem } from "../../../../io/ports/index.ts";
+import type { FileSystem, OpenFile } from "../../../../io/ports/index.ts";
+
+/** Name of the scratch file. It looks like a piece, so it is removed with other leftovers after a crash. */
+const scratchName = sha256Text("scratch");
+
+/** Name of the file that lists the history which this host stored beside a snapshot. */
+export function historyListName(snapshot: Digest): Digest {
+  return sha256Text(`history ${snapshot}`);
+}
 
 /**
  * Stores the pieces of snapshots of the replicated state, one file each, named by its digest. They are not in the blob
@@ -21,17 +29,41 @@ export class SnapshotFiles {
 
   /** Reads a piece or a list; `undefined` if the file is missing or damaged. */
   async read({ digest, bytes }: SnapshotRef): Promise<Uint8Array | undefined> {
+    const content = await this.#readUpTo(digest, bytes);
+    return content?.length === bytes && sha256(content) === digest ? content : undefined;
+  }
+
+  /** Reads the file {@link historyListName}, unverified; `undefined` if it is missing. */
+  readHistoryList(snapshot: Digest): Promise<Uint8Array | undefined> {
+    return this.#readUpTo(historyListName(snapshot), limits.snapshotListBytesMax);
+  }
+
+  async #readUpTo(name: Digest, bytes: number): Promise<Uint8Array | undefined> {
     const file = await this.#files
-      .open(join(this.#directory, digest), constants.O_RDONLY)
+      .open(join(this.#directory, name), constants.O_RDONLY)
       .catch(() => undefined);
     if (file === undefined) return undefined;
     try {
       const content = Buffer.alloc(bytes);
-      const { bytesRead } = await file.read(content, 0, bytes, 0);
-      return bytesRead === bytes && sha256(content) === digest ? content : undefined;
+      return content.subarray(0, (await file.read(content, 0, bytes, 0)).bytesRead);
     } finally {
       await file.close();
     }
+  }
+
+  /** Opens an empty file for temporary data. */
+  openScratch(): Promise<OpenFile> {
+    return this.#create(scratchName);
+  }
+
+  async removeScratch(): Promise<void> {
+    await this.#files.unlink(join(this.#directory, scratchName)).catch(() => undefined);
+  }
+
+  async #create(name: Digest): Promise<OpenFile> {
+    await this.#files.mkdir(this.#directory);
+    const flags = constants.O_RDWR | constants.O_CREAT | constants.O_TRUNC;
+    return this.#files.open(join(this.#directory, name), flags);
   }
 
   /** Yields the names and lengths of all files. */
@@ -45,10 +77,8 @@ export class SnapshotFiles {
   }
 
   /** Writes a piece whose digest the caller has checked. The file's name is durable once {@link sync} has resolved. */
-  async put({ digest }: SnapshotRef, content: Uint8Array): Promise<void> {
-    await this.#files.mkdir(this.#directory);
-    const flags = constants.O_RDWR | constants.O_CREAT | constants.O_TRUNC;
-    const file = await this.#files.open(join(this.#directory, digest), flags);
+  async put({ digest }: Pick<SnapshotRef, "digest">, content: Uint8Array): Promise<void> {
+    const file = await this.#create(digest);
     try {
       await writeFully(file, [content], 0);
       await file.datasync();

@@ -1,33 +1,33 @@
 import {
-  assert,
   bigEndian,
   type Digest,
   defined,
   equalBytes,
   fail,
   fromHex,
+  hasRule,
   limits,
   type Result,
 } from "../../../../core/base/index.ts";
 import { digest, encode, fields, natural, read, type Shape } from "../../../../core/codec/index.ts";
 import {
   epochOf,
+  lineageOf,
   type Network,
   type NetworkParent,
   type SnapshotRef,
 } from "../../../../core/committee/index.ts";
 import { rootOf } from "../../../../core/crypto/index.ts";
 import {
-  cutSnapshot,
   decodeSnapshotRecord,
   decodeState,
   encodeSnapshotList,
   isSlice,
+  keySpaces,
   type MirrorState,
   readPiece,
   readSnapshotList,
   replicatedSpaces,
-  type SnapshotEntry,
   type SnapshotList,
   type SnapshotRecord,
   snapshotRef,
@@ -37,8 +37,10 @@ import { type FrozenState, type StateStore, StorageError } from "../../../../io/
 import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";
 import { readMirrorState } from "../stored-state.ts";
-import { encodeGroupEpoch } from "./group-epoch.ts";
-import type { SnapshotFiles } from "./snapshot-files.ts";
+import { EntryReplacer, writeEntries } from "./entry-replacer.ts";
+import { encodeGroupEpoch, readGroupEpoch } from "./group-epoch.ts";
+import { historyListName, type SnapshotFiles } from "./snapshot-files.ts";
+import { historySpaces, type SnapshotControl, writePieces } from "./write-pieces.ts";
 
 /** A snapshot of the state with which an epoch began. */
 export interface EpochSnapshot extends SnapshotRef {
@@ -122,24 +124,23 @@ export async function freezeEndedState(
 }
 
 /**
- * Writes the pieces of a snapshot, and yields to other work after each one. Returns `undefined` if it was stopped, or
- * if the state needs too many pieces.
+ * Writes the pieces of a snapshot, and yields to other work in between. Returns `undefined` if it was stopped. Throws
+ * SNAPSHOT_TOO_LARGE.
  */
 export async function createSnapshot(
-  { epoch, protocol, entries, state }: EndedState,
+  ended: EndedState,
   { state: store, snapshots: files }: SnapshotStores,
-  control: { readonly isStopped: () => boolean; readonly pause: () => Promise<void> },
+  control: SnapshotControl,
 ): Promise<EpochSnapshot | undefined> {
-  const pieces: SnapshotRef[] = [];
-  for (const piece of cutSnapshot(entries, state)) {
-    if (control.isStopped() || pieces.length >= limits.snapshotPiecesMax) return undefined;
-    const ref = snapshotRef(piece);
-    await files.put(ref, piece);
-    pieces.push(ref);
-    await control.pause();
-  }
+  const written = await writePieces(ended, files, control);
+  if (written === undefined) return undefined;
+  const [{ epoch, protocol }, { pieces, history }] = [ended, written];
   const list = encodeSnapshotList({ epoch, protocol, pieces });
   const snapshot = { epoch, ...snapshotRef(list) };
+  if (history.length > 0) {
+    const historyList = encodeSnapshotList({ epoch, protocol, pieces: history });
+    await files.put({ digest: historyListName(snapshot.digest) }, historyList);
+  }
   await files.put(snapshot, list);
   await files.sync();
   store.write([[logKeys.unconfirmedSnapshot, encodeSnapshotRef(snapshot)]]);
@@ -168,7 +169,10 @@ export async function removeOrphanedPieces({ state, snapshots }: SnapshotStores)
   for (const snapshot of [readOfferedSnapshot(state), readUnconfirmedSnapshot(state)]) {
     const list = snapshot && (await readPieceList(snapshots, snapshot));
     if (snapshot === undefined || !list?.ok) continue;
-    for (const { digest: piece } of [snapshot, ...list.value.pieces]) retained.add(piece);
+    const history = await historyPieces(snapshots, snapshot);
+    for (const { digest: piece } of [snapshot, ...list.value.pieces, ...history])
+      retained.add(piece);
+    retained.add(historyListName(snapshot.digest));
   }
   await snapshots.keepOnly(retained);
 }
@@ -182,6 +186,16 @@ export async function readPieceList(
   return bytes === undefined
     ? fail("NOT_FOUND", "the list of pieces is missing")
     : readSnapshotList(bytes);
+}
+
+/** The pieces with the history that this host stored when it created a snapshot. */
+async function historyPieces(
+  files: SnapshotFiles,
+  snapshot: SnapshotRef,
+): Promise<readonly SnapshotRef[]> {
+  const bytes = await files.readHistoryList(snapshot.digest);
+  const list = bytes && readSnapshotList(bytes);
+  return list?.ok ? list.value.pieces : [];
 }
 
 async function hasAllPieces(files: SnapshotFiles, { pieces }: SnapshotList): Promise<boolean> {
@@ -225,9 +239,6 @@ export function snapshotWrites(
 
 // ── installing a snapshot ──
 
-/** Entries written at a time while a snapshot is installed: some tens of milliseconds of work. */
-const writeBatchSize = 8192;
-
 /**
  * Installs a snapshot whose pieces are all stored. The data then equal those of a host that executed everything up to
  * the beginning of the epoch. A crash during the installation leaves the data unusable until it is repeated (see {@link
@@ -264,7 +275,8 @@ interface RestoreSource {
 }
 
 /**
- * Replaces all replicated entries with a snapshot. Returns the state at the end of the previous epoch, and that end.
+ * Replaces the replicated entries with a snapshot. If that omits history, this host keeps its own. Returns the state at
+ * the end of the previous epoch, and that end.
  */
 export async function restoreSnapshot(
   { state, snapshots: files }: SnapshotStores,
@@ -277,9 +289,30 @@ export async function restoreSnapshot(
   const [list, next] = [await readPieceList(files, snapshot), epochOf(newest, snapshot.epoch)];
   if (!list.ok || next?.parent === undefined)
     throw brokenSnapshotError("its list of pieces is missing");
+  const isPartial = hasRule("snapshotsWithoutHistory", { protocol: list.value.protocol ?? 1 });
+  const keepsHistory = isPartial && !hasVoidHistory(state, next);
+  const replacer = new EntryReplacer(state, keepsHistory ? historySpaces : []);
+  const encoded = await restorePieces(files, list.value, replacer);
+  const { at } = next.parent;
+  const decoded = decodeState(encoded);
+  const hasExpectedSize = decoded.ok && decoded.value.log.size === at.size;
+  if (!hasExpectedSize || !equalBytes(rootOf(decoded.value.log), at.root))
+    throw brokenSnapshotError("it is not the state at the end of the previous epoch");
+  const { height } = decoded.value;
+  if (keepsHistory) await removeChangesAbove(state, height);
+  if (isPartial) await restoreHistory({ state, snapshots: files }, snapshot);
+  state.write([[stateKeys.directoriesFrom, isPartial ? bigEndian(height, 6) : undefined]]);
+  return { ended: decoded.value, encoded, next: next.parent };
+}
+
+/** Passes the entries of all pieces to `replacer`. Returns the encoded {@link MirrorState}. */
+async function restorePieces(
+  files: SnapshotFiles,
+  { pieces }: SnapshotList,
+  replacer: EntryReplacer,
+): Promise<Uint8Array> {
   const slices: Uint8Array[] = [];
-  const replacer = new EntryReplacer(state);
-  for (const piece of list.value.pieces) {
+  for (const piece of pieces) {
     const bytes = await files.read(piece);
     const entries =
       bytes === undefined ? fail("NOT_FOUND", "a piece is missing") : readPiece(bytes);
@@ -287,20 +320,45 @@ export async function restoreSnapshot(
     slices.push(...entries.value.filter(isSlice).map(([, value]) => value));
     await replacer.put(entries.value.filter((entry) => !isSlice(entry)));
   }
-  replacer.end();
-  const { at } = next.parent;
-  const encoded = Buffer.concat(slices);
-  const decoded = decodeState(encoded);
-  const hasExpectedSize = decoded.ok && decoded.value.log.size === at.size;
-  if (!hasExpectedSize || !equalBytes(rootOf(decoded.value.log), at.root))
-    throw brokenSnapshotError("it is not the state at the end of the previous epoch");
-  return { ended: decoded.value, encoded, next: next.parent };
+  await replacer.end();
+  return Buffer.concat(slices);
+}
+
+/** Whether the stored state may have heights that a split or a refounding before the epoch `next` has replaced. */
+function hasVoidHistory(state: StateStore, next: Network): boolean {
+  const stored = readGroupEpoch(state);
+  if (stored === undefined) return false;
+  if (stored.group !== next.group) return true;
+  return lineageOf(next).some(
+    ({ epoch, parent }) => epoch > stored.epoch && parent?.at.refounded !== undefined,
+  );
+}
+
+/** Removes the path history above a height, if the stored state is higher. */
+async function removeChangesAbove(state: StateStore, height: number): Promise<void> {
+  if ((readMirrorState(state)?.height ?? 0) <= height) return;
+  const range = { start: `${keySpaces.history}/`, end: `${keySpaces.history}0` };
+  await removeKeys(state, range, (key) => Number.parseInt(key.slice(-12), 16) > height);
+}
+
+/** Adds the history that this host stored beside a snapshot. */
+async function restoreHistory(
+  { state, snapshots: files }: SnapshotStores,
+  snapshot: SnapshotRef,
+): Promise<void> {
+  for (const piece of await historyPieces(files, snapshot)) {
+    const bytes = await files.read(piece);
+    // Other hosts may have the directories of a damaged piece.
+    const entries = bytes && readPiece(bytes);
+    if (entries?.ok) await writeEntries(state, entries.value);
+  }
 }
 
 /** Removes all replicated entries. */
 export async function removeReplicated(state: StateStore): Promise<void> {
   for (const space of replicatedSpaces)
     await removeKeys(state, { start: `${space}/`, end: `${space}0` });
+  state.write([[stateKeys.directoriesFrom, undefined]]);
 }
 
 /** Returns the last batch that this host executed. */
@@ -327,51 +385,6 @@ export async function scheduleInstall(
 /** Returns the snapshot whose installation is scheduled but unfinished. It must finish before the data are used. */
 export function unfinishedTransfer(state: Pick<StateStore, "get">): EpochSnapshot | undefined {
   return readSnapshotRef(state, logKeys.transfer);
-}
-
-/** Replaces all replicated entries of a store with those of a snapshot, which come in key order. */
-class EntryReplacer {
-  readonly #state: StateStore;
-  #space = 0;
-  /** Everything before this key is replaced. */
-  #from = `${replicatedSpaces[0]}/`;
-
-  constructor(state: StateStore) {
-    this.#state = state;
-  }
-
-  async put(entries: readonly SnapshotEntry[]): Promise<void> {
-    const retained = new Set(entries.map(([key]) => key));
-    for (const [key] of entries) {
-      while (key.charAt(0) !== replicatedSpaces[this.#space]) this.#finishSpace(retained);
-    }
-    const last = entries.at(-1)?.[0];
-    if (last !== undefined) this.#removeUpTo(`${last}\0`, retained);
-    for (let i = 0; i < entries.length; i += writeBatchSize) {
-      this.#state.write(entries.slice(i, i + writeBatchSize));
-      await this.#state.flushed();
-    }
-  }
-
-  /** Removes everything that follows the last entry. */
-  end(): void {
-    while (this.#space < replicatedSpaces.length) this.#finishSpace(new Set());
-  }
-
-  #finishSpace(retained: ReadonlySet<string>): void {
-    this.#removeUpTo(`${replicatedSpaces[this.#space]}0`, retained);
-    this.#space++;
-    this.#from = `${replicatedSpaces[this.#space]}/`;
-    assert(this.#space <= replicatedSpaces.length, "entries are ordered by key space");
-  }
-
-  #removeUpTo(end: string, retained: ReadonlySet<string>): void {
-    const removals: [string, undefined][] = [];
-    for (const [key] of this.#state.range({ start: this.#from, end }))
-      if (!retained.has(key)) removals.push([key, undefined]);
-    if (removals.length > 0) this.#state.write(removals);
-    this.#from = end;
-  }
 }
 
 function brokenSnapshotError(reason: string): StorageError {

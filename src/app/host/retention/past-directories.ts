@@ -1,0 +1,118 @@
+import { type Digest, limits } from "../../../core/base/index.ts";
+import { type DirectoryNode, nodeDigest, readNode, stateKeys } from "../../../core/mirror/index.ts";
+import type { StateStore } from "../../../io/ports/index.ts";
+import { getBulk } from "../../shared/api/index.ts";
+import { defaultTimeoutMs } from "../../shared/http/index.ts";
+import type { Archive } from "../store/index.ts";
+import { HeightWalker } from "./height-walker.ts";
+
+/** Heights whose nodes are requested together. */
+const heightsPerGroup = 256;
+/** Nodes in one request. Even the largest ones fit into one response. */
+const nodesPerRequest = 256;
+
+/** Requests nodes from one source. The caller verifies them. */
+export type NodeRequest = (
+  source: string,
+  roots: ReadonlySet<Digest>,
+) => AsyncIterable<{ readonly bytes: Uint8Array }>;
+
+interface PastDirectoriesDeps {
+  readonly state: StateStore;
+  readonly archive: Pick<Archive, "nodes" | "height" | "directoriesFrom">;
+  readonly sources: () => readonly string[];
+  readonly request: NodeRequest;
+  readonly isStopped: () => boolean;
+}
+
+/** Returns a {@link NodeRequest} over HTTP, which `signal` aborts. */
+export function httpNodeRequest(signal: AbortSignal): NodeRequest {
+  const limitsOfRequest = { timeoutMs: defaultTimeoutMs, deadlineMs: 4 * defaultTimeoutMs, signal };
+  return (source, roots) => getBulk(source, "nodes", roots, limitsOfRequest);
+}
+
+/**
+ * Fetches the directory nodes of past heights, as far as other hosts have them. A host lacks them if it dropped those
+ * heights, or if it began with a snapshot, which has only the newest trees. Each object serves one pass.
+ */
+export class PastDirectories {
+  readonly #deps: PastDirectoriesDeps;
+  /** Sources that failed or sent a wrong node. Bound: the sources of this host. */
+  readonly #failed = new Set<string>();
+
+  constructor(deps: PastDirectoriesDeps) {
+    this.#deps = deps;
+  }
+
+  /** `heights` are in descending order. Returns whether this host now has all their directories. */
+  async fetch(heights: Iterable<number>): Promise<boolean> {
+    const { archive, isStopped } = this.#deps;
+    const { directoriesFrom } = archive;
+    const walker = new HeightWalker(archive.nodes, { isStopped });
+    let [group, isComplete] = [[] as Digest[], true];
+    for (const height of heights) {
+      const trees = height < directoriesFrom ? archive.height(height)?.trees : undefined;
+      if (trees === undefined || group.push(trees) < heightsPerGroup) continue;
+      isComplete = (await this.#fetchGroup(group, walker)) && isComplete;
+      group = [];
+    }
+    return (await this.#fetchGroup(group, walker)) && isComplete;
+  }
+
+  /** A stored node may lack children, so the trees are walked until nothing is missing or nothing more arrives. */
+  async #fetchGroup(roots: readonly Digest[], walker: HeightWalker): Promise<boolean> {
+    while (!this.#deps.isStopped()) {
+      const missing: Digest[] = [];
+      for (const root of roots)
+        await walker.walk(root, (item) => {
+          if (item.kind === "missing" && missing.length < limits.bulkDigestsMax)
+            missing.push(item.root);
+          return undefined;
+        });
+      if (missing.length === 0) return !this.#deps.isStopped();
+      if ((await this.#fetchBelow(missing)) === 0) break;
+    }
+    return false;
+  }
+
+  /** Fetches the nodes on `stack` and their missing descendants, depth first. Returns how many it stored. */
+  async #fetchBelow(stack: Digest[]): Promise<number> {
+    const { archive, sources, isStopped } = this.#deps;
+    let stored = 0;
+    while (stack.length > 0 && !isStopped()) {
+      const roots = stack.splice(-nodesPerRequest);
+      const wanted = new Set(roots.filter((root) => archive.nodes(root) === undefined));
+      const count = wanted.size;
+      for (const source of sources())
+        if (wanted.size > 0 && !this.#failed.has(source))
+          await this.#fetchFrom(source, wanted, stack);
+      stored += count - wanted.size;
+    }
+    return stored;
+  }
+
+  /** Stores the nodes that a source sends, removes them from `wanted`, and pushes their missing children. */
+  async #fetchFrom(source: string, wanted: Set<Digest>, stack: Digest[]): Promise<void> {
+    const { state, archive, request, isStopped } = this.#deps;
+    const entries: (readonly [string, Uint8Array])[] = [];
+    try {
+      for await (const { bytes } of request(source, new Set(wanted))) {
+        const [root, node] = [nodeDigest(bytes), readNode(bytes)];
+        if (!node.ok || !wanted.delete(root)) {
+          this.#failed.add(source);
+          break;
+        }
+        entries.push([stateKeys.node(root), Buffer.from(bytes)]);
+        stack.push(...childrenOf(node.value).filter((child) => !archive.nodes(child)));
+      }
+    } catch {
+      this.#failed.add(source);
+    }
+    if (!isStopped()) state.write(entries);
+  }
+}
+
+function childrenOf(node: DirectoryNode): Digest[] {
+  if (node.kind === "inner") return node.children.flatMap((child) => child?.root ?? []);
+  return node.entries.flatMap(({ entry }) => (entry.kind === "directory" ? entry.root : []));
+}
