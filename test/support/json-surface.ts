@@ -4,7 +4,7 @@ import ts from "typescript";
 import type { Surface } from "./surface.ts";
 
 /** Calls whose last argument a command prints as JSON. */
-const printers = /^(sayJson|sayEvent|printJson|printEvent)\(/;
+const printers = /^(sayJson|sayEvent|printJson|printLongJson|printEvent)\(/;
 /** Calls whose last argument, or the value of that `Result`, a route sends as JSON. */
 const senders = /^reply\.send\(|^(answer|sendResult)\(reply$/;
 /** Nested objects are listed down to this depth. */
@@ -174,7 +174,10 @@ class SourceIndex {
     return types.flatMap((type) => {
       if (type.isUnion()) return this.#paths(type.types, prefix, depth);
       if (depth > depthMax || !isPlainObject(type)) return [];
-      const items = type.getNumberIndexType();
+      const items =
+        type.symbol?.name === "Spool"
+          ? checker.getTypeArguments(type as ts.TypeReference)[0]
+          : type.getNumberIndexType();
       if (items !== undefined) return this.#paths([items], `${prefix}[]`, depth + 1);
       return type.getProperties().flatMap((field) => {
         const value = checker.getTypeOfSymbol(field);

@@ -51,6 +51,7 @@ async function audit(argument: string, options: AuditFlags): Promise<void> {
     client,
     mirror: url.replace(/\/+$/, ""),
     sample: options.full === true ? Number.MAX_SAFE_INTEGER : options.sample,
+    mayEstimate: options.full !== true,
     onSample: (done, total) => bar.update(done, total),
   }).finally(() => bar.stop());
   const proof = report.samples.find(({ evidence }) => evidence !== undefined)?.evidence;
@@ -86,7 +87,8 @@ async function signReport(report: object, options: AuditFlags): Promise<object> 
   return { report: text, key: signer.publicKey, signature: toHex(signature) };
 }
 
-function printReport({ mirror, height, newest, files, samples, problem }: AuditReport): void {
+function printReport(report: AuditReport): void {
+  const { mirror, height, newest, files, isEstimate, samples, problem } = report;
   const count = (outcome: string): number =>
     samples.filter((sample) => sample.outcome === outcome).length;
   printTable(
@@ -96,7 +98,7 @@ function printReport({ mirror, height, newest, files, samples, problem }: AuditR
         mirror,
         height === undefined ? "none proven" : String(height),
         String(newest),
-        `${samples.length} of ${files}`,
+        `${samples.length} of ${isEstimate === true ? "about " : ""}${files}`,
         ...["right", "wrong", "missing", "no answer"].map((outcome) => String(count(outcome))),
       ],
     ],

@@ -6,8 +6,9 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { pc } from "../lib/colours.ts";
 import { openClient } from "../lib/context.ts";
-import { bytesText, printJson, printLine } from "../lib/output.ts";
-import { type CopyFlags, type CopyReport, download, updateDirectory } from "./local-copy.ts";
+import { bytesText, printLine } from "../lib/output.ts";
+import { printLongJson } from "../lib/print-list.ts";
+import { type CopyFlags, type CopyReport, downloadLeaf, updateDirectory } from "./local-copy.ts";
 import { maxDeleteOption } from "./publish-commands.ts";
 import { fetchRequestedHead, type ReadOptions, splitTarget, withReadOptions } from "./reading.ts";
 
@@ -55,22 +56,23 @@ async function get(
   await mkdir(into, { recursive: true });
   const report: CopyReport = isDirectory
     ? await updateDirectory({ client, root: entry.root, directory: into }, options)
-    : {
-        ...(await download(client, new Map([[name, entry]]), { directory: into })),
-        extraneous: [],
-        isPartial: false,
-      };
+    : await downloadLeaf(client, entry, { directory: into, name });
   const { height } = head;
-  if (options.output !== "json")
-    return printReport(report, `${target} at height ${height} in ${join(into, name)}`, options);
-  printJson({
-    height,
-    directory: into,
-    ...report.result,
-    ...(options.delete === true ? { deleted: report.extraneous } : { kept: report.extraneous }),
-    isPartial: report.isPartial,
-    refused: client.lies,
-  });
+  const { result, extraneous, isPartial } = report;
+  try {
+    if (options.output !== "json")
+      return printReport(report, `${target} at height ${height} in ${join(into, name)}`, options);
+    await printLongJson({
+      height,
+      directory: into,
+      ...result,
+      ...(options.delete === true ? { deleted: extraneous } : { kept: extraneous }),
+      isPartial,
+      refused: client.lies,
+    });
+  } finally {
+    extraneous.close();
+  }
 }
 
 function printReport(

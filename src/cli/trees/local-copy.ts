@@ -1,25 +1,27 @@
 // Brings a local directory up to date with a directory of a tree, for `get`.
 
 import { realpath, rm, rmdir } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import {
+  applyPlan,
+  type CopyGoal,
+  CopyIndex,
+  type CopyPlan,
   CopyRecord,
   type CopyState,
   countLeaves,
   directoriesAbove,
   type ExportResult,
-  fetchDifferences,
+  exportTree,
   filesNeededToDelete,
-  isUnfinished,
-  LocalPaths,
   type MirrorClient,
   NoHonestServerError,
+  planCopyChanges,
+  planWholeCopy,
   refuseMassDeletion,
-  ScanCache,
-  updateCopy,
-  walkLocal,
+  Spool,
 } from "../../app/client/trees/index.ts";
-import type { Digest } from "../../core/base/index.ts";
 import type { Leaf } from "../../core/mirror/index.ts";
 import { type CommonOptions, homeDirectory } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
@@ -36,56 +38,66 @@ export interface CopyFlags extends CommonOptions {
 /** What was done to a copy. */
 export interface CopyReport {
   readonly result: ExportResult;
-  /** Local files that are not in the tree, whether they were deleted or kept. */
-  readonly extraneous: readonly string[];
+  /** Local files that are not in the tree, whether they were deleted or kept. The caller closes the list. */
+  readonly extraneous: Spool<string>;
   /** Whether only the changes since the last run were looked at. */
   readonly isPartial: boolean;
 }
 
-/** An existing local directory, and what it should hold. */
-interface Copy {
-  readonly client: MirrorClient;
-  readonly root: Digest;
-  readonly directory: string;
-}
+type Copy = CopyGoal & { readonly client: MirrorClient };
 
-/** What to check or write, and what is left over. */
+/** What to do to a copy. */
 interface Work {
-  readonly leaves: ReadonlyMap<string, Leaf>;
-  readonly extraneous: readonly string[];
-  /** Returns the number of local files, or a lower bound of at least `enough`. */
-  readonly countFiles: (enough: number) => Promise<number>;
+  readonly plan: CopyPlan;
+  /** The state that the copy is trusted to be in, if the plan has only the changes since then. */
+  readonly trusted?: CopyState;
+  /** The index to renew. */
+  readonly index?: CopyIndex | undefined;
 }
 
 /** Downloads what a directory lacks, and with `--delete` removes what it has too much. */
-export async function updateDirectory(copy: Copy, options: CopyFlags): Promise<CopyReport> {
-  const { client, root, directory } = copy;
+export async function updateDirectory(
+  goal: Omit<Copy, "scratch">,
+  options: CopyFlags,
+): Promise<CopyReport> {
+  const { directory } = goal;
   const caches = await cachesOutside(directory, options);
+  // The temporary directory is often in memory.
+  const copy = { ...goal, scratch: [caches ?? [], tmpdir(), directory].flat() };
   const record = caches === undefined ? undefined : new CopyRecord(caches, directory);
-  const last = record?.read();
-  const changes = options.trustCopy === true ? await planChanges(copy, last, options) : undefined;
-  const work = changes ?? (await planAll(copy));
-  const { leaves, extraneous } = work;
-  const isPartial = changes !== undefined;
-  const cache =
-    isPartial || caches === undefined ? undefined : await ScanCache.open(caches, directory);
-  const digests = options.checksum === true ? writeOnly(cache) : cache;
-  if (options.delete === true) await checkDeletions(directory, work, options.maxDelete);
-  record?.begin();
-  if (options.delete === true) await deleteFiles(directory, extraneous);
-  const { result, isPlain } = await download(client, leaves, { directory, cache: digests });
-  const hasExtraneous =
-    options.delete !== true &&
-    (extraneous.length > 0 || (isPartial && last?.hasExtraneous === true));
-  if (isPlain) record?.finish({ root, hasExtraneous });
-  // Without a writable home, the next run only takes longer.
-  await cache?.save().catch(() => undefined);
-  return { result, extraneous, isPartial };
+  const index = caches === undefined ? undefined : new CopyIndex(caches, directory);
+  let work: Work | undefined;
+  try {
+    if (options.trustCopy === true) work = await planChanges(copy, record?.read(), options);
+    work ??= await planAll(copy, index, options);
+    const result = await carryOut(copy, { ...work, record }, options);
+    work.plan.steps.close();
+    return { result, extraneous: work.plan.extraneous, isPartial: work.trusted !== undefined };
+  } catch (error) {
+    work?.plan.close();
+    throw error;
+  } finally {
+    index?.close();
+  }
 }
 
-/** Returns a cache that is renewed, but not believed. */
-function writeOnly(cache: ScanCache | undefined): Parameters<typeof updateCopy>[2]["cache"] {
-  return cache && { leafOf: () => undefined, noteFile: cache.noteFile.bind(cache) };
+async function carryOut(
+  copy: Copy,
+  work: Work & { readonly record: CopyRecord | undefined },
+  options: CopyFlags,
+): Promise<ExportResult> {
+  const { client, root, directory } = copy;
+  const { plan, trusted, index, record } = work;
+  const deletes = options.delete === true;
+  if (deletes) await checkDeletions(copy, work, options.maxDelete);
+  record?.begin();
+  if (deletes) await deleteFiles(directory, plan.extraneous);
+  const { result, isPlain } = await withProgress(plan.bytes, (onBytes) =>
+    applyPlan(client, plan, { directory, index, onBytes }),
+  );
+  const hasExtraneous = !deletes && (plan.extraneous.length > 0 || trusted?.hasExtraneous === true);
+  if (isPlain) record?.finish({ root, hasExtraneous });
+  return result;
 }
 
 /** Returns the directory for the records, unless it is in the copy, where the tree could replace or delete them. */
@@ -96,29 +108,43 @@ async function cachesOutside(directory: string, options: CopyFlags): Promise<str
   return names.some((name) => caches.startsWith(join(name, "/"))) ? undefined : caches;
 }
 
-/** Writes files with a progress bar. */
-export function download(
-  ...[client, leaves, to]: Parameters<typeof updateCopy>
-): ReturnType<typeof updateCopy> {
-  let totalBytes = 0;
-  for (const leaf of leaves.values()) totalBytes += leaf.kind === "file" ? leaf.size : 0;
-  const bar = progressBar("fetch", "bytes");
-  const onBytes = (doneBytes: number): void => bar.update(doneBytes, totalBytes);
-  return updateCopy(client, leaves, { ...to, onBytes }).finally(() => bar.stop());
+/** Downloads a single file or link. */
+export async function downloadLeaf(
+  client: MirrorClient,
+  leaf: Leaf,
+  { directory, name }: { readonly directory: string; readonly name: string },
+): Promise<CopyReport> {
+  const result = await withProgress(leaf.kind === "file" ? leaf.size : 0, (onBytes) =>
+    exportTree(client, new Map([[name, leaf]]), { directory, onBytes }),
+  );
+  return { result, extraneous: new Spool(), isPartial: false };
 }
 
-async function planAll({ client, root, directory }: Copy): Promise<Work> {
-  const leaves = await client.leavesBelow(root);
-  const { paths, unreadable } = await walkLocal(directory);
-  for (const path of unreadable)
-    printStderr(`ignored, since its name is not UTF-8: ${JSON.stringify(path)}`);
-  const extraneous = paths.filter((path) => !leaves.has(path) && !isUnfinished(path)).sort();
-  return { leaves, extraneous, countFiles: async () => paths.length };
+function withProgress<T>(
+  totalBytes: number,
+  work: (onBytes: (done: number) => void) => Promise<T>,
+): Promise<T> {
+  const bar = progressBar("fetch", "bytes");
+  return work((doneBytes) => bar.update(doneBytes, totalBytes)).finally(() => bar.stop());
+}
+
+async function planAll(
+  copy: Copy,
+  index: CopyIndex | undefined,
+  options: CopyFlags,
+): Promise<Work> {
+  const plan = await planWholeCopy(copy, {
+    // With --checksum the index is renewed, but not believed.
+    index: options.checksum === true ? undefined : index,
+    onUnreadable: (path) =>
+      printStderr(`ignored, since its name is not UTF-8: ${JSON.stringify(path)}`),
+  });
+  return { plan, index };
 }
 
 /** Plans only the changes since the last run. Returns `undefined`, and says why, if they are not known. */
 async function planChanges(
-  { client, root, directory }: Copy,
+  copy: Copy,
   last: CopyState | undefined,
   options: CopyFlags,
 ): Promise<Work | undefined> {
@@ -128,36 +154,41 @@ async function planChanges(
     return giveUp("no complete earlier run is on record for its current state");
   if (last.hasExtraneous && options.delete === true)
     return giveUp("an earlier run kept files that are not in the tree");
-  const differences = await fetchDifferences(client, { before: last.root, after: root }).catch(
-    (error: unknown) => {
-      if (!(error instanceof NoHonestServerError)) throw error;
-      return giveUp("no server has its earlier version");
-    },
-  );
-  if (differences === undefined) return undefined;
-  const local = new LocalPaths(directory);
-  return {
-    leaves: new Map(differences.flatMap(({ path, after }) => (after ? [[path, after]] : []))),
-    extraneous: differences
-      .filter(({ path, after }) => after === undefined && local.stat(path)?.isDirectory() === false)
-      .map(({ path }) => path),
-    countFiles: (enough) => countLeaves(client, last.root, enough),
-  };
+  try {
+    return { plan: await planCopyChanges(copy, last.root), trusted: last };
+  } catch (error) {
+    if (!(error instanceof NoHonestServerError)) throw error;
+    return giveUp("no server has its earlier version");
+  }
 }
 
 async function checkDeletions(
-  where: string,
-  { extraneous, countFiles }: Work,
+  { client, directory }: Copy,
+  { plan, trusted }: Work,
   share: number,
 ): Promise<void> {
-  const total = await countFiles(filesNeededToDelete(extraneous.length, share));
-  refuseMassDeletion(extraneous.length, { total, where, share });
+  const deleted = plan.extraneous.length;
+  const total =
+    trusted === undefined
+      ? plan.localFiles
+      : await countLeaves(client, trusted.root, filesNeededToDelete(deleted, share));
+  refuseMassDeletion(deleted, { total, where: directory, share });
 }
 
-/** Deletes files, and the directories that are empty then. Call it before fetching: they may occupy paths of the tree. */
-async function deleteFiles(directory: string, paths: readonly string[]): Promise<void> {
-  for (const path of paths) await rm(join(directory, path));
-  const parents = new Set(paths.flatMap(directoriesAbove));
-  for (const path of [...parents].sort().reverse())
-    await rmdir(join(directory, path)).catch(() => undefined);
+/**
+ * Deletes files, which must be sorted, and the directories that are empty then. Call it before fetching: they may occupy
+ * paths of the tree.
+ */
+async function deleteFiles(directory: string, paths: Iterable<string>): Promise<void> {
+  let parents: readonly string[] = [];
+  const leaveFor = async (next: readonly string[]): Promise<void> => {
+    for (const parent of parents.filter((path, depth) => path !== next[depth]).reverse())
+      await rmdir(join(directory, parent)).catch(() => undefined);
+    parents = next;
+  };
+  for (const path of paths) {
+    await leaveFor(directoriesAbove(path));
+    await rm(join(directory, path));
+  }
+  await leaveFor([]);
 }

@@ -54,12 +54,18 @@ export async function fetchRequestedHead(
     : client.head(options.height);
 }
 
+/** A path that is added, modified or deleted. */
+export interface PathChange {
+  readonly kind: "A" | "M" | "D";
+  readonly path: string;
+}
+
 /** Returns how a path differs between two trees: added, modified or deleted; nothing if it is the same. */
 export function diffPath(
   path: string,
   before: Leaf | undefined,
   after: Leaf | undefined,
-): { kind: "A" | "M" | "D"; path: string }[] {
+): PathChange[] {
   if (before === undefined) return [{ kind: "A", path }];
   if (after === undefined) return [{ kind: "D", path }];
   return sameLeaf(before, after) ? [] : [{ kind: "M", path }];

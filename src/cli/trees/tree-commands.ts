@@ -7,13 +7,14 @@ import type { Command } from "commander";
 import {
   AbsentError,
   exportTree,
-  fetchDifferences,
   type MirrorClient,
   requestAny,
+  Spool,
+  streamDifferences,
 } from "../../app/client/trees/index.ts";
 import { call, type HeightRow, heightsEndpoint } from "../../app/shared/api/index.ts";
 import { limits } from "../../core/base/index.ts";
-import type { Leaf } from "../../core/mirror/index.ts";
+import type { Difference, Leaf } from "../../core/mirror/index.ts";
 import {
   type CommonOptions,
   loadTrust,
@@ -22,13 +23,15 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { bytesText, printJson, printLine, printTable } from "../lib/output.ts";
+import { bytesText, printJson, printTable } from "../lib/output.ts";
+import { printLines, printLongJson } from "../lib/print-list.ts";
 import { logCommands } from "../messages/log-commands.ts";
 import { getCommand } from "./get-command.ts";
 import {
   diffPath,
   fetchRequestedHead,
   heightFlag,
+  type PathChange,
   type ReadOptions,
   splitTarget,
   withReadOptions,
@@ -191,9 +194,27 @@ async function diff(
   };
   if (roots.before === undefined && roots.after === undefined)
     throw new AbsentError(`there is no tree ${tree} at height ${before.height} or ${after.height}`);
-  const differences = await fetchDifferences(client, roots);
-  const changes = differences.flatMap((one) => diffPath(one.path, one.before, one.after));
+  const groups = streamDifferences(client, roots);
   if (options.output === "json")
-    return printJson({ tree, from: before.height, to: after.height, changes });
-  for (const { kind, path } of changes) printLine(`${kind} ${path}`);
+    return printJsonChanges({ tree, from: before.height, to: after.height }, groups);
+  for await (const group of groups)
+    await printLines(changesOf(group).map(({ kind, path }) => `${kind} ${path}`));
+}
+
+function changesOf(differences: readonly Difference[]): readonly PathChange[] {
+  return differences.flatMap(({ path, before, after }) => diffPath(path, before, after));
+}
+
+/** Prints nothing until all changes are known, so that a failure leaves no partial document. */
+async function printJsonChanges(
+  fields: { readonly tree: string; readonly from: number; readonly to: number },
+  groups: AsyncIterable<readonly Difference[]>,
+): Promise<void> {
+  const changes = new Spool<PathChange>();
+  try {
+    for await (const group of groups) for (const change of changesOf(group)) changes.push(change);
+    await printLongJson({ ...fields, changes });
+  } finally {
+    changes.close();
+  }
 }

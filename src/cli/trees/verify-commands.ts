@@ -1,22 +1,26 @@
 import { stat } from "node:fs/promises";
 import type { Command } from "commander";
 import {
+  compareLocal,
+  LocalTreeError,
   type MirrorClient,
-  scanDirectory,
+  Spool,
   scanFile,
   type VerifiedHead,
   verifyReceipt,
 } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
-import type { Leaf } from "../../core/mirror/index.ts";
+import type { Difference } from "../../core/mirror/index.ts";
 import { readUserText } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, checkTree, loadTrust, openClient } from "../lib/context.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
+import { printLongJson } from "../lib/print-list.ts";
 import {
   diffPath,
   fetchRequestedHead,
+  type PathChange,
   type ReadOptions,
   splitTarget,
   withReadOptions,
@@ -74,31 +78,33 @@ async function checkReceipt(file: string, options: CommonOptions): Promise<void>
   printLine(`cosigned by ${signers.join(", ")}`);
 }
 
-/** Returns the leaves at `TREE[/PATH]` and the local ones, by path below it. A single file has its path in the tree. */
-async function bothSides(
-  client: MirrorClient,
-  head: VerifiedHead,
+/** Differences that are listed for people. */
+const listedMax = 50;
+
+/**
+ * Compares `TREE[/PATH]` with the local side, and returns the number of its files. Differences have their path below
+ * it; a single file has its path in the tree.
+ */
+async function compare(
+  { client, head }: { readonly client: MirrorClient; readonly head: VerifiedHead },
   { directory, target }: { readonly directory: string; readonly target: string },
-): Promise<{
-  readonly remote: ReadonlyMap<string, Leaf>;
-  readonly local: ReadonlyMap<string, { readonly leaf: Leaf }>;
-}> {
+  onDifference: (difference: Difference) => void,
+): Promise<number> {
   const { tree, path } = splitTarget(target);
   checkTree(tree);
-  if ((await stat(directory).catch(() => undefined))?.isFile() === true) {
-    const entry = await client.entry(head, tree, path);
+  const local = await stat(directory).catch(() => undefined);
+  if (local?.isFile() !== true && local?.isDirectory() !== true)
+    throw new LocalTreeError(`${directory} is not a directory`);
+  const entry = await client.entry(head, tree, path);
+  if (local.isFile()) {
     if (entry.kind === "directory")
       throw new ConfigError("USAGE", `${directory} is a file, and ${target} is a directory`);
-    return {
-      remote: new Map([[path, entry]]),
-      local: new Map([[path, await scanFile(directory)]]),
-    };
+    onDifference({ path, before: entry, after: (await scanFile(directory)).leaf });
+    return 1;
   }
-  const local = await scanDirectory(directory);
-  const entry = await client.entry(head, tree, path);
   if (entry.kind !== "directory")
     throw new ConfigError("USAGE", `${directory} is a directory, and ${target} is not`);
-  return { remote: await client.leavesBelow(entry.root), local };
+  return compareLocal(client, { root: entry.root, directory }, onDifference);
 }
 
 async function verifyDirectory(
@@ -108,29 +114,36 @@ async function verifyDirectory(
 ): Promise<void> {
   const { client } = await openClient(options);
   const head = await fetchRequestedHead(client, options);
-  const { remote, local } = await bothSides(client, head, { directory, target: tree });
-  const differences = [...new Set([...remote.keys(), ...local.keys()])]
-    .sort()
-    .flatMap((path) => diffPath(path, remote.get(path), local.get(path)?.leaf));
-  if (options.output === "json")
-    printJson({
-      ok: differences.length === 0,
-      tree,
-      height: head.height,
-      files: remote.size,
-      differences,
+  const { height } = head;
+  const mismatches = new Spool<PathChange>();
+  try {
+    const files = await compare({ client, head }, { directory, target: tree }, (difference) => {
+      const { path, before, after } = difference;
+      for (const mismatch of diffPath(path, before, after)) mismatches.push(mismatch);
     });
-  if (differences.length > 0) {
-    const labels = { A: "not in the tree", M: "differs", D: "missing locally" } as const;
-    for (const { kind, path } of differences.slice(0, 50))
-      printStderr(`${pc.red(labels[kind])}  ${path}`);
+    const ok = mismatches.length === 0;
+    const report = { ok, tree, height, files, differences: mismatches };
+    if (options.output === "json") await printLongJson(report);
+    else if (ok)
+      printLine(
+        `${pc.green("verified")}: ${directory} equals ${tree} at height ${height}, ${files} files`,
+      );
+    if (ok) return;
+    printFirst(mismatches);
     throw new CodedError(
       "TREE_DIFFERS",
-      `${directory} differs from ${tree} at height ${head.height} in ${differences.length} paths`,
+      `${directory} differs from ${tree} at height ${height} in ${mismatches.length} paths`,
     );
+  } finally {
+    mismatches.close();
   }
-  if (options.output !== "json")
-    printLine(
-      `${pc.green("verified")}: ${directory} equals ${tree} at height ${head.height}, ${remote.size} files`,
-    );
+}
+
+function printFirst(mismatches: Iterable<PathChange>): void {
+  const labels = { A: "not in the tree", M: "differs", D: "missing locally" } as const;
+  let printed = 0;
+  for (const { kind, path } of mismatches) {
+    printStderr(`${pc.red(labels[kind])}  ${path}`);
+    if (++printed === listedMax) return;
+  }
 }

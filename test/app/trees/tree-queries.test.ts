@@ -1,37 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { rootOfLeaves } from "../../../src/app/client/trees/publish/local-root.ts";
 import {
   countLeaves,
   fetchDescents,
-  fetchDifferences,
+  streamDifferences,
 } from "../../../src/app/client/trees/read/tree-queries.ts";
-import { compareText, type Digest } from "../../../src/core/base/index.ts";
-import { DirectoryStore, descend, differences, loadNode } from "../../../src/core/mirror/index.ts";
+import { compareText } from "../../../src/core/base/index.ts";
+import { type Difference, descend, differences } from "../../../src/core/mirror/index.ts";
+import { treesInMemory } from "../../support/trees-in-memory.ts";
 
-/** Trees of links in one store, and a client that counts what it fetches from there. */
-function openStore() {
-  const nodes = new Map<Digest, Uint8Array>();
-  const read = (digest: Digest) => nodes.get(digest);
-  const client = {
-    requests: 0,
-    fetched: new Set<Digest>(),
-    async fetchNodes(digests: Iterable<Digest>) {
-      client.requests++;
-      for (const digest of digests) client.fetched.add(digest);
-      return (digest: Digest) =>
-        loadNode(digest, (one) => (client.fetched.has(one) ? read(one) : undefined));
-    },
-  };
-  const rootOf = (links: Iterable<readonly [string, string]>) =>
-    rootOfLeaves(
-      new Map(
-        [...links].map(([path, target]) => [path, { leaf: { kind: "link", target } as const }]),
-      ),
-      nodes,
-    );
-  return { client, rootOf, store: new DirectoryStore(read, () => undefined) };
+async function fetchDifferences(...args: Parameters<typeof streamDifferences>) {
+  const all: Difference[] = [];
+  for await (const group of streamDifferences(...args)) all.push(...group);
+  return all;
 }
 
 /** A directory has up to 200 names, so its trie is one bucket in some trees and has inner nodes in others. */
@@ -50,11 +32,12 @@ test("the queries agree with those on whole trees", async () => {
     fc.nat(600),
     paths,
     async (...[first, second, shared, asked]) => {
-      const { client, rootOf, store } = openStore();
+      const { client, rootOf, store } = treesInMemory();
       const kept = first.slice(0, shared).filter(([one]) => !/(^|\/)b(\/|$)/.test(one));
       const roots = { before: rootOf(first), after: rootOf([...second.slice(0, 30), ...kept]) };
       const expected = [...differences(store, roots)].sort((a, b) => compareText(a.path, b.path));
       assert.deepEqual(await fetchDifferences(client, roots), expected);
+      assert.deepEqual(await fetchDifferences(client, roots, { windowEntries: 20 }), expected);
       const { before } = roots;
       if (before === undefined) return;
       const descents = asked.map((one) => [one, descend(store, before, one.split("/"))] as const);
@@ -69,11 +52,11 @@ test("the queries agree with those on whole trees", async () => {
 
 test("a query fetches a few nodes of a large tree, one level in each request", async () => {
   const links = Array.from({ length: 20_000 }, (_, i) => [`pool/${i % 2}/f${i}`, "x"] as const);
-  const { client, rootOf } = openStore();
+  const { client, rootOf, resetCounts } = treesInMemory();
   const before = rootOf(links) ?? assert.fail();
   const after = rootOf([...links, ["pool/0/f0", "y"], ["pool/1/new", "y"]]);
   const costOf = async (query: () => Promise<unknown>, nodesMax: number) => {
-    [client.requests, client.fetched] = [0, new Set()];
+    resetCounts();
     await query();
     assert.ok(
       client.requests <= 7 && client.fetched.size <= nodesMax,
@@ -83,4 +66,17 @@ test("a query fetches a few nodes of a large tree, one level in each request", a
   await costOf(() => fetchDifferences(client, { before, after }), 24);
   await costOf(() => fetchDescents(client, before, ["pool/0/f0", "pool/1/f1", "other"]), 12);
   await costOf(() => countLeaves(client, before, 1000), 2);
+});
+
+test("a walk of a whole tree fetches only a window ahead, and fills its requests", async () => {
+  const { client, rootOf } = treesInMemory();
+  const after = rootOf(Array.from({ length: 4000 }, (_, i) => [`${i % 10}/${i % 400}/${i}`, "x"]));
+  let [found, aheadMax] = [0, 0];
+  const roots = { before: undefined, after };
+  for await (const group of streamDifferences(client, roots, { windowEntries: 500 })) {
+    found += group.length;
+    aheadMax = Math.max(aheadMax, client.fetched.size - found / 10);
+  }
+  assert.equal(found, 4000);
+  assert.ok(aheadMax <= 250 && client.requests <= 20, `${aheadMax}, ${client.requests}`);
 });

@@ -9,12 +9,15 @@ import {
   rmSync,
   statSync,
   symlinkSync,
+  utimesSync,
   writeFileSync,
 } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { crc32 } from "node:zlib";
 import { CopyRecord } from "../../../src/app/client/trees/index.ts";
+import { copyName } from "../../../src/app/client/trees/read/copy-record.ts";
 import { main } from "../../support/cli.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import { passOn, serveFor } from "../../support/http/local-server.ts";
@@ -122,15 +125,12 @@ describe("commands whose cost follows the change", () => {
     // Damage by the disk changes no metadata. The cache is edited to look like that.
     write("quick-copy", ["a"], "9");
     const { mtimeMs, ctimeMs, ino } = statSync(at("quick-copy/a"));
-    for (const name of readdirSync(at("cache/copies")).filter((one) => one.startsWith("scan-"))) {
-      const cache = JSON.parse(read(`cache/copies/${name}`));
-      for (const [path, row] of cache.files)
-        if (path === "a") row.splice(1, 3, mtimeMs, ctimeMs, ino);
-      writeFileSync(
-        at(`cache/copies/${name}`),
-        JSON.stringify({ ...cache, writtenMs: Date.now() + 60_000 }),
-      );
-    }
+    const index = at(`cache/copies/index-${copyName(at("quick-copy"))}.v1`);
+    const part = JSON.parse(readFileSync(index, "utf8").slice(8));
+    part[3][0][5] = [mtimeMs, ctimeMs, ino];
+    const json = JSON.stringify(part);
+    writeFileSync(index, `${crc32(json).toString(16).padStart(8, "0")}${json}\n`);
+    utimesSync(index, new Date(), new Date(Date.now() + 60_000));
     assert.match((await get("quick")).stdout, /2 were up to date/);
     assert.match((await get("quick", "--checksum")).stdout, /1 were up to date/);
     assert.equal(read("quick-copy/a"), "a 1");

@@ -37,7 +37,6 @@ export {
   scanListed,
 } from "./publish/listed-paths.ts";
 export { LocalTreeError } from "./publish/local-error.ts";
-export { LocalPaths } from "./publish/local-paths.ts";
 export { type LocalLeaf, resolveDirectory, scanDirectory, scanFile } from "./publish/local-tree.ts";
 export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./publish/overlap.ts";
 export { type Overlay, overlayOf } from "./publish/overlay.ts";
@@ -67,13 +66,17 @@ export {
 } from "./publish/staged-publish.ts";
 export { fetchStagingTerms } from "./publish/staging-terms.ts";
 export type { PublishProgress } from "./publish/upload-progress.ts";
-export { countLocalFiles, walkLocal } from "./publish/walk-local.ts";
+export { countLocalFiles } from "./publish/walk-local.ts";
 export type { WitnessStatus } from "./publish/witnesses.ts";
 export { findRefusal, requestAny, requestQuorum, sortByResponsiveness } from "./read/any-server.ts";
+export { applyPlan } from "./read/apply-plan.ts";
+export { compareLocal } from "./read/compare-local.ts";
 export { ContentClient, streamChunksOf } from "./read/content-client.ts";
+export { CopyIndex } from "./read/copy-index.ts";
+export { type CopyGoal, type CopyPlan, planCopyChanges, planWholeCopy } from "./read/copy-plan.ts";
 export { CopyRecord, type CopyState } from "./read/copy-record.ts";
 export { ExportError } from "./read/export-target.ts";
-export { type ExportResult, exportTree, isUnfinished, updateCopy } from "./read/export-tree.ts";
+export { type ExportResult, exportTree } from "./read/export-tree.ts";
 export type { ChunkedFile } from "./read/fetch-chunks.ts";
 export { AbsentError, MirrorClient } from "./read/mirror-client.ts";
 export {
@@ -83,7 +86,7 @@ export {
   quorumOf,
   ServerPool,
 } from "./read/server-pool.ts";
-export { countLeaves, fetchDescents, fetchDifferences } from "./read/tree-queries.ts";
+export { countLeaves, fetchDescents, streamDifferences } from "./read/tree-queries.ts";
 export { type ClockReading, type HostClock, readClocks } from "./trust/clock-reading.ts";
 export { EpochTrust, HopFile, verifyAcrossEpochs } from "./trust/epoch-trust.ts";
 export { fetchHops, type VerifiedHop } from "./trust/epochs.ts";

@@ -5,6 +5,7 @@ import { call, headEndpoint } from "../../../shared/api/index.ts";
 import type { MirrorClient } from "../read/mirror-client.ts";
 import { verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { checkReceipt } from "../trust/evidence.ts";
+import { sampleFiles } from "./sample-files.ts";
 import { requestSigned } from "./served-receipt.ts";
 
 /** Result of the audit of one file. */
@@ -27,9 +28,15 @@ export interface AuditReport {
   readonly newest: number;
   /** Why the mirror's height is not proven. */
   readonly problem: string | undefined;
+  /** Number of files that the samples were drawn from. */
   readonly files: number;
+  /** Present if `files` is an estimate, which needs the option `mayEstimate`. */
+  readonly isEstimate?: true;
   readonly samples: readonly SampleResult[];
 }
+
+/** An audit that may estimate reads this many nodes of each level of the trees, or two for each sample if that is more. */
+const widthMin = 1024;
 
 type File = Extract<Leaf, { kind: "file" }>;
 
@@ -44,18 +51,24 @@ export async function auditMirror(options: {
   readonly mirror: string;
   /** Number of files to check; all files if there are fewer. */
   readonly sample: number;
+  /**
+   * Whether to read only a random part of large trees, so that the cost follows `sample`. The number of files is an
+   * estimate then, and the sample is only roughly uniform. Default: read every directory.
+   */
+  readonly mayEstimate?: boolean;
   readonly onSample?: (done: number, total: number) => void;
 }): Promise<AuditReport> {
   const { trust, client, mirror, sample, onSample } = options;
   const newest = await client.newestHead();
   const mirrorHead = await fetchMirrorHead(trust, mirror);
   const head = mirrorHead.head ?? newest;
-  const files = await listFiles(client, head);
-  const chosen = drawSample([...files], sample);
+  const width =
+    options.mayEstimate === true ? Math.max(widthMin, 2 * sample) : Number.POSITIVE_INFINITY;
+  const drawn = await sampleFiles(client, head.trees, { count: sample, width });
   const samples: SampleResult[] = [];
-  for (const [path, file] of chosen) {
+  for (const { path, file } of drawn.files) {
     samples.push(await auditFile({ trust, client, mirror }, { path, file, head }));
-    onSample?.(samples.length, chosen.length);
+    onSample?.(samples.length, drawn.files.length);
   }
   return {
     mirror,
@@ -64,7 +77,8 @@ export async function auditMirror(options: {
     height: mirrorHead.head?.height,
     newest: newest.height,
     problem: mirrorHead.problem,
-    files: files.size,
+    files: drawn.total,
+    ...(drawn.isEstimate ? { isEstimate: true } : {}),
     samples,
   };
 }
@@ -82,32 +96,6 @@ async function fetchMirrorHead(
   } catch (error) {
     return { head: undefined, problem: error instanceof Error ? error.message : String(error) };
   }
-}
-
-async function listFiles(
-  client: MirrorClient,
-  head: VerifiedHead,
-): Promise<ReadonlyMap<string, File>> {
-  const files = new Map<string, File>();
-  for (const { name, entry } of await client.list(head.trees)) {
-    if (entry.kind !== "directory") continue;
-    for (const [path, leaf] of await client.leavesBelow(entry.root))
-      if (leaf.kind === "file") files.set(`${name}/${path}`, leaf);
-  }
-  return files;
-}
-
-/** Draws a uniform random sample (Fisher and Yates). */
-function drawSample<T>(items: T[], count: number): readonly T[] {
-  const size = Math.min(count, items.length);
-  const random = new Uint32Array(size);
-  for (let at = 0; at < size; at += 16_384)
-    crypto.getRandomValues(random.subarray(at, at + 16_384));
-  for (let i = 0; i < size; i++) {
-    const j = i + ((random[i] ?? 0) % (items.length - i));
-    [items[i], items[j]] = [items[j] as T, items[i] as T];
-  }
-  return items.slice(0, size);
 }
 
 async function auditFile(

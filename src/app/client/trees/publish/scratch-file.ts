@@ -29,8 +29,8 @@ export class ScratchFile {
   }
 
   /** Creates a file without a name, so that nothing remains of it however the process ends. */
-  static temporary(): ScratchFile {
-    const file = new ScratchFile(join(tmpdir(), `smalti-${randomUUID()}`), "wx+");
+  static temporary(directory: string = tmpdir()): ScratchFile {
+    const file = new ScratchFile(join(directory, `smalti-${randomUUID()}`), "wx+");
     unlinkSync(file.path);
     return file;
   }

@@ -11,10 +11,20 @@ export class Spool<T> {
   readonly #pages: Extent[] = [];
   /** Bound: `pageItems`. */
   #tail: T[] = [];
+  readonly #open: () => ScratchFile;
+
+  /** `open` creates the file. Default: in the system's temporary directory. */
+  constructor(open: () => ScratchFile = ScratchFile.temporary) {
+    this.#open = open;
+  }
+
+  get length(): number {
+    return this.#pages.length * pageItems + this.#tail.length;
+  }
 
   push(item: T): void {
     if (this.#tail.push(item) < pageItems) return;
-    this.#file ??= ScratchFile.temporary();
+    this.#file ??= this.#open();
     this.#pages.push(this.#file.append(Buffer.from(JSON.stringify(this.#tail))));
     this.#tail = [];
   }

@@ -48,7 +48,7 @@ function recordEntry(listing: DirectoryListing, prefix: string, entry: Entry): r
 }
 
 /** Reads names as bytes only if some may not be UTF-8. Once decoded, such a name would not match its file. */
-function readEntries(directory: string): readonly Entry[] {
+export function readEntries(directory: string): readonly Entry[] {
   try {
     const entries = readdirSync(directory, { withFileTypes: true });
     if (!entries.some(({ name }) => name.includes("\uFFFD"))) return entries;

@@ -18,6 +18,11 @@ export interface CopyState {
 const bootToleranceMs = 5000;
 const bootedAtMs = (): number => Date.now() - uptime() * 1000;
 
+/** Returns what tells the files about an existing directory from those about others. */
+export function copyName(directory: string): string {
+  return createHash("sha256").update(realpathSync(directory)).digest("hex").slice(0, 32);
+}
+
 /**
  * Remembers which version of a tree a local copy holds, so that the next download can fetch only the changes. While
  * downloads run, the record lists their processes instead. Calls are synchronous, so that others rarely come between.
@@ -32,8 +37,7 @@ export class CopyRecord {
 
   /** Reads the record of an existing directory below `caches`. */
   constructor(caches: string, directory: string) {
-    const name = createHash("sha256").update(realpathSync(directory)).digest("hex");
-    this.#file = join(caches, `copy-${name.slice(0, 32)}.json`);
+    this.#file = join(caches, `copy-${copyName(directory)}.json`);
     this.#directory = directory;
     this.#text = this.#load();
   }

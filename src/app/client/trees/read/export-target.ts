@@ -23,7 +23,6 @@ import {
 import { dirname, join } from "node:path";
 import { limits } from "../../../../core/base/index.ts";
 import type { Leaf } from "../../../../core/mirror/index.ts";
-import type { ScanCache } from "../publish/scan-cache.ts";
 import type { MirrorClient } from "./mirror-client.ts";
 
 /** A tree cannot be written to this directory safely. Nothing outside it was changed. */
@@ -38,22 +37,22 @@ export class ExportError extends Error {
 
 export type File = Extract<Leaf, { kind: "file" }>;
 
-/** Knows the digests of local files whose size, times and inode are unchanged. */
-export type DigestCache = Pick<ScanCache, "leafOf" | "noteFile">;
+/** Called for each file that has the right content. If the file was read, `stat` is from before that. */
+export type OnFile = (path: string, stat: Stats) => void;
 
 /** The target directory. Writes never follow a symbolic link below it. */
 export class Target {
   readonly #root: string;
   readonly #partDirectory: string;
-  /** Directories known to exist. Bound: the directories of the exported tree; lives for one export. */
+  /** Directories known to exist. Bound: those above the leaves of one export, or of one batch. */
   readonly #directories = new Set<string>();
   /** Those that this export created, which have no earlier files. Bound: the same. */
   readonly #created = new Set<string>();
-  readonly #cache: DigestCache | undefined;
+  readonly #onFile: OnFile | undefined;
   #writes = 0;
 
-  constructor(root: string, partName: string, cache: DigestCache | undefined) {
-    this.#cache = cache;
+  constructor(root: string, partName: string, onFile?: OnFile) {
+    this.#onFile = onFile;
     this.#root = root;
     this.#partDirectory = join(root, partName);
   }
@@ -120,19 +119,13 @@ export class Target {
     if (this.#created.has(dirname(path))) return false;
     const fullPath = join(this.#root, path);
     const stat = lstatIfAny(fullPath);
-    if (
-      !stat?.isFile() ||
-      stat.size !== file.size ||
-      ((stat.mode & 0o111) !== 0) !== file.executable
-    )
-      return false;
-    if (this.#cache?.leafOf(path, stat)?.digest === file.digest) return true;
+    if (stat === undefined || !isLike(stat, file)) return false;
     const isSmall = stat.size <= limits.blobChunkBytes;
     const hash = isSmall
       ? createHash("sha256").update(readFileSync(fullPath))
       : await hashFile(fullPath);
     const isSame = hash.digest("hex") === file.digest;
-    if (isSame) this.#cache?.noteFile(path, stat, file);
+    if (isSame) this.#onFile?.(path, stat);
     return isSame;
   }
 
@@ -206,13 +199,18 @@ export class Target {
     const move = (): Promise<void> => rename(temporary, fullPath);
     await move().catch(() => this.#clear(fullPath).then(move));
     // Renaming changes the ctime.
-    const stat = this.#cache && lstatIfAny(fullPath);
-    if (stat?.size === file.size) this.#cache?.noteFile(path, stat, file);
+    const stat = this.#onFile && lstatIfAny(fullPath);
+    if (stat?.size === file.size) this.#onFile?.(path, stat);
   }
 }
 
-/** A synchronous call costs a fraction of a trip to the thread pool. */
-function lstatIfAny(path: string): Stats | undefined {
+/** Whether a local file has the kind, size and mode of a tree's file. */
+export function isLike(stat: Stats, { size, executable }: File): boolean {
+  return stat.isFile() && stat.size === size && ((stat.mode & 0o111) !== 0) === executable;
+}
+
+/** Returns `undefined` on any failure. A synchronous call costs a fraction of a trip to the thread pool. */
+export function lstatIfAny(path: string): Stats | undefined {
   try {
     return lstatSync(path, { throwIfNoEntry: false });
   } catch {

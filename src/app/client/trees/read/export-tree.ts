@@ -4,7 +4,7 @@ import { type Digest, limits } from "../../../../core/base/index.ts";
 import { exportCollisions, type Leaf } from "../../../../core/mirror/index.ts";
 import type { BulkItem } from "../../../shared/http/index.ts";
 import { yieldIntervalMs } from "../publish/walk-local.ts";
-import { type DigestCache, ExportError, type File, Target } from "./export-target.ts";
+import { ExportError, type File, type OnFile, Target } from "./export-target.ts";
 import { mediumBytesMax } from "./fetch-bulk.ts";
 import type { MirrorClient } from "./mirror-client.ts";
 
@@ -43,25 +43,43 @@ export async function exportTree(
   leaves: ReadonlyMap<string, Leaf>,
   to: { readonly directory: string } & ExportProgress,
 ): Promise<ExportResult> {
-  return (await updateCopy(client, leaves, to)).result;
+  const { directory } = to;
+  const partName = partDirectory([...leaves.keys()].map((path) => path.split("/")[0] ?? ""));
+  const findCollisions = (): Collisions | undefined => {
+    const groups = exportCollisions(leaves.keys());
+    return groups[0] && { first: groups[0], count: groups.length };
+  };
+  const { result } = await withTarget({ directory, partName, findCollisions }, (openTarget) =>
+    fillTarget({ client, leaves, target: openTarget(), progress: to }),
+  );
+  return result;
+}
+
+/** Groups of paths that differ only in case or Unicode form: the first group, and their number. */
+export interface Collisions {
+  readonly first: readonly string[];
+  readonly count: number;
 }
 
 /**
- * {@link exportTree} that need not read the files which `cache` knows. `isPlain` tells whether a later export of only
- * the changes is safe: no name can collide with another, or with the directory for unfinished files.
+ * Creates a directory, refuses names that collide in it, runs `work`, and cleans up. `isPlain` tells whether a later
+ * export of only the changes is safe: no name can collide with another, or with the directory for unfinished files.
  */
-export async function updateCopy(
-  client: MirrorClient,
-  leaves: ReadonlyMap<string, Leaf>,
-  to: { readonly directory: string; readonly cache?: DigestCache | undefined } & ExportProgress,
-): Promise<{ readonly result: ExportResult; readonly isPlain: boolean }> {
-  await mkdir(to.directory, { recursive: true });
-  const partName = partDirectory(leaves.keys());
-  const target = new Target(to.directory, partName, to.cache);
+export async function withTarget<T>(
+  to: {
+    readonly directory: string;
+    readonly partName: string;
+    readonly findCollisions: () => Collisions | undefined;
+  },
+  work: (openTarget: (onFile?: OnFile) => Target) => Promise<T>,
+): Promise<{ readonly result: T; readonly isPlain: boolean }> {
+  const { directory, partName } = to;
+  await mkdir(directory, { recursive: true });
+  const target = new Target(directory, partName);
   try {
     const distinguishesNames = await target.distinguishesNames();
-    if (!distinguishesNames) refuseCollisions(leaves.keys());
-    const result = await fillTarget({ client, leaves, target, progress: to });
+    if (!distinguishesNames) refuseCollisions(to.findCollisions());
+    const result = await work((onFile) => new Target(directory, partName, onFile));
     return { result, isPlain: distinguishesNames && partName === defaultPartDirectory };
   } finally {
     await target.close();
@@ -73,15 +91,16 @@ export function isUnfinished(path: string): boolean {
   return /^\.smalti-part_*\//.test(path);
 }
 
-/** Name of the directory for unfinished files, chosen so that no path of the tree begins with it. */
-function partDirectory(paths: Iterable<string>): string {
-  const topNames = new Set([...paths].map((path) => path.split("/")[0]));
+/** Returns a name for the directory for unfinished files that is not among the names at the top of a tree. */
+export function partDirectory(names: Iterable<string>): string {
+  const topNames = new Set(names);
   let name = defaultPartDirectory;
   while (topNames.has(name)) name += "_";
   return name;
 }
 
-async function fillTarget({
+/** Writes the leaves that a target lacks. */
+export async function fillTarget({
   client,
   leaves,
   target,
@@ -171,10 +190,10 @@ async function prepareLeaves(
   return missing;
 }
 
-function refuseCollisions(paths: Iterable<string>): void {
-  const [first, ...more] = exportCollisions(paths);
-  if (first === undefined) return;
-  const others = more.length > 0 ? ` (and ${more.length} more such groups)` : "";
+function refuseCollisions(collisions: Collisions | undefined): void {
+  if (collisions === undefined) return;
+  const { first, count } = collisions;
+  const others = count > 1 ? ` (and ${count - 1} more such groups)` : "";
   throw new ExportError(
     "NAMES_COLLIDE",
     `this file system ignores case or Unicode form, so these names collide: ${first.map((path) => JSON.stringify(path)).join(", ")}${others}; fetch them one by one with: smalti cat`,

@@ -1,5 +1,5 @@
 import { type Digest, limits, type Result } from "../../../../core/base/index.ts";
-import { nodeDigest, readNode } from "../../../../core/mirror/index.ts";
+import { type DirectoryNode, nodeDigest, readNode } from "../../../../core/mirror/index.ts";
 import { getBulk, type NodeHint } from "../../../shared/api/index.ts";
 import { type ReadAheadQueue, readAhead } from "../../../shared/async/index.ts";
 import { type BulkItem, ServerError } from "../../../shared/http/index.ts";
@@ -18,19 +18,30 @@ const readAheadBytes = 8 * 1024 * 1024;
 /** Size limit of a medium blob, bytes. It is verified in memory, and an interrupted transfer of it cannot be resumed. */
 export const mediumBytesMax: number = 4 * 1024 * 1024;
 
+/** A verified item. A directory node comes decoded, since decoding it is part of the check. */
+interface VerifiedItem extends BulkItem {
+  readonly node?: DirectoryNode;
+}
+
+function verifyBlob(item: BulkItem): VerifiedItem | undefined {
+  return isBlob(item.bytes, item.digest) ? item : undefined;
+}
+
+function verifyNode({ digest, bytes }: BulkItem): VerifiedItem | undefined {
+  const node = nodeDigest(bytes) === digest ? readNode(bytes) : undefined;
+  return node?.ok ? { digest, bytes, node: node.value } : undefined;
+}
+
 const kinds = {
-  blobs: { name: "files", isValid: ({ bytes, digest }: BulkItem) => isBlob(bytes, digest) },
-  nodes: {
-    name: "directory nodes",
-    isValid: ({ bytes, digest }: BulkItem) => nodeDigest(bytes) === digest && readNode(bytes).ok,
-  },
+  blobs: { name: "files", verify: verifyBlob },
+  nodes: { name: "directory nodes", verify: verifyNode },
 };
 
 /** The items of one kind that are still missing. Each is removed and queued as soon as it is verified. */
 interface BulkRequest {
   readonly kind: keyof typeof kinds;
   readonly missing: Set<Digest>;
-  readonly queue: ReadAheadQueue<BulkItem>;
+  readonly queue: ReadAheadQueue<VerifiedItem>;
   /** For medium blobs: the sum of their sizes. */
   readonly mediumBytes?: number;
   /** For nodes: further ones that the server may add. */
@@ -44,7 +55,7 @@ export function fetchBulk(
   kind: BulkRequest["kind"],
   digests: Iterable<Digest>,
   related?: NodeHint,
-): AsyncGenerator<BulkItem> {
+): AsyncGenerator<VerifiedItem> {
   return readAhead(readAheadBytes, async (queue) => {
     const all = [...new Set(digests)];
     for (let [first, count] = [0, bulkCount]; first < all.length; ) {
@@ -113,17 +124,18 @@ async function fetchFromServer(
   request: BulkRequest,
 ): Promise<Result<undefined>> {
   const { kind, missing, queue } = request;
-  const { name, isValid } = kinds[kind];
+  const { name, verify } = kinds[kind];
   const requested = new Set(missing);
   let bytes = 0;
   try {
     for await (const item of getBulk(server, kind, requested, limitsFor(pool, server, request))) {
-      if (!isValid(item))
+      const verified = verify({ digest: item.digest, bytes: Buffer.from(item.bytes) });
+      if (verified === undefined)
         return invalidResponse(
           `one of the ${name}, ${item.digest.slice(0, 16)}…, has the wrong content`,
         );
       missing.delete(item.digest);
-      queue.push({ digest: item.digest, bytes: Buffer.from(item.bytes) }, item.bytes.length);
+      queue.push(verified, item.bytes.length);
       bytes += item.bytes.length;
       // A tree may understate the sizes of its files.
       if (bytes > limits.bulkBytesMax) break;

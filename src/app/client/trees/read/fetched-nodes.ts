@@ -14,6 +14,8 @@ import type { ServerPool } from "./server-pool.ts";
 
 /** Parsed directory nodes to keep in memory; each takes a few kilobytes. */
 const parsedNodesMax = 4096;
+/** Transient nodes are kept too while there are fewer than this many, which saves round trips in a small tree. */
+const transientNodesMax = 4096;
 
 /** Directory nodes fetched from untrusted servers. Each node is checked against its digest. */
 export class FetchedNodes {
@@ -113,6 +115,23 @@ export class FetchedNodes {
     return (digest) => loadNode(digest, (root) => this.#node(root));
   }
 
+  /** Like {@link loadAll}, for a walk that may be as large as a tree: the nodes live only as long as the function. */
+  async loadTransient(
+    digests: Iterable<Digest>,
+    isWhole: boolean,
+  ): Promise<(digest: Digest) => DirectoryNode> {
+    const found = new Map<Digest, DirectoryNode | undefined>();
+    for (const digest of digests) found.set(digest, this.#node(digest));
+    const missing = [...found.keys()].filter((digest) => found.get(digest) === undefined);
+    const hasRoom = (): boolean => this.#nodes.size < transientNodesMax;
+    const related = isWhole && hasRoom() ? "directories" : undefined;
+    for await (const { digest, bytes, node } of fetchBulk(this.#pool, "nodes", missing, related)) {
+      found.set(digest, node);
+      if (hasRoom()) this.#nodes.set(digest, bytes);
+    }
+    return (digest) => loadNode(digest, (root) => found.get(root));
+  }
+
   /** Fetches the nodes that are not stored yet, at most the first `nodesMax`. Returns how many. */
   async #fetchMissing(
     nodes: Iterable<Digest>,
@@ -126,8 +145,10 @@ export class FetchedNodes {
   }
 
   async #fetch(digests: Iterable<Digest>, related?: NodeHint): Promise<void> {
-    for await (const { digest, bytes } of fetchBulk(this.#pool, "nodes", digests, related))
+    for await (const { digest, bytes, node } of fetchBulk(this.#pool, "nodes", digests, related)) {
       this.#nodes.set(digest, bytes);
+      if (node !== undefined) this.#parsed.set(digest, node);
+    }
   }
 
   /** Fetches the directories below `root` level by level, at most `nodesMax` nodes. */

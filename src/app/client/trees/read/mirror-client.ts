@@ -411,8 +411,17 @@ export class MirrorClient extends ContentClient {
   }
 
   /** Fetches directory nodes together. Returns a function that reads them, until {@link trim} clears the cache. */
-  fetchNodes(digests: Iterable<Digest>): Promise<(digest: Digest) => DirectoryNode> {
-    return this.#nodes.loadAll(digests);
+  fetchNodes(
+    digests: Iterable<Digest>,
+    options: {
+      /** Whether only the returned function needs the nodes, so that the cache does not grow with a large tree. */
+      readonly isTransient?: boolean;
+      /** For transient nodes: whether the other nodes of their directories are needed next. */
+      readonly isWhole?: boolean;
+    } = {},
+  ): Promise<(digest: Digest) => DirectoryNode> {
+    if (options.isTransient !== true) return this.#nodes.loadAll(digests);
+    return this.#nodes.loadTransient(digests, options.isWhole === true);
   }
 
   /** Fetches all nodes of one directory, without its subdirectories. */

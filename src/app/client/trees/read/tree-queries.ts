@@ -1,7 +1,7 @@
 // Queries that fetch only the directory nodes that they need, one level in each request. Their cost follows the result,
 // not the size of the tree.
 
-import { compareText, type Digest } from "../../../../core/base/index.ts";
+import type { Digest } from "../../../../core/base/index.ts";
 import { sha256Text } from "../../../../core/crypto/index.ts";
 import {
   type Descent,
@@ -12,88 +12,46 @@ import {
   nibble,
   sameLeaf,
 } from "../../../../core/mirror/index.ts";
-import type { MirrorClient } from "./mirror-client.ts";
+import { PathOrder } from "./path-order.ts";
+import {
+  type DirectoryChange,
+  type NodeClient,
+  namesOf,
+  type Roots,
+  type WalkOptions,
+  walkChanges,
+} from "./walk-changes.ts";
 
-type Client = Pick<MirrorClient, "fetchNodes">;
-type ReadNode = (digest: Digest) => DirectoryNode;
-
-/** One version of a directory, while its trie is read. */
-interface Side {
-  /** Nodes to read next. */
-  nodes: readonly Digest[];
-  /** Bound: the entries of one directory; lives for one query. */
-  readonly entries: Map<string, Entry>;
-}
-
-/** Two versions of a directory. */
-interface Comparison {
-  readonly prefix: string;
-  readonly before: Side;
-  readonly after: Side;
-}
-
-const rootOf = (entry: Entry | undefined): Digest | undefined =>
-  entry?.kind === "directory" ? entry.root : undefined;
 const leafOf = (entry: Entry | undefined): Leaf | undefined =>
   entry?.kind === "directory" ? undefined : entry;
-
-function comparisonsOf(
-  prefix: string,
-  before: Digest | undefined,
-  after: Digest | undefined,
-): Comparison[] {
-  const sideOf = (root: Digest | undefined): Side => ({
-    nodes: root === undefined ? [] : [root],
-    entries: new Map(),
-  });
-  return before === after ? [] : [{ prefix, before: sideOf(before), after: sideOf(after) }];
-}
-
-/** Reads the next level of a directory's trie. */
-function readLevel(side: Side, read: ReadNode): void {
-  side.nodes = side.nodes.flatMap((digest) => {
-    const node = read(digest);
-    if (node.kind === "inner") return node.children.flatMap((child) => child?.root ?? []);
-    for (const { name, entry } of node.entries) side.entries.set(name, entry);
-    return [];
-  });
-}
-
-/** Takes a comparison one level further. Adds its differences to `found` at the end, and returns what remains to do. */
-function advance(comparison: Comparison, read: ReadNode, found: Difference[]): Comparison[] {
-  const { prefix, before, after } = comparison;
-  for (const side of [before, after]) readLevel(side, read);
-  // A node that both versions have holds the same entries in both.
-  const [old, current] = [new Set(before.nodes), new Set(after.nodes)];
-  before.nodes = before.nodes.filter((digest) => !current.has(digest));
-  after.nodes = after.nodes.filter((digest) => !old.has(digest));
-  if (before.nodes.length + after.nodes.length > 0) return [comparison];
-  return [...new Set([...before.entries.keys(), ...after.entries.keys()])].flatMap((name) => {
-    const [from, to] = [before.entries.get(name), after.entries.get(name)];
-    const difference = { path: prefix + name, before: leafOf(from), after: leafOf(to) };
-    if (differs(difference)) found.push(difference);
-    return comparisonsOf(`${prefix}${name}/`, rootOf(from), rootOf(to));
-  });
-}
 
 /** Whether the two sides are not the same. */
 export function differs({ before, after }: Difference): boolean {
   return before === undefined || after === undefined ? before !== after : !sameLeaf(before, after);
 }
 
-/** Returns the differences between two directories, sorted by path. `undefined` stands for an empty one. */
-export async function fetchDifferences(
-  client: Client,
-  roots: { readonly before: Digest | undefined; readonly after: Digest | undefined },
-): Promise<readonly Difference[]> {
-  const found: Difference[] = [];
-  for (let level = comparisonsOf("", roots.before, roots.after); level.length > 0; ) {
-    const read = await client.fetchNodes(
-      level.flatMap(({ before, after }) => [...before.nodes, ...after.nodes]),
-    );
-    level = level.flatMap((comparison) => advance(comparison, read, found));
-  }
-  return found.sort((a, b) => compareText(a.path, b.path));
+/** Returns the differences between the files and links that are directly in a directory. */
+export function differencesIn(change: DirectoryChange): readonly Difference[] {
+  const { prefix, before, after } = change;
+  return namesOf(change)
+    .map((name) => ({
+      path: prefix + name,
+      before: leafOf(before.get(name)),
+      after: leafOf(after.get(name)),
+    }))
+    .filter(differs);
+}
+
+/** Yields the differences between two directories in groups, sorted by path. */
+export async function* streamDifferences(
+  client: NodeClient,
+  roots: Roots,
+  options?: WalkOptions,
+): AsyncGenerator<readonly Difference[]> {
+  const order = new PathOrder<Difference>();
+  for await (const change of walkChanges(client, roots, options))
+    yield order.add(change.prefix, differencesIn(change));
+  yield order.end();
 }
 
 /** A path that is being looked up. */
@@ -123,7 +81,7 @@ function step(lookup: Lookup, node: DirectoryNode): Lookup | Descent {
 
 /** Follows many paths below a directory, each to its end or to its first component that is not a directory. */
 export async function fetchDescents(
-  client: Client,
+  client: NodeClient,
   root: Digest,
   paths: readonly string[],
 ): Promise<ReadonlyMap<string, Descent>> {
@@ -147,23 +105,37 @@ export async function fetchDescents(
   return descents;
 }
 
+/** Nodes that a count reads together. */
+const countedNodesMax = 4096;
+
 /** Counts the files and links below a directory. It may stop early, with a lower bound of at least `enough`. */
-export async function countLeaves(client: Client, root: Digest, enough: number): Promise<number> {
-  let leaves = 0;
-  // Each entry of a subtree is a leaf, or a directory that has one.
-  let level: readonly { readonly root: Digest; readonly count: number }[] = [{ root, count: 1 }];
-  for (;;) {
-    const lowerBound = level.reduce((sum, { count }) => sum + count, leaves);
-    if (level.length === 0 || lowerBound >= enough) return lowerBound;
-    const read = await client.fetchNodes(level.map((subtree) => subtree.root));
-    level = level.flatMap((subtree) => {
-      const node = read(subtree.root);
-      if (node.kind === "inner") return node.children.flatMap((child) => child ?? []);
-      const directories = node.entries.flatMap(({ entry }) =>
-        entry.kind === "directory" ? [entry] : [],
-      );
-      leaves += node.entries.length - directories.length;
-      return directories;
-    });
+export async function countLeaves(
+  client: NodeClient,
+  root: Digest,
+  enough: number,
+): Promise<number> {
+  // Each entry of a pending subtree is a leaf, or a directory that has one.
+  const pending = [{ root, count: 1 }];
+  let lowerBound = 1;
+  while (pending.length > 0 && lowerBound < enough) {
+    const level = pending.splice(-countedNodesMax);
+    const digests = level.map((subtree) => subtree.root);
+    const read = await client.fetchNodes(digests, { isTransient: true });
+    for (const subtree of level) {
+      const { leaves, below } = contentsOf(read(subtree.root));
+      lowerBound += below.reduce((sum, { count }) => sum + count, leaves - subtree.count);
+      pending.push(...below);
+    }
   }
+  return lowerBound;
+}
+
+function contentsOf(node: DirectoryNode): {
+  readonly leaves: number;
+  readonly below: readonly { readonly root: Digest; readonly count: number }[];
+} {
+  if (node.kind === "inner")
+    return { leaves: 0, below: node.children.flatMap((child) => child ?? []) };
+  const below = node.entries.flatMap(({ entry }) => (entry.kind === "directory" ? [entry] : []));
+  return { leaves: node.entries.length - below.length, below };
 }

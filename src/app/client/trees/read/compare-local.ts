@@ -1,0 +1,67 @@
+import type { Digest } from "../../../../core/base/index.ts";
+import type { Difference, Leaf } from "../../../../core/mirror/index.ts";
+import { LocalTreeError } from "../publish/local-error.ts";
+import { resolveDirectory, scanPaths } from "../publish/local-tree.ts";
+import { type DirectoryPair, pairDirectories } from "./pair-directories.ts";
+import { PathOrder } from "./path-order.ts";
+import { treeListings } from "./tree-listings.ts";
+import { differs } from "./tree-queries.ts";
+import type { NodeClient } from "./walk-changes.ts";
+
+/** Entries that are hashed and compared together, so that large files of several directories share the cores. */
+const batchEntries = 8192;
+
+/**
+ * Reads every file of a local directory, and compares it with a directory of a tree. Calls `onDifference` in path order,
+ * with the tree as `before`. Returns the number of files and links in the tree. Throws LocalTreeError.
+ */
+export async function compareLocal(
+  client: NodeClient,
+  { root, directory }: { readonly root: Digest; readonly directory: string },
+  onDifference: (difference: Difference) => void,
+): Promise<number> {
+  const top = await resolveDirectory(directory);
+  const order = new PathOrder<Difference>();
+  let leaves = 0;
+  for await (const pairs of batchesOf(pairDirectories(treeListings(client, root), top))) {
+    const local = await scanPaths(top, pairs.flatMap(localPaths), {});
+    for (const pair of pairs) {
+      const remote = remoteLeaves(pair);
+      leaves += remote.size;
+      const differences = [...new Set([...remote.keys(), ...localPaths(pair)])]
+        .map((path) => ({ path, before: remote.get(path), after: local.get(path)?.leaf }))
+        .filter(differs);
+      for (const difference of order.add(pair.prefix, differences)) onDifference(difference);
+    }
+  }
+  for (const difference of order.end()) onDifference(difference);
+  return leaves;
+}
+
+async function* batchesOf(
+  pairs: AsyncIterable<DirectoryPair>,
+): AsyncGenerator<readonly DirectoryPair[]> {
+  let [batch, entries]: [DirectoryPair[], number] = [[], 0];
+  for await (const pair of pairs) {
+    batch.push(pair);
+    entries += Math.max(1, pair.files.size, pair.listing?.items.length ?? 0);
+    if (entries < batchEntries) continue;
+    yield batch;
+    [batch, entries] = [[], 0];
+  }
+  yield batch;
+}
+
+function localPaths({ prefix, files, unreadable: [name] }: DirectoryPair): readonly string[] {
+  if (name === undefined) return [...files].map((file) => prefix + file);
+  throw new LocalTreeError(
+    `${JSON.stringify(prefix + name)} cannot be in a tree: the name is not UTF-8; leave it out`,
+  );
+}
+
+function remoteLeaves({ prefix, listing }: DirectoryPair): ReadonlyMap<string, Leaf> {
+  const leaves = new Map<string, Leaf>();
+  for (const { name, entry } of listing?.items ?? [])
+    if (entry.kind !== "directory") leaves.set(prefix + name, entry);
+  return leaves;
+}
