@@ -22,6 +22,8 @@ interface Server {
   readonly name: string;
   readonly url: string;
   readonly pid: number;
+  /** Added to each request. */
+  readonly fields?: Readonly<Record<string, string>>;
   /** Whether it ignores the request. */
   readonly isFloor?: boolean;
   readonly stop?: () => Promise<void>;
@@ -60,11 +62,16 @@ async function startFloor(name: string, ...args: readonly string[]): Promise<Ser
   return { name, url, pid: child.pid ?? 0, isFloor: true, stop: () => endChild(child, "SIGTERM") };
 }
 
-/** Requests files once each, as apt does, from a reader, from nginx, and from Node servers that do nothing else. */
+/** Requests files once each, as apt does, from both hosts, from nginx, and from Node servers that do nothing else. */
 export async function measureColdFiles(site: Site): Promise<void> {
   const { pool, directory } = site.run;
-  const { http, pid } = site.net.host("r0");
-  const servers: Server[] = [{ name: "r0", url: `${http}/${tree}`, pid }];
+  const [reader, writer] = [site.net.host("r0"), site.net.host("w0")];
+  // An unknown header keeps a request off the fast path.
+  const unknown = { "X-Unknown": "1" };
+  const servers: Server[] = [
+    { name: "r0", url: `${reader.http}/${tree}`, pid: reader.pid },
+    { name: "w0, in the framework", url: `${writer.http}/${tree}`, pid: writer.pid, fields: unknown },
+  ];
   const agent = new Agent({ keepAlive: true });
   try {
     if (await has("nginx", "-v"))
@@ -116,6 +123,7 @@ async function request({ run }: Site, server: Server, { agent, kind, paths }: Lo
     const headers = {
       "User-Agent": "Debian APT-HTTP/1.3",
       "Cache-Control": "max-age=0",
+      ...server.fields,
       ...fields,
     };
     const status = await statusOf(`${server.url}/${path}`, { agent, headers });
