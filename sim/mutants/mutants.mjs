@@ -8,6 +8,7 @@ import { protocolMutants } from "./protocol-mutants.mjs";
 import { registerMutants } from "./register-mutants.mjs";
 import { serviceMutants } from "./service-mutants.mjs";
 import { shareMutants } from "./share-mutants.mjs";
+import { stagingMutants } from "./staging-mutants.mjs";
 import { votingMutants } from "./voting-mutants.mjs";
 import { walkMutants } from "./walk-mutants.mjs";
 
@@ -22,6 +23,7 @@ export const mutants = [
   ...shareMutants,
   ...protocolMutants,
   ...serviceMutants,
+  ...stagingMutants,
   // ── the rule ──
   {
     file: "core/dag/decide.js",

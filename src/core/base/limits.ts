@@ -147,11 +147,11 @@ export const limits = {
   pendingUpdateMs: 86_400_000,
   /** Open stages of large updates. The first part of another one is refused as `busy`. */
   stagesMax: 256,
-  /** Open stages of one publisher. A further one replaces the one that has been idle longest. */
+  /** Open stages of one publisher. A further one replaces an abandoned one, or one of its tree; otherwise it is `busy`. */
   stagesPerPublisherMax: 4,
   /** Order time that a stage may wait for its next part. Then the next published update removes it. */
   stageIdleMs: 604_800_000,
-  /** The same, once its publisher has completed another large update of that tree. */
+  /** Order time without a part after which a stage counts as abandoned, so that its publisher's others may end it. */
   stageAbandonedMs: 3_600_000,
   /** Changes by others to a tree between two parts of a large update of it. More are a conflict. */
   stageMergeChangesMax: 50_000,

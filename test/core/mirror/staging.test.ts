@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { type Digest, limits, Prng } from "../../../src/core/base/index.ts";
+import { type Digest, limits, Prng, runToEnd } from "../../../src/core/base/index.ts";
 import type { Signer } from "../../../src/core/crypto/index.ts";
 import {
   type Change,
@@ -14,12 +14,18 @@ import {
   encodeState,
   fingerprint,
   lookup,
+  messageKinds,
   PathHistory,
   type StageLink,
+  signApproval,
   stagingRoots,
   stateKeys,
+  type UpdateRecord,
   type UpdateSource,
 } from "../../../src/core/mirror/index.ts";
+import type { Ledger } from "../../../src/core/mirror/ledger.ts";
+import { Staging } from "../../../src/core/mirror/staging/staging.ts";
+import type { ThresholdKey } from "../../../src/core/mirror/threshold/key-state.ts";
 import { type Grant, withGrant } from "../../../src/core/mirror/update/policy.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 import { file, held, put, Replica, update } from "../../support/mirror/mirror-replica.ts";
@@ -160,6 +166,18 @@ describe("a staged update", () => {
     assert.equal(network.send([set("last", "1")], { stage }), "conflict");
   });
 
+  test("conflicts if the few changes of others are too long to be merged", () => {
+    const network = new Network();
+    const stage = network.part([set("own", "1")]);
+    const leaf = { kind: "link", target: "x".repeat(4000) } as const;
+    const others = Array.from(
+      { length: 3400 },
+      (_, i): Change => ({ path: `${i}`, leaf, expect: "absent" }),
+    );
+    assert.equal(network.send(others, { by: bob }), "published");
+    assert.equal(network.send([set("last", "1")], { stage }), "conflict");
+  });
+
   test("is continued only by its publisher, from its last part, with its source", () => {
     const network = new Network();
     const first = network.part([set("a", "1")]);
@@ -186,6 +204,56 @@ describe("a staged update", () => {
     network.grant({ trees: ["tree"], needs: 2, publishers: [alice.publicKey, bob.publicKey] });
     network.send([set("own/b", "1")], { tree, stage });
     assert.equal(network.state.pending.size, 1);
+  });
+
+  test("cannot continue under a narrower grant, other approvers or a new signing rule", () => {
+    const publishers = [admin.publicKey];
+    const outcomeAfter = (grant: Partial<Grant>, isThresholdKey = false) => {
+      const network = new Network();
+      const stage = network.part([set("other/a", "1")]);
+      network.grant(grant, isThresholdKey);
+      const { id, message } = update(network, alice, [set("own/a", "1")], { stage });
+      const approval = { ...message, kind: messageKinds.approval, bytes: signApproval(id, bob) };
+      network.run([message, approval, ...[0, 1, 2].map((writer) => held(writer, id))]);
+      return network.outcomes().at(-1);
+    };
+    assert.equal(outcomeAfter({ trees: ["tree/own"] }), "refused");
+    const both = [alice.publicKey, bob.publicKey];
+    assert.equal(outcomeAfter({ trees: ["tree"], needs: 2, publishers: both }), "refused");
+    assert.equal(outcomeAfter({ publishers, trees: ["sign:ssh:tree/other/a"] }, true), "refused");
+    assert.equal(outcomeAfter({ publishers, trees: ["sign:ssh:two/a"] }, true), "published");
+    assert.equal(outcomeAfter({ trees: ["tree", "two"], perHour: 5000 }), "published");
+  });
+
+  test("has no part with a file that the writers sign", () => {
+    const network = new Network();
+    network.grant({ publishers: [admin.publicKey], trees: ["sign:ssh:tree/signed"] }, true);
+    const key = { publicKey: admin.publicKey } as ThresholdKey;
+    const ledger = { state: { ...network.state, thresholdKeys: new Map([["key", key]]) } };
+    const staging = new Staging(ledger as unknown as Ledger, network.directories);
+    const tree = "tree~s0000000";
+    const owner = { publisher: alice.publicKey, tree } as UpdateRecord;
+    const refusal = (path: string) =>
+      runToEnd(staging.refusal(owner, { tree, baseHeight: 0, changes: [set(path, "1")] }));
+    assert.deepEqual([refusal("signed"), refusal("other")], ["refused", undefined]);
+  });
+
+  test("leaves with the next height once its publisher has lost its rights", () => {
+    const network = new Network();
+    network.part([set("a", "1")]);
+    network.grant({ trees: [] });
+    network.send([set("a", "1")], { tree: "two", by: bob });
+    assert.deepEqual(network.trees, ["two"]);
+  });
+
+  test("does not evict a running update of another tree", () => {
+    const network = new Network();
+    for (let i = 0; i < limits.stagesPerPublisherMax; i++)
+      network.part([set("a", "1")], { tree: `tree${i}~s0000000` });
+    const tree = "two~s0000000";
+    assert.equal(network.send([set("a", "1")], { tree }), "busy");
+    network.part([set("a", "1")], { tree, afterMs: limits.stageAbandonedMs });
+    assert.deepEqual([network.trees.length, network.trees[0]], [4, "tree1~s0000000"]);
   });
 
   test("does not expire while it makes progress, and leaves with the next height after a week without", () => {
@@ -253,6 +321,27 @@ describe("the history of paths", () => {
     );
     assert.equal(history.last("same", 5)?.height, 1);
     assert.equal(history.next("same", 1), undefined);
+  });
+
+  test("keeps the times of other paths when a publisher changes its own many times a second", () => {
+    const network = new Network();
+    for (let i = 0; i < 30; i++) network.send([set("own/a", `${i}`)]);
+    const before = network.history.latestMs("own/a");
+    network.send([set("own/b", "1")], { stage: network.part([set("own/a", "staged")]) });
+    network.send([set("InRelease", "1")], { by: bob });
+    assert.ok(network.history.latestMs("InRelease") <= network.state.tsMs + 6000);
+    const last = network.history.last("own/a", network.state.height);
+    assert.deepEqual(last, { height: 32, atMs: before }, "no time decreases");
+  });
+
+  test("does not fall back to an older time after many abandoned attempts", () => {
+    const network = new Network();
+    network.send([set("a", "1")]);
+    network.send([set("b", "1")], { stage: network.part([set("a", "2")]), afterMs: 9000 });
+    const switchedMs = network.state.tsMs;
+    for (let i = 0; i < 70; i++)
+      network.part([set("a", "3")], { tree: `tree~s${`${i}`.padStart(7, "0")}` });
+    assert.equal(network.history.last("a", network.state.height)?.atMs, switchedMs);
   });
 
   test("has no entry per file for a new tree", () => {

@@ -13,8 +13,8 @@ import {
 /** An open staging tree: a copy of its target tree, to which the parts of a large update are applied. */
 export interface Stage {
   readonly publisher: PublicKey;
-  /** Digest of the source that all parts name; `undefined` if they name none. */
-  readonly source: Digest | undefined;
+  /** Digest of the source, the grant and the signing rules under which its parts were checked. */
+  readonly terms: Digest;
   /** The height of its first part, which identifies it in the history of paths. */
   readonly opened: number;
   /** Digest of the change list of its last part. */
@@ -38,11 +38,11 @@ export function stagingRoots({ stages }: { readonly stages: Stages }): readonly 
 }
 
 export function stageValue([name, stage]: readonly [string, Stage]): Value {
-  const { publisher, source, opened, last, lastMs, base, floorMs, createsTree } = stage;
+  const { publisher, terms, opened, last, lastMs, base, floorMs, createsTree } = stage;
   return [
     name,
     fromHex(publisher),
-    source === undefined ? null : fromHex(source),
+    fromHex(terms),
     opened,
     fromHex(last),
     lastMs,
@@ -53,7 +53,7 @@ export function stageValue([name, stage]: readonly [string, Stage]): Value {
 }
 
 export const stageShape: Shape<readonly [string, Stage]> = (value, what) => {
-  const [name, publisher, source, opened, last, lastMs, base, floorMs, creates] = fields(9)(
+  const [name, publisher, terms, opened, last, lastMs, base, floorMs, creates] = fields(9)(
     value,
     what,
   );
@@ -61,7 +61,7 @@ export const stageShape: Shape<readonly [string, Stage]> = (value, what) => {
     text(limits.treeNameBytesMax)(name, `${what}.name`),
     {
       publisher: publicKey(publisher, `${what}.publisher`),
-      source: optional(digest)(source, `${what}.source`) ?? undefined,
+      terms: digest(terms, `${what}.terms`),
       opened: natural()(opened, `${what}.opened`),
       last: digest(last, `${what}.last`),
       lastMs: natural()(lastMs, `${what}.lastMs`),

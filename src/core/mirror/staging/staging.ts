@@ -4,14 +4,24 @@ import { sha256 } from "../../crypto/index.ts";
 import type { OutcomeCode } from "../leaves.ts";
 import type { Ledger } from "../ledger.ts";
 import { requiredWait } from "../threshold/signature-wait.ts";
+import { signingRules } from "../threshold/signing-rules.ts";
 import type { ChangeList } from "../tree/changes.ts";
 import { collectingChanges } from "../tree/changes-between.ts";
 import type { DirectoryStore } from "../tree/directory.ts";
 import { isStagingTreeName, releasedTreeName } from "../tree/path.ts";
 import { type HistoryWriter, recordingPart, recordSwitch } from "../tree/path-history.ts";
 import { type Applied, applyingChanges, lookup, namedConflicts } from "../tree/tree.ts";
+import { grantValue, isActivePublisher } from "../update/policy.ts";
 import type { UpdateRecord } from "../update/update.ts";
 import type { Stage } from "./stage.ts";
+
+type NamedStage = readonly [name: string, stage: Stage];
+
+/** A commit's budget counts only the changes of a merge, so its bytes must keep the proportion of the longest list. */
+const mergeMax = {
+  changes: limits.stageMergeChangesMax,
+  bytes: Math.floor((limits.changeListBytesMax * limits.stageMergeChangesMax) / limits.changesMax),
+};
 
 /**
  * Large updates, from protocol version 3 on (`docs/decisions/65-staged-updates.md`). Each part is an update of a staging
@@ -33,17 +43,25 @@ export class Staging {
     if (list.stage !== undefined) {
       const stage = state.stages.get(list.stage.name);
       if (stage === undefined) return "expired";
-      const isOwn = stage.publisher === owner.publisher && stage.source === sourceDigest(owner);
+      const isOwn = stage.publisher === owner.publisher && stage.terms === this.#terms(owner);
       if (!isOwn || stage.last !== list.stage.follows) return "refused";
     }
     if (!isStagingTreeName(list.tree)) return undefined;
     // The writers sign only the files of the switch.
     const asTarget = { tree: releasedTreeName(list.tree), changes: list.changes };
     if ((yield* requiredWait(state, asTarget)) !== undefined) return "refused";
-    if (list.stage !== undefined) return undefined;
+    return list.stage === undefined ? this.#openingRefusal(owner, list) : undefined;
+  }
+
+  #openingRefusal(owner: UpdateRecord, list: ChangeList): OutcomeCode | undefined {
+    const { state } = this.#ledger;
     if (state.stages.has(list.tree)) return "refused";
-    const remaining = state.stages.size - this.#obsolete(owner, list).length;
-    return remaining < limits.stagesMax ? undefined : "busy";
+    const ended = this.#obsolete(owner, list);
+    const remaining = [...state.stages].filter(([name]) => !ended.includes(name));
+    const own = remaining.filter(([, { publisher }]) => publisher === owner.publisher);
+    const hasRoom =
+      remaining.length < limits.stagesMax && own.length < limits.stagesPerPublisherMax;
+    return hasRoom ? undefined : "busy";
   }
 
   /** The most changes that {@link apply} may add to those of a list. */
@@ -61,8 +79,8 @@ export class Staging {
     const target = this.#rootOf(isStagingTreeName(tree) ? releasedTreeName(tree) : tree);
     if (link === undefined) return yield* applyingChanges(this.#store, target, changes);
     const roots = { before: this.#stage(link.name).base, after: target };
-    const others = yield* collectingChanges(this.#store, roots, limits.stageMergeChangesMax);
-    if (others.length > limits.stageMergeChangesMax)
+    const { changes: others, isComplete } = yield* collectingChanges(this.#store, roots, mergeMax);
+    if (!isComplete)
       return { kind: "conflict", paths: namedConflicts(others.map(({ path }) => path)) };
     const merged = yield* applyingChanges(this.#store, this.#rootOf(link.name), others);
     if (merged.kind === "conflict") return merged;
@@ -98,7 +116,7 @@ export class Staging {
     const part = { tree, opened, changes: list.changes, isListed: base !== undefined };
     return {
       publisher: owner.publisher,
-      source: sourceDigest(owner),
+      terms: this.#terms(owner),
       opened,
       last: owner.changes.digest,
       lastMs: history.at.tsMs,
@@ -109,27 +127,41 @@ export class Staging {
   }
 
   /**
-   * The other stages that end when a list is published: idle ones; for a switch, the publisher's earlier attempts for
-   * the tree; and for a first part, the publisher's least recent stage if it has too many.
+   * The other stages that end when a list is published: idle ones, and those of keys without rights; for a switch, the
+   * publisher's earlier attempts for the tree; and for a first part, one of the publisher's if it has too many.
    */
   #obsolete({ publisher }: UpdateRecord, list: ChangeList): string[] {
-    const { stages, tsMs } = this.#ledger.state;
-    const isPart = isStagingTreeName(list.tree);
-    const switched = isPart ? undefined : list.stage && stages.get(list.stage.name);
+    const { stages, policy, tsMs } = this.#ledger.state;
     const others = [...stages].filter(([name]) => name !== list.stage?.name);
-    const isEarlierAttempt = ([name, stage]: readonly [string, Stage]): boolean =>
-      switched !== undefined &&
-      stage.publisher === publisher &&
-      releasedTreeName(name) === list.tree &&
+    const isOver = ([, stage]: NamedStage): boolean =>
+      stage.lastMs + limits.stageIdleMs < tsMs || !isActivePublisher(policy, stage.publisher, tsMs);
+    const isAbandoned = ([, stage]: NamedStage): boolean =>
       stage.lastMs + limits.stageAbandonedMs < tsMs;
-    const ended = others.filter(
-      (entry) => entry[1].lastMs + limits.stageIdleMs < tsMs || isEarlierAttempt(entry),
-    );
-    const own = others.filter(
-      (entry) => entry[1].publisher === publisher && !ended.includes(entry),
-    );
-    if (isPart && own.length >= limits.stagesPerPublisherMax) ended.push(...own.slice(0, 1));
+    const isSameTree = ([name]: NamedStage): boolean =>
+      releasedTreeName(name) === releasedTreeName(list.tree);
+    const ended = others.filter(isOver);
+    const own = others.filter((entry) => entry[1].publisher === publisher && !isOver(entry));
+    if (isStagingTreeName(list.tree)) {
+      // A running update of another tree stays. Otherwise updates that are retried could evict one another forever.
+      const evicted = own.find((entry) => isAbandoned(entry) || isSameTree(entry));
+      if (evicted !== undefined && own.length >= limits.stagesPerPublisherMax) ended.push(evicted);
+    } else if (list.stage !== undefined) ended.push(...own.filter(isSameTree).filter(isAbandoned));
     return ended.map(([name]) => name);
+  }
+
+  /** Parts are not checked again at the switch, so a stage continues only while this digest stays the same. */
+  #terms(owner: UpdateRecord): Digest {
+    const { policy, tsMs } = this.#ledger.state;
+    const { source } = owner;
+    const tree = releasedTreeName(owner.tree);
+    const rules = signingRules(policy).filter(({ rule }) => rule.tree === tree);
+    return sha256(
+      encode([
+        source === undefined ? null : [source.kind, source.url, source.observers],
+        grantValue(policy, { ...owner, tree }, tsMs),
+        rules.map(({ rule }) => rule.path.join("/")),
+      ]),
+    );
   }
 
   #stage(name: string): Stage {
@@ -140,8 +172,4 @@ export class Staging {
     const entry = lookup(this.#store, this.#ledger.state.trees, [tree]);
     return entry?.kind === "directory" ? entry.root : undefined;
   }
-}
-
-function sourceDigest({ source }: UpdateRecord): Digest | undefined {
-  return source && sha256(encode([source.kind, source.url, source.observers]));
 }

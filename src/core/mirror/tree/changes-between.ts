@@ -1,5 +1,5 @@
-import { compareText, type Digest, type Steps } from "../../base/index.ts";
-import type { Change } from "./changes.ts";
+import { compareText, type Digest, limits, type Steps } from "../../base/index.ts";
+import { type Change, sharedPrefix } from "./changes.ts";
 import type { DirectoryStore } from "./directory.ts";
 import { type Entry, fingerprint, type Leaf } from "./entry.ts";
 
@@ -33,18 +33,31 @@ export function* changesBetween(
   }
 }
 
-/** Collects {@link changesBetween} in path order. Stops after `max` + 1 changes, and returns those. */
+/** Collects {@link changesBetween} in path order. Stops with the first change beyond one of the limits in `max`. */
 export function* collectingChanges(
   store: DirectoryStore,
   roots: Roots,
-  max: number,
-): Steps<readonly Change[]> {
+  max: { readonly changes: number; readonly bytes: number },
+): Steps<{ readonly changes: readonly Change[]; readonly isComplete: boolean }> {
   const changes: Change[] = [];
+  let [bytes, isComplete] = [0, true];
   for (const item of changesBetween(store, roots)) {
-    if (typeof item === "number") yield item;
-    else if (changes.push(item) > max) break;
+    if (typeof item === "number") {
+      yield item;
+      continue;
+    }
+    bytes += costBytes(item, changes.at(-1)?.path ?? "");
+    isComplete = changes.push(item) <= max.changes && bytes <= max.bytes;
+    if (!isComplete) break;
   }
-  return changes.sort((a, b) => compareText(a.path, b.path));
+  return { changes: changes.sort((a, b) => compareText(a.path, b.path)), isComplete };
+}
+
+/** The length of a change's texts, and what a change list must spend on the directories that `previous` is not in. */
+function costBytes({ path, leaf }: Change, previous: string): number {
+  const directories = path.slice(sharedPrefix(previous, path)).split("/").length - 1;
+  const target = leaf?.kind === "link" ? leaf.target : "";
+  return path.length + target.length + directories * limits.bytesPerDirectoryMin;
 }
 
 function leafOf(entry: Entry | undefined): Leaf | undefined {

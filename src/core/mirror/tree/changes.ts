@@ -263,7 +263,8 @@ class Density {
   }
 }
 
-function sharedPrefix(a: string, b: string): number {
+/** The length of the common start of two paths. */
+export function sharedPrefix(a: string, b: string): number {
   let length = 0;
   while (length < a.length && a.charCodeAt(length) === b.charCodeAt(length)) length++;
   assert(length <= b.length, "two paths share no more than the shorter one");

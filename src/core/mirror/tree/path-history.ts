@@ -62,10 +62,17 @@ export function* recordingPart(
   return floorMs;
 }
 
+/**
+ * How far the time of a switch may be ahead of order time. It is the floor for every path of the tree, and so for the
+ * times of signatures, which a publisher that changes its own paths many times a second must not move.
+ */
+const switchLeadMsMax = 5000;
+
 /** Records that the parts of a stage take effect. */
 export function recordSwitch(tree: string, stage: Stage, { get, put, at }: HistoryWriter): void {
   const whole = hashedPath(tree, "");
-  const stamp = bigEndian(Math.max(at.tsMs, stage.floorMs, floorOf(whole, get)), 6);
+  const earliestMs = Math.max(at.tsMs, stage.floorMs, floorOf(whole, get));
+  const stamp = bigEndian(Math.min(earliestMs, at.tsMs + switchLeadMsMax), 6);
   put(stateKeys.lastChange(whole), stamp);
   // Tells lookups that the tree has had a switch. Its time is 0, so a rewind of the state keeps it.
   put(stateKeys.lastChange(hashedPath(tree, "/")), bigEndian(0, 6));
@@ -109,11 +116,13 @@ export class PathHistory {
     const below = { from: 0, to: height + 1, reverse: true };
     const own = this.#first(path, below);
     if (!this.#hasSwitched) return own;
-    const changes = [own, this.#first("", below), ...this.#switches(path, height).slice(-1)];
-    return changes
+    const changes = [own, this.#first("", below), ...this.#switches(path, height).slice(-1)]
       .filter((change) => change !== undefined)
-      .filter((change) => change.height <= height)
-      .sort((a, b) => b.height - a.height || b.atMs - a.atMs)[0];
+      .filter((change) => change.height <= height);
+    if (changes.length === 0) return undefined;
+    // A switch may have an earlier time than the change before it, and a path's time must never decrease.
+    const atMs = Math.max(...changes.map((change) => change.atMs));
+    return { height: Math.max(...changes.map((change) => change.height)), atMs };
   }
 
   /** The time of the newest change of a path, POSIX milliseconds; 0 if none is recorded. */
@@ -137,17 +146,24 @@ export class PathHistory {
     return this.#store.get(stateKeys.lastChange(hashedPath(this.#tree, "/"))) !== undefined;
   }
 
-  /** The switches of the parts up to a height that changed a path, the newest first, down to one within that height. */
+  /**
+   * The switches of the parts up to a height that changed a path, the newest first, down to one within that height. If
+   * that one is out of reach, it is assumed to be as recent as possible, so that no client misses its change.
+   */
   #switches(path: string, height: number): PathChange[] {
     const switches: PathChange[] = [];
     const below = { from: 0, to: height + 1, reverse: true };
+    let followed = 0;
     for (const [, reference] of this.#entries(`${path}/`, below, referencesMax)) {
+      followed++;
       const change = this.#switchOf(reference);
       if (change === undefined) continue;
       switches.push(change);
-      if (change.height <= height) break;
+      if (change.height <= height) return switches;
     }
-    return switches;
+    if (followed < referencesMax) return switches;
+    const newest = this.#store.get(stateKeys.lastChange(hashedPath(this.#tree, "")));
+    return newest === undefined ? switches : [...switches, { height, atMs: readBigEndian(newest) }];
   }
 
   #switchOf(reference: Uint8Array): PathChange | undefined {

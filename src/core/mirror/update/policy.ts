@@ -83,6 +83,11 @@ function findActivePublisher(policy: Policy, key: PublicKey, tsMs: number): Publ
   return tsMs < (publisher?.untilMs ?? Number.POSITIVE_INFINITY) ? publisher : undefined;
 }
 
+/** Whether a key has rights at an order time. */
+export function isActivePublisher(policy: Policy, key: PublicKey, tsMs: number): boolean {
+  return findActivePublisher(policy, key, tsMs) !== undefined;
+}
+
 /** Number of updates of a publisher that are accepted in an hour. */
 export function quotaOf(policy: Policy, key: PublicKey): number {
   return findPublisher(policy, key)?.perHour ?? limits.updatesPerHour;
@@ -175,6 +180,17 @@ function permittedPaths(
 /** Whether the publisher of a record may write its tree, or a part of it, at an order time. */
 export function mayWrite(policy: Policy, record: WriteRequest, tsMs: number): boolean {
   return permittedPaths(policy, record, tsMs).length > 0;
+}
+
+/** What a grant demands of an update of a tree: the paths to which it is limited, and the approvals. */
+export function grantValue(policy: Policy, record: WriteRequest, tsMs: number): Value {
+  const granted = permittedPaths(policy, record, tsMs);
+  const paths = granted.filter((path) => path !== undefined).sort(compareText);
+  const approval = findPublisher(policy, record.publisher)?.approval;
+  return [
+    granted.includes(undefined) ? null : paths,
+    approval === undefined ? null : [approval.needs, approval.of.toSorted(compareText)],
+  ];
 }
 
 /** The first of `paths` that the publisher of a record may not write; `undefined` if it may write all. */

@@ -1,0 +1,73 @@
+/** Planted bugs in the staging of large updates. */
+export const stagingMutants = [
+  {
+    file: "core/mirror/staging/staging.js",
+    find: "stage.publisher === owner.publisher && ",
+    put: "",
+    says: "any publisher may continue a stage",
+    test: "core/mirror/staging",
+  },
+  {
+    file: "core/mirror/staging/staging.js",
+    find: " && stage.terms === this.#terms(owner)",
+    put: "",
+    says: "a stage continues with another source or grant",
+    test: "core/mirror/staging",
+  },
+  {
+    file: "core/mirror/staging/staging.js",
+    find: " || stage.last !== list.stage.follows",
+    put: "",
+    says: "a list may skip a part of its stage",
+    test: "core/mirror/staging",
+  },
+  {
+    file: "core/mirror/staging/staging.js",
+    find: "(yield* requiredWait(state, asTarget)) !== undefined",
+    put: "false",
+    says: "a part may have a file that the writers sign",
+    test: "core/mirror/staging",
+  },
+  {
+    file: "core/mirror/staging/staging.js",
+    find: "this.#store, merged.root, changes",
+    put: "this.#store, this.#rootOf(link.name), changes",
+    says: "a switch drops what others published meanwhile",
+    test: "core/mirror/staging",
+  },
+  {
+    file: "core/mirror/staging/staging.js",
+    find: "if (!isComplete)",
+    put: "if (false)",
+    says: "a stage merges only the first changes of others",
+    test: "core/mirror/staging",
+  },
+  {
+    file: "core/mirror/staging/staging.js",
+    find: "removed.push(list.stage.name);",
+    put: "",
+    says: "a switch leaves its staging tree",
+    test: "core/mirror/staging",
+  },
+  {
+    file: "core/mirror/staging/staging.js",
+    find: "remaining.length < limits.stagesMax && ",
+    put: "",
+    says: "the stages of all publishers are unbounded",
+    test: "core/mirror/staging",
+  },
+  {
+    file: "core/mirror/execute.js",
+    find: "isStagingTreeName(record.tree) && !this.#hasStaging",
+    put: "false",
+    says: "version 2 accepts a staging tree",
+    test: "core/mirror/staging",
+  },
+  {
+    file: "core/mirror/tree/path-history.js",
+    find: "Math.min(earliestMs, at.tsMs + switchLeadMsMax)",
+    put: "earliestMs",
+    says: "one publisher moves the times of a whole tree",
+    test: "core/mirror/staging",
+  },
+];
