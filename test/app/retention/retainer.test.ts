@@ -47,3 +47,17 @@ test("property: only content that a retained height still has is fetched", () =>
     }),
   );
 });
+
+test("the file of a part is fetched if its target has it, even if a later stage has the same name", () => {
+  const state = { get: () => undefined, write: () => undefined } as unknown as StateStore;
+  const retainer = new Retainer({
+    holdings: new MirroredTrees(["tree"], state, { isNew: true, hasAdoptionQuota: false }),
+    retain: { heights: "1", history: "all", daily: 0, monthly: 0, every_s: 3600 },
+    state,
+    archive: { height: (n: number) => ({ tsMs: n, trees: n }) } as unknown as Archive,
+    newest: () => 3,
+    fileLookup: () => (tree) => (tree === "tree" ? "switched" : "later") as Digest,
+  });
+  const need = (digest: string) => retainer.needAt(1)("tree~s0000000", "a", digest as Digest);
+  assert.deepEqual(["switched", "later", "replaced"].map(need), ["yes", "yes", "no"]);
+});

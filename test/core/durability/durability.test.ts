@@ -152,6 +152,7 @@ describe("copies", () => {
           const trees = [
             { tree: "large", bytes: 101 },
             { tree: "rare", bytes: 60 },
+            { tree: "rare~s0000000", bytes: 1 },
           ];
           const taken = treesToAdopt(trees, by);
           assert.ok(taken.every((tree) => tree === "rare"));

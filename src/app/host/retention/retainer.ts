@@ -1,5 +1,10 @@
 import type { Digest } from "../../../core/base/index.ts";
-import { type MirroredSet, stateKeys } from "../../../core/mirror/index.ts";
+import {
+  isStagingTreeName,
+  type MirroredSet,
+  releasedTreeName,
+  stateKeys,
+} from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { Config } from "../config/index.ts";
 import type { Need, PreviousDigest } from "../content/index.ts";
@@ -107,7 +112,10 @@ export class Retainer {
     const hasAt = (otherHeight: number): ((...file: Parameters<Need>) => boolean) => {
       if (otherHeight === height) return () => true;
       const findFile = this.#fileLookup(this.#archive.height(otherHeight)?.trees);
-      return (tree, path, digest) => findFile(tree, path) === digest;
+      // After a switch, the file of a part is in the target, even if another stage has taken the same name.
+      return (tree, path, digest) =>
+        findFile(tree, path) === digest ||
+        (isStagingTreeName(tree) && findFile(releasedTreeName(tree), path) === digest);
     };
     const [isInRetained, isInNewest] = [hasAt(retained), hasAt(newest)];
     return (...file) =>
