@@ -63,7 +63,9 @@ async function explain(
   const servers = selectServers(options, trust);
   const updates = waiting.updates.filter(
     (update) =>
-      update.tree === tree || matchesId(update.id, target) || matchesId(update.embargo, target),
+      [update.tree, releasedTreeName(update.tree)].includes(tree) ||
+      matchesId(update.id, target) ||
+      matchesId(update.embargo, target),
   );
   const pending = [...(await explainEmbargoes(target, trust, servers))];
   // Lagging writers still list updates that have finished.

@@ -22,6 +22,7 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, limits } from "../../core/base/index.ts";
 import type { Signer } from "../../core/crypto/index.ts";
 import {
+  isStagingTreeName,
   isTreeName,
   releasedTreeName,
   sealedTreeName,
@@ -149,6 +150,11 @@ export async function publish(
   options: PublishFlags & ImportOptions,
 ): Promise<void> {
   checkTree(tree);
+  if (isStagingTreeName(tree))
+    throw new ConfigError(
+      "USAGE",
+      `${tree} is the name of a staging tree, which is temporary; publish to ${releasedTreeName(tree)}`,
+    );
   const { trust, client } = await openClient(options);
   const pendingHead = fetchBaseHead(client, tree);
   const rankedWriters = rankWriters(selectServers(options, trust));

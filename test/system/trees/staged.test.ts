@@ -123,5 +123,29 @@ describe("updates in parts", () => {
     await net.must("get", "long", at("long-copy"));
     assert.deepEqual(readdirSync(at("long-copy")).sort(), readdirSync(at("long")).sort());
     assert.match(await net.must("publish", at("long"), "long"), /up to date/);
+    const { stderr } = await net.run("publish", at("long"), "long~s0000000");
+    assert.match(stderr, /staging tree.*publish to long/);
+  });
+
+  test("say why a part fails or waits", async () => {
+    write("waits", ["a", "b", "c"], "1");
+    write("rival", ["a"], "2");
+    const rival = async () => void (await publisher.publish(at("rival"), "waits"));
+    await assert.rejects(inParts("waits", rival), /\n {2}a\n.*between two of its parts/s);
+    const source = { kind: "dir", url: "/unknown", observers: 3 };
+    await assert.rejects(inParts("waits", undefined, { source, witnessTimeoutMs: 200 }), {
+      code: "NOT_WITNESSED",
+      message: /only one part/,
+    });
+    assert.match(await net.must("why", "waits"), /of waits~s/);
+  });
+
+  test("go as one list if their parts could use up the hourly quota", async () => {
+    const { publicKey } = publisher.key.signer;
+    const administrator = ["--key", net.testnet.administratorKey];
+    await net.must("publisher", "grant", publicKey, "*", "--per-hour", "999", ...administrator);
+    write("few", ["a", "b"], "1");
+    const onStaged = () => assert.fail("a part was staged");
+    await inParts("few", undefined, { onStaged });
   });
 });

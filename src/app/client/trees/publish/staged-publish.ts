@@ -10,9 +10,10 @@ import {
 import type { LocalLeaf } from "./local-tree.ts";
 import { directoriesAbove } from "./plan.ts";
 import { publishChanges } from "./publish.ts";
-import { RefusedError } from "./publish-errors.ts";
+import { ConflictError, RefusedError } from "./publish-errors.ts";
 import type { Published } from "./receipts.ts";
 import { fetchStagingTerms, type StagingTerms } from "./staging-terms.ts";
+import { NotWitnessedError } from "./witnesses.ts";
 
 /** A change, with what its upload needs. */
 export interface PlannedChange extends Change {
@@ -146,9 +147,9 @@ class Withheld {
 /** Why the hosts refuse a list that opens or continues a stage, by the code of the outcome. */
 const stageRefusals: Readonly<Record<string, string>> = {
   EXPIRED:
-    "its earlier parts were dropped, because it paused for a week, or this key began four other large updates",
-  BUSY: "the network is busy with other large updates",
-  REFUSED: "a signing rule of the tree changed meanwhile",
+    "a part waited for a day, or the earlier parts were dropped after a long pause or for another large update by this key",
+  BUSY: `the network has too many updates in progress, or this key has ${limits.stagesPerPublisherMax} large ones`,
+  REFUSED: "this key's grant or a signing rule of the tree changed meanwhile",
 };
 
 /** Sends the lists of one update in turn, and reports their progress as one upload. */
@@ -202,7 +203,9 @@ class PartSender {
           totalBytes: before + totalBytes,
         }),
     }).catch((error: unknown) => {
-      throw isPart || stage !== undefined ? explained(error) : error;
+      throw isPart || stage !== undefined
+        ? explained(error, { isPart, isFirst: stage === undefined })
+        : error;
     });
     this.#uploadedBytes += published.uploadedBytes;
     return published;
@@ -222,7 +225,16 @@ export function contentOf(changes: readonly PlannedChange[]): {
   return { local, bases };
 }
 
-function explained(error: unknown): unknown {
+/** Adds to the error of a part or a switch what differs from an update in one list. */
+function explained(
+  error: unknown,
+  { isPart, isFirst }: { readonly isPart: boolean; readonly isFirst: boolean },
+): unknown {
+  if (error instanceof ConflictError && !isFirst)
+    error.message += `\na large update also conflicts if others change more than ${limits.stageMergeChangesMax} paths of any kind between two of its parts`;
+  if (error instanceof NotWitnessedError && isPart)
+    error.message +=
+      "\nthis is only one part of a large update: the tree stays unchanged until you import again";
   const reason = error instanceof RefusedError ? stageRefusals[error.code] : undefined;
   if (reason === undefined) return error;
   (error as RefusedError).message +=

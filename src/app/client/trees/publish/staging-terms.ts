@@ -4,6 +4,7 @@ import {
   isSignature,
   isTreeName,
   missingApprovals,
+  quotaOf,
   signedFile,
   signingRules,
   stagingTreeName,
@@ -27,6 +28,9 @@ export type StagingTerms =
 
 /** The kinds of sources whose files the writers check one by one. Others need an index in the same update. */
 const divisibleSources: readonly string[] = ["dir", "rsync", "http", "apt"];
+
+/** Each part counts as an update. With fewer an hour, a stage could fail every time where one list succeeds. */
+const quotaMin = 1000;
 
 interface Intent {
   readonly trust: Trust;
@@ -53,6 +57,8 @@ export async function fetchStagingTerms(intent: Intent): Promise<StagingTerms> {
   if (policy === undefined) return { kind: "possible", isSigned: () => false };
   if (missingApprovals(policy, { publisher, approvedBy: new Set([publisher]) }, Date.now()) > 0)
     return impossible("other publishers must approve it");
+  const quota = quotaOf(policy, publisher);
+  if (quota < quotaMin) return impossible(`its grant allows only ${quota} updates an hour`);
   const rules = signingRules(policy).filter(({ rule }) => rule.tree === tree);
   const isSigned = (path: string): boolean =>
     rules.some(
