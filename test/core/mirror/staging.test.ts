@@ -13,6 +13,7 @@ import {
   encodeChanges,
   encodeState,
   fingerprint,
+  hashedPath,
   lookup,
   messageKinds,
   PathHistory,
@@ -338,10 +339,18 @@ describe("the history of paths", () => {
     const network = new Network();
     network.send([set("a", "1")]);
     network.send([set("b", "1")], { stage: network.part([set("a", "2")]), afterMs: 9000 });
-    const switchedMs = network.state.tsMs;
     for (let i = 0; i < 70; i++)
       network.part([set("a", "3")], { tree: `tree~s${`${i}`.padStart(7, "0")}` });
-    assert.equal(network.history.last("a", network.state.height)?.atMs, switchedMs);
+    assert.equal(network.history.last("a", network.state.height), undefined);
+    network.send([set("a", "4")], { afterMs: 9000 });
+    assert.equal(network.history.last("a", network.state.height)?.atMs, network.state.tsMs);
+  });
+
+  test("gives a signer the same time on a host that has removed the times that are past", () => {
+    const network = new Network();
+    network.send([set("InRelease", "1")]);
+    network.data.delete(stateKeys.lastChange(hashedPath("tree", "InRelease")));
+    assert.equal(network.history.latestMs("InRelease"), network.state.tsMs);
   });
 
   test("has no entry per file for a new tree", () => {

@@ -100,6 +100,9 @@ interface PathChange {
 const heightsEnd = 2 ** 47;
 /** References to stages that one lookup follows. Further ones belong to stages that were abandoned in a row. */
 const referencesMax = 64;
+const unknownMs = -1;
+
+const heightIn = (key: string): number => Number.parseInt(key.slice(-12), 16);
 
 /** Reads the history of the paths of one tree. */
 export class PathHistory {
@@ -111,7 +114,7 @@ export class PathHistory {
     this.#tree = tree;
   }
 
-  /** The last change of a path at or below a height; `undefined` if none is recorded. */
+  /** The last change of a path at or below a height; `undefined` if none is recorded, or it is out of reach. */
   last(path: string, height: number): PathChange | undefined {
     const below = { from: 0, to: height + 1, reverse: true };
     const own = this.#first(path, below);
@@ -119,17 +122,18 @@ export class PathHistory {
     const changes = [own, this.#first("", below), ...this.#switches(path, height).slice(-1)]
       .filter((change) => change !== undefined)
       .filter((change) => change.height <= height);
-    if (changes.length === 0) return undefined;
+    const [newest] = changes.toSorted((a, b) => b.height - a.height);
+    if (newest === undefined || newest.atMs === unknownMs) return undefined;
     // A switch may have an earlier time than the change before it, and a path's time must never decrease.
-    const atMs = Math.max(...changes.map((change) => change.atMs));
-    return { height: Math.max(...changes.map((change) => change.height)), atMs };
+    return { height: newest.height, atMs: Math.max(...changes.map(({ atMs }) => atMs)) };
   }
 
   /** The time of the newest change of a path, POSIX milliseconds; 0 if none is recorded. */
   latestMs(path: string): number {
     const own = this.#store.get(stateKeys.lastChange(hashedPath(this.#tree, path)));
-    const staged = this.#hasSwitched ? this.last(path, heightsEnd) : undefined;
-    return Math.max(own === undefined ? 0 : readBigEndian(own), staged?.atMs ?? 0);
+    // A host may have removed that key once its time was past, and all writers must date a signature alike.
+    const recordedMs = this.last(path, heightsEnd)?.atMs ?? 0;
+    return Math.max(own === undefined ? 0 : readBigEndian(own), recordedMs);
   }
 
   /** The height of the first change of a path above a height; `undefined` if there is none. */
@@ -148,22 +152,19 @@ export class PathHistory {
 
   /**
    * The switches of the parts up to a height that changed a path, the newest first, down to one within that height. If
-   * that one is out of reach, it is assumed to be as recent as possible, so that no client misses its change.
+   * that one is out of reach, the list ends with a change at `unknownMs`: an older time would make clients miss it.
    */
   #switches(path: string, height: number): PathChange[] {
     const switches: PathChange[] = [];
     const below = { from: 0, to: height + 1, reverse: true };
     let followed = 0;
-    for (const [, reference] of this.#entries(`${path}/`, below, referencesMax)) {
-      followed++;
+    for (const [key, reference] of this.#entries(`${path}/`, below, referencesMax)) {
       const change = this.#switchOf(reference);
-      if (change === undefined) continue;
-      switches.push(change);
-      if (change.height <= height) return switches;
+      if (change !== undefined) switches.push(change);
+      if (change !== undefined && change.height <= height) break;
+      if (++followed === referencesMax) switches.push({ height: heightIn(key), atMs: unknownMs });
     }
-    if (followed < referencesMax) return switches;
-    const newest = this.#store.get(stateKeys.lastChange(hashedPath(this.#tree, "")));
-    return newest === undefined ? switches : [...switches, { height, atMs: readBigEndian(newest) }];
+    return switches;
   }
 
   #switchOf(reference: Uint8Array): PathChange | undefined {
@@ -172,7 +173,7 @@ export class PathHistory {
 
   #first(path: string, heights: Heights): PathChange | undefined {
     for (const [key, value] of this.#entries(path, heights, 1))
-      return { height: Number.parseInt(key.slice(-12), 16), atMs: readBigEndian(value) };
+      return { height: heightIn(key), atMs: readBigEndian(value) };
     return undefined;
   }
 

@@ -87,6 +87,7 @@ function refuseBeyondOneList(batch: Batch, count: number, reason: string): void 
 
 /** Changes that go into one list. */
 class Batch {
+  /** Bound: one part, or `changesMax` where an update goes as one list. */
   readonly changes: PlannedChange[] = [];
   /** An upper bound of the length of the encoded list. It starts with the fields before the changes. */
   listBytes = 256;
