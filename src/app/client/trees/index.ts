@@ -48,7 +48,7 @@ export {
   planPublish,
   refuseMassDeletion,
 } from "./publish/plan.ts";
-export { certifiedPolicy, fetchPolicy } from "./publish/policy-version.ts";
+export { certifiedPolicy } from "./publish/policy-version.ts";
 export { refuseSecret, refuseSecretFiles } from "./publish/private-keys.ts";
 export { changePublisher, publishChanges, resubmit } from "./publish/publish.ts";
 export { ApprovalNeededError, ConflictError, RefusedError } from "./publish/publish-errors.ts";
