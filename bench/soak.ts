@@ -2,12 +2,13 @@ import { execFile } from "node:child_process";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { EpochTrust } from "../src/app/client/trees/index.ts";
 import { decode } from "../src/core/codec/index.ts";
 import { decodeLeaf, keySpaces } from "../src/core/mirror/index.ts";
 import { openStateStore } from "../src/io/storage/index.ts";
 import { type HostProcess, type Net, until } from "../test/support/hosts/net.ts";
 import { startTuned } from "../test/support/hosts/repute.ts";
-import { type Publisher, publisherOf } from "../test/support/mirror/publisher.ts";
+import { Publisher, publisherOf } from "../test/support/mirror/publisher.ts";
 import { usageOf } from "./usage.ts";
 
 const MiB = 2 ** 20;
@@ -37,7 +38,8 @@ export async function benchSoak(
   const settings = `\n[retain]\nheights = "${size.retained}"\nhistory = "epoch"\nevery_s = 10\n`;
   const net = await startTuned({ writers: 1, readers: 0, logLevel: "silent" }, () => settings);
   try {
-    const [host, publisher] = [net.host("w0"), await publisherOf(net)];
+    const [host, { trust, key }] = [net.host("w0"), await publisherOf(net)];
+    const publisher = new Publisher(new EpochTrust(trust), key, [host.http]);
     const trees = Array.from({ length: size.trees }, (_, i) => ({ name: `tree-${i}`, version: 0 }));
     const rows: SoakRow[] = [];
     let heights = 0;

@@ -103,7 +103,7 @@ export class HistoryPruner {
   /** Marks the bases of open stages, which may be older than every retained height. */
   async #markStages(): Promise<void> {
     const { archive, retained, states } = this.#deps;
-    const marked = archive.height(retained.from)?.trees;
+    const marked = archive.height(Math.max(retained.from, archive.directoriesFrom))?.trees;
     for (const { stages } of states)
       for (const [name, { base }] of stages) {
         const target = archive.directories.get(marked, releasedTreeName(name));
