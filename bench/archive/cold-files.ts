@@ -70,7 +70,12 @@ export async function measureColdFiles(site: Site): Promise<void> {
   const unknown = { "X-Unknown": "1" };
   const servers: Server[] = [
     { name: "r0", url: `${reader.http}/${tree}`, pid: reader.pid },
-    { name: "w0, in the framework", url: `${writer.http}/${tree}`, pid: writer.pid, fields: unknown },
+    {
+      name: "w0, in the framework",
+      url: `${writer.http}/${tree}`,
+      pid: writer.pid,
+      fields: unknown,
+    },
   ];
   const agent = new Agent({ keepAlive: true });
   try {
@@ -105,9 +110,9 @@ async function measureKind(site: Site, load: Load): Promise<void> {
   const usedS = new Map<string, number>();
   for (let first = 0; first < paths.length; first += turnRequests)
     for (const server of servers) {
-      const beforeS = ranS(server.pid);
+      const startS = ranS(server.pid);
       await request(site, server, { ...load, paths: paths.slice(first, first + turnRequests) });
-      usedS.set(server.name, (usedS.get(server.name) ?? 0) + ranS(server.pid) - beforeS);
+      usedS.set(server.name, (usedS.get(server.name) ?? 0) + ranS(server.pid) - startS);
     }
   if (kind.task === undefined) return;
   const nginxS = usedS.get("nginx");

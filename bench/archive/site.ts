@@ -89,9 +89,9 @@ export class Site {
   async idle(): Promise<void> {
     const usedS = (): number => this.running.reduce((sum, { pid }) => sum + cpuS(pid), 0);
     for (let round = 0; round < 300 && !this.run.isSmall; round++) {
-      const beforeS = usedS();
+      const startS = usedS();
       await sleep(2000);
-      if (usedS() - beforeS < 0.2 * this.running.length) return;
+      if (usedS() - startS < 0.2 * this.running.length) return;
     }
   }
 

@@ -23,7 +23,7 @@ const fileCount = 1200;
 const pathOf = (i: number): string => `t/d${i % 40}/f${i}`;
 const version = (name: string, indexes: readonly number[]): Record<string, string> =>
   Object.fromEntries(indexes.map((i) => [pathOf(i), `${name} ${i}`]));
-const upTo = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
+const indexesBelow = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
 
 function nodesBelow(root: Digest, read: NodeReader): Digest[] {
   const node = loadNode(root, read);
@@ -81,7 +81,7 @@ async function hostData(t: TestContext) {
       ]);
   };
   const publish = async (files: Record<string, string>) => (await prepare(files))();
-  await publish(version("old", upTo(fileCount)));
+  await publish(version("old", indexesBelow(fileCount)));
   const retain = (from: number, more: number[] = []): void =>
     state.write([[stateKeys.retainedHeights, encodeRetained({ from, more: new Set(more) })]]);
   const check = (options: Partial<CheckedData> = {}) =>
@@ -99,7 +99,7 @@ async function hostData(t: TestContext) {
 
 test("an older height costs only its differences, and content with two paths is read once", async (t) => {
   const { publish, check, written } = await hostData(t);
-  for (const i of upTo(10)) await publish(version("new", [i]));
+  for (const i of indexesBelow(10)) await publish(version("new", [i]));
   await publish({ "t/copy": "old 500" });
   const { files, directories, problems } = await check();
   assert.deepEqual([files, directories, problems], [fileCount + 10, written.length, []]);
@@ -124,19 +124,19 @@ test("only retained heights are checked", async (t) => {
 test("what a collection removes during the check is no damage, and hides none", async (t) => {
   const { state, blobs, prepare, retain, check, written } = await hostData(t);
   // One file changes in every directory.
-  const advance = await prepare(version("new", upTo(40)));
+  const advance = await prepare(version("new", indexesBelow(40)));
   const live = new Set(
     nodesBelow(written.at(-1) as Digest, (root) => state.get(stateKeys.node(root))),
   );
   const garbage = written.filter((root) => !live.has(root));
-  const lost = upTo(40).map((i) => sha256Text(`old ${40 + i}`));
+  const lost = indexesBelow(40).map((i) => sha256Text(`old ${40 + i}`));
   await blobs.remove(lost);
   let removal: Promise<void> | undefined;
   const collect = (): Promise<void> => {
     advance();
     retain(2);
     state.write(garbage.map((root) => [stateKeys.node(root), undefined]));
-    return blobs.remove(upTo(40).map((i) => sha256Text(`old ${i}`)));
+    return blobs.remove(indexesBelow(40).map((i) => sha256Text(`old ${i}`)));
   };
   const onFiles = (): void => {
     removal ??= collect();
