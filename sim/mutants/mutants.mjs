@@ -1743,6 +1743,27 @@ export const mutants = [
     test: "app/content/large-intake",
   },
   {
+    file: "io/storage/runs/run-transaction.js",
+    find: " || first > 0",
+    put: "",
+    test: "io/storage/sorted-runs",
+    says: "a merge of newer runs drops their tombstones",
+  },
+  {
+    file: "io/storage/state-commit.js",
+    find: "!isHashed || entry[1] === undefined",
+    put: "!isHashed",
+    test: "io/storage/sorted-runs",
+    says: "a removed direct entry returns after a merge",
+  },
+  {
+    file: "io/storage/large-journal.js",
+    find: "inFile > 0 && inState >= inFile",
+    put: "inFile > 0",
+    test: "io/storage/large-layout",
+    says: "an index from a backup counts as complete",
+  },
+  {
     file: "io/storage/blob-index.js",
     find: " && !this.#cache.has(digest)",
     put: "",

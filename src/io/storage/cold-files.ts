@@ -15,10 +15,13 @@ const uploadConcurrency = 4;
 const passDelay = { firstMs: 500, maxMs: 60_000 };
 /** Minimum delay if the cache is full and all its files are in use, milliseconds. */
 const fullCacheDelayMs = 5000;
+/** Most new large files that are remembered for the next pass. With more, it looks at all files. */
+const newFilesMax = 65_536;
 
 /** The immutable files of a blob store. */
 export interface ImmutableFiles {
-  names(): AsyncIterable<string>;
+  /** Yields the names of the packs and of these large files; by default of all, which scans the index of blobs. */
+  names(large?: Iterable<string>): AsyncIterable<string>;
   /** Reads a whole file. Returns false if it is damaged. */
   isIntact(name: string): Promise<boolean>;
   /** Whether the local disk has a complete and intact copy of a file. */
@@ -47,6 +50,10 @@ export class ColdFiles {
   #wake: () => void = () => undefined;
   /** Whether there may be files to move. */
   #hasWork = true;
+  /** The large files that were stored since the last pass; `undefined` if unknown. Bound: `newFilesMax`. */
+  #newFiles: Set<string> | undefined;
+  /** Whether there may be files to delete. */
+  #hasDeletions = true;
   #isBusy = true;
   /** Files that still have to be moved. */
   #remaining = 0;
@@ -123,15 +130,12 @@ export class ColdFiles {
 
   set target(target: BlobsReport["in"]) {
     this.#index.target = target;
+    this.#newFiles = undefined;
     this.notifyWork();
   }
 
   report(): BlobsReport {
-    let [files, bytes] = [0, 0];
-    for (const [, size] of this.#index.entries()) {
-      files += size === undefined ? 0 : 1;
-      bytes += size ?? 0;
-    }
+    const { files, bytes } = this.#index.totals;
     const { target, where } = { target: this.target, where: this.#bucket.where };
     const isSettled = !this.#hasWork && !this.#isBusy;
     const progress = {
@@ -148,7 +152,13 @@ export class ColdFiles {
 
   // ── notifications from the blob store ──
 
-  /** Reports that a file became immutable, or that there is other work to do. */
+  /** Reports that a large file was stored. */
+  notifyStored(name: string): void {
+    if ((this.#newFiles?.add(name).size ?? 0) > newFilesMax) this.#newFiles = undefined;
+    this.notifyWork();
+  }
+
+  /** Reports that a pack became immutable, or that there is other work to do. */
   notifyWork(): void {
     this.#hasWork = true;
     this.#wake();
@@ -158,6 +168,7 @@ export class ColdFiles {
   scheduleDeletion(name: string): void {
     if (this.#index.sizeOf(name) === undefined) return;
     this.#index.set(name, "remove");
+    this.#hasDeletions = true;
     this.notifyWork();
   }
 
@@ -218,9 +229,12 @@ export class ColdFiles {
     if (!this.#index.isEmpty) await this.#bucket.claim();
     if (this.#hasWork) {
       this.#hasWork = false;
+      const newFiles = this.#newFiles;
+      this.#newFiles = new Set();
       try {
-        await this.#uploadAll(files);
+        await this.#uploadAll(files, newFiles);
       } catch (error) {
+        this.#newFiles = undefined;
         this.#hasWork = true;
         throw error;
       }
@@ -233,6 +247,8 @@ export class ColdFiles {
    * pass continues after the refused one.
    */
   async #deleteRemoved(): Promise<void> {
+    if (!this.#hasDeletions) return;
+    this.#hasDeletions = false;
     const previousError = this.#deleteError;
     this.#deleteError = undefined;
     try {
@@ -244,16 +260,17 @@ export class ColdFiles {
       }
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
+      this.#hasDeletions = true;
       this.#deleteError = `removed files are still in the bucket: ${reason}`;
       if (previousError === undefined) this.#onError(this.#deleteError);
     }
   }
 
-  async #uploadAll(files: ImmutableFiles): Promise<void> {
+  async #uploadAll(files: ImmutableFiles, large: Iterable<string> | undefined): Promise<void> {
     this.#remaining = 0;
-    for await (const name of files.names())
+    for await (const name of files.names(large))
       if (this.#index.sizeOf(name) === undefined) this.#remaining++;
-    const names = files.names()[Symbol.asyncIterator]();
+    const names = files.names(large)[Symbol.asyncIterator]();
     let failure: unknown;
     const recordFailure = (error: unknown): void => {
       failure ??= error;
@@ -293,9 +310,9 @@ export class ColdFiles {
   }
 
   async #migrateToDisk(files: ImmutableFiles): Promise<void> {
-    const names = [...this.#index.entries()].filter(([, size]) => size !== undefined);
-    this.#remaining = names.length;
-    for (const [name, size = 0] of names) {
+    this.#remaining = this.#index.totals.files;
+    for (const [name, size] of this.#index.entries()) {
+      if (size === undefined) continue;
       if (this.target !== "disk" || this.#stop.signal.aborted) return;
       await this.#restoreToDisk(files, name, size);
       this.#remaining--;

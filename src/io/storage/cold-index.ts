@@ -15,6 +15,7 @@ export type ColdEntry = readonly [name: string, size: number | undefined];
 /** Records which files are in the bucket, and where the content should be. */
 export class ColdIndex {
   readonly #state: StateStore;
+  #totals: { files: number; bytes: number } | undefined;
 
   constructor(state: StateStore) {
     this.#state = state;
@@ -37,6 +38,21 @@ export class ColdIndex {
     return true;
   }
 
+  /** The files in the bucket, and their bytes. They are counted once, so only this object may change entries. */
+  get totals(): { readonly files: number; readonly bytes: number } {
+    if (this.#totals !== undefined) return this.#totals;
+    const totals = { files: 0, bytes: 0 };
+    this.#totals = totals;
+    for (const [, size] of this.entries()) this.#count(size, 1);
+    return totals;
+  }
+
+  #count(size: number | undefined, sign: 1 | -1): void {
+    if (this.#totals === undefined || size === undefined) return;
+    this.#totals.files += sign;
+    this.#totals.bytes += sign * size;
+  }
+
   /** Returns the size of a file in the bucket; `undefined` if it is not there, or is to be removed. */
   sizeOf(name: string): number | undefined {
     const stored = this.#state.get(`${space.start}${name}`);
@@ -50,6 +66,8 @@ export class ColdIndex {
 
   /** Records that a file is in the bucket, is to be removed there, or is not there. */
   set(name: string, status: number | "remove" | undefined): void {
+    this.#count(this.sizeOf(name), -1);
+    if (typeof status === "number") this.#count(status, 1);
     const size = typeof status === "number" ? bigEndian(status, 6) : new Uint8Array(0);
     this.#state.write([[`${space.start}${name}`, status === undefined ? undefined : size]]);
   }

@@ -42,11 +42,12 @@ export class ImmutableBlobFiles implements ImmutableFiles {
    * Yields the names of the immutable files. A pack is immutable once a later one has a blob; until then, a restart
    * appends to it.
    */
-  async *names(): AsyncGenerator<string> {
+  async *names(large?: Iterable<string>): AsyncGenerator<string> {
     const mark = this.#state.get(packedUntil);
     const current = mark === undefined ? 0 : readBigEndian(mark.subarray(0, 4));
     for (const { segment, bytes } of await this.#packs.sealed())
       if (bytes > 0 && segment < current) yield packName(segment);
+    if (large !== undefined) return yield* large;
     for await (const [digest, { kind }] of this.#index.entries())
       if (kind === "large") yield largeName(digest);
   }

@@ -294,6 +294,7 @@ export class LargeBlobs {
       await commit();
       index.markStored();
       this.journal.finish(digest);
+      this.#cold?.notifyStored(largeName(digest));
     };
     const storing = store().finally(() => this.#completing.delete(digest));
     this.#completing.set(digest, storing);
@@ -306,7 +307,6 @@ export class LargeBlobs {
     await rename(this.#partialPath(blob), path);
     await this.files.directory.sync([blob.digest]);
     await removeRecipe(path);
-    this.#cold?.notifyWork();
   }
 
   /** Removes the files of a blob. Streams that have begun can still finish. */

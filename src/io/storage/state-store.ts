@@ -227,7 +227,11 @@ export class LmdbStateStore implements StateStore {
   }
 
   async flushed(): Promise<void> {
-    await this.#allCommitted();
+    // The running commit, and then the pending entries. Later ones do not count, or a busy host would wait forever.
+    await this.#threadCommit;
+    if (this.#failure === undefined) this.#commit();
+    await this.#threadCommit;
+    if (this.#failure !== undefined) throw this.#failure;
     await this.#database.lmdb.flushed;
   }
 

@@ -7,6 +7,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import type { Bucket, StateStore } from "../../../src/io/ports/index.ts";
+import { BlobIndex } from "../../../src/io/storage/blob-index.ts";
+import { ColdCache } from "../../../src/io/storage/cold-cache.ts";
+import { ColdIndex } from "../../../src/io/storage/cold-index.ts";
 import {
   type FileBlobStore,
   openBlobStore,
@@ -203,5 +206,20 @@ test("one missing object keeps no other file in the bucket", async () => {
     assert.deepEqual(bucket.content, []);
     const others = blobs.filter(({ digest }) => large(digest) !== lost);
     for (const blob of others) assert.ok(await read(store, blob));
+  });
+});
+
+test("a new file reaches the bucket without a scan of either index", async (t) => {
+  const bucket = new PlainBucket();
+  await withStore(bucket, async (store) => {
+    const isSettled = (): boolean => store.cold?.report().isSettled === true;
+    await until(isSettled, 20_000, "the first pass ends");
+    const scans = t.mock.method(BlobIndex.prototype, "entries");
+    const searches = t.mock.method(ColdIndex.prototype, "entriesWrapping");
+    t.mock.method(ColdCache.prototype, "evict", async () => undefined);
+    await keep(store, 1000);
+    await until(() => bucket.content.length === 1 && isSettled(), 20_000, "the file is moved");
+    assert.deepEqual([scans.mock.callCount(), searches.mock.callCount()], [0, 0]);
+    assert.deepEqual([store.cold?.report().files, store.cold?.report().bytes], [1, 1000]);
   });
 });

@@ -6,7 +6,9 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, type TestContext, test } from "node:test";
 import { Prng } from "../../../src/core/base/index.ts";
 import { type LmdbStateStore, openStateStore } from "../../../src/io/storage/index.ts";
+import { commitEntries } from "../../../src/io/storage/state-commit.ts";
 import { StateDatabase } from "../../../src/io/storage/state-database.ts";
+import { StoredEntries } from "../../../src/io/storage/stored-entries.ts";
 
 const layout = {
   directEntriesMax: 40,
@@ -150,22 +152,32 @@ describe("a state store with sorted runs", () => {
     assert.deepEqual(await onDisk(pageIds), [0], "only the manifest is left");
   });
 
-  test("stays readable while the worker thread replaces its runs", async () => {
-    const key = `b/${hex(0)}`;
+  test("reads the runs that the worker thread wrote", async () => {
     await commit(0, 50, Uint8Array.of(1));
-    assert.equal(store.get(key)?.[0], 1);
-    const committing = commit(50, 5000, Uint8Array.of(2));
-    let isDone = false;
-    const done = committing.finally(() => {
-      isDone = true;
-    });
-    while (!isDone) {
-      assert.equal(store.get(key)?.[0], 1);
-      await new Promise((resolve) => setTimeout(resolve, 1));
-    }
-    await done;
-    assert.deepEqual([store.get(key)?.[0], store.get(`b/${hex(5049)}`)?.[0]], [1, 2]);
+    assert.equal(store.get(`b/${hex(0)}`)?.[0], 1);
+    await commit(25, 5000, Uint8Array.of(2));
+    assert.deepEqual(
+      [0, 25, 5024].map((n) => store.get(`b/${hex(n)}`)?.[0]),
+      [1, 2, 2],
+    );
   });
+
+  test("keeps replaced runs for one commit, since a reader may have the previous manifest", () =>
+    onDisk((database) => {
+      const add = (first: number, count: number): void => {
+        const entries = Array.from(
+          { length: count },
+          (_, i) => [`b/${hex(first + i)}`, Uint8Array.of(1)] as const,
+        );
+        commitEntries(database, entries, { hashedSpaces: ["b"], layout });
+      };
+      add(0, 50);
+      const stale = new StoredEntries(database);
+      assert.ok(stale.get(`b/${hex(0)}`));
+      add(50, 1000);
+      assert.equal(database.manifest()?.spaces["b"]?.runs.length, 1, "the first run is replaced");
+      assert.ok(stale.get(`b/${hex(49)}`));
+    }));
 
   test("reports a missing page as damage, in a read and in a merge", async () => {
     await commit(0, 50, new Uint8Array(8));

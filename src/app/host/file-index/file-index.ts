@@ -20,6 +20,8 @@ type Entries = [string, Uint8Array | undefined][];
 
 /** The number of entries in one write. */
 const entriesPerWrite = 2048;
+/** The number of entries after which the index waits until they are durable. */
+const unflushedMax = 32_768;
 /** Limits on the results of a lookup, and on the entries scanned for them. */
 const [resultsMax, scannedMax] = [10, 200];
 /** Size limit of a file that counts as small, bytes. */
@@ -37,6 +39,8 @@ export class FileIndex {
   readonly #isStopped: () => boolean;
   readonly #completeHeight: () => number;
   #running: Promise<void> | undefined;
+  /** Entries written since the last wait for the state store. */
+  #unflushed = 0;
 
   constructor(deps: {
     readonly state: StateStore;
@@ -127,9 +131,8 @@ export class FileIndex {
       const { path, leaf } = change;
       entries.push(...indexEntries(leaf, { path: `${tree}/${path}`, height }));
       if (entries.length < entriesPerWrite) continue;
-      this.#state.write(entries);
+      await this.#write(entries);
       entries = [];
-      await setImmediate();
       if (this.#isStopped()) return;
     }
     this.#store(entries, height);
@@ -155,9 +158,19 @@ export class FileIndex {
           entries.push(...indexEntries(entry, { path: `${path}${name}`, height }));
         else if (path !== "" || !isStagingTreeName(name))
           directories.push({ root: entry.root, path: `${path}${name}/` });
-      if (entries.length > 0) this.#state.write(entries);
+      await this.#write(entries);
     }
     this.#store([], height);
+  }
+
+  /** Writes entries, and now and then waits for the state store, so that no backlog grows in its memory. */
+  async #write(entries: Entries): Promise<void> {
+    if (entries.length === 0) return;
+    this.#state.write(entries);
+    this.#unflushed += entries.length;
+    if (this.#unflushed < unflushedMax) return setImmediate();
+    this.#unflushed = 0;
+    await this.#state.flushed();
   }
 
   #store(entries: Entries, height: number): void {
