@@ -18,6 +18,11 @@ import type { Archive } from "../store/index.ts";
 
 type Entries = [string, Uint8Array | undefined][];
 
+interface TreeAt {
+  readonly tree: string;
+  readonly height: number;
+}
+
 /** The number of entries in one write. */
 const entriesPerWrite = 2048;
 /** The number of entries after which the index waits until they are durable. */
@@ -85,13 +90,13 @@ export class FileIndex {
 
   async #run(): Promise<void> {
     // After a refounding, the network continues from an earlier height.
-    if (this.height > this.#completeHeight()) this.#store([], this.#completeHeight());
+    if (this.height > this.#completeHeight()) this.#store(this.#completeHeight());
     while (this.height < this.#completeHeight() && !this.#isStopped()) {
       const next = this.height + 1;
       const record = this.#archive.height(next);
       const list = record && (await this.#readChanges(record));
       if (list === undefined) await this.#addAll(this.#completeHeight());
-      else if (isStagingTreeName(list.tree)) this.#store([], next);
+      else if (isStagingTreeName(list.tree)) this.#store(next);
       else if (list.stage !== undefined) await this.#addSwitch(list.tree, next);
       else await this.#add(list.changes, { tree: list.tree, height: next });
     }
@@ -121,10 +126,13 @@ export class FileIndex {
     }
   }
 
-  async #add(
-    changes: Iterable<Change | number>,
-    { tree, height }: { readonly tree: string; readonly height: number },
-  ): Promise<void> {
+  /** Adds the changes of a height, and records that height. */
+  async #add(changes: Iterable<Change | number>, at: TreeAt): Promise<void> {
+    await this.#addChanges(changes, at);
+    if (!this.#isStopped()) this.#store(at.height);
+  }
+
+  async #addChanges(changes: Iterable<Change | number>, { tree, height }: TreeAt): Promise<void> {
     let entries: Entries = [];
     for (const change of changes) {
       if (typeof change === "number") continue;
@@ -135,37 +143,27 @@ export class FileIndex {
       entries = [];
       if (this.#isStopped()) return;
     }
-    this.#store(entries, height);
+    this.#state.write(entries);
   }
 
   /**
    * Adds every file of a height. Needed if this host started there, or its data come from a release without the index.
    */
   async #addAll(height: number): Promise<void> {
-    const directories = [{ root: this.#archive.height(height)?.trees, path: "" }];
-    for (
-      let directory = directories.pop();
-      directory !== undefined;
-      directory = directories.pop()
-    ) {
+    const { directories } = this.#archive;
+    const trees = await runInSlices(directories.listing(this.#archive.height(height)?.trees));
+    for (const { name, entry } of trees) {
+      if (entry.kind !== "directory" || isStagingTreeName(name)) continue;
+      const files = changesBetween(directories, { before: undefined, after: entry.root });
+      await this.#addChanges(files, { tree: name, height });
+      await setImmediate();
       if (this.#isStopped()) return;
-      const { path } = directory;
-      const entries: Entries = [];
-      for (const { name, entry } of await runInSlices(
-        this.#archive.directories.listing(directory.root),
-      ))
-        if (entry.kind !== "directory")
-          entries.push(...indexEntries(entry, { path: `${path}${name}`, height }));
-        else if (path !== "" || !isStagingTreeName(name))
-          directories.push({ root: entry.root, path: `${path}${name}/` });
-      await this.#write(entries);
     }
-    this.#store([], height);
+    this.#store(height);
   }
 
   /** Writes entries, and now and then waits for the state store, so that no backlog grows in its memory. */
   async #write(entries: Entries): Promise<void> {
-    if (entries.length === 0) return;
     this.#state.write(entries);
     this.#unflushed += entries.length;
     if (this.#unflushed < unflushedMax) return setImmediate();
@@ -173,8 +171,8 @@ export class FileIndex {
     await this.#state.flushed();
   }
 
-  #store(entries: Entries, height: number): void {
-    this.#state.write([...entries, [stateKeys.indexed, bigEndian(height, 6)]]);
+  #store(height: number): void {
+    this.#state.write([[stateKeys.indexed, bigEndian(height, 6)]]);
   }
 
   /** Returns the locations of the file with this digest: current ones, then past ones, each newest first. */
