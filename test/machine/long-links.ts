@@ -4,6 +4,7 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Appender } from "../../src/app/client/broadcast/index.ts";
+import { getBytes } from "../../src/app/shared/http/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import { bytesOf } from "../support/storage/blob-rules.ts";
 import { World } from "../walk/world.ts";
@@ -24,6 +25,22 @@ async function roundTripsOf(work: () => Promise<unknown>): Promise<number> {
   return (trueMs() - startMs) / roundTripMs;
 }
 
+/** Returns the round trips until a server has a new version of the file, to within a tenth. */
+async function roundTripsUntilServed(server: string, text: string): Promise<number> {
+  const startMs = trueMs();
+  const url = `${server}/t/${file}`;
+  const probes: Promise<number>[] = [];
+  for (let i = 0; i < 140; i++, await sleep(roundTripMs / 10))
+    probes.push(
+      getBytes(url, 100).then(
+        (bytes) => (Buffer.from(bytes).toString() === text ? trueMs() : Infinity),
+        () => Infinity,
+      ),
+    );
+  // A response takes half a round trip.
+  return (Math.min(...(await Promise.all(probes))) - startMs) / roundTripMs - 0.5;
+}
+
 async function countAll(world: World): Promise<object> {
   const directory = await world.tree(new Map());
   await mkdir(dirname(join(directory, file)), { recursive: true });
@@ -37,7 +54,12 @@ async function countAll(world: World): Promise<object> {
   delayAll(roundTripMs / 2);
 
   await writeFile(join(directory, file), "second");
-  const publishOne = await roundTripsOf(publish);
+  let served: Promise<number>[] = [];
+  const publishOne = await roundTripsOf(() => {
+    served = world.servers.map((server) => roundTripsUntilServed(server, "second"));
+    return publish();
+  });
+  const lastHost = (await Promise.all(served)).reduce((a, b) => Math.max(a, b));
   const cat = await roundTripsOf(() => world.type("cat", `t/${file}`));
   const ls = await roundTripsOf(() => world.type("ls", "t/a/b/c/d/e"));
   await append();
@@ -54,7 +76,7 @@ async function countAll(world: World): Promise<object> {
   await sleep(30_000);
   const copies = [...sentBytes.values()].map((bytes) => bytes / 6_000_000);
   const [copiesMax, copiesTotal] = [Math.max(...copies), copies.reduce((sum, one) => sum + one)];
-  const roundTrips = { publishOne, cat, ls, appendOne, appendMany };
+  const roundTrips = { publishOne, lastHost, cat, ls, appendOne, appendMany };
   return { ...roundTrips, copiesMax, copiesTotal, hosts: world.servers.length };
 }
 

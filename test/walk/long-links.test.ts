@@ -10,7 +10,8 @@ test("on long links, commands take few round trips, and every host sends one cop
   const { stdout } = await promisify(execFile)(process.execPath, [story]);
   const counts = JSON.parse(stdout);
   const most = {
-    publishOne: 12,
+    publishOne: 9,
+    lastHost: 10,
     cat: 4,
     ls: 4,
     appendOne: 3.5,

@@ -24,6 +24,9 @@ import { piecesOf } from "./pieces.ts";
 
 const always = (): boolean => true;
 
+/** Content up to this size is requested at once: asking the swarm for offers would cost more than it, bytes. */
+const unofferedBytesMax = 4096;
+
 const completeMax = 1024;
 /** Fetches the content of updates: their change lists, and the blobs that these name. */
 export class ContentFetcher {
@@ -177,11 +180,17 @@ export class ContentFetcher {
 }
 
 /**
- * Describes an update for the swarm. Returns `undefined` if its change list is too long for any host to offer pieces.
+ * Describes an update for the swarm. Returns `undefined` if its change list is too long for any host to offer pieces,
+ * or if it is tiny.
  */
 function swarmUpdate(
   { digest, bytes }: ChangesRef,
   changes: ChangeList,
 ): BlobFetchOptions["update"] {
-  return bytes <= offeredListBytesMax ? { changes: digest, pieces: piecesOf(changes) } : undefined;
+  const isTiny =
+    bytes <= unofferedBytesMax &&
+    [...blobsOf(changes)].reduce((sum, [, size]) => sum + size, 0) <= unofferedBytesMax;
+  return bytes <= offeredListBytesMax && !isTiny
+    ? { changes: digest, pieces: piecesOf(changes) }
+    : undefined;
 }

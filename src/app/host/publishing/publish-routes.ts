@@ -118,9 +118,9 @@ function streamRoutes(
   );
   server.post(relayEndpoint.route, async (request, reply) => {
     const { via: tags = "" } = request.query as { via?: unknown };
-    const via = String(tags).split("-");
+    const via = tags === "" ? [] : String(tags).split("-");
     if (via.length > chainHostsMax || !via.every((tag) => /^[0-9a-f]{8}$/.test(tag)))
-      return refuseCode(reply, "BAD_REQUEST", `via must list 1 to ${chainHostsMax} host tags`);
+      return refuseCode(reply, "BAD_REQUEST", `via must list up to ${chainHostsMax} host tags`);
     const stream = new BlobStreamReader(request.raw);
     const abort = (): void => void request.raw.destroy();
     const result = await current().relays.receive({ stream, via, abort });

@@ -48,6 +48,23 @@ export async function forward(forwarding: Forwarding): Promise<void> {
   }
 }
 
+/** Sends content that fits in memory to all candidates at once, in one request each. Never rejects. */
+export async function pushToAll(pushing: Omit<Forwarding, "via" | "ssrfGuard">): Promise<void> {
+  const { ticket, candidates, content, signal, log } = pushing;
+  const onError = (error: unknown): void =>
+    log.debug({ reason: String(error) }, "relay: a push to a writer failed");
+  const pieces = [frameOf(ticket)];
+  try {
+    for await (const piece of content()) pieces.push(Buffer.from(piece));
+  } catch (error) {
+    return onError(error);
+  }
+  const options = { body: Buffer.concat(pieces), timeoutMs: timeoutMs.offer, signal };
+  await Promise.all(
+    candidates.map((host) => call(host, relayEndpoint, { via: [] }, options).catch(onError)),
+  );
+}
+
 /** Offers the ticket to one candidate after another. Returns the one that accepts it, and all that were tried. */
 async function findNextHost(
   forwarding: Forwarding,

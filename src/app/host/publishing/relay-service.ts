@@ -30,10 +30,12 @@ import { Arrivals } from "./arrivals.ts";
 import { publisherRefusal } from "./publisher-refusal.ts";
 import { catchUploadErrors, receiveChanges } from "./receive-changes.ts";
 import { receiveContent } from "./receive-content.ts";
-import { chainTag, type Forwarding, forward } from "./relay-sender.ts";
+import { chainTag, type Forwarding, forward, pushToAll } from "./relay-sender.ts";
 
 /** Streams that are received at once, and those that are forwarded at once: per publisher, and in all. */
 const streamsMax = { own: 2, all: 8 };
+/** Tiny updates that are pushed at once: per publisher, and in all. */
+const pushesMax = { own: 8, all: 32 };
 /** Bytes of change lists that are being received: per publisher, and in all. */
 const listBytesMax = { own: limits.changeListBytesMax, all: limits.changeListBytesMax };
 /** Validity of a ticket, milliseconds. Any host of the chain can replay it for that long. */
@@ -74,6 +76,7 @@ export interface RelayDeps {
 /** A request to relay. */
 export interface RelayRequest {
   readonly stream: BlobStreamReader;
+  /** Empty if the update is pushed to every writer, so that no host passes it on. */
   readonly via: readonly string[];
   /** Closes the connection. */
   readonly abort: () => void;
@@ -87,6 +90,7 @@ export class RelayService implements Service {
   readonly #deps: RelayDeps;
   readonly #receiving = new Quota<PublicKey>(streamsMax);
   readonly #forwarding = new Quota<PublicKey>(streamsMax);
+  readonly #pushing = new Quota<PublicKey>(pushesMax);
   readonly #listBytes = new Quota<PublicKey>(listBytesMax);
   readonly #stop = new AbortController();
 
@@ -113,6 +117,29 @@ export class RelayService implements Service {
     const arrivals = this.#forward(ticket.value, { via, owner });
     arrivals?.add({ digest: changes, start: 0, size: ticket.value.size });
     return arrivals;
+  }
+
+  /**
+   * Sends a tiny, stored update to all other writers, if the ticket is valid for its change list. It arrives while the
+   * update is being ordered, which saves them the two round trips of fetching it.
+   */
+  push(wire: Uint8Array, changes: Digest, sizes: ReadonlyMap<Digest, number>): void {
+    const { network, nodeKey, blobs, isTrusted, bandwidth, log } = this.#deps;
+    const ticket = this.#readTicket(wire);
+    if (!ticket.ok || ticket.value.digest !== changes) return;
+    const { publisher } = ticket.value;
+    if (!this.#pushing.reserve(publisher, 1)) return;
+    const arrivals = new Arrivals(blobs, "push");
+    for (const [digest, size] of [[changes, ticket.value.size] as const, ...sizes])
+      arrivals.add({ digest, start: 0, size });
+    arrivals.end();
+    const others = network.writers.filter((writer) => writer.nodeKey !== nodeKey.publicKey);
+    const candidates = others.map(({ http }) => http).filter(isTrusted);
+    const pushing = { ticket: wire, candidates, content: () => arrivals.read(), log };
+    const { signal } = this.#stop;
+    void withBandwidth(bandwidth, () => pushToAll({ ...pushing, signal })).finally(() =>
+      this.#pushing.release(publisher, 1),
+    );
   }
 
   /**
@@ -169,7 +196,7 @@ export class RelayService implements Service {
     const { blobs, intake, incoming, metrics } = this.#deps;
     const owner = `relay${ticket.digest.slice(0, 32)}`;
     const relay = incoming.begin(ticket.digest, { owner, abort });
-    const arrivals = this.#forward(ticket, { via, owner });
+    const arrivals = via.length === 0 ? undefined : this.#forward(ticket, { via, owner });
     try {
       const sizes = await this.#storeChanges(ticket, { stream, first, owner, relay });
       if (!sizes.ok) return sizes;

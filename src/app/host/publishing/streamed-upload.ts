@@ -28,10 +28,13 @@ interface UploadReply {
 /** What a streamed upload needs from its writer. */
 export interface StreamedUploadDeps {
   readonly uploads: UploadService;
-  readonly relays: Pick<RelayService, "startChain">;
+  readonly relays: Pick<RelayService, "startChain" | "push">;
   readonly blobs: BlobStore;
   readonly intake: Pick<BlobStore, "putLarge">;
 }
+
+/** An update up to this size, its change list included, is pushed to all writers instead of along a chain. */
+const pushedBytesMax = 16 * 1024;
 
 /** Partial files are looked for among this many missing blobs, of at least this size. A stream leaves only one. */
 const resumable = { blobs: 64, bytesMin: 4 * limits.blobChunkBytes };
@@ -56,9 +59,47 @@ export function receiveUpload(
     if (!first.ok) return first;
     const sizes = upload.value.blobs;
     if (sizes === undefined) return opened;
-    await storeContent(stream, { upload: upload.value, sizes, first: first.value, ticket }, deps);
-    return submitIfComplete(upload.value, sizes, deps);
+    return storeAndSubmit(
+      stream,
+      { upload: upload.value, sizes, first: first.value, ticket },
+      deps,
+    );
   });
+}
+
+/** What follows the change list in a stream, and the ticket with which hosts may pass it on. */
+interface Content {
+  readonly upload: OpenUpload;
+  readonly sizes: ReadonlyMap<Digest, number>;
+  readonly first: BlobItem | undefined;
+  readonly ticket: Uint8Array;
+}
+
+async function storeAndSubmit(
+  stream: BlobStreamReader,
+  { upload, sizes, first, ticket }: Content,
+  deps: StreamedUploadDeps,
+): Promise<Result<UploadReply>> {
+  const { blobs, intake, relays } = deps;
+  const { changes } = upload.update.record;
+  const owner = ownerOf(upload);
+  const isPushed = isTiny(changes.bytes, sizes);
+  const arrivals = isPushed ? undefined : first && relays.startChain(ticket, changes.digest, owner);
+  const sink = { blobs, intake, sizes, owner, arrivals, isResumable: true };
+  await receiveContent(stream, first, sink).finally(() => arrivals?.end());
+  const reply = await submitIfComplete(upload, sizes, deps);
+  if (isPushed && reply.ok && reply.value.state === "ordered")
+    relays.push(ticket, changes.digest, sizes);
+  return reply;
+}
+
+function isTiny(listBytes: number, sizes: ReadonlyMap<Digest, number>): boolean {
+  let bytes = listBytes;
+  for (const size of sizes.values()) {
+    bytes += size;
+    if (bytes > pushedBytesMax) break;
+  }
+  return bytes <= pushedBytesMax;
 }
 
 /** Stores the change list if it is the first item. Returns the first other item. */
@@ -74,23 +115,6 @@ async function storeChanges(
     return fail("BLOB_CORRUPT", "the bytes are not the change list that the record names");
   const stored = await uploads.putChanges(update.id, stream.copies(bytes));
   return stored.ok ? ok(await stream.item()) : stored;
-}
-
-async function storeContent(
-  stream: BlobStreamReader,
-  content: {
-    readonly upload: OpenUpload;
-    readonly sizes: ReadonlyMap<Digest, number>;
-    readonly first: BlobItem | undefined;
-    readonly ticket: Uint8Array;
-  },
-  { blobs, intake, relays }: StreamedUploadDeps,
-): Promise<void> {
-  const { upload, sizes, first, ticket } = content;
-  const owner = ownerOf(upload);
-  const arrivals = first && relays.startChain(ticket, upload.update.record.changes.digest, owner);
-  const sink = { blobs, intake, sizes, owner, arrivals, isResumable: true };
-  await receiveContent(stream, first, sink).finally(() => arrivals?.end());
 }
 
 async function submitIfComplete(

@@ -44,7 +44,8 @@ export const uploadEndpoint: Endpoint<NoParams, UploadState | undefined> = {
 
 /**
  * Takes one frame, a relay ticket, and then the change list and blobs of an update that is still being uploaded. Without
- * items it only checks the ticket. `via` has a tag for each host that the chain has tried. Returns `{}`.
+ * items it only checks the ticket. `via` has a tag for each host that the chain has tried; without any, the host
+ * does not pass the content on. Returns `{}`.
  */
 export const relayEndpoint: Endpoint<{ readonly via: readonly string[] }, JsonObject> = {
   method: "POST",

@@ -94,8 +94,8 @@ export class Upload {
       const file = files.get(digest);
       return file === undefined ? [] : [{ digest, start: 0, size, file }];
     });
-    const pieces = [this.#head(), header, changes];
     const unasked = changes.length + bytesOf(items) <= unaskedBytesMax ? items : [];
+    const pieces = [this.#head(unasked.length === sizes.size), header, changes];
     for await (const piece of encodeItems(unasked, () => undefined))
       pieces.push(Buffer.from(piece));
     const state = await this.#request(target, Buffer.concat(pieces));
