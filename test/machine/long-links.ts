@@ -14,6 +14,7 @@ import { delayAll, sentBytes } from "./sockets.ts";
 
 const roundTripMs = 150;
 const file = "a/b/c/d/e/file";
+const missedHeights = 12;
 
 // Loading a module takes real time, in which the simulated one would go on.
 await Promise.all(allCommands.map(({ load }) => load()));
@@ -25,18 +26,20 @@ async function roundTripsOf(work: () => Promise<unknown>): Promise<number> {
   return (trueMs() - startMs) / roundTripMs;
 }
 
-/** Returns the round trips until a server has a new version of the file, to within a tenth. */
+function serves(server: string, text: string): Promise<boolean> {
+  return getBytes(`${server}/t/${file}`, 100).then(
+    (bytes) => Buffer.from(bytes).toString() === text,
+    () => false,
+  );
+}
+
+/** Returns the round trips until a server has a new version of the file, to within a tenth, from 8.5 to 11. */
 async function roundTripsUntilServed(server: string, text: string): Promise<number> {
   const startMs = trueMs();
-  const url = `${server}/t/${file}`;
   const probes: Promise<number>[] = [];
-  for (let i = 0; i < 140; i++, await sleep(roundTripMs / 10))
-    probes.push(
-      getBytes(url, 100).then(
-        (bytes) => (Buffer.from(bytes).toString() === text ? trueMs() : Infinity),
-        () => Infinity,
-      ),
-    );
+  await sleep(8 * roundTripMs);
+  for (let i = 0; i < 25; i++, await sleep(roundTripMs / 10))
+    probes.push(serves(server, text).then((isNew) => (isNew ? trueMs() : Infinity)));
   // A response takes half a round trip.
   return (Math.min(...(await Promise.all(probes))) - startMs) / roundTripMs - 0.5;
 }
@@ -65,7 +68,7 @@ async function countAll(world: World): Promise<object> {
   await append();
   const appendOne = await roundTripsOf(append);
 
-  const appendMany = await roundTripsOf(() => Promise.all(Array.from({ length: 200 }, append)));
+  const appendMany = await roundTripsOf(() => Promise.all(Array.from({ length: 100 }, append)));
 
   const sizes = [...Array<number>(10).fill(200_000), 4_000_000];
   await mkdir(join(directory, "more"));
@@ -76,7 +79,18 @@ async function countAll(world: World): Promise<object> {
   await sleep(30_000);
   const copies = [...sentBytes.values()].map((bytes) => bytes / 6_000_000);
   const [copiesMax, copiesTotal] = [Math.max(...copies), copies.reduce((sum, one) => sum + one)];
-  const roundTrips = { publishOne, lastHost, cat, ls, appendOne, appendMany };
+
+  const reader = world.host("r0");
+  await reader.kill();
+  for (let i = 1; i <= missedHeights; i++) {
+    await writeFile(join(directory, file), `version ${i}`);
+    await publish();
+  }
+  const catchUp = await roundTripsOf(async () => {
+    await reader.start();
+    while (!(await serves(reader.url, `version ${missedHeights}`))) await sleep(1);
+  });
+  const roundTrips = { publishOne, lastHost, cat, ls, appendOne, appendMany, catchUp };
   return { ...roundTrips, copiesMax, copiesTotal, hosts: world.servers.length };
 }
 

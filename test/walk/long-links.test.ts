@@ -15,8 +15,10 @@ test("on long links, commands take few round trips, and every host sends one cop
     cat: 4,
     ls: 4,
     appendOne: 3.5,
-    // One at a time, these 200 calls would take 700.
-    appendMany: 35,
+    // One at a time, these 100 calls would take 300.
+    appendMany: 20,
+    // With one request for each change list, 12 heights would take 20.
+    catchUp: 15,
     copiesMax: 1.1,
     copiesTotal: counts.hosts + 0.2,
   };

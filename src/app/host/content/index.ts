@@ -22,3 +22,4 @@ export { Offers } from "./offers.ts";
 export { setBit } from "./pieces.ts";
 export { RetryingTasks } from "./retrying-tasks.ts";
 export { putSpliced } from "./splice-blob.ts";
+export { UpcomingLists } from "./upcoming-lists.ts";

@@ -1,16 +1,26 @@
 import { inspect } from "node:util";
 import { kindName } from "../../../../core/accountability/index.ts";
 import { type Digest, unreachable } from "../../../../core/base/index.ts";
-import type { MirrorEvent } from "../../../../core/mirror/index.ts";
+import { type AcceptedBatch, messagesOf } from "../../../../core/consensus/index.ts";
+import type { Verifier } from "../../../../core/crypto/index.ts";
+import {
+  type MirrorEvent,
+  type MirrorState,
+  mayWrite,
+  messageKinds,
+  readUpdate,
+} from "../../../../core/mirror/index.ts";
 import { opinions, reasonText } from "../../../../core/opinion/index.ts";
 import type { OpinionView, SharedEffect } from "../../../../core/replica/index.ts";
 import { countConvictions, Offences } from "../../accountability/index.ts";
+import { UpcomingLists } from "../../content/index.ts";
 import type { EpochStorage } from "../epoch-storage.ts";
 
 type EffectOfType<Type extends SharedEffect["type"]> = Extract<SharedEffect, { type: Type }>;
 
 /** The effects that writers and readers handle differently. */
 interface RoleCallbacks {
+  readonly state: MirrorState;
   /** Continues execution after a pause, or once the change list that it waited for is stored. */
   resumeExecution(): void;
   /** Handles an accepted update. Writers fetch its content and order `held`. */
@@ -29,11 +39,18 @@ export class SharedEffects {
   readonly #storage: EpochStorage;
   readonly #role: RoleCallbacks;
   readonly #offences: Offences;
+  readonly #upcoming: UpcomingLists;
 
-  constructor(storage: EpochStorage, role: RoleCallbacks) {
+  constructor(storage: EpochStorage, role: RoleCallbacks, verifier: Verifier) {
     this.#storage = storage;
     this.#role = role;
     this.#offences = new Offences(storage);
+    this.#upcoming = new UpcomingLists(storage.fetcher, (wire) => {
+      const update = readUpdate(wire, undefined, verifier);
+      const { policy, tsMs } = role.state;
+      const isPermitted = update.ok && mayWrite(policy, update.value.record, tsMs);
+      return isPermitted ? update.value.record.changes : undefined;
+    });
     countConvictions(storage.archive.convictions(), storage);
   }
 
@@ -43,6 +60,7 @@ export class SharedEffects {
       case "state":
         return;
       case "accepted":
+        this.#upcoming.accepted(effect.batch.index, updateRecordsOf(effect.batch));
         return feed.accepted(effect.batch);
       case "executed":
         this.#onExecuted(effect);
@@ -77,6 +95,7 @@ export class SharedEffects {
 
   #onExecuted({ commit, firstMessage, appends }: EffectOfType<"executed">): void {
     const { feed, tickets } = this.#storage;
+    this.#upcoming.executed(commit);
     for (const [ticket, position] of feed.executed(commit, firstMessage, appends))
       tickets.settle(ticket, position);
   }
@@ -84,6 +103,7 @@ export class SharedEffects {
   /** Fetches the change list that execution waits for. The state may not name its update yet. */
   async #fetchChanges({ changes }: EffectOfType<"changes-needed">): Promise<void> {
     const { tasks, fetcher } = this.#storage;
+    void this.#upcoming.fetchAfter(changes.digest);
     await tasks.run("fetch a change list", async () => {
       await fetcher.changes(changes);
       this.#role.resumeExecution();
@@ -164,4 +184,10 @@ export class SharedEffects {
         return log.info({ epoch: event.epoch }, "a quorum has the snapshot of this epoch");
     }
   }
+}
+
+function* updateRecordsOf({ payloads }: AcceptedBatch): Generator<Uint8Array> {
+  for (const { segments } of payloads)
+    for (const segment of segments)
+      if (segment.kind === messageKinds.update) yield* messagesOf(segment);
 }

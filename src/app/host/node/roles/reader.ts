@@ -93,7 +93,7 @@ export class Reader implements ReaderRole, Service {
     this.#newest = options.newest;
     this.#storage = storage;
     this.#machine = options.machine;
-    this.#shared = new SharedEffects(storage, this);
+    this.#shared = new SharedEffects(storage, this, options.verifier);
     this.#sources = options.sources;
     this.#opinions = new SourceOpinions(options.sources, (source) => !storage.isTrusted(source));
     this.#verifier = options.verifier;

@@ -107,7 +107,7 @@ export class Writer implements WriterRole, UploadWriter, Service {
       storage.notifier,
       (client, sequence) => storage.archive.recordPosition(client, sequence) !== undefined,
     );
-    this.#shared = new SharedEffects(storage, this);
+    this.#shared = new SharedEffects(storage, this, verifier);
     this.#updates = new HeldUpdates({
       ...storage,
       verifier,
