@@ -40,8 +40,8 @@ test("one writer with much to say uploads it about twice, and all have it", when
   const [count, bytes] = [10, 50_000];
   const { group } = network.trust.network;
   const appender = new Appender({ writers: [busy.url], group, signer: newKey().signer });
-  for (let i = 0; i < count; i += 10)
-    await appender.append(Array.from({ length: 10 }, () => randomBytes(bytes)));
+  // One block for each message: a single request for a late frame then costs a tenth of a copy.
+  for (let i = 0; i < count; i++) await appender.append([randomBytes(bytes)]);
   const isThere = async ({ url }: TestHost): Promise<boolean> => {
     const status = await fetch(`${url}/.smalti/status.json`);
     return ((await status.json()) as { messages: number }).messages === count;
