@@ -1,7 +1,8 @@
 import { fileURLToPath } from "node:url";
 import type { AppendJob } from "./append-client.ts";
 import { payloadShare } from "./check-links.ts";
-import { symmetric, writers } from "./links.ts";
+import { addressOf, symmetric, writers } from "./links.ts";
+import type { LockstepJob } from "./lockstep-peer.ts";
 import { run } from "./programs.ts";
 import type { WanRow } from "./rows.ts";
 import type { Scenario, Setting } from "./scenario.ts";
@@ -9,6 +10,7 @@ import type { Scenario, Setting } from "./scenario.ts";
 const messageBytes = 100;
 const framingBytes = 4;
 const client = fileURLToPath(new URL("append-client.js", import.meta.url));
+const lockstepPeer = fileURLToPath(new URL("lockstep-peer.js", import.meta.url));
 
 /** Starts the writers on links of `mbits`. The client's link is never the limit. */
 async function startWriters({ links, network }: Setting, mbits: number): Promise<void> {
@@ -54,10 +56,56 @@ export const throughAppender: Scenario = async (setting) => {
   ];
 };
 
-/** Fills the order through all writers, on links so slow that the CPU is no limit. */
+const mean = (values: readonly number[]): number =>
+  values.reduce((sum, value) => sum + value) / values.length;
+
+/** Returns the messages per second that plain TCP would order in the same rounds, with blocks of this size. */
+async function lockstepMessagesPerS(
+  { links, sizes }: Setting,
+  blockBytes: number,
+): Promise<number> {
+  const rates = writers.map(async (host) => {
+    const peers = writers.filter((other) => other !== host).map(addressOf);
+    const job: LockstepJob = { peers, blockBytes, ms: sizes.floodMs / 2 };
+    return Number(await run(links.on(host, [process.execPath, lockstepPeer, JSON.stringify(job)])));
+  });
+  // A writer also orders its own blocks.
+  const bytesPerS = (mean(await Promise.all(rates)) * writers.length) / (writers.length - 1);
+  return bytesPerS / (messageBytes + framingBytes);
+}
+
+/** Fills the order through all writers, on links so slow that the CPU is no limit. Accounts for what the links carry. */
 export const fillOrder: Scenario = async (setting) => {
+  const { links, network, sizes } = setting;
   const mbits = 5;
   await startWriters(setting, mbits);
-  const rate = await measure(setting, { kind: "writers", lanes: 32, ms: setting.sizes.floodMs });
-  return [throughputRow("ordering throughput", mbits, rate)];
+  const progress = async (): Promise<{ readonly round: number; readonly messages: number }> => {
+    const response = await fetch(`${network.net.host("w0").http}/.smalti/status.json`);
+    return (await response.json()) as { round: number; messages: number };
+  };
+  const before = await progress();
+  let rate = 0;
+  const traffic = await links.trafficDuring(async () => {
+    rate = await measure(setting, { kind: "writers", lanes: 32, ms: sizes.floodMs });
+  });
+  const after = await progress();
+  const orderedBytes = (after.messages - before.messages) * (messageBytes + framingBytes);
+  const blockBytes = Math.round(orderedBytes / (after.round - before.round) / writers.length);
+  const throughput = throughputRow("ordering throughput", mbits, rate);
+  return [
+    throughput,
+    {
+      task: "ordering: bytes that a writer receives for each ordered byte",
+      unit: "copies",
+      smalti: mean(writers.map((host) => traffic(host).received)) / orderedBytes,
+      baselineName: "one copy in full frames",
+      baseline: 1514 / 1448,
+    },
+    {
+      ...throughput,
+      task: `ordering throughput with blocks of ${Math.round(blockBytes / 1000)} kB`,
+      baselineName: "plain TCP in the same rounds",
+      baseline: await lockstepMessagesPerS(setting, blockBytes),
+    },
+  ];
 };
