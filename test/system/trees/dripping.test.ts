@@ -13,7 +13,9 @@ test("an update that its writer keeps from the others is published, also as the 
   const admin = ["--key", net.testnet.administratorKey];
   await net.must("publisher", "grant", publicKey, "guest", "--per-hour", "1", ...admin);
   await mkdir(source);
-  await writeFile(join(source, "file"), "content");
+  // The writer would push a smaller update to the others.
+  const content = "content".repeat(3000);
+  await writeFile(join(source, "file"), content);
   const { code, stdout, stderr } = await net.run("publish", source, "guest", "--key", key);
   assert.equal(code, 0, stderr);
   assert.match(
@@ -21,5 +23,5 @@ test("an update that its writer keeps from the others is published, also as the 
     new RegExp(`${net.host("w0").http} has the update, but the receipt is late`),
   );
   assert.match(stdout, /sent to several writers/);
-  assert.equal(await net.must("cat", "guest/file"), "content");
+  assert.equal(await net.must("cat", "guest/file"), content);
 });
