@@ -105,7 +105,6 @@ export {
   selectedEntries,
   stampBytes,
 } from "./snapshot-contents.ts";
-export { stagingRoots } from "./staging/stage.ts";
 export {
   decodeState,
   encodeState,

@@ -19,7 +19,6 @@ import {
   PathHistory,
   type StageLink,
   signApproval,
-  stagingRoots,
   stateKeys,
   type UpdateRecord,
   type UpdateSource,
@@ -124,7 +123,7 @@ describe("a staged update", () => {
         own.push(randomChanges(random, "own"));
         stage = staged.part(own[i] ?? [], stage && { stage });
         assert.equal(staged.root(), plain.root(), "a part leaves the tree alone");
-        assert.deepEqual(stagingRoots(staged.state), [plain.root() ?? []].flat());
+        assert.equal(staged.state.stages.get(stage.name)?.base, plain.root());
       }
       const decoded = decodeState(encodeState(staged.state));
       assert.deepEqual(decoded.ok && decoded.value.stages, staged.state.stages);

@@ -32,11 +32,6 @@ export interface Stage {
 /** Open stages by the name of their staging tree, the least recently continued first. */
 export type Stages = ReadonlyMap<string, Stage>;
 
-/** The roots, apart from those of the current trees, whose directory nodes execution may still read. */
-export function stagingRoots({ stages }: { readonly stages: Stages }): readonly Digest[] {
-  return [...stages.values()].flatMap(({ base }) => base ?? []);
-}
-
 export function stageValue([name, stage]: readonly [string, Stage]): Value {
   const { publisher, terms, opened, last, lastMs, base, floorMs, createsTree } = stage;
   return [
