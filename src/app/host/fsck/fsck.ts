@@ -3,11 +3,11 @@ import { join } from "node:path";
 import { CodedError, type PublicKey } from "../../../core/base/index.ts";
 import { loadKeyFile, lockIdentity } from "../../../io/files/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
-import { type BlobStoreOptions, openBlobStore, openStateStore } from "../../../io/storage/index.ts";
+import { type BlobStoreOptions, openBlobStore } from "../../../io/storage/index.ts";
 import type { FsckReport } from "../../shared/api/index.ts";
 import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { MirroredTrees } from "../retention/index.ts";
-import { migrateData, readDataFormat, readGroupEpoch } from "../store/index.ts";
+import { migrateData, readDataFormat, readGroupEpoch, type StorageBackend } from "../store/index.ts";
 import { checkData } from "./data-check.ts";
 import { repair } from "./repair.ts";
 import { requestCheck } from "./request-check.ts";
@@ -19,6 +19,7 @@ interface FsckOptions {
   readonly onFiles: (files: number) => void;
   /** Returns the options with which the host opens its blob store. */
   readonly blobOptions: (config: Config, home: Home, key: PublicKey) => Promise<BlobStoreOptions>;
+  readonly openState: StorageBackend["openState"];
 }
 
 /**
@@ -64,7 +65,7 @@ async function checkRunning(
 async function checkStopped(
   home: Home,
   { config, blobOptions }: { readonly config: Config; readonly blobOptions: BlobStoreOptions },
-  { repair: sources, onFiles }: FsckOptions,
+  { repair: sources, onFiles, openState }: FsckOptions,
 ): Promise<FsckReport> {
   if ((await readDataFormat(home.dataDirectory)) === 0)
     throw new StorageError(
@@ -75,7 +76,7 @@ async function checkStopped(
   const hasRun = names.includes("log");
   if (hasRun && !names.includes("state")) throw missingStateError(home);
   await migrateData(home.dataDirectory);
-  const state = await openStateStore(join(home.dataDirectory, "state"));
+  const state = await openState(join(home.dataDirectory, "state"));
   const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, blobOptions).catch(
     async (error: unknown) => {
       await state.close();
