@@ -4,7 +4,7 @@ import ts from "typescript";
 import type { Surface } from "./surface.ts";
 
 /** Calls whose last argument a command prints as JSON. */
-const printers = /^(sayJson|sayEvent|printJson|printJsonStream|printLongJson|printEvent)\(/;
+const printers = /^(sayJson|sayEvent|printJson|printJsonStream|printEvent)\(/;
 /** Calls whose last argument, or the value of that `Result`, a route sends as JSON. */
 const senders = /^reply\.send\(|^(answer|sendResult)\(reply$/;
 /** Nested objects are listed down to this depth. */

@@ -18,6 +18,16 @@ export function printLine(text: string): void {
   write(process.stdout, text);
 }
 
+/** Prints lines of a long result, and waits for a slow reader. */
+export async function printLines(lines: readonly string[]): Promise<void> {
+  if (lines.length > 0) printLine(lines.join("\n"));
+  await untilDrained();
+}
+
+async function untilDrained(): Promise<void> {
+  if (process.stdout.writableNeedDrain) await once(process.stdout, "drain");
+}
+
 /** Prints a line of progress, a warning or an error on standard error, with private keys redacted. */
 export function printStderr(text: string): void {
   write(process.stderr, redactSecrets(text));
@@ -39,28 +49,36 @@ export function printJson(value: unknown): void {
   process.stdout.write(`${printableJson(value, 2)}\n`);
 }
 
-/** Like {@link printJson}. A field that is an async iterable is printed as a list, without being held in memory. */
+type LongList = Iterable<unknown> | AsyncIterable<unknown>;
+
+function isLongList(value: unknown): value is LongList {
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
+  return Symbol.iterator in value || Symbol.asyncIterator in value;
+}
+
+/**
+ * Like {@link printJson}. A field that is an iterable, such as a `Spool` or an async generator, is printed as a list,
+ * without being held in memory.
+ */
 export async function printJsonStream(document: object): Promise<void> {
   let piece = "{";
   const print = async (text: string): Promise<void> => {
     piece += text;
     if (piece.length < pieceLength) return;
-    if (!process.stdout.write(piece)) await once(process.stdout, "drain");
+    process.stdout.write(piece);
     piece = "";
+    await untilDrained();
   };
   const fields = Object.entries(document).filter(([, value]) => value !== undefined);
   for (const [i, [key, value]] of fields.entries()) {
     await print(`${i === 0 ? "" : ","}\n  ${JSON.stringify(key)}: `);
-    if (Symbol.asyncIterator in Object(value)) await printItems(value, print);
+    if (isLongList(value)) await printItems(value, print);
     else await print(printableJson(value, 2).replaceAll("\n", "\n  "));
   }
   process.stdout.write(`${piece}\n}\n`);
 }
 
-async function printItems(
-  items: AsyncIterable<unknown>,
-  print: (text: string) => Promise<void>,
-): Promise<void> {
+async function printItems(items: LongList, print: (text: string) => Promise<void>): Promise<void> {
   let before = "[";
   for await (const item of items) {
     await print(`${before}\n${printableJson(item, 2)}`.replaceAll("\n", "\n    "));

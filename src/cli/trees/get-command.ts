@@ -6,8 +6,7 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { pc } from "../lib/colours.ts";
 import { openClient } from "../lib/context.ts";
-import { bytesText, printLine } from "../lib/output.ts";
-import { printLongJson } from "../lib/print-list.ts";
+import { bytesText, printJsonStream, printLine } from "../lib/output.ts";
 import { type CopyFlags, type CopyReport, downloadLeaf, updateDirectory } from "./local-copy.ts";
 import { maxDeleteOption } from "./publish-commands.ts";
 import { fetchRequestedHead, type ReadOptions, splitTarget, withReadOptions } from "./reading.ts";
@@ -62,7 +61,7 @@ async function get(
   try {
     if (options.output !== "json")
       return printReport(report, `${target} at height ${height} in ${join(into, name)}`, options);
-    await printLongJson({
+    await printJsonStream({
       height,
       directory: into,
       ...result,

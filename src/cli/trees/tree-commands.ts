@@ -23,8 +23,7 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { bytesText, printJson, printTable } from "../lib/output.ts";
-import { printLines, printLongJson } from "../lib/print-list.ts";
+import { bytesText, printJson, printJsonStream, printLines, printTable } from "../lib/output.ts";
 import { logCommands } from "../messages/log-commands.ts";
 import { getCommand } from "./get-command.ts";
 import {
@@ -213,7 +212,7 @@ async function printJsonChanges(
   const changes = new Spool<PathChange>();
   try {
     for await (const group of groups) for (const change of changesOf(group)) changes.push(change);
-    await printLongJson({ ...fields, changes });
+    await printJsonStream({ ...fields, changes });
   } finally {
     changes.close();
   }

@@ -15,8 +15,7 @@ import type { Difference } from "../../core/mirror/index.ts";
 import { readUserText } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, checkTree, loadTrust, openClient } from "../lib/context.ts";
-import { printJson, printLine, printStderr } from "../lib/output.ts";
-import { printLongJson } from "../lib/print-list.ts";
+import { printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";
 import {
   diffPath,
   fetchRequestedHead,
@@ -123,7 +122,7 @@ async function verifyDirectory(
     });
     const ok = mismatches.length === 0;
     const report = { ok, tree, height, files, differences: mismatches };
-    if (options.output === "json") await printLongJson(report);
+    if (options.output === "json") await printJsonStream(report);
     else if (ok)
       printLine(
         `${pc.green("verified")}: ${directory} equals ${tree} at height ${height}, ${files} files`,
