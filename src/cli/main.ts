@@ -20,8 +20,8 @@ import { exitCodes } from "./lib/exit-codes.ts";
 // Without a listener, Node opens its debugger on this signal, and any local user could read the keys through it.
 process.on("SIGUSR1", () => undefined);
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
-  // The reader of a pipe may close it early (head, less).
-  if (error.code === "EPIPE") process.exit(exitCodes.ok);
+  // The reader of a pipe may close it early (head, less). That does not hide a failure that is already known.
+  if (error.code === "EPIPE") process.exit(process.exitCode ?? exitCodes.ok);
   process.stderr.write(`smalti: cannot write the output: ${error.message}\n`);
   process.exit(exitCodes.error);
 });

@@ -15,7 +15,7 @@ import type { Difference } from "../../core/mirror/index.ts";
 import { readUserText } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, checkTree, loadTrust, openClient } from "../lib/context.ts";
-import { printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";
+import { exitCodeOf, printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";
 import {
   diffPath,
   fetchRequestedHead,
@@ -114,15 +114,21 @@ async function verifyDirectory(
   const { client } = await openClient(options);
   const head = await fetchRequestedHead(client, options);
   const { height } = head;
+  const isJson = options.output === "json";
   const mismatches = new Spool<PathChange>();
+  let count = 0;
   try {
     const files = await compare({ client, head }, { directory, target: tree }, (difference) => {
       const { path, before, after } = difference;
-      for (const mismatch of diffPath(path, before, after)) mismatches.push(mismatch);
+      // A short list needs no temporary file.
+      for (const mismatch of diffPath(path, before, after))
+        if (++count <= listedMax || isJson) mismatches.push(mismatch);
     });
-    const ok = mismatches.length === 0;
+    const ok = count === 0;
+    // The process ends at once if the reader of the report closes the pipe.
+    if (!ok) process.exitCode = exitCodeOf({ code: "TREE_DIFFERS" });
     const report = { ok, tree, height, files, differences: mismatches };
-    if (options.output === "json") await printJsonStream(report);
+    if (isJson) await printJsonStream(report);
     else if (ok)
       printLine(
         `${pc.green("verified")}: ${directory} equals ${tree} at height ${height}, ${files} files`,
@@ -131,7 +137,7 @@ async function verifyDirectory(
     printFirst(mismatches);
     throw new CodedError(
       "TREE_DIFFERS",
-      `${directory} differs from ${tree} at height ${height} in ${mismatches.length} paths`,
+      `${directory} differs from ${tree} at height ${height} in ${count} paths`,
     );
   } finally {
     mismatches.close();

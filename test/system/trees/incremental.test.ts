@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import {
   existsSync,
@@ -276,6 +276,17 @@ describe("commands whose cost follows the change", () => {
       assert.match(stdout, /nothing to publish/);
     },
   );
+
+  test("verify fails for a difference even if nobody reads its report", async () => {
+    write("piped", ["a"]);
+    await publish("piped");
+    write("piped", ["a"], "2");
+    const args = [main, "verify", at("piped"), "piped", "--output", "json"];
+    const env = { ...process.env, SMALTI_HOME: net.directory, SMALTI_STATE: at("piped-state") };
+    const child = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "ignore"] });
+    child.stdout.destroy();
+    assert.deepEqual(await once(child, "exit"), [3, null]);
+  });
 
   test("get writes no record into the copy", async () => {
     write("housed", ["a"]);
