@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import {
   mkdirSync,
   mkdtempSync,
+  promises,
   readdirSync,
   readFileSync,
   rmSync,
@@ -10,6 +11,7 @@ import {
   utimesSync,
   writeFileSync,
 } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -153,6 +155,33 @@ test("a damaged index, a lost version or a former cache only costs time", async 
   }
   copy.nodes.clear();
   assert.equal((await copy.get([...pool, ["new", "n"]])).checkedBytes, 1);
+});
+
+test("an index that has lost a line does not mix two directories", async (t) => {
+  const copy = openCopy(t);
+  const kept = [["b/f", "x"]] as const;
+  await copy.get([...Array.from({ length: 40 }, (_, i) => [`a/${i}`, "x"] as const), ...kept]);
+  const lines = readFileSync(copy.indexFile, "utf8").split("\n");
+  writeFileSync(copy.indexFile, lines.toSpliced(2, 1).join("\n"));
+  await copy.get(kept);
+  assert.deepEqual(await copy.differing(kept), []);
+});
+
+test("a file that another process replaces right after its download is not taken as current", async (t) => {
+  const copy = openCopy(t);
+  const { rename } = promises;
+  const mocked = t.mock.method(promises, "rename", async (from: string, to: string) => {
+    await rename(from, to);
+    if (to !== join(copy.directory, "f")) return;
+    copy.write("other", "!");
+    await rename(join(copy.directory, "other"), to);
+  });
+  syncBuiltinESMExports();
+  await copy.get([["f", "x"]]).finally(() => {
+    mocked.mock.restore();
+    syncBuiltinESMExports();
+  });
+  assert.equal((await copy.get([["f", "x"]])).bytes, 1);
 });
 
 test("a plan names the paths that would collide where case is ignored", async (t) => {

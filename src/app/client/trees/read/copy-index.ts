@@ -75,11 +75,14 @@ export class CopyIndex {
 function* readListings(fd: number): Generator<Listing, undefined> {
   const settledMs = fstatSync(fd).mtimeMs - settleMs;
   let items: Item[] = [];
-  let [start, end] = [0, 0];
+  let [start, end, lastPrefix] = [0, 0, ""];
   for (const line of readLines(fd)) {
     const json = line.subarray(sumLength);
     if (line.toString("latin1", 0, sumLength) !== sumOf(json)) return;
     const [prefix, root, count, rows] = JSON.parse(json.toString()) as Part;
+    // A whole line is lost.
+    if (items.length > 0 && prefix !== lastPrefix) return;
+    lastPrefix = prefix;
     for (const row of rows) items.push(itemOf(row, settledMs));
     end += line.length + 1;
     if (items.length < count) continue;

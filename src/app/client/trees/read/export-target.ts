@@ -197,10 +197,12 @@ export class Target {
   async #finish(path: string, temporary: string, file: File): Promise<void> {
     const fullPath = join(this.#root, path);
     const move = (): Promise<void> => rename(temporary, fullPath);
+    const written = this.#onFile && lstatIfAny(temporary);
     await move().catch(() => this.#clear(fullPath).then(move));
-    // Renaming changes the ctime.
-    const stat = this.#onFile && lstatIfAny(fullPath);
-    if (stat?.size === file.size) this.#onFile?.(path, stat);
+    // Renaming changes the ctime. Another process may have replaced or edited the file since then.
+    const stat = written && lstatIfAny(fullPath);
+    const isOwn = stat?.ino === written?.ino && stat?.mtimeMs === written?.mtimeMs;
+    if (isOwn && stat?.size === file.size) this.#onFile?.(path, stat);
   }
 }
 
