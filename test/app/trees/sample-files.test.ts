@@ -24,6 +24,13 @@ test("a search without a bound counts exactly, and draws each file once", async 
   assert.equal((await sampleFiles(client, undefined, { count: 1, width })).total, 0);
 });
 
+test("a staging tree is neither counted nor drawn", async () => {
+  const { client, rootOf } = treesInMemory();
+  const root = rootOf(["t/a~s/f", "t~s0123456/a~s/f"].map((path) => [path, "x"]));
+  const { files, total } = await sampleFiles(client, root, { count: 2, width: 4 });
+  assert.deepEqual([files.map(({ path }) => path), total], [["t/a~s/f"], 1]);
+});
+
 test("a bounded search reads few nodes, and favours no kind of directory", async () => {
   const { client, rootOf, resetCounts } = treesInMemory();
   const root = rootOf(files);

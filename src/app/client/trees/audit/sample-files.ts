@@ -3,7 +3,7 @@
 
 import { randomInt } from "node:crypto";
 import type { Digest } from "../../../../core/base/index.ts";
-import type { DirectoryNode, Leaf } from "../../../../core/mirror/index.ts";
+import { type DirectoryNode, isStagingTreeName, type Leaf } from "../../../../core/mirror/index.ts";
 import type { NodeClient } from "../read/walk-changes.ts";
 
 type File = Extract<Leaf, { kind: "file" }>;
@@ -34,9 +34,9 @@ const randomSteps = 2 ** 47;
 const random = (): number => (randomInt(randomSteps) + 1) / randomSteps;
 
 /**
- * Draws `count` files below `root`, or all if there are fewer. It reads at most `width` nodes of each level; with
- * `Infinity` the sample is uniform. Every file can be drawn. A server cannot steer the choice: the nodes are certified,
- * and a missing one is an error.
+ * Draws `count` files from the trees below `root`, or all if there are fewer. It leaves out staging trees, which are not
+ * published yet. It reads at most `width` nodes of each level; with `Infinity` the sample is uniform. Every file can be
+ * drawn. A server cannot steer the choice: the nodes are certified, and a missing one is an error.
  */
 export async function sampleFiles(
   client: NodeClient,
@@ -72,6 +72,7 @@ function expand(
     return node.children.flatMap((child) => (child ? [{ ...child, prefix, weight }] : []));
   const below: Subtree[] = [];
   for (const { name, entry } of node.entries) {
+    if (prefix === "" && isStagingTreeName(name)) continue;
     if (entry.kind === "file") reservoir.offer(prefix + name, entry, weight);
     if (entry.kind === "directory")
       below.push({ prefix: `${prefix}${name}/`, root: entry.root, count: entry.count, weight });
