@@ -1,7 +1,7 @@
 import { type Manifest, manifestId, spaceOf } from "./runs/run-format.ts";
 import { type RunLayout, RunTransaction } from "./runs/run-transaction.ts";
 import type { RunEntry } from "./runs/sorted-table.ts";
-import type { StateDatabase } from "./state-database.ts";
+import { pageIds, type StateDatabase } from "./state-database.ts";
 import { StoredEntries } from "./stored-entries.ts";
 
 /** Options of a state store. They affect only how it writes: any store reads what any other wrote. */
@@ -97,7 +97,7 @@ export function dissolveRuns(database: StateDatabase): void {
       start = page[dissolvedEntriesMax]?.[0];
     }
   lmdb.transactionSync(() => {
-    const ids = [...lmdb.getKeys({ start: manifestId, end: Number.MAX_SAFE_INTEGER })];
+    const ids = [...lmdb.getKeys({ ...pageIds })];
     for (const id of ids) database.put(id, undefined);
   });
 }

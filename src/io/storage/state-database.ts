@@ -21,6 +21,12 @@ export interface ReadOptions {
   readonly transaction?: Transaction;
 }
 
+/** The range of the keys of all pages. */
+export const pageIds: Readonly<Record<"start" | "end", number>> = {
+  start: manifestId,
+  end: Number.MAX_SAFE_INTEGER,
+};
+
 const checksumBytes = 4;
 
 /** CRC-32 of key and value. It protects against bit rot, not against forgery. */
@@ -70,7 +76,10 @@ export class StateDatabase {
   /** Returns the manifest of the runs; `undefined` if the store has only direct entries. */
   manifest(options?: ReadOptions): Manifest | undefined {
     const page = this.get(manifestId, options);
-    return page && (JSON.parse(page.toString()) as Manifest);
+    if (page !== undefined) return JSON.parse(page.toString()) as Manifest;
+    // Without this check, a lost manifest would hide every run, and the next commit would overwrite their pages.
+    const [orphan] = this.lmdb.getKeys({ ...pageIds, limit: 1, ...options });
+    return orphan === undefined ? undefined : this.#fail(manifestId);
   }
 
   pages(options?: ReadOptions): Pages {

@@ -179,6 +179,14 @@ describe("a state store with sorted runs", () => {
       assert.ok(stale.get(`b/${hex(49)}`));
     }));
 
+  test("reports a missing manifest as damage, not as an empty store", async () => {
+    await commit(0, 50, new Uint8Array(8));
+    await onDisk((database) => database.lmdb.transactionSync(() => database.put(0, undefined)));
+    const isDamage = { code: "STORAGE_STATE_CORRUPT" };
+    assert.throws(() => store.get(`b/${hex(0)}`), isDamage);
+    await assert.rejects(commit(50, 50, new Uint8Array(8)), isDamage);
+  });
+
   test("reports a missing page as damage, in a read and in a merge", async () => {
     await commit(0, 50, new Uint8Array(8));
     await onDisk((database) => database.lmdb.transactionSync(() => database.put(1, undefined)));
