@@ -283,8 +283,9 @@ export class LargeBlobs {
     // Another transfer of the same blob may have ended at the same moment.
     while (this.#completing.has(digest)) await this.#completing.get(digest)?.catch(() => undefined);
     const store = async (): Promise<void> => {
+      // The entry stays as it is, since it may name a pack.
+      if (index.isStored()) return discard();
       // A file that is not in the index is damaged or incomplete, so it is replaced.
-      if (index.isStored()) return discard().then(index.markStored);
       await this.files.directory.prepare(digest);
       // The two syncs run at once, and both end before a failure is reported.
       const checksums = writeChecksumFile(this.files.checksumPath(digest), sums);

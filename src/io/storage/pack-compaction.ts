@@ -57,6 +57,8 @@ export class PackCompaction {
     const sparse = (await this.#packs.sealed()).filter(
       ({ segment, bytes }) => bytes > 0 && (usage.get(segment)?.bytes ?? bytes) < bytes / 2,
     );
+    // A sealed segment may hold blobs whose callers still wait for a sync. They are in the index once this one ends.
+    if (sparse.length > 0) await this.#packs.sync();
     for (const group of inGroups(sparse, usage)) {
       const live = await this.#collect(group);
       for (const one of group) freed += await this.#compact(one, live.get(one.segment) ?? []);

@@ -357,6 +357,28 @@ describe("blob store", () => {
     assert.ok(Buffer.from(await store.read(digestOf(small))).equals(small));
   });
 
+  test("compaction keeps blobs that are in a sealed segment and not indexed yet", async () => {
+    await closeAll();
+    index = await openStateStore(join(directory, "state"));
+    store = await openBlobStore(join(directory, "blobs"), index, { segmentBytes: 10_000 });
+    const blobs = Array.from({ length: 40 }, (_, i) => Buffer.alloc(1000, `queued ${i} `));
+    // The first sync writes all blobs and seals their segment. The other calls still wait for their own syncs.
+    const puts = blobs.map(putSmall);
+    await puts[0];
+    await Promise.all([store.compact(), ...puts]);
+    for (const blob of blobs) assert.ok(Buffer.from(await store.read(digestOf(blob))).equals(blob));
+  });
+
+  test("a blob that is packed during its upload as a large one stays readable", async () => {
+    async function* overtaken(): AsyncGenerator<Uint8Array> {
+      await putSmall(small);
+      yield small;
+    }
+    const blob = { digest: digestOf(small), size: small.length, offset: 0 };
+    assert.equal(await store.putLarge(blob, overtaken()), true);
+    assert.ok(Buffer.from(await store.read(blob.digest)).equals(small));
+  });
+
   test("a read of many blobs omits the damaged ones", async () => {
     const blobs = Array.from({ length: 20 }, (_, i) => Buffer.alloc(20_000, `one ${i} `));
     await store.putSmall(blobs.map((bytes) => ({ digest: digestOf(bytes), bytes })));
