@@ -85,6 +85,8 @@ export const stateKeys = {
   retainedHeights: "meta/kept",
   /** The height from which on this host has all directories, if it may lack earlier ones. */
   directoriesFrom: "meta/directories-from",
+  /** Until when garbage collection waits for hosts that may have earlier directories; 0 once the wait is over. */
+  directoriesDeadline: "meta/directories-deadline",
   /**
    * The trees that this host stores completely, and those that it adopted because they had too few copies
    * (`app/host/retention`).

@@ -10,7 +10,7 @@ import {
   readPieceList,
   removeOrphanedPieces,
 } from "../../../src/app/host/store/index.ts";
-import { type Digest, defined, Prng } from "../../../src/core/base/index.ts";
+import { bigEndian, type Digest, defined, Prng } from "../../../src/core/base/index.ts";
 import { rootOf, type Signer } from "../../../src/core/crypto/index.ts";
 import {
   type Change,
@@ -193,16 +193,51 @@ test("a new host fetches the directories of past heights level by level, despite
       };
   }
   const heights = Array.from({ length: 30 }, (_, i) => 30 - i);
-  const fetchFrom = (...names: string[]): Promise<boolean> => {
+  const fetchFrom = (...names: string[]) => {
     const { state, archive } = joiner;
     const deps = { state, archive, request, sources: () => names, isStopped: () => false };
     return new PastDirectories(deps).fetch(heights);
   };
-  assert.equal(await fetchFrom("empty"), false);
+  assert.equal(await fetchFrom("liar"), "none-responded");
+  assert.equal(await fetchFrom("liar", "empty"), "some-responded");
+  requests.length = 0;
+  assert.equal(await fetchFrom("empty"), "all-responded");
   await joiner.collect();
-  assert.equal(await fetchFrom("liar", "honest"), true);
+  assert.equal(await fetchFrom("liar", "honest"), "complete");
   assert.deepEqual(requests, ["empty", "liar", "honest", "honest", "honest"]);
   assert.deepEqual(joiner.keysIn("n"), source.keysIn("n"));
+  const root = defined(source.archive.height(1)?.trees, "the height has files");
+  joiner.state.write([[stateKeys.node(root), Buffer.from("damaged")]]);
+  await assert.rejects(joiner.collect(), { code: "STORAGE_STATE_CORRUPT" });
+  assert.equal(await fetchFrom("honest"), "complete");
+});
+
+test("a restored host keeps its content while a host that may have its directories is down", async () => {
+  const [source, host] = [new Host(), new Host()];
+  for (const version of [1, 2, 3]) sendVersion([source], version);
+  await host.store(["package 1"]);
+  await host.restore(source, await source.snapshot());
+  const isRefusedIf = async (past: Host["past"]): Promise<void> => {
+    host.past = past;
+    await assert.rejects(host.collect(), { code: "INCOMPLETE" });
+    assert.ok(host.has("package 1"));
+  };
+  await isRefusedIf("some-responded");
+  host.state.write([[stateKeys.directoriesDeadline, bigEndian(1, 6)]]);
+  await isRefusedIf("none-responded");
+  host.past = "some-responded";
+  await host.collect();
+  assert.ok(!host.has("package 1"), "one host cannot delay it beyond the deadline");
+});
+
+test("the directories of the stored certified state stay, because a split continues from it", async () => {
+  const host = new Host("1");
+  sendVersion([host], 1);
+  host.state.write([[stateKeys.certifiedState, encodeState(host.replica.state)]]);
+  const files = host.filesAt(1);
+  for (const version of [2, 3]) sendVersion([host], version);
+  await host.collect();
+  assert.deepEqual(host.filesAt(1), files);
 });
 
 test("a state with too many pieces is an error", async () => {

@@ -3,6 +3,7 @@ import { SimBlobStore, SimStateStore } from "../../../sim/index.ts";
 import type { Config } from "../../../src/app/host/config/index.ts";
 import { ChangeLists } from "../../../src/app/host/content/index.ts";
 import { GarbageCollector, MirroredTrees } from "../../../src/app/host/retention/index.ts";
+import type { PastOutcome } from "../../../src/app/host/retention/past-directories.ts";
 import { Retainer } from "../../../src/app/host/retention/retainer.ts";
 import { Archive } from "../../../src/app/host/store/index.ts";
 import { createMetrics } from "../../../src/app/host/telemetry/index.ts";
@@ -53,6 +54,8 @@ export class RetainingHost {
     stages: new Map(),
   };
   recoveredUntil = 0;
+  /** The result of fetching past directories. */
+  past: PastOutcome = "complete";
   /** Directory nodes read through {@link archive}. */
   nodeReads = 0;
   readonly #options: HostOptions;
@@ -132,7 +135,11 @@ export class RetainingHost {
           return executed.height;
         },
       },
-      content: { height: Number.POSITIVE_INFINITY, retainer, fetchDirectories: async () => true },
+      content: {
+        height: Number.POSITIVE_INFINITY,
+        retainer,
+        fetchDirectories: async () => this.past,
+      },
       role: { state: executed },
       fetcher: {
         lists: new ChangeLists(blobs),

@@ -145,7 +145,7 @@ class DataCheck {
     if (item.kind === "directory") this.#counts.directories++;
     else if (item.kind === "damaged") {
       // No host may have had the directories of a height before the snapshot with which this one began.
-      if (height < this.#archive.directoriesFrom) return;
+      if (height < this.#archive.directoriesFrom && !this.#archive.nodes(item.root)) return;
       const detail = `missing or damaged at height ${height}`;
       this.#report({ kind: "directory", what: item.root, detail });
     } else if (!this.#recent.has(item))

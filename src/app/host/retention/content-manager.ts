@@ -18,7 +18,7 @@ import {
 import type { Archive, HostStore } from "../store/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { MirroredTrees } from "./mirrored-trees.ts";
-import { httpNodeRequest, PastDirectories } from "./past-directories.ts";
+import { httpNodeRequest, PastDirectories, type PastOutcome } from "./past-directories.ts";
 import { fetchContentOfHeights } from "./retained-content.ts";
 import { Retainer } from "./retainer.ts";
 import { heightsNewestFirst } from "./retention.ts";
@@ -138,13 +138,10 @@ export class ContentManager {
     this.#deps.metrics.dropped.inc({ code: "BLOB_LOST" });
   }
 
-  /**
-   * Fetches the missing directories of heights, which are in descending order, as far as other hosts have them. Returns
-   * whether this host now has all of them.
-   */
-  async fetchDirectories(heights: Iterable<number>, signal: AbortSignal): Promise<boolean> {
+  /** Fetches the missing directories of heights, which are in descending order, as far as other hosts have them. */
+  async fetchDirectories(heights: Iterable<number>, signal: AbortSignal): Promise<PastOutcome> {
     const { archive, fetcher, sources, store } = this.#deps;
-    if (archive.directoriesFrom === 0) return true;
+    if (archive.directoriesFrom === 0) return "complete";
     const isStopped = (): boolean => signal.aborted || fetcher.isStopped;
     const request = httpNodeRequest(signal);
     return new PastDirectories({ state: store.state, archive, sources, request, isStopped }).fetch(
@@ -160,8 +157,8 @@ export class ContentManager {
     const { archive, settings, store } = this.#deps;
     const [newest, from] = [this.height, this.retainer.firstRetained];
     const heights = heightsNewestFirst({ from, more: new Set() }, newest);
-    const hasAll =
-      (await this.fetchDirectories(heights, signal)) && newest >= archive.directoriesFrom;
+    const outcome = await this.fetchDirectories(heights, signal);
+    const hasAll = outcome === "complete" && newest >= archive.directoriesFrom;
     // From now on, a missing directory is damage.
     if (hasAll && settings.retain.heights === "all")
       store.state.write([[stateKeys.directoriesFrom, undefined]]);

@@ -1,5 +1,11 @@
 import { setImmediate } from "node:timers/promises";
-import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
+import {
+  bigEndian,
+  CodedError,
+  type Digest,
+  limits,
+  readBigEndian,
+} from "../../../core/base/index.ts";
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import { stateKeys } from "../../../core/mirror/index.ts";
 import type { CollectionReport } from "../../shared/api/index.ts";
@@ -18,6 +24,8 @@ import { UploadLeases } from "./upload-leases.ts";
 
 /** Blobs that are checked and removed in one iteration of the event loop. */
 const removeBatchSize = 1000;
+/** How long some sources of past directories can delay the first collection by not responding, milliseconds. */
+const directoriesWaitMs = 7 * 86_400_000;
 
 /** Content that publishers are uploading, and that no height references yet. */
 export interface BlobReservations {
@@ -134,7 +142,7 @@ export class GarbageCollector implements Service {
     if (!isDry) content.retainer.setRetained(retained);
     const { signal } = this.#stop;
     const pruner = prunerFor({ state: store.state, archive, retained }, this.#deps.role.state);
-    if (!isDry) await content.fetchDirectories(heightsNewestFirst(retained, newest), signal);
+    if (!isDry) await this.#fetchDirectories(heightsNewestFirst(retained, newest));
     // While a host fetches its past, it may store content whose directories are yet to come.
     const isFetchingPast = store.state.get(stateKeys.firstHeight) !== undefined;
     if (isFetchingPast && archive.directoriesFrom > 0)
@@ -175,6 +183,29 @@ export class GarbageCollector implements Service {
       "garbage collection finished",
     );
     return report;
+  }
+
+  /**
+   * Fetches the missing directories of retained heights. A host that restored a snapshot may store content that only
+   * those directories name, so this rejects while a host that may have them does not respond.
+   */
+  async #fetchDirectories(heights: Iterable<number>): Promise<void> {
+    const { content, store } = this.#deps;
+    const outcome = await content.fetchDirectories(heights, this.#stop.signal);
+    this.#stop.signal.throwIfAborted();
+    const stored = store.state.get(stateKeys.directoriesDeadline);
+    const nowMs = Date.now();
+    const deadlineMs = stored === undefined ? nowMs + directoriesWaitMs : readBigEndian(stored);
+    const mustWait =
+      outcome === "none-responded"
+        ? deadlineMs > 0
+        : outcome === "some-responded" && deadlineMs > nowMs;
+    store.state.write([[stateKeys.directoriesDeadline, bigEndian(mustWait ? deadlineMs : 0, 6)]]);
+    if (mustWait)
+      throw new CodedError(
+        "INCOMPLETE",
+        "this host lacks directories of retained heights, and a host that may have them does not respond; try again later",
+      );
   }
 
   /**

@@ -144,9 +144,10 @@ export class LiveSet {
     missing: MissingContent | undefined,
   ): Promise<void> {
     const { pruner, directoriesFrom, signal } = this.#options;
+    const isDropped = (root: Digest): boolean =>
+      height < directoriesFrom && this.#deps.archive.nodes(root) === undefined;
     const markHistory = (item: WalkItem): undefined => {
-      if (item.kind === "missing" && height >= directoriesFrom)
-        throw damagedDirectoryError(item.root);
+      if (item.kind === "missing" && !isDropped(item.root)) throw damagedDirectoryError(item.root);
       pruner?.mark(item);
     };
     await this.#files.walk(trees, (item) => {

@@ -17,6 +17,12 @@ export type NodeRequest = (
   roots: ReadonlySet<Digest>,
 ) => AsyncIterable<{ readonly bytes: Uint8Array }>;
 
+/**
+ * The result of a pass: this host has all directories (`complete`), or it lacks some, and all, some or none of the
+ * sources responded.
+ */
+export type PastOutcome = "complete" | "all-responded" | "some-responded" | "none-responded";
+
 interface PastDirectoriesDeps {
   readonly state: StateStore;
   readonly archive: Pick<Archive, "nodes" | "height" | "directoriesFrom">;
@@ -44,8 +50,16 @@ export class PastDirectories {
     this.#deps = deps;
   }
 
-  /** `heights` are in descending order. Returns whether this host now has all their directories. */
-  async fetch(heights: Iterable<number>): Promise<boolean> {
+  /** `heights` are in descending order. */
+  async fetch(heights: Iterable<number>): Promise<PastOutcome> {
+    if (await this.#fetchHeights(heights)) return "complete";
+    if (this.#deps.isStopped()) return "none-responded";
+    if (this.#failed.size === 0) return "all-responded";
+    const haveAllFailed = this.#deps.sources().every((source) => this.#failed.has(source));
+    return haveAllFailed ? "none-responded" : "some-responded";
+  }
+
+  async #fetchHeights(heights: Iterable<number>): Promise<boolean> {
     const { archive, isStopped } = this.#deps;
     const { directoriesFrom } = archive;
     const walker = new HeightWalker(archive.nodes, { isStopped });
@@ -77,11 +91,11 @@ export class PastDirectories {
 
   /** Fetches the nodes on `stack` and their missing descendants, depth first. Returns how many it stored. */
   async #fetchBelow(stack: Digest[]): Promise<number> {
-    const { archive, sources, isStopped } = this.#deps;
+    const { sources, isStopped } = this.#deps;
     let stored = 0;
     while (stack.length > 0 && !isStopped()) {
       const roots = stack.splice(-nodesPerRequest);
-      const wanted = new Set(roots.filter((root) => archive.nodes(root) === undefined));
+      const wanted = new Set(roots.filter((root) => !this.#isIntact(root)));
       const count = wanted.size;
       for (const source of sources())
         if (wanted.size > 0 && !this.#failed.has(source))
@@ -89,6 +103,11 @@ export class PastDirectories {
       stored += count - wanted.size;
     }
     return stored;
+  }
+
+  #isIntact(root: Digest): boolean {
+    const bytes = this.#deps.archive.nodes(root);
+    return bytes !== undefined && nodeDigest(bytes) === root;
   }
 
   /** Stores the nodes that a source sends, removes them from `wanted`, and pushes their missing children. */

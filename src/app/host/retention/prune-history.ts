@@ -26,7 +26,7 @@ type Entry = readonly [string, Uint8Array];
 /** Runs `remove` once the marks cover everything that was executed, with no other code in between. */
 type WhenCurrent = (remove: () => void) => Promise<void>;
 /** The fields of a replicated state that decide what must stay. */
-type PrunedState = Pick<MirrorState, "protocol" | "trees" | "stages" | "tsMs">;
+type PrunedState = Pick<MirrorState, "protocol" | "height" | "stages" | "tsMs">;
 
 interface PrunerDeps {
   readonly state: StateStore;
@@ -38,14 +38,17 @@ interface PrunerDeps {
 
 /**
  * Returns a pruner if this host has dropped heights, and snapshots omit history. Before protocol version 3, a host
- * needs every directory to build the snapshot on which the writers agree.
+ * needs every directory to build the snapshot on which the writers agree. Nor may it prune while the stored certified
+ * state is at a dropped height: that state can be older than the newest checkpoint.
  */
 export function prunerFor(
   deps: Omit<PrunerDeps, "states">,
   executed: PrunedState,
 ): HistoryPruner | undefined {
   const states = [executed, readMirrorState(deps.state, stateKeys.certifiedState) ?? executed];
-  const isAllowed = states.every((state) => hasRule("snapshotsWithoutHistory", state));
+  const isAllowed = states.every(
+    (state) => hasRule("snapshotsWithoutHistory", state) && state.height >= deps.retained.from,
+  );
   return isAllowed && deps.retained.from > 1 ? new HistoryPruner({ ...deps, states }) : undefined;
 }
 

@@ -300,6 +300,7 @@ export async function restoreSnapshot(
     throw brokenSnapshotError("it is not the state at the end of the previous epoch");
   const { height } = decoded.value;
   if (keepsHistory) await removeChangesAbove(state, height);
+  else state.write([[stateKeys.directoriesDeadline, undefined]]);
   if (isPartial) await restoreHistory({ state, snapshots: files }, snapshot);
   state.write([[stateKeys.directoriesFrom, isPartial ? bigEndian(height, 6) : undefined]]);
   return { ended: decoded.value, encoded, next: next.parent };
