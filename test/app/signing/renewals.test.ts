@@ -2,9 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ContentHashes } from "../../../src/app/host/signing/content-hashes.ts";
 import { Renewals } from "../../../src/app/host/signing/renewals.ts";
-import type { SignedChanges } from "../../../src/app/host/signing/signed-files.ts";
-import { type Digest, defined } from "../../../src/core/base/index.ts";
-import { sha256 } from "../../../src/core/crypto/index.ts";
+import {
+  type Publication,
+  ThresholdPublisher,
+} from "../../../src/app/host/signing/threshold-publisher.ts";
+import { type Digest, defined, Height } from "../../../src/core/base/index.ts";
+import { sha256, taggedDigest } from "../../../src/core/crypto/index.ts";
 import {
   type Change,
   DirectoryStore,
@@ -15,6 +18,8 @@ import {
   stateKeys,
   writeRule,
 } from "../../../src/core/mirror/index.ts";
+import { encodeOutcome } from "../../../src/core/mirror/records.ts";
+import type { StateStore } from "../../../src/io/ports/index.ts";
 import { ThresholdWorld, timeUp } from "../../support/mirror/threshold-world.ts";
 import { until } from "../../support/until.ts";
 
@@ -24,6 +29,8 @@ class Before {
   readonly #contents = new Map<Digest, Uint8Array>();
   /** Paths of which the log complains. */
   readonly complaints: string[] = [];
+  /** The nonces of the writers' updates. */
+  readonly nonces: string[] = [];
   /** What happens while the writers sign. */
   meanwhile: () => void = () => undefined;
 
@@ -77,7 +84,8 @@ class Before {
       },
     };
     const publisher = {
-      publish: async ({ signed }: { readonly signed: SignedChanges }) => {
+      publish: async ({ signed, nonce }: Publication) => {
+        this.nonces.push(nonce);
         for (const { digest, bytes } of signed.blobs) this.#contents.set(digest, bytes);
         // The writers would publish it without waiting for themselves.
         world.publish(world.update("files", signed.changes));
@@ -91,6 +99,10 @@ class Before {
       yield await read(digest);
     };
     const directories = (): DirectoryStore => this.#directories;
+    const range: StateStore["range"] = ({ start, end, reverse }) =>
+      [...world.data]
+        .filter(([key]) => key >= start && key < end)
+        .sort(([a], [b]) => (a < b === (reverse === true) ? 1 : -1));
     const of = {
       role: {
         get state() {
@@ -102,7 +114,7 @@ class Before {
           return directories();
         },
       },
-      store: { state: { get: (key: string) => world.data.get(key) }, blobs: { read } },
+      store: { state: { get: (key: string) => world.data.get(key), range }, blobs: { read } },
       log: { warn: ({ path = "" }: { readonly path?: string }) => this.complaints.push(path) },
     };
     new Renewals(
@@ -203,4 +215,43 @@ test("without --days, a Release file gets its other signature again", async () =
   assert.ok(!("Release.gpg" in before.files));
   await signed(before, [rule], () => "Release.gpg" in before.files);
   assert.doesNotMatch(before.files["InRelease"] ?? "", /Valid-Until/);
+});
+
+test("the nonce of a renewal ignores when a signature was removed, which a writer may have dropped", async () => {
+  const before = new Before();
+  before.publish(before.change("a", "a"));
+  const rule = { ...all, form: "ssh" } as const;
+  const isSigned = (): boolean => "a.sshsig" in before.files;
+  await signed(before, [rule], isSigned);
+  await signed(before, [{ ...rule, path: ["other"] }], () => true);
+  before.publish({ path: "a.sshsig", leaf: undefined, expect: "anything" });
+  assert.ok(!isSigned());
+  await signed(before, [rule], isSigned);
+  assert.deepEqual(before.nonces, Array(2).fill(before.nonces[0]));
+});
+
+test("a renewal that repeats a published one gets another nonce", async () => {
+  const { state, network, publisher: key } = new ThresholdWorld(1);
+  const outcomes = new Map<string, Uint8Array>();
+  const record = { height: Height(1), leaf: 0, conflicts: [], wire: new Uint8Array(0) };
+  const sign = async ({ payload }: { readonly payload: { readonly body: Uint8Array } }) => {
+    const id = taggedDigest("update", payload.body);
+    outcomes.set(stateKeys.update(id), encodeOutcome({ ...record, outcome: "published" }));
+  };
+  const store = { state: outcomes, blobs: { putSmall: async () => undefined } };
+  const publisher = new ThresholdPublisher(
+    { network, store, fetcher: { lists: { add: () => undefined } } } as never,
+    { keys: new Map([[key.publicKey, { name: "archive" }]]), sign } as never,
+  );
+  const publication = {
+    tree: "files",
+    baseHeight: state.height,
+    nonce: "0".repeat(32),
+    skipsFinished: true,
+    signed: { changes: [{ path: "a", leaf: undefined, expect: "anything" }], blobs: [] },
+    publisherKey: key.publicKey,
+  } as unknown as Publication;
+  await publisher.publish(publication);
+  await publisher.publish(publication);
+  assert.equal(outcomes.size, 2);
 });

@@ -1,4 +1,4 @@
-import { fromHex, type PublicKey, type Steps } from "../../../core/base/index.ts";
+import { fromHex, hasRule, type PublicKey, type Steps } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import {
   type Change,
@@ -346,15 +346,18 @@ export class Renewals {
     const [publisherKey] = due.map((file): PublicKey => file.keyRule.key);
     if (changes.length === 0 || publisherKey === undefined) return;
     // The same signatures may have been published and removed before, so the nonce includes the time of the last
-    // change.
-    const names = changes.map(({ path, leaf }) =>
-      [path, liveTree.changedMs(path), leaf && fingerprint(leaf)].join(" "),
-    );
+    // change. Where writers may have dropped that time for an absent file, the nonce skips finished updates instead.
+    const skipsFinished = hasRule("snapshotsWithoutHistory", this.#deps.role.state);
+    const names = changes.map(({ path, leaf, expect }) => {
+      const changedMs = skipsFinished && expect === "absent" ? 0 : liveTree.changedMs(path);
+      return [path, changedMs, leaf && fingerprint(leaf)].join(" ");
+    });
     const nonce = sha256(Buffer.from([tree, ...names].join("\n"))).slice(0, 32);
     const publication = {
       tree,
       baseHeight: 0,
       nonce,
+      skipsFinished,
       signed: { ...signed, changes },
       publisherKey,
       isCancelled,

@@ -5,6 +5,7 @@ import {
   decodeOutcome,
   EncodedChanges,
   encodingChanges,
+  type OutcomeCode,
   type StageLink,
   stateKeys,
   type UpdateSource,
@@ -26,6 +27,8 @@ export interface Publication {
   /** The stage of a large update that it switches to. */
   readonly stage?: StageLink | undefined;
   readonly nonce: string;
+  /** Whether to derive another nonce if an update with this one has any outcome. */
+  readonly skipsFinished?: boolean;
   readonly source?: UpdateSource;
   readonly signed: SignedChanges;
   readonly publisherKey: PublicKey;
@@ -86,7 +89,9 @@ export class ThresholdPublisher {
           changes: { digest, bytes: bytes.length },
           ...(source === undefined ? {} : { source }),
         });
-      const body = bodyWith(source === undefined ? nonce : this.#unusedNonce(nonce, bodyWith));
+      const isUsed = (outcome: OutcomeCode): boolean =>
+        publication.skipsFinished === true || (source !== undefined && outcome === "conflict");
+      const body = bodyWith(this.#unusedNonce(nonce, bodyWith, isUsed));
       const { name } = defined(this.#signing.keys.get(publisherKey), "a key that signs");
       await this.#signing.sign({ key: name, payload: { kind: "update", body } }, isCancelled);
     } finally {
@@ -95,15 +100,20 @@ export class ThresholdPublisher {
   }
 
   /**
-   * Returns the first nonce in a hash chain whose update has not had a conflict. Such an update cannot be resubmitted,
-   * although the same changes may apply later. All writers see the same outcomes, so they choose the same nonce.
+   * Returns the first nonce in a hash chain whose update has no outcome that `isUsed` accepts. A finished update cannot
+   * be resubmitted, although the same changes may apply later. All writers see the same outcomes, so they choose the
+   * same nonce.
    */
-  #unusedNonce(first: string, bodyWith: (nonce: string) => Uint8Array): string {
+  #unusedNonce(
+    first: string,
+    bodyWith: (nonce: string) => Uint8Array,
+    isUsed: (outcome: OutcomeCode) => boolean,
+  ): string {
     for (let nonce = first; ; nonce = sha256(utf8(nonce)).slice(0, first.length)) {
       const id = taggedDigest("update", bodyWith(nonce));
       const stored = this.#deps.store.state.get(stateKeys.update(id));
       const record = stored && decodeOutcome(stored);
-      if (record?.ok !== true || record.value.outcome !== "conflict") return nonce;
+      if (record?.ok !== true || !isUsed(record.value.outcome)) return nonce;
     }
   }
 
