@@ -132,7 +132,7 @@ export async function requireState({ client, head }: Remote): Promise<void> {
 }
 
 /** Whether more servers than can be faulty report that nothing is published yet, and none reports otherwise. */
-async function isNewNetwork(servers: readonly string[]): Promise<boolean> {
+export async function isNewNetwork(servers: readonly string[]): Promise<boolean> {
   const statuses = await requestQuorum(servers, (server, signal) =>
     call(server, statusEndpoint, {}, { signal }),
   );

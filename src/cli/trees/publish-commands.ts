@@ -41,6 +41,7 @@ import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
 import { withTemporaryDirectory } from "../lib/temporary.ts";
 import { futureTime } from "../lib/time-flag.ts";
+import { isNewNetwork } from "./listed-changes.ts";
 import { findLocalChanges, type LocalFlags } from "./local-changes.ts";
 import { collectPlan, planStream, type StreamedPlan } from "./publish-plan.ts";
 import {
@@ -111,12 +112,20 @@ export function maxDeleteOption(): Option {
 
 /**
  * Returns the newest state, or `undefined` if no server has a valid one. Rejects on a stale or contradictory state, so
- * that nothing is published on top of it.
+ * that nothing is published on top of it. An update that deletes needs a state unless the network is new: the tree
+ * would look empty, and the deletions would count as done.
  */
-function fetchBaseHead(client: MirrorClient, prefetch?: string): Promise<VerifiedHead | undefined> {
-  const pendingHead = client.newestHead({ prefetch }).catch((error: unknown) => {
-    if (error instanceof NoHonestServerError) return undefined;
-    throw error;
+function fetchBaseHead(
+  client: MirrorClient,
+  prefetch: string,
+  options: PublishFlags,
+): Promise<VerifiedHead | undefined> {
+  const isDeleting = options.delete === true && options.dryRun !== true;
+  const pendingHead = client.newestHead({ prefetch }).catch(async (error: unknown) => {
+    if (!(error instanceof NoHonestServerError)) throw error;
+    if (!isDeleting || (await isNewNetwork(client.servers))) return undefined;
+    // The first update may have arrived since the first request.
+    return client.newestHead({ prefetch });
   });
   // The caller awaits it only after reading the directory. Until then, a rejection must count as handled.
   pendingHead.catch(() => undefined);
@@ -156,7 +165,7 @@ export async function publish(
       `${tree} is the name of a staging tree, which is temporary; publish to ${releasedTreeName(tree)}`,
     );
   const { trust, client } = await openClient(options);
-  const pendingHead = fetchBaseHead(client, tree);
+  const pendingHead = fetchBaseHead(client, tree, options);
   const rankedWriters = rankWriters(selectServers(options, trust));
   const changes = await findLocalChanges(
     directory,

@@ -181,7 +181,7 @@ describe("commands whose cost follows the change", () => {
     assert.match((await publishListed("based", at("based/a"))).stderr, /includes the directory/);
   });
 
-  test("a listed deletion is not skipped when only the newest state is unavailable", async (t) => {
+  test("a deletion is not skipped when only the newest state is unavailable", async (t) => {
     write("headless", ["gone"]);
     await publish("headless");
     rmSync(at("headless/gone"));
@@ -198,6 +198,8 @@ describe("commands whose cost follows the change", () => {
       gate,
     );
     assert.equal(code, 5, stderr);
+    const walked = await net.run("publish", at("headless"), "headless", "--delete", "--from", gate);
+    assert.equal(walked.code, 5, walked.stdout + walked.stderr);
     const endless = await net.run(
       "publish",
       at("headless"),
