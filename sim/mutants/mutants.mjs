@@ -773,8 +773,8 @@ export const mutants = [
   },
   {
     file: "cli/trees/import-journal.js",
-    find: "await rm(file);",
-    put: "",
+    find: "await writeFile(journal.#file, journal.#mark, { flush: true });",
+    put: "journal.#mark = await journal.#read();",
     says: "an import misses what an interrupted run fetched",
     test: "cli/import-run",
   },

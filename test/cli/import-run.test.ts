@@ -23,6 +23,8 @@ import { needTools } from "../support/tools.ts";
 type RunOptions = Partial<Pick<ImportRun, "isDryRun" | "isKeeping">> & {
   /** The step after which the import is interrupted. */
   readonly failsAfter?: "fetch" | "compare";
+  /** Runs once between the fetch and the comparison. */
+  readonly meanwhile?: () => Promise<unknown>;
   /** A server that provides no state, in place of the tree in memory. */
   readonly brokenServer?: string;
 };
@@ -64,12 +66,15 @@ class Mirror {
   async import(source: Source, options: RunOptions = {}) {
     const { isDryRun = false, isKeeping = false, failsAfter } = options;
     const result = { fetched: [] as string[], compared: 0 };
+    let { meanwhile } = options;
     const onFile = (path: string): void => void result.fetched.push(path);
     await fetchAndPublish({
       ...{ source, staging: this.staging, isDryRun, isKeeping, isStrict: true },
       fetch: async (progress, published) => {
         const directory = await source.fetch(this.staging, { ...progress, onFile }, published);
         assert.notEqual(failsAfter, "fetch", "interrupted");
+        await meanwhile?.();
+        meanwhile = undefined;
         return directory;
       },
       publish: async (directory, importer) => {
@@ -161,6 +166,14 @@ test("http: a version that an interrupted run fetched is not published after the
   await mirror.assertInSync();
   fs.writeFileSync(join(mirror.staging, "published.jsonl"), '["a",{"leaf":1}]\n["a');
   assert.deepEqual((await mirror.import(source)).fetched, ["a"]);
+});
+
+test("http: files that a concurrent import has published and deleted stay in the tree", async (t) => {
+  const mirror = new Mirror(t);
+  mirror.put("d/a", "one");
+  const source = await openSource({ kind: "http", url: (await mirror.serve(t)).url });
+  await mirror.import(source, { meanwhile: () => mirror.import(source) });
+  await mirror.assertInSync();
 });
 
 test("apt: indices stay, and a package is known by the hash in its index", async (t) => {
@@ -259,7 +272,7 @@ test("rsync: only the reported paths are compared, unless the tree is not what t
   assert.equal(await compared(), 0);
 
   for (const failsAfter of ["fetch", "compare"] as const) {
-    mirror.put("mode", failsAfter);
+    mirror.put("same/0", failsAfter);
     await assert.rejects(compared({ failsAfter }), /interrupted/);
     assert.equal(await compared(), 25, failsAfter);
   }
@@ -273,6 +286,25 @@ test("rsync: only the reported paths are compared, unless the tree is not what t
     [24, 0],
   );
   assert.equal(await compared(), 24);
+  await mirror.assertInSync();
+});
+
+test("rsync: no change is lost if the staging directory was deleted, or changed by a concurrent import", async (t) => {
+  const mirror = new Mirror(t);
+  for (const path of ["d/a", "d/gone"]) mirror.put(path, path);
+  const source = await rsyncSource(t, mirror);
+  await mirror.import(source);
+  fs.rmSync(mirror.staging, { recursive: true });
+  mirror.remove("d/gone");
+  await mirror.import(source);
+  await mirror.assertInSync();
+
+  const meanwhile = (): Promise<void> => {
+    mirror.put("d/a", "changed");
+    return assert.rejects(mirror.import(source, { failsAfter: "compare" }), /interrupted/);
+  };
+  await mirror.import(source, { meanwhile });
+  await mirror.import(source);
   await mirror.assertInSync();
 });
 

@@ -2,10 +2,12 @@
 //
 // That is right only if the staging directory equalled the tree before the source changed it. So each comparison leaves
 // a note that describes the tree after its publication, and the next import checks the tree against that note. The note
-// is deleted before the source runs. After an interruption, a failed publication or an update by someone else, there is
-// no matching note, and the import walks the directory.
+// is replaced by a mark of the run before the source starts. After an interruption, a failed publication or an update by
+// someone else, there is no matching note, and the import walks the directory. So does a run that has lost its mark to
+// a concurrent one.
 
-import { readFile, rm, writeFile } from "node:fs/promises";
+import { randomUUID } from "node:crypto";
+import { mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import * as v from "valibot";
 import {
@@ -17,7 +19,6 @@ import {
 import { type Digest, isDigest } from "../../core/base/index.ts";
 import { sha256Text } from "../../core/crypto/index.ts";
 import { type Difference, fingerprint, parsePath } from "../../core/mirror/index.ts";
-import { syncDirectory } from "../../io/files/index.ts";
 import type { Comparison, ImportHooks } from "./import-hooks.ts";
 
 /** The options that decide what a publication leaves out. */
@@ -30,6 +31,8 @@ const digest = v.custom<Digest>(isDigest);
 const noteSchema = v.object({
   isKeeping: v.boolean(),
   isStrict: v.boolean(),
+  /** Tells the staging directory from one that was deleted or emptied, of which the source reports no removals. */
+  directory: v.string(),
   localRoot: v.optional(digest),
   /** The tree before the publication, and the number and sum of the changes to it. */
   treeRoot: v.optional(digest),
@@ -40,28 +43,33 @@ type Note = v.InferOutput<typeof noteSchema>;
 
 /** The paths that one run of a source changes in a staging directory. */
 export class ImportJournal implements ImportHooks {
+  readonly #staging: string;
   readonly #file: string;
+  readonly #mark = randomUUID();
   readonly #mode: Mode;
   /** `undefined` if the paths do not suffice. */
   #note: Note | undefined;
   readonly #paths = new PathSet();
 
-  private constructor(file: string, mode: Mode, note: Note | undefined) {
-    this.#file = file;
+  private constructor(staging: string, mode: Mode) {
+    this.#staging = staging;
+    this.#file = `${staging}.compared`;
     this.#mode = mode;
-    this.#note = note;
   }
 
   /** Call it before the source changes the directory. The caller closes the journal. */
   static async begin(staging: string, mode: Mode): Promise<ImportJournal> {
-    const file = `${staging}.compared`;
-    const text = await readFile(file, "utf8").catch(() => undefined);
-    if (text === undefined) return new ImportJournal(file, mode, undefined);
-    await rm(file);
-    await syncDirectory(dirname(file));
-    const note = parseNote(text);
+    const journal = new ImportJournal(staging, mode);
+    const note = parseNote(await journal.#read());
+    await mkdir(dirname(staging), { recursive: true });
+    await writeFile(journal.#file, journal.#mark, { flush: true });
     const isSameMode = note?.isKeeping === mode.isKeeping && note.isStrict === mode.isStrict;
-    return new ImportJournal(file, mode, isSameMode ? note : undefined);
+    if (isSameMode && note.directory === (await identityOf(staging))) journal.#note = note;
+    return journal;
+  }
+
+  #read(): Promise<string> {
+    return readFile(this.#file, "utf8").catch(() => "");
   }
 
   /** Records a path that may have changed; `undefined` if the source cannot name it. */
@@ -72,7 +80,7 @@ export class ImportJournal implements ImportHooks {
   }
 
   async changedPaths(client: MirrorClient, treeRoot: Digest): Promise<PathSet | undefined> {
-    if (this.#note === undefined) return undefined;
+    if (this.#note === undefined || (await this.#read()) !== this.#mark) return undefined;
     const isAsNoted = await matches(this.#note, client, treeRoot).catch((error: unknown) => {
       // The servers no longer have the earlier tree.
       if (!(error instanceof NoHonestServerError)) throw error;
@@ -86,17 +94,24 @@ export class ImportJournal implements ImportHooks {
       if (difference.after !== undefined || !this.#mode.isKeeping) changes.add(difference);
     const note: Note = {
       ...this.#mode,
+      directory: await identityOf(this.#staging),
       localRoot,
       treeRoot,
       count: changes.count,
       sum: changes.text,
     };
-    await writeFile(this.#file, JSON.stringify(note));
+    if ((await this.#read()) === this.#mark) await writeFile(this.#file, JSON.stringify(note));
+    else await rm(this.#file, { force: true });
   }
 
   close(): void {
     this.#paths.close();
   }
+}
+
+async function identityOf(directory: string): Promise<string> {
+  const stats = await stat(directory).catch(() => undefined);
+  return `${stats?.ino} ${stats?.ctimeMs}`;
 }
 
 function parseNote(text: string): Note | undefined {

@@ -22,7 +22,7 @@ export interface ImportRun {
   readonly publish: (directory: string, hooks: ImportHooks) => Promise<void>;
 }
 
-/** The tree lacks files whose content the staging directory no longer has. */
+/** The update needs files whose content the staging directory no longer has. */
 class ContentGoneError extends CodedError {}
 
 /** Fetches and publishes a source once. */
@@ -33,7 +33,9 @@ export async function fetchAndPublish(run: ImportRun): Promise<void> {
     await publishStaged(run, published);
   } catch (error) {
     if (!(error instanceof ContentGoneError)) throw error;
-    printStderr("note: the tree lacks files that were imported before; fetching them again");
+    printStderr(
+      "note: the update needs files that are no longer in the cache; fetching them again",
+    );
     await publishStaged(run, published);
   }
 }
@@ -69,13 +71,19 @@ async function publish(run: ImportRun, directory: string, hooks: ImportHooks): P
   }
 }
 
-/** Forgets the files that would have to be uploaded although their content is gone, and throws if there are any. */
+/**
+ * Forgets the files that would have to be uploaded although their content is gone, and throws if there are any. Also
+ * throws if a file of the source would leave the tree because a concurrent import has deleted the staged copy.
+ */
 function requireContent({ differences }: Comparison, published: PublishedFiles): void {
   const known = published.files.size;
-  for (const { path, after } of differences) if (after !== undefined) published.forget(path);
-  if (published.files.size < known)
+  let hasVanished = false;
+  for (const { path, after, isReplaced } of differences)
+    if (after !== undefined) published.forget(path);
+    else hasVanished ||= !isReplaced && published.isUnseen(path);
+  if (hasVanished || published.files.size < known)
     throw new ContentGoneError(
       "CONFLICT",
-      "another publisher changed the tree during the import; run the command again",
+      "another publisher or import changed the tree or the cache during the import; run the command again",
     );
 }

@@ -103,6 +103,11 @@ export class PublishedFiles {
     for (const [path, evidence] of files) this.#disposable.set(path, evidence);
   }
 
+  /** Whether the last fetch left a file at this path that {@link noteLeaf} was not called for. */
+  isUnseen(path: string): boolean {
+    return this.#disposable.has(path) && this.#disposable.get(path)?.leaf === undefined;
+  }
+
   /** Records the leaf with which a staged file is published. */
   noteLeaf(path: string, leaf: Leaf): void {
     const evidence = this.#disposable.get(path);
