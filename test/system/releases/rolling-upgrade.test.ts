@@ -215,6 +215,8 @@ describe("hosts of earlier releases that a forced upgrade leaves behind", () => 
   test("cannot be downgraded any more, and lose nothing by the attempt", async () => {
     const host = net.host("w3");
     await host.end();
+    const refused = await net.run("downgrade", "--home", host.host.home);
+    assert.match(refused.stderr, /runs protocol version \d+, which release 0.2.0 lacks/);
     const { code } = await smalti(["start", "--home", host.host.home], {
       program: release("e2358df").main,
       killAfterMs: 60_000,

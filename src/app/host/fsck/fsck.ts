@@ -7,7 +7,12 @@ import { type BlobStoreOptions, openBlobStore } from "../../../io/storage/index.
 import type { FsckReport } from "../../shared/api/index.ts";
 import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { MirroredTrees } from "../retention/index.ts";
-import { migrateData, readDataFormat, readGroupEpoch, type StorageBackend } from "../store/index.ts";
+import {
+  migrateData,
+  readDataFormat,
+  readGroupEpoch,
+  type StorageBackend,
+} from "../store/index.ts";
 import { checkData } from "./data-check.ts";
 import { repair } from "./repair.ts";
 import { requestCheck } from "./request-check.ts";

@@ -1,10 +1,4 @@
-import {
-  bigEndian,
-  type Digest,
-  fromHex,
-  readBigEndian,
-  toHex,
-} from "../../../core/base/index.ts";
+import { bigEndian, type Digest, fromHex, readBigEndian, toHex } from "../../../core/base/index.ts";
 import type { SignedUpdate } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { Archive } from "../store/index.ts";

@@ -1,11 +1,13 @@
 import { lstat, mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { protocolVersions } from "../../../core/base/index.ts";
 import { decode } from "../../../core/codec/index.ts";
 import { stateKeys } from "../../../core/mirror/index.ts";
 import { replaceFile } from "../../../io/files/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { flattenBlobStore, openStateStore } from "../../../io/storage/index.ts";
 import { toStorageError } from "./open-store.ts";
+import { readMirrorState } from "./stored-state.ts";
 
 /**
  * Format version of the data directories that this program writes. `docs/reference/formats.md` says what each version
@@ -76,6 +78,12 @@ export async function downgradeData(directory: string): Promise<number> {
     if (version === 0 || version === previousFormat) return version;
     const state = await openStateStore(join(directory, "state"));
     try {
+      const { protocol = protocolVersions.oldest } = readMirrorState(state) ?? {};
+      if (protocol > protocolVersions.oldest)
+        throw new StorageError(
+          "STORAGE_NEWER_FORMAT",
+          `the network runs protocol version ${protocol}, which release 0.2.0 lacks; ${directory} is unchanged: keep this release`,
+        );
       await flattenBlobStore(join(directory, "blobs"), state);
       await state.dissolveRuns();
     } finally {
