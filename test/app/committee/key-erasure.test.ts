@@ -3,10 +3,15 @@ import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { eraseUnneededKeys, loadSavedShares } from "../../../src/app/host/committee/index.ts";
+import { setImmediate } from "node:timers/promises";
+import {
+  EpochEnd,
+  eraseUnneededKeys,
+  loadSavedShares,
+} from "../../../src/app/host/committee/index.ts";
 import { saveShare } from "../../../src/app/host/committee/saved-shares.ts";
 import { defined } from "../../../src/core/base/index.ts";
-import { sha256Text } from "../../../src/core/crypto/index.ts";
+import { sha256Text, writeNote } from "../../../src/core/crypto/index.ts";
 import { ThresholdWorld, timeUp, Writer } from "../../support/mirror/threshold-world.ts";
 
 const yearMs = 365 * 86_400_000;
@@ -86,4 +91,26 @@ test("a host that executes its history again keeps the shares of later epochs an
   await writeFile(join(keysDirectory, `${sha256Text("")}.share.7.tmp`), "left by a crash");
   assert.deepEqual((await erase()).shares.toSorted(), [2n, 3n]);
   assert.ok(!(await readdir(keysDirectory)).some((name) => name.endsWith(".tmp")));
+});
+
+test("an erasure that keeps failing is tried at every poll, and logged once", async (t) => {
+  const { world, keysDirectory } = await afterEpoch(t);
+  const { network, state } = world;
+  const note = writeNote(
+    { origin: "o", epoch: network.epoch, size: 1, root: new Uint8Array(32) },
+    [],
+    [],
+  );
+  const flushed = t.mock.fn(() => Promise.reject(new Error("the disk is broken")));
+  const error = t.mock.fn();
+  const epochEnd = new EpochEnd({
+    network,
+    keysDirectory,
+    writer: { state },
+    heads: { newest: { note: `${note}— w ${"A".repeat(102)}==\n` }, isOver: () => false },
+    store: { state: { get: (key: string) => world.get(key), flushed } },
+    log: { error },
+  } as never);
+  for (let i = 0; i < 3; i++, await setImmediate()) epochEnd.poll();
+  assert.deepEqual([flushed.mock.callCount(), error.mock.callCount()], [3, 1]);
 });

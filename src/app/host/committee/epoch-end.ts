@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { limits } from "../../../core/base/index.ts";
+import { Backoff, limits } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
@@ -32,6 +32,8 @@ const timeUpEveryMs = 2000;
 const [claimEveryMs, claimsMax] = [10_000, 64];
 /** Interval at which a writer without a quorum polls the other writers for a later epoch, milliseconds. */
 const pollEveryMs = 3000;
+/** A failed erasure is tried again at every poll, and logged again after these times, milliseconds. */
+const erasureLogMs = { firstMs: 60_000, maxMs: 3_600_000 };
 
 interface EpochEndDeps {
   readonly network: Network;
@@ -60,6 +62,7 @@ export class EpochEnd implements Service {
   /** Order time of the decision to end the epoch for which fresh keys were announced, milliseconds. */
   #announcedMs: number | undefined;
   #isErasing = false;
+  readonly #erasureLog = { dueMs: 0, backoff: new Backoff(erasureLogMs) };
   /**
    * Servers from which hops (epoch-change proofs) are being fetched: one request at a time for each, however often a
    * peer connects. Bound: the other writers, each while its request runs.
@@ -109,7 +112,15 @@ export class EpochEnd implements Service {
   #eraseIfDue(): void {
     if (this.#isErasing || !hasCertified(this.#deps.network, this.#deps.heads)) return;
     this.#isErasing = true;
-    void this.#logFailure("erase the keys of the last epoch", () => this.#erase());
+    void this.#erase().catch((error: unknown) => this.#onErasureFailed(error));
+  }
+
+  #onErasureFailed(error: unknown): void {
+    this.#isErasing = false;
+    const nowMs = performance.now();
+    if (this.#stop.signal.aborted || nowMs < this.#erasureLog.dueMs) return;
+    this.#erasureLog.dueMs = nowMs + this.#erasureLog.backoff.next();
+    this.#deps.log.error({ reason: String(error) }, "cannot erase the keys of the last epoch");
   }
 
   #advance(): void {
@@ -171,12 +182,7 @@ export class EpochEnd implements Service {
   async #erase(): Promise<void> {
     const { network, nodeKey, log } = this.#deps;
     const { epoch } = network;
-    const erasing = eraseUnneededKeys({ ...this.#deps, role: this.#writer });
-    const { erased, isKeeping } = await erasing.catch((error: unknown) => {
-      // A later poll tries again.
-      this.#isErasing = false;
-      throw error;
-    });
+    const { erased, isKeeping } = await eraseUnneededKeys({ ...this.#deps, role: this.#writer });
     if (erased > 0) log.info({ epoch, files: erased }, "erased the keys of earlier epochs");
     // A resharing is still in progress, so a later poll tries again.
     if (isKeeping) {
