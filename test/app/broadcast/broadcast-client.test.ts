@@ -5,7 +5,7 @@ import { buffer } from "node:stream/consumers";
 import { after, afterEach, before, describe, type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { Appender, appendMessages, tailMessages } from "../../../src/app/client/broadcast/index.ts";
-import { readAppend } from "../../../src/core/mirror/index.ts";
+import { numbersPerMs, readAppend } from "../../../src/core/mirror/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
 import { startTestNetwork, type TestNetwork } from "../../../testing/network/index.ts";
 import { type Answers, JsonServers, Refusal } from "../../support/http/json-servers.ts";
@@ -170,6 +170,28 @@ test("a pipelined call that failed is resumed under the numbers of all its batch
   isRefusing = false;
   assert.equal((await appender.append(call)).length, 4);
   assert.equal(taken.size, 4);
+});
+
+test("a pipelined call whose numbers are forgotten succeeds when it is repeated once", async (t) => {
+  let [isForgetting, forgottenMax] = [false, 0];
+  const writer = await serveFor(t, async (request, response) => {
+    const read = readAppend(await buffer(request), network.group, verifier);
+    if (!read.ok) return void response.end("{}");
+    const { sequence } = read.value.record;
+    if (isForgetting) forgottenMax = Math.max(forgottenMax, sequence + 2);
+    if (sequence <= forgottenMax)
+      return void response.writeHead(400).end(JSON.stringify({ code: "OLD_SEQUENCE" }));
+    response.end(JSON.stringify({ index: 0, count: 1, record: read.value.id, mayChain: true }));
+  });
+  const appender = new Appender({ writers: [writer], group: network.group, signer: signer("c") });
+  await appender.append([Buffer.from("opens the window")]);
+  const call = [0, 1, 2].map((nth) => Buffer.alloc(40_000 + nth));
+  isForgetting = true;
+  await assert.rejects(appender.append(call), { code: "OLD_SEQUENCE" });
+  isForgetting = false;
+  // New numbers come from the clock.
+  while (Date.now() * numbersPerMs <= forgottenMax) await setImmediate();
+  assert.equal((await appender.append(call)).length, 3);
 });
 
 test("an unordered call that is repeated at once is sent while hosts remember its number", async (t) => {

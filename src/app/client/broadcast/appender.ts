@@ -173,8 +173,11 @@ export class Appender {
     } catch (error) {
       this.#pipeline?.remove(batches);
       // A retry can never succeed with a sequence number that has other messages, or that the hosts have forgotten.
-      if (/^(SEQUENCE_USED|OLD_SEQUENCE)$/.test((error as CodedError).code))
-        defined(batches[positions.length], "the batch that failed").sequence = undefined;
+      const { code } = error as CodedError;
+      const rest = batches.slice(positions.length);
+      if (code === "SEQUENCE_USED") defined(rest[0], "the batch that failed").sequence = undefined;
+      // With their old numbers, the later batches would each fail once more, or stay before the first one.
+      if (code === "OLD_SEQUENCE") for (const batch of rest) batch.sequence = undefined;
       this.#lastFailedCall = { digest, batches: batches.map(({ segment: _, ...rest }) => rest) };
       if (error instanceof Error) this.#failedCallsByError.set(error, this.#lastFailedCall);
       throw error;
