@@ -212,6 +212,13 @@ describe("streamed uploads and relays", () => {
     assert.equal((await fetch(`${writer(1)}/.smalti/blob/sha256/${blob.digest}`)).status, 404);
   });
 
+  test("once a push is complete, its ticket opens no relay", async () => {
+    const { ticket, list, blob, content, item } = relayOf("pushed");
+    assert.equal(await post(relayUrl(""), ticket, list), "ok");
+    assert.equal(await post(relayUrl(""), ticket, list, item(blob, content)), "ok");
+    assert.equal(await post(relayUrl(), ticket), "TOO_LATE");
+  });
+
   test("garbage collection keeps what a running relay has brought", async (t) => {
     const { ticket, list, blob, content, item } = relayOf("kept");
     const sender = request(relayUrl(), { method: "POST", headers }).on("error", () => undefined);

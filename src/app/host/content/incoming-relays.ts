@@ -70,7 +70,12 @@ export class IncomingRelays {
     return this.#running.get(changes)?.owner;
   }
 
-  /** Whether this host has begun to fetch an update, and so accepts no new relay of it. */
+  /** Accepts no new relay of an update. */
+  close(changes: Digest): void {
+    this.#closed.add(changes);
+  }
+
+  /** Whether this host has an update or has begun to fetch it, and so accepts no new relay of it. */
   isClosed(changes: Digest): boolean {
     return this.#closed.has(changes);
   }
@@ -94,7 +99,7 @@ export class IncomingRelays {
 
   /** Closes an update to new relays, and resolves when none is running. `hint` is a host that has all its content. */
   async drain(changes: Digest, hint: string | undefined): Promise<void> {
-    this.#closed.add(changes);
+    this.close(changes);
     const relay = this.#running.get(changes);
     if (relay === undefined) return;
     relay.watching ??= this.#watch(changes, relay, hint);

@@ -34,6 +34,8 @@ import { chainTag, type Forwarding, forward, pushToAll } from "./relay-sender.ts
 
 /** Streams that are received at once, and those that are forwarded at once: per publisher, and in all. */
 const streamsMax = { own: 2, all: 8 };
+/** An update up to this size, its change list included, is pushed to all writers instead of along a chain. */
+export const pushedBytesMax: number = 16 * 1024;
 /** Tiny updates that are pushed at once: per publisher, and in all. */
 const pushesMax = { own: 8, all: 32 };
 /** Bytes of change lists that are being received: per publisher, and in all. */
@@ -128,6 +130,7 @@ export class RelayService implements Service {
     const ticket = this.#readTicket(wire);
     if (!ticket.ok || ticket.value.digest !== changes) return;
     const { publisher } = ticket.value;
+    this.#deps.incoming.close(changes);
     if (!this.#pushing.reserve(publisher, 1)) return;
     const arrivals = new Arrivals(blobs, "push");
     for (const [digest, size] of [[changes, ticket.value.size] as const, ...sizes])
@@ -144,7 +147,7 @@ export class RelayService implements Service {
 
   /**
    * Stores a relayed stream, and passes it on. Error codes: those of a ticket and of an upload; NOT_MIRRORED, BUSY, and
-   * TOO_LATE once this host fetches the update itself.
+   * TOO_LATE once this host fetches the update itself, or has got all of it in a push.
    */
   receive(request: RelayRequest): Promise<Result<object>> {
     return catchUploadErrors(async () => {
@@ -184,7 +187,8 @@ export class RelayService implements Service {
     // It would slow down every host behind it.
     if (isLimited(bandwidth)) return fail("BUSY", "this host limits its replication rate");
     if (!mirrors(tree)) return fail("NOT_MIRRORED", "this host does not mirror all of that tree");
-    if (incoming.isClosed(digest)) return fail("TOO_LATE", "this host fetches that update itself");
+    if (incoming.isClosed(digest))
+      return fail("TOO_LATE", "this host has that update, or fetches it");
     return incoming.has(digest) ? fail("BUSY", "this host is receiving that update") : undefined;
   }
 
@@ -208,6 +212,10 @@ export class RelayService implements Service {
       };
       const sink = { blobs, intake, sizes: sizes.value, owner, arrivals, onBytes };
       await receiveContent(stream, await stream.item(), { ...sink, isResumable: false });
+      // Every writer has the ticket of a push. A faulty one could open a relay with it, and make the fetch wait.
+      const isPushed = via.length === 0 && ticket.size <= pushedBytesMax;
+      if (isPushed && [...sizes.value.keys()].every((digest) => blobs.has(digest)))
+        incoming.close(ticket.digest);
       return ok({});
     } finally {
       arrivals?.end();

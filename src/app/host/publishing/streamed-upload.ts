@@ -13,7 +13,7 @@ import type { BlobItem, BlobStreamReader } from "../../shared/http/index.ts";
 import { setBit } from "../content/index.ts";
 import { catchUploadErrors } from "./receive-changes.ts";
 import { receiveContent } from "./receive-content.ts";
-import { type RelayService, ticketBytesMax } from "./relay-service.ts";
+import { pushedBytesMax, type RelayService, ticketBytesMax } from "./relay-service.ts";
 import type { OpenUpload } from "./upload-quota.ts";
 import { ownerOf, type UploadService } from "./upload-service.ts";
 
@@ -32,9 +32,6 @@ export interface StreamedUploadDeps {
   readonly blobs: BlobStore;
   readonly intake: Pick<BlobStore, "putLarge">;
 }
-
-/** An update up to this size, its change list included, is pushed to all writers instead of along a chain. */
-const pushedBytesMax = 16 * 1024;
 
 /** Partial files are looked for among this many missing blobs, of at least this size. A stream leaves only one. */
 const resumable = { blobs: 64, bytesMin: 4 * limits.blobChunkBytes };
