@@ -394,8 +394,8 @@ describe("unusual trees and requests", () => {
     const writer = await HostileServer.open(net.host("w0").http);
     try {
       // When the update arrives, the client has scanned the directory, but sent none of its content.
-      writer.trick = async ({ method }) => {
-        if (method !== "GET") await writeFile(at("moving", "f39"), "another");
+      writer.trick = async ({ url }) => {
+        if (url?.includes("/uploads") === true) await writeFile(at("moving", "f39"), "another");
         return false;
       };
       const ran = await net.run("publish", at("moving"), "moving", "--from", writer.url);
