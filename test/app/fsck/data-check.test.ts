@@ -12,6 +12,7 @@ import {
   type Change,
   DirectoryStore,
   loadNode,
+  lookup,
   MirroredSet,
   type NodeReader,
   stateKeys,
@@ -144,6 +145,55 @@ test("what a collection removes during the check is no damage, and hides none", 
   const { problems } = await check({ onFiles });
   await removal;
   assert.deepEqual(problems.map(({ what }) => what).sort(), lost.sort());
+});
+
+test("a lost directory of the newest trees is reported after a collection dropped the walked height", async (t) => {
+  const { state, prepare, retain, check, written } = await hostData(t);
+  const read = (root: Digest) => state.get(stateKeys.node(root));
+  const directories = new DirectoryStore(read, () => undefined);
+  const roots = indexesBelow(40).map((i) => {
+    const entry = lookup(directories, written.at(-1), ["t", `d${i}`]);
+    return entry?.kind === "directory" ? entry.root : assert.fail();
+  });
+  const advance = await prepare({ "t/new": "new" });
+  const collect = (): void => {
+    advance();
+    retain(2);
+    state.write([[stateKeys.directoriesFrom, bigEndian(2, 6)]]);
+    state.write(roots.map((root) => [stateKeys.node(root), undefined]));
+  };
+  const { problems } = await check({ onFiles: collect });
+  assert.equal(problems[0]?.detail, "missing or damaged at height 2");
+});
+
+test("below the first height with all directories, a wrong node and a lost record are damage", async (t) => {
+  const { state, publish, retain, check, written } = await hostData(t);
+  const top = written.at(-1) as Digest;
+  await publish(version("new", [0]));
+  await publish(version("newer", [0]));
+  retain(3, [1]);
+  state.write([
+    [stateKeys.directoriesFrom, bigEndian(3, 6)],
+    [stateKeys.node(top), undefined],
+  ]);
+  const found = async (): Promise<string[]> => (await check()).problems.map(({ what }) => what);
+  assert.deepEqual(await found(), []);
+  state.write([
+    [stateKeys.node(top), Uint8Array.of(1)],
+    [stateKeys.height(2), undefined],
+  ]);
+  assert.deepEqual(await found(), ["2", top]);
+});
+
+test("a repair keeps a blob whose read failed without proof of damage", async (t) => {
+  const { blobs, check } = await hostData(t);
+  const digest = sha256Text("old 0");
+  const readMany = blobs.readMany.bind(blobs);
+  t.mock.method(blobs, "readMany", (all: Digest[]) => readMany(all.filter((d) => d !== digest)));
+  t.mock.method(blobs, "lend", () => assert.fail("EMFILE"));
+  const { problems } = await check({ fetch: async () => undefined });
+  assert.deepEqual(problems, [{ kind: "file", what: digest, detail: "EMFILE", isRepaired: false }]);
+  assert.ok(blobs.has(digest));
 });
 
 test("a check lets other work run, and ends when it is aborted", async (t) => {

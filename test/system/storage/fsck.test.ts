@@ -52,7 +52,9 @@ describe("smalti fsck", () => {
     const repaired = await fsck("--repair");
     assert.equal(repaired.code, 0, repaired.stderr);
     assert.match(repaired.stdout, /repaired file/);
-    assert.match((await fsck("--repair", "--from", net.host("w0").http)).stderr, /omit --from/);
+    const chosen = await fsck("--repair", "--from", net.host("w0").http);
+    assert.match(chosen.stderr, /omit --from/);
+    assert.equal(chosen.code, 8);
   });
 
   test("the running host does not answer for a copy of its home", async () => {

@@ -10,8 +10,8 @@ export interface FileContent {
   readonly size: number;
 }
 
-/** The fault of a file that the store did not have when it was checked. */
-export const missingFault = "its content is missing";
+/** The only fault that proves damage of a blob that the store keeps. */
+export const wrongDigestFault = "its content has the wrong SHA-256";
 
 const isSmall = ({ size }: FileContent): boolean => size <= limits.packedBlobBytesMax;
 
@@ -25,11 +25,14 @@ export async function checkFiles(
   signal: AbortSignal,
 ): Promise<ReadonlyMap<Digest, string>> {
   const faults = new Map<Digest, string>();
-  for (const { digest } of files) if (!blobs.has(digest)) faults.set(digest, missingFault);
+  for (const { digest } of files)
+    if (!blobs.has(digest)) faults.set(digest, "its content is missing");
   const intact = new Set<Digest>();
   const small = files.filter(isSmall).map(({ digest }) => digest);
-  for await (const { digest, bytes } of blobs.readMany(small))
+  for await (const { digest, bytes } of blobs.readMany(small)) {
+    signal.throwIfAborted();
     if (sha256(bytes) === digest) intact.add(digest);
+  }
   for (const file of files) {
     if (intact.has(file.digest) || faults.has(file.digest)) continue;
     const fault = await contentFault(blobs, file, signal);
@@ -50,7 +53,7 @@ async function contentFault(
       signal.throwIfAborted();
       hash.update(piece);
     }
-    return hash.digest("hex") === digest ? undefined : "its content has the wrong SHA-256";
+    return hash.digest("hex") === digest ? undefined : wrongDigestFault;
   } catch (error) {
     // A failure of the bucket does not prove that the blob is damaged.
     if (error instanceof BucketError || signal.aborted) throw error;

@@ -6,7 +6,7 @@ import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
 import { type FsckProblem, type FsckReport, fsckProblemsMax } from "../../shared/api/index.ts";
 import { decodeRetained, isHeightRetained, type RetainedHeights } from "../retention/index.ts";
 import { Archive } from "../store/index.ts";
-import { checkFiles, type FileContent, missingFault, RecentFiles } from "./check-files.ts";
+import { checkFiles, type FileContent, RecentFiles, wrongDigestFault } from "./check-files.ts";
 import { DifferenceWalker, type WalkItem } from "./walk-difference.ts";
 
 /** Leaves, nodes or files between two yields to the event loop: a few milliseconds. */
@@ -113,15 +113,19 @@ class DataCheck {
   /** Begins with the newest height, which stays retained the longest. Each older one adds only its differences. */
   async #checkHeights(newest: number): Promise<void> {
     let base: Digest | undefined;
-    for (let height = newest; height > 0; height = retainedBelow(this.#retained, height)) {
+    let nextRetained = newest;
+    for (let height = newest; height > 0; height--) {
+      // The record of a dropped height stays, for proofs and for requests by time.
       const record = this.#archive.height(height);
       if (record === undefined)
         this.#report({ kind: "height", what: String(height), detail: "its record is missing" });
-      else {
+      else if (height === nextRetained) {
         await this.#checkTrees(height, { trees: record.trees, base });
         base = record.trees;
       }
-      await this.#yield();
+      const isRetained = height === nextRetained;
+      if (isRetained) nextRetained = retainedBelow(this.#retained, height);
+      if (isRetained || height % stepsPerYield === 0) await this.#yield();
     }
     await this.#checkBatch();
   }
@@ -144,9 +148,12 @@ class DataCheck {
   #take(item: WalkItem, height: number): void {
     if (item.kind === "directory") this.#counts.directories++;
     else if (item.kind === "damaged") {
+      // The walk of a height that was dropped meanwhile reports only nodes of the newest trees.
+      const at = isHeightRetained(this.#retained, height) ? height : this.#completeHeight;
+      const { directoriesFrom, nodes } = this.#archive;
       // No host may have had the directories of a height before the snapshot with which this one began.
-      if (height < this.#archive.directoriesFrom && !this.#archive.nodes(item.root)) return;
-      const detail = `missing or damaged at height ${height}`;
+      if (at < directoriesFrom && nodes(item.root) === undefined) return;
+      const detail = `missing or damaged at height ${at}`;
       this.#report({ kind: "directory", what: item.root, detail });
     } else if (!this.#recent.has(item))
       this.#batch.push({ digest: item.digest, size: item.size, names: item.names, height });
@@ -164,10 +171,9 @@ class DataCheck {
         damaged.set(file.digest, file.size);
     for (const file of distinct.values())
       if (!faults.has(file.digest) || damaged.has(file.digest)) this.#count(file);
-    const isFetched = await this.#repair(damaged, faults);
+    const repaired = await this.#repair(damaged, faults);
     for (const [what, detail] of faults)
-      if (damaged.has(what))
-        this.#report({ kind: "file", what, detail }, isFetched && blobs.has(what));
+      if (damaged.has(what)) this.#report({ kind: "file", what, detail }, repaired.has(what));
     onFiles(this.#counts.files);
   }
 
@@ -189,19 +195,25 @@ class DataCheck {
     return false;
   }
 
-  /** Returns whether it tried to fetch the blobs. */
+  /** Returns the blobs that are intact afterwards. */
   async #repair(
     damaged: ReadonlyMap<Digest, number>,
     faults: ReadonlyMap<Digest, string>,
-  ): Promise<boolean> {
-    const { blobs, fetch } = this.#data;
-    if (fetch === undefined || damaged.size === 0) return false;
-    // The store keeps a blob whose checksums are right, even if its SHA-256 is wrong.
-    const unusable = (digest: Digest): boolean =>
-      faults.get(digest) !== missingFault && blobs.has(digest);
-    await blobs.remove([...damaged.keys()].filter(unusable));
+  ): Promise<ReadonlySet<Digest>> {
+    const { blobs, fetch, signal } = this.#data;
+    if (fetch === undefined || damaged.size === 0) return new Set();
+    const files = [...damaged].map(([digest, size]) => ({ digest, size }));
+    // The store keeps a blob whose checksums are right, even if its SHA-256 is wrong. It also keeps one after an error
+    // such as EMFILE. That one must stay, since it may be the last copy.
+    const isWrong = ({ digest, size }: FileContent): boolean =>
+      faults.get(digest) === wrongDigestFault && blobs.size(digest) === size;
+    await blobs.remove(files.filter(isWrong).map(({ digest }) => digest));
+    const kept = files.filter(({ digest }) => blobs.has(digest));
     await fetch(damaged);
-    return true;
+    const remaining = await checkFiles(blobs, kept, signal);
+    return new Set(
+      [...damaged.keys()].filter((digest) => blobs.has(digest) && !remaining.has(digest)),
+    );
   }
 }
 

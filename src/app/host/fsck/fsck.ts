@@ -1,6 +1,6 @@
 import { readdir, realpath } from "node:fs/promises";
 import { join } from "node:path";
-import { CodedError, type PublicKey } from "../../../core/base/index.ts";
+import type { PublicKey } from "../../../core/base/index.ts";
 import { loadKeyFile, lockIdentity } from "../../../io/files/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { type BlobStoreOptions, openBlobStore } from "../../../io/storage/index.ts";
@@ -29,7 +29,7 @@ interface FsckOptions {
 
 /**
  * Checks the data of the host in `directory`. A running host does the work itself, and repairs from its usual sources.
- * Throws IDENTITY_IN_USE if the process that has the host's identity cannot do that; USAGE, CONFIG_*, STORAGE_*.
+ * Throws IDENTITY_IN_USE if the process that has the host's identity cannot do that; CONFIG_*, STORAGE_*.
  */
 export async function fsck(directory: string, options: FsckOptions): Promise<FsckReport> {
   const config = await loadConfig(directory);
@@ -58,8 +58,8 @@ async function checkRunning(
   { repair: sources, onFiles }: FsckOptions,
 ): Promise<FsckReport | undefined> {
   if (sources?.isChosen === true)
-    throw new CodedError(
-      "USAGE",
+    throw new StorageError(
+      "IDENTITY_IN_USE",
       "a running host repairs from its usual sources; omit --from, or stop the host first",
     );
   const directory = await realpath(dataDirectory).catch(() => dataDirectory);
