@@ -144,6 +144,7 @@ export function hideFiles(host: GatewayContext): GatewayContext {
   const isHidden = (names: readonly string[]): boolean =>
     [...names.join("/")].reduce((sum, c) => sum + c.charCodeAt(0), 0) % 2 === 1;
   return override(host, {
+    storedNodes: undefined,
     archive: override(archive, {
       entry: (...args) => (isHidden(args[2]) ? undefined : archive.entry(...args)),
       descend: (record, path) =>

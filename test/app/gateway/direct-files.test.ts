@@ -138,6 +138,17 @@ test("cold, partial and conditional requests need neither Node's parser nor the 
   assert.deepEqual(counts, { parsed: 3, routed: 0 });
 });
 
+test("the URL of a mirror may have characters that a header cannot carry", async (t) => {
+  // The low bytes of these two are CR and LF.
+  const mirrors = ["https://other.example/\u010d\u010a"];
+  const { talk } = await serve(t, () => ({ healthyMirrors: () => mirrors }));
+  const request = get("/t/link", "Range: bytes=1-") + last;
+  const direct = [await talk(viaNode, request), await talk(request)];
+  const expected = await talk(get("/t/link", "Range: bytes=1-", viaFramework) + last);
+  assert.match(expected, /link: <https:\/\/other.example\/%C4%8D%C4%8A\/t\/link>/);
+  assert.deepEqual(direct, [expected, expected]);
+});
+
 test("the third request for a file reads nothing", async (t) => {
   const { talk, memory } = await serve(t);
   await talk(get("/t/link").repeat(3) + last);

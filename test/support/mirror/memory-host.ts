@@ -45,8 +45,7 @@ export class MemoryHost {
 
   /** Like {@link host}, but it offers its nodes as a host that stores them does. */
   get storingHost(): TreeHost {
-    const { host } = this;
-    return { ...host, archive: { ...host.archive, nodes: (root) => this.#nodes.get(root) } };
+    return { ...this.host, storedNodes: (root) => this.#nodes.get(root) };
   }
 
   get host(): TreeHost {

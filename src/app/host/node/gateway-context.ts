@@ -25,6 +25,7 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
   const context: GatewayContext = {
     network,
     archive,
+    storedNodes: archive.nodes,
     genesisText,
     blobs: store.blobs,
     use,

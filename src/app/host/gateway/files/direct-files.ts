@@ -49,7 +49,7 @@ export class DirectFiles {
 
   constructor(host: TreeHost) {
     this.#host = host;
-    const { nodes } = host.archive;
+    const { storedNodes: nodes } = host;
     // A proxy checks for a newer state on every request, and a read from a bucket may be too slow to repeat.
     const isLocal = host.fetchNode === undefined && host.blobs.cold === undefined;
     const stored = isLocal && nodes !== undefined ? new StoredNodes(nodes) : undefined;

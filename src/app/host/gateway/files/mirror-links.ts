@@ -22,6 +22,9 @@ interface RequestContext {
   readonly reply: FastifyReply;
 }
 
+/** Escapes what a header cannot carry. The URL of a writer may have any character except white space. */
+const headerUrl = (url: string): string => url.replace(/[^!-~]+/g, encodeURIComponent);
+
 /** Returns a `Link` header with other mirrors of a file (RFC 6249) and its metalink (RFC 5854). */
 export function linkHeader(
   mirrors: readonly string[],
@@ -29,7 +32,7 @@ export function linkHeader(
 ): string {
   const duplicates = mirrors
     .slice(0, linkedMirrorsMax)
-    .map((mirror, i) => `<${mirror}${rawPath}>; rel=duplicate; pri=${i + 1}`);
+    .map((mirror, i) => `<${headerUrl(mirror)}${rawPath}>; rel=duplicate; pri=${i + 1}`);
   const to = referenceTo(`${rawPath}.meta4`, { from: rawPath, host });
   const metalink = `<${to}>; rel=describedby; type="application/metalink4+xml"`;
   return [...duplicates, metalink].join(", ");
@@ -119,5 +122,5 @@ export function redirectToMirror(
   return reply
     .header("cache-control", "private, no-cache")
     .header("link", linkHeader(mirrors, { rawPath, host }))
-    .redirect(`${mirror}${rawPath}`, 302);
+    .redirect(`${headerUrl(mirror)}${rawPath}`, 302);
 }

@@ -102,7 +102,8 @@ function argumentAt(node: Buffer, offset: number): number {
 
 function itemEnd(node: Buffer, start: number): number {
   let offset = start;
-  for (let items = 1; items > 0; items--) {
+  // A damaged node may claim billions of items.
+  for (let items = 1; items > 0 && offset < node.length; items--) {
     const type = (node[offset] ?? 0) >> 5;
     const isString = type === 2 || type === 3;
     if (type === 4) items += argumentAt(node, offset);

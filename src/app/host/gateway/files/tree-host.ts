@@ -10,10 +10,10 @@ export interface TreeHost {
   readonly servedHeight: number;
   readonly archive: Pick<Archive, "directories" | "entry" | "descend" | "changedMs"> & {
     height(height: number): PinnedTrees | undefined;
-    /** Reads directory nodes that this host wrote or verified. Absent on a proxy. */
-    readonly nodes?: NodeReader;
     readonly directoriesFrom?: number;
   };
+  /** Reads directory nodes that this host wrote or verified. Without it, all lookups go through `archive`. */
+  readonly storedNodes?: NodeReader | undefined;
   readonly blobs: Pick<BlobStore, "has" | "stream" | "lend" | "cold">;
   status(): { readonly moniker: string };
   /** Fetches a blob again that a client requested and the disk lost. */
