@@ -26,7 +26,13 @@ const genesis = await loadGenesis(genesisFile);
 const { signer } = await loadKeyFile(keyFile, "publisher");
 const writers = genesis.writers.map(({ http }) => http);
 const ordered = task.kind !== "unordered";
-const appender = new Appender({ writers, group: genesis.group, signer, ordered });
+const appender = new Appender({
+  writers,
+  group: genesis.group,
+  signer,
+  ordered,
+  pipelined: ordered,
+});
 const message = Buffer.alloc(messageBytes, 1);
 const batch = Array.from({ length: 400 }, () => message);
 

@@ -52,7 +52,7 @@ async function countAll(world: World): Promise<object> {
   await publish();
   const { signer } = await world.newKey("publisher");
   const { group } = world.net.trust.network;
-  const appender = new Appender({ writers: world.writers, group, signer });
+  const appender = new Appender({ writers: world.writers, group, signer, pipelined: true });
   const append = () => appender.append([Buffer.from("message")]);
   delayAll(roundTripMs / 2);
 

@@ -139,7 +139,12 @@ test("an appender sends no chained record unless a writer offers it", async (t) 
     if (read.ok) chained.push(read.value.record.isChained === true);
     response.end(JSON.stringify(read.ok ? { index: 3, count: 1, record: read.value.id } : {}));
   });
-  const appender = new Appender({ writers: [writer], group: network.group, signer: signer("c") });
+  const appender = new Appender({
+    writers: [writer],
+    group: network.group,
+    signer: signer("c"),
+    pipelined: true,
+  });
   await Promise.all([1, 2, 3].map(() => appender.append([Buffer.from("m")])));
   assert.deepEqual(chained, [false, false, false]);
 });
@@ -164,7 +169,12 @@ test("a pipelined call that failed is resumed under the numbers of all its batch
       JSON.stringify({ index: nth, count: 1, record: taken.get(sequence), mayChain: true }),
     );
   });
-  const appender = new Appender({ writers: [writer], group: network.group, signer: signer("c") });
+  const appender = new Appender({
+    writers: [writer],
+    group: network.group,
+    signer: signer("c"),
+    pipelined: true,
+  });
   const call = [0, 1, 2, 3].map((nth) => Buffer.alloc(40_000 + nth));
   await assert.rejects(appender.append(call), { code: "WRONG_GROUP" });
   isRefusing = false;
@@ -183,7 +193,12 @@ test("a pipelined call whose numbers are forgotten succeeds when it is repeated 
       return void response.writeHead(400).end(JSON.stringify({ code: "OLD_SEQUENCE" }));
     response.end(JSON.stringify({ index: 0, count: 1, record: read.value.id, mayChain: true }));
   });
-  const appender = new Appender({ writers: [writer], group: network.group, signer: signer("c") });
+  const appender = new Appender({
+    writers: [writer],
+    group: network.group,
+    signer: signer("c"),
+    pipelined: true,
+  });
   await appender.append([Buffer.from("opens the window")]);
   const call = [0, 1, 2].map((nth) => Buffer.alloc(40_000 + nth));
   isForgetting = true;
@@ -302,7 +317,7 @@ describe("an appender and real hosts", () => {
         response.writeHead(reply.status).end(await reply.text());
       }),
     );
-    const appender = appenderOf({ writers: await Promise.all(proxies) });
+    const appender = appenderOf({ writers: await Promise.all(proxies), pipelined: true });
     const texts = Array.from({ length: 30 }, (_, i) => `pipelined ${i}`);
     const places = await Promise.all(texts.map((text) => appender.append([Buffer.from(text)])));
     const indexes = places.map(([place]) => place?.index ?? -1);

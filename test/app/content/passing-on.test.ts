@@ -36,22 +36,18 @@ async function sentBy({ home }: TestHost): Promise<number> {
 
 test("one writer with much to say uploads it about twice, and all have it", whenAll, async () => {
   const [busy = assert.fail(), ...others] = network.hosts;
+  const before = await sentBy(busy);
   const [count, bytes] = [10, 50_000];
   const { group } = network.trust.network;
   const appender = new Appender({ writers: [busy.url], group, signer: newKey().signer });
-  const copies: number[] = [];
-  for (let i = 0; i < count; i++) {
-    const before = await sentBy(busy);
-    await appender.append([randomBytes(bytes)]);
-    copies.push(((await sentBy(busy)) - before) / bytes);
-  }
+  for (let i = 0; i < count; i += 10)
+    await appender.append(Array.from({ length: 10 }, () => randomBytes(bytes)));
   const isThere = async ({ url }: TestHost): Promise<boolean> => {
     const status = await fetch(`${url}/.smalti/status.json`);
     return ((await status.json()) as { messages: number }).messages === count;
   };
   for (const host of others)
     await until(() => isThere(host), 20_000, `${host.name} has all messages`);
-  // On a busy machine, a relay can be late. The origin is then asked for one more copy of that block.
-  const least = Math.min(...copies);
-  assert.ok(least > 1.9 && least < 3, `${copies.join(", ")} copies for six others`);
+  const copies = ((await sentBy(busy)) - before) / (count * bytes);
+  assert.ok(copies > 1.9 && copies < 3, `${copies.toFixed(2)} copies for six others`);
 });

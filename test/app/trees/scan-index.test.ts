@@ -12,7 +12,6 @@ import {
   type OrderedDifference,
   PathSet,
   renamedBases,
-  ScanCache,
   ScanFiles,
   Spool,
   scanDirectory,
@@ -20,6 +19,7 @@ import {
 } from "../../../src/app/client/trees/index.ts";
 import type { NodeClient } from "../../../src/app/client/trees/publish/compare-tries.ts";
 import { rootOfLeaves } from "../../../src/app/client/trees/publish/local-root.ts";
+import { ScanCache } from "../../../src/app/client/trees/publish/scan-cache.ts";
 import { SortedSpool } from "../../../src/app/client/trees/publish/spool.ts";
 import { compareText, type Digest, Prng } from "../../../src/core/base/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";

@@ -29,7 +29,7 @@ async function appendWith(world: World, callers: number, random: Prng): Promise<
     writers: world.writers,
     group,
     signer,
-    ordered: callers < 2 || random.below(2) === 0,
+    ...(callers < 2 || random.below(2) === 0 ? { pipelined: callers > 1 } : { ordered: false }),
   });
   await Promise.all(
     Array.from({ length: callers }, async () => {

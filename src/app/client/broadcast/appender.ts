@@ -53,7 +53,7 @@ export class Appender {
   readonly #hasExplicitSequence: boolean;
   /** Present if calls run concurrently. */
   readonly #window: SequenceWindow | undefined;
-  /** Present if calls are ordered, and their numbers are this appender's own choice. */
+  /** Present with the option `pipelined`. */
   readonly #pipeline: Pipeline | undefined;
   readonly #failedWriters = new PeerBackoff(failedWriterMs);
   #sequence: number;
@@ -76,10 +76,13 @@ export class Appender {
    * last call. Default: numbers derived from the clock, above all that the key has used.
    *
    * With `ordered: false`, up to 48 overlapping calls run at once, spread over the writers. Each call's messages keep
-   * their order, but calls may overtake each other. Default: true, which sends all batches through one writer. It
-   * has one batch in flight if `sequence` is given, or if the network's protocol version is below 3.
+   * their order, but calls may overtake each other. Default: true, which sends one batch at a time.
    *
-   * Throws NO_SERVER if `writers` is empty, and USAGE if `sequence` is given with `ordered: false`.
+   * With `pipelined: true`, calls keep their order, and up to 48 batches are in flight through one writer if the
+   * network's protocol version is at least 3. Readers before release 0.3.0 skip such batches without a warning.
+   *
+   * Throws NO_SERVER if `writers` is empty, and USAGE if more than one of `sequence`, `ordered: false` and
+   * `pipelined: true` is given.
    */
   constructor(options: {
     readonly writers: readonly string[];
@@ -87,6 +90,7 @@ export class Appender {
     readonly signer: Signer;
     readonly sequence?: number;
     readonly ordered?: boolean;
+    readonly pipelined?: boolean;
   }) {
     if (options.writers.length === 0) throw new CodedError("NO_SERVER", "no writers were given");
     if (options.ordered === false && options.sequence !== undefined)
@@ -94,11 +98,13 @@ export class Appender {
         "USAGE",
         "concurrent calls get their sequence numbers in no fixed order; omit `sequence` or `ordered: false`",
       );
+    const { pipelined: isPipelined = false } = options;
+    if (isPipelined && (options.ordered === false || options.sequence !== undefined))
+      throw new CodedError("USAGE", "`pipelined` excludes `sequence` and `ordered: false`");
     this.#options = options;
     this.#window = options.ordered === false ? new SequenceWindow() : undefined;
     this.#hasExplicitSequence = options.sequence !== undefined;
     this.#sequence = options.sequence ?? sequenceFromClock();
-    const isPipelined = this.#window === undefined && !this.#hasExplicitSequence;
     this.#pipeline = isPipelined
       ? new Pipeline({
           nextSequence: () => this.#sequence++,

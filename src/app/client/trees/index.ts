@@ -54,7 +54,6 @@ export { changePublisher, publishChanges, resubmit } from "./publish/publish.ts"
 export { ApprovalNeededError, ConflictError, RefusedError } from "./publish/publish-errors.ts";
 export { fetchNewestReceipt, fetchReceipt, type Published } from "./publish/receipts.ts";
 export { findRenamedBases, renamedBases } from "./publish/renamed-bases.ts";
-export { ScanCache } from "./publish/scan-cache.ts";
 export { ScanFiles } from "./publish/scan-files.ts";
 export { shareRecipients } from "./publish/share-keys.ts";
 export { batchesOf, Spool } from "./publish/spool.ts";
