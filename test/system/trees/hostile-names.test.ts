@@ -33,7 +33,17 @@ const names = [
 const wild = `evil${esc}[31m${esc}]0;title\u0007\u202e\u200b${script}`;
 
 /** Verbs without a call below: they show no names of others, or do not end. */
-const others = ["completion", "demo", "testnet", "init", "genesis", "start", "simulate", "light"];
+const others = [
+  "completion",
+  "demo",
+  "testnet",
+  "init",
+  "genesis",
+  "start",
+  "simulate",
+  "light",
+  "downgrade",
+];
 
 describe("hostile names on terminals and pages", () => {
   let net: Net;
