@@ -289,6 +289,10 @@ describe("rsync import", () => {
   });
 
   test("a missing program is named, and leaves no timer behind", async () => {
+    // Other test files of this process may have left timers.
+    const timers = (): number =>
+      process.getActiveResourcesInfo().filter((kind) => kind === "Timeout").length;
+    const timersBefore = timers();
     const { PATH } = process.env;
     process.env["PATH"] = work;
     try {
@@ -296,7 +300,7 @@ describe("rsync import", () => {
     } finally {
       process.env["PATH"] = PATH;
     }
-    assert.ok(!process.getActiveResourcesInfo().includes("Timeout"));
+    assert.ok(timers() <= timersBefore);
   });
 
   test("dir: tells that rsync is still writing there", async () => {
