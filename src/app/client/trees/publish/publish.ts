@@ -60,6 +60,7 @@ export async function publishChanges(options: {
   readonly witnessPatienceMs?: number;
   /** Called with the report of every writer, each time they are polled about `source`. */
   readonly onWitnessed?: (rows: readonly WitnessStatus[]) => void;
+  /** Called as content is sent, and when the update enters a later phase. */
   readonly onProgress?: (progress: PublishProgress) => void;
   /** Called when a writer's receipt is overdue, before the update is sent to another writer too. */
   readonly onSlowWriter?: (writer: string) => void;
