@@ -132,22 +132,26 @@ test("an appender asks for confirmations before the writer responds, once per wr
   }
 });
 
-test("an appender sends no chained record unless a writer offers it", async (t) => {
-  const chained: boolean[] = [];
-  const writer = await serveFor(t, async (request, response) => {
-    const read = readAppend(await buffer(request), network.group, verifier);
-    if (read.ok) chained.push(read.value.record.isChained === true);
-    response.end(JSON.stringify(read.ok ? { index: 3, count: 1, record: read.value.id } : {}));
+// Released readers skip chained records, so both the application and a writer must opt in.
+for (const [pipelined, mayChain] of [
+  [true, false],
+  [undefined, true],
+  [true, true],
+] as const)
+  test(`chained records with pipelined: ${pipelined}, and a writer's offer: ${mayChain}`, async (t) => {
+    const chained: boolean[] = [];
+    const writer = await serveFor(t, async (request, response) => {
+      const read = readAppend(await buffer(request), network.group, verifier);
+      if (read.ok) chained.push(read.value.record.isChained === true);
+      const record = read.ok ? read.value.id : undefined;
+      response.end(JSON.stringify({ index: 3, count: 1, record, ...(mayChain && { mayChain }) }));
+    });
+    const options = { writers: [writer], group: network.group, signer: signer("c") };
+    const appender = new Appender({ ...options, ...(pipelined && { pipelined }) });
+    await Promise.all([1, 2, 3].map(() => appender.append([Buffer.from("m")])));
+    assert.equal(chained.length, 3);
+    assert.equal(chained.includes(true), pipelined === true && mayChain);
   });
-  const appender = new Appender({
-    writers: [writer],
-    group: network.group,
-    signer: signer("c"),
-    pipelined: true,
-  });
-  await Promise.all([1, 2, 3].map(() => appender.append([Buffer.from("m")])));
-  assert.deepEqual(chained, [false, false, false]);
-});
 
 test("a pipelined call that failed is resumed under the numbers of all its batches", async (t) => {
   const taken = new Map<number, string>();

@@ -109,6 +109,13 @@ describe("updates in parts", () => {
     assert.equal(await inParts(tree), height + 1);
   });
 
+  test("are refused without changes, or with a size of parts that no list can have", async () => {
+    write("misused", ["a", "b"], "1");
+    const mistakes = [0, Number.NaN, 2 ** 30].map((partBytes) => ({ partBytes }));
+    for (const mistake of [...mistakes, { changes: [] }])
+      await assert.rejects(inParts("misused", undefined, mistake), { code: "USAGE" });
+  });
+
   test("are made by `publish` for a long list", async () => {
     write("long", ["replaced/a"], "1");
     await net.must("publish", at("long"), "long");

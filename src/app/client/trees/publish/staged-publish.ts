@@ -29,6 +29,9 @@ export interface PlannedChange extends Change {
  */
 const partLimits = { listBytes: 1024 * 1024, contentBytes: 16 * 1024 ** 3 };
 
+/** A part of this length stays within `limits.changesMax`, also together with the changes of a merge. */
+const partBytesMax = 4 * 1024 * 1024;
+
 /** The options of {@link publishStream}. */
 export interface StreamOptions
   extends Omit<Parameters<typeof publishChanges>[0], "plan" | "local" | "embargo"> {
@@ -42,7 +45,7 @@ export interface StreamOptions
   readonly changes: AsyncIterable<PlannedChange> | Iterable<PlannedChange>;
   /** The number of changes, if it is known. An update that is too large for the network is then refused at once. */
   readonly count?: number;
-  /** The longest change list of one part, bytes. Default: 1 MiB. */
+  /** The longest change list of one part, bytes: at most 4 MiB. Default: 1 MiB. */
   readonly partBytes?: number;
   /** Called with the number of changes that are staged so far, after each part. */
   readonly onStaged?: (changes: number) => void;
@@ -51,10 +54,12 @@ export interface StreamOptions
 /**
  * Publishes any number of changes in bounded memory. The tree changes at one height, or not at all. A large update is
  * staged in parts first, each of which takes a height of its own. Where the network cannot stage it, it goes as one
- * change list. Throws TOO_LARGE if that list would exceed its limits, and otherwise as {@link publishChanges}.
+ * change list. Throws TOO_LARGE if that list would exceed its limits, USAGE for no changes or an invalid `partBytes`, and
+ * otherwise as {@link publishChanges}.
  */
 export async function publishStream(options: StreamOptions): Promise<Published> {
   const { partBytes = partLimits.listBytes, count = 0 } = options;
+  checkPartBytes(partBytes);
   const sender = new PartSender(options);
   const withheld = new Withheld();
   let terms: StagingTerms | undefined;
@@ -72,7 +77,14 @@ export async function publishStream(options: StreamOptions): Promise<Published> 
     if (withheld.batch.changes.length > 0)
       refuseBeyondOneList(withheld.batch, 0, "the writers must sign so many of its files");
   }
+  if (part.changes.length === 0)
+    throw new CodedError("USAGE", "there is nothing to publish; pass at least one change");
   return sender.finish([...withheld.batch.changes, ...part.changes]);
+}
+
+function checkPartBytes(partBytes: number): void {
+  if (partBytes >= 1 && partBytes <= partBytesMax) return;
+  throw new CodedError("USAGE", `partBytes must be from 1 to ${partBytesMax}, not ${partBytes}`);
 }
 
 /** Throws TOO_LARGE if a batch, or `count` changes, do not fit into one change list. */
