@@ -176,7 +176,11 @@ describe("a sole writer loses its state after the first epoch", () => {
     await story.lose([reader]);
     await until(async () => (await reader.status()).messages > 0, 30_000, "it executes");
     assert.deepEqual(await readOrder(reader, story.texts.length), story.texts);
+    // Its snapshot has only the newest directories, and its only source is down.
+    await until(() => /may have past directories/.test(reader.log), 30_000, "a request fails");
     await writer.start();
+    const hasPast = async () => (await textAt(reader, "/@1/demo/a.txt")) === story.texts[0];
+    await until(hasPast, 60_000, "it requests them again");
     await story.isAllAt(reader);
   });
 

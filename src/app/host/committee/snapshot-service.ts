@@ -1,5 +1,12 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
-import { type Digest, fail, ok, type Result, readBigEndian } from "../../../core/base/index.ts";
+import {
+  Backoff,
+  type Digest,
+  fail,
+  ok,
+  type Result,
+  readBigEndian,
+} from "../../../core/base/index.ts";
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import { inclusionProof, type Verifier } from "../../../core/crypto/index.ts";
 import { encodeTransferred, messageKinds, stateKeys } from "../../../core/mirror/index.ts";
@@ -44,6 +51,8 @@ const pollEveryMs = 2000;
 const snapshotRetryMs = 300_000;
 /** Interval at which a host requests history that only an unresponsive source may still have, milliseconds. */
 const historyRetryMs = 300_000;
+/** Backoff between requests for past directories. It grows long, because each attempt walks the stored trees. */
+const directoriesRetryMs = { firstMs: 1000, maxMs: 6 * 3_600_000 };
 
 interface SnapshotDeps {
   readonly network: Network;
@@ -93,7 +102,7 @@ export class SnapshotService implements Service {
   }
 
   start(): void {
-    const work = [this.#createAndAdopt(), this.#backfill()];
+    const work = [this.#createAndAdopt(), this.#backfill().then(() => this.#retryDirectories())];
     if (this.#deps.reader !== undefined) work.push(this.#pollForSnapshot());
     this.#running = Promise.all(work).catch((error: unknown) => {
       if (!this.#isStopped) this.#deps.fatal(error);
@@ -297,7 +306,7 @@ export class SnapshotService implements Service {
   async #backfill(): Promise<void> {
     const { content, tasks, fetcher, store, log } = this.#deps;
     const stored = store.state.get(stateKeys.firstHeight);
-    if (stored === undefined && store.past.until === undefined) return this.#retryDirectories();
+    if (stored === undefined && store.past.until === undefined) return;
     const startHeight = stored === undefined ? 0 : readBigEndian(stored);
     await tasks.run("fetch the past", async () => {
       // The newest content comes first. Later heights arrive through normal replication.
@@ -314,12 +323,21 @@ export class SnapshotService implements Service {
     });
   }
 
-  /** A host that keeps all heights asks for the directories that it still lacks, once per start and epoch. */
+  /** A host that keeps all heights requests the directories that it lacks, until every source has responded. */
   async #retryDirectories(): Promise<void> {
-    const { archive, config, content, tasks } = this.#deps;
-    if (config.retain.heights !== "all" || archive.directoriesFrom === 0) return;
+    const { archive, config, content, tasks, log } = this.#deps;
+    if (this.#isStopped || config.retain.heights !== "all" || archive.directoriesFrom === 0) return;
+    const backoff = new Backoff(directoriesRetryMs);
     await tasks.run("fetch past directories", async () => {
-      if (content.height >= archive.directoriesFrom) await content.fetchRetained(this.#stop.signal);
+      while (!this.#isStopped && content.height < archive.directoriesFrom) await this.#pause();
+      while (!this.#isStopped) {
+        const { directories } = await content.fetchRetained(this.#stop.signal);
+        if (directories === "complete" || directories === "all-responded" || this.#isStopped)
+          return;
+        const retryMs = backoff.next();
+        log.info({ retryMs }, "a source that may have past directories does not respond");
+        await this.#pause(retryMs);
+      }
     });
   }
 

@@ -150,10 +150,12 @@ export class ContentManager {
   }
 
   /**
-   * Fetches all missing directories and content of the retained heights, as far as other hosts have them. Returns how
-   * many files of the newest complete height no host had.
+   * Fetches all missing directories and content of the retained heights, as far as other hosts have them. Returns the
+   * outcome for the directories, and how many files of the newest complete height no host had.
    */
-  async fetchRetained(signal: AbortSignal): Promise<number> {
+  async fetchRetained(
+    signal: AbortSignal,
+  ): Promise<{ readonly directories: PastOutcome; readonly unavailable: number }> {
     const { archive, settings, store } = this.#deps;
     const [newest, from] = [this.height, this.retainer.firstRetained];
     const heights = heightsNewestFirst({ from, more: new Set() }, newest);
@@ -162,6 +164,9 @@ export class ContentManager {
     // From now on, a missing directory is damage.
     if (hasAll && settings.retain.heights === "all")
       store.state.write([[stateKeys.directoriesFrom, undefined]]);
-    return this.#fetchContent({ newest, oldest: from });
+    return {
+      directories: outcome,
+      unavailable: await this.#fetchContent({ newest, oldest: from }),
+    };
   }
 }

@@ -95,7 +95,7 @@ export class ContentRepair implements Service {
     const { mirroredTrees } = content.retainer;
     await tasks.run("fetch missing content", async () => {
       const { wanted } = mirroredTrees;
-      const unavailable = await content.fetchRetained(this.#stop.signal);
+      const { unavailable } = await content.fetchRetained(this.#stop.signal);
       if (fetcher.isStopped || this.#stop.signal.aborted) return;
       if (unavailable > 0)
         throw new CodedError(
