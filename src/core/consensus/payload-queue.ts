@@ -22,6 +22,11 @@ export class PayloadQueue {
     return this.#bytes + this.#items.length * submissionBytes;
   }
 
+  /** Size of the queued segments in a payload, bytes. */
+  get payloadBytes(): number {
+    return this.#bytes;
+  }
+
   get isEmpty(): boolean {
     return this.#items.length === 0;
   }
@@ -60,8 +65,11 @@ export class PayloadQueue {
     this.#assertInvariants();
   }
 
-  /** Takes as much as a valid payload can hold: it is bounded in bytes, segments and protocol messages. */
-  take(): Submission[] {
+  /**
+   * Takes as much as a valid payload can hold: it is bounded in bytes, segments and protocol messages. Stops after the
+   * submission that reaches `targetBytes`.
+   */
+  take(targetBytes: number = limits.payloadBytesMax): Submission[] {
     let bytes = payloadFrameBytes;
     let messages = 0;
     let count = 0;
@@ -74,6 +82,7 @@ export class PayloadQueue {
         count >= limits.segmentsMax;
       if (isFull) break;
       count++;
+      if (bytes >= targetBytes) break;
     }
     assert(count > 0 || this.isEmpty, "a queue with payload makes progress");
     const taken = this.#items.splice(0, count);

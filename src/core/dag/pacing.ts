@@ -56,8 +56,11 @@ export class RoundClock {
   }
 }
 
-/** For how many rounds a leader is not awaited after it caused a leader timeout. */
-const backoffRounds = { min: 256, max: 8192 };
+/**
+ * For how many rounds a leader is not awaited after it caused a leader timeout. On full links, a lost packet can make any
+ * leader miss one, so the backoff starts lower there.
+ */
+const backoffRounds = { minOnFullLinks: 8, min: 256, max: 8192 };
 
 /**
  * Exponential backoff for leaders that skip rounds. Without it, an otherwise punctual writer that skips a round now and
@@ -68,12 +71,12 @@ class LeaderBackoff {
   /** Bound: one per writer. */
   readonly #penalties = new Map<Author, { readonly rounds: number; readonly endRound: number }>();
 
-  missed(author: Author, round: number): void {
+  missed(author: Author, round: number, roundsMin: number): void {
     const last = this.#penalties.get(author);
     if (last !== undefined && round < last.endRound) return;
     const halvings = last === undefined ? 0 : Math.floor((round - last.endRound) / last.rounds);
     const rounds = last === undefined ? 0 : (2 * last.rounds) / 2 ** halvings;
-    const duration = Math.max(backoffRounds.min, Math.min(Math.round(rounds), backoffRounds.max));
+    const duration = Math.max(roundsMin, Math.min(Math.round(rounds), backoffRounds.max));
     this.#penalties.set(author, { rounds: duration, endRound: round + duration });
   }
 
@@ -159,9 +162,17 @@ export class LeaderWaitPolicy {
   }
 
   /** Records that an awaited leader had no block in `round` when the leader timeout expired. */
-  missed(author: Author, round: number): void {
+  missed(
+    author: Author,
+    round: number,
+    { areLinksFull = false }: { readonly areLinksFull?: boolean } = {},
+  ): void {
     this.#ignored = undefined;
-    this.#backoff.missed(author, round);
+    this.#backoff.missed(
+      author,
+      round,
+      areLinksFull ? backoffRounds.minOnFullLinks : backoffRounds.min,
+    );
   }
 
   isAwaited(author: Author, round: number): boolean {

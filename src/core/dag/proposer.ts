@@ -15,6 +15,7 @@ import {
   type VerifiedBlock,
   wireOf,
 } from "./block.ts";
+import { BlockLoad } from "./block-load.ts";
 import type { Entry } from "./entry.ts";
 import { type Graph, leadersOf } from "./graph.ts";
 import { JoinBudget, type LeaderWaitPolicy, type RoundClock } from "./pacing.ts";
@@ -86,6 +87,7 @@ export class Proposer {
   #waitedIn = 0;
   #votePendingSinceMs: number | undefined;
   readonly #joins = new JoinBudget();
+  readonly #load = new BlockLoad();
 
   constructor(
     deps: ProposerDeps,
@@ -239,10 +241,16 @@ export class Proposer {
     const { clock, pacing } = this.#deps;
     const earliest = (this.#lastOwn?.atMs ?? Number.NEGATIVE_INFINITY) + pacing.minRoundMs;
     if (monotonicMs < earliest) return earliest;
-    const deadlineMs = clock.advancedAtMs + pacing.leaderTimeoutMs;
+    const deadlineMs = clock.advancedAtMs + this.#leaderTimeoutMs;
     if (this.#waitsForLeaders(round, isWanted, monotonicMs < deadlineMs)) return deadlineMs;
     const join = isWanted ? undefined : this.#joins.take(monotonicMs);
     return join?.ok === false ? join.atMs : undefined;
+  }
+
+  get #leaderTimeoutMs(): number {
+    const { clock, pacing } = this.#deps;
+    const quorumMs = clock.advancedAtMs - (this.#lastOwn?.atMs ?? clock.advancedAtMs);
+    return this.#load.leaderTimeoutMs(pacing.leaderTimeoutMs, quorumMs);
   }
 
   /**
@@ -262,7 +270,9 @@ export class Proposer {
   /** Reports a leader that skipped a round, unless its last block is so old that it may be offline or catching up. */
   #missed(author: Author, round: number): void {
     const newest = this.#deps.graph.newestOf(author, Number.POSITIVE_INFINITY)?.ref.round ?? 0;
-    if (round - newest <= skippedRoundsMax) this.#deps.leaderWait.missed(author, round);
+    const areLinksFull = this.#leaderTimeoutMs > 2 * this.#deps.pacing.leaderTimeoutMs;
+    if (round - newest <= skippedRoundsMax)
+      this.#deps.leaderWait.missed(author, round, { areLinksFull });
   }
 
   /** Whether a parent quorum is linked, so that others will build on the next block. */
@@ -311,7 +321,9 @@ export class Proposer {
       "commit votes have rising indexes",
     );
     const { config, signer, queue } = this.#deps;
-    const submissions = this.#mayBeBackdated(round, now.monotonicMs) ? [] : queue.take();
+    const submissions = this.#mayBeBackdated(round, now.monotonicMs)
+      ? []
+      : queue.take(this.#load.targetBytes(queue.payloadBytes));
     const segments = submissions.map((submission) => submission.segment);
     const payload = encodePayload(segments);
     assert(payload.length <= limits.payloadBytesMax, "a payload is within its limit");
@@ -338,6 +350,7 @@ export class Proposer {
       wire: wireOf(signed, payload),
     };
     this.#signedRound = round;
+    this.#load.onSigned(payload.length);
     this.#isNudged = false;
     this.#lastOwn = { ref: block.ref, atMs: now.monotonicMs };
     for (const parent of header.parents) this.#included.set(parent.author, parent.round);
