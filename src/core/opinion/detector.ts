@@ -208,6 +208,27 @@ const toleranceMsMax = 3000;
 /** Time for which a host keeps that wait after its last long delay, milliseconds. */
 const toleranceKeptMs = 30_000;
 
+/** A linked host may be late by this many usual rounds, but not by more than `msMax`. */
+const lateRounds = { count: 32, msMax: 8000 };
+/** Rounds from which the usual duration is taken. */
+const roundSamples = 7;
+
+/** The usual duration of recent rounds. It is their median, so an idle period between two rounds does not count. */
+class RoundDuration {
+  /** Bound: `roundSamples`. */
+  #recentMs: readonly number[] = new Array<number>(roundSamples).fill(0);
+  #begunAtMs: number | undefined;
+  usualMs = 0;
+
+  onRound(atMs: number): void {
+    const tookMs = atMs - (this.#begunAtMs ?? atMs);
+    this.#begunAtMs = atMs;
+    if (tookMs > toleranceMsMax) return;
+    this.#recentMs = [...this.#recentMs.slice(1), tookMs];
+    this.usualMs = this.#recentMs.toSorted((a, b) => a - b)[roundSamples >> 1] ?? 0;
+  }
+}
+
 /**
  * −log10 of the probability that a normal variable lies more than `y` standard deviations above its mean, approximated
  * by a logistic curve.
@@ -236,12 +257,14 @@ function deviationsAt(phi: number): number {
  *
  * The delays on a full link are not normally distributed: blocks arrive in bursts, whose many short samples hide the
  * one long sample. So a false suspicion also raises the wait for a while, as in Chandra and Toueg's eventually perfect
- * detector.
+ * detector. The wait also grows with the duration of rounds, which shows full links before any false suspicion.
  */
 export class PhiAccrual implements FailureDetector {
   readonly activity: PeerActivity;
   readonly #deviations: number;
   readonly #deadTimeout: DeadTimeout;
+  readonly #rounds = new RoundDuration();
+  #roundsMs = 0;
   #meanMs = 0;
   #variance = 0;
   #tolerance = { ms: 0, untilMs: 0 };
@@ -259,6 +282,11 @@ export class PhiAccrual implements FailureDetector {
       this.#tolerate(lateMs, atMs);
       this.#sample(lateMs);
     }
+    if (observation.type === "round" && observation.round > this.activity.clockRound)
+      this.#rounds.onRound(atMs);
+    // Rounds without the host are often shorter or longer, and must not change a wait that has begun.
+    if (!this.activity.isBehind)
+      this.#roundsMs = Math.min(lateRounds.msMax, lateRounds.count * this.#rounds.usualMs);
     this.activity.observe(observation, atMs);
   }
 
@@ -276,8 +304,9 @@ export class PhiAccrual implements FailureDetector {
   get #suspectAtMs(): number | undefined {
     const { lateSinceMs, isLinked } = this.activity;
     if (lateSinceMs === undefined) return undefined;
+    if (!isLinked) return lateSinceMs + this.waitLimitMs;
     const { ms, untilMs } = this.#tolerance;
-    return lateSinceMs + Math.max(this.waitLimitMs, isLinked && lateSinceMs < untilMs ? ms : 0);
+    return lateSinceMs + Math.max(this.waitLimitMs, this.#roundsMs, lateSinceMs < untilMs ? ms : 0);
   }
 
   #sample(lateMs: number): void {

@@ -226,6 +226,19 @@ describe("each detector", () => {
     assert.equal(unlinked.opinion(63_000), "suspected");
   });
 
+  test("phi: slow rounds lengthen the wait for a linked host, up to a limit", () => {
+    const waitMs = (everyMs: number, observation: Observation): number => {
+      const [trial, atMs] = [new Trial("adaptive").rounds(1, 20, { everyMs }), 21 * everyMs];
+      return Math.round((trial.see(atMs, observation).detector.nextMs(atMs) ?? 0) - atMs);
+    };
+    const late = { type: "round", round: 22 } as const;
+    const usualMs = waitMs(5, late);
+    assert.ok(usualMs < 600);
+    assert.deepEqual([waitMs(100, late), waitMs(2000, late)], [3200, 8000]);
+    assert.equal(waitMs(60_000, late), usualMs, "such rounds are idle, not slow");
+    assert.equal(waitMs(2000, { type: "link", isUp: false }), usualMs);
+  });
+
   test("phi: idle hours between bursts do not change the wait limit", () => {
     const busy = new Trial("adaptive").rounds(1, 200, { everyMs: 100, lateSinceMs: 20 });
     const idle = new Trial("adaptive").rounds(1, 200, { everyMs: 3_600_000, lateSinceMs: 20 });
