@@ -12,6 +12,7 @@ export interface AppendJob {
   readonly genesisFile: string;
   readonly keyFile: string;
   readonly messageBytes: number;
+  readonly batchMessages: number;
   readonly task:
     | { readonly kind: "latency"; readonly count: number }
     | {
@@ -21,7 +22,9 @@ export interface AppendJob {
       };
 }
 
-const { genesisFile, keyFile, messageBytes, task } = JSON.parse(process.argv[2] ?? "") as AppendJob;
+const { genesisFile, keyFile, messageBytes, batchMessages, task } = JSON.parse(
+  process.argv[2] ?? "",
+) as AppendJob;
 const genesis = await loadGenesis(genesisFile);
 const { signer } = await loadKeyFile(keyFile, "publisher");
 const writers = genesis.writers.map(({ http }) => http);
@@ -34,7 +37,7 @@ const appender = new Appender({
   pipelined: ordered,
 });
 const message = Buffer.alloc(messageBytes, 1);
-const batch = Array.from({ length: 400 }, () => message);
+const batch = Array.from({ length: batchMessages }, () => message);
 
 async function latencyMs(count: number): Promise<number> {
   const times: number[] = [];

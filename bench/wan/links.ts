@@ -46,6 +46,9 @@ export const directAddressOf = (host: Host): string => addressIn("direct", host,
 /** Equal rates in both directions. */
 export const symmetric = (mbits: number): Rates => ({ up: mbits, down: mbits });
 
+const defaultRoute = (host: Host, congestionControl: string): string =>
+  `route replace 10.0.0.0/8 via ${addressIn("measured", host, 1)} congctl ${congestionControl}`;
+
 const enter = (namespace: string): Command => ["nsenter", `--net=${namespace}`];
 
 /** The hosts' namespaces and the links between them. They last as long as the sandbox. */
@@ -81,6 +84,11 @@ export class Links {
     await this.#limit(ratesOf);
     if (!this.#isDelayed) await this.#delay.turnOn();
     this.#isDelayed = true;
+  }
+
+  /** Sets the congestion control of new connections. */
+  async useCongestionControl(name: "cubic" | "bbr"): Promise<void> {
+    for (const host of hosts) await configure(this.on(host, []), [], [defaultRoute(host, name)]);
   }
 
   /** Makes all links short and fast, to prepare a scenario. */
@@ -183,7 +191,7 @@ async function connect(host: Host, directory: string): Promise<void> {
       "link set lo up",
       ...raise("wan", "measured", 2),
       ...raise("direct", "direct", 2),
-      `route add 10.0.0.0/8 via ${addressIn("measured", host, 1)} congctl cubic`,
+      defaultRoute(host, "cubic"),
     ],
   );
 }

@@ -21,11 +21,10 @@ const received: number[] = [];
 const outgoing: Socket[] = [];
 let round = 0;
 
-/** A round begins once all other peers but one have delivered the round before. */
+/** A round begins once all other peers have delivered the round before, since each of four writers is a leader. */
 function advance(): void {
   const isDue = (): boolean =>
-    round === 0 ||
-    received.filter((bytes) => bytes >= round * blockBytes).length >= peers.length - 1;
+    round === 0 || received.filter((bytes) => bytes >= round * blockBytes).length === peers.length;
   for (; outgoing.length === peers.length && isDue(); round++)
     for (const socket of outgoing) socket.write(block);
 }

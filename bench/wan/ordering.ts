@@ -9,6 +9,9 @@ import type { Scenario, Setting } from "./scenario.ts";
 
 const messageBytes = 100;
 const framingBytes = 4;
+const batchMessages = 400;
+/** A batch waits for a block, which then takes three rounds to commit. */
+const roundsPerBatch = 4;
 const client = fileURLToPath(new URL("append-client.js", import.meta.url));
 const lockstepPeer = fileURLToPath(new URL("lockstep-peer.js", import.meta.url));
 
@@ -20,7 +23,7 @@ async function startWriters({ links, network }: Setting, mbits: number): Promise
 
 async function measure({ links, network }: Setting, task: AppendJob["task"]): Promise<number> {
   const { genesisFile, publisherKey: keyFile } = network.net.testnet;
-  const job: AppendJob = { genesisFile, keyFile, messageBytes, task };
+  const job: AppendJob = { genesisFile, keyFile, messageBytes, batchMessages, task };
   return Number(await run(links.on("client", [process.execPath, client, JSON.stringify(job)])));
 }
 
@@ -42,7 +45,7 @@ export const throughAppender: Scenario = async (setting) => {
   await startWriters(setting, mbits);
   const latencyMs = await measure(setting, { kind: "latency", count: 7 * sizes.repeats });
   const ordered = await measure(setting, { kind: "ordered", lanes: 48, ms: sizes.floodMs });
-  const unordered = await measure(setting, { kind: "unordered", lanes: 48, ms: sizes.floodMs / 2 });
+  const unordered = await measure(setting, { kind: "unordered", lanes: 48, ms: sizes.floodMs });
   return [
     {
       task: "`Appender`: one message",
@@ -53,17 +56,20 @@ export const throughAppender: Scenario = async (setting) => {
     },
     throughputRow("`Appender`: throughput in call order", mbits, ordered),
     throughputRow("`Appender`: throughput with `ordered: false`", mbits, unordered),
+    await lockstepRow(setting, { mbits, lanes: 48 }),
   ];
 };
 
 const mean = (values: readonly number[]): number =>
   values.reduce((sum, value) => sum + value) / values.length;
 
-/** Returns the messages per second that plain TCP would order in the same rounds, with blocks of this size. */
-async function lockstepMessagesPerS(
+/** Measures what plain TCP would order in the same rounds, if the batches in flight were spread evenly over blocks. */
+async function lockstepRow(
   { links, sizes }: Setting,
-  blockBytes: number,
-): Promise<number> {
+  { mbits, lanes }: { readonly mbits: number; readonly lanes: number },
+): Promise<WanRow> {
+  const bytesInFlight = lanes * batchMessages * (messageBytes + framingBytes);
+  const blockBytes = bytesInFlight / writers.length / roundsPerBatch;
   const rates = writers.map(async (host) => {
     const peers = writers.filter((other) => other !== host).map(addressOf);
     const job: LockstepJob = { peers, blockBytes, ms: sizes.floodMs / 2 };
@@ -71,7 +77,8 @@ async function lockstepMessagesPerS(
   });
   // A writer also orders its own blocks.
   const bytesPerS = (mean(await Promise.all(rates)) * writers.length) / (writers.length - 1);
-  return bytesPerS / (messageBytes + framingBytes);
+  const name = `limit: plain TCP instead of smalti, in rounds of ${Math.round(blockBytes / 1000)} kB`;
+  return throughputRow(name, mbits, bytesPerS / (messageBytes + framingBytes));
 }
 
 /** Fills the order through all writers, on links so slow that the CPU is no limit. Accounts for what the links carry. */
@@ -79,21 +86,22 @@ export const fillOrder: Scenario = async (setting) => {
   const { links, network, sizes } = setting;
   const mbits = 5;
   await startWriters(setting, mbits);
-  const progress = async (): Promise<{ readonly round: number; readonly messages: number }> => {
+  const progress = async (): Promise<{ readonly messages: number }> => {
     const response = await fetch(`${network.net.host("w0").http}/.smalti/status.json`);
-    return (await response.json()) as { round: number; messages: number };
+    return (await response.json()) as { messages: number };
   };
-  const before = await progress();
+  const suspicions = (): number =>
+    writers.flatMap((host) => network.net.host(host).log.match(/"opinion":"suspected/g) ?? [])
+      .length;
+  const [before, suspicionsBefore] = [await progress(), suspicions()];
   let rate = 0;
   const traffic = await links.trafficDuring(async () => {
     rate = await measure(setting, { kind: "writers", lanes: 32, ms: sizes.floodMs });
   });
   const after = await progress();
   const orderedBytes = (after.messages - before.messages) * (messageBytes + framingBytes);
-  const blockBytes = Math.round(orderedBytes / (after.round - before.round) / writers.length);
-  const throughput = throughputRow("ordering throughput", mbits, rate);
   return [
-    throughput,
+    throughputRow("ordering throughput", mbits, rate),
     {
       task: "ordering: bytes that a writer receives for each ordered byte",
       unit: "copies",
@@ -102,10 +110,12 @@ export const fillOrder: Scenario = async (setting) => {
       baseline: 1514 / 1448,
     },
     {
-      ...throughput,
-      task: `ordering throughput with blocks of ${Math.round(blockBytes / 1000)} kB`,
-      baselineName: "plain TCP in the same rounds",
-      baseline: await lockstepMessagesPerS(setting, blockBytes),
+      task: "ordering: false suspicions",
+      unit: "times",
+      smalti: suspicions() - suspicionsBefore,
+      baselineName: "once on each link",
+      baseline: writers.length * (writers.length - 1),
     },
+    await lockstepRow(setting, { mbits, lanes: 32 }),
   ];
 };

@@ -2,7 +2,7 @@
 export interface WanRow {
   readonly scenario?: string;
   readonly task: string;
-  readonly unit: "s" | "RT" | "kB" | "copies" | "messages/s";
+  readonly unit: "s" | "RT" | "kB" | "copies" | "messages/s" | "times";
   readonly smalti: number;
   readonly baselineName: string;
   readonly baseline: number;

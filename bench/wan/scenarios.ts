@@ -3,6 +3,13 @@ import { publishInsertions, publishOne, publishTree } from "./publishing.ts";
 import { getFromMirrors, getTree, lookUp, newReader, throughLight } from "./reading.ts";
 import type { Scenario } from "./scenario.ts";
 
+function withBbr(scenario: Scenario): Scenario {
+  return async (setting) => {
+    await setting.links.useCongestionControl("bbr");
+    return scenario(setting).finally(() => setting.links.useCongestionControl("cubic"));
+  };
+}
+
 /** All scenarios, by the names that `--only` takes. */
 export const scenarios: ReadonlyMap<string, Scenario> = new Map([
   ["publish-medium", publishTree("medium")],
@@ -18,4 +25,6 @@ export const scenarios: ReadonlyMap<string, Scenario> = new Map([
   ["new-reader", newReader],
   ["appender", throughAppender],
   ["ordering", fillOrder],
+  ["appender-bbr", withBbr(throughAppender)],
+  ["ordering-bbr", withBbr(fillOrder)],
 ]);
