@@ -50,6 +50,13 @@ export class StateDatabase {
     return stored === undefined ? undefined : this.#verify(key, stored);
   }
 
+  /** Returns a page without copying it. The next read of any database overwrites the bytes. */
+  borrowPage(id: number): Buffer {
+    const shared = this.lmdb.getBinaryFast(id) ?? this.#fail(id);
+    // Only `length` gives the size of the value: the buffer itself is larger.
+    return this.#verify(id, Buffer.from(shared.buffer, shared.byteOffset, shared.length));
+  }
+
   /** Writes an entry, or removes it if the value is `undefined`. Call it within a transaction. */
   put(key: DatabaseKey, value: Uint8Array | undefined): void {
     if (value === undefined) return void this.lmdb.remove(key);

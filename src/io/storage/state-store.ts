@@ -62,7 +62,7 @@ export class LmdbStateStore implements StateStore {
   readonly #directory: string;
   readonly #database: StateDatabase;
   readonly #options: StateStoreOptions;
-  readonly #stored: StoredEntries;
+  #stored: StoredEntries;
   readonly #writer: WritingThread;
   /**
    * Entries for the next transaction. Bound: `inlineMax` (4096) entries or one second; while the worker thread commits,
@@ -248,7 +248,8 @@ export class LmdbStateStore implements StateStore {
     } catch (error) {
       throw this.#recordFailure(error);
     }
-    this.#stored.refresh();
+    // Its caches describe the runs, and the direct entries beside them.
+    this.#stored = new StoredEntries(this.#database);
     await this.flushed();
   }
 

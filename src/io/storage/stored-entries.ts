@@ -1,7 +1,9 @@
 import type { FrozenState } from "../ports/index.ts";
+import { DirectKeys } from "./direct-keys.ts";
+import { prefixHash, rangeHash } from "./runs/key-filter.ts";
 import { mergeSorted } from "./runs/merge-sorted.ts";
-import { type Manifest, type ReadPage, type Run, spaceOf } from "./runs/run-format.ts";
-import { type KeyRange, RunReader } from "./runs/run-reader.ts";
+import { type Manifest, type Run, spaceOf } from "./runs/run-format.ts";
+import { type KeyRange, type PageReaders, RunReader } from "./runs/run-reader.ts";
 import type { ReadOptions, StateDatabase } from "./state-database.ts";
 
 type Spaces = Manifest["spaces"];
@@ -9,14 +11,16 @@ type Spaces = Manifest["spaces"];
 /** Reads the committed entries of a state store: those in runs, and below them the direct ones. */
 export class StoredEntries {
   readonly #database: StateDatabase;
-  readonly #read: ReadPage;
+  readonly #pages: PageReaders;
   readonly #reader = new RunReader();
+  readonly #direct: DirectKeys;
   #spaces: Spaces = {};
   #isStale = true;
 
   constructor(database: StateDatabase) {
     this.#database = database;
-    this.#read = database.pages().read;
+    this.#pages = { read: database.pages().read, borrow: (id) => database.borrowPage(id) };
+    this.#direct = new DirectKeys(database);
   }
 
   /** Call it after each commit, and before the next begins: that one removes the runs that this one replaced. */
@@ -40,20 +44,31 @@ export class StoredEntries {
   }
 
   get(key: string): Uint8Array | undefined {
-    const runs = this.#currentSpaces()[spaceOf(key)]?.runs;
-    const entry = runs && this.#reader.find(runs, key, this.#read);
-    if (entry === undefined) return this.#database.get(key);
-    // A view would keep its whole block in memory.
-    return entry[1] && Buffer.from(entry[1]);
+    const space = spaceOf(key);
+    const runs = this.#currentSpaces()[space]?.runs;
+    if (runs === undefined) return this.#database.get(key);
+    const entry = this.#reader.find(runs, key, this.#pages);
+    if (entry !== undefined) return entry[1];
+    return this.#direct.mayContain(space, prefixHash(key)) ? this.#database.get(key) : undefined;
   }
 
-  /** Yields the entries of a range. Commits during the iteration do not affect it. */
-  *range(range: KeyRange): Generator<readonly [string, Uint8Array]> {
-    const runs = this.#reader.candidates(runsIn(this.#currentSpaces(), range), range, this.#read);
-    if (runs.length === 0) return yield* this.#database.range(range);
+  /** Returns the entries of a range. The iteration must begin at once; later commits do not affect it. */
+  range(range: KeyRange): Iterable<readonly [string, Uint8Array]> {
+    const spaces = this.#currentSpaces();
+    const runs = this.#reader.candidates(runsIn(spaces, range), range, this.#pages.read);
+    if (runs.length > 0) return this.#mergeNewest(runs, range);
+    return this.#mayHaveDirect(range) ? this.#database.range(range) : [];
+  }
+
+  #mayHaveDirect({ start, end }: KeyRange): boolean {
+    const [space, hash] = [spaceOf(start), rangeHash(start, end)];
+    return hash === undefined || !(space in this.#spaces) || this.#direct.mayContain(space, hash);
+  }
+
+  *#mergeNewest(runs: readonly Run[], range: KeyRange): Generator<readonly [string, Uint8Array]> {
     const transaction = this.#database.lmdb.useReadTransaction();
     try {
-      yield* this.#merge(runs, range, { transaction });
+      yield* this.#merge(runs, range, { transaction, hasDirect: this.#mayHaveDirect(range) });
     } finally {
       transaction.done();
     }
@@ -73,7 +88,7 @@ export class StoredEntries {
     const runsOf = (range: KeyRange): readonly Run[] =>
       this.#reader.candidates(runsIn(spaces, range), range, read);
     return {
-      range: (range) => this.#merge(runsOf(range), range, { transaction }),
+      range: (range) => this.#merge(runsOf(range), range, { transaction, hasDirect: true }),
       close: () => transaction.done(),
     };
   }
@@ -81,11 +96,11 @@ export class StoredEntries {
   *#merge(
     runs: readonly Run[],
     range: KeyRange,
-    options: ReadOptions,
+    { hasDirect, ...options }: ReadOptions & { readonly hasDirect: boolean },
   ): Generator<readonly [string, Uint8Array]> {
     const { read } = this.#database.pages(options);
     const scans = runs.map((run) => this.#reader.scan(run, range, read));
-    const direct = this.#database.range(range, options);
+    const direct = hasDirect ? this.#database.range(range, options) : [];
     for (const [key, value] of mergeSorted([direct, ...scans], range.reverse))
       if (value !== undefined) yield [key, value];
   }

@@ -57,7 +57,10 @@ describe("a state store with sorted runs", () => {
 
   const countReads = (t: TestContext): (() => number) => {
     const { mock } = t.mock.method(StateDatabase.prototype, "get");
-    return () => mock.calls.filter(({ arguments: [key] }) => typeof key === "number").length;
+    const borrowed = t.mock.method(StateDatabase.prototype, "borrowPage").mock;
+    return () =>
+      borrowed.callCount() +
+      mock.calls.filter(({ arguments: [key] }) => typeof key === "number").length;
   };
 
   test("behaves like a map through merges, snapshots and reopenings", async () => {
@@ -140,6 +143,29 @@ describe("a state store with sorted runs", () => {
     for (let i = 9000; i < 9100; i++)
       assert.deepEqual(store.keys({ start: `b/${hex(i)}/`, end: `b/${hex(i)}0` }), []);
     assert.ok(reads() - before < 30, "the filters also answer for the range of one digest");
+  });
+
+  test("searches the direct entries only for keys that may be there", async (t) => {
+    const value = new Uint8Array(8);
+    await commit(0, 5, value);
+    await commit(5, 500, value);
+    const searches = [
+      t.mock.method(StateDatabase.prototype, "get"),
+      t.mock.method(StateDatabase.prototype, "range"),
+    ];
+    const find = (n: number) => [
+      store.get(`b/${hex(n)}`)?.length,
+      [...store.range({ start: `b/${hex(n)}`, end: `b/${hex(n)}0` })].length,
+    ];
+    for (let n = 0; n < 1000; n++) assert.deepEqual(find(n), n < 505 ? [8, 1] : [undefined, 0]);
+    for (const { mock } of searches) {
+      const direct = mock.calls.filter(({ arguments: [key] }) => typeof key !== "number").length;
+      assert.ok(direct >= 5 && direct < 40, `${direct} searches`);
+    }
+    // All entries are direct now, and then new runs begin.
+    await store.dissolveRuns();
+    await commit(505, 500, value);
+    for (let n = 0; n < 1000; n++) assert.deepEqual(find(n), [8, 1]);
   });
 
   test("frees the pages of removed entries, also in commits to other keys", async () => {

@@ -1,5 +1,6 @@
 import {
   assert,
+  BoundedMap,
   type Digest,
   type Height,
   type PublicKey,
@@ -59,6 +60,8 @@ type StateAtLeaf = StateFields & { readonly leafIndex: number };
 export class Archive {
   readonly #state: StateStore;
   readonly #network: Network | undefined;
+  /** By height and tree. */
+  readonly #lastChanges = new BoundedMap<string, ReturnType<PathHistory["lastUpTo"]>>(64, "oldest");
 
   /** `network` is needed only for proofs of states, because a state names the configuration of its epoch. */
   constructor(state: StateStore, network?: Network) {
@@ -327,7 +330,12 @@ export class Archive {
 
   /** Returns the order time, milliseconds, at which a path last changed as of `height`. */
   changedMs(tree: string, path: string, height: number): number | undefined {
-    return new PathHistory(this.#state, tree).last(path, height)?.atMs;
+    const key = `${height} ${tree}`;
+    const cached = this.#lastChanges.get(key);
+    const last = cached ?? new PathHistory(this.#state, tree).lastUpTo(height);
+    // Only the history of a stored height is final.
+    if (cached === undefined && this.height(height) !== undefined) this.#lastChanges.set(key, last);
+    return last(path)?.atMs;
   }
 
   /**

@@ -116,16 +116,23 @@ export class PathHistory {
 
   /** The last change of a path at or below a height; `undefined` if none is recorded, or it is out of reach. */
   last(path: string, height: number): PathChange | undefined {
+    return this.lastUpTo(height)(path);
+  }
+
+  /** Returns {@link last} for one height. What all paths share is read only once. */
+  lastUpTo(height: number): (path: string) => PathChange | undefined {
     const below = { from: 0, to: height + 1, reverse: true };
-    const own = this.#first(path, below);
-    if (!this.#hasSwitched) return own;
-    const changes = [own, this.#first("", below), ...this.#switches(path, height).slice(-1)]
-      .filter((change) => change !== undefined)
-      .filter((change) => change.height <= height);
-    const [newest] = changes.toSorted((a, b) => b.height - a.height);
-    if (newest === undefined || newest.atMs === unknownMs) return undefined;
-    // A switch may have an earlier time than the change before it, and a path's time must never decrease.
-    return { height: newest.height, atMs: Math.max(...changes.map(({ atMs }) => atMs)) };
+    if (!this.#hasSwitched) return (path) => this.#first(path, below);
+    const creation = this.#first("", below);
+    return (path) => {
+      const changes = [this.#first(path, below), creation, this.#switches(path, height).at(-1)]
+        .filter((change) => change !== undefined)
+        .filter((change) => change.height <= height);
+      const [newest] = changes.toSorted((a, b) => b.height - a.height);
+      if (newest === undefined || newest.atMs === unknownMs) return undefined;
+      // A switch may have an earlier time than the change before it, and a path's time must never decrease.
+      return { height: newest.height, atMs: Math.max(...changes.map(({ atMs }) => atMs)) };
+    };
   }
 
   /** The time of the newest change of a path, POSIX milliseconds; 0 if none is recorded. */

@@ -1,7 +1,7 @@
 import { LRUCache } from "lru-cache";
 import { mayContain, prefixHash, rangeHash } from "./key-filter.ts";
 import { childId, decodeSection, type ReadPage, type Run, type Section } from "./run-format.ts";
-import { floorIndex, type RunEntry, type SortedKeys, SortedTable } from "./sorted-table.ts";
+import { floorIndex, type RunEntry, SortedTable } from "./sorted-table.ts";
 
 /** Keys with `start` ≤ key < `end`, in ascending order, or descending with `reverse`. */
 export interface KeyRange {
@@ -10,8 +10,12 @@ export interface KeyRange {
   readonly reverse?: boolean;
 }
 
-/** A decoded root. Every lookup searches it, so its keys are strings. */
-interface Root extends SortedKeys {
+/** `borrow` is faster than `read`, but its result is valid only until the next read. */
+export type PageReaders = Readonly<Record<"read" | "borrow", ReadPage>>;
+
+/** A root page, and the ids of its sections. */
+interface Root {
+  readonly separators: SortedTable;
   readonly sections: readonly number[];
 }
 
@@ -30,17 +34,19 @@ export class RunReader {
   });
 
   /** Returns the newest entry of a key in runs that are ordered from old to new; `undefined` if none has it. */
-  find(runs: readonly Run[], key: string, read: ReadPage): RunEntry | undefined {
+  find(runs: readonly Run[], key: string, { read, borrow }: PageReaders): RunEntry | undefined {
     const hash = prefixHash(key);
     for (let i = runs.length - 1; i >= 0; i--) {
       const root = this.#root(runs[i] as Run, read);
-      const id = root.sections[floorIndex(root, key)];
+      const id = root.sections[floorIndex(root.separators, key)];
       if (id === undefined) continue;
       const { filter, blocks } = this.#section(id, read);
       if (!mayContain(filter, hash)) continue;
-      const block = new SortedTable(read(childId(blocks, floorIndex(blocks, key))));
+      const block = new SortedTable(borrow(childId(blocks, floorIndex(blocks, key))));
       const index = floorIndex(block, key);
-      if (index >= 0 && block.key(index) === key) return [key, block.value(index)];
+      if (index < 0 || block.key(index) !== key) continue;
+      const value = block.value(index);
+      return [key, value && Buffer.from(value)];
     }
     return undefined;
   }
@@ -50,9 +56,10 @@ export class RunReader {
     const hash = rangeHash(start, end);
     if (hash === undefined) return runs;
     return runs.filter((run) => {
-      const root = this.#root(run, read);
-      for (let i = Math.max(0, floorIndex(root, start)); i < root.length && root.key(i) < end; i++)
-        if (mayContain(this.#section(root.sections[i] as number, read).filter, hash)) return true;
+      const { separators, sections } = this.#root(run, read);
+      const first = Math.max(0, floorIndex(separators, start));
+      for (let i = first; i < sections.length && separators.isAtMost(i, end); i++)
+        if (mayContain(this.#section(sections[i] as number, read).filter, hash)) return true;
       return false;
     });
   }
@@ -60,7 +67,7 @@ export class RunReader {
   /** Yields the entries of a run in a range, with the tombstones. */
   *scan(run: Run, range: KeyRange, read: ReadPage): Generator<RunEntry> {
     const root = this.#root(run, read);
-    for (const i of covering(root, range)) {
+    for (const i of covering(root.separators, range)) {
       const { blocks } = this.#section(root.sections[i] as number, read);
       for (const k of covering(blocks, range))
         yield* entriesIn(new SortedTable(read(childId(blocks, k))), range);
@@ -70,10 +77,9 @@ export class RunReader {
   #root(run: Run, read: ReadPage): Root {
     const cached = this.#roots.get(run);
     if (cached !== undefined) return cached;
-    const table = new SortedTable(read(run.root));
-    const keys = Array.from({ length: table.length }, (_, i) => table.key(i));
-    const sections = keys.map((_, i) => childId(table, i));
-    const root = { length: keys.length, key: (i: number) => keys[i] as string, sections };
+    const separators = new SortedTable(read(run.root));
+    const sections = Array.from({ length: separators.length }, (_, i) => childId(separators, i));
+    const root = { separators, sections };
     this.#roots.set(run, root);
     return root;
   }
@@ -88,7 +94,7 @@ export class RunReader {
 }
 
 /** Yields the indices of the separators whose pages may have keys of a range, in the order of the range. */
-function* covering(keys: SortedKeys, { start, end, reverse }: KeyRange): Generator<number> {
+function* covering(keys: SortedTable, { start, end, reverse }: KeyRange): Generator<number> {
   const [low, high] = [Math.max(0, floorIndex(keys, start)), floorIndex(keys, end)];
   for (let i = low; i <= high; i++) yield reverse === true ? high - (i - low) : i;
 }

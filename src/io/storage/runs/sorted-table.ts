@@ -52,6 +52,18 @@ export class SortedTable {
     return this.#bytes.toString("utf8", start, start + (this.#bytes.readUInt16BE(offset) >> 1));
   }
 
+  /** Whether the key at an index is at most `key`. It decodes nothing as long as that key is ASCII. */
+  isAtMost(index: number, key: string): boolean {
+    const offset = this.#offset(index);
+    const length = this.#bytes.readUInt16BE(offset) >> 1;
+    for (let i = 0; i < length && i < key.length; i++) {
+      const byte = this.#bytes[offset + headBytes + i] ?? 0;
+      if (byte > 0x7f) return this.key(index) <= key;
+      if (byte !== key.charCodeAt(i)) return byte < key.charCodeAt(i);
+    }
+    return length <= key.length;
+  }
+
   /** Returns a view of a value; `undefined` for a tombstone. */
   value(index: number): Buffer | undefined {
     const offset = this.#offset(index);
@@ -61,15 +73,12 @@ export class SortedTable {
   }
 }
 
-/** Keys in ascending order. */
-export type SortedKeys = Pick<SortedTable, "length" | "key">;
-
 /** Returns the index of the last key that is at most `key`; -1 if there is none. */
-export function floorIndex(keys: SortedKeys, key: string): number {
+export function floorIndex(keys: SortedTable, key: string): number {
   let [low, high] = [0, keys.length];
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (keys.key(middle) <= key) low = middle + 1;
+    if (keys.isAtMost(middle, key)) low = middle + 1;
     else high = middle;
   }
   return low - 1;
