@@ -7,6 +7,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { SimBlobStore } from "../../../sim/index.ts";
 import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
+import { type BlobNeed, bestEffort } from "../../../src/app/host/content/fetch-options.ts";
 import { runTransfers } from "../../../src/app/host/content/run-transfers.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
@@ -227,7 +228,7 @@ test("the only source that has a blob gets its time, however long the others tak
   const [hint = ""] = line.urls;
   const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
   const fetcher = new BlobFetcher({ ...parts, sources: () => [hint, ...others] });
-  await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint, needOf: () => "best-effort" });
+  await fetcher.fetch([[digestOf(bytes), bytes.length]], { hint, isNeeded: bestEffort });
   assert.deepEqual([parts.blobs.has(digestOf(bytes)), line.asked], [true, 2]);
 });
 
@@ -278,15 +279,11 @@ const afterSilence = (ms: number) => (response: ServerResponse) => {
 };
 const nothing = (response: ServerResponse) => response.end();
 
-async function fetchOne(
-  t: TestContext,
-  writers: readonly { url: string }[],
-  need: "yes" | "best-effort" = "yes",
-) {
+async function fetchOne(t: TestContext, writers: readonly { url: string }[], isNeeded?: BlobNeed) {
   const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
   const fetcher = new BlobFetcher({ ...parts, sources: () => writers.map(({ url }) => url) });
   t.after(() => fetcher.stop());
-  const how = { hint: writers[0]?.url, needOf: () => need };
+  const how = { hint: writers[0]?.url, isNeeded };
   await fetcher.fetch([[digestOf(one), one.length]], how);
   assert.ok(parts.blobs.has(digestOf(one)));
 }
@@ -307,7 +304,7 @@ describe("slow writers take turns", { concurrency: true, timeout: 30_000 }, () =
 
   test("false claims end ever fewer turns, and make nobody give up the content", async (t) => {
     const writers = [await claimant(t, afterSilence(4500)), await claimant(t, nothing)];
-    await fetchOne(t, writers, "best-effort");
+    await fetchOne(t, writers, bestEffort);
   });
 
   test("one that is slow does not end its own turn", async (t) => {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import type { Need, PublishedFile } from "../../../src/app/host/content/index.ts";
 import { MirroredTrees } from "../../../src/app/host/retention/mirrored-trees.ts";
 import { Retainer } from "../../../src/app/host/retention/retainer.ts";
 import type { Archive } from "../../../src/app/host/store/index.ts";
@@ -9,6 +10,9 @@ import type { StateStore } from "../../../src/io/ports/index.ts";
 
 /** The changes of a tree, one path per height. */
 type History = readonly (readonly [path: string, digest: string | undefined])[];
+
+const levelOf = (need: Need, file: PublishedFile): string =>
+  (["required", "best-effort"] as const).find((level) => need(file, level)) ?? "no";
 
 test("property: only content that a retained height still has is fetched", () => {
   const path = fc.constantFrom("a", "b", "c");
@@ -39,9 +43,12 @@ test("property: only content that a retained height still has is fetched", () =>
           const expected: string = !isKept
             ? "no"
             : at(newest, name) === digest
-              ? "yes"
+              ? "required"
               : "best-effort";
-          assert.equal(need("tree", name, digest as Digest), expected);
+          assert.equal(
+            levelOf(need, { tree: "tree", path: name, digest: digest as Digest }),
+            expected,
+          );
         }
       }
     }),
@@ -58,6 +65,23 @@ test("the file of a part is fetched if its target has it, even if a later stage 
     newest: () => 3,
     fileLookup: () => (tree) => (tree === "tree" ? "switched" : "later") as Digest,
   });
-  const need = (digest: string) => retainer.needAt(1)("tree~s0000000", "a", digest as Digest);
-  assert.deepEqual(["switched", "later", "replaced"].map(need), ["yes", "yes", "no"]);
+  const need = (digest: string) =>
+    levelOf(retainer.needAt(1), { tree: "tree~s0000000", path: "a", digest: digest as Digest });
+  assert.deepEqual(["switched", "later", "replaced"].map(need), ["required", "required", "no"]);
+});
+
+test("a host that catches up and keeps all heights looks up only the files that no source has", () => {
+  const state = { get: () => undefined, write: () => undefined } as unknown as StateStore;
+  let lookups = 0;
+  const need = new Retainer({
+    holdings: new MirroredTrees([], state, { isNew: true, hasAdoptionQuota: false }),
+    retain: { heights: "all", history: "all", daily: 0, monthly: 0, every_s: 3600 },
+    state,
+    archive: { height: (n: number) => ({ tsMs: n, trees: n }) } as unknown as Archive,
+    newest: () => 3,
+    fileLookup: () => () => void lookups++,
+  }).needAt(1);
+  const file = { tree: "tree", path: "a", digest: "1" as Digest };
+  assert.deepEqual([need(file, "best-effort"), lookups], [true, 0]);
+  assert.deepEqual([need(file, "required"), lookups], [false, 1]);
 });

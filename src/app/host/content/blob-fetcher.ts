@@ -21,7 +21,6 @@ import {
   dropUnneeded,
   failedRoundsMax,
   isLocalFault,
-  isWorthFetching,
   noBases,
   type SourceTimeouts,
 } from "./fetch-options.ts";
@@ -143,7 +142,7 @@ export class BlobFetcher {
       hint,
       update,
       bases = noBases,
-      needOf = () => "yes",
+      isNeeded = () => true,
       isWanted = () => true,
       isOptional = false,
       isSwarmOnly = false,
@@ -158,7 +157,7 @@ export class BlobFetcher {
       hint === undefined ? undefined : new SlowSourceBudget(this.#blobs, this.#sources);
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
-      await runInSlices(dropUnneeded(missing, (digest) => needOf(digest) === "no"));
+      await runInSlices(dropUnneeded(missing, isNeeded, "best-effort"));
       await this.#fetchFromSwarm(update, { missing, bases, isWanted, isOptional });
     }
     while (missing.size > 0 && !isSwarmOnly && !this.isStopped && isWanted()) {
@@ -167,7 +166,7 @@ export class BlobFetcher {
       failedRounds = await this.#runRound(missing, {
         sources,
         bases,
-        needOf,
+        isNeeded,
         failedRounds,
         budget,
       });
@@ -186,19 +185,19 @@ export class BlobFetcher {
     {
       sources,
       bases,
-      needOf,
+      isNeeded,
       failedRounds,
       budget,
     }: {
       readonly sources: readonly string[];
       readonly bases: Bases;
-      readonly needOf: NonNullable<BlobFetchOptions["needOf"]>;
+      readonly isNeeded: NonNullable<BlobFetchOptions["isNeeded"]>;
       readonly failedRounds: number;
       readonly budget: SlowSourceBudget | undefined;
     },
   ): Promise<number> {
     await runInSlices(
-      dropUnneeded(missing, (digest) => !isWorthFetching(needOf(digest), failedRounds)),
+      dropUnneeded(missing, isNeeded, failedRounds < failedRoundsMax ? "best-effort" : "required"),
     );
     const before = missing.size;
     const usableBases = failedRounds < failedRoundsMax ? bases : noBases;
@@ -219,7 +218,7 @@ export class BlobFetcher {
     if (!ranToEnd) return failedRounds;
     // No source has the rest, so give up the blobs that are needed only if available.
     if (allResponded && coversAllSources)
-      await runInSlices(dropUnneeded(missing, (digest) => needOf(digest) !== "yes"));
+      await runInSlices(dropUnneeded(missing, isNeeded, "required"));
     return failedRounds + 1;
   }
 

@@ -12,9 +12,10 @@ import { ChangeLists } from "./change-lists.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
 import {
   type BlobFetchOptions,
+  type BlobNeed,
+  bestEffort,
   type FetchHints,
   findBases,
-  type Need,
   needsByDigest,
   noBases,
 } from "./fetch-options.ts";
@@ -110,9 +111,9 @@ export class ContentFetcher {
     // A malformed list names no blobs. Execution rejects it on every host alike.
     if (changes.ok) {
       const bases = before === undefined ? noBases : findBases(changes.value, before);
-      const needOf =
+      const isNeeded =
         need === undefined ? undefined : await runInSlices(needsByDigest(changes.value, need));
-      const options = { hint, bases, needOf, isWanted, update: swarmUpdate(ref, changes.value) };
+      const options = { hint, bases, isNeeded, isWanted, update: swarmUpdate(ref, changes.value) };
       await this.#fetcher.fetch(blobsOf(changes.value), options);
       if (!isWanted()) return undefined;
     }
@@ -132,22 +133,21 @@ export class ContentFetcher {
   ): Promise<EncodedChanges | undefined> {
     if (isSwarmOnly && ref.bytes > offeredListBytesMax) return undefined;
     await this.incoming.drain(ref.digest, undefined);
-    const ifAvailable = (): "best-effort" => "best-effort";
-    await this.#fetcher.fetch([[ref.digest, ref.bytes]], { needOf: ifAvailable, isWanted });
+    await this.#fetcher.fetch([[ref.digest, ref.bytes]], { isNeeded: bestEffort, isWanted });
     if (!this.#blobs.has(ref.digest)) return undefined;
     const list = await this.lists.read(ref.digest);
     const changes = await runInSlices(list.read());
     if (!changes.ok) return list;
     const bases = before === undefined ? noBases : findBases(changes.value, before);
     const actualNeed =
-      need === undefined ? ifAvailable : await runInSlices(needsByDigest(changes.value, need));
-    const needOf = (digest: Digest): ReturnType<Need> => {
+      need === undefined ? bestEffort : await runInSlices(needsByDigest(changes.value, need));
+    const isNeeded: BlobNeed = (digest, level) => {
       const base = bases.get(digest);
       const lacksBase = base !== undefined && !this.#blobs.has(base);
-      return lacksBase || actualNeed(digest) === "no" ? "no" : "best-effort";
+      return level === "best-effort" && !lacksBase && actualNeed(digest, level);
     };
     const update = swarmUpdate(ref, changes.value);
-    const options = { bases, needOf, isWanted, update, isOptional: true, isSwarmOnly };
+    const options = { bases, isNeeded, isWanted, update, isOptional: true, isSwarmOnly };
     await this.#fetcher.fetch(blobsOf(changes.value), options);
     return list;
   }
@@ -159,7 +159,7 @@ export class ContentFetcher {
 
   /** Fetches those blobs that some source has. Returns how many are still missing. */
   async fetchAvailable(wanted: ReadonlyMap<Digest, number>): Promise<number> {
-    await this.#fetcher.fetch(wanted, { needOf: () => "best-effort" });
+    await this.#fetcher.fetch(wanted, { isNeeded: bestEffort });
     return [...wanted.keys()].filter((digest) => !this.#blobs.has(digest)).length;
   }
 

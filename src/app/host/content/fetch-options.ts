@@ -11,10 +11,23 @@ export type Bases = ReadonlyMap<Digest, Digest>;
 /** Returns the digest of the file at a path before an update, if there was one. */
 export type PreviousDigest = (tree: string, path: string) => Digest | undefined;
 
-/**
- * Whether this host needs the content that an update put at a path: always, only if some source has it, or no longer.
- */
-export type Need = (tree: string, path: string, digest: Digest) => "yes" | "best-effort" | "no";
+/** `required` content is fetched until it arrives, `best-effort` content only if some source has it. */
+export type NeedLevel = "best-effort" | "required";
+
+/** A file that an update put into a tree. */
+export interface PublishedFile {
+  readonly tree: string;
+  readonly path: string;
+  readonly digest: Digest;
+}
+
+/** Whether this host needs a file at least at this level. `required` may cost a lookup in a tree. */
+export type Need = (file: PublishedFile, level: NeedLevel) => boolean;
+
+/** A {@link Need} for the blobs of one update. */
+export type BlobNeed = (digest: Digest, level: NeedLevel) => boolean;
+
+export const bestEffort: BlobNeed = (_, level) => level === "best-effort";
 
 /**
  * Hints for fetching the content of an update: a source that certainly has it, earlier versions, and what is needed.
@@ -38,7 +51,7 @@ export interface BlobFetchOptions {
   /** If true, what the swarm does not supply stays missing. */
   readonly isSwarmOnly?: boolean;
   readonly bases?: Bases;
-  readonly needOf?: ((digest: Digest) => ReturnType<Need>) | undefined;
+  readonly isNeeded?: BlobNeed | undefined;
 }
 
 /**
@@ -65,23 +78,17 @@ export function checkSize(digest: Digest, actual: number, claimed: number): void
  */
 export function* dropUnneeded(
   missing: Map<Digest, number>,
-  isUnneeded: (digest: Digest) => boolean,
+  isNeeded: BlobNeed,
+  level: NeedLevel,
 ): Steps<void> {
   for (const digest of missing.keys()) {
     yield 1;
-    if (isUnneeded(digest)) missing.delete(digest);
+    if (!isNeeded(digest, level)) missing.delete(digest);
   }
 }
 
-export function isWorthFetching(need: ReturnType<Need>, failedRounds: number): boolean {
-  return need === "yes" || (need === "best-effort" && failedRounds < failedRoundsMax);
-}
-
 /** Returns a function that gives the need for each blob. If a blob is at several paths, the strongest need counts. */
-export function* needsByDigest(
-  changes: ChangeList,
-  need: Need,
-): Steps<(digest: Digest) => ReturnType<Need>> {
+export function* needsByDigest(changes: ChangeList, need: Need): Steps<BlobNeed> {
   const paths = new Map<Digest, string[]>();
   for (const { path, leaf } of changes.changes) {
     yield 1;
@@ -90,10 +97,9 @@ export function* needsByDigest(
     if (existing === undefined) paths.set(leaf.digest, [path]);
     else existing.push(path);
   }
-  return (digest) => {
-    const needs = (paths.get(digest) ?? []).map((path) => need(changes.tree, path, digest));
-    return needs.includes("yes") ? "yes" : needs.includes("best-effort") ? "best-effort" : "no";
-  };
+  const { tree } = changes;
+  return (digest, level) =>
+    (paths.get(digest) ?? []).some((path) => need({ tree, path, digest }, level));
 }
 
 /** Returns the earlier version of each large file of an update: most of its bytes may be the same. */

@@ -29,8 +29,10 @@ export async function fetchSmallUpdates(
     const list = await fetcher.lists.read(ref.digest).catch(() => undefined);
     const changes = list && (await runInSlices(list.read()));
     if (changes?.ok !== true) continue;
-    const needOf = need && (await runInSlices(needsByDigest(changes.value, need)));
-    const blobs = [...blobsOf(changes.value)].filter(([digest]) => needOf?.(digest) !== "no");
+    const isNeeded = need && (await runInSlices(needsByDigest(changes.value, need)));
+    const blobs = [...blobsOf(changes.value)].filter(
+      ([digest]) => isNeeded?.(digest, "best-effort") ?? true,
+    );
     if (blobs.reduce((sum, [, size]) => sum + size, 0) > small.contentBytes) continue;
     for (const [digest, size] of blobs) wanted.set(digest, size);
   }

@@ -7,7 +7,7 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { Config } from "../config/index.ts";
-import type { Need, PreviousDigest } from "../content/index.ts";
+import type { Need, PreviousDigest, PublishedFile } from "../content/index.ts";
 import { heightAt } from "../gateway/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { MirroredTrees } from "./mirrored-trees.ts";
@@ -89,36 +89,35 @@ export class Retainer {
 
   /**
    * Returns a function that decides whether a file of `height` must be fetched. It compares with the first retained
-   * height at or after `height`, and with the newest height: `yes` if both still have the file, `best-effort` if only the
-   * retained one does, `no` if the retained one does not.
+   * height at or after `height`, and with the newest height: `required` if both still have the file, `best-effort` if
+   * only the retained one does.
    */
   needAt(height: number): Need {
-    let need: Need = () => "yes";
+    let need: Need = () => true;
     let computedForHeight: number | undefined;
     // This runs for every file, so the part that all files share is computed once per newest height.
-    return (tree, path, digest) => {
-      if (!this.holding.has(tree, path)) return "no";
+    return (file, level) => {
+      if (!this.holding.has(file.tree, file.path)) return false;
       const newest = this.#newest();
       if (newest !== computedForHeight) need = this.#needAt(height, newest);
       computedForHeight = newest;
-      return need(tree, path, digest);
+      return need(file, level);
     };
   }
 
   #needAt(height: number, newest: number): Need {
     const retained = Math.max(height, this.firstRetained);
     // A height still has everything that it published itself.
-    if (retained === newest && height === newest) return () => "yes";
-    const hasAt = (otherHeight: number): ((...file: Parameters<Need>) => boolean) => {
+    if (retained === newest && height === newest) return () => true;
+    const hasAt = (otherHeight: number): ((file: PublishedFile) => boolean) => {
       if (otherHeight === height) return () => true;
       const findFile = this.#fileLookup(this.#archive.height(otherHeight)?.trees);
       // After a switch, the file of a part is in the target, even if another stage has taken the same name.
-      return (tree, path, digest) =>
+      return ({ tree, path, digest }) =>
         findFile(tree, path) === digest ||
         (isStagingTreeName(tree) && findFile(releasedTreeName(tree), path) === digest);
     };
     const [isInRetained, isInNewest] = [hasAt(retained), hasAt(newest)];
-    return (...file) =>
-      isInRetained(...file) ? (isInNewest(...file) ? "yes" : "best-effort") : "no";
+    return (file, level) => isInRetained(file) && (level === "best-effort" || isInNewest(file));
   }
 }

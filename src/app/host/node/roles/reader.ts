@@ -196,7 +196,7 @@ export class Reader implements ReaderRole, Service {
       tasks.run("prefetch an update", async () => {
         const before = content.fileLookup(this.state.trees);
         const { holding } = content.retainer;
-        const need: Need = (tree, path) => (holding.has(tree, path) ? "yes" : "no");
+        const need: Need = ({ tree, path }) => holding.has(tree, path);
         if (isWanted()) await fetcher.prefetch(record.changes, { before, isWanted, need });
       }),
     );
