@@ -5,7 +5,8 @@ import type { BlobStore } from "../../../io/ports/index.ts";
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ChangeLists } from "./change-lists.ts";
 import type { ChunkedDownloads } from "./chunked-downloads.ts";
-import { hasBit, type Piece, piecesOf, setBit, shareOf, weightOf } from "./pieces.ts";
+import { hasBit, piecesOf, setBit, shareOf, weightOf } from "./pieces.ts";
+import { StoredPieces } from "./stored-pieces.ts";
 
 /** The number of updates whose pieces are cached. */
 const cachedUpdatesMax = 8;
@@ -20,7 +21,7 @@ const forwardMs = 4000;
 const bytesPerMs = 1000;
 
 interface OfferState {
-  readonly pieces: readonly Piece[];
+  readonly stored: StoredPieces;
   readonly ration: SuperSeeder;
   /** Set once this host has had all pieces. From then on it does not ration them. */
   isUnlimited: boolean;
@@ -77,16 +78,14 @@ export class Offers {
   ): Promise<Uint8Array | undefined> {
     const state = await this.#find(changes);
     if (state === undefined) return undefined;
-    const { pieces, ration } = state;
-    const isStored = ({ digest, size, part }: Piece): boolean =>
-      this.#chunked.has(digest, part?.start ?? 0, part?.end ?? size);
-    state.isUnlimited ||= this.#unlimitedWhenComplete && pieces.every(isStored);
-    const canOffer = (piece: number): boolean =>
-      hasBit(wanted, piece) && isStored(pieces[piece] as Piece);
-    const bits = new Uint8Array(Math.ceil(pieces.length / 8));
+    const { ration } = state;
+    const isStored = await state.stored.scan();
+    state.isUnlimited ||= this.#unlimitedWhenComplete && !isStored.includes(false);
+    const canOffer = (piece: number): boolean => hasBit(wanted, piece) && isStored[piece] === true;
+    const bits = new Uint8Array(Math.ceil(isStored.length / 8));
     // Without rationing, nothing is remembered about a requester. It limits itself to its share.
     const offered = state.isUnlimited
-      ? [...pieces.keys()].filter(canOffer)
+      ? [...isStored.keys()].filter(canOffer)
       : ration.offer(requester, canOffer, performance.now());
     for (const piece of offered) if (hasBit(wanted, piece)) setBit(bits, piece);
     return bits;
@@ -110,6 +109,10 @@ export class Offers {
     const moreMs = forwardMs + bytes / bytesPerMs;
     const random = new Prng(randomBytes(4).readUInt32LE());
     const options = { copies: this.#copies, moreMs, random, bytesAtOnce: shareOf(pieces) };
-    return { pieces, ration: new SuperSeeder(pieces.map(weightOf), options), isUnlimited: false };
+    return {
+      stored: new StoredPieces(pieces, this.#chunked),
+      ration: new SuperSeeder(pieces.map(weightOf), options),
+      isUnlimited: false,
+    };
   }
 }

@@ -38,7 +38,7 @@ export interface ChunkedBlob {
 export function piecesOf({ changes }: ChangeList): readonly Piece[] {
   const blobs = new Map<Digest, { readonly size: number; readonly chunks: Digest | undefined }>();
   for (const { leaf } of changes)
-    if (leaf?.kind === "file") blobs.set(leaf.digest, { ...leaf, chunks: leaf.chunks });
+    if (leaf?.kind === "file") blobs.set(leaf.digest, { size: leaf.size, chunks: leaf.chunks });
   const parts = [...blobs.values()].reduce((sum, { size }) => sum + Math.ceil(size / partBytes), 0);
   const pieces: Piece[] = [];
   for (const [digest, { size, chunks }] of blobs) {
