@@ -18,6 +18,7 @@ import {
   encodeChanges,
   encodeState,
   leavesOf,
+  PathHistory,
   type StageLink,
   stateKeys,
 } from "../../../src/core/mirror/index.ts";
@@ -139,6 +140,36 @@ test("hosts agree on states and snapshots, whatever history they have dropped or
     assert.ok(full.replica.state.height > 25 && full.keysIn("p").length > 60);
     assert.ok(pruning.keysIn("n").length < full.keysIn("n").length / 3);
   }
+});
+
+/** The time with which each of a full host and a new one would sign the path `a`. */
+async function signingTimes(full: Host): Promise<number[]> {
+  const joiner = new Host();
+  await joiner.restore(full, await full.snapshot());
+  return [full, joiner].map(({ state }) => new PathHistory(state, "tree").latestMs("a"));
+}
+
+test("of two overlapping stages, the one that switches last dates a path", async () => {
+  const host = new Host();
+  send([host], [changeTo("a", "old")]);
+  const first = send([host], [changeTo("a", "new")], { tree: "tree~s0000000" });
+  const second = send([host], [changeTo("a", "old")], { tree: "tree~s0000001" });
+  for (const [i, stage] of [second, first].entries())
+    assert.ok(stage && send([host], [changeTo(`b${i}`, "x")], { stage }));
+  const { height, tsMs } = host.replica.state;
+  assert.equal(host.archive.changedMs("tree", "a", height), tsMs);
+  assert.deepEqual(await signingTimes(host), [tsMs, tsMs]);
+});
+
+test("hosts date a signature alike if a switch is dated before the change that it follows", async () => {
+  const host = new Host();
+  for (let i = 0; i < 12; i++) send([host], [changeTo("a", `${i}`)], { afterMs: 100 });
+  const stage = send([host], [changeTo("a", "x")], { tree: "tree~s0000000", afterMs: 100 });
+  assert.ok(stage && send([host], [changeTo("b", "x")], { stage, afterMs: 100 }));
+  const switchMs = host.replica.state.tsMs + 5000;
+  assert.deepEqual(await signingTimes(host), [switchMs, switchMs]);
+  send([host], [changeTo("c", "x")], { afterMs: 60_000 });
+  assert.deepEqual(await signingTimes(host), [switchMs, switchMs]);
 });
 
 test("with retention, directories, path history and content level off", async () => {

@@ -8,7 +8,14 @@
 // - `/HEIGHT`, at the height of a switch: the time of the switch of that stage.
 // - the empty path, at the height of a switch: the tree was empty before, so every path changed.
 
-import { assert, bigEndian, concatBytes, readBigEndian, type Steps } from "../../base/index.ts";
+import {
+  assert,
+  BoundedMap,
+  bigEndian,
+  concatBytes,
+  readBigEndian,
+  type Steps,
+} from "../../base/index.ts";
 import { hashedPath, stateKeys } from "../keys.ts";
 import type { Stage } from "../staging/stage.ts";
 import type { ChangeList } from "./changes.ts";
@@ -98,11 +105,18 @@ interface PathChange {
 }
 
 const heightsEnd = 2 ** 47;
-/** References to stages that one lookup follows. Further ones belong to stages that were abandoned in a row. */
+/** References to stages that one lookup follows. Stages may overlap, so an older part may have the later switch. */
 const referencesMax = 64;
-const unknownMs = -1;
 
 const heightIn = (key: string): number => Number.parseInt(key.slice(-12), 16);
+
+/** Returns the changes at or below a height, the newest last. */
+function upTo(height: number, changes: readonly (PathChange | undefined)[]): readonly PathChange[] {
+  return changes
+    .filter((change) => change !== undefined)
+    .filter((change) => change.height <= height)
+    .sort((a, b) => a.height - b.height || a.atMs - b.atMs);
+}
 
 /** Reads the history of the paths of one tree. */
 export class PathHistory {
@@ -124,31 +138,48 @@ export class PathHistory {
     const below = { from: 0, to: height + 1, reverse: true };
     if (!this.#hasSwitched) return (path) => this.#first(path, below);
     const creation = this.#first("", below);
+    const switchOf = this.#cachingSwitchOf();
     return (path) => {
-      const changes = [this.#first(path, below), creation, this.#switches(path, height).at(-1)]
-        .filter((change) => change !== undefined)
-        .filter((change) => change.height <= height);
-      const [newest] = changes.toSorted((a, b) => b.height - a.height);
-      if (newest === undefined || newest.atMs === unknownMs) return undefined;
+      const references = [...this.#entries(`${path}/`, below, referencesMax)];
+      const switches = upTo(
+        height,
+        references.map(([, reference]) => switchOf(reference)),
+      );
+      const changes = upTo(height, [this.#first(path, below), creation, ...switches]);
+      const newest = changes.at(-1);
+      // A switch may hide behind the references that were followed. An older time would make clients miss it.
+      const [oldestKey] = (switches.length === 0 && references[referencesMax - 1]) || [];
+      if (newest === undefined || (oldestKey && heightIn(oldestKey) > newest.height))
+        return undefined;
       // A switch may have an earlier time than the change before it, and a path's time must never decrease.
       return { height: newest.height, atMs: Math.max(...changes.map(({ atMs }) => atMs)) };
     };
   }
 
-  /** The time of the newest change of a path, POSIX milliseconds; 0 if none is recorded. */
+  /**
+   * The time of the newest change of a path, POSIX milliseconds; 0 if none is recorded. All writers must date a signature
+   * alike, so it depends on no older change, which a snapshot omits (`snapshot-contents.ts`).
+   */
   latestMs(path: string): number {
-    const own = this.#store.get(stateKeys.lastChange(hashedPath(this.#tree, path)));
-    // A host may have removed that key once its time was past, and all writers must date a signature alike.
-    const recordedMs = this.last(path, heightsEnd)?.atMs ?? 0;
-    return Math.max(own === undefined ? 0 : readBigEndian(own), recordedMs);
+    const all = { from: 0, to: heightsEnd, reverse: true };
+    const own = this.#first(path, all);
+    if (!this.#hasSwitched) {
+      const stamp = this.#store.get(stateKeys.lastChange(hashedPath(this.#tree, path)));
+      return Math.max(stamp === undefined ? 0 : readBigEndian(stamp), own?.atMs ?? 0);
+    }
+    const references = this.#entries(`${path}/`, all, Number.POSITIVE_INFINITY);
+    const switches = Array.from(references, ([, reference]) => this.#switchOf(reference));
+    return upTo(heightsEnd, [own, this.#first("", all), ...switches]).at(-1)?.atMs ?? 0;
   }
 
   /** The height of the first change of a path above a height; `undefined` if there is none. */
   next(path: string, height: number): number | undefined {
     const above = { from: height + 1, to: heightsEnd };
-    const changes = [this.#first(path, above), ...this.#switches(path, height)];
-    for (const [, reference] of this.#entries(`${path}/`, above, referencesMax))
-      changes.push(this.#switchOf(reference));
+    const below = { from: 0, to: height + 1, reverse: true };
+    const changes = [this.#first(path, above)];
+    for (const heights of [below, above])
+      for (const [, reference] of this.#entries(`${path}/`, heights, referencesMax))
+        changes.push(this.#switchOf(reference));
     const later = changes.map((change) => change?.height ?? 0).filter((other) => other > height);
     return later.length === 0 ? undefined : Math.min(...later);
   }
@@ -157,21 +188,14 @@ export class PathHistory {
     return this.#store.get(stateKeys.lastChange(hashedPath(this.#tree, "/"))) !== undefined;
   }
 
-  /**
-   * The switches of the parts up to a height that changed a path, the newest first, down to one within that height. If
-   * that one is out of reach, the list ends with a change at `unknownMs`: an older time would make clients miss it.
-   */
-  #switches(path: string, height: number): PathChange[] {
-    const switches: PathChange[] = [];
-    const below = { from: 0, to: height + 1, reverse: true };
-    let followed = 0;
-    for (const [key, reference] of this.#entries(`${path}/`, below, referencesMax)) {
-      const change = this.#switchOf(reference);
-      if (change !== undefined) switches.push(change);
-      if (change !== undefined && change.height <= height) break;
-      if (++followed === referencesMax) switches.push({ height: heightIn(key), atMs: unknownMs });
-    }
-    return switches;
+  /** Returns {@link #switchOf} with a cache. It does not notice that an open stage has switched. */
+  #cachingSwitchOf(): (reference: Uint8Array) => PathChange | undefined {
+    const cache = new BoundedMap<number, PathChange | undefined>(4 * referencesMax, "oldest");
+    return (reference) => {
+      const opened = readBigEndian(reference.subarray(1));
+      if (!cache.has(opened)) cache.set(opened, this.#switchOf(reference));
+      return cache.get(opened);
+    };
   }
 
   #switchOf(reference: Uint8Array): PathChange | undefined {
