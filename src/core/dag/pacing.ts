@@ -74,7 +74,9 @@ class LeaderBackoff {
   missed(author: Author, round: number, roundsMin: number): void {
     const last = this.#penalties.get(author);
     if (last !== undefined && round < last.endRound) return;
-    const halvings = last === undefined ? 0 : Math.floor((round - last.endRound) / last.rounds);
+    // A short backoff must not wear off quickly, or a writer could miss rounds at that rate forever.
+    const span = Math.max(last?.rounds ?? 0, backoffRounds.min);
+    const halvings = last === undefined ? 0 : Math.floor((round - last.endRound) / span);
     const rounds = last === undefined ? 0 : (2 * last.rounds) / 2 ** halvings;
     const duration = Math.max(roundsMin, Math.min(Math.round(rounds), backoffRounds.max));
     this.#penalties.set(author, { rounds: duration, endRound: round + duration });

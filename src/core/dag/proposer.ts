@@ -271,7 +271,8 @@ export class Proposer {
   #missed(author: Author, round: number): void {
     const newest = this.#deps.graph.newestOf(author, Number.POSITIVE_INFINITY)?.ref.round ?? 0;
     const areLinksFull = this.#leaderTimeoutMs > 2 * this.#deps.pacing.leaderTimeoutMs;
-    if (round - newest <= skippedRoundsMax)
+    // Short backoffs end while a writer still hangs.
+    if (areLinksFull || round - newest <= skippedRoundsMax)
       this.#deps.leaderWait.missed(author, round, { areLinksFull });
   }
 

@@ -39,3 +39,13 @@ test("on full links, one missed timeout is soon forgiven, but repeated ones are 
   }
   assert.deepEqual(awaited, [1, 9, 25, 57, 121, 249]);
 });
+
+test("a leader that misses every sixteenth round on full links is awaited less and less", () => {
+  const [policy, leader] = [new LeaderWaitPolicy(4, 1), Author(1)];
+  let timeouts = 0;
+  for (let round = 16; round < 1000; round += 16) {
+    if (policy.isAwaited(leader, round)) timeouts++;
+    policy.missed(leader, round, { areLinksFull: true });
+  }
+  assert.equal(timeouts, 7);
+});
