@@ -168,6 +168,20 @@ describe("a state store with sorted runs", () => {
     for (let n = 0; n < 1000; n++) assert.deepEqual(find(n), [8, 1]);
   });
 
+  test("values stay intact after later reads, also beside more direct entries than a filter holds", async () => {
+    const entry = (n: number) => [`b/${hex(n)}`, Buffer.from(`${n}`)] as const;
+    const entries = Array.from({ length: 17_500 }, (_, n) => entry(n));
+    await onDisk((database) =>
+      database.lmdb.transactionSync(() => {
+        for (const direct of entries.slice(500)) database.put(...direct);
+      }),
+    );
+    store.write(entries.slice(0, 500));
+    await store.flushed();
+    const values = entries.map(([key]) => store.get(key));
+    assert.equal(values.filter((value, n) => value?.toString() !== `${n}`).length, 0);
+  });
+
   test("frees the pages of removed entries, also in commits to other keys", async () => {
     for (let i = 0; i < 4; i++) await commit(200 * i, 200, new Uint8Array(8));
     await commit(0, 800, undefined);
