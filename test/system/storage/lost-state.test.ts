@@ -172,12 +172,17 @@ describe("a sole writer loses its state after the first epoch", () => {
 
   test("that reader, which began with a snapshot, rebuilds its state alone", async () => {
     assert.match(reader.log, /beginning with a snapshot/);
-    await writer.end();
+    await Promise.all([writer.end(), reader.end("SIGKILL")]);
+    const logged = reader.log.length;
     await story.lose([reader]);
     await until(async () => (await reader.status()).messages > 0, 30_000, "it executes");
     assert.deepEqual(await readOrder(reader, story.texts.length), story.texts);
-    // Its snapshot has only the newest directories, and its only source is down.
-    await until(() => /may have past directories/.test(reader.log), 30_000, "a request fails");
+    // A fetched snapshot has only the newest directories, and its only source is down.
+    await until(
+      () => /more of the past|past is here/.test(reader.log.slice(logged)),
+      30_000,
+      () => `its first attempt ends (${reader.log})`,
+    );
     await writer.start();
     const hasPast = async () => (await textAt(reader, "/@1/demo/a.txt")) === story.texts[0];
     await until(hasPast, 60_000, "it requests them again");

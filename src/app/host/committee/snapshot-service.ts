@@ -49,10 +49,8 @@ const pollEveryMs = 2000;
  * milliseconds.
  */
 const snapshotRetryMs = 300_000;
-/** Interval at which a host requests history that only an unresponsive source may still have, milliseconds. */
-const historyRetryMs = 300_000;
-/** Backoff between requests for past directories. It grows long, because each attempt walks the stored trees. */
-const directoriesRetryMs = { firstMs: 1000, maxMs: 6 * 3_600_000 };
+/** Backoff between requests for history and directories that only an unresponsive source may still have. */
+const pastRetryMs = { firstMs: 1000, maxMs: 3_600_000 };
 
 interface SnapshotDeps {
   readonly network: Network;
@@ -102,7 +100,7 @@ export class SnapshotService implements Service {
   }
 
   start(): void {
-    const work = [this.#createAndAdopt(), this.#backfill().then(() => this.#retryDirectories())];
+    const work = [this.#createAndAdopt(), this.#backfill()];
     if (this.#deps.reader !== undefined) work.push(this.#pollForSnapshot());
     this.#running = Promise.all(work).catch((error: unknown) => {
       if (!this.#isStopped) this.#deps.fatal(error);
@@ -302,43 +300,44 @@ export class SnapshotService implements Service {
     return isComplete;
   }
 
-  /** Fetches what this host would have if it had executed everything from the beginning. */
+  /**
+   * Fetches what this host would have if it had executed everything from the beginning. Tries again for as long as a
+   * source that may have more does not respond.
+   */
   async #backfill(): Promise<void> {
-    const { content, tasks, fetcher, store, log } = this.#deps;
+    const { archive, config, content, tasks, store } = this.#deps;
     const stored = store.state.get(stateKeys.firstHeight);
-    if (stored === undefined && store.past.until === undefined) return;
-    const startHeight = stored === undefined ? 0 : readBigEndian(stored);
+    const lacksHistory = stored !== undefined || store.past.until !== undefined;
+    const directoriesFrom = config.retain.heights === "all" ? archive.directoriesFrom : 0;
+    if (!lacksHistory && directoriesFrom === 0) return;
+    const height = stored === undefined ? directoriesFrom : readBigEndian(stored);
     await tasks.run("fetch the past", async () => {
       // The newest content comes first. Later heights arrive through normal replication.
-      while (content.height < startHeight && !this.#isStopped) await this.#pause();
-      for (let isDone = false; !isDone; ) {
-        isDone = await this.#fetchHistory();
-        await content.fetchRetained(this.#stop.signal);
-        if (this.#isStopped || fetcher.isStopped) return;
-        store.state.write([[stateKeys.firstHeight, undefined]]);
-        store.past.isBackfillPaused = !isDone;
-        if (!isDone) await this.#pause(historyRetryMs);
-      }
-      log.info({ height: startHeight }, "everything that is kept of the past is here");
+      while (content.height < height && !this.#isStopped) await this.#pause();
+      await this.#fetchPast({ height, lacksHistory });
     });
   }
 
-  /** A host that keeps all heights requests the directories that it lacks, until every source has responded. */
-  async #retryDirectories(): Promise<void> {
-    const { archive, config, content, tasks, log } = this.#deps;
-    if (this.#isStopped || config.retain.heights !== "all" || archive.directoriesFrom === 0) return;
-    const backoff = new Backoff(directoriesRetryMs);
-    await tasks.run("fetch past directories", async () => {
-      while (!this.#isStopped && content.height < archive.directoriesFrom) await this.#pause();
-      while (!this.#isStopped) {
-        const { directories } = await content.fetchRetained(this.#stop.signal);
-        if (directories === "complete" || directories === "all-responded" || this.#isStopped)
-          return;
-        const retryMs = backoff.next();
-        log.info({ retryMs }, "a source that may have past directories does not respond");
-        await this.#pause(retryMs);
-      }
-    });
+  async #fetchPast(start: {
+    readonly height: number;
+    readonly lacksHistory: boolean;
+  }): Promise<void> {
+    const { content, fetcher, store, log } = this.#deps;
+    const backoff = new Backoff(pastRetryMs);
+    for (let { lacksHistory } = start; !this.#isStopped; ) {
+      const startedMs = performance.now();
+      lacksHistory &&= !(await this.#fetchHistory());
+      const { directories } = await content.fetchRetained(this.#stop.signal);
+      if (this.#isStopped || fetcher.isStopped) return;
+      store.state.write([[stateKeys.firstHeight, undefined]]);
+      store.past.isBackfillPaused = lacksHistory;
+      if (!lacksHistory && ["complete", "all-responded"].includes(directories))
+        return log.info({ height: start.height }, "everything that is kept of the past is here");
+      // An attempt walks the retained trees, so a large host must not repeat it at once.
+      const retryMs = Math.round(backoff.next() + 4 * (performance.now() - startedMs));
+      log.info({ retryMs }, "a source that may have more of the past does not respond");
+      await this.#pause(retryMs);
+    }
   }
 
   /** Fetches the retained history. Returns false if an unresponsive source may have more of it. */
