@@ -18,7 +18,7 @@ import { EntryGroups } from "./entry-groups.ts";
 import type { SnapshotFiles } from "./snapshot-files.ts";
 
 /** Entries that are read between two pauses: some tens of milliseconds of work. */
-const entriesPerPause = 1024;
+const entriesPerPause = 256;
 
 /** The key spaces of which a host may keep more than a snapshot holds. */
 export const historySpaces: readonly string[] = [keySpaces.node, keySpaces.history];
