@@ -65,6 +65,14 @@ describe("what web servers answer", () => {
     return { text, notes, omitted, paths: [...(await scanDirectory(tree)).keys()] };
   }
 
+  test("a server may close each connection before its response has been read", async () => {
+    const names = Array.from({ length: 30 }, (_, i) => `f${i}`);
+    const closing: Handler = ({ socket }) =>
+      void socket.end(`HTTP/1.0 200 OK\r\nContent-Length: 100000\r\n\r\n${"x".repeat(100_000)}`);
+    const { text, paths } = await imported(closing, { listing: page("f", ...names) });
+    assert.deepEqual([text?.length, paths.length], [100_000, 31]);
+  });
+
   test("the page of a redirect is never taken for the file", async () => {
     const moved: Handler = (request, response) =>
       void response.writeHead(302, { location: `${request.url}0` }).end("moved here");
