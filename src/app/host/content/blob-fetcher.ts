@@ -106,6 +106,11 @@ export class BlobFetcher {
     return this.#stop.signal.aborted;
   }
 
+  /** See {@link BulkContent.bufferedBytes}. */
+  bufferedBytes(digest: Digest): number {
+    return this.#bulk.bufferedBytes(digest);
+  }
+
   /** Whether to drop slow sources. False once several were slow, because our own link is then the likely cause. */
   get #dropsSlowSources(): boolean {
     return !this.#ranking.isLinkSlow;

@@ -32,9 +32,16 @@ interface BulkDeps {
 /** Fetches blobs of up to {@link bulkItemBytesMax}, many in one request. */
 export class BulkContent {
   readonly #deps: BulkDeps;
+  /** The first blob of a request → its bytes that have arrived but are not stored. Bound: the requests in progress. */
+  readonly #buffered = new Map<Digest, { bytes: number }>();
 
   constructor(deps: BulkDeps) {
     this.#deps = deps;
+  }
+
+  /** Bytes that have arrived but are not stored yet. All those of a request count for its first blob. */
+  bufferedBytes(digest: Digest): number {
+    return this.#buffered.get(digest)?.bytes ?? 0;
   }
 
   /** Fetches `wanted` blobs from a source. Removes from `missing` those that are durable now. */
@@ -80,15 +87,21 @@ export class BulkContent {
   ): Promise<void> {
     const { ranking, ssrfGuard, onBytes } = this.#deps;
     const attempt = { isSmall: true, isRetry: !isStrict, firstTryMs: timeoutMs };
+    const [[first], buffered] = [digests, { bytes: 0 }];
+    if (first === undefined) return;
+    this.#buffered.set(first, buffered);
     const transfer = {
       ...ranking.limitsFor(source, attempt),
       ...(signal && { signal }),
       timeoutMs,
       ssrfGuard,
+      onBytes: (count: number): void => {
+        buffered.bytes += count;
+      },
     };
     const sizes = [...digests].map((digest) => missing.get(digest) ?? 0);
     const itemBytesMax = Math.max(limits.packedBlobBytesMax, ...sizes);
-    let batch: BulkItem[] = [];
+    const batch: BulkItem[] = [];
     let bytes = 0;
     try {
       for await (const item of downloadMany(source, { digests, itemBytesMax }, transfer)) {
@@ -96,17 +109,19 @@ export class BulkContent {
         bytes += item.bytes.length;
         onBytes(source, item.bytes.length);
         if (bytes < storeBatchBytes) continue;
-        const items = batch;
-        [batch, bytes] = [[], 0];
-        await this.#store(items, missing);
+        await this.#store(batch.splice(0), missing);
+        [buffered.bytes, bytes] = [buffered.bytes - bytes, 0];
       }
     } finally {
       // Also store what a source sent before it failed: on a slow link, no response may ever complete.
-      if (batch.length > 0) await this.#store(batch, missing);
+      await this.#store(batch, missing).finally(() => {
+        if (this.#buffered.get(first) === buffered) this.#buffered.delete(first);
+      });
     }
   }
 
   async #store(items: readonly BulkItem[], missing: Map<Digest, number>): Promise<void> {
+    if (items.length === 0) return;
     const { blobs } = this.#deps;
     const isPacked = ({ bytes }: BulkItem): boolean => bytes.length <= limits.packedBlobBytesMax;
     const onStored = ({ digest, bytes }: BulkItem): void => {

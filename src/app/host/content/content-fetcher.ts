@@ -168,6 +168,11 @@ export class ContentFetcher {
     await this.#fetcher.fetch(wanted, {});
   }
 
+  /** See {@link BlobFetcher.bufferedBytes}. */
+  bufferedBytes(digest: Digest): number {
+    return this.#fetcher.bufferedBytes(digest);
+  }
+
   /** See {@link BlobFetcher.fetchEarly}. */
   fetchEarly(...args: Parameters<BlobFetcher["fetchEarly"]>): Promise<boolean> {
     return this.#fetcher.fetchEarly(...args);

@@ -8,7 +8,7 @@ import {
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type { StoredContent } from "../../shared/api/index.ts";
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
-import type { ChangeLists, IncomingRelays } from "../content/index.ts";
+import type { ChangeLists, ContentFetcher, IncomingRelays } from "../content/index.ts";
 
 /** Missing large blobs whose partial files are counted. Writers fetch them in order, so these are the first ones. */
 const partialFilesMax = 64;
@@ -19,6 +19,7 @@ interface StoredContentDeps {
   readonly role: { readonly state: Pick<MirrorState, "pending"> };
   readonly blobs: Pick<BlobStore, "has" | "partialSize">;
   readonly lists: Pick<ChangeLists, "read">;
+  readonly fetcher: Pick<ContentFetcher, "bufferedBytes">;
   readonly incoming: Pick<IncomingRelays, "ownerOf">;
 }
 
@@ -54,12 +55,15 @@ export class StoredContentReports {
   }
 
   async #measure({ digest, bytes }: ChangesRef): Promise<StoredContent> {
-    const { blobs, lists, incoming } = this.#deps;
+    const { blobs, lists, incoming, fetcher } = this.#deps;
     if (!blobs.has(digest))
-      return { storedBytes: await blobs.partialSize(digest), isComplete: false };
+      return {
+        storedBytes: (await blobs.partialSize(digest)) + fetcher.bufferedBytes(digest),
+        isComplete: false,
+      };
     const decoded = await runInSlices((await lists.read(digest)).read());
     const sizes = decoded.ok ? blobsOf(decoded.value) : [];
-    const { storedBytes, isComplete, partial } = await runInSlices(countStored(blobs, sizes));
+    const { storedBytes, isComplete, partial } = await runInSlices(countStored(this.#deps, sizes));
     let total = bytes + storedBytes;
     for (const blob of partial) total += await blobs.partialSize(blob, incoming.ownerOf(digest));
     return { storedBytes: total, isComplete };
@@ -67,7 +71,7 @@ export class StoredContentReports {
 }
 
 function* countStored(
-  blobs: Pick<BlobStore, "has">,
+  { blobs, fetcher }: StoredContentDeps,
   sizes: Iterable<readonly [Digest, number]>,
 ): Steps<StoredContent & { readonly partial: readonly Digest[] }> {
   const partial: Digest[] = [];
@@ -76,6 +80,8 @@ function* countStored(
     yield 1;
     const isStored = blobs.has(digest);
     isComplete &&= isStored;
+    // On a slow link, minutes pass before a bulk response is stored.
+    storedBytes += fetcher.bufferedBytes(digest);
     if (isStored) storedBytes += size;
     else if (size > limits.packedBlobBytesMax && partial.length < partialFilesMax)
       partial.push(digest);

@@ -66,10 +66,19 @@ export async function* downloadMany(
     readonly digests: ReadonlySet<Digest>;
     readonly itemBytesMax?: number;
   },
-  { meter, deadlineMs = neverMs, ...limits }: TransferLimits,
+  {
+    meter,
+    deadlineMs = neverMs,
+    onBytes,
+    ...limits
+  }: TransferLimits & { readonly onBytes?: (bytes: number) => void },
 ): AsyncGenerator<BulkItem> {
   const request = meter?.begin();
-  const options = { ...limits, ...sizes, deadlineMs, onProgress: request?.onProgress };
+  const onProgress = (bytes: number): void => {
+    request?.onProgress(bytes);
+    onBytes?.(bytes);
+  };
+  const options = { ...limits, ...sizes, deadlineMs, onProgress };
   try {
     yield* getBulk(source, kind, digests, options);
   } finally {

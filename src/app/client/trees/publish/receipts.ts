@@ -75,7 +75,7 @@ export async function awaitReceipt(
   }
   throw new CodedError(
     "NO_QUORUM",
-    `${writer}: ${id} made no progress for ${settleTimeoutMs / 1000} s, but may still be published; see smalti status, and run the same command again`,
+    `${id} made no progress for ${settleTimeoutMs / 1000} s, but may still be published`,
   );
 }
 

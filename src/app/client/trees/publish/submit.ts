@@ -97,7 +97,10 @@ export async function submitWithFailover(
   const refusal = agreedRefusal(writerErrors, agreementThreshold(trust, writers));
   if (refusal) throw refusal;
   const lines = errors.map(({ message }) => `\n  ${message}`);
-  throw new CodedError("NO_QUORUM", `no writer accepted the update${lines.join("")}`);
+  const summary =
+    submissions === 0 ? "no writer accepted the update" : "the update has no receipt yet";
+  const advice = "see smalti status, and run the same command again; it continues where it ended";
+  throw new CodedError("NO_QUORUM", `${summary}${lines.join("")}\n${advice}`);
 }
 
 function isNotAWriter(error: unknown): boolean {
@@ -106,5 +109,5 @@ function isNotAWriter(error: unknown): boolean {
 
 function causeOf(error: unknown): string {
   const { cause } = error as { cause?: { code?: string } };
-  return cause?.code ?? String(error);
+  return cause?.code ?? (error instanceof Error ? error.message : String(error));
 }
