@@ -94,7 +94,7 @@ describe("progress where standard error is no terminal", () => {
     assert.deepEqual(lines, []);
   });
 
-  test("long work says so once, and how it ended", () => {
+  test("long work says so at growing intervals, and how it ended", () => {
     const lines = shown({ isTTY: false, unit: "bytes" }, (progress, wait) => {
       for (let second = 0; second < 200; second++) {
         wait(1000);
@@ -104,6 +104,7 @@ describe("progress where standard error is no terminal", () => {
     });
     assert.deepEqual(lines, [
       "upload: in progress (9.0 MiB of 200.0 MiB, 921.6 KiB/s, 4 min left)",
+      "upload: in progress (69.0 MiB of 200.0 MiB, 938.7 KiB/s, 2 min left)",
       "upload: ended after 3 min (200.0 MiB of 200.0 MiB)",
     ]);
   });

@@ -66,11 +66,14 @@ function drawBar({ share }: ProgressMeter): string {
 function logProgress(screen: Screen, label: string, meter: ProgressMeter): Progress {
   const print = (text: string): void => void screen.write(`${printable(`${label}: ${text}`)}\n`);
   let isLong = false;
-  const timer = setTimeout(() => {
-    isLong = true;
-    print(`in progress (${meter.text(Date.now())})`);
-  }, longMs);
-  timer.unref();
+  // The intervals grow, so that a transfer of days does not fill the log.
+  const reportAfter = (ms: number): NodeJS.Timeout =>
+    setTimeout(() => {
+      isLong = true;
+      print(`in progress (${meter.text(Date.now())})`);
+      timer = reportAfter(Math.min(6 * ms, 3_600_000));
+    }, ms).unref();
+  let timer = reportAfter(longMs);
   return {
     update: (done, total) => meter.update(done, total, Date.now()),
     stop: () => {

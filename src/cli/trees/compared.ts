@@ -2,6 +2,7 @@
 
 import type { EpochTrust, MirrorClient, VerifiedHead } from "../../app/client/trees/index.ts";
 import type { Digest } from "../../core/base/index.ts";
+import type { LoadedKey } from "../../io/files/index.ts";
 import type { Omissions } from "./omissions.ts";
 
 /** The directory to publish. */
@@ -22,6 +23,8 @@ export interface Remote {
   readonly tree: string;
   /** `undefined` if no server has a state. Usually awaited only after the directory is read. */
   readonly head: Promise<VerifiedHead | undefined>;
+  /** Reads the publisher's key at the first call only, since the file may be a pipe. */
+  readonly loadKey: () => Promise<LoadedKey>;
 }
 
 /** What is known after a comparison, besides the differences. */

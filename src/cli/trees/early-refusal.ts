@@ -1,7 +1,8 @@
-import { fetchStagingTerms } from "../../app/client/trees/index.ts";
+import { certifiedPolicy, fetchStagingTerms } from "../../app/client/trees/index.ts";
 import { CodedError, limits } from "../../core/base/index.ts";
-import type { UpdateSource } from "../../core/mirror/index.ts";
-import { type CommonOptions, loadRoleKey, selectServers } from "../lib/context.ts";
+import { mayWrite, type UpdateSource } from "../../core/mirror/index.ts";
+import { type CommonOptions, selectServers } from "../lib/context.ts";
+import { printStderr } from "../lib/output.ts";
 import type { Remote } from "./compared.ts";
 
 /** The options that decide whether an update can be sent in parts. */
@@ -18,13 +19,13 @@ export interface RefusalFlags extends CommonOptions {
  */
 export async function refuseTooManyFiles(
   fileCount: number,
-  { client, trust, tree, head }: Remote,
+  { client, trust, tree, head, loadKey }: Remote,
   options: RefusalFlags,
 ): Promise<void> {
   if (fileCount <= limits.changesMax || options.dryRun === true) return;
 
   if ((await client.rootOf(await head, tree)) !== undefined) return;
-  const { signer } = await loadRoleKey(options, "publisher");
+  const { signer } = await loadKey();
   const intent = { trust, writers: selectServers(options, trust), tree, source: options.source };
   const terms =
     options.embargo === undefined
@@ -35,4 +36,31 @@ export async function refuseTooManyFiles(
     "TOO_LARGE",
     `${fileCount} files are more than the ${limits.changesMax} of one change list, and the update cannot be sent in parts, because ${terms.reason}. Nothing was read or sent; publish fewer paths at once with --files-from`,
   );
+}
+
+/** A shorter scan is not worth the requests that check the key, milliseconds. */
+const longScanMs = 2000;
+
+/**
+ * Warns during a long scan if the key cannot publish the tree. That is no error yet: an unchanged directory needs no
+ * key. Returns a function that cancels the check.
+ */
+export function warnOfUnusableKey(remote: Remote, options: RefusalFlags): () => void {
+  if (options.dryRun === true) return () => undefined;
+  const warn = (error: Error): void =>
+    printStderr(`warning: changes cannot be published: ${error.message}`);
+  const timer = setTimeout(() => void checkKey(remote, options).catch(warn), longScanMs);
+  return () => clearTimeout(timer);
+}
+
+async function checkKey({ trust, tree, loadKey }: Remote, options: RefusalFlags): Promise<void> {
+  const { publicKey: publisher } = await loadKey();
+  // The upload reports unreachable writers.
+  const policy = await certifiedPolicy(trust, selectServers(options, trust)).catch(() => undefined);
+  const request = { publisher, tree, ...(options.source && { source: options.source }) };
+  if (policy !== undefined && !mayWrite(policy, request, Date.now()))
+    throw new CodedError(
+      "NOT_PERMITTED",
+      `this key has no grant for ${tree}; ask an administrator for one`,
+    );
 }

@@ -41,6 +41,7 @@ import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption, type PrivateKeysFlag } from "../lib/private-keys-flag.ts";
 import { withTemporaryDirectory } from "../lib/temporary.ts";
 import { futureTime } from "../lib/time-flag.ts";
+import { warnOfUnusableKey } from "./early-refusal.ts";
 import { isNewNetwork } from "./listed-changes.ts";
 import { findLocalChanges, type LocalFlags } from "./local-changes.ts";
 import { collectPlan, planStream, type StreamedPlan } from "./publish-plan.ts";
@@ -167,11 +168,11 @@ export async function publish(
   const { trust, client } = await openClient(options);
   const pendingHead = fetchBaseHead(client, tree, options);
   const rankedWriters = rankWriters(selectServers(options, trust));
-  const changes = await findLocalChanges(
-    directory,
-    { client, trust, tree, head: pendingHead },
-    options,
-  );
+  let key: ReturnType<typeof loadRoleKey> | undefined;
+  const loadKey = (): ReturnType<typeof loadRoleKey> => (key ??= loadRoleKey(options, "publisher"));
+  const remote = { client, trust, tree, head: pendingHead, loadKey };
+  const cancelWarning = warnOfUnusableKey(remote, options);
+  const changes = await findLocalChanges(directory, remote, options).finally(cancelWarning);
   try {
     const head = await pendingHead;
     const planning = { tree, baseHeight: head?.height ?? 0, delete: options.delete === true };
@@ -184,7 +185,7 @@ export async function publish(
     const [{ deleted }, { maxDelete: share = 0.5 }] = [plan.counts, options];
     const total = await changes.countFiles(filesNeededToDelete(deleted, share));
     refuseMassDeletion(deleted, { total, where: JSON.stringify(tree), share });
-    const { signer } = await loadRoleKey(options, "publisher");
+    const { signer } = await loadKey();
     if (options.embargo !== undefined) await checkEmbargoAllowed(tree, trust, options);
     await checkReceiptFile(options);
     const { allowPrivateKeys = false, embargo: untilMs } = options;
