@@ -3,6 +3,7 @@ import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { EpochTrust } from "../src/app/client/trees/index.ts";
+import { printStderr } from "../src/cli/lib/output.ts";
 import { decode } from "../src/core/codec/index.ts";
 import { decodeLeaf, keySpaces } from "../src/core/mirror/index.ts";
 import { openStateStore } from "../src/io/storage/index.ts";
@@ -53,6 +54,7 @@ export async function benchSoak(
       await Promise.all(trees.map(work));
       await endEpoch(net, epoch);
       rows.push(await measure(host, heights));
+      printStderr(JSON.stringify(rows.at(-1)));
     }
     await host.end();
     const stateBytesPerHeight = await stateByKeySpace(host, heights);
@@ -97,7 +99,9 @@ async function measure({ host, pid }: HostProcess, heights: number): Promise<Soa
   const report = await fetch(`${host.admin}/gc`, { method: "POST" });
   const { blobs, removed } = (await report.json()) as Record<"blobs" | "removed", number>;
   const sizeOf = async (name: string): Promise<number> => {
-    const { stdout } = await promisify(execFile)("du", ["-sB1", join(host.home, "data", name)]);
+    const du = promisify(execFile)("du", ["-sB1", join(host.home, "data", name)]);
+    // It fails, but still prints the sum, if the host removes a file meanwhile.
+    const { stdout } = await du.catch((failure: { readonly stdout: string }) => failure);
     return Number.parseInt(stdout, 10) / MiB;
   };
   const names = ["state", "log", "blobs", "snapshots", "."];
