@@ -458,6 +458,39 @@ const stories: readonly Story[] = [
       { name: "end the epoch", seed: 416520266 },
     ],
   },
+  {
+    says: "an open stage survives restarts, collections and an epoch",
+    consensus: "dag",
+    steps: [
+      "hosts limit their retention",
+      "writers restart between two parts",
+      "hosts collect garbage between two parts",
+      "states are rebuilt from a snapshot between two parts",
+      "all hosts collect garbage",
+    ],
+  },
+  {
+    says: "hosts with a short retention keep a named height, also after a lost disk",
+    consensus: "pbft",
+    steps: [
+      "hosts limit their retention",
+      "a height gets a name",
+      "running hosts are checked while the state changes",
+      "a disk is lost between two parts",
+      "all hosts collect garbage",
+    ],
+  },
+  {
+    says: "deltas, slow transfers and a repair beside collections",
+    consensus: "collector",
+    steps: [
+      "hosts limit their retention",
+      "text is inserted into a large file",
+      "a new version of a large file has another name",
+      "transfers have a bandwidth limit",
+      "a running host repairs a damaged file",
+    ],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

@@ -14,7 +14,7 @@ import { isShareLie, type Model, type WalkHost, type World } from "./world.ts";
 const [settleMs, idleMs] = [60_000, 8000];
 
 /** Retries an assertion until it holds, and throws its last failure if it does not in time. */
-async function eventually(assertion: () => Promise<void>): Promise<void> {
+export async function eventually(assertion: () => Promise<void>): Promise<void> {
   let failure: unknown;
   const holds = (): Promise<boolean> =>
     assertion().then(

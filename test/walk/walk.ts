@@ -12,7 +12,7 @@ import { compareBucket } from "./steps/buckets.ts";
 import { compareEmbargoes } from "./steps/embargoes.ts";
 import { compareRegisters } from "./steps/registers.ts";
 import { silence } from "./steps/share-lies.ts";
-import { drawSecretSteps, drawSteps, operationOf, type WalkStep } from "./steps/steps.ts";
+import { drawSecretSteps, drawStepsFor, operationOf, type WalkStep } from "./steps/steps.ts";
 import { type Ground, isShareLie, type Setting, sameText, World } from "./world.ts";
 
 const lies = ["corrupt", "stale", "withhold", "forget", "drip"] as const;
@@ -62,7 +62,7 @@ async function compareFiles({ model }: World, client: MirrorClient): Promise<voi
 async function compareMessages({ model, servers, net }: World): Promise<void> {
   const last = Math.max(-1, ...model.log.keys());
   if (last < 0) return;
-  const first = Math.max(0, last - 20);
+  const first = Math.max(model.dropsHistory ? Math.min(...model.log.keys()) : 0, last - 20);
   const stop = AbortSignal.timeout(readableMs);
   const reader = new BroadcastReader({ trust: net.trust, servers, from: first });
   for await (const { index, bytes } of reader.messages(stop)) {
@@ -190,12 +190,15 @@ export async function takeStep(world: World, step: WalkStep): Promise<Error | un
   if (operation.when?.(world.model) === false) return undefined;
   const random = new Prng(step.seed);
   world.observer?.liar?.drawStrategy(new Prng(step.seed + 1));
+  const { model } = world;
+  const { epoch } = model;
   try {
     const disturbed = operation.isSteady === true ? undefined : disturb(world, random);
     // Awaited below, unless the operation fails first.
     disturbed?.catch(() => undefined);
     await operation.run(world, random);
     await disturbed;
+    if (model.dropsHistory && model.epoch > epoch) model.log.clear();
     if (!world.model.isOver) await check(world);
     return undefined;
   } catch (why) {
@@ -240,7 +243,7 @@ export function walkOf(seed: number, steps: number): Walk {
   const others = consensus === "dag" ? lies : ([...lies, "reopen"] as const);
   const possible = isAboutSecrets ? Array<"shares">(4).fill("shares") : others;
   const lie = [undefined, undefined, ...possible][random.below(2 + possible.length)];
-  const drawn = (isAboutSecrets ? drawSecretSteps : drawSteps)(random, steps);
+  const drawn = isAboutSecrets ? drawSecretSteps(random, steps) : drawStepsFor(seed, random, steps);
   const isSmall = consensus === "dag" && lie === undefined && random.below(2) === 0;
   const protocol = random.below(3) === 0 ? protocolVersions.oldest : protocolVersions.newest;
   const setting = { seed, consensus, lie, protocol, writers: isSmall ? 3 : 4 } as const;

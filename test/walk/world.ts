@@ -68,6 +68,14 @@ export interface Model {
   readonly lie: Setting["lie"];
   /** Hosts that keep their content in the bucket. */
   readonly inBucket: Set<string>;
+  /** Host → how many of the newest heights it retains, unless it retains all. */
+  readonly retention: Map<string, number>;
+  /** Whether any host may have collected garbage. */
+  mayCollect: boolean;
+  /** Whether hosts drop the messages of earlier epochs. */
+  dropsHistory: boolean;
+  /** A height that has a name → the text of `kept/f` there. */
+  readonly named: Map<number, string>;
 }
 
 /** Whether all writers are up, honest and on time. Then one of them may fail. */
@@ -207,6 +215,10 @@ export class World {
       holdsKey: false,
       isOver: false,
       inBucket: new Set(),
+      retention: new Map(),
+      mayCollect: false,
+      dropsHistory: false,
+      named: new Map(),
       ...lying,
     };
     this.remembering = this.reader();
@@ -261,6 +273,11 @@ export class World {
     const { liars } = this.model;
     const lying = this.hosts.filter(({ name }) => liars.has(name)).map(({ url }) => url);
     return this.writers.filter((url) => !lying.includes(url));
+  }
+
+  /** The writers and readers that are up and do not lie. */
+  get honestHosts(): readonly WalkHost[] {
+    return this.hosts.filter(({ name, isRunning }) => isRunning && !this.model.liars.has(name));
   }
 
   /** Makes a host that asks to become a writer. Returns the file of its request. */

@@ -15,10 +15,11 @@ const freedMs = 45_000;
 const inBucket = ({ hosts, model }: World): readonly WalkHost[] =>
   hosts.filter(({ name, isRunning }) => isRunning && model.inBucket.has(name));
 
-/** Nothing is removed in a walk, so the bucket must have every large file whose local copy a host has freed. */
+/** The bucket must have every large file whose local copy a host has freed. */
 export async function compareBucket(world: World): Promise<void> {
   const { bucket } = world;
-  assert.deepEqual(bucket.deleted, [], "nobody deletes content in the bucket");
+  if (!world.model.mayCollect)
+    assert.deepEqual(bucket.deleted, [], "nobody deletes content in the bucket");
   for (const { name, home } of inBucket(world)) {
     const { signer } = await loadKeyFile(join(home, "config", "keys", "node.json"), "node");
     const directory = join(home, "data");

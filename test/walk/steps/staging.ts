@@ -7,7 +7,12 @@ import {
 } from "../../../src/app/client/trees/index.ts";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
-import type { World } from "../world.ts";
+import type { Operation } from "../operation.ts";
+import { eventually } from "../settled.ts";
+import { anyWriter, isCalm, type World } from "../world.ts";
+import { accidents, signsAgain, start, stop } from "./accidents.ts";
+import { endEpoch } from "./members.ts";
+import { collect } from "./retention.ts";
 
 const tree = "staged";
 
@@ -37,7 +42,11 @@ async function publishInParts(
 }
 
 /** An update goes in parts, at times after an attempt that was abandoned, while another one changes the same tree. */
-export async function stageUpdate(world: World, random: Prng): Promise<void> {
+export async function stageUpdate(
+  world: World,
+  random: Prng,
+  interrupt?: () => Promise<void>,
+): Promise<void> {
   const drawn = (names: string) => new Map([...names].map((name) => [name, `${random.next()}`]));
   const add = (files: ReadonlyMap<string, string>): void => {
     world.model.files.set(tree, new Map([...(world.model.files.get(tree) ?? []), ...files]));
@@ -49,8 +58,50 @@ export async function stageUpdate(world: World, random: Prng): Promise<void> {
   await publishInParts(world, files, async () => {
     await world.type("publish", await world.tree(other), tree, "--key", world.net.publisherKey);
     add(other);
+    await interrupt?.();
     const listed = await world.type("cat", `${tree}/a`).catch(() => undefined);
     assert.equal(listed, world.model.files.get(tree)?.get("a"), "no part is visible yet");
   });
   add(files);
 }
+
+async function restartWriters(world: World, random: Prng): Promise<void> {
+  const names = random.below(2) === 0 ? world.model.writers : [anyWriter(world.model, random)];
+  world.typed.push(`kill ${names.join(" ")}`);
+  for (const name of names) await stop(world, name);
+  for (const name of names) await start(world, name);
+  for (const name of names) await signsAgain(world, name);
+}
+
+async function collectEverywhere(world: World): Promise<void> {
+  for (const host of world.honestHosts) await collect(world, host);
+}
+
+const betweenParts = (...events: readonly Operation["run"][]): Operation => ({
+  weight: 2,
+  isSteady: true,
+  when: isCalm,
+  run: (world, random) =>
+    stageUpdate(world, random, async () => {
+      for (const event of events) await event(world, random);
+      // A host that rebuilt its state serves nothing until it has a checkpoint.
+      await eventually(async () => void (await world.type("cat", `${tree}/d`)));
+    }),
+});
+
+/** What an open stage must survive (decision 65). Its base is no longer the newest version of the tree by then. */
+export const interruptedStages = {
+  "writers restart between two parts": betweenParts(restartWriters),
+  "hosts collect garbage between two parts": betweenParts(collectEverywhere),
+  "the epoch ends between two parts": betweenParts(endEpoch),
+  "states are rebuilt from a snapshot between two parts": betweenParts(
+    collectEverywhere,
+    endEpoch,
+    accidents["lose the state of writers"].run,
+  ),
+  "a disk is lost between two parts": betweenParts(
+    endEpoch,
+    collectEverywhere,
+    accidents["lose a disk"].run,
+  ),
+} as const satisfies Record<string, Operation>;

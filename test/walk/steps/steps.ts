@@ -15,10 +15,12 @@ import { embargoes } from "./embargoes.ts";
 import { handOvers } from "./hand-overs.ts";
 import { members } from "./members.ts";
 import { relayWrongBytes } from "./relays.ts";
+import { retention } from "./retention.ts";
 import { splits } from "./split.ts";
-import { stageUpdate } from "./staging.ts";
+import { interruptedStages, stageUpdate } from "./staging.ts";
 import { strangers } from "./strangers.ts";
 import { jointKeys } from "./threshold-keys.ts";
+import { transfers } from "./transfers.ts";
 
 const publisherOf = ({ net }: World): readonly string[] => ["--key", net.publisherKey];
 
@@ -57,6 +59,8 @@ async function reachesAll(world: World): Promise<void> {
     "every host has the update",
   );
 }
+
+const storage = { ...retention, ...interruptedStages, ...transfers };
 
 export const operations = {
   publish: {
@@ -208,6 +212,7 @@ export const operations = {
   ...buckets,
   ...splits,
   ...strangers,
+  ...storage,
   "registers are read together": {
     weight: 3,
     when: ({ registers }) => registers.get("n0") !== undefined && registers.get("n1") !== undefined,
@@ -241,16 +246,44 @@ export interface WalkStep {
 export const operationOf = ({ name }: WalkStep): Operation => operations[name];
 
 /** Draws a list of steps. Whether each is possible is seen when its turn comes. */
-export function drawSteps(
-  random: Prng,
-  count: number,
-  names: readonly StepName[] = Object.keys(operations) as StepName[],
-): readonly WalkStep[] {
+function drawSteps(random: Prng, count: number, names: readonly StepName[]): readonly WalkStep[] {
   const lots = names.flatMap((name) => Array<typeof name>(operations[name].weight).fill(name));
   return Array.from({ length: count }, () => ({
     name: lots[random.below(lots.length)] ?? "publish",
     seed: random.below(2 ** 30),
   }));
+}
+
+/** The steps that remove stored data, or need them. */
+const storageSteps: readonly StepName[] = [
+  ...(Object.keys(storage) as StepName[]),
+  "an update is staged in parts",
+  "end the epoch",
+  "replace a writer",
+  "upgrade the protocol",
+  "lose two writers, and refound the network",
+  "stop a writer",
+  "start it again",
+  "back up a disk",
+  "a disk fails, and its backup is used",
+  "lose the state of writers",
+  "lose a disk",
+];
+
+/** Seeds up to this one draw no step of `storage`, so that they keep the walks that catch planted bugs. */
+const fixedSeedsMax = 400;
+
+/** Draws the steps of a seed. Of four later seeds, two begin with a short retention, and one of those is about storage. */
+export function drawStepsFor(seed: number, random: Prng, count: number): readonly WalkStep[] {
+  const all = Object.keys(operations) as StepName[];
+  if (seed <= fixedSeedsMax)
+    return drawSteps(
+      random,
+      count,
+      all.filter((name) => !(name in storage)),
+    );
+  const first = drawSteps(random, 1, seed % 2 === 0 ? ["hosts limit their retention"] : all);
+  return [...first, ...drawSteps(random, count - 1, seed % 4 === 2 ? storageSteps : all)];
 }
 
 /** The steps that use secrets, or move them. */
