@@ -491,6 +491,15 @@ const stories: readonly Story[] = [
       "a running host repairs a damaged file",
     ],
   },
+  {
+    says: "a reader fetches collected content again for a change list that it knows",
+    consensus: "dag",
+    steps: [
+      // With this seed, no periodic collection of the reader fetches what is missing.
+      { name: "hosts limit their retention", seed: 1 },
+      "an update is repeated after its content was collected",
+    ],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
 import {
   EpochTrust,
   type PlannedChange,
@@ -75,6 +76,24 @@ async function restartWriters(world: World, random: Prng): Promise<void> {
 
 async function collectEverywhere(world: World): Promise<void> {
   for (const host of world.honestHosts) await collect(world, host);
+}
+
+/** Publishes the same change list again after its content was collected. A reader misses the upload. */
+export async function rollBack(world: World, random: Prng): Promise<void> {
+  const publish = async (text: string): Promise<void> => {
+    await publishInParts(world, new Map([["r", text]]), () => Promise.resolve());
+    world.model.files.set(tree, new Map(world.model.files.get(tree)).set("r", text));
+    await sleep(3000);
+  };
+  const first = `${random.next()}`.padEnd(200_000, "r");
+  for (const text of [first, "1", "2", "3"]) await publish(text);
+  await collectEverywhere(world);
+  const connect = world.ground.cutOff?.(["r0"]);
+  await publish(first);
+  connect?.();
+  await sleep(20_000);
+  // A request for the file would make the reader fetch it.
+  await world.run(["fsck", "--home", world.host("r0").home]);
 }
 
 const betweenParts = (...events: readonly Operation["run"][]): Operation => ({

@@ -6,7 +6,7 @@ import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { until } from "../../support/until.ts";
 import type { Operation } from "../operation.ts";
 import { assertVerdict } from "../settled.ts";
-import { isCalmButForShares, sameText, statusOf, type World } from "../world.ts";
+import { isCalm, isCalmButForShares, sameText, statusOf, type World } from "../world.ts";
 import { accidents } from "./accidents.ts";
 import { buckets } from "./buckets.ts";
 import { cheats } from "./cheats.ts";
@@ -17,7 +17,7 @@ import { members } from "./members.ts";
 import { relayWrongBytes } from "./relays.ts";
 import { retention } from "./retention.ts";
 import { splits } from "./split.ts";
-import { interruptedStages, stageUpdate } from "./staging.ts";
+import { interruptedStages, rollBack, stageUpdate } from "./staging.ts";
 import { strangers } from "./strangers.ts";
 import { jointKeys } from "./threshold-keys.ts";
 import { transfers } from "./transfers.ts";
@@ -60,7 +60,17 @@ async function reachesAll(world: World): Promise<void> {
   );
 }
 
-const storage = { ...retention, ...interruptedStages, ...transfers };
+const storage = {
+  ...retention,
+  ...interruptedStages,
+  ...transfers,
+  "an update is repeated after its content was collected": {
+    weight: 1,
+    isSteady: true,
+    when: isCalm,
+    run: rollBack,
+  },
+} as const;
 
 export const operations = {
   publish: {
