@@ -1,4 +1,4 @@
-import { BoundedSet, type Digest } from "../../../core/base/index.ts";
+import type { Digest } from "../../../core/base/index.ts";
 import {
   blobsOf,
   type ChangeList,
@@ -20,6 +20,7 @@ import {
   noBases,
 } from "./fetch-options.ts";
 import { IncomingRelays } from "./incoming-relays.ts";
+import { missingBlobs } from "./missing-blobs.ts";
 import { offeredListBytesMax } from "./offers.ts";
 import { piecesOf } from "./pieces.ts";
 
@@ -28,7 +29,6 @@ const always = (): boolean => true;
 /** Content up to this size is requested at once: asking the swarm for offers would cost more than it, bytes. */
 const unofferedBytesMax = 4096;
 
-const completeMax = 1024;
 /** Fetches the content of updates: their change lists, and the blobs that these name. */
 export class ContentFetcher {
   readonly #blobs: BlobStore;
@@ -38,8 +38,6 @@ export class ContentFetcher {
    * publisher; a fetch ends when no caller needs it.
    */
   readonly #running = new Map<Digest, Promise<EncodedChanges | undefined>>();
-  /** Change lists whose content is known to be complete. */
-  readonly #complete = new BoundedSet<Digest>(completeMax, "oldest");
   readonly lists: ChangeLists;
   readonly incoming: IncomingRelays;
   /** Large blobs that are being fetched in parts. Other hosts can already fetch the parts that have arrived. */
@@ -73,7 +71,7 @@ export class ContentFetcher {
    * first.
    */
   async complete(ref: ChangesRef, hints: FetchHints): Promise<boolean> {
-    return this.#complete.has(ref.digest) || (await this.ensure(ref, hints)) !== undefined;
+    return (await this.ensure(ref, hints)) !== undefined;
   }
 
   /**
@@ -109,7 +107,7 @@ export class ContentFetcher {
     if (list === undefined) return undefined;
     const changes = await runInSlices(list.read());
     // A malformed list names no blobs. Execution rejects it on every host alike.
-    if (changes.ok) {
+    if (changes.ok && !(await this.#hasAll(changes.value))) {
       const bases = before === undefined ? noBases : findBases(changes.value, before);
       const isNeeded =
         need === undefined ? undefined : await runInSlices(needsByDigest(changes.value, need));
@@ -117,8 +115,14 @@ export class ContentFetcher {
       await this.#fetcher.fetch(blobsOf(changes.value), options);
       if (!isWanted()) return undefined;
     }
-    if (!this.isStopped) this.#complete.add(ref.digest);
     return list;
+  }
+
+  async #hasAll(changes: ChangeList): Promise<boolean> {
+    const { missing, mismatch } = await runInSlices(
+      missingBlobs(this.#blobs, blobsOf(changes), { limit: 1 }),
+    );
+    return missing.size === 0 && mismatch === undefined;
   }
 
   /**
