@@ -314,6 +314,33 @@ describe("slow writers take turns", { concurrency: true, timeout: 30_000 }, () =
   });
 });
 
+for (const [broken, requests] of [
+  [1, 5],
+  [2, 9],
+] as const)
+  test(`with ${broken} of 4 sources broken, three dropped files take ${requests} rounds`, async (t) => {
+    const fail = (response: ServerResponse) => response.writeHead(500).end();
+    const writers = await Promise.all(
+      [0, 1, 2, 3].map((i) => claimant(t, i < broken ? fail : nothing)),
+    );
+    const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+    const fetcher = new BlobFetcher({ ...parts, sources: () => writers.map(({ url }) => url) });
+    for (let i = 0; i < 3; i++)
+      await fetcher.fetch([[digestOf(bytesOf(i, 100)), 100]], { isNeeded: bestEffort });
+    assert.equal(writers[3]?.asked, requests);
+  });
+
+test("a reader does not keep asking for offers of content that all hosts may have dropped", async (t) => {
+  const writer = await claimant(t, nothing);
+  const sources = () => [writer.url];
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined, sources };
+  const fetcher = new BlobFetcher({ ...parts, swarm: { neighbours: () => [], writers: sources } });
+  const [digest, size] = [digestOf(one), one.length];
+  const update = { changes: digest, pieces: [{ digest, size }] };
+  await fetcher.fetch([[digest, size]], { update, isNeeded: bestEffort });
+  assert.equal(writer.asked, 4, "three requests for offers, and one for the content");
+});
+
 test("a client on a slow link tries two servers, although each aborted response delivered some data", async (t) => {
   const all = Array.from({ length: 150 }, (_, i) => bytesOf(i, 1000));
   const line = await slowLineTo(t, all);

@@ -20,10 +20,12 @@ import {
   checkSize,
   dropUnneeded,
   failedRoundsMax,
+  isAnyRequired,
   isLocalFault,
   noBases,
   type SourceTimeouts,
 } from "./fetch-options.ts";
+import { FruitlessSources } from "./fruitless-sources.ts";
 import { LargeContent } from "./large-content.ts";
 import { missingBlobs } from "./missing-blobs.ts";
 import type { ContentSources } from "./offer-requests.ts";
@@ -72,6 +74,7 @@ export class BlobFetcher {
   readonly #bulk: BulkContent;
   readonly #large: LargeContent;
   readonly #ranking = new SourceRanking(hostPolicy);
+  readonly #fruitless = new FruitlessSources();
   readonly #stop = new AbortController();
   readonly #onBytes: (source: string, bytes: number) => void;
 
@@ -163,7 +166,10 @@ export class BlobFetcher {
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
       await runInSlices(dropUnneeded(missing, isNeeded, "best-effort"));
-      await this.#fetchFromSwarm(update, { missing, bases, isWanted, isOptional });
+      // A prefetch waits for content that is yet to come.
+      const mayBeDropped = async (): Promise<boolean> =>
+        !isOptional && !(await runInSlices(isAnyRequired(missing, isNeeded)));
+      await this.#fetchFromSwarm(update, { missing, bases, isWanted, isOptional, mayBeDropped });
     }
     while (missing.size > 0 && !isSwarmOnly && !this.isStopped && isWanted()) {
       const before = missing.size;
@@ -207,13 +213,16 @@ export class BlobFetcher {
     const before = missing.size;
     const usableBases = failedRounds < failedRoundsMax ? bases : noBases;
     const coversAllSources = this.#sources().every((source) => sources.includes(source));
-    const { unresponsive, allResponded } = await this.#fetchWithShortTimeout(sources, {
+    const { unresponsive, failed } = await this.#fetchWithShortTimeout(sources, {
       missing,
       bases: usableBases,
     });
+    if (coversAllSources && this.#fruitless.excuses(failed, this.#sources()))
+      await runInSlices(dropUnneeded(missing, isNeeded, "required"));
     // Slow sources get the long timeout only when no other source is left.
     const isLastResort = coversAllSources && isLowProgress(before, missing.size);
     const slow = isLastResort ? unresponsive : [];
+    const startedMs = performance.now();
     const ranToEnd = await this.#fetchFromSlowSources(
       slow,
       { missing, bases: usableBases },
@@ -221,9 +230,12 @@ export class BlobFetcher {
     );
     if (missing.size < before) return 0;
     if (!ranToEnd) return failedRounds;
+    if (!coversAllSources) return failedRounds + 1;
     // No source has the rest, so give up the blobs that are needed only if available.
-    if (allResponded && coversAllSources)
-      await runInSlices(dropUnneeded(missing, isNeeded, "required"));
+    if (failed.length === 0) await runInSlices(dropUnneeded(missing, isNeeded, "required"));
+    const hasWaited =
+      failedRounds + 1 === failedRoundsMax || performance.now() - startedMs >= defaultTimeoutMs;
+    if (hasWaited) this.#fruitless.add(failed);
     return failedRounds + 1;
   }
 
@@ -235,9 +247,10 @@ export class BlobFetcher {
       readonly bases: Bases;
       readonly isWanted: () => boolean;
       readonly isOptional: boolean;
+      readonly mayBeDropped: () => Promise<boolean>;
     },
   ): Promise<void> {
-    const { missing, bases, isWanted, isOptional } = options;
+    const { missing, bases, isWanted, isOptional, mayBeDropped } = options;
     const deltaAttempts = new Map<Digest, Promise<void>>();
     // A source that has failed is used again only when the others offer little, so dropping it again would not help.
     const failed = new Set<string>();
@@ -250,6 +263,7 @@ export class BlobFetcher {
       pieces,
       missing,
       isOptional,
+      mayBeDropped,
       isOver: () => this.isStopped || !isWanted(),
       signal: this.#stop.signal,
       fetch: async (source, batch, signal) => {
@@ -287,15 +301,15 @@ export class BlobFetcher {
     });
   }
 
-  /** Tries the sources in order with a short timeout. Returns those that timed out or are in backoff. */
+  /** Tries the sources in order with a short timeout. Returns those that failed, and those of them in backoff. */
   async #fetchWithShortTimeout(
     sources: readonly string[],
     { missing, bases }: Pick<SourceFetch, "missing" | "bases">,
-  ): Promise<{ readonly unresponsive: readonly string[]; readonly allResponded: boolean }> {
+  ): Promise<{ readonly unresponsive: readonly string[]; readonly failed: readonly string[] }> {
     const unresponsive: string[] = [];
-    let allResponded = true;
+    const failed: string[] = [];
     for (const source of sources) {
-      if (missing.size === 0 || this.isStopped) return { unresponsive, allResponded: false };
+      if (missing.size === 0 || this.isStopped) return { unresponsive, failed: sources };
       const request = {
         missing,
         bases,
@@ -303,11 +317,11 @@ export class BlobFetcher {
         isStrict: this.#dropsSlowSources,
       };
       if (!this.#ranking.isAvoided(source) && (await this.#fetchFrom(source, request))) continue;
-      allResponded = false;
+      failed.push(source);
       // Checked now, because a first backoff delay may expire before the round ends.
       if (this.#ranking.isAvoided(source)) unresponsive.push(source);
     }
-    return { unresponsive, allResponded };
+    return { unresponsive, failed };
   }
 
   /**

@@ -27,6 +27,8 @@ const suspectRounds = 4;
  */
 const giveUpMs = { least: 10_000, longest: 60_000 };
 const bytesPerMs = 1000;
+/** Rounds without progress after which it gives up content that may have been dropped. */
+const droppedAfterRounds = 3;
 
 function progressTimeoutMs(wanted: readonly MissingPiece[]): number {
   const bytes = wanted.reduce((sum, { size }) => sum + size, 0);
@@ -49,6 +51,8 @@ export interface SwarmJob {
   readonly isOver: () => boolean;
   /** If true, it runs only while the link has room beside other fetches. */
   readonly isOptional?: boolean | undefined;
+  /** Whether all hosts may have dropped what is missing. The swarm then does not wait for offers. */
+  readonly mayBeDropped?: () => Promise<boolean>;
   /** Aborts all transfers. */
   readonly signal?: AbortSignal;
 }
@@ -125,7 +129,7 @@ export class ContentSwarm {
         await taken.nextEnd(retryMs.maxMs);
         continue;
       }
-      if (!(await progress.mayContinue(wanted, taken))) return;
+      if (!(await progress.mayContinue(wanted, run))) return;
       await this.#startRound(run, wanted, round);
     }
   }
@@ -247,6 +251,7 @@ export class ContentSwarm {
 class Progress {
   readonly #retry = new Backoff(retryMs);
   #lastMs = performance.now();
+  #idleRounds = 0;
   #missing = Number.POSITIVE_INFINITY;
 
   restart(): void {
@@ -254,12 +259,17 @@ class Progress {
   }
 
   /** Backs off if no piece has arrived since the last call. Returns false once none has arrived for too long. */
-  async mayContinue(wanted: readonly MissingPiece[], taken: TakenPieces): Promise<boolean> {
+  async mayContinue(
+    wanted: readonly MissingPiece[],
+    { taken, mayBeDropped }: Run,
+  ): Promise<boolean> {
     // Check for progress first: a round with large parts may take longer than the timeout.
     if (wanted.length < this.#missing) {
       this.#retry.reset();
+      this.#idleRounds = 0;
       this.restart();
     } else if (performance.now() >= this.#lastMs + progressTimeoutMs(wanted)) return false;
+    else if (++this.#idleRounds === droppedAfterRounds && (await mayBeDropped?.())) return false;
     else await taken.nextEnd(this.#retry.next() * (0.5 + Math.random()));
     this.#missing = wanted.length;
     return true;

@@ -87,6 +87,17 @@ export function* dropUnneeded(
   }
 }
 
+export function* isAnyRequired(
+  missing: ReadonlyMap<Digest, number>,
+  isNeeded: BlobNeed,
+): Steps<boolean> {
+  for (const digest of missing.keys()) {
+    yield 1;
+    if (isNeeded(digest, "required")) return true;
+  }
+  return false;
+}
+
 /** Returns a function that gives the need for each blob. If a blob is at several paths, the strongest need counts. */
 export function* needsByDigest(changes: ChangeList, need: Need): Steps<BlobNeed> {
   const paths = new Map<Digest, string[]>();
