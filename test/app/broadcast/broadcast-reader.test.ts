@@ -17,6 +17,7 @@ import { messageKinds, signAppend } from "../../../src/core/mirror/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
 import { startTestNetwork, type TestNetwork } from "../../../testing/network/index.ts";
 import { smalti, until } from "../../support/hosts/net.ts";
+import { serveFor } from "../../support/http/local-server.ts";
 
 const bytesOf = (texts: readonly string[]): Uint8Array[] => texts.map((text) => Buffer.from(text));
 const textOf = ({ bytes }: VerifiedMessage): string => Buffer.from(bytes).toString();
@@ -156,7 +157,7 @@ describe("a reader goes on where it was", () => {
     assert.deepEqual(textsOf(await next), ["new"]);
   });
 
-  test("with a certified state, once the history before it was dropped", async () => {
+  test("with a certified state, once the history before it was dropped", async (t) => {
     const earlier = readerFrom(order.length - 1);
     await read(earlier, 1);
     for (const host of net.hosts) {
@@ -178,7 +179,10 @@ describe("a reader goes on where it was", () => {
     });
     await submit("numbered", 3);
     await append("e", "f");
-    for (const reader of [readerFrom(first), readerFrom(earlier.position), earlier]) {
+    const broken = await serveFor(t, (_, response) => void response.writeHead(500).end());
+    const servers = [broken, ...net.writers.slice(1)];
+    const besideBroken = new BroadcastReader({ trust: net.trust, servers, from: first });
+    for (const reader of [readerFrom(first), besideBroken, readerFrom(earlier.position), earlier]) {
       const found = await read(reader, 2);
       assert.deepEqual(
         found.map((message) => [message.index, textOf(message)]),

@@ -47,10 +47,15 @@ export function epochAfter(newest: Network, { group, epoch }: Network): Network 
   ];
 }
 
+/** Most servers have dropped the requested batches. The others may have them, or be faulty. */
+export class MostlyGoneError extends Error {}
+
 /** Fetches certified batches from untrusted servers. */
 export class BatchSource {
   readonly #pool: ServerPool;
   readonly #trust: EpochTrust;
+  /** If true, a poll may end with {@link MostlyGoneError}. */
+  reportsMostlyGone = false;
   #hasAnyResponded = false;
   /**
    * Selects the server to poll first. It advances after every small, slow response. Otherwise a server that trickles
@@ -122,6 +127,7 @@ export class BatchSource {
       return Math.max(0, hedgeMs - (performance.now() - request.startedMs));
     }
     const isFirstFailure = poll.recordFailure(request.server, result.error);
+    if (this.reportsMostlyGone && poll.isMostlyGone) throw new MostlyGoneError();
     if (poll.isExhausted(this.#hasAnyResponded)) throw this.#toError(poll);
     return isFirstFailure ? 0 : hedgeMs;
   }
@@ -315,6 +321,12 @@ class Poll {
     this.faults.set(server, fault);
     if (this.faults.size === this.#serverCount) this.#failingSinceMs ??= performance.now();
     return isFirst;
+  }
+
+  /** Whether at least half of the servers, but not all, have reported HISTORY_GONE. */
+  get isMostlyGone(): boolean {
+    const { length } = [...this.faults.values()].filter(({ code }) => code === "HISTORY_GONE");
+    return 2 * length >= this.#serverCount && length < this.#serverCount;
   }
 
   /** Whether all servers are failing. If one has ever responded, they get `outageMs` to recover. */

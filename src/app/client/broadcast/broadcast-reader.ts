@@ -16,6 +16,7 @@ import {
   type BatchPollResult,
   BatchSource,
   epochAfter,
+  MostlyGoneError,
   type ReaderCursor,
 } from "./batch-source.ts";
 import type { LoggedMessage } from "./broadcast-client.ts";
@@ -133,7 +134,7 @@ export class BroadcastReader {
       // The caller may have left the loop in the middle of a batch.
       if (this.#next < this.#subscriber.next) this.#subscriber.undo();
       try {
-        yield* this.#read(this.#subscriber, stop.signal);
+        yield* this.#readOrSkip(this.#subscriber, stop.signal);
       } catch (error) {
         if (!(error instanceof CodedError && error.code === "HISTORY_GONE")) throw error;
       }
@@ -146,6 +147,25 @@ export class BroadcastReader {
       stop.abort();
       stop.end();
     }
+  }
+
+  /** Reads on. Once most servers have dropped the next batches, it prefers a snapshot to waiting for the others. */
+  async *#readOrSkip(
+    subscriber: BroadcastSubscriber,
+    signal: AbortSignal,
+  ): AsyncGenerator<VerifiedMessage> {
+    this.#source.reportsMostlyGone = true;
+    try {
+      yield* this.#read(subscriber, signal);
+    } catch (error) {
+      if (!(error instanceof MostlyGoneError)) throw error;
+    } finally {
+      this.#source.reportsMostlyGone = false;
+    }
+    // Without a usable snapshot, reading continues and reports its own error.
+    const later = await this.#skipToSnapshot(subscriber, signal).catch(() => subscriber);
+    this.#subscriber = later.last.index > subscriber.last.index ? later : subscriber;
+    yield* this.#read(this.#subscriber, signal);
   }
 
   async *#read(
