@@ -963,7 +963,7 @@ export const mutants = [
   },
   {
     file: "core/dag/proposer.js",
-    find: "this.#deps.leaderWait.missed(author, round);",
+    find: "this.#deps.leaderWait.missed(author, round, { areLinksFull });",
     put: ";",
     says: "who leaves out rounds is waited for each time",
   },
@@ -1713,7 +1713,7 @@ export const mutants = [
   },
   {
     file: "app/host/content/offers.js",
-    find: " && pieces.every(isStored)",
+    find: " && !isStored.includes(false)",
     put: "",
     says: "a reader rations nothing",
   },
@@ -1915,8 +1915,8 @@ export const mutants = [
   },
   {
     file: "app/host/content/bulk-content.js",
-    find: "if (batch.length > 0)",
-    put: "if (batch.length > 1)",
+    find: "if (items.length === 0)",
+    put: "if (items.length <= 1)",
     says: "what a source sent before it failed is dropped",
   },
   {
