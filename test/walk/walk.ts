@@ -13,7 +13,7 @@ import { compareEmbargoes } from "./steps/embargoes.ts";
 import { compareRegisters } from "./steps/registers.ts";
 import { silence } from "./steps/share-lies.ts";
 import { drawSecretSteps, drawStepsFor, operationOf, type WalkStep } from "./steps/steps.ts";
-import { type Ground, isShareLie, type Setting, sameText, World } from "./world.ts";
+import { type Ground, isShareLie, mayLackPast, type Setting, sameText, World } from "./world.ts";
 
 const lies = ["corrupt", "stale", "withhold", "forget", "drip"] as const;
 
@@ -148,7 +148,7 @@ export async function checkEach(world: World): Promise<void> {
   }
   for (const host of kept) {
     await host.kill();
-    await world.run(["fsck", "--home", host.home]);
+    if (!mayLackPast(world.model, host.name)) await world.run(["fsck", "--home", host.home]);
   }
 }
 

@@ -70,6 +70,8 @@ export interface Model {
   readonly inBucket: Set<string>;
   /** Host → how many of the newest heights it retains, unless it retains all. */
   readonly retention: Map<string, number>;
+  /** Hosts that limited their retention later than others. */
+  readonly limitedLate: Set<string>;
   /** Whether any host may have collected garbage. */
   mayCollect: boolean;
   /** Whether hosts drop the messages of earlier epochs. */
@@ -216,6 +218,7 @@ export class World {
       isOver: false,
       inBucket: new Set(),
       retention: new Map(),
+      limitedLate: new Set(),
       mayCollect: false,
       dropsHistory: false,
       named: new Map(),
@@ -365,4 +368,9 @@ export class World {
 export function sameText(found: string, text: string, path: string): void {
   if (path.endsWith("/InRelease")) assert.ok(found.includes(text), path);
   else assert.equal(found, text, path);
+}
+
+/** Whether a host wanted all heights, of which the others drop some. `fsck` then reports what it could not fetch. */
+export function mayLackPast({ retention, limitedLate }: Model, name: string): boolean {
+  return limitedLate.has(name) || (retention.size > 0 && !retention.has(name));
 }

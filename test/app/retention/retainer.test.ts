@@ -68,6 +68,7 @@ test("the file of a part is fetched if its target has it, even if a later stage 
   const need = (digest: string) =>
     levelOf(retainer.needAt(1), { tree: "tree~s0000000", path: "a", digest: digest as Digest });
   assert.deepEqual(["switched", "later", "replaced"].map(need), ["required", "required", "no"]);
+  assert.deepEqual([retainer.keeps(2), retainer.keeps(3)], [false, true], "it has skipped a file");
 });
 
 test("a host that catches up and keeps all heights looks up only the files that no source has", () => {

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
 import type { Operation } from "../operation.ts";
-import { anyWriter, isCalm, mayLie, statusOf, type World } from "../world.ts";
+import { anyWriter, isCalm, mayLackPast, mayLie, statusOf, type World } from "../world.ts";
 
 /** Time within which a writer that lost its data must sign again, milliseconds. */
 const signsAgainMs = 30_000;
@@ -137,7 +137,8 @@ export const accidents = {
       const name = anyWriter(world.model, random);
       world.typed.push(`kill ${name}`);
       await stop(world, name);
-      await world.run(["fsck", "--home", world.host(name).home]);
+      if (!mayLackPast(world.model, name))
+        await world.run(["fsck", "--home", world.host(name).home]);
       await start(world, name);
     },
   },

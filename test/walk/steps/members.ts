@@ -126,7 +126,9 @@ export async function joined(
     const isPlanned = joining.some((one) => one.name === name && one.isReady);
     return isPlanned || endsByItself(world);
   };
-  await until(isReady, 30_000, `${name} is ready to become a writer`);
+  // Only a liar may still have collected content, so it gets the long timeouts once.
+  const readyMs = world.model.mayCollect && world.model.liars.size > 0 ? 90_000 : 30_000;
+  await until(isReady, readyMs, `${name} is ready to become a writer`);
   return name;
 }
 

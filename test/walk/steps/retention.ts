@@ -10,7 +10,7 @@ import { decodeHeightRecord, stateKeys } from "../../../src/core/mirror/index.ts
 import { largePath } from "../../support/storage/large-files.ts";
 import type { Operation } from "../operation.ts";
 import { eventually } from "../settled.ts";
-import { anyWriter, isCalm, statusOf, type WalkHost, type World } from "../world.ts";
+import { anyWriter, isCalm, mayLackPast, statusOf, type WalkHost, type World } from "../world.ts";
 import { signsAgain, start, stop } from "./accidents.ts";
 import { endEpoch } from "./members.ts";
 
@@ -62,6 +62,10 @@ async function fsck(
   return JSON.parse(await world.run(["fsck", "--home", home, "-o", "json", ...options]));
 }
 
+async function assertIntact(world: World, host: WalkHost): Promise<void> {
+  if (!mayLackPast(world.model, host.name)) await fsck(world, host);
+}
+
 /** Restarts hosts in turn with a short retention. It never grows, since no host may have the content for that. */
 async function limitRetention(world: World, random: Prng): Promise<void> {
   const { model } = world;
@@ -70,6 +74,8 @@ async function limitRetention(world: World, random: Prng): Promise<void> {
   model.mayCollect = true;
   model.dropsHistory ||= history === "epoch";
   if (model.dropsHistory) model.log.clear();
+  for (const { name } of world.honestHosts)
+    if (mayLackPast(model, name)) model.limitedLate.add(name);
   for (const { name, home } of world.honestHosts) {
     if (name === spared || model.retention.has(name)) continue;
     const heights = 1 + random.below(3);
@@ -165,7 +171,7 @@ export const retention = {
       for (const host of world.honestHosts) {
         await assertCollects(world, host, versions);
         assert.deepEqual(await datesAt(world, host), dates);
-        await fsck(world, host);
+        await assertIntact(world, host);
       }
     },
   },
@@ -180,7 +186,7 @@ export const retention = {
       };
       const checks = world.honestHosts.map(async (host) => {
         for (let pauseMs = 50; isChanging; pauseMs *= 1.5) {
-          await fsck(world, host);
+          await assertIntact(world, host);
           await sleep(pauseMs);
         }
       });
@@ -193,7 +199,7 @@ export const retention = {
     when: isCalm,
     run: async (world, random) => {
       const host = world.host(anyWriter(world.model, random));
-      if (world.model.inBucket.has(host.name)) return;
+      if (world.model.inBucket.has(host.name) || mayLackPast(world.model, host.name)) return;
       const text = "".padEnd(200_000, `${random.next()} `);
       await publishFile(world, { tree: "damaged", text });
       world.typed.push(`# a byte of damaged/f changes on the disk of ${host.name}`);
@@ -203,7 +209,7 @@ export const retention = {
         problems.map(({ what, isRepaired }) => [what, isRepaired]),
         [[digestOf(text), true]],
       );
-      await fsck(world, host);
+      await assertIntact(world, host);
     },
   },
 } as const satisfies Record<string, Operation>;

@@ -4,7 +4,7 @@ import { append, emptyFrontier, rootOf } from "../../../core/crypto/index.ts";
 import { type MirroredSet, stateKeys } from "../../../core/mirror/index.ts";
 import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
 import { type FsckProblem, type FsckReport, fsckProblemsMax } from "../../shared/api/index.ts";
-import { decodeRetained, isHeightRetained, type RetainedHeights } from "../retention/index.ts";
+import { isHeightRetained, type RetainedHeights, readKeptHeights } from "../retention/index.ts";
 import { Archive } from "../store/index.ts";
 import { checkFiles, type FileContent, RecentFiles, wrongDigestFault } from "./check-files.ts";
 import { DifferenceWalker, type WalkItem } from "./walk-difference.ts";
@@ -74,7 +74,7 @@ class DataCheck {
 
   /** Garbage collection stores these heights before it removes anything of the others. */
   get #retained(): RetainedHeights {
-    return decodeRetained(this.#data.state.get(stateKeys.retainedHeights));
+    return readKeptHeights(this.#data.state);
   }
 
   async #yield(): Promise<void> {

@@ -16,6 +16,6 @@ export { ContentManager } from "./content-manager.ts";
 export { ContentRepair } from "./content-repair.ts";
 export { GarbageCollector } from "./garbage-collector.ts";
 export { MirroredTrees } from "./mirrored-trees.ts";
-export { decodeRetained, isHeightRetained, type RetainedHeights } from "./retention.ts";
+export { isHeightRetained, type RetainedHeights, readKeptHeights } from "./retention.ts";
 export { Scrubber } from "./scrubber.ts";
 export { UploadLeases } from "./upload-leases.ts";

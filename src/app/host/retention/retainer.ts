@@ -1,4 +1,4 @@
-import type { Digest } from "../../../core/base/index.ts";
+import { bigEndian, type Digest } from "../../../core/base/index.ts";
 import {
   isStagingTreeName,
   type MirroredSet,
@@ -17,6 +17,8 @@ import {
   firstRetainedHeight,
   isHeightRetained,
   type RetainedHeights,
+  readSkippedBelow,
+  skippedBelowKey,
 } from "./retention.ts";
 
 /** Decides which past content a host keeps, and which it still has to fetch. */
@@ -33,6 +35,7 @@ export class Retainer {
    * replaces it.
    */
   #retained: RetainedHeights;
+  #skippedBelow: number;
 
   constructor(options: {
     readonly retain: Config["retain"];
@@ -50,6 +53,7 @@ export class Retainer {
     this.#newest = options.newest;
     this.#fileLookup = options.fileLookup;
     this.#retained = decodeRetained(options.state.get(stateKeys.retainedHeights));
+    this.#skippedBelow = readSkippedBelow(options.state);
   }
 
   /** Trees whose content this host must mirror. */
@@ -65,6 +69,7 @@ export class Retainer {
   /** Whether this host guarantees the content of a height, as of the last garbage collection. */
   keeps(height: number): boolean {
     if (!isHeightRetained(this.#retained, height)) return false;
+    if (height < this.#skippedBelow && !this.#retained.more.has(height)) return false;
     const archive = this.#archive;
     const trees = height < archive.directoriesFrom ? archive.height(height)?.trees : undefined;
     return trees === undefined || archive.nodes(trees) !== undefined;
@@ -85,6 +90,18 @@ export class Retainer {
   setRetained(retained: RetainedHeights): void {
     this.#retained = retained;
     this.#state.write([[stateKeys.retainedHeights, encodeRetained(retained)]]);
+    // If the settings retain more than before, the collection fetches it.
+    if (this.#skippedBelow > this.firstRetained) this.#setSkippedBelow(this.firstRetained);
+  }
+
+  /** Records that this host does not fetch all content of the heights below `height`. */
+  skipBelow(height: number): void {
+    if (height > Math.max(1, this.#skippedBelow)) this.#setSkippedBelow(height);
+  }
+
+  #setSkippedBelow(height: number): void {
+    this.#skippedBelow = height;
+    this.#state.write([[skippedBelowKey, bigEndian(height, 6)]]);
   }
 
   /**
@@ -118,6 +135,10 @@ export class Retainer {
         (isStagingTreeName(tree) && findFile(releasedTreeName(tree), path) === digest);
     };
     const [isInRetained, isInNewest] = [hasAt(retained), hasAt(newest)];
-    return (file, level) => isInRetained(file) && (level === "best-effort" || isInNewest(file));
+    return (file, level) => {
+      if (isInRetained(file)) return level === "best-effort" || isInNewest(file);
+      this.skipBelow(retained);
+      return false;
+    };
   }
 }
