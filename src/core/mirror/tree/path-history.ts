@@ -111,7 +111,10 @@ const referencesMax = 64;
 const heightIn = (key: string): number => Number.parseInt(key.slice(-12), 16);
 
 /** Returns the changes at or below a height, the newest last. */
-function upTo(height: number, changes: readonly (PathChange | undefined)[]): readonly PathChange[] {
+function changesUpTo(
+  height: number,
+  changes: readonly (PathChange | undefined)[],
+): readonly PathChange[] {
   return changes
     .filter((change) => change !== undefined)
     .filter((change) => change.height <= height)
@@ -141,11 +144,11 @@ export class PathHistory {
     const switchOf = this.#cachingSwitchOf();
     return (path) => {
       const references = [...this.#entries(`${path}/`, below, referencesMax)];
-      const switches = upTo(
+      const switches = changesUpTo(
         height,
         references.map(([, reference]) => switchOf(reference)),
       );
-      const changes = upTo(height, [this.#first(path, below), creation, ...switches]);
+      const changes = changesUpTo(height, [this.#first(path, below), creation, ...switches]);
       const newest = changes.at(-1);
       // A switch may hide behind the references that were followed. An older time would make clients miss it.
       const [oldestKey] = (switches.length === 0 && references[referencesMax - 1]) || [];
@@ -169,7 +172,7 @@ export class PathHistory {
     }
     const references = this.#entries(`${path}/`, all, Number.POSITIVE_INFINITY);
     const switches = Array.from(references, ([, reference]) => this.#switchOf(reference));
-    return upTo(heightsEnd, [own, this.#first("", all), ...switches]).at(-1)?.atMs ?? 0;
+    return changesUpTo(heightsEnd, [own, this.#first("", all), ...switches]).at(-1)?.atMs ?? 0;
   }
 
   /** The height of the first change of a path above a height; `undefined` if there is none. */
