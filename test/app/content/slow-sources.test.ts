@@ -330,6 +330,23 @@ for (const [broken, requests] of [
     assert.equal(writers[3]?.asked, requests);
   });
 
+test("the only source of old content is used again as soon as it has recovered, even when it is slow", async (t) => {
+  let respond = (response: ServerResponse): void => void response.destroy();
+  const writers = await Promise.all(
+    [0, 1, 2, 3].map((i) => claimant(t, i === 0 ? (response) => respond(response) : nothing)),
+  );
+  const parts = { blobs: new SimBlobStore(), log: quiet, onBytes: () => undefined };
+  const fetcher = new BlobFetcher({ ...parts, sources: () => writers.map(({ url }) => url) });
+  const stored: boolean[] = [];
+  for (const next of [respond, afterSilence(0), afterSilence(2000)]) {
+    respond = next;
+    await parts.blobs.remove([digestOf(one)]);
+    await fetcher.fetch([[digestOf(one), one.length]], { isNeeded: bestEffort });
+    stored.push(parts.blobs.has(digestOf(one)));
+  }
+  assert.deepEqual(stored, [false, true, true]);
+});
+
 test("a reader does not keep asking for offers of content that all hosts may have dropped", async (t) => {
   const writer = await claimant(t, nothing);
   const sources = () => [writer.url];

@@ -39,6 +39,8 @@ interface SourceFetch extends SourceTimeouts {
 
 /** Idle timeout of swarm downloads and early fetches, milliseconds. */
 const swarmTimeoutMs = 3000;
+/** Idle timeout for {@link FruitlessSources}, milliseconds. It allows for a new connection to a distant host. */
+const lastTryMs = 1500;
 
 /**
  * Only neighbours are tried, until this many consecutive rounds have each fetched less than a `share` of the missing
@@ -217,7 +219,7 @@ export class BlobFetcher {
       missing,
       bases: usableBases,
     });
-    if (coversAllSources && this.#fruitless.excuses(failed, this.#sources()))
+    if (coversAllSources && (await this.#areStillFruitless(failed, missing)))
       await runInSlices(dropUnneeded(missing, isNeeded, "required"));
     // Slow sources get the long timeout only when no other source is left.
     const isLastResort = coversAllSources && isLowProgress(before, missing.size);
@@ -237,6 +239,19 @@ export class BlobFetcher {
       failedRounds + 1 === failedRoundsMax || performance.now() - startedMs >= defaultTimeoutMs;
     if (hasWaited) this.#fruitless.add(failed);
     return failedRounds + 1;
+  }
+
+  /** Whether the failed sources are excused and fail once more. They may have recovered during their backoff. */
+  async #areStillFruitless(
+    failed: readonly string[],
+    missing: Map<Digest, number>,
+  ): Promise<boolean> {
+    if (!this.#fruitless.excuses(failed, this.#sources())) return false;
+    const before = missing.size;
+    const request = { missing, bases: noBases, timeoutMs: lastTryMs, isStrict: true };
+    for (const source of failed)
+      if (missing.size === 0 || (await this.#fetchFrom(source, request))) return false;
+    return missing.size === before;
   }
 
   /** Fetches as much as possible from the swarm of hosts that want the same update. */
@@ -398,6 +413,7 @@ export class BlobFetcher {
         if (this.#blobs.size(digest) === size) missing.delete(digest);
       });
       this.#ranking.record(source, "ok");
+      this.#fruitless.delete(source);
       return true;
     } catch (error) {
       this.#onFailure(source, error, missing.size);

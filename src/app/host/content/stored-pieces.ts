@@ -13,6 +13,7 @@ const validMs = 10_000;
 export class StoredPieces {
   readonly #pieces: readonly Piece[];
   readonly #chunked: Pick<ChunkedDownloads, "has">;
+  /** Bound: one per piece. */
   #isStored: readonly boolean[] = [];
   #validUntilMs = 0;
   #scanning: Promise<readonly boolean[]> | undefined;
