@@ -50,12 +50,19 @@ export function epochAfter(newest: Network, { group, epoch }: Network): Network 
 /** Most servers have dropped the requested batches. The others may have them, or be faulty. */
 export class MostlyGoneError extends Error {}
 
+/** How to poll for batches. */
+export interface PollOptions {
+  readonly signal: AbortSignal;
+  /** If false, one server without new batches is enough to return `nothing`. */
+  readonly isWaiting: boolean;
+  /** If true, the poll may end with {@link MostlyGoneError}. */
+  readonly reportsMostlyGone?: boolean;
+}
+
 /** Fetches certified batches from untrusted servers. */
 export class BatchSource {
   readonly #pool: ServerPool;
   readonly #trust: EpochTrust;
-  /** If true, a poll may end with {@link MostlyGoneError}. */
-  reportsMostlyGone = false;
   #hasAnyResponded = false;
   /**
    * Selects the server to poll first. It advances after every small, slow response. Otherwise a server that trickles
@@ -72,17 +79,14 @@ export class BatchSource {
 
   /**
    * Returns the batches after `cursor` from the first server that has some. While the polled servers are silent, others
-   * are polled too, so that none can withhold batches. If `isWaiting` is false, one server without new batches is
-   * enough to return `nothing`. Throws HISTORY_GONE, {@link NoHonestServerError}, and the abort reason of `signal`.
+   * are polled too, so that none can withhold batches.
+   * Throws HISTORY_GONE, {@link NoHonestServerError}, and the abort reason of `signal`.
    */
-  async fetchAfter(
-    cursor: ReaderCursor,
-    { signal, isWaiting }: { readonly signal: AbortSignal; readonly isWaiting: boolean },
-  ): Promise<BatchPollResult> {
-    const stop = linkedAbort(signal);
+  async fetchAfter(cursor: ReaderCursor, options: PollOptions): Promise<BatchPollResult> {
+    const stop = linkedAbort(options.signal);
     const { order } = this.#pool;
     const first = this.#rotation % order.length;
-    const poll = new Poll([...order.slice(first), ...order.slice(0, first)], isWaiting);
+    const poll = new Poll([...order.slice(first), ...order.slice(0, first)], options);
     const workers = Array.from({ length: concurrentRequestsMax }, async (_, nth) => {
       await sleep(nth * this.#hedgeDelayMs, undefined, { signal: stop.signal });
       return this.#pollServers(cursor, poll, stop.signal);
@@ -127,7 +131,7 @@ export class BatchSource {
       return Math.max(0, hedgeMs - (performance.now() - request.startedMs));
     }
     const isFirstFailure = poll.recordFailure(request.server, result.error);
-    if (this.reportsMostlyGone && poll.isMostlyGone) throw new MostlyGoneError();
+    if (poll.reportsMostlyGone && poll.isMostlyGone) throw new MostlyGoneError();
     if (poll.isExhausted(this.#hasAnyResponded)) throw this.#toError(poll);
     return isFirstFailure ? 0 : hedgeMs;
   }
@@ -252,6 +256,7 @@ interface SentRequest {
 
 /** The state of one poll: the queue of servers to try, and the outcome for each. */
 class Poll {
+  readonly reportsMostlyGone: boolean;
   readonly #isWaiting: boolean;
   readonly #queue: string[];
   readonly #serverCount: number;
@@ -264,7 +269,8 @@ class Poll {
   /** The time since which all servers have been failing. */
   #failingSinceMs: number | undefined;
 
-  constructor(servers: string[], isWaiting: boolean) {
+  constructor(servers: string[], { isWaiting, reportsMostlyGone = false }: PollOptions) {
+    this.reportsMostlyGone = reportsMostlyGone;
     this.#queue = servers;
     this.#serverCount = servers.length;
     this.#isWaiting = isWaiting;

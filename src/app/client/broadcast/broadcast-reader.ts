@@ -8,6 +8,7 @@ import {
   EpochTrust,
   ForkError,
   type Lie,
+  NoHonestServerError,
   requestQuorum,
   ServerPool,
   StaleError,
@@ -17,6 +18,7 @@ import {
   BatchSource,
   epochAfter,
   MostlyGoneError,
+  type PollOptions,
   type ReaderCursor,
 } from "./batch-source.ts";
 import type { LoggedMessage } from "./broadcast-client.ts";
@@ -136,7 +138,7 @@ export class BroadcastReader {
       try {
         yield* this.#readOrSkip(this.#subscriber, stop.signal);
       } catch (error) {
-        if (!(error instanceof CodedError && error.code === "HISTORY_GONE")) throw error;
+        if (!isHistoryGone(error)) throw error;
       }
       this.#subscriber = await this.#skipToSnapshot(this.#subscriber, stop.signal);
       yield* this.#read(this.#subscriber, stop.signal);
@@ -154,16 +156,16 @@ export class BroadcastReader {
     subscriber: BroadcastSubscriber,
     signal: AbortSignal,
   ): AsyncGenerator<VerifiedMessage> {
-    this.#source.reportsMostlyGone = true;
     try {
-      yield* this.#read(subscriber, signal);
+      yield* this.#read(subscriber, signal, { reportsMostlyGone: true });
     } catch (error) {
       if (!(error instanceof MostlyGoneError)) throw error;
-    } finally {
-      this.#source.reportsMostlyGone = false;
     }
-    // Without a usable snapshot, reading continues and reports its own error.
-    const later = await this.#skipToSnapshot(subscriber, signal).catch(() => subscriber);
+    const later = await this.#skipToSnapshot(subscriber, signal).catch((error: unknown) => {
+      // Without a usable snapshot, the remaining servers may still have the batches.
+      if (isHistoryGone(error) || error instanceof NoHonestServerError) return subscriber;
+      throw error;
+    });
     this.#subscriber = later.last.index > subscriber.last.index ? later : subscriber;
     yield* this.#read(this.#subscriber, signal);
   }
@@ -171,8 +173,9 @@ export class BroadcastReader {
   async *#read(
     subscriber: BroadcastSubscriber,
     signal: AbortSignal,
+    options: Pick<PollOptions, "reportsMostlyGone"> = {},
   ): AsyncGenerator<VerifiedMessage> {
-    for await (const batch of this.#batches(subscriber, signal)) {
+    for await (const batch of this.#batches(subscriber, { ...options, signal, isWaiting: true })) {
       const first = subscriber.next;
       yield* this.#unpack(await this.#skips.feed(subscriber, batch, signal), first);
     }
@@ -195,35 +198,35 @@ export class BroadcastReader {
    */
   async *#batches(
     subscriber: BroadcastSubscriber,
-    signal: AbortSignal,
+    options: PollOptions,
   ): AsyncGenerator<AcceptedBatch> {
     throwIfUnsupported(subscriber);
-    let prefetch = this.#poll(subscriber, signal);
+    let prefetch = this.#poll(subscriber, options);
     try {
       for (;;) {
         const batches = batchesIn(await prefetch.result);
         const last = batches.at(-1);
         if (last !== undefined)
-          prefetch = this.#poll({ network: subscriber.network, last }, signal);
+          prefetch = this.#poll({ network: subscriber.network, last }, options);
         for (const batch of batches) {
           if (subscriber.isOver) break;
           yield batch;
         }
         if (last !== undefined && !this.#isAtEnd(subscriber)) continue;
         prefetch.abort();
-        await this.#enterNextEpoch(subscriber, signal);
+        await this.#enterNextEpoch(subscriber, options.signal);
         throwIfUnsupported(subscriber);
-        prefetch = this.#poll(subscriber, signal);
+        prefetch = this.#poll(subscriber, options);
       }
     } finally {
       prefetch.abort();
     }
   }
 
-  #poll({ network, last }: ReaderCursor, signal: AbortSignal, isWaiting = true): Prefetch {
-    const stop = linkedAbort(signal);
+  #poll({ network, last }: ReaderCursor, options: PollOptions): Prefetch {
+    const stop = linkedAbort(options.signal);
     const result = this.#source
-      .fetchAfter({ network, last }, { signal: stop.signal, isWaiting })
+      .fetchAfter({ network, last }, { ...options, signal: stop.signal })
       .finally(() => stop.end());
     // The poll may fail while the caller still reads earlier messages. It is awaited later.
     result.catch(() => undefined);
@@ -298,7 +301,7 @@ export class BroadcastReader {
     const subscriber = (await this.#atSnapshot(signal)) ?? start;
     for (;;) {
       throwIfUnsupported(subscriber);
-      const result = await this.#poll(subscriber, signal, false).result;
+      const result = await this.#poll(subscriber, { signal, isWaiting: false }).result;
       for (const batch of batchesIn(result))
         if (!subscriber.isOver) await this.#skips.feed(subscriber, batch, signal);
       if (this.#isAtEnd(subscriber)) await this.#enterNextEpoch(subscriber, signal);
@@ -307,6 +310,10 @@ export class BroadcastReader {
     this.#next = subscriber.next;
     return subscriber;
   }
+}
+
+function isHistoryGone(error: unknown): boolean {
+  return error instanceof CodedError && error.code === "HISTORY_GONE";
 }
 
 function batchesIn(result: BatchPollResult): readonly AcceptedBatch[] {
