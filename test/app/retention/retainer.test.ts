@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { SimStateStore } from "../../../sim/index.ts";
 import type { Need, PublishedFile } from "../../../src/app/host/content/index.ts";
 import { MirroredTrees } from "../../../src/app/host/retention/mirrored-trees.ts";
 import { Retainer } from "../../../src/app/host/retention/retainer.ts";
@@ -85,4 +86,26 @@ test("a host that catches up and keeps all heights looks up only the files that 
   const file = { tree: "tree", path: "a", digest: "1" as Digest };
   assert.deepEqual([need(file, "best-effort"), lookups], [true, 0]);
   assert.deepEqual([need(file, "required"), lookups], [false, 1]);
+});
+
+test("a host that skips heights still keeps those before them, and collects once it retains a skipped one", () => {
+  const state = new SimStateStore(() => undefined);
+  const start = (heights: string) =>
+    new Retainer({
+      holdings: new MirroredTrees([], state, { isNew: true, hasAdoptionQuota: false }),
+      retain: { heights, history: "all", daily: 0, monthly: 0, every_s: 3600 },
+      state,
+      archive: { height: (n: number) => ({ tsMs: n, trees: n }) } as unknown as Archive,
+      newest: () => 5,
+      fileLookup: () => () => undefined,
+    });
+  const keptBy = (retainer: Retainer) => [1, 2, 3, 4, 5].filter((height) => retainer.keeps(height));
+  start("1").needAt(3)({ tree: "tree", path: "a", digest: "1" as Digest }, "best-effort");
+  const restarted = start("all");
+  assert.deepEqual(keptBy(restarted), [1, 2, 5]);
+  const isDue = (from: number, ...more: number[]) =>
+    restarted.hasSkippedAny({ from, more: new Set(more) });
+  assert.deepEqual([isDue(5), isDue(5, 2), isDue(5, 3), isDue(4)], [false, false, true, true]);
+  restarted.setRetained({ from: 1, more: new Set() });
+  assert.deepEqual(keptBy(start("all")), [1, 2, 3, 4, 5]);
 });

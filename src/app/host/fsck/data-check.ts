@@ -4,7 +4,7 @@ import { append, emptyFrontier, rootOf } from "../../../core/crypto/index.ts";
 import { type MirroredSet, stateKeys } from "../../../core/mirror/index.ts";
 import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
 import { type FsckProblem, type FsckReport, fsckProblemsMax } from "../../shared/api/index.ts";
-import { isHeightRetained, type RetainedHeights, readKeptHeights } from "../retention/index.ts";
+import { isHeightKept, type KeptHeights, readKeptHeights } from "../retention/index.ts";
 import { Archive } from "../store/index.ts";
 import { checkFiles, type FileContent, RecentFiles, wrongDigestFault } from "./check-files.ts";
 import { DifferenceWalker, type WalkItem } from "./walk-difference.ts";
@@ -73,7 +73,7 @@ class DataCheck {
   }
 
   /** Garbage collection stores these heights before it removes anything of the others. */
-  get #retained(): RetainedHeights {
+  get #kept(): KeptHeights {
     return readKeptHeights(this.#data.state);
   }
 
@@ -113,19 +113,20 @@ class DataCheck {
   /** Begins with the newest height, which stays retained the longest. Each older one adds only its differences. */
   async #checkHeights(newest: number): Promise<void> {
     let base: Digest | undefined;
-    let nextRetained = newest;
+    let kept = this.#kept;
     for (let height = newest; height > 0; height--) {
+      const isKept = height === newest || isHeightKept(kept, height);
       // The record of a dropped height stays, for proofs and for requests by time.
       const record = this.#archive.height(height);
       if (record === undefined)
         this.#report({ kind: "height", what: String(height), detail: "its record is missing" });
-      else if (height === nextRetained) {
+      else if (isKept) {
         await this.#checkTrees(height, { trees: record.trees, base });
         base = record.trees;
       }
-      const isRetained = height === nextRetained;
-      if (isRetained) nextRetained = retainedBelow(this.#retained, height);
-      if (isRetained || height % stepsPerYield === 0) await this.#yield();
+      if (!isKept && height % stepsPerYield !== 0) continue;
+      await this.#yield();
+      kept = this.#kept;
     }
     await this.#checkBatch();
   }
@@ -135,9 +136,7 @@ class DataCheck {
     roots: { readonly trees: Digest | undefined; readonly base: Digest | undefined },
   ): Promise<void> {
     const successor = () =>
-      isHeightRetained(this.#retained, height)
-        ? undefined
-        : this.#archive.height(this.#completeHeight);
+      isHeightKept(this.#kept, height) ? undefined : this.#archive.height(this.#completeHeight);
     for (const item of this.#walker.walk({ ...roots, successor })) {
       this.#take(item, height);
       if (this.#batch.length >= batchFilesMax) await this.#checkBatch();
@@ -149,7 +148,7 @@ class DataCheck {
     if (item.kind === "directory") this.#counts.directories++;
     else if (item.kind === "damaged") {
       // The walk of a height that was dropped meanwhile reports only nodes of the newest trees.
-      const at = isHeightRetained(this.#retained, height) ? height : this.#completeHeight;
+      const at = isHeightKept(this.#kept, height) ? height : this.#completeHeight;
       const { directoriesFrom, nodes } = this.#archive;
       // No host may have had the directories of a height before the snapshot with which this one began.
       if (at < directoriesFrom && nodes(item.root) === undefined) return;
@@ -185,9 +184,9 @@ class DataCheck {
 
   /** Whether a retained height has the file. Otherwise garbage collection may have removed it since it was found. */
   async #isNeeded({ digest, names, height }: FoundFile): Promise<boolean> {
-    const retained = this.#retained;
-    if (isHeightRetained(retained, height)) return true;
-    for (const other of [this.#completeHeight, ...retained.more]) {
+    const kept = this.#kept;
+    if (isHeightKept(kept, height)) return true;
+    for (const other of [this.#completeHeight, ...kept.retained.more]) {
       const entry = this.#walker.entryAt(this.#archive.height(other)?.trees, names);
       if (entry?.kind === "file" && entry.digest === digest) return true;
       await this.#yield();
@@ -215,10 +214,4 @@ class DataCheck {
       [...damaged.keys()].filter((digest) => blobs.has(digest) && !remaining.has(digest)),
     );
   }
-}
-
-/** The newest retained height below `height`, or 0. */
-function retainedBelow({ from, more }: RetainedHeights, height: number): number {
-  if (height > from) return height - 1;
-  return [...more].reduce((best, other) => (other < height ? Math.max(best, other) : best), 0);
 }

@@ -158,7 +158,8 @@ export class ContentManager {
   ): Promise<{ readonly directories: PastOutcome; readonly unavailable: number }> {
     const { archive, settings, store } = this.#deps;
     const [newest, from] = [this.height, this.retainer.firstRetained];
-    this.retainer.skipBelow(from);
+    const beganWithSnapshot = store.state.get(stateKeys.firstHeight) !== undefined;
+    if (beganWithSnapshot) this.retainer.skip({ from: 1, to: from });
     const heights = heightsNewestFirst({ from, more: new Set() }, newest);
     const outcome = await this.fetchDirectories(heights, signal);
     const hasAll = outcome === "complete" && newest >= archive.directoriesFrom;

@@ -89,8 +89,8 @@ export class GarbageCollector implements Service {
     const { retainer } = this.#deps.content;
     const { retained: after } = await this.#selectRetained();
     const { retained: before, holding } = retainer;
-    if (await this.#schedule.isDue({ before, after, holding, nowMs: Date.now() }))
-      return this.run();
+    const isDue = await this.#schedule.isDue({ before, after, holding, nowMs: Date.now() });
+    if (isDue || retainer.hasSkippedAny(after)) return this.run();
     // A collection that began meanwhile has set newer heights.
     if (retainer.retained === before) retainer.setRetained(after);
     return undefined;

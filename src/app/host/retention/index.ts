@@ -16,6 +16,6 @@ export { ContentManager } from "./content-manager.ts";
 export { ContentRepair } from "./content-repair.ts";
 export { GarbageCollector } from "./garbage-collector.ts";
 export { MirroredTrees } from "./mirrored-trees.ts";
-export { isHeightRetained, type RetainedHeights, readKeptHeights } from "./retention.ts";
 export { Scrubber } from "./scrubber.ts";
+export { isHeightKept, type KeptHeights, readKeptHeights } from "./skipped-heights.ts";
 export { UploadLeases } from "./upload-leases.ts";

@@ -1,4 +1,4 @@
-import { bigEndian, type Digest } from "../../../core/base/index.ts";
+import type { Digest } from "../../../core/base/index.ts";
 import {
   isStagingTreeName,
   type MirroredSet,
@@ -11,15 +11,13 @@ import type { Need, PreviousDigest, PublishedFile } from "../content/index.ts";
 import { heightAt } from "../gateway/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { MirroredTrees } from "./mirrored-trees.ts";
+import { encodeRetained, firstRetainedHeight, type RetainedHeights } from "./retention.ts";
 import {
-  decodeRetained,
-  encodeRetained,
-  firstRetainedHeight,
-  isHeightRetained,
-  type RetainedHeights,
-  readSkippedBelow,
-  skippedBelowKey,
-} from "./retention.ts";
+  isHeightKept,
+  readKeptHeights,
+  type SkippedHeights,
+  writeSkippedHeights,
+} from "./skipped-heights.ts";
 
 /** Decides which past content a host keeps, and which it still has to fetch. */
 export class Retainer {
@@ -35,7 +33,7 @@ export class Retainer {
    * replaces it.
    */
   #retained: RetainedHeights;
-  #skippedBelow: number;
+  #skipped: SkippedHeights | undefined;
 
   constructor(options: {
     readonly retain: Config["retain"];
@@ -52,8 +50,9 @@ export class Retainer {
     this.#archive = options.archive;
     this.#newest = options.newest;
     this.#fileLookup = options.fileLookup;
-    this.#retained = decodeRetained(options.state.get(stateKeys.retainedHeights));
-    this.#skippedBelow = readSkippedBelow(options.state);
+    const { retained, skipped } = readKeptHeights(options.state);
+    this.#retained = retained;
+    this.#skipped = skipped;
   }
 
   /** Trees whose content this host must mirror. */
@@ -68,8 +67,7 @@ export class Retainer {
 
   /** Whether this host guarantees the content of a height, as of the last garbage collection. */
   keeps(height: number): boolean {
-    if (!isHeightRetained(this.#retained, height)) return false;
-    if (height < this.#skippedBelow && !this.#retained.more.has(height)) return false;
+    if (!isHeightKept({ retained: this.#retained, skipped: this.#skipped }, height)) return false;
     const archive = this.#archive;
     const trees = height < archive.directoriesFrom ? archive.height(height)?.trees : undefined;
     return trees === undefined || archive.nodes(trees) !== undefined;
@@ -90,24 +88,35 @@ export class Retainer {
   setRetained(retained: RetainedHeights): void {
     this.#retained = retained;
     this.#state.write([[stateKeys.retainedHeights, encodeRetained(retained)]]);
+    if (this.#skipped === undefined) return;
     // If the settings retain more than before, the collection fetches it.
-    if (this.#skippedBelow > this.firstRetained) this.#setSkippedBelow(this.firstRetained);
+    const from = Math.max(this.#skipped.from, retained.from);
+    this.#setSkipped({ from, to: Math.min(this.#skipped.to, this.firstRetained) });
   }
 
-  /** Records that this host does not fetch all content of the heights below `height`. */
-  skipBelow(height: number): void {
-    if (height > Math.max(1, this.#skippedBelow)) this.#setSkippedBelow(height);
+  /** Whether this host has skipped one of these heights, so that a collection must fetch it. */
+  hasSkippedAny({ from, more }: RetainedHeights): boolean {
+    if (this.#skipped === undefined) return false;
+    const kept = { retained: this.#retained, skipped: this.#skipped };
+    return from < kept.skipped.to || [...more].some((height) => !isHeightKept(kept, height));
   }
 
-  #setSkippedBelow(height: number): void {
-    this.#skippedBelow = height;
-    this.#state.write([[skippedBelowKey, bigEndian(height, 6)]]);
+  /** Records that this host does not fetch all content of these heights. */
+  skip({ from, to }: SkippedHeights): void {
+    const known = this.#skipped ?? { from, to: from };
+    if (from < to && (from < known.from || to > known.to))
+      this.#setSkipped({ from: Math.min(from, known.from), to: Math.max(to, known.to) });
+  }
+
+  #setSkipped(heights: SkippedHeights): void {
+    this.#skipped = heights.from < heights.to ? heights : undefined;
+    writeSkippedHeights(this.#state, this.#skipped);
   }
 
   /**
    * Returns a function that decides whether a file of `height` must be fetched. It compares with the first retained
    * height at or after `height`, and with the newest height: `required` if both still have the file, `best-effort` if
-   * only the retained one does.
+   * only the retained one does. If that one lacks the file, the heights before it are recorded as skipped.
    */
   needAt(height: number): Need {
     let need: Need = () => true;
@@ -137,7 +146,7 @@ export class Retainer {
     const [isInRetained, isInNewest] = [hasAt(retained), hasAt(newest)];
     return (file, level) => {
       if (isInRetained(file)) return level === "best-effort" || isInNewest(file);
-      this.skipBelow(retained);
+      this.skip({ from: height, to: retained });
       return false;
     };
   }

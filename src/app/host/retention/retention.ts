@@ -1,7 +1,4 @@
-import { readBigEndian } from "../../../core/base/index.ts";
 import { encode, fields, list, natural, read, type Shape } from "../../../core/codec/index.ts";
-import { stateKeys } from "../../../core/mirror/index.ts";
-import type { StateStore } from "../../../io/ports/index.ts";
 import type { Config } from "../config/index.ts";
 
 /** The heights that a host retains. */
@@ -92,17 +89,4 @@ const retainedShape: Shape<RetainedHeights> = (value, what) => {
 export function decodeRetained(stored: Uint8Array | undefined): RetainedHeights {
   const decoded = stored === undefined ? undefined : read(stored, retainedShape, "kept heights");
   return decoded?.ok === true ? decoded.value : retainAll;
-}
-
-/** Below this height, a host skipped content that its settings do not retain. */
-export const skippedBelowKey = "meta/skipped-below";
-
-export function readSkippedBelow(state: Pick<StateStore, "get">): number {
-  return readBigEndian(state.get(skippedBelowKey) ?? new Uint8Array(0));
-}
-
-/** Returns the heights whose content a host must have: those that it has neither dropped nor skipped. */
-export function readKeptHeights(state: Pick<StateStore, "get">): RetainedHeights {
-  const { from, more } = decodeRetained(state.get(stateKeys.retainedHeights));
-  return { from: Math.max(from, readSkippedBelow(state)), more };
 }
