@@ -1,5 +1,6 @@
 import nodeCrypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
 import timers from "node:timers";
 import promised from "node:timers/promises";
 import { Prng } from "../../src/core/base/index.ts";
@@ -146,6 +147,7 @@ function replaceClocks(): void {
   Object.assign(SimulatedDate, { now: wallMs, parse: RealDate.parse, UTC: RealDate.UTC });
   globalThis.Date = SimulatedDate as unknown as DateConstructor;
   Object.defineProperty(performance, "now", { value: trueMs });
+  os.uptime = () => trueMs() / 1000;
 }
 
 /** The bytes before the seed of an Ed25519 key in PKCS #8. */
