@@ -330,7 +330,7 @@ for (const [broken, requests] of [
     assert.equal(writers[3]?.asked, requests);
   });
 
-test("the only source of old content is used again as soon as it has recovered, even when it is slow", async (t) => {
+test("the only source of old content is used as soon as it has recovered, and then gets long timeouts again", async (t) => {
   let respond = (response: ServerResponse): void => void response.destroy();
   const writers = await Promise.all(
     [0, 1, 2, 3].map((i) => claimant(t, i === 0 ? (response) => respond(response) : nothing)),

@@ -17,6 +17,7 @@ import { ContentSwarm } from "./content-swarm.ts";
 import {
   type Bases,
   type BlobFetchOptions,
+  type BlobNeed,
   checkSize,
   dropUnneeded,
   failedRoundsMax,
@@ -204,7 +205,7 @@ export class BlobFetcher {
     }: {
       readonly sources: readonly string[];
       readonly bases: Bases;
-      readonly isNeeded: NonNullable<BlobFetchOptions["isNeeded"]>;
+      readonly isNeeded: BlobNeed;
       readonly failedRounds: number;
       readonly budget: SlowSourceBudget | undefined;
     },
@@ -219,8 +220,8 @@ export class BlobFetcher {
       missing,
       bases: usableBases,
     });
-    if (coversAllSources && (await this.#areStillFruitless(failed, missing)))
-      await runInSlices(dropUnneeded(missing, isNeeded, "required"));
+    if (coversAllSources && this.#fruitless.excuses(failed, this.#sources()))
+      await this.#tryOnceMore(failed, missing, isNeeded);
     // Slow sources get the long timeout only when no other source is left.
     const isLastResort = coversAllSources && isLowProgress(before, missing.size);
     const slow = isLastResort ? unresponsive : [];
@@ -241,17 +242,26 @@ export class BlobFetcher {
     return failedRounds + 1;
   }
 
-  /** Whether the failed sources are excused and fail once more. They may have recovered during their backoff. */
-  async #areStillFruitless(
-    failed: readonly string[],
+  /** Gives up best-effort content, unless one of these sources has recovered during its backoff and supplies a blob. */
+  async #tryOnceMore(
+    sources: readonly string[],
     missing: Map<Digest, number>,
-  ): Promise<boolean> {
-    if (!this.#fruitless.excuses(failed, this.#sources())) return false;
+    isNeeded: BlobNeed,
+  ): Promise<void> {
     const before = missing.size;
-    const request = { missing, bases: noBases, timeoutMs: lastTryMs, isStrict: true };
-    for (const source of failed)
-      if (missing.size === 0 || (await this.#fetchFrom(source, request))) return false;
-    return missing.size === before;
+    const required = new Map(missing);
+    await runInSlices(dropUnneeded(required, isNeeded, "required"));
+    if (required.size === before) return;
+    for (const source of sources) {
+      await this.#fetchFrom(source, {
+        missing,
+        bases: noBases,
+        timeoutMs: lastTryMs,
+        isStrict: true,
+      });
+      if (missing.size < before) return;
+    }
+    for (const digest of missing.keys()) if (!required.has(digest)) missing.delete(digest);
   }
 
   /** Fetches as much as possible from the swarm of hosts that want the same update. */
@@ -397,6 +407,7 @@ export class BlobFetcher {
    */
   async #fetchFrom(source: string, request: SourceFetch): Promise<boolean> {
     const { missing, bases, ...timeouts } = request;
+    const before = missing.size;
     try {
       await this.#bulk.fetch(source, this.#bulkDigests(request), { missing, ...timeouts });
       // This includes the blobs that a host before 0.3.0 leaves out of a bulk response.
@@ -413,7 +424,7 @@ export class BlobFetcher {
         if (this.#blobs.size(digest) === size) missing.delete(digest);
       });
       this.#ranking.record(source, "ok");
-      this.#fruitless.delete(source);
+      if (missing.size < before) this.#fruitless.delete(source);
       return true;
     } catch (error) {
       this.#onFailure(source, error, missing.size);

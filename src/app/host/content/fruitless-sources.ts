@@ -3,8 +3,8 @@ import { PeerBackoff } from "../../shared/http/index.ts";
 const excusedMs = 60_000;
 
 /**
- * Sources that a recent fetch has waited for in vain. For a minute, or until they respond, they get a single short try
- * to supply best-effort content. Otherwise one faulty source would cost a new host several long timeouts at each height
+ * Sources that a recent fetch has waited for in vain. For a minute, or until they supply a blob, they get only a short
+ * try for best-effort content. Otherwise one faulty source would cost a new host several long timeouts at each height
  * that the others have dropped.
  */
 export class FruitlessSources {
