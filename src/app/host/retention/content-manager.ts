@@ -159,7 +159,8 @@ export class ContentManager {
     const { archive, settings, store } = this.#deps;
     const [newest, from] = [this.height, this.retainer.firstRetained];
     const beganWithSnapshot = store.state.get(stateKeys.firstHeight) !== undefined;
-    if (beganWithSnapshot) this.retainer.skip({ from: 1, to: from });
+    if (beganWithSnapshot || !this.retainer.mirroredTrees.isComplete)
+      this.retainer.skip({ from: 1, to: from });
     const heights = heightsNewestFirst({ from, more: new Set() }, newest);
     const outcome = await this.fetchDirectories(heights, signal);
     const hasAll = outcome === "complete" && newest >= archive.directoriesFrom;

@@ -226,13 +226,20 @@ export class GarbageCollector implements Service {
    * retained.
    */
   async #namedHeights(newest: number): Promise<readonly number[]> {
-    const { archive, store } = this.#deps;
+    const { archive, fetcher, store } = this.#deps;
     const record = archive.height(newest);
     const tree = record && archive.entry(record, snapshotsTree, []);
     if (tree?.kind !== "directory") return [];
+    const files = (await runInSlices(archive.directories.listing(tree.root)))
+      .map(({ entry }) => entry)
+      .filter((entry) => entry.kind === "file")
+      .filter(({ size }) => size <= limits.nameBytesMax);
+    // A host that mirrors only some trees does not replicate the names.
+    const missing = files.filter(({ digest }) => !store.blobs.has(digest));
+    if (missing.length > 0)
+      await fetcher.fetchAvailable(new Map(missing.map(({ digest, size }) => [digest, size])));
     const named: number[] = [];
-    for (const { entry } of await runInSlices(archive.directories.listing(tree.root))) {
-      if (entry.kind !== "file" || entry.size > limits.nameBytesMax) continue;
+    for (const entry of files) {
       const text = Buffer.from(await store.blobs.read(entry.digest))
         .toString()
         .trim();
