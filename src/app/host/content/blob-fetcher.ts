@@ -259,7 +259,7 @@ export class BlobFetcher {
         timeoutMs: lastTryMs,
         isStrict: true,
       });
-      if (missing.size < before) return;
+      if (missing.size < before || this.isStopped) return;
     }
     for (const digest of missing.keys()) if (!required.has(digest)) missing.delete(digest);
   }
@@ -424,11 +424,12 @@ export class BlobFetcher {
         if (this.#blobs.size(digest) === size) missing.delete(digest);
       });
       this.#ranking.record(source, "ok");
-      if (missing.size < before) this.#fruitless.delete(source);
       return true;
     } catch (error) {
       this.#onFailure(source, error, missing.size);
       return error instanceof ServerError && error.status === 404;
+    } finally {
+      if (missing.size < before) this.#fruitless.delete(source);
     }
   }
 

@@ -19,7 +19,7 @@ import type { Archive, HostStore } from "../store/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { MirroredTrees } from "./mirrored-trees.ts";
 import { httpNodeRequest, PastDirectories, type PastOutcome } from "./past-directories.ts";
-import { fetchContentOfHeights } from "./retained-content.ts";
+import { fetchContentOfHeights, type WantedHeights } from "./retained-content.ts";
 import { Retainer } from "./retainer.ts";
 import { heightsNewestFirst } from "./retention.ts";
 
@@ -99,7 +99,7 @@ export class ContentManager {
     );
   }
 
-  #fetchContent(heights: { readonly newest: number; readonly oldest: number }): Promise<number> {
+  #fetchContent(heights: WantedHeights): Promise<number> {
     const { archive, fetcher, store } = this.#deps;
     const { holding } = this.retainer;
     return fetchContentOfHeights({ archive, fetcher, blobs: store.blobs, holding }, heights);
@@ -169,7 +169,11 @@ export class ContentManager {
       store.state.write([[stateKeys.directoriesFrom, undefined]]);
     return {
       directories: outcome,
-      unavailable: await this.#fetchContent({ newest, oldest: from }),
+      unavailable: await this.#fetchContent({
+        newest,
+        oldest: from,
+        more: this.retainer.retained.more,
+      }),
     };
   }
 }

@@ -1,23 +1,18 @@
 import { setImmediate } from "node:timers/promises";
-import {
-  bigEndian,
-  CodedError,
-  type Digest,
-  limits,
-  readBigEndian,
-} from "../../../core/base/index.ts";
+import { bigEndian, CodedError, type Digest, readBigEndian } from "../../../core/base/index.ts";
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import { stateKeys } from "../../../core/mirror/index.ts";
 import type { CollectionReport } from "../../shared/api/index.ts";
-import { every, runInSlices, type Service } from "../../shared/async/index.ts";
+import { every, type Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
-import { heightAt, snapshotsTree } from "../gateway/index.ts";
+import { heightAt } from "../gateway/index.ts";
 import { type HostStore, readOfferedSnapshot } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { CollectionSchedule } from "./collection-schedule.ts";
 import { LiveSet, type LiveSetDeps } from "./live-set.ts";
 import { MissingContent } from "./missing-content.ts";
+import { type NamedHeights, readNamedHeights } from "./named-heights.ts";
 import { prunerFor } from "./prune-history.ts";
 import { heightsNewestFirst, type RetainedHeights, selectRetainedHeights } from "./retention.ts";
 import { UploadLeases } from "./upload-leases.ts";
@@ -113,6 +108,7 @@ export class GarbageCollector implements Service {
 
   async #selectRetained(): Promise<{
     readonly newest: number;
+    readonly named: NamedHeights;
     readonly retained: RetainedHeights;
   }> {
     const { archive, config, heads, role, store } = this.#deps;
@@ -130,15 +126,19 @@ export class GarbageCollector implements Service {
       );
     const timeOf = (height: number): number => archive.height(height)?.tsMs ?? 0;
     const at = (tsMs: number): number => heightAt(tsMs, newest, timeOf);
-    const named = await this.#namedHeights(newest);
+    const named = await readNamedHeights(this.#deps, newest);
     const timeline = { newest, nowMs: Date.now(), at };
-    return { newest, retained: selectRetainedHeights(config.retain, timeline, named) };
+    return {
+      newest,
+      named,
+      retained: selectRetainedHeights(config.retain, timeline, named.heights),
+    };
   }
 
   async #collect(isDry: boolean): Promise<CollectionReport> {
     const { archive, content, fetcher, store, metrics, log } = this.#deps;
     const startedAt = performance.now();
-    const { newest, retained } = await this.#selectRetained();
+    const { newest, named, retained } = await this.#selectRetained();
     if (!isDry) content.retainer.setRetained(retained);
     const { signal } = this.#stop;
     const pruner = prunerFor({ state: store.state, archive, retained }, this.#deps.role.state);
@@ -160,6 +160,7 @@ export class GarbageCollector implements Service {
       isDry ? wanted.size : fetcher.fetchAvailable(wanted),
     );
     await live.mark(missing);
+    for (const digest of named.blobs) live.blobs.add(digest);
     const { bytes, ...swept } = await this.#sweep(live, isDry);
     await live.pruneHistory();
     const freedBytes = isDry ? 0 : await store.blobs.compact();
@@ -219,33 +220,6 @@ export class GarbageCollector implements Service {
     if (start === undefined || store.batches.has(start.commit.index)) return 0;
     const first = Math.min(from, ...[...role.state.stages.values()].map(({ opened }) => opened));
     return Math.min(start.size, archive.height(first - 1)?.leaf ?? 0);
-  }
-
-  /**
-   * Returns the heights that currently have a name. Rejects if a name cannot be read, because its height must be
-   * retained.
-   */
-  async #namedHeights(newest: number): Promise<readonly number[]> {
-    const { archive, fetcher, store } = this.#deps;
-    const record = archive.height(newest);
-    const tree = record && archive.entry(record, snapshotsTree, []);
-    if (tree?.kind !== "directory") return [];
-    const files = (await runInSlices(archive.directories.listing(tree.root)))
-      .map(({ entry }) => entry)
-      .filter((entry) => entry.kind === "file")
-      .filter(({ size }) => size <= limits.nameBytesMax);
-    // A host that mirrors only some trees does not replicate the names.
-    const missing = files.filter(({ digest }) => !store.blobs.has(digest));
-    if (missing.length > 0)
-      await fetcher.fetchAvailable(new Map(missing.map(({ digest, size }) => [digest, size])));
-    const named: number[] = [];
-    for (const entry of files) {
-      const text = Buffer.from(await store.blobs.read(entry.digest))
-        .toString()
-        .trim();
-      if (/^\d{1,15}$/.test(text)) named.push(Number(text));
-    }
-    return named;
   }
 
   async #sweep(live: LiveSet, isDry: boolean): Promise<SweepTotals> {

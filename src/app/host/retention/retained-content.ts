@@ -4,9 +4,17 @@ import type { ContentFetcher } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
 import { damagedDirectoryError, HeightWalker } from "./height-walker.ts";
 import { MissingContent } from "./missing-content.ts";
+import { heightsNewestFirst } from "./retention.ts";
+
+/** The heights from `newest` down to `oldest`, and `more` below them. */
+export interface WantedHeights {
+  readonly newest: number;
+  readonly oldest: number;
+  readonly more?: ReadonlySet<number>;
+}
 
 /**
- * Fetches the missing content of the heights from `newest` down to `oldest`, as far as other hosts have it. Returns how
+ * Fetches the missing content of some heights, the newest first, as far as other hosts have it. Returns how
  * many files of the newest height no host had. Rejects if a directory that this host must have cannot be read.
  */
 export async function fetchContentOfHeights(
@@ -16,7 +24,7 @@ export async function fetchContentOfHeights(
     readonly blobs: Pick<BlobStore, "has">;
     readonly holding: MirroredSet;
   },
-  { newest, oldest }: { readonly newest: number; readonly oldest: number },
+  { newest, oldest, more = new Set() }: WantedHeights,
 ): Promise<number> {
   const { archive, blobs, fetcher, holding } = deps;
   const walker = new HeightWalker(archive.nodes, { holding, isStopped: () => fetcher.isStopped });
@@ -30,8 +38,10 @@ export async function fetchContentOfHeights(
   await walk(newest);
   await missing.flush();
   const { unavailable } = missing;
-  for (let height = newest - 1; height >= oldest && !fetcher.isStopped; height--)
+  for (const height of heightsNewestFirst({ from: oldest, more }, newest - 1)) {
+    if (fetcher.isStopped) break;
     await walk(height);
+  }
   await missing.flush();
   return unavailable;
 }

@@ -1,0 +1,46 @@
+import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+import { runInSlices } from "../../shared/async/index.ts";
+import { snapshotsTree } from "../gateway/index.ts";
+import type { Archive } from "../store/index.ts";
+
+interface NameSources {
+  readonly archive: Archive;
+  readonly store: { readonly blobs: BlobStore };
+  readonly fetcher: { fetchAvailable(wanted: ReadonlyMap<Digest, number>): Promise<number> };
+}
+
+/** The heights that have a name, and the blobs that say so. */
+export interface NamedHeights {
+  readonly heights: readonly number[];
+  readonly blobs: readonly Digest[];
+}
+
+/** Reads the names at the height `newest`. Rejects if one cannot be read, because its height must be retained. */
+export async function readNamedHeights(
+  { archive, fetcher, store }: NameSources,
+  newest: number,
+): Promise<NamedHeights> {
+  const record = archive.height(newest);
+  const tree = record && archive.entry(record, snapshotsTree, []);
+  if (tree?.kind !== "directory") return { heights: [], blobs: [] };
+  const sizes = new Map<Digest, number>();
+  for (const { entry } of await runInSlices(archive.directories.listing(tree.root)))
+    if (entry.kind === "file" && entry.size <= limits.nameBytesMax)
+      sizes.set(entry.digest, entry.size);
+  // A host that mirrors only some trees does not replicate the names.
+  const missing = new Map([...sizes].filter(([digest]) => !store.blobs.has(digest)));
+  if (missing.size > 0 && (await fetcher.fetchAvailable(missing)) > 0)
+    throw new CodedError(
+      "INCOMPLETE",
+      `this host lacks a name in the tree "${snapshotsTree}", and no host supplies it; try again later`,
+    );
+  const heights: number[] = [];
+  for (const digest of sizes.keys()) {
+    const text = Buffer.from(await store.blobs.read(digest))
+      .toString()
+      .trim();
+    if (/^\d{1,15}$/.test(text)) heights.push(Number(text));
+  }
+  return { heights, blobs: [...sizes.keys()] };
+}
