@@ -2,6 +2,8 @@
 const pipelineRounds = 4;
 /** Payload up to this size, in bytes, is never held back, and does not count as load. */
 const lightBytesMax = 32_768;
+/** If the last three rounds took less than this, in milliseconds, the CPU is the limit, and further rounds cost more. */
+const fastRoundsMs = 200;
 /** Under load, the leader timeout grows to at most this multiple. */
 const timeoutFactorMax = 4;
 
@@ -12,15 +14,19 @@ const timeoutFactorMax = 4;
  * would idle during the empty rounds that commit it, and that commit would cause the next burst.
  */
 export class BlockLoad {
-  /** Payload sizes of the own blocks that are probably not ordered yet. Bound: below `pipelineRounds`. */
-  #recent: readonly number[] = [];
+  /** Payload sizes and times of the own blocks that are probably not ordered yet. Bound: below `pipelineRounds`. */
+  #recent: readonly { readonly bytes: number; readonly atMs: number }[] = [];
 
-  onSigned(payloadBytes: number): void {
-    this.#recent = [...this.#recent, payloadBytes].slice(1 - pipelineRounds);
+  onSigned(payloadBytes: number, nowMs: number): void {
+    this.#recent = [...this.#recent, { bytes: payloadBytes, atMs: nowMs }].slice(
+      1 - pipelineRounds,
+    );
   }
 
   /** The payload size at which the next block takes no further submission: an even share of all unordered payload. */
-  targetBytes(queuedBytes: number): number {
+  targetBytes(queuedBytes: number, nowMs: number): number {
+    const oldest = this.#recent.at(1 - pipelineRounds);
+    if (oldest !== undefined && nowMs - oldest.atMs < fastRoundsMs) return Number.POSITIVE_INFINITY;
     return Math.max(lightBytesMax, (queuedBytes + this.#recentBytes) / pipelineRounds);
   }
 
@@ -34,6 +40,6 @@ export class BlockLoad {
   }
 
   get #recentBytes(): number {
-    return this.#recent.reduce((sum, bytes) => sum + bytes, 0);
+    return this.#recent.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 }

@@ -324,7 +324,7 @@ export class Proposer {
     const { config, signer, queue } = this.#deps;
     const submissions = this.#mayBeBackdated(round, now.monotonicMs)
       ? []
-      : queue.take(this.#load.targetBytes(queue.payloadBytes));
+      : queue.take(this.#load.targetBytes(queue.payloadBytes, now.monotonicMs));
     const segments = submissions.map((submission) => submission.segment);
     const payload = encodePayload(segments);
     assert(payload.length <= limits.payloadBytesMax, "a payload is within its limit");
@@ -351,7 +351,7 @@ export class Proposer {
       wire: wireOf(signed, payload),
     };
     this.#signedRound = round;
-    this.#load.onSigned(payload.length);
+    this.#load.onSigned(payload.length, now.monotonicMs);
     this.#isNudged = false;
     this.#lastOwn = { ref: block.ref, atMs: now.monotonicMs };
     for (const parent of header.parents) this.#included.set(parent.author, parent.round);

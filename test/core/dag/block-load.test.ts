@@ -19,13 +19,22 @@ test("a large burst is spread over four blocks, and a small one is not held back
   assert.deepEqual(blocksOfBurst(8, 4000), [8]);
 });
 
+test("while rounds are fast, a block takes all queued payload", () => {
+  const load = new BlockLoad();
+  for (const atMs of [0, 30, 60]) load.onSigned(0, atMs);
+  assert.deepEqual(
+    [load.targetBytes(400_000, 90), load.targetBytes(400_000, 225)],
+    [Number.POSITIVE_INFINITY, 100_000],
+  );
+});
+
 test("only a writer's own load lengthens its leader timeout, at most fourfold", () => {
   const load = new BlockLoad();
   const timeouts = () => [-5, 100, 1e9].map((quorumMs) => load.leaderTimeoutMs(250, quorumMs));
   assert.deepEqual(timeouts(), [250, 250, 250]);
-  load.onSigned(80_000);
+  load.onSigned(80_000, 0);
   assert.deepEqual(timeouts(), [250, 450, 1000]);
-  for (let i = 0; i < 3; i++) load.onSigned(1);
+  for (let i = 0; i < 3; i++) load.onSigned(1, 0);
   assert.deepEqual(timeouts(), [250, 250, 250]);
 });
 
