@@ -29,7 +29,8 @@ for (const hasCollected of [false, true])
     await reader.start();
     await until(async () => (await statusAt(4)) === 200, 30_000, "the added tree is served");
     const isIntact = async () => (await net.run("fsck", "--home", reader.host.home)).code === 0;
-    await until(isIntact, 30_000, "it has all that it keeps");
+    if (hasCollected) await until(isIntact, 30_000, "it has fetched the named height");
+    else assert.ok(await isIntact());
     assert.deepEqual([await statusAt(1), await statusAt(2)], [hasCollected ? 200 : 410, 410]);
 
     await net.must("gc", "--home", reader.host.home);
