@@ -3,6 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { UploadLeases } from "../../../src/app/host/retention/index.ts";
 import { MarkFilter } from "../../../src/app/host/retention/mark-filter.ts";
+import { writeSkippedHeights } from "../../../src/app/host/retention/skipped-heights.ts";
 import { Height } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { encodeChanges, type SignedUpdate, stateKeys } from "../../../src/core/mirror/index.ts";
@@ -117,6 +118,18 @@ test("a periodic run reads only what the dropped heights changed, until that is 
   await host.publish("demo", files(60, "f"));
   await host.publish("demo", { other: undefined });
   assert.equal((await host.collector().runIfDue())?.removed, 3 * 60 + 3);
+});
+
+test("a periodic run collects if a retained height was skipped, although there is no garbage", async () => {
+  const host = new RetainingHost({ retain: { heights: "2" } });
+  const files = Array.from({ length: 4000 }, (_, i) => [`${i % 400}/${i}`, `content ${i}`]);
+  await host.publish("demo", Object.fromEntries(files));
+  await host.publish("demo", { other: "other" });
+  await host.collector().run();
+  assert.equal(await host.collector().runIfDue(), undefined);
+  writeSkippedHeights(host.state, { from: 1, to: 2 });
+  assert.ok(await host.collector().runIfDue());
+  assert.equal(await host.collector().runIfDue(), undefined);
 });
 
 test("the content of an upload outlives a restart, until it is published or idle for two weeks", async () => {
