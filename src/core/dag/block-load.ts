@@ -2,7 +2,7 @@
 const pipelineRounds = 4;
 /** Payload up to this size, in bytes, is never held back, and does not count as load. */
 const lightBytesMax = 32_768;
-/** If the last three rounds took less than this, in milliseconds, the CPU is the limit, and further rounds cost more. */
+/** A burst is not spread if the last three rounds took less than this, in milliseconds: the CPU is the likely limit. */
 const fastRoundsMs = 200;
 /** Under load, the leader timeout grows to at most this multiple. */
 const timeoutFactorMax = 4;

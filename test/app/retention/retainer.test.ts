@@ -106,7 +106,7 @@ test("a host that skips heights still keeps those before them, and collects once
   const isDue = (from: number, ...more: number[]) =>
     restarted.hasSkippedAny({ from, more: new Set(more) });
   assert.deepEqual([isDue(5), isDue(5, 2), isDue(5, 3), isDue(4)], [false, false, true, true]);
-  restarted.skip({ from: 4, to: 6 });
+  restarted.recordSkipped({ from: 4, to: 6 });
   assert.deepEqual(keptBy(restarted), [1, 2]);
   restarted.setRetained({ from: 1, more: new Set() });
   assert.deepEqual(keptBy(start("all")), [1, 2, 3, 4, 5]);

@@ -160,7 +160,8 @@ export class ContentManager {
     const [newest, from] = [this.height, this.retainer.firstRetained];
     const beganWithSnapshot = store.state.get(stateKeys.firstHeight) !== undefined;
     if (beganWithSnapshot || !this.retainer.mirroredTrees.isComplete)
-      this.retainer.skip({ from: 1, to: from });
+      this.retainer.recordSkipped({ from: 1, to: from });
+    // Garbage collection fetches the directories of named, daily and monthly heights.
     const heights = heightsNewestFirst({ from, more: new Set() }, newest);
     const outcome = await this.fetchDirectories(heights, signal);
     const hasAll = outcome === "complete" && newest >= archive.directoriesFrom;

@@ -10,7 +10,7 @@ interface NameSources {
   readonly fetcher: { fetchAvailable(wanted: ReadonlyMap<Digest, number>): Promise<number> };
 }
 
-/** The heights that have a name, and the blobs that say so. */
+/** The heights that have a name, and the blobs that store their numbers. */
 export interface NamedHeights {
   readonly heights: readonly number[];
   readonly blobs: readonly Digest[];
@@ -24,6 +24,7 @@ export async function readNamedHeights(
   const record = archive.height(newest);
   const tree = record && archive.entry(record, snapshotsTree, []);
   if (tree?.kind !== "directory") return { heights: [], blobs: [] };
+  // Bound: one entry per name. Only publishers with a grant for this tree can add names.
   const sizes = new Map<Digest, number>();
   for (const { entry } of await runInSlices(archive.directories.listing(tree.root)))
     if (entry.kind === "file" && entry.size <= limits.nameBytesMax)

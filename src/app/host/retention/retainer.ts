@@ -101,8 +101,8 @@ export class Retainer {
     return from < kept.skipped.to || [...more].some((height) => !isHeightKept(kept, height));
   }
 
-  /** Records that this host does not fetch all content of these heights. */
-  skip({ from, to }: SkippedHeights): void {
+  /** Records that this host does not fetch all content of these heights. Two ranges merge, with the heights between. */
+  recordSkipped({ from, to }: SkippedHeights): void {
     const known = this.#skipped ?? { from, to: from };
     if (from < to && (from < known.from || to > known.to))
       this.#setSkipped({ from: Math.min(from, known.from), to: Math.max(to, known.to) });
@@ -146,7 +146,7 @@ export class Retainer {
     const [isInRetained, isInNewest] = [hasAt(retained), hasAt(newest)];
     return (file, level) => {
       if (isInRetained(file)) return level === "best-effort" || isInNewest(file);
-      this.skip({ from: height, to: retained });
+      this.recordSkipped({ from: height, to: retained });
       return false;
     };
   }
