@@ -37,6 +37,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Hosts convicted of misbehaviour: {{ $value }}. Run smalti evidence ls to list them"
+      - alert: SmaltiFalseShare
+        expr: increase(smalti_share_faults_total[1d]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "A writer sent a false message about a threshold key or an embargo. Run smalti evidence ls to see which"
       - alert: SmaltiExecutionSkipped
         expr: increase(smalti_execution_skips_total[1d]) > 0
         labels: { severity: critical }

@@ -56,14 +56,14 @@ export const embargoMutants = [
   },
   {
     file: "core/secret/linear-proof.js",
-    find: "return challenge(transcript, ...commitments) === challengeScalar;",
+    find: "return scalars.from(expected) === challenge;",
     put: "return true;",
     says: "shares: every proof holds",
   },
   {
     file: "core/secret/pvss.js",
-    find: "return sha512Half(writeElement(secret));",
-    put: "return sha512Half(writeElement(groupGenerator));",
+    find: "return sha512Half(canonicalBytes(secret));",
+    put: "return sha512Half(canonicalBytes(groupGenerator));",
     says: "shares: every secret is the same",
   },
 ];

@@ -26,7 +26,7 @@ export const jointKeyMutants = [
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",
-    find: "excludedDealers(key, configuration.epoch).includes(this.#senderNodeKey(message))",
+    find: "excludedDealers(key, dealers, this.#view).includes(index)",
     put: "false",
     says: "joint key: a dealer that lied deals again",
   },
@@ -49,8 +49,8 @@ export const jointKeyMutants = [
     says: "joint key: old holders still sign",
   },
   {
-    file: "core/mirror/threshold/dkg-v2.js",
-    find: " && resharesOwnShare(body, source, index)",
+    file: "core/mirror/threshold/key-sessions.js",
+    find: " && resharesOwnShare(dealing, source, state)",
     put: "",
     says: "joint key: a holder hands over another share",
   },
@@ -65,5 +65,41 @@ export const jointKeyMutants = [
     find: "!isWaitingAt(wait, tsMs)",
     put: 'wait.kind === "indefinite" || !isWaitingAt(wait, tsMs)',
     says: "joint key: no update waits longer than a moment",
+  },
+  {
+    file: "core/mirror/threshold/key-evidence.js",
+    find: "? isComplaintValid",
+    put: "? isComplaintValidBeforeV5",
+    says: "joint key: a pad is derived from a point as it was sent",
+  },
+  {
+    file: "core/mirror/governance/share-faults.js",
+    find: ".slice(0, faults.f)",
+    put: "",
+    says: "joint key: more than f writers are excluded",
+  },
+  {
+    file: "core/mirror/threshold/threshold-keys.js",
+    find: "message.index !== author + 1",
+    put: "false",
+    says: "joint key: anybody may replay a signing request",
+  },
+  {
+    file: "core/mirror/threshold/signings.js",
+    find: 'if (!hasRule("robustSigning", this.#ledger.state))',
+    put: "if (true)",
+    says: "joint key: stallers take turns",
+  },
+  {
+    file: "core/mirror/threshold/key-sender.js",
+    find: "isForSession(message, session, context.state)",
+    put: "true",
+    says: "joint key: an outdated dealing is forwarded",
+  },
+  {
+    file: "core/mirror/governance/administration.js",
+    find: "return clash && ",
+    put: "return undefined && ",
+    says: "joint key: one key signs for signify and for nix",
   },
 ];

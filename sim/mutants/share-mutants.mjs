@@ -44,7 +44,7 @@ export const shareMutants = [
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",
-    find: "current === undefined || isConfirmed(finished, this.#view)",
+    find: "current === undefined || isConfirmed(key, finished, this.#view)",
     put: "true",
     says: "shares: silence is taken for consent: no fallback is kept",
     test: "core/mirror/dkg",

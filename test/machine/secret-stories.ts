@@ -6,11 +6,19 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
+import { encodeEvidence } from "../../src/core/accountability/index.ts";
 import { type Digest, defined, Prng } from "../../src/core/base/index.ts";
-import { signThresholdMessage } from "../../src/core/mirror/threshold/messages.ts";
+import {
+  encodeThresholdMessage,
+  messageKinds,
+  readSharings,
+  readThresholdMessage,
+} from "../../src/core/mirror/index.ts";
+import { isKind, signThresholdMessage } from "../../src/core/mirror/threshold/messages.ts";
 import { scalarProofBytes } from "../../src/core/secret/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 import type { Ran } from "../support/hosts/net.ts";
+import { encoded, forgedBlame } from "../support/mirror/forged-proofs.ts";
 import { until } from "../support/until.ts";
 import { endEpoch, joined } from "../walk/steps/members.ts";
 import { signFile } from "../walk/steps/threshold-keys.ts";
@@ -140,17 +148,12 @@ async function complain(world: World): Promise<void> {
     kind: "complains",
     dealer: 2,
     dealing: group,
-    value: new Uint8Array(32),
+    value: encoded(new Uint8Array(32)),
     proof: new Uint8Array(scalarProofBytes),
   } as const;
   const message = { key: "k", changeId, round: 0, epoch: 0, index: 1, body: says };
-  const body = Buffer.from(
-    signThresholdMessage(message, defined(key, "a block key").signer, group),
-  );
-  const headers = { "content-type": "application/octet-stream" };
-  const url = `${world.host("w0").url}/.smalti/v1/joint-keys`;
-  const response = await fetch(url, { method: "POST", headers, body });
-  assert.equal(response.status, 200, await response.text());
+  const bytes = signThresholdMessage(message, defined(key, "a block key").signer, group);
+  world.ground.tap?.submit({ host: "w0", kind: messageKinds.joint, bytes }, []);
 }
 
 /** The id of the change that made the key: it is the one that made the first height. */
@@ -204,7 +207,117 @@ async function growth(world: World): Promise<void> {
   assert.equal(await show(), key);
 }
 
-const stories = { unsignableRelease, refounding, complaint, growth };
+/** Blames of w3 against every other dealer of the key, with another encoding of the secret, and the same as evidence. */
+async function framings(world: World) {
+  const network = await world.newestNetwork();
+  const keys = await loadBlockKeys(join(world.host("w3").home, "config", "keys"));
+  const key = defined(keys.get(defined(network.writers[3], "w3").blockKey), "a block key");
+  const replica = defined(world.ground.tap?.replica(world.host("w3")), "a running host");
+  const dealings = [...(readSharings("k", replica).current?.dealings.values() ?? [])];
+  return dealings.flatMap((dealing) => {
+    if (!isKind(dealing, "deals") || dealing.index === 4) return [];
+    const body = forgedBlame(dealing, { index: 4, key, by: 1 });
+    const blame = signThresholdMessage(
+      { ...dealing, epoch: network.epoch, index: 4, body },
+      key.signer,
+      network.group,
+    );
+    const message = readThresholdMessage(blame);
+    assert.ok(message.ok);
+    const fault = {
+      kind: "false-part",
+      message: message.value,
+      about: encodeThresholdMessage(dealing),
+    } as const;
+    return [{ blame, evidence: encodeEvidence(network, fault) }];
+  });
+}
+
+async function appealAll(world: World, report: string): Promise<void> {
+  for (const [, host = ""] of report.matchAll(/smalti opinion appeal (\w+) --why/g))
+    await world.type(
+      "opinion",
+      "appeal",
+      host,
+      "--why",
+      "framed",
+      "--key",
+      world.net.administratorKey,
+    );
+  await sleep(2000);
+}
+
+/** A writer convicts the honest ones in protocol version 4. The steps of the security note end that. */
+async function framed(world: World): Promise<void> {
+  const tap = defined(world.ground.tap, "simulated hosts");
+  const orderAsW3 = async (kind: number, all: readonly Uint8Array[]): Promise<void> => {
+    for (const bytes of all) tap.submit({ host: "w3", kind, bytes }, []);
+    await sleep(2000);
+  };
+  await createKey(world);
+  const old = (await framings(world)).map(({ evidence }) => evidence);
+  for (const evidence of old) {
+    const request = { method: "POST", headers: { "content-type": "application/octet-stream" } };
+    const response = await fetch(`${world.host("w0").url}/.smalti/v1/evidence`, {
+      ...request,
+      body: Buffer.from(evidence),
+    });
+    assert.match(await response.text(), /NOT_ORDERABLE/);
+  }
+  await orderAsW3(messageKinds.evidence, old);
+  // Clients and readers still use the convicted writers.
+  for (const name of ["w3", "r0"]) await world.host(name).kill();
+  assert.equal((await publish(world, ["plain", "1"])).code, 0);
+  await world.host("r0").start();
+  await until(
+    async () => (await fetch(`${world.host("r0").url}/plain/f`)).ok,
+    60_000,
+    "the reader has caught up",
+  );
+  await world.host("w3").start();
+  await sleep(5000);
+  const report = await problems(
+    world,
+    ...old.map(() => /w[012] is convicted by a false blame: w3 signed/),
+  );
+  await appealAll(world, report);
+  await problems(world);
+
+  // A writer that has confirmed its shares cannot blame.
+  tap.listen({
+    onEvent: () => undefined,
+    onSubmit: ({ host, kind, bytes }) => {
+      const message = readThresholdMessage(bytes);
+      return (
+        host === "w3" &&
+        kind === messageKinds.joint &&
+        message.ok &&
+        isKind(message.value, "confirms")
+      );
+    },
+  });
+  await world.type("epoch", "upgrade", ...world.signing());
+  await endEpoch(world);
+  await sleep(10_000);
+  const fresh = await framings(world);
+  await orderAsW3(
+    messageKinds.evidence,
+    fresh.map(({ evidence }) => evidence),
+  );
+  await orderAsW3(
+    messageKinds.joint,
+    fresh.map(({ blame }) => blame),
+  );
+  assert.equal((await publish(world, ["t", "1\n"])).code, 0);
+  assert.doesNotMatch(await world.type("opinion", "ls"), /corrupt|next epoch/);
+  await appealAll(
+    world,
+    await problems(world, /w3 signed a false message about its share of the threshold key k/),
+  );
+  await problems(world);
+}
+
+const stories = { unsignableRelease, refounding, complaint, growth, framed };
 const name = process.argv[2] as keyof typeof stories;
 
 // Loading a module takes real time, in which the simulated one would go on.
@@ -216,7 +329,7 @@ await Promise.all([
   import("../../src/cli/failure.ts"),
 ]);
 const failure = await simulated.play(1, async () => {
-  const version = name === "complaint" ? { protocol: 1 } : {};
+  const version = { complaint: { protocol: 1 }, framed: { protocol: 4 } }[name as string];
   const world = await World.start(
     { seed: 1, consensus: "dag", writers: name === "growth" ? 1 : 4, ...version },
     simulated,

@@ -279,3 +279,27 @@ function assertionsIn(files: readonly (readonly [string, string])[]): {
   for (const [path, text] of files) count(ts.createSourceFile(path, text, ts.ScriptTarget.Latest));
   return { functions, assertions };
 }
+
+test("only transcripts, encoders and frozen rules see an element as it was sent", () => {
+  const users = sources("src/core").flatMap(([path, text]) =>
+    /\bsentBytes\(/.test(text) || /\(sentBytes\)/.test(text)
+      ? [path.slice("src/core/".length)]
+      : [],
+  );
+  assert.deepEqual(users.sort(), [
+    "crypto/group.ts",
+    "mirror/embargo/embargo-state.ts",
+    "mirror/embargo/embargo-terms.ts",
+    "mirror/embargo/share-message.ts",
+    "mirror/threshold/attempt.ts",
+    "mirror/threshold/key-records.ts",
+    "mirror/threshold/key-sessions.ts",
+    "mirror/threshold/key-state.ts",
+    "mirror/threshold/messages.ts",
+    "mirror/threshold/threshold-keys.ts",
+    "secret/feldman-vss.ts",
+    "secret/frost.ts",
+    "secret/pedpop.ts",
+    "secret/pvss.ts",
+  ]);
+});

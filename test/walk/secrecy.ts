@@ -3,9 +3,11 @@ import { randomBytes } from "node:crypto";
 import { bigEndian, concatBytes, defined, toHex } from "../../src/core/base/index.ts";
 import { epochOf, type Network } from "../../src/core/committee/index.ts";
 import {
+  type EncodedElement,
   elementOfKey,
   readElement,
   scalars,
+  sentBytes,
   sha512,
   writeElement,
   writeMultiple,
@@ -26,22 +28,23 @@ import {
   revealShare,
   verificationShare,
 } from "../../src/core/secret/index.ts";
+import { element } from "../support/mirror/forged-proofs.ts";
 import type { SealRecord, Transcript } from "./transcript.ts";
 import type { World } from "./world.ts";
 
 /** What one faulty writer has: its block keys, and the ECDH secrets that honest writers published. */
 interface Knowledge {
   readonly keys: readonly HolderKey[];
-  readonly secrets: readonly Uint8Array[];
+  readonly secrets: readonly EncodedElement[];
 }
 
-function subtract(a: Uint8Array, b: Uint8Array): Uint8Array {
+function subtract(a: EncodedElement, b: EncodedElement): EncodedElement {
   const [left, right] = [a, b].map(readElement);
   return writeElement(defined(left, "a point").subtract(defined(right, "a point")));
 }
 
 /** The ECDH secret of each honest complaint or blame, and what it becomes if the liar had blinded the ephemeral key. */
-function publishedSecrets(transcript: Transcript, network: Network): readonly Uint8Array[] {
+function publishedSecrets(transcript: Transcript, network: Network): readonly EncodedElement[] {
   const secrets = transcript.keyMessages.flatMap(({ body, epoch, index }) => {
     if (body.kind !== "blames" && body.kind !== "complains") return [];
     const blockKey = epochOf(network, epoch)?.writers[index - 1]?.blockKey;
@@ -54,7 +57,7 @@ function publishedSecrets(transcript: Transcript, network: Network): readonly Ui
     );
     return [body.value, ...unblinded.map(writeElement)];
   });
-  return [...new Map(secrets.map((secret) => [toHex(secret), secret])).values()];
+  return [...new Map(secrets.map((secret) => [toHex(sentBytes(secret)), secret])).values()];
 }
 
 /** The indexes of the shares in a dealing that the attacker can decrypt. */
@@ -63,10 +66,14 @@ function knownShares(dealing: KeyMessage<"deals">, { keys, secrets }: Knowledge)
   const context = dealingContext(dealing, body.to);
   return body.shares.flatMap(({ ciphertext }, i) => {
     const index = i + 1;
-    const commitment = toHex(writeElement(verificationShare(body.coefficients, index)));
-    const decrypts = (secret: Uint8Array): boolean => {
-      const pad = scalars.from(sha512(secret, concatBytes([context, bigEndian(index, 2)])));
-      return toHex(writeMultiple(scalars.subtract(scalars.from(ciphertext), pad))) === commitment;
+    const commitment = verificationShare(body.coefficients, index);
+    const decrypts = (secret: EncodedElement): boolean => {
+      const pad = scalars.from(
+        sha512(sentBytes(secret), concatBytes([context, bigEndian(index, 2)])),
+      );
+      return element(writeMultiple(scalars.subtract(scalars.from(ciphertext), pad))).equals(
+        commitment,
+      );
     };
     const isOwn = (key: HolderKey): boolean =>
       decryptVssShare(body, { index, key, context }) !== undefined;
@@ -79,7 +86,7 @@ function ownShare(
   shares: readonly EncryptedShare[],
   recipients: readonly string[],
   { keys }: Knowledge,
-): readonly [number, Uint8Array] | undefined {
+): readonly [number, EncodedElement] | undefined {
   for (const key of keys.flatMap((block) => [block, deriveShareKey(block, "embargo")])) {
     const index = recipients.indexOf(key.publicKey);
     const share = shares[index];
@@ -96,9 +103,9 @@ function ownShare(
 function guesses(
   shares: readonly EncryptedShare[],
   { secrets }: Knowledge,
-): [number, Uint8Array][] {
+): [number, EncodedElement][] {
   return shares.flatMap(({ ciphertext }, i) =>
-    secrets.map((secret): [number, Uint8Array] => [i + 1, subtract(ciphertext, secret)]),
+    secrets.map((secret): [number, EncodedElement] => [i + 1, subtract(ciphertext, secret)]),
   );
 }
 
@@ -107,14 +114,14 @@ function resharedGuesses(
   { about, epoch }: SealRecord,
   { transcript, network }: { readonly transcript: Transcript; readonly network: Network },
   knowledge: Knowledge,
-): [number, Uint8Array][] {
+): [number, EncodedElement][] {
   return transcript.shareMessages.flatMap(({ body, index: number, keys, ...message }) => {
     if (body.kind !== "dealt" || message.context !== about || message.epoch !== epoch) return [];
     const blockKeys = epochOf(network, body.epoch)?.writers.map(({ blockKey }) => blockKey);
     const own = ownShare(body.shares, keys?.recipients ?? blockKeys ?? [], knowledge);
     if (own === undefined) return [];
     const others = guesses(body.shares, knowledge).filter(([index]) => index !== own[0]);
-    return others.map((guess): [number, Uint8Array] => {
+    return others.map((guess): [number, EncodedElement] => {
       const points = [own, guess].map(
         ([index, p]) => [index, [{ ephemeralKey: p, ciphertext: p }]] as const,
       );

@@ -13,6 +13,7 @@ for (const [story, title] of Object.entries({
     growth: "a sole writer's key outlasts growth by one writer at a time, and crashes",
   }),
   complaint: "commands name what an ignored complaint may have exposed, and the cure works",
+  framed: "a network whose honest writers were convicted recovers by the printed steps",
 }))
   test(title, async () => {
     await promisify(execFile)(process.execPath, [...thrifty, main, story]);

@@ -12,7 +12,14 @@ import { type CommonOptions, openClient, withOutput, withTrust } from "../lib/co
 import { printJson, printLine } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
 import { isDone } from "./causality.ts";
-import { embargoText, isNote, type SecretFinding, secretFindings } from "./secret-findings.ts";
+import { offenceFindings } from "./offence-findings.ts";
+import {
+  clashingKeys,
+  embargoText,
+  isNote,
+  type SecretFinding,
+  secretFindings,
+} from "./secret-findings.ts";
 import type { ReportSources } from "./secret-reports.ts";
 import { skipFindings } from "./skip-findings.ts";
 import {
@@ -75,6 +82,8 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
   });
   const notes = findings.filter(isNote).map(toReason);
   problems.push(...findings.filter((finding) => !isNote(finding)).map(toReason));
+  problems.push(...(await offenceFindings(trust, servers)));
+  problems.push(...(await clashingKeys(trust, servers)));
   const skipped = await skipFindings(trust, servers);
   problems.push(...skipped.problems);
   notes.push(...skipped.notes);

@@ -1,8 +1,9 @@
+import { certifiedPolicy, type EpochTrust } from "../../app/client/trees/index.ts";
 import { isKeyLost } from "../../app/host/committee/index.ts";
 import type { EmbargoHealth, KeyHealth } from "../../app/shared/api/index.ts";
 import type { PublicKey } from "../../core/base/index.ts";
 import { epochOf, lineageOf, type Network } from "../../core/committee/index.ts";
-import { releasedTreeName, thresholdKeyHolders } from "../../core/mirror/index.ts";
+import { formatClash, releasedTreeName, thresholdKeyHolders } from "../../core/mirror/index.ts";
 import {
   confirmedRow,
   fetchEmbargoReports,
@@ -59,6 +60,7 @@ function holdersText(network: Network, epoch: number): string {
   return `the writers of epoch ${epoch} (${names.join(", ")})`;
 }
 
+type FindingText = Pick<SecretFinding, "why" | "next">;
 type FindingBody = Omit<SecretFinding, "subject">;
 
 function exposureFindings<Row extends Pick<KeyHealth, "exposure">>(
@@ -183,6 +185,19 @@ export async function keyFindings(sources: ReportSources): Promise<readonly Secr
       ...keyShareFindings(reports, sources.network),
       ...exposureFindings(reports, { what: `key ${name}`, next }),
     ].map((finding) => ({ subject: name, ...finding }));
+  });
+}
+
+/** Finds the threshold keys whose signatures in one format can pass for those in another. */
+export async function clashingKeys(
+  trust: EpochTrust,
+  servers: readonly string[],
+): Promise<readonly FindingText[]> {
+  const policy = servers.length === 0 ? undefined : await certifiedPolicy(trust, servers);
+  return (policy?.publishers ?? []).flatMap(({ name, trees }) => {
+    const clash = formatClash(trees);
+    const next = `move one format to a new key: smalti key create NEW, smalti key unsign ${name} PATTERN, smalti key sign NEW PATTERN; signatures that ${name} has made stay valid in both formats`;
+    return clash === undefined ? [] : [{ why: `${name} is ${clash}`, next }];
   });
 }
 

@@ -27,8 +27,15 @@ import {
   OrderedSelector,
   ServerError,
 } from "../../app/shared/http/index.ts";
-import { evidenceId, judge, type Verdict } from "../../core/accountability/index.ts";
-import { CodedError, type Digest, isDigest, limits, type Result } from "../../core/base/index.ts";
+import { evidenceId, judge, type Verdict, wrongVerdict } from "../../core/accountability/index.ts";
+import {
+  CodedError,
+  type Digest,
+  isDigest,
+  limits,
+  type PublicKey,
+  type Result,
+} from "../../core/base/index.ts";
 import { signPardon } from "../../core/mirror/index.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
 import { pc } from "../lib/colours.ts";
@@ -195,6 +202,10 @@ async function listOpinions(options: CommonOptions): Promise<void> {
   for (const { about, explained } of notOk) printLine(`  ${about}  ${explained}`);
   if (convicted.length > 0) printLine("\nconvicted:");
   for (const row of convicted) printLine(`  ${convictionText(row)}`);
+  const { keyOffenders = [] } = report;
+  if (keyOffenders.length > 0) printLine("\nsent a false message about a threshold key:");
+  for (const { host: name, thresholdKey, evidence } of keyOffenders)
+    printLine(`  ${name}: key ${thresholdKey}, evidence ${evidence.slice(0, 16)}`);
   if (report.leaving.length > 0)
     printLine(`\nexcluded from the next epoch: ${report.leaving.join(", ")}`);
 }
@@ -216,7 +227,8 @@ async function explain(host: string, options: CommonOptions): Promise<void> {
   const leaves = report.leaving.includes(host);
   if (options.output === "json")
     return printJson({ host, conviction, opinions, evidence: proofs, leaves });
-  if (conviction === undefined) printLine(`${host}: nothing is proven against it`);
+  const acquittal = proofs.length === 0 ? "nothing is proven against it" : "not convicted";
+  if (conviction === undefined) printLine(`${host}: ${acquittal}`);
   else
     printLine(
       `${conviction.pardon === "" ? pc.red("corrupt") : "pardoned"}: ${convictionText(conviction)}`,
@@ -277,16 +289,24 @@ async function appeal(
  * both belong to that host. Throws NOTHING_TO_PARDON, VERIFICATION_FAILED.
  */
 async function provenAgainst(host: string, options: CommonOptions, trust: Trust): Promise<Verdict> {
-  const { convicted } = await firstResponse(options, (server) =>
+  const { convicted, keyOffenders = [] } = await firstResponse(options, (server) =>
     call(server, convictionsEndpoint, {}, { timeoutMs: 5000 }),
   );
-  const conviction = convicted.find((row) => row.host === host || row.key === host);
-  if (conviction === undefined || conviction.pardon !== "")
+  const named = [...convicted.filter(({ pardon }) => pardon === ""), ...keyOffenders].find(
+    (row) => row.host === host || row.key === host,
+  );
+  if (named === undefined)
     throw coded("NOTHING_TO_PARDON", `${host} is not convicted, or was pardoned already`);
-  const verdict = judge(await fetchProof(conviction.evidence, options), trust);
-  const key = verdict.ok ? verdict.value.culprit : "";
-  const name = trust.network.writers.find(({ nodeKey }) => nodeKey === key)?.name;
-  if (verdict.ok && [key, name ?? key.slice(0, 16)].includes(host)) return verdict.value;
+  const wire = await fetchProof(named.evidence, options);
+  const isAgainstHost = (key: PublicKey): boolean => {
+    const name = trust.network.writers.find(({ nodeKey }) => nodeKey === key)?.name;
+    return [key, name ?? key.slice(0, 16)].includes(host);
+  };
+  const verdict = judge(wire, trust);
+  if (verdict.ok && isAgainstHost(verdict.value.culprit)) return verdict.value;
+  const wrong = wrongVerdict(wire, trust);
+  if (wrong !== undefined && isAgainstHost(wrong.culprit))
+    return { ...wrong, detail: `${host} was convicted by a false blame` };
   throw coded("VERIFICATION_FAILED", `the server's evidence is not a valid proof against ${host}`);
 }
 

@@ -6,6 +6,7 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, limits, type PublicKey, shellQuote, toHex } from "../../core/base/index.ts";
 import {
   dealImportedKey,
+  formatClash,
   isPlainTreeName,
   logRule,
   noRule,
@@ -285,6 +286,12 @@ async function sign(
     throw new ConfigError(
       "USAGE",
       `a key can have at most ${limits.grantsMax} patterns; combine them with * and **, or create another key`,
+    );
+  const clash = formatClash(changed.patterns, key.patterns);
+  if (clash !== undefined)
+    throw new ConfigError(
+      "USAGE",
+      `cannot add this rule: ${name} would be ${clash}; use another key: smalti key create NAME`,
     );
   await checkRules(
     keys.map((other) => (other.name === name ? changed : other)),

@@ -26,12 +26,12 @@ import type { Network } from "../committee/index.ts";
 import type { Misbehaviour, MisbehaviourKind } from "../consensus/index.ts";
 import { type SignedBody, signedBodyShape, taggedDigest, twinValues } from "../crypto/index.ts";
 import {
+  type ConvictionRecord,
   encodeShareMessage,
   encodeThresholdMessage,
   readShareMessage,
   readThresholdMessage,
-  type SignedShareMessage,
-  type SignedThresholdMessage,
+  type ShareFault,
 } from "../mirror/index.ts";
 import { type StateProof, stateProofShape, stateProofValue } from "../proof/index.ts";
 import { type PossessionClaim, possessionShape, possessionValue } from "./possession.ts";
@@ -77,15 +77,7 @@ export type Evidence =
       readonly first: SignedBody;
       readonly second: SignedBody;
     }
-  /** A writer signed a false proof about its share of an embargo's key. */
-  | { readonly kind: "false-share"; readonly message: SignedShareMessage }
-  /** A writer signed a false message about its share of a threshold key, or complained about an honest dealer. */
-  | {
-      readonly kind: "false-part";
-      readonly message: SignedThresholdMessage;
-      /** The dealing that a complaint is about, or the signing attempt of a signature share; otherwise empty. */
-      readonly about: Uint8Array;
-    };
+  | ShareFault;
 
 type HostEvidenceKind = Exclude<Evidence["kind"], "consensus">;
 
@@ -103,6 +95,21 @@ assert(
   new Set(Object.values(codes)).size === hostEvidenceKinds.length,
   "every kind has its own code",
 );
+
+/**
+ * Whether a kind of evidence, by its name or its code, is about the share of a secret. Nobody avoids a host for such
+ * evidence: it concerns one key or embargo.
+ */
+export function isAboutShare(kind: string | number): boolean {
+  return (["false-share", "false-part"] as const).some(
+    (name) => kind === name || kind === codes[name],
+  );
+}
+
+/** Whether a conviction makes other hosts avoid the convicted one. */
+export function isShunned(conviction: ConvictionRecord | undefined): boolean {
+  return conviction?.pardon === "" && !isAboutShare(conviction.misbehaviourCode);
+}
 
 /** Kinds of misbehaviour of the algorithms that a group may run. */
 export type ConsensusKinds = readonly MisbehaviourKind[];

@@ -12,6 +12,8 @@ export {
   encodeEvidence,
   evidenceId,
   evidenceKinds,
+  isAboutShare,
+  isShunned,
   kindName,
   misbehavioursOf,
 } from "./evidence.ts";
@@ -29,4 +31,12 @@ export {
   signServed,
 } from "./receipt.ts";
 export { type SplitPoint, splitIdentity } from "./split-point.ts";
-export { fitsOrder, judge, judgeOrdered, type Verdict } from "./verdict.ts";
+export {
+  fitsOrder,
+  judge,
+  judgeForOrder,
+  judgeOrdered,
+  rulesBeforeV5,
+  type Verdict,
+  wrongVerdict,
+} from "./verdict.ts";

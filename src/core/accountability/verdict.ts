@@ -35,10 +35,12 @@ import {
   signingKeysOf,
 } from "../mirror/index.ts";
 import { provenEntry } from "../proof/index.ts";
+import { isLabelled } from "../secret/index.ts";
 import {
   type CosignedRoot,
   decodeEvidence,
   type Evidence,
+  isAboutShare,
   kindOf,
   misbehavioursOf,
 } from "./evidence.ts";
@@ -86,7 +88,7 @@ type Finding = Pick<Verdict, "culprit" | "offence" | "detail">;
  */
 export function judge(wire: Uint8Array, context: EvidenceContext): Result<Verdict> {
   try {
-    return judgeOrdered(wire, context);
+    return verify(wire, context);
   } catch (error) {
     return fail(
       "JUDGE_FAILED",
@@ -95,8 +97,63 @@ export function judge(wire: Uint8Array, context: EvidenceContext): Result<Verdic
   }
 }
 
-/** {@link judge} without its exception handler. Execution has its own, which records a skip in the transparency log. */
-export function judgeOrdered(wire: Uint8Array, context: EvidenceContext): Result<Verdict> {
+/**
+ * Judges evidence for execution. It has no exception handler: execution has its own, which records a skip in the
+ * transparency log.
+ */
+export function judgeOrdered(
+  wire: Uint8Array,
+  context: Required<EvidenceContext>,
+): Result<Verdict> {
+  return orderingRefusal(wire, context) ?? verify(wire, context);
+}
+
+/**
+ * Judges evidence that a host is asked to act on, forward or order under the rules of `context.ordered`. Error codes:
+ * those of {@link judge}, and NOT_ORDERABLE if those rules would not convict the writer that the evidence proves faulty.
+ */
+export function judgeForOrder(
+  wire: Uint8Array,
+  context: Required<EvidenceContext>,
+): Result<Verdict> {
+  const executed = orderingRefusal(wire, context) ?? judge(wire, context);
+  if (!executed.ok || !isAboutShare(executed.value.kind) || !wrongVerdict(wire, context))
+    return executed;
+  return fail(
+    "NOT_ORDERABLE",
+    "the blame is false, and this protocol version would convict the honest dealer",
+  );
+}
+
+/** The rules by which releases up to 0.3.0 judge evidence that is not ordered. */
+export const rulesBeforeV5: RuleContext = { protocol: 4, tsMs: 0 };
+
+/** The verdict of protocol versions up to 4 on a false blame, if it convicts the honest dealer. */
+export function wrongVerdict(
+  wire: Uint8Array,
+  { network, verifier }: EvidenceContext,
+): Verdict | undefined {
+  const old = judge(wire, { network, verifier, ordered: rulesBeforeV5 });
+  const correct = judge(wire, { network, verifier });
+  if (!old.ok || !isAboutShare(old.value.kind)) return undefined;
+  return correct.ok && correct.value.culprit === old.value.culprit ? undefined : old.value;
+}
+
+function orderingRefusal(
+  wire: Uint8Array,
+  { network, ordered }: Required<EvidenceContext>,
+): Result<never> | undefined {
+  if (!hasRule("containedShareFaults", ordered)) return undefined;
+  const decoded = decodeEvidence(wire, misbehavioursOf(network));
+  return decoded.ok && isAboutShare(decoded.value.evidence.kind)
+    ? fail(
+        "NOT_ORDERABLE",
+        "a false share or part counts only if the writers find it in the total order",
+      )
+    : undefined;
+}
+
+function verify(wire: Uint8Array, context: EvidenceContext): Result<Verdict> {
   const decoded = decodeEvidence(wire, misbehavioursOf(context.network));
   if (!decoded.ok) return decoded;
   const { id, group, epoch, evidence } = decoded.value;
@@ -303,6 +360,8 @@ function verifyFalseEmbargoShare(
   if (!supportsEmbargoes(newest, ordered))
     return notProven("the network did not support embargoes at that time");
   if (message.keys !== undefined && !hasRule("shareKeys", ordered)) return notProven(laterProtocol);
+  if (isLabelled(body.proof) && !hasRule("labelledProofs", ordered))
+    return notProven(laterProtocol);
   const writer = network?.writers[holderIndex - 1];
   const recipients = body.kind === "dealt" ? epochOf(newest, body.epoch) : network;
   if (network === undefined || writer === undefined || recipients === undefined)
@@ -346,7 +405,7 @@ function verifyFalseKeyShare(
     lineageOf(newest).find(({ configuration }) => configurationDigest(configuration) === digest)
       ?.configuration;
   if (!isSigned(message)) return notProven("the writer did not sign this message");
-  const faulty = findFaultyMessage(message, about, { isSigned, configurationOf });
+  const faulty = findFaultyMessage(message, about, { isSigned, configurationOf, ordered });
   const writer = faulty && sender(faulty);
   if (faulty === undefined || writer === undefined) return notProven("the signed message is valid");
   return ok({

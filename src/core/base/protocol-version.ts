@@ -8,9 +8,9 @@ import type { Fault } from "./result.ts";
 export const protocolVersions = {
   /** Every network whose genesis names no version starts here. */
   oldest: 1,
-  newest: 4,
+  newest: 5,
   /** The first release that supports the newest version. */
-  newestSince: "0.3.0",
+  newestSince: "0.4.0",
   /** The highest number that a message, a state or a genesis can name. */
   max: 65_535,
 } as const;
@@ -52,6 +52,17 @@ const introducedIn = {
    * refuses their duplicates of it.
    */
   builders: 4,
+  /**
+   * Execution alone judges false shares and parts. They exclude at most f writers from one key or embargo, and convict
+   * nobody. Points are compared as elements.
+   */
+  containedShareFaults: 5,
+  /** The writers' zero-knowledge proofs are labelled. */
+  labelledProofs: 5,
+  /** A signing request counts only in its sender's own block, and a stalled attempt stays charged to its stallers. */
+  robustSigning: 5,
+  /** A key gets no signing rule whose signatures would also be valid in another of its formats. */
+  separateFormats: 5,
 } as const;
 
 /** Whether a protocol version has a rule. */

@@ -1,8 +1,8 @@
 import { mulAddUnsafe } from "@noble/curves/abstract/curve.js";
 import type { EdwardsPoint } from "@noble/curves/abstract/edwards.js";
 import { ed25519 } from "@noble/curves/ed25519.js";
-import { assert, fromHex, type PublicKey, utf8 } from "../base/index.ts";
-import { sha512Half } from "./digest.ts";
+import { type Brand, fromHex, PublicKey, toHex } from "../base/index.ts";
+import { exactBytes, type Shape } from "../codec/index.ts";
 
 /**
  * The group for verifiable secret sharing: the prime-order subgroup of Ed25519, with the generator 8·B. An Ed25519 key
@@ -11,10 +11,38 @@ import { sha512Half } from "./digest.ts";
 const { Point } = ed25519;
 const { Fn } = Point;
 
-/** An element of the group. */
-export type Element = EdwardsPoint;
+/** An element of the group. Only this file knows its coordinates. */
+export type Element = Brand<
+  {
+    add(other: Element): Element;
+    subtract(other: Element): Element;
+    negate(): Element;
+    equals(other: Element): boolean;
+    is0(): boolean;
+  },
+  "Element"
+>;
+
+/**
+ * An element as its sender encoded it. Decoding clears the cofactor, so every element has eight encodings, and the
+ * sender chooses among them. The type is therefore no byte array: to hash or compare it, call {@link readElement}. It
+ * may also encode no point at all, because a signed message with such a field is evidence, and must stay readable.
+ */
+export type EncodedElement = Brand<object, "EncodedElement">;
+
+const asElement = (point: EdwardsPoint): Element => point as unknown as Element;
+const asPoint = (element: Element): EdwardsPoint => element as unknown as EdwardsPoint;
+const asEncoded = (bytes: Uint8Array): EncodedElement => bytes as unknown as EncodedElement;
+
+/** The bytes as they were sent. They serve only transcripts and re-encoding. */
+export const sentBytes = (encoded: EncodedElement): Uint8Array => encoded as unknown as Uint8Array;
+
+/** Reads the field of a message that holds an element. */
+export const elementShape: Shape<EncodedElement> = (value, what) =>
+  asEncoded(exactBytes(32)(value, what));
 
 const cofactor = 8n;
+const inverseCofactor = Fn.inv(cofactor);
 
 /** One term of a multi-scalar multiplication. */
 export type Multiple = readonly [element: Element, scalar: bigint];
@@ -33,40 +61,59 @@ export const scalars = {
 } as const;
 
 /** The generator, 8·B. */
-export const groupGenerator: Element = Point.BASE.clearCofactor();
+export const groupGenerator: Element = asElement(Point.BASE.clearCofactor());
 
 /** Decodes an untrusted element and clears its cofactor; `undefined` if the bytes are not a point. */
-export function readElement(bytes: Uint8Array): Element | undefined {
+export function readElement(encoded: EncodedElement): Element | undefined {
   try {
-    return Point.fromBytes(bytes).clearCofactor();
+    return asElement(Point.fromBytes(sentBytes(encoded)).clearCofactor());
   } catch {
     return undefined;
   }
 }
 
-const inverseCofactor = Fn.inv(cofactor);
+/** The one encoding of an element that lies in the subgroup. Pads and keys are derived from it. */
+export function canonicalBytes(element: Element): Uint8Array {
+  return asPoint(element).multiplyUnsafe(inverseCofactor).toBytes();
+}
 
-/** Encodes an element in 32 bytes. Equal elements have equal encodings. */
-export function writeElement(element: Element): Uint8Array {
-  return element.multiplyUnsafe(inverseCofactor).toBytes();
+/** 32 bytes that identify an element in a hash. It is much faster than {@link canonicalBytes}, but is no encoding. */
+export function fingerprint(element: Element): Uint8Array {
+  return asPoint(element).toBytes();
+}
+
+/** Encodes an element for a message. */
+export function writeElement(element: Element): EncodedElement {
+  return asEncoded(canonicalBytes(element));
 }
 
 /** Encodes a secret scalar times the generator, in half the time of computing the element and encoding it. */
-export function writeMultiple(scalar: bigint): Uint8Array {
-  return (scalar === 0n ? Point.ZERO : Point.BASE.multiply(scalar)).toBytes();
+export function writeMultiple(scalar: bigint): EncodedElement {
+  return asEncoded((scalar === 0n ? Point.ZERO : Point.BASE.multiply(scalar)).toBytes());
 }
 
 /** Encodes the {@link publicSum} of the terms, faster than calling it and {@link writeElement}. */
-export function writeSum(terms: readonly Multiple[]): Uint8Array {
-  return publicSum(
+export function writeSum(terms: readonly Multiple[]): EncodedElement {
+  const sum = publicSum(
     terms.map(([element, scalar]) => [element, Fn.mul(scalar, inverseCofactor)]),
-  ).toBytes();
+  );
+  return asEncoded(asPoint(sum).toBytes());
 }
 
 /** The element that an Ed25519 key represents; `undefined` for malformed and small-order keys. */
 export function elementOfKey(key: PublicKey): Element | undefined {
-  const element = readElement(fromHex(key));
+  const element = readElement(asEncoded(fromHex(key)));
   return element?.is0() === true ? undefined : element;
+}
+
+/** The Ed25519 key that represents an element. */
+export function keyOfElement(element: Element): PublicKey {
+  return PublicKey(toHex(canonicalBytes(element)));
+}
+
+/** The Ed25519 key of a seed. */
+export function keyOfSeed(seed: Uint8Array): PublicKey {
+  return PublicKey(toHex(ed25519.getPublicKey(seed)));
 }
 
 /** The private scalar of the Ed25519 key with this seed. The key's element is this scalar times the generator. */
@@ -77,37 +124,27 @@ export function scalarOfSeed(seed: Uint8Array): bigint {
 /** Variable-time multi-scalar multiplication. The scalars must not be secret. */
 export function publicSum(terms: readonly Multiple[]): Element {
   const nonZero = terms.filter(([element, scalar]) => scalar !== 0n && !element.is0());
-  return mulAddUnsafe(
+  const sum = mulAddUnsafe(
     Point,
-    nonZero.map(([element]) => element),
+    nonZero.map(([element]) => asPoint(element)),
     nonZero.map(([, scalar]) => scalar),
   );
+  return asElement(sum);
 }
 
 /** Multi-scalar multiplication for secret scalars. */
 export function secretSum(terms: readonly Multiple[]): Element {
-  return terms.reduce(
-    (sum, [element, scalar]) => (scalar === 0n ? sum : sum.add(secretMultiple(element, scalar))),
+  const sum = terms.reduce(
+    (total, [element, scalar]) =>
+      scalar === 0n ? total : total.add(secretMultiple(element, scalar)),
     Point.ZERO,
   );
+  return asElement(sum);
 }
 
 /** Uses the library's precomputed table for the base point. */
-function secretMultiple(element: Element, scalar: bigint): Element {
+function secretMultiple(element: Element, scalar: bigint): EdwardsPoint {
   return element === groupGenerator
     ? Point.BASE.multiply(Fn.mul(scalar, cofactor))
-    : element.multiply(scalar);
+    : asPoint(element).multiply(scalar);
 }
-
-/** Returns a Fiat–Shamir challenge: a scalar hashed from the whole transcript, so that the prover cannot choose it. */
-export function challenge(...transcript: readonly Uint8Array[]): bigint {
-  const scalar = scalars.from(sha512Half(domain, ...transcript).subarray(0, challengeBytes));
-  assert(scalar < 1n << BigInt(8 * challengeBytes), "a challenge is short");
-  return scalar;
-}
-
-/** Length of a challenge, in bytes: too long for a brute-force search. */
-export const challengeBytes = 16;
-
-/** Domain separation between proofs and signatures made with the same keys. */
-const domain = utf8("smalti/proof/v1\n");

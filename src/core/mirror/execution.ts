@@ -102,13 +102,13 @@ export type MirrorEvent =
       /** The updates that it releases. */
       readonly updates: readonly Digest[];
     }
-  /** The holder of an embargo share signed an invalid proof. */
+  /** The holder of an embargo share signed an invalid proof. Before protocol version 5, the writers order that as evidence. */
   | { readonly type: "false-share"; readonly message: SignedShareMessage }
   /** A threshold key was generated or imported. */
   | { readonly type: "joint-key"; readonly name: string; readonly publicKey: PublicKey }
   /**
    * A writer sent an invalid dealing or signature share, or a complaint, which proves either the dealer or itself
-   * faulty. The event includes the dealing or attempt to which the message refers.
+   * faulty. The event includes the dealing or attempt to which the message refers. Only before protocol version 5.
    */
   | {
       readonly type: "false-part";

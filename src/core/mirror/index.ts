@@ -44,7 +44,6 @@ export {
   isShareMessageSigned,
   isShareProofValid,
   readShareMessage,
-  type SignedShareMessage,
   signResharing,
   signReveal,
 } from "./embargo/share-message.ts";
@@ -61,7 +60,13 @@ export type {
   Writes,
 } from "./execution.ts";
 export { endsAt } from "./governance/administration.ts";
-export { type Conviction, offenceKey } from "./governance/convictions.ts";
+export {
+  type Conviction,
+  isPardonable,
+  offenceKey,
+  readConviction,
+  type ShareFault,
+} from "./governance/convictions.ts";
 export {
   decide,
   encodeErased,
@@ -148,12 +153,13 @@ export {
 export { takedownHistoryFault, takedownSignersFault } from "./takedown/takedown-rules.ts";
 export { decryptShare, findHolder, type KeyShare } from "./threshold/key-dealer.ts";
 export { findFaultyMessage } from "./threshold/key-evidence.ts";
-export { senderFault } from "./threshold/key-sender.ts";
+export { forwardingFault } from "./threshold/key-sender.ts";
 export { openSessions, readSharings, type Sharings, sharingId } from "./threshold/key-sessions.ts";
 export {
   decodeSharing,
   decodeSignedCheckpoint,
   decodeSigning,
+  keyOffences,
 } from "./threshold/key-state.ts";
 export {
   dealImportedKey,
@@ -180,6 +186,7 @@ export { linkedPath, signatureLinks } from "./threshold/signature-links.ts";
 export { isWaitingAt } from "./threshold/signature-wait.ts";
 export {
   areExclusive,
+  formatClash,
   isCovered,
   isSignature,
   isSignatureOf,

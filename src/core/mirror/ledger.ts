@@ -20,6 +20,7 @@ import { policyDigest } from "./update/policy.ts";
 const awaitedEvents: ReadonlySet<MirrorEvent["type"]> = new Set([
   "finished",
   "convicted",
+  "share-fault",
   "snapshot-named",
   "joint-key",
   "skipped",

@@ -1,7 +1,19 @@
-import { type Evidence, encodeEvidence, fitsOrder, type Verdict } from "../accountability/index.ts";
+import {
+  type Evidence,
+  encodeEvidence,
+  fitsOrder,
+  isAboutShare,
+  isShunned,
+  type Verdict,
+} from "../accountability/index.ts";
 import { type Author, assert, type Result } from "../base/index.ts";
 import { fitsPayload, StallTimer, type Submission } from "../consensus/index.ts";
-import type { MirrorEvent, MirrorState, Writes } from "../mirror/index.ts";
+import {
+  type MirrorEvent,
+  type MirrorState,
+  readConviction,
+  type Writes,
+} from "../mirror/index.ts";
 import {
   defaultDetector,
   type Observation,
@@ -72,6 +84,10 @@ export class Accountability {
   readonly splitting: Splitting;
   readonly #stall = new StallTimer();
   #standing = "/";
+  /** The last result of `#convicted`, with its input. Every conviction and pardon replaces that set. */
+  #shunned:
+    | { readonly convicted: ReadonlySet<Author>; readonly authors: readonly Author[] }
+    | undefined;
   #progress: ProgressView | undefined;
   /** POSIX time minus monotonic time, milliseconds. */
   #offsetMs = 0;
@@ -104,6 +120,7 @@ export class Accountability {
       author,
       hostSigner,
       verifier,
+      ordered,
       joined: options.recovery.guard.joined,
     });
     for (const wire of this.proofs.saved) this.onEvidence(wire, { isFromPeer: false, atMs });
@@ -228,7 +245,7 @@ export class Accountability {
   propose({ parent, proofs, splitAfterMs, friend }: SplitRequest, nowMs: number): void {
     const { network, verifier, author: self } = this.#options;
     const convicted = new Map<Author, Uint8Array>();
-    for (const author of this.#state().convicted) {
+    for (const author of this.#convicted) {
       const wire = proofs.get(author);
       if (wire !== undefined) convicted.set(author, wire);
     }
@@ -251,10 +268,26 @@ export class Accountability {
     this.#effects.push({ type: "split-proposed", plan });
   }
 
+  /** The convicted writers, except those whose last conviction is about a share. */
+  get #convicted(): readonly Author[] {
+    const { network, view } = this.#options;
+    const { convicted } = this.#state();
+    if (this.#shunned?.convicted === convicted) return this.#shunned.authors;
+    const authors = [...convicted].filter((author) => {
+      const writer = network.writers[author];
+      const record = writer && readConviction(writer.nodeKey, view);
+      return record === undefined || isShunned(record);
+    });
+    this.#shunned = { convicted, authors };
+    return authors;
+  }
+
   /** Tells consensus which writers are suspected or convicted, if that has changed. */
   #updateStanding(): void {
-    const proven = this.proofs.verdicts.flatMap(({ author }) => author ?? []);
-    const corrupt = new Set([...this.#state().convicted, ...proven]);
+    const proven = this.proofs.verdicts.flatMap(({ author, kind }) =>
+      isAboutShare(kind) ? [] : (author ?? []),
+    );
+    const corrupt = new Set([...this.#convicted, ...proven]);
     const { shunned } = this.opinions.monitor;
     const standing = `${shunned}/${[...corrupt].sort((a, b) => a - b)}`;
     if (standing === this.#standing) return;

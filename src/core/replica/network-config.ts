@@ -1,4 +1,5 @@
 import {
+  encodeEvidence,
   evidenceId,
   evidenceKinds,
   judgeOrdered,
@@ -32,6 +33,10 @@ export function mirrorConfigOf(network: Network, verifier: Verifier): MirrorConf
     heldQuorum: network.quorum,
     evidenceVerifier: {
       idOf: evidenceId,
+      encode: (fault) => ({
+        wire: encodeEvidence(network, fault),
+        misbehaviourCode: kindCode(fault.kind),
+      }),
       statement: (wire) => readStatement(wire, network, verifier),
       judge: (wire, ordered) => {
         const verdict = judgeOrdered(wire, { ...context, ordered });

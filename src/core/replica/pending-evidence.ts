@@ -2,7 +2,7 @@ import {
   type EvidenceContext,
   evidenceId,
   fitsOrder,
-  judge,
+  judgeForOrder,
   type Verdict,
 } from "../accountability/index.ts";
 import {
@@ -20,10 +20,9 @@ import {
 import { fitsPayload, type Segment, segmentOf } from "../consensus/index.ts";
 import {
   type Conviction,
-  type ConvictionRecord,
-  decodeConviction,
   messageKinds,
   offenceKey,
+  readConviction,
   stateKeys,
 } from "../mirror/index.ts";
 import { decodeSavedEvidence, encodeSavedEvidence } from "./saved-evidence.ts";
@@ -64,7 +63,7 @@ interface PendingProof {
  */
 export class PendingEvidence {
   readonly #self: Author;
-  readonly #context: EvidenceContext;
+  readonly #context: Required<EvidenceContext>;
   readonly #get: (key: string) => Uint8Array | undefined;
   /**
    * Offence → its unordered proof. Bound: `evidencePerHostMax` per writer, `pendingReaderProofsMax` for non-writers.
@@ -81,7 +80,7 @@ export class PendingEvidence {
 
   constructor(options: {
     readonly self: Author;
-    readonly context: EvidenceContext;
+    readonly context: Required<EvidenceContext>;
     readonly get: (key: string) => Uint8Array | undefined;
   }) {
     assert(options.self < options.context.network.writers.length, "a reporter is in the committee");
@@ -109,7 +108,7 @@ export class PendingEvidence {
 
   /**
    * Verifies a proof, and keeps it if its offence is new. `isFromPeer`: another writer sent it. Error codes: those of {@link
-   * judge}, and TOO_MANY_STRANGERS if too many proofs against non-writers are pending.
+   * judgeForOrder}, and TOO_MANY_STRANGERS if too many proofs against non-writers are pending.
    */
   add(
     wire: Uint8Array,
@@ -138,7 +137,7 @@ export class PendingEvidence {
     const id = evidenceId(wire);
     const cached = this.#verdicts.get(id);
     if (cached !== undefined) return cached;
-    const judged = judge(wire, this.#context);
+    const judged = judgeForOrder(wire, this.#context);
     // The verdict on a long proof is not cached: verifying it again costs little more than its hash.
     if (wire.length <= cachedProofBytesMax) this.#verdicts.set(id, judged);
     return judged;
@@ -183,14 +182,8 @@ export class PendingEvidence {
     return rank;
   }
 
-  #conviction(culprit: PublicKey): ConvictionRecord | undefined {
-    const stored = this.#get(stateKeys.conviction(culprit));
-    const record = stored === undefined ? undefined : decodeConviction(stored);
-    return record?.ok ? record.value : undefined;
-  }
-
   #hasEnough(culprit: PublicKey): boolean {
-    return (this.#conviction(culprit)?.count ?? 0) >= limits.evidencePerHostMax;
+    return (readConviction(culprit, { get: this.#get })?.count ?? 0) >= limits.evidencePerHostMax;
   }
 
   onConvicted({ offence }: Conviction): void {

@@ -1,4 +1,4 @@
-import type { Evidence } from "../accountability/index.ts";
+import { type Evidence, judgeForOrder } from "../accountability/index.ts";
 import {
   type Author,
   assert,
@@ -10,6 +10,7 @@ import {
   limits,
   ok,
   type Result,
+  type RuleContext,
 } from "../base/index.ts";
 import { bytes, encode, exactBytes, fields, optional, read, require } from "../codec/index.ts";
 import type { Network } from "../committee/index.ts";
@@ -110,6 +111,7 @@ export class Splitting {
   readonly #self: Author;
   readonly #signer: Pick<Signer, "sign">;
   readonly #verifier: Verifier;
+  readonly #ordered: RuleContext;
   /**
    * Bound: `plansMax` (4) per peer and for the operator, each up to `splitPlanBytesMax`; the oldest without consent is
    * evicted.
@@ -125,12 +127,15 @@ export class Splitting {
     readonly author: Author;
     readonly hostSigner: Pick<Signer, "sign">;
     readonly verifier: Verifier;
+    /** The rules by which the evidence in a plan is judged. */
+    readonly ordered: RuleContext;
     readonly joined: JoinRecord | undefined;
   }) {
     this.#network = options.network;
     this.#self = options.author;
     this.#signer = options.hostSigner;
     this.#verifier = options.verifier;
+    this.#ordered = options.ordered;
     this.#joined = options.joined?.group === options.network.group ? options.joined : undefined;
     if (this.#joined?.wire !== undefined) this.#resume(this.#joined.wire);
   }
@@ -163,7 +168,7 @@ export class Splitting {
 
   /**
    * Verifies and remembers a plan from the operator or a peer. A known plan costs no more than a hash. Error codes: those of
-   * {@link readPlan}; TOO_MANY_PLANS if the peer exceeds its rate limit, or the source has too many open plans.
+   * {@link readPlan}; NOT_ORDERABLE; TOO_MANY_PLANS if the peer exceeds its rate limit, or the source has too many open plans.
    */
   addPlan(
     wire: Uint8Array,
@@ -176,6 +181,12 @@ export class Splitting {
     const read = readPlan(wire, { network: this.#network, verifier: this.#verifier });
     if (!read.ok) return read;
     const plan = read.value;
+    const context = { network: this.#network, verifier: this.#verifier, ordered: this.#ordered };
+    for (const evidence of plan.evidence) {
+      const verdict = judgeForOrder(evidence, context);
+      if (!verdict.ok)
+        return fail("NOT_ORDERABLE", `the plan leaves out a writer: ${verdict.error.detail}`);
+    }
     if (!this.#reserveSlot(from?.peer))
       return fail("TOO_MANY_PLANS", `${plansMax} plans from this source are open already`);
     this.#plans.set(plan.id, {

@@ -325,12 +325,12 @@ export class WriterHost {
     }
   }
 
-  /** A peer is not blamed for exceeding a quota, because it may be forwarding what others made up. */
+  /** A peer is not blamed for what it may be forwarding in good faith: too much, or what an earlier release accepts. */
   #onReport(author: Author, message: HostReport, atMs: number): void {
     const result = this.#accountability?.onPeerReport(author, message, atMs);
     if (result === undefined || result.ok) return;
     const { code, detail } = result.error;
-    if (code !== "TOO_MANY_STRANGERS" && code !== "TOO_MANY_PLANS")
+    if (!["TOO_MANY_STRANGERS", "TOO_MANY_PLANS", "NOT_ORDERABLE"].includes(code))
       return this.#fault(author, code, detail);
     this.#step.effects.push({ type: "dropped", code, peer: author });
   }

@@ -1,6 +1,8 @@
 import { assert, bigEndian, concatBytes, defined, fromHex, type PublicKey } from "../base/index.ts";
 import {
+  canonicalBytes,
   type Element,
+  type EncodedElement,
   elementOfKey,
   groupGenerator,
   publicSum,
@@ -8,20 +10,30 @@ import {
   scalarOfSeed,
   scalars,
   secretSum,
+  sentBytes,
   sha512,
   writeElement,
   writeMultiple,
   writeSum,
 } from "../crypto/index.ts";
-import { type Equation, proofBytes, prove, verifyProof } from "./linear-proof.ts";
 import {
-  type Decryption,
-  type EncryptedShare,
-  type HolderKey,
-  type Holders,
-  lagrangeCoefficients,
-} from "./pvss.ts";
+  type Equation,
+  type Proof,
+  type Prover,
+  proofBytes,
+  prove,
+  verifyProof,
+} from "./linear-proof.ts";
+import { type Decryption, type HolderKey, type Holders, lagrangeCoefficients } from "./pvss.ts";
 import { deriveShareKey } from "./share-key.ts";
+
+/** A share of a scalar, encrypted to its holder. */
+export interface PaddedShare {
+  /** A random scalar times the generator. */
+  readonly ephemeralKey: EncodedElement;
+  /** The share plus its one-time pad, as a scalar of 32 bytes. */
+  readonly ciphertext: Uint8Array;
+}
 
 /**
  * A dealing of Feldman's verifiable secret sharing (VSS, 1987), with shares encrypted by ECDH. Share j is the value at
@@ -31,13 +43,13 @@ import { deriveShareKey } from "./share-key.ts";
  */
 export interface VssDealing {
   /** Commitments to the coefficients: each one times the generator, the constant term first. */
-  readonly coefficients: readonly Uint8Array[];
-  readonly shares: readonly EncryptedShare[];
+  readonly coefficients: readonly EncodedElement[];
+  readonly shares: readonly PaddedShare[];
   /**
    * Proves that the dealer knows the secret. Otherwise it could choose one that cancels the other dealers' (rogue-key
    * attack).
    */
-  readonly proof: Uint8Array;
+  readonly proof: Proof;
   /** Absent in protocol version 1, which encrypts shares to the block keys and proves nothing about ephemeral keys. */
   readonly encryption?: ShareEncryption;
 }
@@ -47,30 +59,36 @@ export interface VssDealing {
  */
 export interface ShareEncryption {
   readonly recipients: readonly PublicKey[];
-  readonly proofs: readonly Uint8Array[];
+  readonly proofs: readonly Proof[];
 }
 
 /** Length of a Schnorr or Chaum-Pedersen proof about one scalar, in bytes. */
 export const scalarProofBytes: number = proofBytes(1);
 
-type Random = (count: number) => Uint8Array;
+type Random = Prover["random"];
 
 /** Returns a uniformly random scalar. */
 export const randomScalar = (random: Random): bigint => scalars.from(random(64));
 
 /** The one-time pad of a share. It is derived from the ECDH secret, which only the dealer and the holder know. */
-function sharePad(point: Uint8Array, context: Uint8Array): bigint {
-  return scalars.from(sha512(point, context));
+function sharePad(secret: Element, position: SharePosition): bigint {
+  return hashToPad(canonicalBytes(secret), position);
 }
 
-const shareContext = (context: Uint8Array, index: number): Uint8Array =>
-  concatBytes([context, bigEndian(index, 2)]);
+function hashToPad(bytes: Uint8Array, { context, index }: SharePosition): bigint {
+  return scalars.from(sha512(bytes, context, bigEndian(index, 2)));
+}
+
+/** Identifies a share: the context of its dealing, and its holder's index. */
+interface SharePosition {
+  readonly index: number;
+  readonly context: Uint8Array;
+}
 
 /** The recipients of a dealing. Its shares and proofs are valid only in `context`. */
-export interface DealingOptions {
+export interface DealingOptions extends Prover {
   readonly holders: Holders;
   readonly context: Uint8Array;
-  readonly random: Random;
 }
 
 /** Shares a secret scalar as protocol version 1 does. */
@@ -83,7 +101,7 @@ export function dealVss(secret: bigint, options: DealingOptions): VssDealing {
 export function encryptShares(
   secret: bigint,
   ephemerals: readonly bigint[],
-  { holders, context, random }: DealingOptions,
+  { holders, context, random, labelsProofs }: DealingOptions,
 ): VssDealing {
   const { keys, threshold } = holders;
   assert(
@@ -93,7 +111,7 @@ export function encryptShares(
   const higherCoefficients = Array.from({ length: threshold - 1 }, () => randomScalar(random));
   const polynomial = [secret, ...higherCoefficients];
   const coefficients = polynomial.map(writeMultiple);
-  const shares = keys.map((key, i): EncryptedShare => {
+  const shares = keys.map((key, i): PaddedShare => {
     const element = elementOfKey(key);
     assert(element !== undefined, "a holder's key is sound");
     const x = BigInt(i + 1);
@@ -102,17 +120,17 @@ export function encryptShares(
       0n,
     );
     const ephemeral = defined(ephemerals[i], "an ephemeral key for each holder");
-    const point = writeElement(secretSum([[element, ephemeral]]));
+    const pad = sharePad(secretSum([[element, ephemeral]]), { context, index: i + 1 });
     return {
       ephemeralKey: writeMultiple(ephemeral),
-      ciphertext: scalars.write(scalars.add(share, sharePad(point, shareContext(context, i + 1)))),
+      ciphertext: scalars.write(scalars.add(share, pad)),
     };
   });
   const equations = schnorrStatement(coefficients);
   assert(equations !== undefined, "points that we encoded can be decoded");
   const proof = prove(
     dealingTranscript(context, coefficients),
-    { equations, secrets: [secret] },
+    { kind: "vss-secret", equations, secrets: [secret], labelsProofs },
     random,
   );
   return { coefficients, shares, proof };
@@ -121,15 +139,17 @@ export function encryptShares(
 const firstSecret = (secrets: readonly bigint[]): bigint => secrets[0] ?? 0n;
 
 /** The statement of a Schnorr proof that the prover knows the discrete logarithm of the first of these points. */
-export function schnorrStatement([constant]: readonly Uint8Array[]):
+export function schnorrStatement([constant]: readonly EncodedElement[]):
   | readonly Equation[]
   | undefined {
   const sum = constant && readElement(constant);
   return sum && [{ sum, terms: [[groupGenerator, firstSecret]] }];
 }
 
-const dealingTranscript = (context: Uint8Array, coefficients: readonly Uint8Array[]): Uint8Array =>
-  concatBytes([context, ...coefficients]);
+const dealingTranscript = (
+  context: Uint8Array,
+  coefficients: readonly EncodedElement[],
+): Uint8Array => concatBytes([context, ...coefficients.map(sentBytes)]);
 
 /** Checks that a dealing is well formed and that its dealer knows the secret. Only its holder can verify a share. */
 export function isVssDealingValid(
@@ -145,14 +165,15 @@ export function isVssDealingValid(
   if (elements.includes(undefined) || constant?.is0() !== false || equations === undefined)
     return false;
   if (shares.some(({ ephemeralKey }) => readElement(ephemeralKey) === undefined)) return false;
-  return verifyProof(dealingTranscript(context, coefficients), { equations, secrets: 1 }, proof);
+  const statement = { kind: "vss-secret", equations, secrets: 1 } as const;
+  return verifyProof(dealingTranscript(context, coefficients), statement, proof);
 }
 
 /** Returns the verification share of a participant: its secret share times the generator. */
-export function verificationShare(coefficients: readonly Uint8Array[], index: number): Element {
+export function verificationShare(coefficients: readonly EncodedElement[], index: number): Element {
   assert(index > 0 && coefficients.length > 0, "the value at 0 is the secret");
-  const [last, ...rest] = coefficients.toReversed().map((bytes) => {
-    const element = readElement(bytes);
+  const [last, ...rest] = coefficients.toReversed().map((encoded) => {
+    const element = readElement(encoded);
     assert(element !== undefined, "coefficients were checked");
     return element;
   });
@@ -161,69 +182,62 @@ export function verificationShare(coefficients: readonly Uint8Array[], index: nu
   return rest.reduce((sum, commitment) => publicSum([[sum, BigInt(index)]]).add(commitment), last);
 }
 
+/** The holder of one share of a dealing, with the key that decrypts it. */
+export interface Recipient extends SharePosition {
+  readonly key: HolderKey;
+}
+
 /** Decrypts a share, given its holder's block key; `undefined` if it does not match the commitments. */
-export function decryptVssShare(
-  { coefficients, shares, encryption }: VssDealing,
-  { index, key, context }: { readonly index: number; readonly key: HolderKey; context: Uint8Array },
-): bigint | undefined {
-  const share = shares[index - 1];
+export function decryptVssShare(dealing: VssDealing, recipient: Recipient): bigint | undefined {
+  const { index, key } = recipient;
+  const share = dealing.shares[index - 1];
   const ephemeralKey = share && readElement(share.ephemeralKey);
-  if (share === undefined || ephemeralKey === undefined) return undefined;
-  const { seed } = encryption === undefined ? key : deriveShareKey(key, "dkg");
-  const point = writeElement(secretSum([[ephemeralKey, scalarOfSeed(seed)]]));
-  return unpadShare({ coefficients, share, point }, shareContext(context, index), index);
+  if (ephemeralKey === undefined) return undefined;
+  const { seed } = dealing.encryption === undefined ? key : deriveShareKey(key, "dkg");
+  const secret = secretSum([[ephemeralKey, scalarOfSeed(seed)]]);
+  return unpadShare(dealing, index, sharePad(secret, recipient));
 }
 
 /** Removes the pad from a share; `undefined` if the result does not match the commitments. */
 function unpadShare(
-  encrypted: {
-    readonly coefficients: readonly Uint8Array[];
-    readonly share: EncryptedShare;
-    readonly point: Uint8Array;
-  },
-  context: Uint8Array,
+  { coefficients, shares }: VssDealing,
   index: number,
+  pad: bigint,
 ): bigint | undefined {
-  const share = scalars.subtract(
-    scalars.from(encrypted.share.ciphertext),
-    sharePad(encrypted.point, context),
-  );
+  const { ciphertext } = defined(shares[index - 1], "the holder has a share");
+  const share = scalars.subtract(scalars.from(ciphertext), pad);
   if (share === 0n) return undefined;
-  const isValid = secretSum([[groupGenerator, share]]).equals(
-    verificationShare(encrypted.coefficients, index),
-  );
-  return isValid ? share : undefined;
+  const expected = verificationShare(coefficients, index);
+  return secretSum([[groupGenerator, share]]).equals(expected) ? share : undefined;
 }
 
-/** The Chaum-Pedersen statement that `point` is the ECDH secret of `key` and the share's ephemeral key. */
+/** The Chaum-Pedersen statement that `secret` is the ECDH secret of `key` and the share's ephemeral key. */
 function ecdhStatement(
-  { ephemeralKey }: EncryptedShare,
+  { ephemeralKey }: PaddedShare,
   key: PublicKey,
-  point: Uint8Array,
+  secret: Element,
 ): readonly Equation[] | undefined {
-  const [element, ephemeral, sum] = [
-    elementOfKey(key),
-    readElement(ephemeralKey),
-    readElement(point),
-  ];
-  if (element === undefined || ephemeral === undefined || sum === undefined) return undefined;
+  const element = elementOfKey(key);
+  const ephemeral = readElement(ephemeralKey);
+  if (element === undefined || ephemeral === undefined) return undefined;
   return [
     { sum: element, terms: [[groupGenerator, firstSecret]] },
-    { sum, terms: [[ephemeral, firstSecret]] },
+    { sum: secret, terms: [[ephemeral, firstSecret]] },
   ];
 }
 
-const ecdhTranscript = (
-  { ephemeralKey, ciphertext }: EncryptedShare,
+function ecdhTranscript(
+  { ephemeralKey, ciphertext }: PaddedShare,
   key: PublicKey,
-  { context, point }: { context: Uint8Array; point: Uint8Array },
-): Uint8Array => concatBytes([context, fromHex(key), ephemeralKey, ciphertext, point]);
-
-/** The holder of one share of a dealing, with the key that decrypts it. */
-export interface Recipient {
-  readonly index: number;
-  readonly key: HolderKey;
-  readonly context: Uint8Array;
+  { context, value }: { readonly context: Uint8Array; readonly value: EncodedElement },
+): Uint8Array {
+  return concatBytes([
+    context,
+    fromHex(key),
+    sentBytes(ephemeralKey),
+    ciphertext,
+    sentBytes(value),
+  ]);
 }
 
 /**
@@ -233,18 +247,39 @@ export interface Recipient {
  */
 export function revealSharedSecret(
   { shares }: Pick<VssDealing, "shares">,
-  { index, key, context }: Recipient,
+  { index, key, context, labelsProofs }: Recipient & Pick<Prover, "labelsProofs">,
   random: Random,
 ): Decryption {
   const share = shares[index - 1];
   const ephemeralKey = share && readElement(share.ephemeralKey);
   assert(share !== undefined && ephemeralKey !== undefined, "the form of a dealing was checked");
-  const secret = scalarOfSeed(key.seed);
-  const value = writeElement(secretSum([[ephemeralKey, secret]]));
-  const equations = ecdhStatement(share, key.publicKey, value);
-  assert(equations !== undefined, "points that we encoded can be decoded");
-  const bytes = ecdhTranscript(share, key.publicKey, { context, point: value });
-  return { value, proof: prove(bytes, { equations, secrets: [secret] }, random) };
+  const scalar = scalarOfSeed(key.seed);
+  const secret = secretSum([[ephemeralKey, scalar]]);
+  const equations = defined(ecdhStatement(share, key.publicKey, secret), "our key is a point");
+  const value = writeElement(secret);
+  const transcript = ecdhTranscript(share, key.publicKey, { context, value });
+  const statement = { kind: "vss-blame", equations, secrets: [scalar], labelsProofs } as const;
+  return { value, proof: prove(transcript, statement, random) };
+}
+
+/** The holder that complains about its share. */
+interface Accuser extends SharePosition {
+  readonly holderKey: PublicKey;
+}
+
+/** The ECDH secret in a complaint; `undefined` if its proof fails. */
+function provenSecret(
+  { shares }: VssDealing,
+  { value, proof }: Decryption,
+  { index, holderKey, context }: Accuser,
+): Element | undefined {
+  const share = shares[index - 1];
+  const secret = readElement(value);
+  const equations = share && secret && ecdhStatement(share, holderKey, secret);
+  if (share === undefined || equations === undefined) return undefined;
+  const transcript = ecdhTranscript(share, holderKey, { context, value });
+  const statement = { kind: "vss-blame", equations, secrets: 1 } as const;
+  return verifyProof(transcript, statement, proof) ? secret : undefined;
 }
 
 /**
@@ -252,28 +287,27 @@ export function revealSharedSecret(
  * proof of the ECDH secret fails, which shows nothing about the dealer.
  */
 export function isComplaintValid(
-  { coefficients, shares }: VssDealing,
-  { value, proof }: Decryption,
-  holder: { readonly index: number; readonly holderKey: PublicKey; context: Uint8Array },
+  dealing: VssDealing,
+  complaint: Decryption,
+  accuser: Accuser,
 ): boolean | undefined {
-  const { index, holderKey, context } = holder;
-  const share = shares[index - 1];
-  const equations = share && ecdhStatement(share, holderKey, value);
-  if (share === undefined || equations === undefined) return undefined;
-  if (
-    !verifyProof(
-      ecdhTranscript(share, holderKey, { context, point: value }),
-      { equations, secrets: 1 },
-      proof,
-    )
-  )
-    return undefined;
-  const decrypted = unpadShare(
-    { coefficients, share, point: value },
-    shareContext(context, index),
-    index,
-  );
-  return decrypted === undefined;
+  const secret = provenSecret(dealing, complaint, accuser);
+  return secret && unpadShare(dealing, accuser.index, sharePad(secret, accuser)) === undefined;
+}
+
+/**
+ * {@link isComplaintValid} as protocol versions 1 to 4 execute it. It is wrong: it derives the pad from the encoding
+ * that the accuser chose, so that any share can be made to look invalid. Every host must still compute the same state
+ * for such a network. Use it for nothing else.
+ */
+export function isComplaintValidBeforeV5(
+  dealing: VssDealing,
+  complaint: Decryption,
+  accuser: Accuser,
+): boolean | undefined {
+  const pad = hashToPad(sentBytes(complaint.value), accuser);
+  const secret = provenSecret(dealing, complaint, accuser);
+  return secret && unpadShare(dealing, accuser.index, pad) === undefined;
 }
 
 /**
@@ -284,14 +318,14 @@ export function isComplaintValid(
 export function combineCommitments(
   dealings: ReadonlyMap<number, Pick<VssDealing, "coefficients">>,
   isResharing: boolean,
-): readonly Uint8Array[] {
+): readonly EncodedElement[] {
   const multipliers = dealerWeights([...dealings.keys()], isResharing);
   const [firstDealing] = dealings.values();
   assert(firstDealing !== undefined, "there is at least one dealing");
   return firstDealing.coefficients.map((_, i) =>
     writeSum(
       [...dealings.values()].map(({ coefficients }, dealer) => {
-        const element = readElement(coefficients[i] ?? new Uint8Array(0));
+        const element = coefficients[i] && readElement(coefficients[i]);
         assert(element !== undefined, "coefficients were checked");
         return [element, multipliers[dealer] ?? 0n] as const;
       }),

@@ -1,10 +1,12 @@
 import { assert, concatBytes, utf8 } from "../base/index.ts";
 import {
   type Element,
+  elementShape,
   groupGenerator,
   publicSum,
   readElement,
   scalars,
+  sentBytes,
   sha512,
   writeMultiple,
   writeSum,
@@ -24,7 +26,7 @@ export interface Nonces {
   readonly binding: bigint;
 }
 
-/** Length of a signer's commitment to its nonces, in bytes. */
+/** Length of a signer's commitment to its nonces, in bytes. Outside this file, a commitment is only stored and hashed. */
 export const commitmentBytes = 64;
 
 /** Round one: generates nonces and the public commitment to them. */
@@ -36,7 +38,7 @@ export function newNonces(
   const nonce = (): bigint => scalars.from(tagged("nonce", random(32), scalars.write(share)));
   const nonces = { hiding: nonce(), binding: nonce() };
   const points = [nonces.hiding, nonces.binding].map(writeMultiple);
-  return { nonces, commitment: concatBytes(points) };
+  return { nonces, commitment: concatBytes(points.map(sentBytes)) };
 }
 
 interface Commitment {
@@ -45,10 +47,10 @@ interface Commitment {
 }
 
 function readCommitment(bytes: Uint8Array): Commitment | undefined {
-  const hiding = readElement(bytes.subarray(0, 32));
-  const binding = readElement(bytes.subarray(32));
-  const arePointsValid = hiding?.is0() === false && binding?.is0() === false;
-  return arePointsValid && bytes.length === commitmentBytes ? { hiding, binding } : undefined;
+  if (bytes.length !== commitmentBytes) return undefined;
+  const hiding = readElement(elementShape(bytes.subarray(0, 32), "hiding"));
+  const binding = readElement(elementShape(bytes.subarray(32), "binding"));
+  return hiding?.is0() === false && binding?.is0() === false ? { hiding, binding } : undefined;
 }
 
 /** Whether a commitment consists of two valid points other than the identity. */
@@ -87,12 +89,13 @@ export class FrostSigning {
     );
     const lagrange = lagrangeCoefficients(indexes);
     this.#weights = new Map(indexes.map((index, i) => [index, lagrange[i] ?? 0n]));
-    this.#groupCommitment = writeSum(
+    const groupCommitment = writeSum(
       [...this.#signers].flatMap(([index, { hiding, binding }]) => [
         [hiding, 1n] as const,
         [binding, this.#bindingFactors.get(index) ?? 0n] as const,
       ]),
     );
+    this.#groupCommitment = sentBytes(groupCommitment);
     this.#challenge = scalars.from(sha512(this.#groupCommitment, key, message));
   }
 

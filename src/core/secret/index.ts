@@ -15,13 +15,16 @@ export {
   dealVss,
   decryptVssShare,
   isComplaintValid,
+  isComplaintValidBeforeV5,
   isVssDealingValid,
+  type PaddedShare,
   randomScalar,
   scalarProofBytes,
   type VssDealing,
   verificationShare,
 } from "./feldman-vss.ts";
 export { commitmentBytes, FrostSigning, isCommitment, type Nonces, newNonces } from "./frost.ts";
+export { isLabelled, type Proof, type Prover, proofShape, proofValue } from "./linear-proof.ts";
 export { blame, dealPedPop, isPedPopDealing } from "./pedpop.ts";
 export {
   combineResharings,

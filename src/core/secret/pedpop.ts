@@ -1,5 +1,5 @@
 import { assert, bigEndian, concatBytes, fromHex, type PublicKey, utf8 } from "../base/index.ts";
-import { elementOfKey, readElement, sha512 } from "../crypto/index.ts";
+import { elementOfKey, readElement, sentBytes, sha512 } from "../crypto/index.ts";
 import {
   type DealingOptions,
   encryptShares,
@@ -10,7 +10,7 @@ import {
   schnorrStatement,
   type VssDealing,
 } from "./feldman-vss.ts";
-import { prove, verifyProof } from "./linear-proof.ts";
+import { type Prover, prove, verifyProof } from "./linear-proof.ts";
 import type { Decryption } from "./pvss.ts";
 import { deriveShareKey } from "./share-key.ts";
 
@@ -27,19 +27,22 @@ function dealingDigest(
   context: Uint8Array,
 ): Uint8Array {
   const lengths = [context, coefficients, shares].map(({ length }) => bigEndian(length, 4));
-  const ciphertexts = shares.flatMap(({ ephemeralKey, ciphertext }) => [ephemeralKey, ciphertext]);
+  const ciphertexts = shares.flatMap(({ ephemeralKey, ciphertext }) => [
+    sentBytes(ephemeralKey),
+    ciphertext,
+  ]);
   const label = utf8("smalti/dkg-possession/v1\n");
   return sha512(
     label,
     ...lengths,
     context,
-    ...coefficients,
+    ...coefficients.map(sentBytes),
     ...ciphertexts,
     ...recipients.map(fromHex),
   );
 }
 
-const possessionStatement = (digest: Uint8Array, index: number): Uint8Array =>
+const possessionContext = (digest: Uint8Array, index: number): Uint8Array =>
   concatBytes([digest, bigEndian(index, 2)]);
 
 /** Shares a secret among the DKG keys in `holders`. */
@@ -52,14 +55,15 @@ export function dealPedPop(secret: bigint, options: DealingOptions): VssDealing 
 export function provePossession(
   dealing: VssDealing,
   ephemerals: readonly bigint[],
-  { holders, context, random }: DealingOptions,
+  { holders, context, random, labelsProofs }: DealingOptions,
 ): VssDealing {
   const digest = dealingDigest(dealing, holders.keys, context);
   const proofs = dealing.shares.map(({ ephemeralKey }, i) => {
     const equations = schnorrStatement([ephemeralKey]);
     assert(equations !== undefined, "our ephemeral key is a point");
     const secrets = ephemerals.slice(i, i + 1);
-    return prove(possessionStatement(digest, i + 1), { equations, secrets }, random);
+    const statement = { kind: "vss-possession", equations, secrets, labelsProofs } as const;
+    return prove(possessionContext(digest, i + 1), statement, random);
   });
   return { ...dealing, encryption: { recipients: holders.keys, proofs } };
 }
@@ -78,8 +82,9 @@ function hasValidPossessionProof(
   )
     return false;
   const equations = schnorrStatement([ephemeralKey]);
-  const statement = possessionStatement(digest, index);
-  return equations !== undefined && verifyProof(statement, { equations, secrets: 1 }, proof);
+  if (equations === undefined) return false;
+  const statement = { kind: "vss-possession", equations, secrets: 1 } as const;
+  return verifyProof(possessionContext(digest, index), statement, proof);
 }
 
 /** Checks everything that is public in a dealing to `count` holders, `threshold` of which can sign. */
@@ -102,13 +107,14 @@ export function isPedPopDealing(
  */
 export function blame(
   dealing: VssDealing,
-  { index, key: blockKey, context }: Recipient,
-  random: DealingOptions["random"],
+  recipient: Recipient & Pick<Prover, "labelsProofs">,
+  random: Prover["random"],
 ): Decryption | undefined {
-  const key = deriveShareKey(blockKey, "dkg");
+  const { index, context } = recipient;
+  const key = deriveShareKey(recipient.key, "dkg");
   const recipients = dealing.encryption?.recipients;
   if (recipients?.[index - 1] !== key.publicKey) return undefined;
   if (!hasValidPossessionProof(dealing, dealingDigest(dealing, recipients, context), index))
     return undefined;
-  return revealSharedSecret(dealing, { index, key, context }, random);
+  return revealSharedSecret(dealing, { ...recipient, key }, random);
 }

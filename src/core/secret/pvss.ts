@@ -1,6 +1,8 @@
 import { assert, concatBytes, fromHex, type PublicKey } from "../base/index.ts";
 import {
+  canonicalBytes,
   type Element,
+  type EncodedElement,
   elementOfKey,
   groupGenerator,
   publicSum,
@@ -8,10 +10,18 @@ import {
   scalarOfSeed,
   scalars,
   secretSum,
+  sentBytes,
   sha512Half,
   writeElement,
 } from "../crypto/index.ts";
-import { type Equation, proofBytes, prove, verifyProof } from "./linear-proof.ts";
+import {
+  type Equation,
+  type Proof,
+  type Prover,
+  proofBytes,
+  prove,
+  verifyProof,
+} from "./linear-proof.ts";
 
 /**
  * An encrypted share of publicly verifiable secret sharing (PVSS, after Schoenmakers 1999). Share j is the value at j
@@ -21,9 +31,9 @@ import { type Equation, proofBytes, prove, verifyProof } from "./linear-proof.ts
  */
 export interface EncryptedShare {
   /** A random scalar times the generator. */
-  readonly ephemeralKey: Uint8Array;
-  /** The share, plus that scalar times the holder's public key. Feldman VSS puts a padded scalar here instead. */
-  readonly ciphertext: Uint8Array;
+  readonly ephemeralKey: EncodedElement;
+  /** The share, plus that scalar times the holder's public key. */
+  readonly ciphertext: EncodedElement;
 }
 
 /** The holders' public keys, in the order of their indexes, and the number of shares that reconstruct the secret. */
@@ -35,7 +45,7 @@ export interface Holders {
 /** Encrypted shares for all holders, and the proof that they lie on one polynomial. */
 export interface PvssDealing {
   readonly shares: readonly EncryptedShare[];
-  readonly proof: Uint8Array;
+  readonly proof: Proof;
 }
 
 /** A holder's encrypted share, with the context that identifies the secret. */
@@ -44,10 +54,9 @@ export interface HeldShare {
   readonly share: EncryptedShare;
 }
 
-type Random = (count: number) => Uint8Array;
-
 /** The constant term of the polynomial: the sum of `known`, plus the first secret times `base`. */
 interface ConstantTerm {
+  readonly kind: "pvss-dealing" | "pvss-resharing";
   readonly base: Element;
   readonly known: readonly Element[];
   /** Further equations that the first secret must satisfy. */
@@ -104,14 +113,11 @@ function dealingEquations(
 }
 
 const shareBytes = ({ ephemeralKey, ciphertext }: EncryptedShare): readonly Uint8Array[] => [
-  ephemeralKey,
-  ciphertext,
+  sentBytes(ephemeralKey),
+  sentBytes(ciphertext),
 ];
 
-/**
- * The bytes to which a proof is bound. They include everything in the equations, so a prover cannot choose any of it
- * later.
- */
+/** The context of a dealing's proof. It includes everything in the equations, as a plain proof requires. */
 function dealingTranscript(
   context: Uint8Array,
   shares: readonly EncryptedShare[],
@@ -129,7 +135,7 @@ function holderContext({ context, share }: HeldShare, key: PublicKey): Uint8Arra
 function dealWith(
   secret: bigint,
   constant: ConstantTerm,
-  { holders, context, random }: { holders: Holders; context: Uint8Array; random: Random },
+  { holders, context, random, labelsProofs }: Prover & { holders: Holders; context: Uint8Array },
 ): PvssDealing {
   const { keys, threshold } = holders;
   assert(
@@ -158,13 +164,16 @@ function dealWith(
   });
   const equations = dealingEquations(shares, holders, constant);
   assert(equations !== undefined, "shares that we encoded can be decoded");
-  return {
-    shares,
-    proof: prove(dealingTranscript(context, shares, holders), { equations, secrets }, random),
-  };
+  const statement = { kind: constant.kind, equations, secrets, labelsProofs };
+  return { shares, proof: prove(dealingTranscript(context, shares, holders), statement, random) };
 }
 
-const newSecretTerm: ConstantTerm = { base: groupGenerator, known: [], constraints: [] };
+const newSecretTerm: ConstantTerm = {
+  kind: "pvss-dealing",
+  base: groupGenerator,
+  known: [],
+  constraints: [],
+};
 
 /** A new secret that can be shared. */
 export interface NewSecret {
@@ -175,7 +184,7 @@ export interface NewSecret {
 }
 
 /** Generates a secret. `random(count)` returns `count` random bytes. */
-export function newSecret(random: Random): NewSecret {
+export function newSecret(random: Prover["random"]): NewSecret {
   const secret = scalars.from(random(64));
   return {
     key: deriveKey(secretSum([[groupGenerator, secret]])),
@@ -184,22 +193,28 @@ export function newSecret(random: Random): NewSecret {
 }
 
 function deriveKey(secret: Element): Uint8Array {
-  return sha512Half(writeElement(secret));
+  return sha512Half(canonicalBytes(secret));
+}
+
+function verifyDealing(
+  { shares, proof }: PvssDealing,
+  constant: ConstantTerm,
+  { holders, context }: { readonly holders: Holders; readonly context: Uint8Array },
+): boolean {
+  if (shares.length !== holders.keys.length) return false;
+  const equations = dealingEquations(shares, holders, constant);
+  if (equations === undefined) return false;
+  const statement = { kind: constant.kind, equations, secrets: countSecrets(holders) };
+  return verifyProof(dealingTranscript(context, shares, holders), statement, proof);
 }
 
 /** Verifies that all holders received a share of the same secret. */
 export function isPvssDealingValid(
-  { shares, proof }: PvssDealing,
+  dealing: PvssDealing,
   holders: Holders,
   context: Uint8Array,
 ): boolean {
-  if (shares.length !== holders.keys.length) return false;
-  const equations = dealingEquations(shares, holders, newSecretTerm);
-  const secrets = countSecrets(holders);
-  return (
-    equations !== undefined &&
-    verifyProof(dealingTranscript(context, shares, holders), { equations, secrets }, proof)
-  );
+  return verifyDealing(dealing, newSecretTerm, { holders, context });
 }
 
 /** A decrypted share as a constant term: the ciphertext minus the holder's secret scalar times the ephemeral key. */
@@ -212,7 +227,7 @@ function shareTerm(share: EncryptedShare, key: PublicKey): ConstantTerm | undefi
   if (ephemeralKey === undefined || ciphertext === undefined || element === undefined)
     return undefined;
   const constraints = [{ sum: element, terms: [[groupGenerator, firstSecret]] }] as const;
-  return { base: ephemeralKey.negate(), known: [ciphertext], constraints };
+  return { kind: "pvss-resharing", base: ephemeralKey.negate(), known: [ciphertext], constraints };
 }
 
 /** A key pair to which shares are encrypted. */
@@ -228,35 +243,29 @@ export interface HolderKey {
 export function reshare(
   held: HeldShare,
   { publicKey, seed }: HolderKey,
-  { holders, random }: { readonly holders: Holders; readonly random: Random },
+  options: Prover & { readonly holders: Holders },
 ): PvssDealing {
   const constant = shareTerm(held.share, publicKey);
   assert(constant !== undefined, "a holder's share was checked");
   const context = holderContext(held, publicKey);
-  return dealWith(scalarOfSeed(seed), constant, { holders, context, random });
+  return dealWith(scalarOfSeed(seed), constant, { ...options, context });
 }
 
 /** Verifies that the holder of `holderKey` reshared its own share. */
 export function isResharingValid(
-  { shares, proof }: PvssDealing,
+  dealing: PvssDealing,
   held: HeldShare & { readonly holderKey: PublicKey },
   holders: Holders,
 ): boolean {
   const constant = shareTerm(held.share, held.holderKey);
   const context = holderContext(held, held.holderKey);
-  if (constant === undefined || shares.length !== holders.keys.length) return false;
-  const equations = dealingEquations(shares, holders, constant);
-  const secrets = countSecrets(holders);
-  return (
-    equations !== undefined &&
-    verifyProof(dealingTranscript(context, shares, holders), { equations, secrets }, proof)
-  );
+  return constant !== undefined && verifyDealing(dealing, constant, { holders, context });
 }
 
 /** A point that a holder decrypted, with the proof of correct decryption. */
 export interface Decryption {
-  readonly value: Uint8Array;
-  readonly proof: Uint8Array;
+  readonly value: EncodedElement;
+  readonly proof: Proof;
 }
 
 /** Length of the proof in a {@link Decryption}, in bytes. */
@@ -268,7 +277,7 @@ function decryptionEquations({
   holderKey,
 }: {
   readonly share: EncryptedShare;
-  value: Uint8Array;
+  value: EncodedElement;
   holderKey: PublicKey;
 }): readonly Equation[] | undefined {
   const constant = shareTerm(share, holderKey);
@@ -279,17 +288,17 @@ function decryptionEquations({
   return [...constraints, { sum, terms: [[base, firstSecret]] }];
 }
 
-function decryptionTranscript(held: HeldShare, key: PublicKey, value: Uint8Array): Uint8Array {
-  return concatBytes([holderContext(held, key), value]);
+function decryptionTranscript(held: HeldShare, key: PublicKey, value: EncodedElement): Uint8Array {
+  return concatBytes([holderContext(held, key), sentBytes(value)]);
 }
 
 /** Decrypts a share for publication, and proves that the decryption is correct. */
 export function revealShare(
-  held: HeldShare,
+  held: HeldShare & Pick<Prover, "labelsProofs">,
   { publicKey, seed }: HolderKey,
-  random: Random,
+  random: Prover["random"],
 ): Decryption {
-  const { share } = held;
+  const { share, labelsProofs } = held;
   const constant = shareTerm(share, publicKey);
   assert(constant !== undefined, "a holder's share was checked");
   const secret = scalarOfSeed(seed);
@@ -299,7 +308,7 @@ export function revealShare(
   assert(equations !== undefined, "a share that we encoded can be decoded");
   const proof = prove(
     decryptionTranscript(held, publicKey, value),
-    { equations, secrets: [secret] },
+    { kind: "pvss-decryption", equations, secrets: [secret], labelsProofs },
     random,
   );
   return { value, proof };
@@ -315,7 +324,7 @@ export function isDecryptionValid(
   if (equations === undefined) return false;
   return verifyProof(
     decryptionTranscript(held, holderKey, value),
-    { equations, secrets: 1 },
+    { kind: "pvss-decryption", equations, secrets: 1 },
     proof,
   );
 }
@@ -333,11 +342,11 @@ export function lagrangeCoefficients(indexes: readonly number[]): readonly bigin
 }
 
 /** Interpolates the value at 0 from points that are keyed by holder index. */
-function interpolateAtZero(values: ReadonlyMap<number, Uint8Array>): Element {
+function interpolateAtZero(values: ReadonlyMap<number, EncodedElement | undefined>): Element {
   const coefficients = lagrangeCoefficients([...values.keys()]);
   return publicSum(
-    [...values.values()].map((bytes, i) => {
-      const element = readElement(bytes);
+    [...values.values()].map((encoded, i) => {
+      const element = encoded && readElement(encoded);
       assert(element !== undefined, "only verified shares are interpolated");
       return [element, coefficients[i] ?? 0n] as const;
     }),
@@ -345,7 +354,7 @@ function interpolateAtZero(values: ReadonlyMap<number, Uint8Array>): Element {
 }
 
 /** Reconstructs the symmetric key from a threshold of verified, decrypted shares, keyed by holder index (from 1). */
-export function reconstructKey(shares: ReadonlyMap<number, Uint8Array>): Uint8Array {
+export function reconstructKey(shares: ReadonlyMap<number, EncodedElement>): Uint8Array {
   return deriveKey(interpolateAtZero(shares));
 }
 
@@ -354,15 +363,10 @@ export function combineResharings(
   resharings: ReadonlyMap<number, readonly EncryptedShare[]>,
 ): readonly EncryptedShare[] {
   const [firstResharing = []] = resharings.values();
-  const combine = (i: number, field: keyof EncryptedShare): Uint8Array =>
+  const combine = (i: number, field: keyof EncryptedShare): EncodedElement =>
     writeElement(
       interpolateAtZero(
-        new Map(
-          [...resharings].map(([dealer, shares]) => [
-            dealer,
-            shares[i]?.[field] ?? new Uint8Array(0),
-          ]),
-        ),
+        new Map([...resharings].map(([dealer, shares]) => [dealer, shares[i]?.[field]])),
       ),
     );
   return firstResharing.map((_, i) => ({

@@ -1,4 +1,4 @@
-import { judge, type SplitPoint, splitIdentity } from "../accountability/index.ts";
+import { judge, rulesBeforeV5, type SplitPoint, splitIdentity } from "../accountability/index.ts";
 import {
   Author,
   assert,
@@ -191,7 +191,8 @@ interface PlanTrust {
 
 /** The writers that the plan's evidence convicts, or why a proof is invalid. */
 function convictedWriters(plan: SplitPlan, trust: PlanTrust): ReadonlySet<Author> | string {
-  const context = { network: trust.network, verifier: trust.verifier };
+  // A founding document must stay valid. Writers judge the evidence of a new plan again before they consent.
+  const context = { network: trust.network, verifier: trust.verifier, ordered: rulesBeforeV5 };
   const convicted = new Set<Author>();
   for (const wire of plan.evidence) {
     const verdict = judge(wire, context);

@@ -10,6 +10,7 @@ import { encodeEvidence } from "../../../src/core/accountability/index.ts";
 import { Author, type Digest } from "../../../src/core/base/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { type Segment, segmentOf } from "../../../src/core/consensus/index.ts";
+import { writeMultiple } from "../../../src/core/crypto/index.ts";
 import { messageKinds, readThresholdMessage, signChange } from "../../../src/core/mirror/index.ts";
 import { signThresholdMessage } from "../../../src/core/mirror/threshold/messages.ts";
 import { initialState } from "../../../src/core/replica/index.ts";
@@ -26,7 +27,7 @@ function after(network: Network, commit: number, more: object = {}): Network {
 }
 
 function complaintWire(point: number, by = "w0 block"): Uint8Array {
-  const value = new Uint8Array(32).fill(point);
+  const value = writeMultiple(BigInt(point));
   const proof = new Uint8Array(scalarProofBytes);
   const body = { kind: "complains", dealer: 2, dealing: group, value, proof } as const;
   const message = { key: "other", changeId: group, round: 0, epoch: 0, index: 1, body };

@@ -206,20 +206,17 @@ test("files with two forms that updates do not wait for are signed once", async 
   assert.equal(before.world.state.height, height + 3);
 });
 
-test("a long checksum list and a file for pacman are signed once", async () => {
-  const before = new Before();
-  before.publish(
-    before.change("a", `SHA256 (f) = ${"0".repeat(64)}\n`.repeat(150)),
-    before.change("b", "b"),
-  );
-  const rules = [
-    { ...all, form: "signify", path: ["a"] },
-    { ...all, form: "pacman" },
-  ] as const;
-  await signed(before, rules, () => "a.sig" in before.files && "b.sig" in before.files);
-  assert.ok(before.files["a.sig"]?.endsWith(before.files["a"] ?? ""));
-  assert.equal(before.nonces.length, 2);
-});
+for (const [form, text] of [
+  ["signify", `SHA256 (f) = ${"0".repeat(64)}\n`.repeat(150)],
+  ["pacman", "b"],
+] as const)
+  test(`a long checksum list and a file for pacman are signed once: ${form}`, async () => {
+    const before = new Before();
+    before.publish(before.change("a", text));
+    await signed(before, [{ ...all, form }], () => "a.sig" in before.files);
+    assert.equal(before.files["a.sig"]?.endsWith(text), form === "signify");
+    assert.equal(before.nonces.length, 1);
+  });
 
 test("without --days, a Release file gets its other signature again", async () => {
   const before = new Before();

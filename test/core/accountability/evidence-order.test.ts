@@ -171,7 +171,7 @@ describe("ordered evidence", () => {
   test("a writer submits no proof against an invented reader that another writer sent", () => {
     const proofs = new PendingEvidence({
       self: Author(0),
-      context: { network, verifier },
+      context: { network, verifier, ordered: { protocol: 1, tsMs: 0 } },
       get: (key) => replica.data.get(key),
     });
     const receipt = served(cast, { content: digestOf("something else") }, "reader 1");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { describe, it } from "node:test";
-import { encodeEvidence, judge } from "../../../src/core/accountability/index.ts";
+import { encodeEvidence } from "../../../src/core/accountability/index.ts";
 import { Author, defined, toHex } from "../../../src/core/base/index.ts";
 import { elementOfKey, sha256Text } from "../../../src/core/crypto/index.ts";
 import {
@@ -14,6 +14,8 @@ import {
   readSharings,
   readThresholdMessage,
 } from "../../../src/core/mirror/index.ts";
+import { stateKeys } from "../../../src/core/mirror/keys.ts";
+import { decodeSession } from "../../../src/core/mirror/threshold/key-state.ts";
 import {
   dealingContext,
   isKind,
@@ -28,7 +30,6 @@ import {
   lying,
   ThresholdWorld,
   timeUp,
-  verifier,
   Writer,
 } from "../../support/mirror/threshold-world.ts";
 
@@ -79,24 +80,6 @@ function liarFirst(world: ThresholdWorld, liar: Writer) {
   world.talk();
 }
 
-/** The names of the writers that the evidence of a world convicts. */
-function culprits({ events, network, writers }: ThresholdWorld) {
-  const names = events.flatMap((event) => {
-    if (event.type !== "false-part") return [];
-    const evidence = encodeEvidence(network, {
-      kind: "false-part",
-      message: event.message,
-      about: event.subject,
-    });
-    const verdict = judge(evidence, { network, verifier });
-    assert.ok(verdict.ok, verdict.ok ? "" : verdict.error.detail);
-    return writers
-      .filter(({ node }) => node.publicKey === verdict.value.culprit)
-      .map((one) => one.name);
-  });
-  return [...new Set(names)];
-}
-
 /** An epoch ends while w0 is away and w3 cheats it. */
 function cheatedWhileAway() {
   const world = founded();
@@ -121,7 +104,7 @@ describe("a blame message", () => {
       assert.ok(!kindsIn(world).has("complains") && !kindsIn(world).has("blames"));
       if (protocol === 1)
         return assert.equal(keyOf(world).epoch, 0, "nobody confirms wrong shares");
-      assert.deepEqual(culprits(world), ["w3"]);
+      assert.deepEqual(world.culprits, ["w3"]);
       assert.ok(world.sign(name, "text"));
     });
 
@@ -154,7 +137,7 @@ describe("a blame message", () => {
       assert.equal(blame(dealt, holder, randomBytes), undefined);
   });
 
-  it("about a right share convicts its sender, and changes nothing", () => {
+  it("about a right share shows its sender, and removes no dealing", () => {
     const world = new ThresholdWorld(4);
     const liar = writerOf(world, 3);
     liar.lie = silent;
@@ -166,7 +149,11 @@ describe("a blame message", () => {
     );
     const key = deriveShareKey(defined([...liar.keys.values()][0], "key"), "dkg");
     const context = dealingContext(dealing, dealing.body.to);
-    const proof = revealSharedSecret(dealing.body, { index: 4, key, context }, randomBytes);
+    const proof = revealSharedSecret(
+      dealing.body,
+      { index: 4, key, context, labelsProofs: true },
+      randomBytes,
+    );
     const body = {
       kind: "blames",
       dealer: dealing.index,
@@ -174,11 +161,17 @@ describe("a blame message", () => {
       ...proof,
     } as const;
     const { signature: _, ...word } = dealing;
-    const before = keyOf(world);
+    const session = () => world.get(stateKeys.dkgSession(name));
+    const before = session();
     const events = world.order(message(signedBy(liar, { ...word, index: 4, body }, world)));
     assert.deepEqual(
-      [codes(events), culprits(world), keyOf(world)],
-      [["NOT_PROVEN"], ["w3"], before],
+      [
+        codes(events),
+        world.culprits,
+        readSharings(name, world).current?.dealings ??
+          decodeSession(defined(session(), "a session")).dealings,
+      ],
+      [["NOT_PROVEN"], ["w3"], decodeSession(defined(before, "a session")).dealings],
     );
   });
 });
@@ -191,7 +184,7 @@ describe("a writer that is away", () => {
     world.order(timeUp);
     [away.lie, liar.lie] = [honest, silent];
     world.talk();
-    assert.deepEqual(culprits(world), ["w3"]);
+    assert.deepEqual(world.culprits, ["w3"]);
     assert.ok(world.sign(name, "without the liar"));
   });
 
@@ -411,7 +404,7 @@ describe("an imported key", () => {
 
 describe("protocol version 1", () => {
   it("ignores the messages and the evidence of version 2, as released hosts do", () => {
-    const world = new ThresholdWorld(4);
+    const world = new ThresholdWorld(4, 1, { protocol: 2 });
     const liar = writerOf(world, 3);
     world.change({ kind: "joint-key", name });
     liar.lie = lying(jointLies["deals what it does not know"], world);
@@ -447,7 +440,7 @@ describe("protocol version 1", () => {
     world.state = { ...world.state, protocol: 2 };
     world.follow(world.writers);
     liarFirst(world, liar);
-    assert.deepEqual([keyOf(world).publicKey, culprits(world)], [publicKey, ["w3"]]);
+    assert.deepEqual([keyOf(world).publicKey, world.culprits], [publicKey, ["w3"]]);
     assert.ok(world.sign(name, toHex(randomBytes(4))));
   });
 });

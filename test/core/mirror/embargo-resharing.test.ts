@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { describe, it } from "node:test";
 import { encodeEvidence, judge, judgeOrdered } from "../../../src/core/accountability/index.ts";
-import { Author, defined, type PublicKey } from "../../../src/core/base/index.ts";
+import { Author, defined, hasRule, type PublicKey } from "../../../src/core/base/index.ts";
 import { epochOf } from "../../../src/core/committee/index.ts";
 import { signShareMessage } from "../../../src/core/mirror/embargo/share-message.ts";
 import {
@@ -19,6 +19,7 @@ import {
 } from "../../../src/core/mirror/index.ts";
 import { noRecipient } from "../../../src/core/secret/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
+import { garbled } from "../../support/mirror/forged-proofs.ts";
 import {
   startMs,
   ThresholdWorld,
@@ -63,7 +64,11 @@ function holder(world: ThresholdWorld, index: number) {
   );
   const share = defined(shares[index - 1], "share");
   const hasShareKey = recipients !== undefined;
-  return [{ group: world.network.group, context, epoch, index, share, hasShareKey }, key] as const;
+  const labelsProofs = hasRule("labelledProofs", world.state);
+  return [
+    { group: world.network.group, context, epoch, index, share, hasShareKey, labelsProofs },
+    key,
+  ] as const;
 }
 
 const reshared = (world: ThresholdWorld, number: number, recipients = announced(world)) =>
@@ -157,7 +162,7 @@ describe("a false share from a writer that was replaced", () => {
       const read = readShareMessage(reshared(world, 4));
       assert.ok(read.ok);
       const { signature: _, ...word } = read.value;
-      const body = { ...word.body, proof: randomBytes(word.body.proof.length) };
+      const body = { ...word.body, proof: garbled(word.body.proof) };
       const lie = signShareMessage(
         { ...word, body },
         holder(world, 4)[1].signer,
@@ -168,7 +173,7 @@ describe("a false share from a writer that was replaced", () => {
       const { network } = world;
       for (const epoch of [0, 1]) {
         const wire = encodeEvidence(defined(epochOf(network, epoch), "epoch"), evidence);
-        const verdict = judgeOrdered(wire, { network, verifier });
+        const verdict = judgeOrdered(wire, { network, verifier, ordered: world.state });
         assert.ok(verdict.ok);
         assert.deepEqual(
           [verdict.value.culprit, verdict.value.author],

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { encodeEvidence, judge } from "../../../src/core/accountability/index.ts";
 import { Author, type Digest, defined, type PublicKey } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import {
@@ -22,12 +21,12 @@ import {
   updateBody,
   writeRule,
 } from "../../../src/core/mirror/index.ts";
+import { framesTheHonest } from "../../support/mirror/threshold-lies.ts";
 import {
   jointLies,
   lying,
   ThresholdWorld,
   timeUp,
-  verifier,
   Writer,
 } from "../../support/mirror/threshold-world.ts";
 import { draws } from "../../support/scope.ts";
@@ -42,24 +41,6 @@ function founded(n = 4, seed = 1): ThresholdWorld {
 const keyOf = (world: ThresholdWorld): PublicKey =>
   defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key");
 
-/** Node keys of those whom the evidence of a world convicts. */
-function convicted({ events, network }: ThresholdWorld): ReadonlySet<PublicKey> {
-  const found = events.flatMap((event) => {
-    if (event.type !== "false-part") return [];
-    const { message, subject } = event;
-    const verdict = judge(
-      encodeEvidence(network, { kind: "false-part", message, about: subject }),
-      {
-        network,
-        verifier,
-      },
-    );
-    assert.ok(verdict.ok, verdict.ok ? "" : verdict.error.detail);
-    return [verdict.value.culprit];
-  });
-  return new Set(found);
-}
-
 describe("a threshold key", () => {
   it("is made by the writers, named by the policy, and signs", () => {
     const world = founded();
@@ -68,7 +49,7 @@ describe("a threshold key", () => {
     assert.deepEqual(entry, { key, name: "archive", trees: ["sign:"] });
     assert.equal(world.state.height, 1);
     assert.ok(world.sign("archive", "Origin: smalti"));
-    assert.equal(convicted(world).size, 0);
+    assert.equal(world.culprits.length, 0);
   });
 
   it("stays the same while every writer is replaced", () => {
@@ -97,7 +78,10 @@ describe("a threshold key", () => {
     assert.ok(world.sign("archive", "a"));
   });
 
-  for (const [name, twist] of Object.entries(jointLies))
+  for (const [name, twist] of Object.entries({
+    ...jointLies,
+    "frames the honest": framesTheHonest,
+  }))
     it(`is made, used and handed over while a writer ${name}`, () => {
       for (let seed = 1; seed <= draws(1, 3, 3); seed++) {
         const world = new ThresholdWorld(4, seed);
@@ -111,7 +95,7 @@ describe("a threshold key", () => {
         world.talk();
         assert.equal(keyOf(world), key);
         assert.ok(world.sign("archive", "two"), "the second epoch");
-        for (const culprit of convicted(world)) assert.equal(culprit, liar.node.publicKey);
+        for (const culprit of world.culprits) assert.equal(culprit, liar.name);
       }
     });
 
@@ -125,7 +109,7 @@ describe("a threshold key", () => {
       world.talk();
       // The writer that responds last does not take part.
       for (let i = 0; i < 4; i++) world.sign("archive", `${i}`);
-      assert.deepEqual([...convicted(world)], [liar.node.publicKey], name);
+      assert.deepEqual(world.culprits, [liar.name], name);
     }
   });
 
@@ -140,7 +124,7 @@ describe("a threshold key", () => {
       return said;
     };
     world.change({ kind: "joint-key", name: "archive" });
-    const isFound = (): boolean => world.events.some(({ type }) => type === "false-part");
+    const isFound = (): boolean => world.events.some(({ type }) => type === "share-fault");
     for (let i = 0; i < 80 && !isFound(); i++) world.talk([], 1);
     const again = { kind: messageKinds.joint, bytes: defined(dealt, "a dealing") };
     const events = world.order({ author: Author(2), ...again });

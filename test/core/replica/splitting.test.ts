@@ -262,7 +262,14 @@ class Hosts {
 
   boot(author: Author, joined?: JoinRecord): Splitting {
     const hostSigner = signer(`w${author} node`);
-    return new Splitting({ network, author, hostSigner, verifier, joined });
+    return new Splitting({
+      network,
+      author,
+      hostSigner,
+      verifier,
+      joined,
+      ordered: { protocol: 1, tsMs: 0 },
+    });
   }
 
   restart(author: number): void {

@@ -1,12 +1,16 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { describe, it } from "node:test";
+import { ed25519_FROST as noble } from "@noble/curves/ed25519.js";
 import { concatBytes, defined, PublicKey, toHex } from "../../../src/core/base/index.ts";
 import {
   Ed25519Verifier,
+  type EncodedElement,
+  elementShape,
   groupGenerator,
   scalars,
   secretSum,
+  sentBytes,
   writeElement,
 } from "../../../src/core/crypto/index.ts";
 import {
@@ -74,7 +78,7 @@ class Committee {
   readonly keys: readonly ReturnType<typeof newKey>[];
   readonly holders: Holders;
   readonly context = randomBytes(32);
-  coefficients: readonly Uint8Array[] = [];
+  coefficients: readonly EncodedElement[] = [];
   shares: readonly bigint[] = [];
 
   constructor(size: number, threshold: number) {
@@ -105,7 +109,7 @@ class Committee {
   }
 
   get key(): Uint8Array {
-    return defined(this.coefficients[0], "key");
+    return sentBytes(defined(this.coefficients[0], "key"));
   }
 
   sign(message: Uint8Array, places: readonly number[]): Uint8Array {
@@ -260,4 +264,47 @@ describe("a dealt number", () => {
       undefined,
     );
   });
+});
+
+it("signs exactly as the FROST of @noble/curves does, and accepts its shares", () => {
+  for (const places of [
+    [1, 2, 3],
+    [5, 2, 4],
+    [1, 3, 4, 5],
+  ]) {
+    const dealt = noble.trustedDealer({ min: 3, max: 5 });
+    const coefficients = dealt.public.commitments.map((bytes) =>
+      elementShape(bytes, "a commitment"),
+    );
+    const message = randomBytes(places.length * 20);
+    const signers = places.map((place) => {
+      const identifier = noble.Identifier.fromNumber(place);
+      const secret = defined(dealt.secretShares[identifier], "a share");
+      const share = scalars.from(secret.signingShare);
+      return { place, identifier, secret, share, ...newNonces(share, randomBytes) };
+    });
+    const list = signers.map(({ identifier, commitment }) => ({
+      identifier,
+      hiding: commitment.slice(0, 32),
+      binding: commitment.slice(32),
+    }));
+    const key = defined(dealt.public.commitments[0], "a key");
+    const ours = new FrostSigning(
+      key,
+      message,
+      new Map(signers.map(({ place, commitment }) => [place, commitment])),
+    );
+    const shares = signers.map(({ place, identifier, secret, share, nonces }) => {
+      const written = {
+        hiding: scalars.write(nonces.hiding),
+        binding: scalars.write(nonces.binding),
+      };
+      const theirs = noble.signShare(secret, dealt.public, written, list, message);
+      assert.equal(toHex(ours.signShare(place, share, nonces)), toHex(theirs));
+      assert.ok(ours.verifyShare(place, theirs, verificationShare(coefficients, place)));
+      return [identifier, theirs] as const;
+    });
+    const signature = noble.aggregate(dealt.public, list, message, Object.fromEntries(shares));
+    assert.equal(toHex(ours.aggregate(shares.map(([, share]) => share))), toHex(signature));
+  }
 });

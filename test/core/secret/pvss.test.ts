@@ -16,6 +16,7 @@ import {
   revealShare,
 } from "../../../src/core/secret/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
+import { encoded } from "../../support/mirror/forged-proofs.ts";
 
 let draws = 0;
 const random = (count: number): Uint8Array =>
@@ -90,7 +91,10 @@ describe("a secret that everybody can see to be shared", () => {
     assert.ok(!isPvssDealingValid(dealt, { ...old.holders, threshold: 3 }, about));
     assert.ok(!isPvssDealingValid(dealt, old.holders, random(32)));
     assert.ok(!isPvssDealingValid({ ...dealt, proof: random(64) }, old.holders, about));
-    const broken = { ephemeralKey: new Uint8Array(32).fill(255), ciphertext: random(32) };
+    const broken = {
+      ephemeralKey: encoded(new Uint8Array(32).fill(255)),
+      ciphertext: encoded(random(32)),
+    };
     assert.ok(!isPvssDealingValid({ ...dealt, shares: [broken, ...others] }, old.holders, about));
     assert.ok(first !== undefined);
   });

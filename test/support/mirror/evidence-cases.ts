@@ -37,6 +37,7 @@ import {
   rootOfText,
   served,
 } from "./evidence-cast.ts";
+import { encoded } from "./forged-proofs.ts";
 
 /** Returns the signature with which a host joins a group at the checkpoint of `size`. */
 export function joinOf(
@@ -94,7 +95,7 @@ export const misbehaviours: Readonly<Record<Kind, (cast: Cast) => Evidence>> = {
     second: joinOf(cast, { author, size: 6, body: "with those" }),
   }),
   "false-share": ({ signer, network }) => {
-    const nothing = new Uint8Array(32);
+    const nothing = encoded(new Uint8Array(32));
     const body = {
       kind: "shown",
       value: nothing,
@@ -116,7 +117,7 @@ export const misbehaviours: Readonly<Record<Kind, (cast: Cast) => Evidence>> = {
       kind: "deals" as const,
       to: configurationDigest(configuration),
       coefficients: Array.from({ length: threshold }, () => writeElement(groupGenerator)),
-      shares: keys.map(() => ({ ephemeralKey: nothing, ciphertext: nothing })),
+      shares: keys.map(() => ({ ephemeralKey: encoded(nothing), ciphertext: nothing })),
       proof: new Uint8Array(scalarProofBytes),
     };
     const word = {

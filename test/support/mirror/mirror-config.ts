@@ -12,6 +12,7 @@ export function lonelyMirror(group: Digest, heldQuorum: number): MirrorConfig {
     heldQuorum,
     evidenceVerifier: {
       idOf: sha256,
+      encode: () => ({ wire: new Uint8Array(0), misbehaviourCode: 0 }),
       judge: () => fail("NOT_PROVEN", "no court here"),
       statement: () => fail("MALFORMED", "no opinions here"),
       sibling: () => fail("NO_SIBLING", "no splits here"),

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { defined, type PublicKey } from "../../../src/core/base/index.ts";
 import { epochOf, type Network } from "../../../src/core/committee/index.ts";
-import { type Signer, scalars, writeMultiple } from "../../../src/core/crypto/index.ts";
+import { type Signer, scalars, sentBytes, writeMultiple } from "../../../src/core/crypto/index.ts";
 import {
   readThresholdMessage,
   type SignedThresholdMessage,
@@ -13,18 +13,20 @@ import {
   dealTo,
   isKind,
   type KeyMessage,
+  proofsIn,
   signThresholdMessage,
   type ThresholdMessage,
   thresholdMessageId,
 } from "../../../src/core/mirror/threshold/messages.ts";
 import { encryptShares } from "../../../src/core/secret/feldman-vss.ts";
-import { randomScalar, scalarProofBytes } from "../../../src/core/secret/index.ts";
+import { type HolderKey, isLabelled, randomScalar } from "../../../src/core/secret/index.ts";
 import { provePossession } from "../../../src/core/secret/pedpop.ts";
+import { encoded, forgedBlame, garbled } from "./forged-proofs.ts";
 
 /** The keys of a liar. */
 interface Writer {
   readonly node: { readonly signer: Signer };
-  readonly keys: ReadonlyMap<PublicKey, { readonly signer: Signer }>;
+  readonly keys: ReadonlyMap<PublicKey, HolderKey & { readonly signer: Signer }>;
 }
 
 /** What a liar sees of its network. */
@@ -40,6 +42,8 @@ type Dealing = Extract<ThresholdMessageBody, { kind: "deals" }>;
 export interface LiarView {
   readonly word: ThresholdMessage;
   readonly history: readonly SignedThresholdMessage[];
+  /** The key with which it decrypts the shares that it is to confirm. */
+  readonly blockKey: HolderKey | undefined;
   /** A sound dealing of another secret. */
   readonly dealt: (secret: bigint) => Dealing;
 }
@@ -53,16 +57,16 @@ export function withWrongShares(word: ThresholdMessage, victims: readonly number
   const { body } = word;
   assert.ok(body.kind === "deals");
   const isVictim = (i: number): boolean => victims.includes(i + 1);
-  const garbled = body.shares.map((one, i) =>
+  const spoiled = body.shares.map((one, i) =>
     isVictim(i) ? { ...one, ciphertext: randomBytes(32) } : one,
   );
-  if (body.encryption === undefined) return { ...body, shares: garbled };
+  if (body.encryption === undefined) return { ...body, shares: spoiled };
   // The proofs of possession cover all ciphertexts, so the liar deals again, and keeps its ephemeral keys.
   const { recipients } = body.encryption;
   const context = dealingContext(word, body.to);
   const ephemerals = recipients.map(() => randomScalar(randomBytes));
   const holders = { keys: recipients, threshold: body.coefficients.length };
-  const options = { holders, context, random: randomBytes };
+  const options = { holders, context, random: randomBytes, labelsProofs: isLabelled(body.proof) };
   const right = encryptShares(secretOf(body), ephemerals, options);
   const shares = right.shares.map((one, i) =>
     isVictim(i) ? { ...one, ciphertext: randomBytes(32) } : one,
@@ -75,12 +79,15 @@ const secrets = new Map<string, bigint>();
 
 /** Tells the liars a share that one of them has. */
 export function learnSecret(secret: bigint): void {
-  secrets.set(Buffer.from(writeMultiple(secret)).toString("hex"), secret);
+  secrets.set(Buffer.from(sentBytes(writeMultiple(secret))).toString("hex"), secret);
 }
 
 /** The secret of a liar's own dealing. For a new key any other one will do. */
 function secretOf({ coefficients: [constant] }: Dealing): bigint {
-  return secrets.get(Buffer.from(constant ?? []).toString("hex")) ?? scalars.from(randomBytes(64));
+  return (
+    secrets.get(Buffer.from(constant ? sentBytes(constant) : []).toString("hex")) ??
+    scalars.from(randomBytes(64))
+  );
 }
 
 /** The newest dealing of another writer, of any key and epoch. */
@@ -101,7 +108,7 @@ export const jointLies = {
   "deals a wrong share": ifDealing((_, { word }) => withWrongShares(word, [1])),
   "deals what it does not know": ifDealing((says) => ({
     ...says,
-    proof: randomBytes(says.proof.length),
+    proof: garbled(says.proof),
   })),
   "deals one coefficient more": ifDealing((says) => ({
     ...says,
@@ -128,13 +135,15 @@ export const jointLies = {
   "complains of the honest": (says, view) => {
     const accused = foreignDealing(view);
     if (accused === undefined || (says.kind !== "agrees" && says.kind !== "confirms")) return says;
-    return {
-      kind: says.kind === "agrees" ? "complains" : "blames",
+    const accusation = {
       dealer: accused.index,
       dealing: thresholdMessageId(accused),
-      value: randomBytes(32),
-      proof: new Uint8Array(scalarProofBytes),
+      value: encoded(randomBytes(32)),
+      proof: garbled(accused.body.proof),
     };
+    return says.kind === "agrees"
+      ? { kind: "complains", ...accusation }
+      : { kind: "blames", ...accusation };
   },
   "asks, and never signs": (says) => (says.kind === "signs" ? undefined : says),
   "gives a wrong part": (says) =>
@@ -151,6 +160,15 @@ export const jointLies = {
       : says,
 } as const satisfies Record<string, Twist>;
 
+/** Blames an honest dealing with a valid proof, and another encoding of the secret. Protocol versions up to 4 believe it. */
+export const framesTheHonest: Twist = (says, view) => {
+  const { word, blockKey: key } = view;
+  const accused = foreignDealing(view);
+  const isOwn = accused?.key === word.key && accused.body.shares.length >= word.index;
+  if (says.kind !== "confirms" || !isOwn || key === undefined) return says;
+  return forgedBlame(accused, { index: word.index, key, by: 1 + (accused.index % 7) });
+};
+
 /** Has a writer send what a lie makes of its messages. */
 export function lying(twist: Twist, world: ThresholdWorld) {
   return (wire: Uint8Array, _: string, writer: Writer): Uint8Array | undefined => {
@@ -160,8 +178,14 @@ export function lying(twist: Twist, world: ThresholdWorld) {
     for (const share of world.sharesOf(writer, word.key)) learnSecret(share);
     const recipients = word.body.kind === "deals" ? word.body.encryption?.recipients : undefined;
     const dealt = (secret: bigint): Dealing =>
-      dealTo(secret, word, { to: world.network.configuration, recipients, random: randomBytes });
-    const body = twist(word.body, { word, history: world.history, dealt });
+      dealTo(secret, word, {
+        to: world.network.configuration,
+        recipients,
+        random: randomBytes,
+        labelsProofs: proofsIn(word).some(isLabelled),
+      });
+    const blockKey = writer.keys.get(world.network.writers[word.index - 1]?.blockKey as PublicKey);
+    const body = twist(word.body, { word, history: world.history, dealt, blockKey });
     if (body === undefined) return undefined;
     return body === word.body ? wire : signedBy(writer, { ...word, body }, world);
   };

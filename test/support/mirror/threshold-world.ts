@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
+import { encodeEvidence, judge } from "../../../src/core/accountability/index.ts";
 import {
   Author,
   type Digest,
@@ -45,6 +46,7 @@ import {
   signaturesFor,
   signChange,
   signUpdate,
+  stateKeys,
 } from "../../../src/core/mirror/index.ts";
 import { initialState, mirrorConfigOf } from "../../../src/core/replica/index.ts";
 import { type LoadedKey, newKey } from "../../../src/io/files/index.ts";
@@ -187,9 +189,7 @@ export class ThresholdWorld {
     if (messages.length > 0) this.order(...messages);
   }
 
-  get(key: string): Uint8Array | undefined {
-    return this.data.get(key);
-  }
+  readonly get = (key: string): Uint8Array | undefined => this.data.get(key);
 
   /** Orders messages, as the next batch. */
   order(...messages: readonly OrderedMessage[]): readonly MirrorEvent[] {
@@ -241,10 +241,12 @@ export class ThresholdWorld {
     for (let round = 0; round < rounds && idle < 9; round++) {
       const { configuration } = this.network;
       const view = { state: this.state, get: (key: string) => this.data.get(key), configuration };
-      const said = this.writers.flatMap((writer, i) =>
+      const said = this.writers.flatMap((writer) =>
         [...writer.holder.poll(view, wants)].flatMap(([what, word]) => {
           const bytes = writer.lie(word, what, writer);
-          const author = Author(Math.min(i, configuration.members.length - 1));
+          // The first writer forwards the messages of those that have left.
+          const index = configuration.members.findIndex(({ name }) => name === writer.name);
+          const author = Author(Math.max(0, index));
           return bytes === undefined ? [] : [{ author, kind: messageKinds.joint, bytes }];
         }),
       );
@@ -257,6 +259,27 @@ export class ThresholdWorld {
       idle = isStill ? idle + 1 : 0;
       if (isStill) this.nowMs += 100_000;
     }
+  }
+
+  /** The names of the writers that the evidence of this world proves faulty, as anybody would judge it. */
+  get culprits(): readonly string[] {
+    const { network } = this;
+    const names = this.events.flatMap((event) => {
+      const wire = this.#evidenceOf(event);
+      if (wire === undefined) return [];
+      const verdict = judge(wire, { network, verifier });
+      assert.ok(verdict.ok, verdict.ok ? "" : verdict.error.detail);
+      if (event.type === "share-fault") assert.equal(event.culprit, verdict.value.culprit);
+      return this.writers.filter(({ node }) => node.publicKey === verdict.value.culprit);
+    });
+    return [...new Set(names.map(({ name }) => name))];
+  }
+
+  #evidenceOf(event: MirrorEvent): Uint8Array | undefined {
+    if (event.type === "share-fault") return this.get(stateKeys.evidence(event.evidence));
+    if (event.type !== "false-part") return undefined;
+    const { message, subject: about } = event;
+    return encodeEvidence(this.network, { kind: "false-part", message, about });
   }
 
   /** Changes whenever something is said that counts. */

@@ -24,14 +24,20 @@ import {
   signThresholdMessage,
   type ThresholdMessage,
 } from "../../../src/core/mirror/threshold/messages.ts";
-import { dealPedPop, dealVss } from "../../../src/core/secret/index.ts";
+import { dealPedPop, dealVss, isLabelled } from "../../../src/core/secret/index.ts";
 import { type LoadedKey, loadKeyFile } from "../../../src/io/files/index.ts";
 import { learnSecret } from "../../support/mirror/threshold-lies.ts";
 import type { ObservedHost, ObservedWorld } from "../observed-world.ts";
 import { postMessage } from "../post-message.ts";
 import type { Submission, Tap } from "../tap.ts";
 import type { Transcript } from "../transcript.ts";
-import { embargoLies, privateKeyLies, publicKeyLies, type Strategy } from "./share-lies.ts";
+import {
+  embargoLies,
+  framingKeyLies,
+  privateKeyLies,
+  publicKeyLies,
+  type Strategy,
+} from "./share-lies.ts";
 
 type Dealing = Extract<ThresholdMessageBody, { kind: "deals" }>;
 
@@ -80,8 +86,12 @@ export class ShareLiar {
 
   /** Draws the lies for the next step. Most of them convict it, so it often tells the truth. */
   drawStrategy(random: Prng): void {
-    const isV2 = this.#world.model.protocol >= 2;
-    const keyLies = isV2 ? [...publicKeyLies, ...privateKeyLies] : publicKeyLies;
+    const { protocol } = this.#world.model;
+    const keyLies = [
+      ...publicKeyLies,
+      ...(protocol >= 2 ? privateKeyLies : []),
+      ...(protocol >= 5 ? framingKeyLies : []),
+    ];
     this.#random = random;
     this.#drawn = {
       key: this.#random.below(3) === 0 ? undefined : this.#pick(keyLies),
@@ -175,6 +185,7 @@ export class ShareLiar {
       word: message,
       history: this.#transcript.keyMessages,
       transcript: this.#transcript,
+      blockKey: this.blockKeys.get(signer.publicKey),
       dealt: (secret: bigint): Dealing => redeal(message, secret, signer.publicKey),
     };
     const body = key === undefined ? message.body : key(message.body, view);
@@ -201,6 +212,11 @@ function redeal(message: ThresholdMessage, secret: bigint, fallback: PublicKey):
   const { encryption, shares, coefficients, to } = dealing;
   const keys = encryption?.recipients ?? shares.map(() => fallback);
   const holders = { keys, threshold: coefficients.length };
-  const options = { holders, context: dealingContext(message, to), random: randomBytes };
+  const options = {
+    holders,
+    context: dealingContext(message, to),
+    random: randomBytes,
+    labelsProofs: isLabelled(dealing.proof),
+  };
   return { ...dealing, ...(encryption ? dealPedPop : dealVss)(secret, options) };
 }

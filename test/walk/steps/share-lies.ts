@@ -1,10 +1,21 @@
 import { randomBytes } from "node:crypto";
 import { defined } from "../../../src/core/base/index.ts";
-import { groupGenerator, readElement, writeElement } from "../../../src/core/crypto/index.ts";
+import {
+  type EncodedElement,
+  groupGenerator,
+  readElement,
+  writeElement,
+} from "../../../src/core/crypto/index.ts";
 import type { ShareMessage } from "../../../src/core/mirror/embargo/share-message.ts";
 import type { ThresholdMessageBody } from "../../../src/core/mirror/index.ts";
 import { isKind } from "../../../src/core/mirror/threshold/messages.ts";
-import { jointLies, type LiarView, withWrongShares } from "../../support/mirror/threshold-lies.ts";
+import { garbled } from "../../support/mirror/forged-proofs.ts";
+import {
+  framesTheHonest,
+  jointLies,
+  type LiarView,
+  withWrongShares,
+} from "../../support/mirror/threshold-lies.ts";
 import type { Transcript } from "../transcript.ts";
 
 /** Each lie takes what the liar's host would send, and returns what the liar signs instead; `undefined` is silence. */
@@ -31,7 +42,7 @@ export const silence: Strategy = {
 };
 
 /** Adds the generator to an ephemeral key. A check for equal keys misses that, and the liar can undo it in a blame. */
-function blinded(mask: Uint8Array): Uint8Array {
+function blinded(mask: EncodedElement): EncodedElement {
   return writeElement(defined(readElement(mask), "an ephemeral key").add(groupGenerator));
 }
 
@@ -83,9 +94,12 @@ export const privateKeyLies: readonly KeyLie[] = [
   replay("confirms", "blames"),
 ];
 
+/** Lies that only protocol version 5 tolerates. */
+export const framingKeyLies: readonly KeyLie[] = [framesTheHonest, framesTheHonest];
+
 export const falseProof: EmbargoLie = (message) => ({
   ...message,
-  body: { ...message.body, proof: randomBytes(message.body.proof.length) },
+  body: { ...message.body, proof: garbled(message.body.proof) },
 });
 
 /** The newest honest message of the same kind, of any embargo and epoch. */

@@ -1,7 +1,7 @@
 import { decodeEvidence, misbehavioursOf } from "../../../core/accountability/index.ts";
 import { type Digest, toHex } from "../../../core/base/index.ts";
 import { epochOf, type Network } from "../../../core/committee/index.ts";
-import type { Verifier } from "../../../core/crypto/index.ts";
+import { fingerprint, readElement, type Verifier } from "../../../core/crypto/index.ts";
 import {
   embargoTerms,
   isThresholdMessageSigned,
@@ -45,7 +45,8 @@ export function complaintIn(
     !isThresholdMessageSigned(message, { signingKey, verifier, group: network.group })
   )
     return undefined;
-  return { epoch, id: `${epoch} ${index} ${toHex(body.value)}` };
+  const secret = readElement(body.value);
+  return secret && { epoch, id: `${epoch} ${index} ${toHex(fingerprint(secret))}` };
 }
 
 function keyMessageIn(

@@ -1,4 +1,10 @@
-import { judge, kindName, type Verdict } from "../../../core/accountability/index.ts";
+import {
+  isShunned,
+  judge,
+  judgeForOrder,
+  kindName,
+  type Verdict,
+} from "../../../core/accountability/index.ts";
 import {
   type Author,
   BoundedMap,
@@ -14,6 +20,8 @@ import { type Network, nextEpoch } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   type ConvictionRecord,
+  isPardonable,
+  keyOffences,
   messageKinds,
   nodeKeysOf,
   readPardon,
@@ -25,9 +33,11 @@ import {
   type Statement,
 } from "../../../core/opinion/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
+import type { StateStore } from "../../../io/ports/index.ts";
 import type {
   ConvictionRow,
   EvidenceRow,
+  OffenderRow,
   OpinionRow,
   OpinionsReport,
 } from "../../shared/api/index.ts";
@@ -47,6 +57,7 @@ interface EvidenceDeps {
   readonly nodeKey: LoadedKey;
   readonly config: Pick<Config, "moniker">;
   readonly archive: Archive;
+  readonly store: { readonly state: Pick<StateStore, "get"> };
   readonly role: Role;
   readonly writer: WriterRole | undefined;
   /** A reader's opinions on its sources. */
@@ -102,6 +113,7 @@ export class EvidenceService {
       own: this.#ownOpinions(),
       signed: await this.#signedOpinions(),
       convicted: this.#convictions(),
+      keyOffenders: this.keyOffenders(),
       leaving: this.#leaving(),
     };
   }
@@ -172,11 +184,22 @@ export class EvidenceService {
     return rows;
   }
 
-  /** Lists the first few convictions. `opinions.json` has all. */
+  /** The writers that sent a false message about a threshold key in this epoch, and were not pardoned. */
+  keyOffenders(): readonly OffenderRow[] {
+    const { network, role } = this.#deps;
+    return keyOffences(role.state.thresholdKeys).flatMap(({ nodeKey, key, epoch, evidence }) =>
+      epoch === network.epoch && evidence !== undefined
+        ? [{ host: this.#describeHost(nodeKey).host, key: nodeKey, thresholdKey: key, evidence }]
+        : [],
+    );
+  }
+
+  /** Lists the first few convictions for which clients should avoid a host. `opinions.json` has all. */
   convicted(): readonly { readonly key: PublicKey; readonly evidence: Digest }[] {
     const rows: { key: PublicKey; evidence: Digest }[] = [];
-    for (const [key, { pardon, evidence }] of this.#deps.archive.convictions())
-      if (pardon === "" && rows.length < limits.committeeWritersMax) rows.push({ key, evidence });
+    for (const [key, record] of this.#deps.archive.convictions())
+      if (isShunned(record) && rows.length < limits.committeeWritersMax)
+        rows.push({ key, evidence: record.evidence });
     return rows;
   }
 
@@ -230,7 +253,10 @@ export class EvidenceService {
       return fail("NOT_A_WRITER", "this host is a reader; send the evidence to a writer");
     if (!(wire instanceof Uint8Array) || wire.length === 0)
       return fail("BAD_REQUEST", "expected the evidence as an application/octet-stream body");
-    const verdict = judge(wire, this.#verificationContext());
+    const verdict = judgeForOrder(wire, {
+      ...this.#verificationContext(),
+      ordered: { protocol: writer.state.protocol, tsMs: Infinity },
+    });
     if (!verdict.ok) return verdict;
     const stored = await writer.pushDurably({ type: "evidence", wire: Uint8Array.from(wire) });
     if (!stored.ok) return stored;
@@ -238,14 +264,14 @@ export class EvidenceService {
   }
 
   pardon(wire: Uint8Array): Result<{ readonly id: Digest }> {
-    const { network, verifier, archive, role } = this.#deps;
+    const { network, verifier, store, role } = this.#deps;
     const parsed = readPardon(wire, network.group, verifier);
     if (!parsed.ok) return parsed;
     const { administrator, culprit, evidence } = parsed.value.record;
     if (!role.state.policy.administrators.includes(administrator))
       return fail("NOT_PERMITTED", "the key is not an administrator's");
-    const record = archive.conviction(culprit);
-    if (record === undefined || record.pardon !== "" || record.evidence !== evidence)
+    const get = (key: string): Uint8Array | undefined => store.state.get(key);
+    if (!isPardonable({ culprit, evidence }, { state: role.state, get }))
       return fail(
         "NOTHING_TO_PARDON",
         "the host is not convicted, is pardoned already, or a later proof convicts it",

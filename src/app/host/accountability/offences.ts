@@ -1,7 +1,7 @@
 import { kindName, type Verdict } from "../../../core/accountability/index.ts";
 import { BoundedSet, type PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
-import type { ConvictionRecord } from "../../../core/mirror/index.ts";
+import type { ConvictionRecord, MirrorEvent } from "../../../core/mirror/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 
 /** Offences to remember; the oldest are forgotten. */
@@ -28,6 +28,17 @@ export class Offences {
     log.error(
       { offender, kind: proof.kind, detail: proof.detail },
       "misbehaviour is proven; see: smalti evidence ls",
+    );
+  }
+
+  /** Alerts the operator to a false message about a threshold key or an embargo. */
+  recordShareFault(fault: Extract<MirrorEvent, { type: "share-fault" }>): void {
+    const { name: offender, kind, secret, evidence } = fault;
+    this.#deps.metrics.evidence.inc({ kind, offender });
+    this.#deps.metrics.shareFaults.inc();
+    this.#deps.log.error(
+      { offender, kind, [secret.kind]: secret.name, evidence },
+      "a writer sent a false message about its share of a secret; see: smalti evidence ls",
     );
   }
 }

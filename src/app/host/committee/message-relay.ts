@@ -1,5 +1,6 @@
 import { fail, ok, type Result } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
+import { sha256 } from "../../../core/crypto/index.ts";
 import { call, type Endpoint, type NoParams } from "../../shared/api/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
 import type { Role } from "../loop/index.ts";
@@ -42,18 +43,16 @@ export class MessageRelay {
   }
 
   /**
-   * Submits a forwarded message that the caller has verified. `name` identifies it among those that count against
-   * `quota`. Error codes: NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY.
+   * Submits a forwarded message that the caller has verified. It must still be able to take effect: anybody can replay
+   * old messages, and they would use up the `quota` of their sender. Error codes: NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY.
    */
-  accept(
-    wire: Uint8Array,
-    { name, quota }: { readonly name: string; readonly quota: string },
-  ): Result<{ readonly ok: true }> {
+  accept(wire: Uint8Array, quota: string): Result<{ readonly ok: true }> {
     const { role } = this.#deps;
+    const name = sha256(wire);
     const status = this.#accepted.begin(name, quota);
     if (status === "full") return fail("BUSY", this.#channel.busyDetail);
     if (role.submitFault !== undefined) return { ok: false, error: role.submitFault };
-    if (status === "new") this.submitLocally(`${quota} ${name}`, this.#channel.kind, wire);
+    if (status === "new") this.submitLocally(name, this.#channel.kind, wire);
     return ok({ ok: true });
   }
 

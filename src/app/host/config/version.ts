@@ -1,2 +1,2 @@
 /** Version of this program, as `smalti --version` prints it. */
-export const version = "0.3.0";
+export const version = "0.4.0";

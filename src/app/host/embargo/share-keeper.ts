@@ -173,8 +173,7 @@ export class ShareKeeper implements Service {
     if (seal === undefined || key === undefined) return;
     const shareIndex = 1 + seal.holders.keys.indexOf(key.publicKey);
     const share = seal.shares[shareIndex - 1];
-    // Execution ignores a convicted shareholder, however often it submits.
-    if (share === undefined || seal.faulty.has(shareIndex) || !hasShare(seal, shareIndex)) return;
+    if (share === undefined || !hasShare(seal, shareIndex)) return;
     const hasShareKey = seal.recipients !== undefined;
     const ownShare = {
       group: network.group,
@@ -183,6 +182,7 @@ export class ShareKeeper implements Service {
       index: shareIndex,
       share,
       hasShareKey,
+      labelsProofs: hasRule("labelledProofs", this.#deps.role.state),
     };
     if (phase === "due" && !seal.revealed.has(shareIndex))
       await this.#send(`show ${id} ${epoch}`, () => signReveal(ownShare, key, randomBytes), signal);

@@ -1,6 +1,6 @@
 import type { FastifyInstance } from "fastify";
 import { type Digest, limits, type Result, toBase64 } from "../../../core/base/index.ts";
-import type { Network } from "../../../core/committee/index.ts";
+import { type EpochConfiguration, epochOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   checkShareMessage,
@@ -24,11 +24,11 @@ import { MessageRelay, type RelayChannel } from "../committee/index.ts";
 import { bodyOf, sendResult } from "../gateway/index.ts";
 import type { Role } from "../loop/index.ts";
 
-/** Messages about the shares of embargoes. Each embargo has its own quota. */
+/** Messages about the shares of embargoes. Each holder has its own quota for each embargo. */
 export const shareChannel: RelayChannel = {
   kind: messageKinds.share,
   endpoint: shareMessageEndpoint,
-  messagesMax: 4 * limits.committeeWritersMax,
+  messagesMax: 4,
   busyDetail: "too many share messages are pending for this embargo; retry in a few seconds",
 };
 
@@ -106,11 +106,13 @@ export class ShareService {
     if (!message.ok) return message;
     const get = (key: string): Uint8Array | undefined => store.state.get(key);
     const { configuration, group } = network;
-    const context = { state: role.state, get, configuration, verifier, group };
+    const configurationOf = (epoch: number): EpochConfiguration | undefined =>
+      epochOf(network, epoch)?.configuration;
+    const context = { state: role.state, get, configuration, configurationOf, verifier, group };
     const verified = checkShareMessage(message.value, context);
     if (!verified.ok) return verified;
-    const { context: about, epoch, index, body } = message.value;
-    return this.#relay.accept(wire, { name: `${epoch} ${index} ${body.kind}`, quota: about });
+    const { context: embargo, epoch, index } = message.value;
+    return this.#relay.accept(wire, `${embargo} ${epoch} ${index}`);
   }
 }
 

@@ -5,11 +5,11 @@ import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   decodeLeaf,
   decodeSharing,
+  forwardingFault,
   messageKinds,
   openSessions,
   readSharings,
   readThresholdMessage,
-  senderFault,
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
@@ -136,15 +136,14 @@ export class ThresholdKeyService {
     const configurationOf = (epoch: number): EpochConfiguration | undefined =>
       epochOf(network, epoch)?.configuration;
     const context = { configuration, configurationOf, verifier, group, state: role.state, get };
-    const faultCode = senderFault(message.value, context);
+    const faultCode = forwardingFault(message.value, context);
     if (faultCode !== undefined)
       return fail(
         faultCode,
-        "the message is not from a shareholder of this key, or its round is over",
+        "the message is no dealing or confirmation of a shareholder that this key still waits for",
       );
-    const { key, epoch, index, round, body } = message.value;
-    const quota = `${key} ${epoch} ${index}`;
-    return this.#relay.accept(wire, { name: `${round} ${body.kind}`, quota });
+    const { key, epoch, index } = message.value;
+    return this.#relay.accept(wire, `${key} ${epoch} ${index}`);
   }
 }
 

@@ -1,3 +1,4 @@
+import { isShunned } from "../../../core/accountability/index.ts";
 import {
   assert,
   BoundedMap,
@@ -136,9 +137,9 @@ export class Archive {
     return record?.ok ? record.value : undefined;
   }
 
-  /** Whether a host is convicted and was not pardoned. */
+  /** Whether a host is convicted, of more than a false share, and was not pardoned. */
   isConvicted(key: PublicKey): boolean {
-    return this.conviction(key)?.pardon === "";
+    return isShunned(this.conviction(key));
   }
 
   *convictions(): Generator<readonly [PublicKey, ConvictionRecord]> {

@@ -121,6 +121,10 @@ export function createMetrics() {
       "execution_skips_total",
       "Parts of batches that execution skipped because of a bug",
     ),
+    shareFaults: counter(
+      "share_faults_total",
+      "False messages of writers about their shares of threshold keys and embargoes",
+    ),
     snapshotMissing: gauge(
       "state_snapshot_missing",
       "1 if this host failed to make the state snapshot of the current epoch",

@@ -49,6 +49,15 @@ export interface ConvictionRow {
   readonly pardon: string;
 }
 
+/** A writer that sent a false message about a threshold key. The first f of a key take no part in it. */
+export interface OffenderRow {
+  readonly host: string;
+  readonly key: PublicKey;
+  /** Name of the threshold key. */
+  readonly thresholdKey: string;
+  readonly evidence: string;
+}
+
 /** The opinions of hosts on one another. */
 export interface OpinionsReport {
   readonly version: 1;
@@ -66,6 +75,8 @@ export interface OpinionsReport {
   /** The same, signed with this host's key: canonical statements, base64. */
   readonly signed: readonly string[];
   readonly convicted: readonly ConvictionRow[];
+  /** The offenders of this epoch. Hosts before 0.4.0 do not send this. */
+  readonly keyOffenders?: readonly OffenderRow[];
   /** Writers that the next change of membership removes. */
   readonly leaving: readonly string[];
 }
@@ -75,6 +86,11 @@ const opinionRowsSchema = () =>
 
 const convictionsSchema = () => v.array(v.object({ host: v.string(), evidence: v.string() }));
 
+const offendersSchema = () =>
+  v.optional(
+    v.array(v.object({ host: v.string(), thresholdKey: v.string(), evidence: v.string() })),
+  );
+
 const opinionsSchema = () =>
   v.object({
     writers: field.texts(),
@@ -82,6 +98,7 @@ const opinionsSchema = () =>
     reasons: opinionRowsSchema(),
     own: opinionRowsSchema(),
     convicted: convictionsSchema(),
+    keyOffenders: offendersSchema(),
     leaving: field.texts(),
   });
 
@@ -94,11 +111,18 @@ export const opinionsEndpoint: Endpoint<NoParams, OpinionsReport> = {
   parse: (body) => parseReport(body, opinionsSchema(), "a report of opinions"),
 };
 
-/** Only the convicted hosts. */
-export const convictionsEndpoint: Endpoint<NoParams, Pick<OpinionsReport, "convicted">> = {
+/** Only the convicted hosts, and the offenders of threshold keys. */
+export const convictionsEndpoint: Endpoint<
+  NoParams,
+  Pick<OpinionsReport, "convicted" | "keyOffenders">
+> = {
   ...opinionsEndpoint,
   parse: (body) =>
-    parseReport(body, v.object({ convicted: convictionsSchema() }), "a report of opinions"),
+    parseReport(
+      body,
+      v.object({ convicted: convictionsSchema(), keyOffenders: offendersSchema() }),
+      "a report of opinions",
+    ),
 };
 
 /** Only the reasons of the ordered opinions; none if they are malformed. */

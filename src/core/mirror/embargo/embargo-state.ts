@@ -15,6 +15,7 @@ import {
   text,
   type Value,
 } from "../../codec/index.ts";
+import { type EncodedElement, elementShape, sentBytes } from "../../crypto/index.ts";
 import { type EncryptedShare, type Holders, noRecipient } from "../../secret/index.ts";
 import { recipientsShape } from "../threshold/share-keys-codec.ts";
 import { shareShape, shareValue } from "./embargo-terms.ts";
@@ -82,10 +83,10 @@ export interface Seal {
   /** The keys to which `shares` are encrypted; `undefined` for the block keys. */
   readonly recipients?: readonly PublicKey[] | undefined;
   readonly shares: readonly EncryptedShare[];
-  /** Indexes of the holders that signed an invalid proof. Their further messages are ignored. */
+  /** Indexes of the holders that signed an invalid proof, in that order. */
   readonly faulty: ReadonlySet<number>;
   /** Decrypted shares, by holder index. */
-  readonly revealed: ReadonlyMap<number, Uint8Array>;
+  readonly revealed: ReadonlyMap<number, EncodedElement>;
   /** A resharing in progress: the epoch of the new holders, and the shares dealt to them, by current holder index. */
   readonly nextEpoch: number;
   readonly resharings: ReadonlyMap<number, readonly EncryptedShare[]>;
@@ -124,7 +125,7 @@ export function encodeSeal(seal: Seal): Uint8Array {
     [holders.threshold, holders.keys.map(fromHex)],
     shares.map(shareValue),
     [...faulty],
-    [...revealed].map(([index, value]) => [index, value]),
+    [...revealed].map(([index, value]) => [index, sentBytes(value)]),
     [nextEpoch, [...resharings].map(([index, reshared]) => [index, reshared.map(shareValue)])],
     key ?? null,
     // A seal of protocol version 1 keeps its encoding.
@@ -157,7 +158,7 @@ const sealShape: Shape<Seal> = (value, what) => {
     },
     shares: sharesShape(shares, `${what}.shares`),
     faulty: new Set(list(indexShape, writersMax)(faulty, `${what}.faulty`)),
-    revealed: new Map(list(indexed(exactBytes(32)), writersMax)(revealed, `${what}.revealed`)),
+    revealed: new Map(list(indexed(elementShape), writersMax)(revealed, `${what}.revealed`)),
     nextEpoch: natural(limits.epochsMax)(nextEpoch, `${what}.nextEpoch`),
     resharings: new Map(list(indexed(sharesShape), writersMax)(resharings, `${what}.resharings`)),
     key: optional(exactBytes(32))(key, `${what}.key`) ?? undefined,

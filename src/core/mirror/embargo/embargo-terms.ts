@@ -12,23 +12,26 @@ import {
 import {
   bytes,
   encode,
-  exactBytes,
   fields,
   list,
   natural,
   optional,
   read,
+  require,
   type Shape,
   type Value,
 } from "../../codec/index.ts";
 import type { EpochConfiguration } from "../../committee/index.ts";
-import { sha512Half, taggedDigest } from "../../crypto/index.ts";
+import { elementShape, sentBytes, sha512Half, taggedDigest } from "../../crypto/index.ts";
 import {
   type EncryptedShare,
   type Holders,
+  isLabelled,
   keyStream,
   newSecret,
   type PvssDealing,
+  proofShape,
+  proofValue,
   pvssProofBytes,
 } from "../../secret/index.ts";
 import { recipientsShape } from "../threshold/share-keys-codec.ts";
@@ -59,22 +62,22 @@ const updatesMax = 4;
 
 /** The encoding of an encrypted share in messages and in the store. */
 export const shareValue = ({ ephemeralKey, ciphertext }: EncryptedShare): Value => [
-  ephemeralKey,
-  ciphertext,
+  sentBytes(ephemeralKey),
+  sentBytes(ciphertext),
 ];
 /** Reads {@link shareValue}. */
 export const shareShape: Shape<EncryptedShare> = (value, what) => {
   const [ephemeralKey, ciphertext] = fields(2)(value, what);
   return {
-    ephemeralKey: exactBytes(32)(ephemeralKey, `${what}.ephemeralKey`),
-    ciphertext: exactBytes(32)(ciphertext, `${what}.ciphertext`),
+    ephemeralKey: elementShape(ephemeralKey, `${what}.ephemeralKey`),
+    ciphertext: elementShape(ciphertext, `${what}.ciphertext`),
   };
 };
 
 /** The encoding of a PVSS dealing, with its proof. */
 export const pvssDealingValue = ({ shares, proof }: PvssDealing): Value => [
   shares.map(shareValue),
-  proof,
+  proofValue(proof),
 ];
 /** Reads {@link pvssDealingValue}. */
 export const pvssDealingShape: Shape<PvssDealing> = (value, what) => {
@@ -83,16 +86,18 @@ export const pvssDealingShape: Shape<PvssDealing> = (value, what) => {
   const proofBytesMax = pvssProofBytes({ keys: Array(writersMax).fill(""), threshold: writersMax });
   return {
     shares: list(shareShape, writersMax)(shares, `${what}.shares`),
-    proof: bytes(proofBytesMax)(proof, `${what}.proof`),
+    proof: proofShape(bytes(proofBytesMax))(proof, `${what}.proof`),
   };
 };
 
 const sealedShape: Shape<SealedUpdates> = (value, what) => {
-  const [epoch, body, dealing, recipients] = fields(3, 1)(value, what);
+  const [epoch, body, dealingValue, recipients] = fields(3, 1)(value, what);
+  const dealing = pvssDealingShape(dealingValue, `${what}.dealing`);
+  require(!isLabelled(dealing.proof), `${what}.dealing has a plain proof`);
   return {
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
     body: bytes(bodyBytesMax)(body, `${what}.body`),
-    dealing: pvssDealingShape(dealing, `${what}.dealing`),
+    dealing,
     recipients: recipients === undefined ? undefined : recipientsShape(recipients, what),
   };
 };

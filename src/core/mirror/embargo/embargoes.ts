@@ -1,6 +1,7 @@
 import {
   assert,
   type Digest,
+  defined,
   fail,
   fromHex,
   Height,
@@ -13,8 +14,14 @@ import {
   type Steps,
 } from "../../base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../../committee/index.ts";
-import { combineResharings, isPvssDealingValid, reconstructKey } from "../../secret/index.ts";
+import {
+  combineResharings,
+  isLabelled,
+  isPvssDealingValid,
+  reconstructKey,
+} from "../../secret/index.ts";
 import type { MirrorConfig, MirrorView, OrderedMessage } from "../execution.ts";
+import { excludedAmong, recordShareFault } from "../governance/share-faults.ts";
 import { stateKeys } from "../keys.ts";
 import type { OutcomeCode } from "../leaves.ts";
 import type { Ledger } from "../ledger.ts";
@@ -36,9 +43,9 @@ import {
   readTerms,
 } from "./embargo-terms.ts";
 import {
-  isSameShare,
   isShareMessageSigned,
   isShareProofValid,
+  quotesShare,
   readShareMessage,
   type SignedShareMessage,
 } from "./share-message.ts";
@@ -244,22 +251,31 @@ export class Embargoes {
   /** Executes a message in which a holder reveals or reshares its share. */
   *onShare({ bytes, author }: OrderedMessage): Steps<void> {
     const decoded = readShareMessage(bytes);
-    const { configuration, verifier, group } = this.#config;
+    const { configuration } = this.#config;
     const get = (key: string): Uint8Array | undefined => this.#ledger.get(key);
-    const context = { state: this.#ledger.state, get, configuration, verifier, group };
+    const context = { ...this.#config, state: this.#ledger.state, get };
     const checked = decoded.ok ? checkShareMessage(decoded.value, context) : decoded;
     if (!checked.ok) return this.#ledger.ignore(checked.error.code, author);
     const { message, holderKey, id, embargo, seal } = checked.value;
     yield shareWork * (message.body.kind === "shown" ? 1 : configuration.members.length);
-    if (!isShareProofValid(message, { holderKey, to: configuration })) {
-      this.#setSeal(id, { ...seal, faulty: new Set([...seal.faulty, message.index]) });
-      // The signed message is the evidence, which the writers then order.
-      return void this.#ledger.events.push({ type: "false-share", message });
-    }
+    if (!isShareProofValid(message, { holderKey, to: configuration }))
+      return this.#onFalseShare(checked.value);
     if (message.body.kind === "dealt") return this.#onResharing(checked.value, message.body.shares);
     const revealed = new Map([...seal.revealed, [message.index, message.body.value]]);
     if (revealed.size < seal.holders.threshold) return this.#setSeal(id, { ...seal, revealed });
     this.#decrypt([id, embargo], { ...seal, revealed });
+  }
+
+  #onFalseShare({ message, id, embargo, seal }: CheckedShareMessage): void {
+    if (seal.faulty.has(message.index)) return;
+    this.#setSeal(id, { ...seal, faulty: new Set([...seal.faulty, message.index]) });
+    if (!hasRule("containedShareFaults", this.#ledger.state))
+      return void this.#ledger.events.push({ type: "false-share", message });
+    recordShareFault(this.#ledger, this.#config, {
+      fault: { kind: "false-share", message },
+      offender: message,
+      secret: { kind: "embargo", name: embargo.tree },
+    });
   }
 
   /**
@@ -368,16 +384,16 @@ export function checkShareMessage(
   context: {
     readonly state: ShareMessageContext["state"];
     readonly get: MirrorView["get"];
-  } & Pick<MirrorConfig, "configuration" | "verifier" | "group">,
+  } & Pick<MirrorConfig, "configuration" | "configurationOf" | "verifier" | "group">,
 ): Result<CheckedShareMessage> {
-  const { state, get, configuration, verifier, group } = context;
+  const { state, get, verifier, group } = context;
   const found = [...state.embargoes].find(([, { context }]) => context === message.context);
   const stored = found && get(stateKeys.seal(found[0]));
   if (found === undefined || stored === undefined)
     return fail("NOT_PENDING", "the share does not belong to a pending embargo");
   const [id, embargo] = found;
   const seal = decodeSeal(stored);
-  const code = rejectionCode(message, { embargo, seal, configuration, state });
+  const code = rejectionCode(message, { ...context, embargo, seal });
   if (code !== undefined)
     return fail(code, "the share message is a duplicate, or does not fit the state of the embargo");
   const holderKey = seal.holders.keys[message.index - 1];
@@ -388,7 +404,9 @@ export function checkShareMessage(
 }
 
 /** The state against which a share message is checked. */
-interface ShareMessageContext extends Pick<CheckedShareMessage, "embargo" | "seal"> {
+interface ShareMessageContext
+  extends Pick<CheckedShareMessage, "embargo" | "seal">,
+    Pick<MirrorConfig, "configurationOf"> {
   readonly configuration: EpochConfiguration;
   readonly state: Pick<MirrorState, "embargoes" | "protocol" | "shareKeys">;
 }
@@ -402,23 +420,29 @@ function rejectionCode(
   const { embargo, seal, state } = context;
   // Hosts of protocol version 1 cannot decode it.
   if (keys !== undefined && !hasRule("shareKeys", state)) return "MALFORMED_SHAPE";
+  if (isLabelled(body.proof) !== hasRule("labelledProofs", state)) return "MALFORMED_SHAPE";
   if (epoch !== embargo.epoch || !isOwnShare(message, seal)) return "OTHER_SHARE";
-  if (seal.faulty.has(index)) return "KNOWN_LIAR";
+  if (excludedHolders(context).includes(index)) return "KNOWN_LIAR";
   if (!isEncrypted(embargo)) return "NOT_PENDING";
   if (body.kind === "shown" && embargo.phase !== "due") return "TOO_EARLY";
   if (body.kind === "shown") return seal.revealed.has(index) ? "KNOWN_SHARE" : undefined;
   return resharingRejectionCode(message, body, context);
 }
 
+/** Indexes of the holders whose messages are ignored. */
+function excludedHolders(context: ShareMessageContext): readonly number[] {
+  const { embargo, seal, state, configurationOf } = context;
+  if (!hasRule("containedShareFaults", state)) return [...seal.faulty];
+  return excludedAmong(seal.faulty, defined(configurationOf(embargo.epoch), "the holders' epoch"));
+}
+
 /** Whether a message names its sender's share, and the key to which that is encrypted. */
-function isOwnShare(
-  { index, share, keys }: SignedShareMessage,
-  { shares, holders, recipients }: Seal,
-): boolean {
+function isOwnShare(message: SignedShareMessage, { shares, holders, recipients }: Seal): boolean {
+  const { index, keys } = message;
   const own = shares[index - 1];
   const key = (recipients ?? holders.keys)[index - 1];
   const claimedKey = keys?.own ?? holders.keys[index - 1];
-  return own !== undefined && isSameShare(own, share) && claimedKey === key;
+  return own !== undefined && quotesShare(message, own) && claimedKey === key;
 }
 
 function resharingRejectionCode(

@@ -19,7 +19,14 @@ import {
   type Value,
 } from "../../codec/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../../committee/index.ts";
-import { type Signer, signingBytes, taggedDigest, type Verifier } from "../../crypto/index.ts";
+import {
+  elementShape,
+  type Signer,
+  sentBytes,
+  signingBytes,
+  taggedDigest,
+  type Verifier,
+} from "../../crypto/index.ts";
 import {
   type Decryption,
   decryptionProofBytes,
@@ -28,7 +35,10 @@ import {
   type HolderKey,
   isDecryptionValid,
   isResharingValid,
+  type Prover,
   type PvssDealing,
+  proofShape,
+  proofValue,
   reshare,
   revealShare,
 } from "../../secret/index.ts";
@@ -77,7 +87,7 @@ export interface SignedShareMessage extends ShareMessage {
 function messageValue({ context, epoch, index, share, body, keys }: ShareMessage): Value {
   const bodyValue =
     body.kind === "shown"
-      ? [0, body.value, body.proof]
+      ? [0, sentBytes(body.value), proofValue(body.proof)]
       : [1, [body.epoch, fromHex(body.configuration)], pvssDealingValue(body)];
   const keyValues = keys === undefined ? [] : [[fromHex(keys.own), keys.recipients.map(fromHex)]];
   return [fromHex(context), epoch, index, shareValue(share), bodyValue, ...keyValues];
@@ -106,10 +116,10 @@ export function encodeShareMessage({ signature, ...message }: SignedShareMessage
   return encode([messageValue(message), signature]);
 }
 
-type Random = (count: number) => Uint8Array;
-
 /** A holder's encrypted share, and the network that it belongs to. */
-interface OwnShare extends Pick<ShareMessage, "context" | "epoch" | "index" | "share"> {
+interface OwnShare
+  extends Pick<ShareMessage, "context" | "epoch" | "index" | "share">,
+    Pick<Prover, "labelsProofs"> {
   readonly group: Digest;
   /** Whether the share is encrypted to the holder's embargo key. Otherwise it is encrypted to its block key. */
   readonly hasShareKey?: boolean;
@@ -119,12 +129,13 @@ type BlockKey = HolderKey & { readonly signer: Signer };
 
 /** Returns the signed message that reveals a share. Call it only once the embargo has ended in order time. */
 export function signReveal(
-  { group, hasShareKey, ...own }: OwnShare,
+  { group, hasShareKey, labelsProofs, ...own }: OwnShare,
   block: BlockKey,
-  random: Random,
+  random: Prover["random"],
 ): Uint8Array {
   const key = hasShareKey ? deriveShareKey(block, "embargo") : block;
-  const decryption = revealShare({ context: fromHex(own.context), share: own.share }, key, random);
+  const held = { context: fromHex(own.context), share: own.share, labelsProofs };
+  const decryption = revealShare(held, key, random);
   const keys = hasShareKey ? { keys: { own: key.publicKey, recipients: [] } } : {};
   return signShareMessage(
     { ...own, body: { kind: "shown", ...decryption }, ...keys },
@@ -138,12 +149,12 @@ interface ResharingTarget {
   readonly to: EpochConfiguration;
   /** Their embargo keys; `undefined` in protocol version 1. */
   readonly recipients?: readonly PublicKey[] | undefined;
-  readonly random: Random;
+  readonly random: Prover["random"];
 }
 
 /** Returns the signed message that reshares a share to the writers of a later epoch. */
 export function signResharing(
-  { group, hasShareKey, ...own }: OwnShare,
+  { group, hasShareKey, labelsProofs, ...own }: OwnShare,
   block: BlockKey,
   { to: configuration, recipients, random }: ResharingTarget,
 ): Uint8Array {
@@ -153,6 +164,7 @@ export function signResharing(
   const resharing = reshare(held, key, {
     holders: embargoHolders(configuration, recipients),
     random,
+    labelsProofs,
   });
   const keys = recipients === undefined ? {} : { keys: { own: key.publicKey, recipients } };
   const body = { kind: "dealt", ...to, ...resharing } as const;
@@ -164,8 +176,8 @@ const bodyShape: Shape<ShareMessage["body"]> = (value, what) => {
   if (kind === 0)
     return {
       kind: "shown",
-      value: exactBytes(32)(first, `${what}.value`),
-      proof: exactBytes(decryptionProofBytes)(second, `${what}.proof`),
+      value: elementShape(first, `${what}.value`),
+      proof: proofShape(exactBytes(decryptionProofBytes))(second, `${what}.proof`),
     };
   require(kind === 1, `${what} is of a known kind`);
   const [epoch, configuration] = fields(2)(first, `${what}.to`);
@@ -234,5 +246,7 @@ export function isShareProofValid(
   return holders.keys.length === to.members.length && isResharingValid(body, held, holders);
 }
 
-export const isSameShare = (a: EncryptedShare, b: EncryptedShare): boolean =>
-  equalBytes(a.ephemeralKey, b.ephemeralKey) && equalBytes(a.ciphertext, b.ciphertext);
+/** Whether a message quotes a share exactly as it is stored. Its proof is bound to those bytes. */
+export function quotesShare(message: ShareMessage, stored: EncryptedShare): boolean {
+  return equalBytes(encode(shareValue(message.share)), encode(shareValue(stored)));
+}

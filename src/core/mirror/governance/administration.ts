@@ -5,6 +5,7 @@ import {
   type Fault,
   fail,
   Height,
+  hasRule,
   ok,
   type PublicKey,
   type Result,
@@ -17,7 +18,7 @@ import type { Ledger } from "../ledger.ts";
 import { encodeOutcome } from "../records.ts";
 import type { MirrorState } from "../state.ts";
 import { encodeSnapshotRecord } from "../state-snapshot.ts";
-import { unsupportedRuleFault } from "../threshold/signing-rules.ts";
+import { formatClash, unsupportedRuleFault } from "../threshold/signing-rules.ts";
 import { ThresholdKeys } from "../threshold/threshold-keys.ts";
 import { changePolicy, withGrant } from "../update/policy.ts";
 import { messageKinds, readPolicy, type SignedPolicy } from "../update/update.ts";
@@ -255,12 +256,23 @@ export class Administration {
       thresholdKeys.some(({ publicKey }) => publicKey === key);
     const policy = withGrant(this.#ledger.state.policy, change, isThreshold);
     if (!policy.ok) return policy;
-    const unsupported = unsupportedRuleFault(change.trees, this.#ledger.state);
-    if (unsupported !== undefined) return fail("BAD_GRANT", unsupported);
+    const fault = this.#ruleFault(change);
+    if (fault !== undefined) return fail("BAD_GRANT", fault);
     assert(policy.value.version > this.#ledger.state.policy.version, "a grant is a new version");
     this.#ledger.state = { ...this.#ledger.state, policy: policy.value };
     if (change.trees.length === 0) this.#deleteThresholdKeys(change.publishers);
     return ok({ raisesHeight: true });
+  }
+
+  #ruleFault({
+    publishers,
+    trees,
+  }: Extract<CommitteeChange, { kind: "grant" }>): string | undefined {
+    const { state } = this.#ledger;
+    if (!hasRule("separateFormats", state)) return unsupportedRuleFault(trees, state);
+    const before = state.policy.publishers.find(({ key }) => key === publishers[0]);
+    const clash = formatClash(trees, before?.trees);
+    return clash && `this would be ${clash}`;
   }
 
   /** Deletes the threshold keys whose permissions were revoked. */

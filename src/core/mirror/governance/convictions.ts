@@ -2,6 +2,7 @@ import {
   type Author,
   assert,
   type Digest,
+  hasRule,
   limits,
   type PublicKey,
   type Result,
@@ -10,6 +11,7 @@ import {
 import type { EpochConfiguration } from "../../committee/index.ts";
 import { sha256Text, type Verifier } from "../../crypto/index.ts";
 import { type SignedStatement, type Statement, withStatement } from "../../opinion/index.ts";
+import type { SignedShareMessage } from "../embargo/share-message.ts";
 import { stateKeys } from "../keys.ts";
 import type { LogLeaf } from "../leaves.ts";
 import {
@@ -20,6 +22,8 @@ import {
   encodeReaderProof,
 } from "../records.ts";
 import { type MirrorState, originsMax } from "../state.ts";
+import { keyOffences, withoutOffender } from "../threshold/key-state.ts";
+import type { SignedThresholdMessage } from "../threshold/messages.ts";
 import { type PardonRecord, readPardon } from "../update/update.ts";
 
 /** The verdict on a proof of misbehaviour. The mirror leaves judging to its {@link HostJudge}. */
@@ -36,9 +40,28 @@ export interface Conviction {
   readonly wire: Uint8Array;
 }
 
+/** Evidence of a false message about the share of a secret. */
+export type ShareFault =
+  /** A writer signed a false proof about its share of an embargo's key. */
+  | { readonly kind: "false-share"; readonly message: SignedShareMessage }
+  /** A writer signed a false message about its share of a threshold key, or complained about an honest dealer. */
+  | {
+      readonly kind: "false-part";
+      readonly message: SignedThresholdMessage;
+      /** The dealing that a complaint is about, or the signing attempt of a signature share; otherwise empty. */
+      readonly about: Uint8Array;
+    };
+
+/** A threshold key by its name, or an embargo by its sealed tree. */
+export interface SharedSecret {
+  readonly kind: "key" | "embargo";
+  readonly name: string;
+}
+
 /** Verifies evidence and opinions about hosts, with the same result on every host. */
 export interface HostJudge {
   readonly idOf: (evidence: Uint8Array) => Digest;
+  readonly encode: (fault: ShareFault) => Pick<Conviction, "wire" | "misbehaviourCode">;
   /** `ordered` selects the protocol rules under which the evidence is executed. */
   readonly judge: (evidence: Uint8Array, ordered: RuleContext) => Result<Conviction>;
   readonly statement: (wire: Uint8Array) => Result<SignedStatement>;
@@ -49,6 +72,15 @@ export interface HostJudge {
 export type HostEvent =
   | { readonly type: "opinion"; readonly statement: Statement }
   | { readonly type: "convicted"; readonly conviction: Conviction }
+  /** Execution found and recorded a false message of the writer `name`. From protocol version 5 on. */
+  | {
+      readonly type: "share-fault";
+      readonly kind: ShareFault["kind"];
+      readonly culprit: PublicKey;
+      readonly name: string;
+      readonly evidence: Digest;
+      readonly secret: SharedSecret;
+    }
   | { readonly type: "origin"; readonly group: Digest }
   | { readonly type: "pardoned"; readonly culprit: PublicKey; readonly author: Author | undefined };
 
@@ -100,7 +132,11 @@ export function offenceKey(offence: string): string {
   return stateKeys.offence(sha256Text(offence));
 }
 
-function readConviction(culprit: PublicKey, { get }: Context): ConvictionRecord | undefined {
+/** Reads a host's conviction, pardoned or not. */
+export function readConviction(
+  culprit: PublicKey,
+  { get }: Pick<Context, "get">,
+): ConvictionRecord | undefined {
   const stored = get(stateKeys.conviction(culprit));
   const record = stored === undefined ? undefined : decodeConviction(stored);
   return record?.ok ? record.value : undefined;
@@ -204,29 +240,52 @@ interface PardonConfig {
   readonly authorOf: (key: PublicKey) => Author | undefined;
 }
 
-/** Clears a host's conviction. A pardon names the last proof against the host, so it never covers future offences. */
+type PardonTerms = Pick<PardonRecord, "culprit" | "evidence">;
+
+/** The conviction whose last proof a pardon names, unless it is pardoned already. */
+function namedConviction(
+  { culprit, evidence }: PardonTerms,
+  context: Pick<Context, "get">,
+): ConvictionRecord | undefined {
+  const record = readConviction(culprit, context);
+  return record?.evidence === evidence && record.pardon === "" ? record : undefined;
+}
+
+/** Whether a pardon has an effect. It names the last proof against the host, so it never covers future offences. */
+export function isPardonable(terms: PardonTerms, context: Pick<Context, "state" | "get">): boolean {
+  return (
+    namedConviction(terms, context) !== undefined ||
+    keyOffences(context.state.thresholdKeys).some(
+      ({ nodeKey, evidence }) => nodeKey === terms.culprit && evidence === terms.evidence,
+    )
+  );
+}
+
+/** Clears the conviction that a pardon names. From protocol version 5 on, it also readmits the host to all threshold keys. */
 export function pardon(
-  { culprit, evidence, reason }: Pick<PardonRecord, "culprit" | "evidence" | "reason">,
+  { reason, ...terms }: PardonTerms & Pick<PardonRecord, "reason">,
   config: Pick<PardonConfig, "authorOf">,
   context: Context,
 ): HostEffect {
+  if (!isPardonable(terms, context)) return ignored("NOTHING_TO_PARDON");
   const { state } = context;
-  const before = readConviction(culprit, context);
-  if (before === undefined || before.evidence !== evidence || before.pardon !== "")
-    return ignored("NOTHING_TO_PARDON");
+  const { culprit, evidence } = terms;
+  const before = namedConviction(terms, context);
   const author = config.authorOf(culprit);
-  const convicted = new Set([...state.convicted].filter((writer) => writer !== author));
+  const convicted = new Set([...state.convicted].filter((writer) => !before || writer !== author));
+  const thresholdKeys = hasRule("containedShareFaults", state)
+    ? withoutOffender(state.thresholdKeys, culprit)
+    : state.thresholdKeys;
   // This text becomes replicated state, so it must be the same in all versions.
   const pardon = reason === "" ? "no reason given" : reason;
+  // Reset the count, so that the next offence convicts the host again.
+  const record = before && encodeConviction({ ...before, count: 0, pardon });
   return {
     kind: "taken",
-    state: { ...state, convicted },
+    state: { ...state, convicted, thresholdKeys },
     event: { type: "pardoned", culprit, author },
     leaf: { kind: "pardon", id: evidence, culprit },
-    // Reset the count, so that the next offence convicts the host again.
-    writes: () => [
-      [stateKeys.conviction(culprit), encodeConviction({ ...before, count: 0, pardon })],
-    ],
+    writes: () => (record === undefined ? [] : [[stateKeys.conviction(culprit), record]]),
   };
 }
 

@@ -1,6 +1,6 @@
 import { BoundedMap, type Digest, defined, fromHex } from "../../base/index.ts";
 import { encode, type Value } from "../../codec/index.ts";
-import { readElement, taggedDigest } from "../../crypto/index.ts";
+import { type EncodedElement, readElement, sentBytes, taggedDigest } from "../../crypto/index.ts";
 import { FrostSigning, isCommitment, verificationShare } from "../../secret/index.ts";
 
 /**
@@ -13,7 +13,7 @@ export interface SigningAttempt {
   /** Nonce commitments by participant index, one for each message. */
   readonly signers: ReadonlyMap<number, readonly Uint8Array[]>;
   /** The VSS commitments of the key, from which each signer's verification share follows. */
-  readonly coefficients: readonly Uint8Array[];
+  readonly coefficients: readonly EncodedElement[];
 }
 
 /** An attempt, restricted to one of its messages. */
@@ -43,7 +43,7 @@ export function messageAttemptValue({
   const sorted = [...attempt.signers].sort(([a], [b]) => a - b);
   return [
     publicKey,
-    coefficients,
+    coefficients.map(sentBytes),
     attempt.message,
     sorted.map(([index, commitment]) => [index, commitment]),
   ];
@@ -79,7 +79,7 @@ const newSigning = ({ publicKey, message, signers }: MessageAttempt): FrostSigni
 
 /** Whether all points in an untrusted attempt are valid, so that computing with it cannot throw. */
 export function isMessageAttemptSound({ signers, coefficients }: MessageAttempt): boolean {
-  const isElement = (bytes: Uint8Array): boolean => readElement(bytes) !== undefined;
+  const isElement = (encoded: EncodedElement): boolean => readElement(encoded) !== undefined;
   const isComplete = signers.size > 0 && coefficients.length > 0 && !signers.has(0);
   return isComplete && coefficients.every(isElement) && [...signers.values()].every(isCommitment);
 }

@@ -84,7 +84,7 @@ export class DkgV1 implements DkgRules {
       ledger.events.push({ type: "false-part", message, subject: new Uint8Array(0) });
       return undefined;
     }
-    if (current !== undefined && !resharesOwnShare(body, current, index)) {
+    if (current !== undefined && !resharesOwnShare(message, current, ledger.state)) {
       this.#setSession(name, { ...session, faulty });
       return "OTHER_SHARE";
     }
@@ -137,7 +137,10 @@ export class DkgV1 implements DkgRules {
     );
     if (dealing === undefined || thresholdMessageId(dealing) !== body.dealing) return "NOT_PENDING";
     yield dealingWork;
-    const offender = judgeComplaint(message, dealing, config.configuration);
+    const offender = judgeComplaint(message, dealing, {
+      to: config.configuration,
+      ordered: ledger.state,
+    });
     // Only its owner can deal an imported key, so an invalid dealing ends the import.
     if (dealing.index === 0)
       return offender === message ? "NOT_PROVEN" : void this.#records.forget(name);

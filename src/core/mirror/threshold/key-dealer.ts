@@ -16,7 +16,6 @@ import { dealingsNeeded } from "./key-records.ts";
 import {
   type DkgSession,
   dealingRecipients,
-  excludedDealers,
   type KeyView,
   openSessions,
   type Sharings,
@@ -175,7 +174,6 @@ export class KeyDealer {
     const { configuration } = view;
     const { source, recipients, dealings, faulty } = session;
     if (dealings.size >= dealingsNeeded(source, session, view)) return;
-    if (excludedDealers(key, configuration.epoch).includes(nodeKey.publicKey)) return;
     const holder = findHolder(
       (source?.holders ?? thresholdKeyHolders(configuration)).keys,
       this.#secrets,
@@ -194,7 +192,8 @@ export class KeyDealer {
     ];
     send(`deal ${name} ${key.round} ${sha256Text(inputs.join(" "))}`, () => {
       const secret = "share" in own ? own.share : randomScalar(random);
-      const body = dealTo(secret, dealer, { to: configuration, recipients, random });
+      const labelsProofs = hasRule("labelledProofs", view.state);
+      const body = dealTo(secret, dealer, { to: configuration, recipients, random, labelsProofs });
       return signThresholdMessage({ ...dealer, body }, signer, group);
     });
   }
@@ -219,7 +218,7 @@ export class KeyDealer {
       index: holder.index,
     };
     send(`verify ${name} ${round} ${transcriptDigest(dealings)}`, () => {
-      const body = this.#verdict(dealings, holder, hasRule("shareKeys", state));
+      const body = this.#verdict(dealings, holder, state);
       return (
         body && signThresholdMessage({ ...sender, body }, holder.key.signer, this.#secrets.group)
       );
@@ -233,8 +232,9 @@ export class KeyDealer {
   #verdict(
     dealings: MessagesByIndex,
     holder: Holder,
-    isV2: boolean,
+    state: KeyView["state"],
   ): ThresholdMessageBody | undefined {
+    const isV2 = hasRule("shareKeys", state);
     const recipient = dealingRecipients({ dealings })?.[holder.index - 1];
     if (recipient && recipient !== deriveShareKey(holder.key, "dkg").publicKey) return undefined;
     const [dealer] =
@@ -244,7 +244,8 @@ export class KeyDealer {
     if (invalid === undefined) return { kind: "confirms", transcript: transcriptDigest(dealings) };
     if (!isKind(invalid, "deals")) return undefined;
     const context = dealingContext(invalid, invalid.body.to);
-    const proof = blame(invalid.body, { ...holder, context }, this.#secrets.random);
+    const labelsProofs = hasRule("labelledProofs", state);
+    const proof = blame(invalid.body, { ...holder, context, labelsProofs }, this.#secrets.random);
     if (proof === undefined) this.#secrets.onInvalidShare?.(invalid.key, invalid);
     return (
       proof && {

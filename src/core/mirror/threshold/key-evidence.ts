@@ -1,4 +1,12 @@
-import { assert, type Digest, fromHex, limits, type Result } from "../../base/index.ts";
+import {
+  assert,
+  type Digest,
+  fromHex,
+  hasRule,
+  limits,
+  type Result,
+  type RuleContext,
+} from "../../base/index.ts";
 import {
   bytes,
   digest,
@@ -10,7 +18,13 @@ import {
   read,
 } from "../../codec/index.ts";
 import type { EpochConfiguration } from "../../committee/index.ts";
-import { commitmentBytes, isComplaintValid } from "../../secret/index.ts";
+import { elementShape } from "../../crypto/index.ts";
+import {
+  commitmentBytes,
+  isComplaintValid,
+  isComplaintValidBeforeV5,
+  isLabelled,
+} from "../../secret/index.ts";
 import {
   combineAttemptIds,
   isMessageAttemptSound,
@@ -28,6 +42,7 @@ import {
   isV2Message,
   type KeyMessage,
   messagesMax,
+  proofsIn,
   readThresholdMessage,
   type SignedThresholdMessage,
   type ThresholdMessageBody,
@@ -62,7 +77,7 @@ function readInvalidShareEvidence(encoded: Uint8Array): Result<{
         ids: list(digest, messagesMax)(ids, `${what}.ids`),
         part: {
           publicKey: exactBytes(32)(key, `${what}.publicKey`),
-          coefficients: list(exactBytes(32), writersMax)(coefficients, `${what}.coefficients`),
+          coefficients: list(elementShape, writersMax)(coefficients, `${what}.coefficients`),
           message: bytes(limits.messageBytesMax / 4)(message, `${what}.message`),
           signers: byIndex(exactBytes(commitmentBytes))(signers, `${what}.signers`),
         },
@@ -70,6 +85,12 @@ function readInvalidShareEvidence(encoded: Uint8Array): Result<{
     },
     "attempt",
   );
+}
+
+type Rules = Pick<RuleContext, "protocol">;
+
+function isDecodable(message: SignedThresholdMessage, rules: Rules): boolean {
+  return hasRule("labelledProofs", rules) || !proofsIn(message).some(isLabelled);
 }
 
 /**
@@ -82,9 +103,11 @@ export function findFaultyMessage(
   network: {
     readonly isSigned: (message: SignedThresholdMessage) => boolean;
     readonly configurationOf: (digest: Digest) => EpochConfiguration | undefined;
+    readonly ordered: Rules;
   },
 ): SignedThresholdMessage | undefined {
   const { body } = message;
+  if (!isDecodable(message, network.ordered)) return undefined;
   if (body.kind === "deals") {
     const to = network.configurationOf(body.to);
     return to !== undefined && !isDealingSound(message, to) ? message : undefined;
@@ -125,9 +148,10 @@ function isAccusation(message: SignedThresholdMessage): message is Accusation {
 function judgeAccusation(
   complaint: Accusation,
   dealing: ReturnType<typeof readThresholdMessage>,
-  { isSigned, configurationOf }: Parameters<typeof findFaultyMessage>[2],
+  { isSigned, configurationOf, ordered }: Parameters<typeof findFaultyMessage>[2],
 ): SignedThresholdMessage | undefined {
   if (!dealing.ok || dealing.value.body.kind !== "deals") return undefined;
+  if (!isDecodable(dealing.value, ordered)) return undefined;
   if (isV2Message(complaint) !== isV2Message(dealing.value)) return undefined;
   const { key, index, body } = dealing.value;
   const to = configurationOf(body.to);
@@ -136,7 +160,7 @@ function judgeAccusation(
   // The accuser must be a recipient of the dealing, and only a sound dealing can be judged.
   if (!isAccused || to?.epoch !== complaint.epoch || !isSigned(dealing.value)) return undefined;
   return isDealingSound(dealing.value, to)
-    ? judgeComplaint(complaint, dealing.value, to)
+    ? judgeComplaint(complaint, dealing.value, { to, ordered })
     : undefined;
 }
 
@@ -146,7 +170,7 @@ function judgeAccusation(
 export function judgeComplaint(
   complaint: Accusation,
   dealing: SignedThresholdMessage,
-  to: EpochConfiguration,
+  { to, ordered }: { readonly to: EpochConfiguration; readonly ordered: Rules },
 ): SignedThresholdMessage {
   const { body, index } = complaint;
   assert(dealing.body.kind === "deals", "the accusation is about a dealing");
@@ -154,7 +178,8 @@ export function judgeComplaint(
     dealing.body.encryption?.recipients[index - 1] ?? to.members[index - 1]?.blockKey;
   assert(holderKey !== undefined, "the holder is a writer");
   const context = dealingContext(dealing, dealing.body.to);
-  return isComplaintValid(dealing.body, body, { index, holderKey, context }) === true
-    ? dealing
-    : complaint;
+  const isValid = hasRule("containedShareFaults", ordered)
+    ? isComplaintValid
+    : isComplaintValidBeforeV5;
+  return isValid(dealing.body, body, { index, holderKey, context }) === true ? dealing : complaint;
 }

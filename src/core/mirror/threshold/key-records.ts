@@ -1,5 +1,21 @@
-import { assert, type Digest, PublicKey, type Steps, toHex } from "../../base/index.ts";
-import { isSoundKey, writeElement } from "../../crypto/index.ts";
+import {
+  assert,
+  type Digest,
+  defined,
+  equalBytes,
+  hasRule,
+  type PublicKey,
+  type RuleContext,
+  type Steps,
+} from "../../base/index.ts";
+import {
+  canonicalBytes,
+  type EncodedElement,
+  isSoundKey,
+  keyOfElement,
+  readElement,
+  sentBytes,
+} from "../../crypto/index.ts";
 import { combineCommitments, type VssDealing, verificationShare } from "../../secret/index.ts";
 import type { MirrorConfig } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
@@ -15,7 +31,7 @@ import {
   type Sharing,
   type ThresholdKey,
 } from "./key-state.ts";
-import { type SignedThresholdMessage, thresholdKeyHolders } from "./messages.ts";
+import { type KeyMessage, type SignedThresholdMessage, thresholdKeyHolders } from "./messages.ts";
 import type { Signings } from "./signings.ts";
 
 /** The maximum number of earlier sharings that a key keeps. */
@@ -60,14 +76,26 @@ export function vssDealings(dealings: MessagesByIndex): ReadonlyMap<number, VssD
 
 /** Whether a resharing shares its dealer's own share. Any other secret would change the key. */
 export function resharesOwnShare(
-  { coefficients: [constant] }: VssDealing,
+  { body, index }: KeyMessage<"deals">,
   { coefficients }: Sharing,
-  index: number,
+  state: Pick<RuleContext, "protocol">,
 ): boolean {
-  return (
-    constant !== undefined &&
-    toHex(constant) === toHex(writeElement(verificationShare(coefficients, index)))
-  );
+  const [constant] = body.coefficients;
+  if (constant === undefined) return false;
+  const own = verificationShare(coefficients, index);
+  return hasRule("containedShareFaults", state)
+    ? readElement(constant)?.equals(own) === true
+    : equalBytes(sentBytes(constant), canonicalBytes(own));
+}
+
+/** The public key of a sharing, or of a sound dealing. */
+export function dealtKey({
+  coefficients,
+}: {
+  readonly coefficients: readonly EncodedElement[];
+}): PublicKey {
+  const [constant] = coefficients;
+  return keyOfElement(defined(constant && readElement(constant), "coefficients were checked"));
 }
 
 /** Reads and writes the records of threshold keys in the ledger of one batch. Both protocol versions use it. */
@@ -133,7 +161,7 @@ export class KeyRecords {
     const { epoch } = configuration;
     const isResharing = key.round > 0;
     const coefficients = combineCommitments(vssDealings(dealings), isResharing);
-    const publicKey = PublicKey(toHex(coefficients[0] ?? new Uint8Array(32)));
+    const publicKey = dealtKey({ coefficients });
     assert(isSoundKey(publicKey), "no dealer can cancel what others dealt");
     assert(!isResharing || publicKey === key.publicKey, "new holders have the same key");
     const holders = thresholdKeyHolders(configuration);

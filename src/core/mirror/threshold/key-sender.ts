@@ -1,20 +1,25 @@
 import { hasRule } from "../../base/index.ts";
+import { configurationDigest } from "../../committee/index.ts";
+import { isLabelled } from "../../secret/index.ts";
 import type { MirrorConfig, MirrorView } from "../execution.ts";
 import type { MirrorState } from "../state.ts";
-import { readSharings } from "./key-sessions.ts";
+import { isForSession, openSessions, readSharings } from "./key-sessions.ts";
 import type { ThresholdKey } from "./key-state.ts";
 import {
+  isKind,
   isThresholdMessageSigned,
   isV2Message,
+  proofsIn,
   type SignedThresholdMessage,
   signingKeysOf,
+  transcriptDigest,
 } from "./messages.ts";
 
 /** What the sender of a message about a threshold key is checked against. */
 interface SenderContext
   extends Pick<MirrorConfig, "configuration" | "configurationOf" | "verifier" | "group">,
     Pick<MirrorView, "get"> {
-  readonly state: Pick<MirrorState, "thresholdKeys" | "protocol">;
+  readonly state: Pick<MirrorState, "thresholdKeys" | "protocol" | "shareKeys">;
 }
 
 /** Returns an error code unless the message is signed by a writer that may send it now. */
@@ -25,6 +30,9 @@ export function senderFault(
   const { configurationOf, verifier, group, state } = context;
   // Hosts of protocol version 1 cannot decode it.
   if (isV2Message(message) && !hasRule("shareKeys", state)) return "MALFORMED_SHAPE";
+  const labelsProofs = hasRule("labelledProofs", state);
+  if (proofsIn(message).some((proof) => isLabelled(proof) !== labelsProofs))
+    return "MALFORMED_SHAPE";
   const { epoch, index, round } = message;
   const key = state.thresholdKeys.get(message.key);
   if (key === undefined || key.changeId !== message.changeId) return "NOT_PENDING";
@@ -38,6 +46,38 @@ export function senderFault(
     isThresholdMessageSigned(message, { signingKey, verifier, group }),
   );
   return isSigned ? undefined : "BAD_SIGNATURE";
+}
+
+/**
+ * Returns an error code unless a writer should order this message for another host. Anybody can replay signed messages,
+ * so only the dealings and confirmations that a session still lacks are forwarded.
+ */
+export function forwardingFault(
+  message: SignedThresholdMessage,
+  context: SenderContext,
+): string | undefined {
+  return senderFault(message, context) ?? (isAwaited(message, context) ? undefined : "OTHER_SHARE");
+}
+
+function isAwaited(message: SignedThresholdMessage, context: SenderContext): boolean {
+  const { key, index, body } = message;
+  const sharings = readSharings(key, context);
+  const sessions = openSessions(key, sharings, context);
+  if (isKind(message, "deals"))
+    return (
+      message.body.to === configurationDigest(context.configuration) &&
+      sessions.some(
+        (session) =>
+          !session.dealings.has(index) &&
+          (!isV2Message(message) || isForSession(message, session, context.state)),
+      )
+    );
+  return [...sessions, ...(sharings.current ? [sharings.current] : [])].some(
+    ({ dealings, confirmed }) =>
+      !confirmed.has(index) &&
+      (body.kind === "agrees" ||
+        (body.kind === "confirms" && body.transcript === transcriptDigest(dealings))),
+  );
 }
 
 function isFromRecipient({ body }: SignedThresholdMessage): boolean {

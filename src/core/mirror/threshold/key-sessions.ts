@@ -1,12 +1,19 @@
 import { type Digest, hasRule, type PublicKey } from "../../base/index.ts";
 import { encode } from "../../codec/index.ts";
 import type { EpochConfiguration } from "../../committee/index.ts";
-import { taggedDigest } from "../../crypto/index.ts";
+import { sentBytes, taggedDigest } from "../../crypto/index.ts";
 import type { MirrorView } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
 import type { MirrorState } from "../state.ts";
-import { emptySession, fallbacksMax, sessionForEpoch, vssDealings } from "./key-records.ts";
-import { decodeSharing, type SessionRecord, type Sharing, type ThresholdKey } from "./key-state.ts";
+import {
+  emptySession,
+  fallbacksMax,
+  resharesOwnShare,
+  sessionForEpoch,
+  vssDealings,
+} from "./key-records.ts";
+import { decodeSharing, type SessionRecord, type Sharing } from "./key-state.ts";
+import type { KeyMessage } from "./messages.ts";
 import { announcedRecipients, areSameRecipients } from "./share-keys.ts";
 
 /**
@@ -52,7 +59,7 @@ export function readSharings(name: string, { get }: Pick<MirrorView, "get">): Sh
 
 /** Identifies a sharing by its VSS commitments. */
 export function sharingId({ coefficients }: Sharing): Digest {
-  return taggedDigest("sharing", encode(coefficients));
+  return taggedDigest("sharing", encode(coefficients.map(sentBytes)));
 }
 
 /** The keys to which these dealings encrypt their shares; `undefined` for the block keys, or without a dealing. */
@@ -104,7 +111,13 @@ function isIntact(sharing: Sharing, epoch: number, recipients: readonly PublicKe
   return isForAll && sharing.faulty.size === 0;
 }
 
-/** Node keys of the dealers that the sessions of an epoch ignore. */
-export function excludedDealers({ dkg }: ThresholdKey, epoch: number): readonly PublicKey[] {
-  return dkg?.epoch === epoch ? dkg.excluded : [];
+/** Whether a dealing is encrypted to a session's recipients and, in a resharing, shares the dealer's own share. */
+export function isForSession(
+  dealing: KeyMessage<"deals">,
+  { source, recipients, epoch }: DkgSession,
+  state: Pick<MirrorState, "protocol">,
+): boolean {
+  if (!areSameRecipients(dealing.body.encryption?.recipients, recipients)) return false;
+  if (source === undefined) return dealing.epoch === epoch;
+  return dealing.epoch === source.epoch && resharesOwnShare(dealing, source, state);
 }

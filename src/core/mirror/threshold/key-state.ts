@@ -15,6 +15,7 @@ import {
   text,
   type Value,
 } from "../../codec/index.ts";
+import { type EncodedElement, elementShape, sentBytes } from "../../crypto/index.ts";
 import type { Holders } from "../../secret/index.ts";
 import type { SigningAttempt } from "./attempt.ts";
 import {
@@ -53,19 +54,58 @@ export interface ThresholdKey {
 export interface DkgState {
   /** Whether administrators allowed the key to be created although some writers have not confirmed their shares. */
   readonly allowsAbsent: boolean;
-  /** Node keys of the dealers that were proven to cheat in `epoch`. Their dealings count again in the next epoch. */
-  readonly excluded: readonly PublicKey[];
+  /** The writers that were proven to cheat in `epoch`, in that order. Before protocol version 5, only dealers. */
+  readonly offenders: readonly Offender[];
   readonly epoch: number;
 }
 
-/** Dealers come from at most two committees. Beyond this limit, the oldest exclusions are dropped. */
-export const excludedMax: number = 2 * limits.committeeWritersMax;
+/** A writer that sent a false message about a threshold key. */
+export interface Offender {
+  readonly nodeKey: PublicKey;
+  /** Absent before protocol version 5. */
+  readonly evidence?: Digest;
+}
+
+/** Offenders come from at most two committees, unless there are fallbacks. Beyond this limit, the oldest are dropped. */
+export const offendersMax: number = 2 * limits.committeeWritersMax;
+
+const offenderValue = ({ nodeKey, evidence }: Offender): Value =>
+  evidence === undefined ? fromHex(nodeKey) : [fromHex(nodeKey), fromHex(evidence)];
+
+const offenderShape: Shape<Offender> = (value, what) => {
+  if (!Array.isArray(value)) return { nodeKey: publicKey(value, what) };
+  const [nodeKey, evidence] = fields(2)(value, what);
+  return { nodeKey: publicKey(nodeKey, what), evidence: digest(evidence, what) };
+};
+
+type ThresholdKeys = ReadonlyMap<string, ThresholdKey>;
+
+/** The offenders of all keys, each with the key and the epoch of its offence. */
+export function keyOffences(
+  keys: ThresholdKeys,
+): readonly (Offender & { readonly key: string; readonly epoch: number })[] {
+  return [...keys].flatMap(
+    ([key, { dkg }]) =>
+      dkg?.offenders.map((offender) => ({ ...offender, key, epoch: dkg.epoch })) ?? [],
+  );
+}
+
+/** Removes a writer from the offenders of every key. */
+export function withoutOffender(keys: ThresholdKeys, culprit: PublicKey): ThresholdKeys {
+  const pardoned = (key: ThresholdKey): ThresholdKey => {
+    const { dkg, revision } = key;
+    if (!dkg?.offenders.some(({ nodeKey }) => nodeKey === culprit)) return key;
+    const offenders = dkg.offenders.filter(({ nodeKey }) => nodeKey !== culprit);
+    return { ...key, dkg: { ...dkg, offenders }, revision: revision + 1 };
+  };
+  return new Map([...keys].map(([name, key]) => [name, pardoned(key)]));
+}
 
 const dkgShape: Shape<DkgState> = (value, what) => {
-  const [allowsAbsent, excluded, epoch] = fields(3)(value, what);
+  const [allowsAbsent, offenders, epoch] = fields(3)(value, what);
   return {
     allowsAbsent: natural(1)(allowsAbsent, `${what}.allowsAbsent`) === 1,
-    excluded: list(publicKey, excludedMax)(excluded, `${what}.excluded`),
+    offenders: list(offenderShape, offendersMax)(offenders, `${what}.offenders`),
     epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
   };
 };
@@ -84,7 +124,9 @@ export function thresholdKeyValue([name, key]: readonly [string, ThresholdKey]):
   } = key;
   const groupKeyValue = groupKey === undefined ? null : fromHex(groupKey);
   const metadata = [certificate ?? null, keyNumber ?? null];
-  const dkgFields = dkg ? [[dkg.allowsAbsent ? 1 : 0, dkg.excluded.map(fromHex), dkg.epoch]] : [];
+  const dkgFields = dkg
+    ? [[dkg.allowsAbsent ? 1 : 0, dkg.offenders.map(offenderValue), dkg.epoch]]
+    : [];
   return [
     name,
     fromHex(changeId),
@@ -168,7 +210,7 @@ export interface Sharing {
   /** Whether the dealings reshare an existing key. Otherwise they add up to a new key. */
   readonly isResharing: boolean;
   /** The combined VSS commitments. The first one is the public key. */
-  readonly coefficients: readonly Uint8Array[];
+  readonly coefficients: readonly EncodedElement[];
   /** Holders that have verified and confirmed their shares. */
   readonly confirmed: ReadonlySet<number>;
   /** Dealers that were proven faulty. In protocol version 2, only those whose dealings are part of this sharing. */
@@ -213,7 +255,7 @@ export function encodeSharing(sharing: Sharing): Uint8Array {
     holdersValue,
     messagesValue(dealings),
     isResharing ? 1 : 0,
-    coefficients,
+    coefficients.map(sentBytes),
     ...indexSets,
   ]);
 }
@@ -232,7 +274,7 @@ export function decodeSharing(stored: Uint8Array): Sharing {
       },
       dealings: messagesShape(dealings, `${what}.dealings`),
       isResharing: natural(1)(isResharing, `${what}.isResharing`) === 1,
-      coefficients: list(exactBytes(32), writersMax)(coefficients, `${what}.coefficients`),
+      coefficients: list(elementShape, writersMax)(coefficients, `${what}.coefficients`),
       confirmed: indexSetShape(confirmed, `${what}.confirmed`),
       faulty: indexSetShape(faulty, `${what}.faulty`),
     };
@@ -285,6 +327,9 @@ export interface Signing {
   readonly signatures: readonly Uint8Array[] | undefined;
 }
 
+/** The attempts that the record of a request can hold. With more, it might not fit into a snapshot. */
+export const attemptsMax = 16;
+
 /** The signers of an attempt, and the messages with the signature shares that they have sent. */
 export interface AttemptRecord extends Pick<SigningAttempt, "signers"> {
   readonly responses: MessagesByIndex;
@@ -331,7 +376,7 @@ export function decodeSigning(stored: Uint8Array): Signing {
     return {
       payload: signingPayloadShape(payload, `${what}.payload`),
       waiting: byIndex(commitmentsShape)(waiting, `${what}.waiting`),
-      attempts: list(attemptShape, 16)(attempts, `${what}.attempts`),
+      attempts: list(attemptShape, attemptsMax)(attempts, `${what}.attempts`),
       commitmentCounts: byIndex(natural())(commitmentCounts, `${what}.commitmentCounts`),
       abandonCounts: byIndex(natural())(abandonCounts, `${what}.abandonCounts`),
       faulty: indexSetShape(faulty, `${what}.faulty`),
@@ -342,7 +387,7 @@ export function decodeSigning(stored: Uint8Array): Signing {
   return fromStore(stored, shape, signingItemsMax);
 }
 
-const signingItemsMax = 16 * writersMax * 2 * (writersMax + 3);
+const signingItemsMax = attemptsMax * writersMax * 2 * (writersMax + 3);
 
 /** Encodes the newest checkpoint that a threshold key signed, for the store. */
 export function encodeSignedCheckpoint(

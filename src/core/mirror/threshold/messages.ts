@@ -28,8 +28,10 @@ import {
 } from "../../committee/index.ts";
 import { quorumOf } from "../../consensus/index.ts";
 import {
+  elementShape,
   type Signer,
   scalarOfSeed,
+  sentBytes,
   signingBytes,
   taggedDigest,
   type Verifier,
@@ -40,12 +42,17 @@ import {
   dealPedPop,
   dealVss,
   type Holders,
+  isLabelled,
   isPedPopDealing,
   isVssDealingValid,
+  type PaddedShare,
+  type Proof,
+  type Prover,
+  proofShape,
+  proofValue,
   scalarProofBytes,
   type VssDealing,
 } from "../../secret/index.ts";
-import { shareShape, shareValue } from "../embargo/embargo-terms.ts";
 import { recipientsShape } from "./share-keys-codec.ts";
 
 /** What a threshold key is requested to sign. */
@@ -137,6 +144,17 @@ export function isV2Message({ body }: ThresholdMessage): boolean {
   return body.kind === "confirms" || body.kind === "blames";
 }
 
+const dealingProofs = ({ proof, encryption }: VssDealing): readonly Proof[] => [
+  proof,
+  ...(encryption?.proofs ?? []),
+];
+
+/** The zero-knowledge proofs in a message. */
+export function proofsIn({ body }: ThresholdMessage): readonly Proof[] {
+  if (body.kind === "deals") return dealingProofs(body);
+  return body.kind === "complains" || body.kind === "blames" ? [body.proof] : [];
+}
+
 /** A message signed with the writer's block key. A dealing of protocol version 2 may be signed with its node key. */
 export interface SignedThresholdMessage extends ThresholdMessage {
   readonly signature: Uint8Array;
@@ -202,15 +220,27 @@ export function transcriptDigest(dealings: ReadonlyMap<number, SignedThresholdMe
 }
 
 const vssDealingValue = ({ coefficients, shares, proof, encryption }: VssDealing): Value => [
-  coefficients,
-  shares.map(shareValue),
-  proof,
-  ...(encryption === undefined ? [] : [[encryption.recipients.map(fromHex), encryption.proofs]]),
+  coefficients.map(sentBytes),
+  shares.map(({ ephemeralKey, ciphertext }) => [sentBytes(ephemeralKey), ciphertext]),
+  proofValue(proof),
+  ...(encryption === undefined
+    ? []
+    : [[encryption.recipients.map(fromHex), encryption.proofs.map(proofValue)]]),
 ];
+
+const scalarProofShape = proofShape(exactBytes(scalarProofBytes));
+
+const paddedShareShape: Shape<PaddedShare> = (value, what) => {
+  const [ephemeralKey, ciphertext] = fields(2)(value, what);
+  return {
+    ephemeralKey: elementShape(ephemeralKey, `${what}.ephemeralKey`),
+    ciphertext: exactBytes(32)(ciphertext, `${what}.ciphertext`),
+  };
+};
 
 const encryptionShape: Shape<NonNullable<VssDealing["encryption"]>> = (value, what) => {
   const [recipients, proofs] = fields(2)(value, what);
-  const proofsShape = list(exactBytes(scalarProofBytes), limits.committeeWritersMax);
+  const proofsShape = list(scalarProofShape, limits.committeeWritersMax);
   return {
     recipients: recipientsShape(recipients, `${what}.recipients`),
     proofs: proofsShape(proofs, `${what}.proofs`),
@@ -221,16 +251,29 @@ const vssDealingShape: Shape<VssDealing> = (value, what) => {
   const [coefficients, shares, proof, encryption] = fields(3, 1)(value, what);
   const writersMax = limits.committeeWritersMax;
   return {
-    coefficients: list(exactBytes(32), writersMax)(coefficients, `${what}.coefficients`),
-    shares: list(shareShape, writersMax)(shares, `${what}.shares`),
-    proof: exactBytes(scalarProofBytes)(proof, `${what}.proof`),
+    coefficients: list(elementShape, writersMax)(coefficients, `${what}.coefficients`),
+    shares: list(paddedShareShape, writersMax)(shares, `${what}.shares`),
+    proof: scalarProofShape(proof, `${what}.proof`),
     ...(encryption === undefined ? {} : { encryption: encryptionShape(encryption, what) }),
   };
 };
 
-/** Reads what {@link dealOwnedKey} returns. Error codes: MALFORMED_*, NOT_CANONICAL. */
+const ownerDealingShape: Shape<VssDealing> = (value, what) => {
+  const dealing = vssDealingShape(value, what);
+  require(!dealingProofs(dealing).some(isLabelled), `${what} has plain proofs`);
+  return dealing;
+};
+
+/** Reads what {@link dealImportedKey} returns. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export const readVssDealing = (encoded: Uint8Array): Result<VssDealing> =>
-  read(encoded, vssDealingShape, "dealing");
+  read(encoded, ownerDealingShape, "dealing");
+
+const accusationValues = ({ dealer, dealing, value, proof }: Accusation): readonly Value[] => [
+  dealer,
+  fromHex(dealing),
+  sentBytes(value),
+  proofValue(proof),
+];
 
 function bodyValue(body: ThresholdMessageBody): Value {
   switch (body.kind) {
@@ -239,7 +282,7 @@ function bodyValue(body: ThresholdMessageBody): Value {
     case "agrees":
       return [1, body.dealers];
     case "complains":
-      return [2, body.dealer, fromHex(body.dealing), body.value, body.proof];
+      return [2, ...accusationValues(body)];
     case "asks":
       return [3, signingPayloadValue(body.payload), body.sequence, body.atMs, body.commitments];
     case "signs":
@@ -247,7 +290,7 @@ function bodyValue(body: ThresholdMessageBody): Value {
     case "confirms":
       return [5, fromHex(body.transcript)];
     case "blames":
-      return [6, body.dealer, fromHex(body.dealing), body.value, body.proof];
+      return [6, ...accusationValues(body)];
   }
 }
 
@@ -264,8 +307,8 @@ const accusationShape: Shape<Accusation> = (value, what) => {
   return {
     dealer: indexShape(dealer, `${what}.dealer`),
     dealing: digest(dealing, `${what}.dealing`),
-    value: exactBytes(32)(point, `${what}.value`),
-    proof: exactBytes(scalarProofBytes)(proof, `${what}.proof`),
+    value: elementShape(point, `${what}.value`),
+    proof: scalarProofShape(proof, `${what}.proof`),
   };
 };
 
@@ -417,25 +460,24 @@ export function dealingContext(message: ThresholdMessage, to: Digest): Uint8Arra
 }
 
 /** The committee that receives the shares. */
-export interface DealingTarget {
+export interface DealingTarget extends Prover {
   readonly to: EpochConfiguration;
   /** The writers' DKG keys; `undefined` in protocol version 1. */
   readonly recipients?: readonly PublicKey[] | undefined;
-  readonly random: (count: number) => Uint8Array;
 }
 
 /** Shares a secret among the writers of an epoch. */
 export function dealTo(
   secret: bigint,
   dealer: Dealer,
-  { to: configuration, recipients, random }: DealingTarget,
+  { to: configuration, recipients, ...prover }: DealingTarget,
 ): Extract<ThresholdMessageBody, { kind: "deals" }> {
   const to = configurationDigest(configuration);
   const context = buildContext(dealer, to, recipients !== undefined);
   const { keys, threshold } = thresholdKeyHolders(configuration);
   const deal = recipients === undefined ? dealVss : dealPedPop;
   const holders = { keys: recipients ?? keys, threshold };
-  return { kind: "deals", to, ...deal(secret, { holders, context, random }) };
+  return { kind: "deals", to, ...deal(secret, { holders, context, ...prover }) };
 }
 
 /**

@@ -1,4 +1,5 @@
 import { BoundedMap, type Digest, defined, toHex } from "../../base/index.ts";
+import type { EncodedElement } from "../../crypto/index.ts";
 import { type Nonces, newNonces } from "../../secret/index.ts";
 import { stateKeys } from "../keys.ts";
 import type { MirrorState } from "../state.ts";
@@ -53,7 +54,7 @@ export function signaturesFor(
 interface OwnShare extends Holder {
   readonly epoch: number;
   readonly share: bigint;
-  readonly coefficients: readonly Uint8Array[];
+  readonly coefficients: readonly EncodedElement[];
 }
 
 /**

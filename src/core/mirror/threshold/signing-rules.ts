@@ -95,6 +95,36 @@ export function unsupportedRuleFault(
   return `this signing rule needs protocol version 4, and the network runs version ${context.protocol}; run: smalti epoch upgrade`;
 }
 
+/**
+ * The formats that sign a publisher's text as it is, each with the test for the formats whose messages such a text can
+ * imitate. A note cannot have control characters, so it can only pass for a checkpoint.
+ */
+const imitations: Readonly<Partial<Record<string, (other: string) => boolean>>> = {
+  signify: (other) => other !== "signify",
+  note: (other) => other === "log",
+};
+
+const formatsOf = (patterns: readonly string[]): readonly string[] =>
+  patterns.flatMap((pattern) => (pattern === logRule ? "log" : (readRule(pattern)?.form ?? [])));
+
+/**
+ * Why one key must not have all these patterns; `undefined` if it may. Only clashes with a pattern that is not in
+ * `before` count, so that a key with several clashes can lose its rules one by one.
+ */
+export function formatClash(
+  patterns: readonly string[],
+  before: readonly string[] = [],
+): string | undefined {
+  const all = formatsOf(patterns);
+  const added = formatsOf(patterns.filter((pattern) => !before.includes(pattern)));
+  for (const format of all) {
+    const other = (added.includes(format) ? all : added).find(imitations[format] ?? (() => false));
+    if (other !== undefined)
+      return `a key for both ${format} and ${other}, and a signature in one of these formats can pass for one in the other`;
+  }
+  return undefined;
+}
+
 /** A rule with its key. */
 export interface KeyRule {
   readonly key: PublicKey;

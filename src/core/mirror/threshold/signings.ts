@@ -4,9 +4,11 @@ import {
   type Digest,
   defined,
   fromHex,
+  hasRule,
   limits,
   type Steps,
 } from "../../base/index.ts";
+import type { EncodedElement } from "../../crypto/index.ts";
 import { isCommitment } from "../../secret/index.ts";
 import type { MirrorConfig } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
@@ -20,8 +22,10 @@ import {
   type SigningAttempt,
 } from "./attempt.ts";
 import { encodeInvalidShareEvidence } from "./key-evidence.ts";
+import { excludedWriters, onKeyFault } from "./key-offenders.ts";
 import {
   type AttemptRecord,
+  attemptsMax,
   decodeSignedCheckpoint,
   decodeSigning,
   encodeSignedCheckpoint,
@@ -45,8 +49,8 @@ const retentionMs = 3_600_000;
 const abandonsMax = 3;
 /** How far a request's timestamp may be ahead of order time, milliseconds. */
 const aheadMs = 60_000;
-/** The attempts of one request that are kept. Each signer of an older one has since sent its shares, or has failed. */
-const attemptsMax = 3;
+/** The attempts of one request that protocol versions before 5 keep. */
+const attemptsBeforeV5Max = 3;
 /** Work of processing one signer's commitment for one message, in the units of `Steps`. */
 const messageWork = 20;
 
@@ -59,7 +63,7 @@ export interface ThresholdSignedUpdate {
 
 interface SigningKey {
   readonly key: ThresholdKey;
-  readonly coefficients: readonly Uint8Array[];
+  readonly coefficients: readonly EncodedElement[];
   readonly threshold: number;
 }
 
@@ -147,18 +151,23 @@ export class Signings {
     return oldest !== undefined;
   }
 
+  #isExcluded({ key }: SigningKey, index: number): boolean {
+    const committee = { configuration: this.#config.configuration, state: this.#ledger.state };
+    return excludedWriters(key, committee).includes(index);
+  }
+
   *onRequest(message: KeyMessage<"asks">, signingKey: SigningKey): Steps<string | undefined> {
     const { index, key: name, body } = message;
     const { payload, commitments } = body;
     if (!isWithinLimits(messagesToSign(payload), commitments, signingKey.threshold))
       return "MALFORMED_SHAPE";
     const id = signingId(signingKey.key, payload);
-    const { signings, tsMs, convicted } = this.#ledger.state;
+    const { signings, tsMs } = this.#ledger.state;
     // Within this window the request is still stored, so its sequence numbers prevent replays.
     if (body.atMs + retentionMs < tsMs || body.atMs > tsMs + aheadMs) return "KNOWN_SIGNATURE";
     const known = signings.get(id);
     if (known?.isDone === true) return "KNOWN_SIGNATURE";
-    if (convicted.has(Author(index - 1))) return "KNOWN_LIAR";
+    if (this.#isExcluded(signingKey, index)) return "KNOWN_LIAR";
     if (known === undefined && !this.#makeCapacity(index)) return "BUSY";
     const before = known === undefined ? { ...emptySigning, payload } : this.#read(id);
     if ((before.commitmentCounts.get(index) ?? 0) !== body.sequence) return "KNOWN_SIGNATURE";
@@ -201,12 +210,32 @@ export class Signings {
     this.#save(
       id,
       open,
-      withAttempt(
+      this.#withAttempt(
         { ...signing, waiting, commitmentCounts, abandonCounts, attempts },
         signingKey.threshold,
       ),
     );
     return undefined;
+  }
+
+  /**
+   * Begins an attempt with the first `threshold` waiting writers, if there are that many. No writer waits while an
+   * attempt lacks its shares, so at most n − `threshold` + 1 attempts are open. If even those do not fit, the oldest
+   * counts as abandoned: otherwise stallers could take turns forever.
+   */
+  #withAttempt(signing: Signing, threshold: number): Signing {
+    const signers = new Map([...signing.waiting].slice(0, threshold));
+    if (signers.size < threshold) return signing;
+    const waiting = new Map([...signing.waiting].slice(threshold));
+    const attempts = [...signing.attempts, { signers, responses: new Map() }];
+    if (!hasRule("robustSigning", this.#ledger.state))
+      return { ...signing, waiting, attempts: attempts.slice(-attemptsBeforeV5Max) };
+    const abandonCounts = new Map(signing.abandonCounts);
+    for (const dropped of attempts.slice(0, -attemptsMax))
+      for (const index of dropped.signers.keys())
+        if (!dropped.responses.has(index))
+          abandonCounts.set(index, (abandonCounts.get(index) ?? 0) + 1);
+    return { ...signing, waiting, abandonCounts, attempts: attempts.slice(-attemptsMax) };
   }
 
   *onSignatureShares(
@@ -301,11 +330,8 @@ export class Signings {
       const invalidAt = findInvalidShare(attempt, message);
       if (invalidAt < 0) continue;
       faulty.add(index);
-      this.#ledger.events.push({
-        type: "false-part",
-        message,
-        subject: encodeInvalidShareEvidence(attempt, invalidAt),
-      });
+      const about = encodeInvalidShareEvidence(attempt, invalidAt);
+      onKeyFault(this.#ledger, this.#config, { message, about, offender: message });
     }
     assert(faulty.size > signing.faulty.size, "valid signature shares make a valid signature");
     const waiting = new Map([...signing.waiting].filter(([index]) => !faulty.has(index)));
@@ -315,7 +341,7 @@ export class Signings {
     this.#save(
       id,
       open,
-      withAttempt({ ...signing, faulty, waiting, attempts }, signingKey.threshold),
+      this.#withAttempt({ ...signing, faulty, waiting, attempts }, signingKey.threshold),
     );
   }
 }
@@ -348,15 +374,6 @@ function findInvalidShare(
  */
 export function messagesPerRequestMax(threshold: number): number {
   return Math.min(messagesMax, Math.ceil(64 / threshold));
-}
-
-/** Begins an attempt with the first `threshold` waiting writers, if there are that many. */
-function withAttempt(signing: Signing, threshold: number): Signing {
-  const signers = new Map([...signing.waiting].slice(0, threshold));
-  if (signers.size < threshold) return signing;
-  const waiting = new Map([...signing.waiting].slice(threshold));
-  const attempts = [...signing.attempts, { signers, responses: new Map() }].slice(-attemptsMax);
-  return { ...signing, waiting, attempts };
 }
 
 /** Builds the attempt of these signers for a request. */

@@ -12,6 +12,7 @@ import {
 } from "../../base/index.ts";
 import { type CommitteeChange, configurationDigest } from "../../committee/index.ts";
 import { quorumOf } from "../../consensus/index.ts";
+import { sentBytes } from "../../crypto/index.ts";
 import { noRecipient } from "../../secret/index.ts";
 import type { MirrorConfig, OrderedMessage } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
@@ -19,7 +20,7 @@ import type { Ledger } from "../ledger.ts";
 import { isPlainTreeName } from "../tree/path.ts";
 import { DkgV1 } from "./dkg-v1.ts";
 import { DkgV2 } from "./dkg-v2.ts";
-import { type DkgRules, emptySession, KeyRecords } from "./key-records.ts";
+import { type DkgRules, dealtKey, emptySession, KeyRecords } from "./key-records.ts";
 import { senderFault } from "./key-sender.ts";
 import { decodeSession, type ThresholdKey } from "./key-state.ts";
 import {
@@ -77,7 +78,7 @@ export class ThresholdKeys {
     const key = { changeId, createdS, publicKey: undefined, epoch, round: 0, revision: 0 };
     const importResult = imported && this.#import(changeId, change, imported.dealt);
     if (importResult?.ok === false) return importResult;
-    const dkg = allowsAbsent === undefined ? {} : { dkg: { allowsAbsent, excluded: [], epoch } };
+    const dkg = allowsAbsent === undefined ? {} : { dkg: { allowsAbsent, offenders: [], epoch } };
     this.#records.setKey(name, {
       ...key,
       certificate: undefined,
@@ -121,15 +122,19 @@ export class ThresholdKeys {
 
   /** Lets a key that still waits for absent writers finish without them. */
   #allowAbsent(name: string, key: ThresholdKey): undefined {
-    const dkg = { excluded: [], epoch: this.#epoch, ...key.dkg, allowsAbsent: true };
+    const dkg = { offenders: [], epoch: this.#epoch, ...key.dkg, allowsAbsent: true };
     this.#records.setKey(name, { ...key, dkg });
   }
 
   /** Whether an imported key already has permissions as a publisher. The import would replace them. */
   #isPublisherKey({ body }: SignedThresholdMessage): boolean {
+    const { state } = this.#ledger;
     const [constant] = body.kind === "deals" ? body.coefficients : [];
-    const key = toHex(constant ?? new Uint8Array(0));
-    return this.#ledger.state.policy.publishers.some((publisher) => publisher.key === key);
+    if (constant === undefined) return false;
+    const key = hasRule("containedShareFaults", state)
+      ? dealtKey({ coefficients: [constant] })
+      : toHex(sentBytes(constant));
+    return state.policy.publishers.some((publisher) => publisher.key === key);
   }
 
   /** Returns the reason why a key with this name cannot be created, or `undefined`. */
@@ -201,6 +206,10 @@ export class ThresholdKeys {
     const get = (storeKey: string): Uint8Array | undefined => this.#ledger.get(storeKey);
     const fault = senderFault(message, { ...this.#config, state: this.#ledger.state, get });
     if (fault !== undefined) return void this.#ledger.ignore(fault, author);
+    // A finished request is evicted when the table is full. After that, only this keeps others from opening it again.
+    const isReplayable = isKind(message, "asks") && message.index !== author + 1;
+    if (isReplayable && hasRule("robustSigning", this.#ledger.state))
+      return void this.#ledger.ignore("KNOWN_SIGNATURE", author);
     const key = defined(
       this.#ledger.state.thresholdKeys.get(message.key),
       "the key that the message names",

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { splitWrites } from "../../../../src/app/host/store/epochs/split-writes.ts";
-import { judgeOrdered } from "../../../../src/core/accountability/index.ts";
+import { judge } from "../../../../src/core/accountability/index.ts";
 import { type Digest, defined, flagDays } from "../../../../src/core/base/index.ts";
 import {
   type Member,
@@ -149,7 +149,10 @@ export class FuzzWorld {
     const batch = { index, digest, tsMs: this.nowMs, applications, messages };
     // Hosts also judge evidence outside of the order, by the newest rules.
     for (const { kind, bytes } of messages)
-      if (kind === messageKinds.evidence) judgeOrdered(bytes, { network: this.network, verifier });
+      if (kind === messageKinds.evidence) {
+        const verdict = judge(bytes, { network: this.network, verifier });
+        assert.notEqual(verdict.ok || verdict.error.code, "JUDGE_FAILED");
+      }
     const done = this.#executeOn(this.host, batch);
     const encoded = encodeState(done.state);
     assert.ok(decodeState(encoded).ok, "the state can be read again");

@@ -1,5 +1,6 @@
 import {
   encodeEvidence,
+  isAboutShare,
   judge,
   receiptFilePath,
   type ServedReceipt,
@@ -207,5 +208,6 @@ function provenOffence(
   key: PublicKey,
 ): string | undefined {
   const verdict = judge(new Uint8Array(wire), { network, verifier });
-  return verdict.ok && verdict.value.culprit === key ? verdict.value.detail : undefined;
+  if (!verdict.ok || isAboutShare(verdict.value.kind)) return undefined;
+  return verdict.value.culprit === key ? verdict.value.detail : undefined;
 }

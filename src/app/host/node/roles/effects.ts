@@ -161,6 +161,8 @@ export class SharedEffects {
           kind: kindName(network, conviction.misbehaviourCode),
         });
       }
+      case "share-fault":
+        return this.#offences.recordShareFault(event);
       case "pardoned":
         return log.warn({ host: event.culprit }, "an administrator pardoned a convicted host");
       case "epoch-ended": {

@@ -1,0 +1,100 @@
+import { requestQuorum } from "../../app/client/trees/index.ts";
+import { call, convictionsEndpoint, evidenceEndpoint } from "../../app/shared/api/index.ts";
+import {
+  type EvidenceContext,
+  evidenceId,
+  isAboutShare,
+  judge,
+  type Verdict,
+  wrongVerdict,
+} from "../../core/accountability/index.ts";
+import { CodedError, isDigest, limits } from "../../core/base/index.ts";
+import type { Reason } from "./waiting.ts";
+
+/** Time in which a server must respond, milliseconds. */
+const timeoutMs = 3000;
+
+/** Evidence that servers hold against a host. */
+interface Report {
+  readonly evidence: string;
+  readonly isConviction: boolean;
+  readonly servers: readonly string[];
+}
+
+/** The convictions and offences about shares that more than f servers report, so that they are in force. */
+async function fetchReports(
+  { network }: EvidenceContext,
+  servers: readonly string[],
+): Promise<readonly Report[]> {
+  const responses = await requestQuorum(servers, async (server, signal) => ({
+    server,
+    ...(await call(server, convictionsEndpoint, {}, { signal, timeoutMs })),
+  }));
+  const reports = new Map<string, Report>();
+  for (const { server, convicted, keyOffenders = [] } of responses) {
+    const convictions = convicted.filter(({ kind, pardon }) => pardon === "" && isAboutShare(kind));
+    const rows = [...convictions, ...keyOffenders].slice(
+      0,
+      limits.thresholdKeysMax * limits.committeeWritersMax,
+    );
+    for (const row of rows) {
+      const name = `${row.evidence} ${"pardon" in row}`;
+      const others = reports.get(name)?.servers.filter((other) => other !== server) ?? [];
+      reports.set(name, {
+        evidence: row.evidence,
+        isConviction: "pardon" in row,
+        servers: [...others, server],
+      });
+    }
+  }
+  return [...reports.values()].filter(({ servers }) => servers.length > network.faults.f);
+}
+
+async function fetchEvidence({ evidence: id, servers }: Report): Promise<Uint8Array | undefined> {
+  if (!isDigest(id)) return undefined;
+  const wires = servers.map(async (server) => {
+    const wire = await call(server, evidenceEndpoint, { id }, { timeoutMs });
+    if (evidenceId(wire) !== id)
+      throw new CodedError("VERIFICATION_FAILED", `${server} sent other evidence`);
+    return wire;
+  });
+  return Promise.any(wires).catch(() => undefined);
+}
+
+function explain(
+  wire: Uint8Array,
+  { isConviction }: Report,
+  trust: EvidenceContext,
+): readonly Reason[] {
+  const nameOf = ({ culprit }: Verdict): string =>
+    trust.network.writers.find(({ nodeKey }) => nodeKey === culprit)?.name ?? culprit;
+  const appeal = (verdict: Verdict): string =>
+    `smalti opinion appeal ${nameOf(verdict)} --why REASON --key FILE`;
+  const verdict = judge(wire, trust);
+  if (!verdict.ok) return [];
+  const { detail } = verdict.value;
+  if (!isConviction)
+    return [
+      {
+        why: detail,
+        next: `replace that writer, or repair it and readmit it to the key: ${appeal(verdict.value)}`,
+      },
+    ];
+  const wrong = wrongVerdict(wire, trust);
+  if (wrong === undefined) return [];
+  const next = `pardon it: ${appeal(wrong)}; before protocol version 5 this can recur, so also run: smalti epoch upgrade`;
+  return [{ why: `${nameOf(wrong)} is convicted by a false blame: ${detail}`, next }];
+}
+
+/** Finds writers that were convicted by a false blame, and writers that sent a false message about a threshold key. */
+export async function offenceFindings(
+  trust: EvidenceContext,
+  servers: readonly string[],
+): Promise<readonly Reason[]> {
+  const findings: Reason[] = [];
+  for (const report of await fetchReports(trust, servers)) {
+    const wire = await fetchEvidence(report);
+    if (wire !== undefined) findings.push(...explain(wire, report, trust));
+  }
+  return findings;
+}
