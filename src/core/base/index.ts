@@ -42,10 +42,12 @@ export { limits } from "./limits.ts";
 export type { LinkId } from "./link-id.ts";
 export { MonotonicClock } from "./monotonic-clock.ts";
 export { KeySpaceMap, Overlay } from "./overlay.ts";
+export { PieceList } from "./piece-list.ts";
 export { Prng } from "./prng.ts";
 export {
   hasDatedRule,
   hasRule,
+  newestRulesAt,
   protocolVersions,
   type RuleContext,
   unsupportedProtocol,

@@ -23,6 +23,11 @@ export interface RuleContext {
   readonly tsMs: number;
 }
 
+/** The rules for a caller that does not know the network's version. */
+export function newestRulesAt(tsMs: number): RuleContext {
+  return { protocol: protocolVersions.newest, tsMs };
+}
+
 /** The protocol version that introduced each rule. */
 const introducedIn = {
   /** Shares are encrypted to dedicated keys, and threshold keys use the DKG of `docs/spec/threshold-keys.md`. */
@@ -63,6 +68,13 @@ const introducedIn = {
   robustSigning: 5,
   /** A key gets no signing rule whose signatures would also be valid in another of its formats. */
   separateFormats: 5,
+  /** A batch is committed only with the votes of writers that can vouch for its time. */
+  attestedTime: 5,
+  /**
+   * An approval counts only while its key has the publisher's rights. Availability votes end with a notice about their
+   * content, and those for an import after a day. Only its owner is charged for continuing a stage.
+   */
+  currentFacts: 5,
 } as const;
 
 /** Whether a protocol version has a rule. */

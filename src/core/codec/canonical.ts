@@ -32,8 +32,8 @@ const strict = {
 
 /**
  * Decodes untrusted bytes. Anything that {@link encode} would not have written is a fault: non-minimal, indefinite,
- * trailing or truncated bytes, maps, floats, tags. So is text that begins with a byte-order mark (U+FEFF): the library
- * drops the mark, every release has refused such messages, and all hosts must agree on them.
+ * trailing or truncated bytes, maps, floats, tags. So is text that begins with a byte-order mark (U+FEFF): every
+ * release has refused such messages, and all hosts must agree on them.
  */
 export function decode(bytes: Uint8Array, itemsMax: number = limits.decodeItemsMax): Result<Value> {
   return decodeTokens(new CanonicalTokenizer(bytes, itemsMax), itemsMax);
@@ -41,7 +41,10 @@ export function decode(bytes: Uint8Array, itemsMax: number = limits.decodeItemsM
 
 /** {@link decode} for values that hold fragments of text, such as path components. These may begin with U+FEFF. */
 export function decodeKeepingBom(bytes: Uint8Array): Result<Value> {
-  return decodeTokens(new BomKeepingTokenizer(bytes, limits.decodeItemsMax), limits.decodeItemsMax);
+  return decodeTokens(
+    new CanonicalTokenizer(bytes, limits.decodeItemsMax, true),
+    limits.decodeItemsMax,
+  );
 }
 
 function decodeTokens(tokenizer: CanonicalTokenizer, itemsMax: number): Result<Value> {
@@ -130,33 +133,24 @@ class CanonicalTokenizer extends Tokenizer {
   /** Whether there was text other than plain ASCII. Only such text can decode to something that encodes differently. */
   hasNonAsciiText = false;
 
-  constructor(bytes: Uint8Array, itemsMax: number) {
+  readonly #keepsBom: boolean;
+
+  constructor(bytes: Uint8Array, itemsMax: number, keepsBom = false) {
     super(bytes, strict);
     assert(itemsMax > 0, "every value has an item");
+    this.#keepsBom = keepsBom;
     this.itemsLeft = itemsMax;
   }
 
   override next(): ReturnType<Tokenizer["next"]> {
     if (this.itemsLeft-- <= 0) throw new TooManyItems();
     const token = super.next();
-    if (token.type === Type.string) this.hasNonAsciiText ||= !isAscii(token);
+    if (token.type === Type.string && !isAscii(token)) {
+      this.hasNonAsciiText = true;
+      // Without its mark, the text fails the comparison with its encoding.
+      if (!this.#keepsBom) token.value = (token.value as string).replace(/^\uFEFF/, "");
+    }
     if (token.type === Type.float) throw new CodedError("NOT_CANONICAL", "a float");
-    return token;
-  }
-}
-
-class BomKeepingTokenizer extends CanonicalTokenizer {
-  override next(): ReturnType<Tokenizer["next"]> {
-    const start = this.pos();
-    const token = super.next();
-    if (token.type !== Type.string) return token;
-    // The low bits of the first byte are the length or, from 24 on, the size of the length field (RFC 8949 §3).
-    const minor = (this.data[start] ?? 0) & 31;
-    const textStart = start + 1 + (minor < 24 ? 0 : 2 ** (minor - 24));
-    const { data } = this;
-    const hasBom =
-      data[textStart] === 0xef && data[textStart + 1] === 0xbb && data[textStart + 2] === 0xbf;
-    if (hasBom && textStart < this.pos()) token.value = `\uFEFF${token.value}`;
     return token;
   }
 }

@@ -296,8 +296,8 @@ it("signs exactly as the FROST of @noble/curves does, and accepts its shares", (
     );
     const shares = signers.map(({ place, identifier, secret, share, nonces }) => {
       const written = {
-        hiding: scalars.write(nonces.hiding),
-        binding: scalars.write(nonces.binding),
+        hiding: Uint8Array.from(scalars.write(nonces.hiding)),
+        binding: Uint8Array.from(scalars.write(nonces.binding)),
       };
       const theirs = noble.signShare(secret, dealt.public, written, list, message);
       assert.equal(toHex(ours.signShare(place, share, nonces)), toHex(theirs));

@@ -1,4 +1,4 @@
-import { CodedError, concatBytes } from "../../../core/base/index.ts";
+import { CodedError, concatBytes, PieceList } from "../../../core/base/index.ts";
 
 export interface Fetched {
   readonly bytes: Uint8Array;
@@ -22,22 +22,20 @@ export async function fetchBytes(
   const onTimeout = (): void =>
     stop.abort(new CodedError("SILENT", `${url}: no byte within ${timeoutMs} ms`));
   let timer = setTimeout(onTimeout, timeoutMs);
-  const pieces: Uint8Array[] = [];
-  let length = 0;
+  const received = new PieceList();
   try {
     const { body, status, headers } = await fetch(url, { ...init, signal: stop.signal });
     const reader = body?.getReader();
     for (let next = await reader?.read(); next?.value; next = await reader?.read()) {
       clearTimeout(timer);
       timer = setTimeout(onTimeout, timeoutMs);
-      length += next.value.length;
-      pieces.push(next.value);
-      if (length <= bytesMax) continue;
+      received.push(next.value);
+      if (received.length <= bytesMax) continue;
       stop.abort();
       break;
     }
     return {
-      bytes: concatBytes(pieces).subarray(0, bytesMax + 1),
+      bytes: concatBytes(received.pieces).subarray(0, bytesMax + 1),
       status,
       lastModified: headers.get("last-modified"),
     };

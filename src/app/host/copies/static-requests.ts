@@ -1,4 +1,4 @@
-import { CodedError, limits } from "../../../core/base/index.ts";
+import { CodedError, limits, PieceList } from "../../../core/base/index.ts";
 import { isPlainTreeName, releasedTreeName } from "../../../core/mirror/index.ts";
 import { type Trust, type VerifiedHead, verifyHead } from "../../client/trees/index.ts";
 import {
@@ -85,13 +85,11 @@ export async function fetchSample(
   });
   const isRange = statusCode === 206;
   const skipped = isRange || start > 4 * limits.blobChunkBytes ? 0 : start;
-  const pieces: Uint8Array[] = [];
-  let received = 0;
+  const received = new PieceList();
   try {
     for await (const piece of enforceMinimumRate(body, minimumRate)) {
-      pieces.push(Buffer.from(piece));
-      received += piece.length;
-      if (received > skipped + length) break;
+      received.push(Buffer.from(piece));
+      if (received.length > skipped + length) break;
     }
   } finally {
     body.destroy();
@@ -99,7 +97,7 @@ export async function fetchSample(
   const size = /\d+$/.exec(String(headers[isRange ? "content-range" : "content-length"]));
   return {
     start: isRange ? start : skipped,
-    bytes: Buffer.concat(pieces).subarray(skipped, skipped + length),
+    bytes: Buffer.concat(received.pieces).subarray(skipped, skipped + length),
     size: size === null ? undefined : Number(size[0]),
   };
 }

@@ -1,4 +1,4 @@
-import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
+import { CodedError, type Digest, limits, PieceList } from "../../../core/base/index.ts";
 import { setTransferTimeout } from "./bandwidth.ts";
 import { exchange, type HttpResponse } from "./exchange.ts";
 import { enforceMinimumRate, type MinimumRate } from "./minimum-rate.ts";
@@ -133,15 +133,13 @@ async function readPieces(
   max: number,
   url: string,
 ): Promise<readonly Uint8Array[]> {
-  const pieces: Uint8Array[] = [];
-  let length = 0;
+  const received = new PieceList();
   for await (const piece of body) {
-    length += piece.length;
-    if (length > max)
+    received.push(piece);
+    if (received.length > max)
       throw new ServerError(url, 200, "TOO_LONG", `the response is longer than ${max} bytes`);
-    pieces.push(piece);
   }
-  return pieces;
+  return received.pieces;
 }
 
 /** Requests a document of at most `max` bytes. The deadline covers the whole response, however slowly it arrives. */
