@@ -12,6 +12,8 @@ export class SimBlobStore implements BlobStore {
   readonly #partial = new Map<string, Uint8Array>();
   readonly #hidden = new Map<Digest, Uint8Array>();
   readonly erasure: BlobStore["erasure"] = {
+    // Simulated worlds have no takedowns.
+    refuse: () => undefined,
     hide: (digest) => move(digest, this.#blobs, this.#hidden),
     restore: (digest) => move(digest, this.#hidden, this.#blobs),
     erase: async (digests) => {

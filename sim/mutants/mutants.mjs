@@ -1651,7 +1651,7 @@ export const mutants = [
   },
   {
     file: "core/mirror/execute.js",
-    find: "if (!mayApprove(policy, { publisher: before.publisher, approver }, tsMs))",
+    find: "if (!mayApprove(policy, { publisher: before.publisher, approver }, state))",
     put: "if (false)",
     says: "a stranger's signature is kept under an update",
   },
@@ -1885,8 +1885,8 @@ export const mutants = [
   },
   {
     file: "core/codec/canonical.js",
-    find: "hasBom && textStart < this.pos()",
-    put: "false",
+    find: "!this.#keepsBom",
+    put: "true",
     says: "a name that begins with a byte order mark makes its directory unreadable",
   },
   {

@@ -16,7 +16,7 @@ export const stagingMutants = [
   },
   {
     file: "core/mirror/staging/staging.js",
-    find: " || stage.last !== list.stage.follows",
+    find: " && stage.last === follows",
     put: "",
     says: "a list may skip a part of its stage",
     test: "core/mirror/staging",

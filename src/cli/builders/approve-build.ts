@@ -5,20 +5,28 @@ import {
   type Published,
   RefusedError,
   requestQuorum,
+  resubmit,
+  type SignedContent,
   submitWithFailover,
 } from "../../app/client/trees/index.ts";
 import { approveEndpoint, call } from "../../app/shared/api/index.ts";
-import { CodedError, type Digest } from "../../core/base/index.ts";
+import { CodedError, type Digest, newestRulesAt } from "../../core/base/index.ts";
 import type { Signer } from "../../core/crypto/index.ts";
 import { missingApprovals, type Policy, signApproval } from "../../core/mirror/index.ts";
 import { type BuildTarget, fetchPendingBuilds, type PendingBuild } from "./pending-builds.ts";
 
 const [timeoutMs, pollMs] = [60_000, 200];
 
+interface Builder extends BuildTarget {
+  readonly signer: Signer;
+  /** Its own copy of the update's files. The writers may have erased theirs while the update waited. */
+  readonly content?: SignedContent;
+}
+
 /** Signs a pending update, and returns its receipt. Throws {@link ApprovalNeededError} if it needs further builders. */
 export async function approveBuild(
   id: Digest,
-  builder: BuildTarget & { readonly signer: Signer },
+  builder: Builder,
   policy: Policy,
 ): Promise<Published> {
   const { writers, signer } = builder;
@@ -43,20 +51,25 @@ export async function approveBuild(
 
 function countMissing({ record: { publisher }, isSignedBy }: PendingBuild, policy: Policy): number {
   const approvedBy = new Set(policy.publishers.map(({ key }) => key).filter(isSignedBy));
-  return Math.max(1, missingApprovals(policy, { publisher, approvedBy }, Date.now()));
+  return Math.max(
+    1,
+    missingApprovals(policy, { publisher, approvedBy }, newestRulesAt(Date.now())),
+  );
 }
 
 /** Returns `undefined` if some writers have yet to see the approval. */
 async function awaitOutcome(
   id: Digest,
-  { trust, writers, tree }: BuildTarget,
+  { trust, writers, tree, content }: Builder,
 ): Promise<Published | undefined> {
   try {
-    const settled = await submitWithFailover(trust, { writers, id }, async () => undefined);
+    const settled = await (content === undefined
+      ? submitWithFailover(trust, { writers, id }, async () => undefined)
+      : resubmit({ trust, writers, ...content }));
     const { outcome, conflicts } = settled.verified;
     if (outcome === "conflict") throw new ConflictError(tree, conflicts);
     if (outcome !== "published") throw new RefusedError(outcome);
-    return { ...settled, uploadedBytes: 0 };
+    return { uploadedBytes: 0, ...settled };
   } catch (error) {
     if (error instanceof ApprovalNeededError) return undefined;
     throw error;

@@ -5,11 +5,12 @@ import {
   ApprovalNeededError,
   ConflictError,
   certifiedPolicy,
+  filesByDigest,
   type MirrorClient,
   type Published,
   refuseSecretFiles,
 } from "../../app/client/trees/index.ts";
-import { CodedError, type Digest, limits } from "../../core/base/index.ts";
+import { CodedError, type Digest, limits, newestRulesAt } from "../../core/base/index.ts";
 import type { Signer } from "../../core/crypto/index.ts";
 import {
   type Change,
@@ -93,7 +94,8 @@ async function joinPending(build: Build, submitted?: Digest): Promise<Published 
     if (comparison.kind !== "same") continue;
     await refuseSecretFiles(plan.changes, local, build);
     printStderr(`the same changes are pending as ${describeUpdate(other)}`);
-    return withBuilders(await approveBuild(other.id, build, policy), build);
+    const content = { update: other, changes: comparison.changes, files: filesByDigest(local) };
+    return withBuilders(await approveBuild(other.id, { ...build, content }, policy), build);
   }
   reportDifferences(reports, build, submitted);
   return undefined;
@@ -103,7 +105,7 @@ async function joinPending(build: Build, submitted?: Digest): Promise<Published 
 function isCandidate(record: UpdateRecord, { signer, source }: Build, policy: Policy): boolean {
   const [{ publisher }, nowMs] = [record, Date.now()];
   return (
-    mayApprove(policy, { publisher, approver: signer.publicKey }, nowMs) &&
+    mayApprove(policy, { publisher, approver: signer.publicKey }, newestRulesAt(nowMs)) &&
     mayWrite(policy, record, nowMs) &&
     record.embargo === undefined &&
     isDeepStrictEqual(record.source, source)
@@ -115,14 +117,15 @@ async function compareWith(
   other: PendingBuild,
   ours: readonly Change[],
   { client, writers, tree, plan }: Build,
-): Promise<Comparison> {
+): Promise<(Comparison & { readonly changes: Uint8Array }) | { readonly kind: "unrelated" }> {
   try {
-    const { list } = await fetchChangeList(other.record, writers);
+    const { list, bytes } = await fetchChangeList(other.record, writers);
     if (list.stage !== undefined) return { kind: "unrelated" };
-    return await compareBuilds(ours, list.changes, {
+    const comparison = await compareBuilds(ours, list.changes, {
       ours: leafReader(client, tree, plan.baseHeight),
       theirs: leafReader(client, tree, Math.min(list.baseHeight, plan.baseHeight)),
     });
+    return { ...comparison, changes: bytes };
   } catch (error) {
     if (!(error instanceof Error && "code" in error)) throw error;
     printStderr(`warning: cannot compare with ${describeUpdate(other)}: ${error.message}`);

@@ -204,11 +204,13 @@ async function resubmitOne(
   try {
     const files = await fetchFiles(client, list, directory);
     const submission = { trust: to, writers, update: update.value, changes, files };
-    const outcome = await resubmit(submission).catch((error: unknown) => {
-      if (error instanceof ApprovalNeededError) return "lacks signatures; publish it here again";
-      if (error instanceof ServerError && error.code === "TAKEN_DOWN") return takenDownOutcome;
-      throw error;
-    });
+    const outcome = await resubmit(submission)
+      .then(({ verified }): string => verified.outcome)
+      .catch((error: unknown) => {
+        if (error instanceof ApprovalNeededError) return "lacks signatures; publish it here again";
+        if (error instanceof ServerError && error.code === "TAKEN_DOWN") return takenDownOutcome;
+        throw error;
+      });
     return { height, tree: record.tree, id, outcome };
   } finally {
     await rm(directory, { recursive: true, force: true });

@@ -7,7 +7,7 @@ import {
   type Trust,
   type VerifiedHead,
 } from "../../app/client/trees/index.ts";
-import { CodedError } from "../../core/base/index.ts";
+import { CodedError, newestRulesAt } from "../../core/base/index.ts";
 import {
   isInForce,
   MirroredSet,
@@ -139,7 +139,12 @@ async function order(
   const { trust, client, policy, newest, board } = context;
   const notice = await signNotice(subject, context, options);
   const { threshold } = trust.network.configuration;
-  const authorities = { policy, threshold, tsMs: newest.tsMs, verifier: trust.verifier };
+  const authorities = {
+    policy,
+    threshold,
+    ...newestRulesAt(newest.tsMs),
+    verifier: trust.verifier,
+  };
   const fault =
     takedownHistoryFault(notice.record, await board.about(subject.content)) ??
     takedownSignersFault(notice, authorities);

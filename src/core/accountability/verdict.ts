@@ -7,9 +7,9 @@ import {
   hasDatedRule,
   hasRule,
   limits,
+  newestRulesAt,
   ok,
   type PublicKey,
-  protocolVersions,
   type Result,
   type RuleContext,
 } from "../base/index.ts";
@@ -77,7 +77,7 @@ interface OffenceContext extends EvidenceContext {
   readonly ordered: RuleContext;
 }
 
-const newestRules: RuleContext = { protocol: protocolVersions.newest, tsMs: 0 };
+const newestRules: RuleContext = newestRulesAt(0);
 
 type Finding = Pick<Verdict, "culprit" | "offence" | "detail">;
 

@@ -80,6 +80,11 @@ export interface ParticipantParts {
   readonly hasLeft: boolean;
   /** Seeds the choice of peers for requests. Safety does not depend on it. */
   readonly seed: number;
+  /**
+   * Whether the time of a batch must be attested by honest writers after its messages existed. All writers of an epoch
+   * must agree on this. An algorithm whose votes always do that ignores it.
+   */
+  readonly attestsTime?: boolean;
   /** Default: no frames are relayed. */
   readonly onItsWayMs?: OnItsWay;
 }

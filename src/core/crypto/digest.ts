@@ -53,6 +53,7 @@ export function sha512Half(...parts: readonly Uint8Array[]): Uint8Array {
 /** Kind of a hashed or signed value. It separates domains: a signature of one kind is never valid for another. */
 export type Kind =
   | "header"
+  | "held"
   | "block"
   | "genesis"
   | "genesis-block"

@@ -70,13 +70,17 @@ function decideSlot<V extends Vertex>(
   );
 }
 
-/** Returns those of `voters` that vote for a block: it is their parent, one round below. */
+/** Whether a block votes for another: that is its parent, one round below, and it does not abstain. */
+function votesFor(voter: Vertex, block: Vertex): boolean {
+  return voter.votes.has(block.key) && voter.abstains !== true;
+}
+
 function votersFor<V extends Vertex>(voters: readonly V[], block: Vertex): V[] {
-  return voters.filter((voter) => voter.votes.has(block.key));
+  return voters.filter((voter) => votesFor(voter, block));
 }
 
 function nonVoteCount(voters: readonly Vertex[], block: Vertex): number {
-  return authorCount(voters.filter((voter) => !voter.votes.has(block.key)));
+  return authorCount(voters.filter((voter) => !votesFor(voter, block)));
 }
 
 /** Whether x, at r+2, certifies a block: among the parents of x are `quorum` of the `votes` for the block, at r+1. */

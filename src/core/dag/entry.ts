@@ -1,5 +1,6 @@
 import { assert } from "../base/index.ts";
 import type { Submission } from "../consensus/index.ts";
+import { isAbstention } from "./abstention.ts";
 import { refKey, type VerifiedBlock } from "./block.ts";
 import { type Vertex, votesOf } from "./graph.ts";
 
@@ -14,7 +15,11 @@ export interface Entry extends Vertex {
   isOpen: boolean;
 }
 
-export function createEntry(block: VerifiedBlock, submissions: readonly Submission[] = []): Entry {
+export function createEntry(
+  block: VerifiedBlock,
+  submissions: readonly Submission[] = [],
+  hasAbstentions = false,
+): Entry {
   const { ref, header } = block;
   assert(header.parents[0]?.author === ref.author, "a block names its author's previous one first");
   assert(
@@ -28,6 +33,7 @@ export function createEntry(block: VerifiedBlock, submissions: readonly Submissi
     key: refKey(ref),
     parents: header.parents,
     votes,
+    abstains: hasAbstentions && isAbstention(header.tsMs),
     tsMs: header.tsMs,
     block,
     isEmpty: header.payload.segments === 0,

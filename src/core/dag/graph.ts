@@ -8,6 +8,8 @@ export interface Vertex {
   readonly parents: readonly Ref[];
   /** Keys of the parents one round below: a reference to such a parent is a vote for it. */
   readonly votes: ReadonlySet<string>;
+  /** Whether it withholds these votes from leaders. It still certifies the votes of its parents. */
+  readonly abstains?: boolean;
   readonly tsMs: number;
 }
 

@@ -29,6 +29,7 @@ const newestRounds = 8;
 /** Consensus on an uncertified DAG (`dag.md` §§3–9). References between blocks are the votes. */
 export class DagMachine {
   readonly #config: DagConfig;
+  readonly #hasAbstentions: boolean;
   readonly #self: Author | undefined;
   readonly #graph = new Graph<Entry>();
   readonly #suspended: SuspendedBlocks;
@@ -52,9 +53,10 @@ export class DagMachine {
   #effects: DagEffect[] = [];
 
   constructor(options: DagOptions) {
-    const { config, recovery, signer, pacing } = options;
+    const { config, recovery, signer, pacing, hasAbstentions = false } = options;
     assert(config.keys.length === config.rule.n, "the rule fits the committee");
     this.#config = config;
+    this.#hasAbstentions = hasAbstentions;
     this.#self = signer?.author;
     this.#suspended = new SuspendedBlocks(config.rule.n, (ref) => this.#tips.remember(ref));
     this.#clock = new RoundClock(config.rule.parentQuorum);
@@ -79,6 +81,7 @@ export class DagMachine {
     const deps = {
       config,
       pacing,
+      hasAbstentions,
       graph: this.#graph,
       clock: this.#clock,
       leaderWait: this.#leaderWait,
@@ -280,7 +283,7 @@ export class DagMachine {
     const { ref } = block;
     const [twin] = this.#graph.atSlot(ref.round, ref.author);
     if (twin !== undefined) this.#reportTwins(twin.block, block);
-    const entry = createEntry(block, submissions);
+    const entry = createEntry(block, submissions, this.#hasAbstentions);
     assert(!this.#suspended.has(entry.key), "a block in the graph is not suspended");
     this.#graph.add(entry);
     // One of this host's blocks that it lost with its disk, and got back from others.

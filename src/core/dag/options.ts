@@ -18,6 +18,8 @@ export interface DagRecovery {
 export interface DagOptions {
   readonly config: DagConfig;
   readonly pacing: Pacing;
+  /** Whether a block can abstain from voting for its parents (`abstention.ts`). Default: false. */
+  readonly hasAbstentions?: boolean;
   /** Absent for hosts that follow and never sign. */
   readonly signer: DagSigner | undefined;
   readonly recovery: DagRecovery;

@@ -76,6 +76,7 @@ export class DagParticipant implements Consensus {
     this.#dag = new DagMachine({
       config,
       pacing,
+      hasAbstentions: deps.attestsTime === true,
       signer: { author, sign },
       recovery: {
         blocks: records.flatMap((record) => blockOf(record) ?? []),

@@ -2,6 +2,7 @@ import { Author, assert, limits, Round } from "../base/index.ts";
 import type { PayloadQueue } from "../consensus/index.ts";
 import { encodePayload, type Pacing, type Submission } from "../consensus/index.ts";
 import { sha256 } from "../crypto/index.ts";
+import { abstainingRounds, blockTime } from "./abstention.ts";
 import {
   type Block,
   blockSigningBytes,
@@ -47,6 +48,7 @@ const voteDelayMs = 20;
 export interface ProposerDeps {
   readonly config: DagConfig;
   readonly pacing: Pacing;
+  readonly hasAbstentions: boolean;
   readonly signer: DagSigner;
   readonly graph: Graph<Entry>;
   readonly clock: RoundClock;
@@ -321,7 +323,7 @@ export class Proposer {
       votes.every(({ index }, i) => index > (votes[i - 1]?.index ?? 0)),
       "commit votes have rising indexes",
     );
-    const { config, signer, queue } = this.#deps;
+    const { config, signer, queue, hasAbstentions } = this.#deps;
     const submissions = this.#mayBeBackdated(round, now.monotonicMs)
       ? []
       : queue.take(this.#load.targetBytes(queue.payloadBytes, now.monotonicMs));
@@ -333,7 +335,9 @@ export class Proposer {
       epoch: config.epoch,
       author: signer.author,
       round,
-      tsMs: now.wallMs,
+      tsMs: hasAbstentions
+        ? blockTime(now.wallMs, round <= this.#resumedIn + abstainingRounds)
+        : now.wallMs,
       parents: this.#parents(round),
       payload: { digest: sha256(payload), bytes: payload.length, segments: segments.length },
       commitVotes: votes,

@@ -29,6 +29,7 @@ import type { BatchTask } from "./skips.ts";
 import { Staging } from "./staging/staging.ts";
 import type { MirrorState, PendingUpdate } from "./state.ts";
 import { onTakedown } from "./takedown/execute-takedown.ts";
+import { hasNoticeSince } from "./takedown/notices.ts";
 import { onShareKeys } from "./threshold/share-keys.ts";
 import { SignatureGate } from "./threshold/signature-gate.ts";
 import { isThresholdKey } from "./threshold/signature-wait.ts";
@@ -39,7 +40,7 @@ import type { NodeReader } from "./tree/directory-node.ts";
 import type { Entry } from "./tree/entry.ts";
 import { isPlainTreeName, isStagingTreeName, isTreeName } from "./tree/path.ts";
 import { type HistoryWriter, recordingHistory } from "./tree/path-history.ts";
-import { awaitsBuilders } from "./update/builders.ts";
+import { awaitsBuilders, isWitnessingStale } from "./update/builders.ts";
 import { PublishingBudget } from "./update/commit-budget.ts";
 import { PendingUpdates } from "./update/pending-updates.ts";
 import { forbiddenPath, mayApprove, mayWrite, withApproval } from "./update/policy.ts";
@@ -233,6 +234,7 @@ export class Execution {
           config: this.#config,
           store: this.#store,
           pending: this.#pending,
+          staging: this.#staging,
         });
       case messageKinds.shareKeys:
         return onShareKeys(message, this.#ledger, this.#config);
@@ -346,11 +348,14 @@ export class Execution {
     const before = this.#pending.get(id);
     if (before === undefined) return this.#ledger.ignore("NOT_PENDING", author);
     if (before.approvedBy.has(approver)) return this.#ledger.ignore("KNOWN_SIGNATURE", author);
-    const { policy, tsMs } = this.#ledger.state;
-    if (!mayApprove(policy, { publisher: before.publisher, approver }, tsMs))
-      return this.#ledger.ignore("NOT_PERMITTED", author);
-    const approved = { ...before, approvedBy: withApproval(policy, before, { approver, tsMs }) };
     const { state } = this.#ledger;
+    const { policy, tsMs } = state;
+    if (!mayApprove(policy, { publisher: before.publisher, approver }, state))
+      return this.#ledger.ignore("NOT_PERMITTED", author);
+    const approved = {
+      ...before,
+      approvedBy: withApproval(policy, before, { approver, at: state }),
+    };
     // Expiry and the validity of threshold signatures count from `acceptedMs`, and builders may have taken weeks.
     const isLast = awaitsBuilders(before, state) && !awaitsBuilders(approved, state);
     const pending = isLast ? { ...approved, acceptedMs: tsMs } : approved;
@@ -359,6 +364,8 @@ export class Execution {
       "the decoder accepts this many signatures",
     );
     this.#pending.set(pending);
+    if (isLast && isWitnessingStale(before, state))
+      return this.#pending.voidVotes(this.#pending.decode(pending));
     yield* this.#pending.runUnit(pending, () => this.#publishIfReady(pending));
   }
 
@@ -366,7 +373,7 @@ export class Execution {
     const ids = readHeld(bytes);
     if (!ids.ok) return this.#ledger.ignore(ids.error.code, author);
     for (const id of ids.value) {
-      const pending = this.#pending.get(id);
+      const pending = this.#pending.votedFor(id);
       if (pending === undefined || pending.heldBy.has(author)) continue;
       const heldBy = new Set([...pending.heldBy, author]);
       assert(heldBy.size <= limits.committeeWritersMax, "each writer holds an update once");
@@ -436,15 +443,26 @@ export class Execution {
       encoded.bytes.length === list.bytes &&
       (changes.value.stage === undefined || this.#hasStaging);
     if (!matchesRecord) return this.#pending.finish(update, "malformed");
-    const count = changes.value.changes.length + this.#staging.mergedChangesMax(changes.value);
+    const { record: owner } = this.#gate.signedBy(update) ?? update;
+    const count =
+      changes.value.changes.length + this.#staging.mergedChangesMax(owner, changes.value);
     if (!this.#budget.takeChanges(publisher, count)) return this.#refuseOrDefer(update, "busy");
     const { policy, tsMs } = this.#ledger.state;
     const paths = changes.value.changes.map(({ path }) => path);
     if (forbiddenPath(policy, update.record, { tsMs, paths }) !== undefined)
       return this.#refuseOrDefer(update, "not-permitted");
-    const { record: owner } = this.#gate.signedBy(update) ?? update;
     const outcome = yield* this.#staging.refusal(owner, changes.value);
-    return outcome === undefined ? changes.value : this.#pending.finish(update, outcome);
+    if (outcome !== undefined) return this.#pending.finish(update, outcome);
+    return (yield* this.#mayBeErased(update, changes.value))
+      ? this.#pending.voidVotes(update)
+      : changes.value;
+  }
+
+  /** Whether a writer may have erased a file of an update after it voted. */
+  *#mayBeErased({ id }: SignedUpdate, list: ChangeList): Executing<boolean> {
+    const since = this.#pending.get(id)?.noticedSince;
+    if (since === undefined) return false;
+    return yield* hasNoticeSince(this.#store, { trees: this.#ledger.state.trees, since }, list);
   }
 
   /** Refuses an update for a temporary reason. An update that execution itself issued stays pending instead. */

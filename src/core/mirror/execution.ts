@@ -71,7 +71,7 @@ export type MirrorEvent =
   /**
    * An update was accepted: the host fetches its content, then orders its availability vote (`held`). `author` is a
    * writer that has the content. It is `undefined` for an update that an embargo released, whose content all hosts
-   * have.
+   * have, and for one whose votes were voided.
    */
   | {
       readonly type: "accepted";

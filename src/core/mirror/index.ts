@@ -119,6 +119,7 @@ export {
   hourOf,
   type MirrorState,
   type PendingUpdate,
+  voteIdOf,
 } from "./state.ts";
 export {
   cutSnapshot,
@@ -214,6 +215,7 @@ export {
   decodeChanges,
   encodeChanges,
   encodingChanges,
+  mayBeChanges,
   type StageLink,
 } from "./tree/changes.ts";
 export { changesBetween } from "./tree/changes-between.ts";

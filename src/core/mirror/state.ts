@@ -59,6 +59,15 @@ export interface PendingUpdate {
   readonly approvedBy: ReadonlySet<PublicKey>;
   /** Absent unless a signing rule has held the update back. */
   readonly signatureWait?: SignatureWait | undefined;
+  /** What availability votes must name instead of `id`, once earlier votes were voided. */
+  readonly voteId?: Digest;
+  /** The height of the first notice since the writers began to vote, about any content. */
+  readonly noticedSince?: number;
+}
+
+/** What an availability vote for an update must name. */
+export function voteIdOf({ id, voteId }: Pick<PendingUpdate, "id" | "voteId">): Digest {
+  return voteId ?? id;
 }
 
 /** How long a pending update waits for a threshold key to sign its files. */
@@ -257,8 +266,12 @@ export function encodeState(state: MirrorState): Uint8Array {
     assert(approvedBy.size <= limits.approversMax + 1, "signatures keep within their bound");
     const holders = [...heldBy].sort((a, b) => a - b);
     const others = [...approvedBy].slice(1).map(fromHex);
-    const waits = signatureWait === undefined ? [] : [signatureWaitValue(signatureWait)];
-    const more = others.length + waits.length === 0 ? [] : [others, ...waits];
+    const more = withoutEmptyEnd([
+      others,
+      signatureWait === undefined ? null : signatureWaitValue(signatureWait),
+      update.voteId === undefined ? null : fromHex(update.voteId),
+      update.noticedSince ?? null,
+    ]);
     pending.push([fromHex(id), fromHex(publisher), wire, acceptedMs, holders, ...more]);
   }
   return encode([
@@ -283,12 +296,10 @@ export function encodeState(state: MirrorState): Uint8Array {
   ]);
 }
 
-/**
- * The fields that later releases added. Trailing empty ones are omitted, so a state without them keeps its encoding.
- */
+/** The fields that later releases added. */
 function optionalFields(state: MirrorState): readonly Value[] {
   const { membership, embargoes, thresholdKeys, signings, protocol, protocolRelease } = state;
-  const values: Value[] = [
+  return withoutEmptyEnd([
     membership === emptyMembership ? null : membershipValue(membership),
     [...embargoes].map(([id, embargo]) => embargoValue(id, embargo)),
     [...thresholdKeys].map(thresholdKeyValue),
@@ -296,7 +307,11 @@ function optionalFields(state: MirrorState): readonly Value[] {
     protocol === protocolVersions.oldest ? null : [protocol, protocolRelease],
     [...state.shareKeys.values()].map(shareKeysValue),
     [...state.stages].map(stageValue),
-  ];
+  ]);
+}
+
+/** Omits trailing empty fields, so that a record without them keeps its encoding. */
+function withoutEmptyEnd(values: Value[]): readonly Value[] {
   const isEmpty = (value: Value | undefined): boolean =>
     value === null || (Array.isArray(value) && value.length === 0);
   while (values.length > 0 && isEmpty(values.at(-1))) values.pop();
@@ -304,10 +319,8 @@ function optionalFields(state: MirrorState): readonly Value[] {
 }
 
 const pendingShape: Shape<PendingUpdate> = (value, what) => {
-  const [id, publisherBytes, wire, acceptedMs, heldBy, others = [], wait] = fields(5, 2)(
-    value,
-    what,
-  );
+  const [id, publisherBytes, wire, acceptedMs, heldBy, ...later] = fields(5, 4)(value, what);
+  const [others = [], wait = null, voteId = null, noticedSince = null] = later;
   const publisher = publicKey(publisherBytes, `${what}.publisher`);
   return {
     id: digest(id, `${what}.id`),
@@ -319,7 +332,9 @@ const pendingShape: Shape<PendingUpdate> = (value, what) => {
       publisher,
       ...list(publicKey, limits.approversMax)(others, `${what}.approvedBy`),
     ]),
-    ...(wait === undefined ? {} : { signatureWait: signatureWaitShape(wait, what) }),
+    ...(wait !== null && { signatureWait: signatureWaitShape(wait, what) }),
+    ...(voteId !== null && { voteId: digest(voteId, `${what}.voteId`) }),
+    ...(noticedSince !== null && { noticedSince: natural()(noticedSince, `${what}.noticedSince`) }),
   };
 };
 
@@ -417,7 +432,7 @@ const quotaUsageShape: Shape<MirrorState["quotaUsage"]> = (value, what) => {
  * The number of items in the largest state that the limits allow, with a margin. It is never used for untrusted bytes.
  */
 const stateItemsMax =
-  limits.pendingUpdatesMax * (8 + limits.committeeWritersMax) +
+  limits.pendingUpdatesMax * (10 + limits.committeeWritersMax) +
   limits.committeeWritersMax ** 2 * 64 +
   limits.publishersMax * 4 +
   100_000;

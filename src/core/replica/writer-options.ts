@@ -1,4 +1,4 @@
-import { type Author, assert } from "../base/index.ts";
+import { type Author, assert, hasRule } from "../base/index.ts";
 import type { FrameRelay, RelayMode } from "../broadcast/index.ts";
 import type { Network } from "../committee/index.ts";
 import type { Consensus, Pacing } from "../consensus/index.ts";
@@ -51,6 +51,7 @@ export function createConsensus(options: WriterOptions, spreading: FrameRelay): 
     maySign,
     hasLeft: guard.joined !== undefined,
     seed,
+    attestsTime: hasRule("attestedTime", recovery.state),
     onItsWayMs: (from) => spreading.inTransitMs(from),
   });
 }

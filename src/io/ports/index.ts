@@ -240,6 +240,11 @@ export interface BlobStore {
 
 /** Takes blobs out of a {@link BlobStore} in two steps, of which the first can be undone. */
 export interface BlobErasure {
+  /**
+   * Sets the test for blobs that the store must not take. Every method that stores content rejects them with
+   * TAKEN_DOWN; `putSmall` first stores the others.
+   */
+  refuse(isRefused: (digest: Digest) => boolean): void;
   /** Makes the store behave as if it lacked a blob, but keeps the bytes. The blob can be stored again. */
   hide(digest: Digest): void;
   /** Undoes {@link hide}, unless the blob was erased. */

@@ -1,4 +1,4 @@
-import { type Digest, limits } from "../../core/base/index.ts";
+import { CodedError, type Digest, limits } from "../../core/base/index.ts";
 import type { BlobErasure, BlobStore, StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import type { ColdFiles } from "./cold-files.ts";
@@ -22,8 +22,20 @@ interface ErasureDeps {
 export class FileBlobErasure implements BlobErasure {
   readonly #deps: ErasureDeps;
 
+  #isRefused: (digest: Digest) => boolean = () => false;
+
   constructor(deps: ErasureDeps) {
     this.#deps = deps;
+  }
+
+  refuse(isRefused: (digest: Digest) => boolean): void {
+    this.#isRefused = isRefused;
+  }
+
+  /** The error for a blob that the store must not take; `undefined` for all others. */
+  refusal(digest: Digest): CodedError | undefined {
+    if (!this.#isRefused(digest)) return undefined;
+    return new CodedError("TAKEN_DOWN", `blob ${digest} was taken down; see: smalti takedown ls`);
   }
 
   hide(digest: Digest): void {

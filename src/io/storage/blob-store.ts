@@ -189,6 +189,13 @@ export class FileBlobStore implements BlobStore {
   async putSmall(
     blobs: readonly { readonly digest: Digest; readonly bytes: Uint8Array }[],
   ): Promise<void> {
+    const refusals = blobs.map(({ digest }) => this.erasure.refusal(digest));
+    await this.#pack(blobs.filter((_, i) => refusals[i] === undefined));
+    const refusal = refusals.find((error) => error !== undefined);
+    if (refusal !== undefined) throw refusal;
+  }
+
+  async #pack(blobs: Parameters<BlobStore["putSmall"]>[0]): Promise<void> {
     const locations = new Map<Digest, BlobLocation>();
     for (const { digest, bytes } of blobs) {
       if (sha256(bytes) !== digest)
@@ -216,7 +223,20 @@ export class FileBlobStore implements BlobStore {
   }
 
   async putLarge(blob: PartialBlob, content: AsyncIterable<Uint8Array>): Promise<boolean> {
-    return this.has(blob.digest) || this.#large.put(blob, content, this.#indexEntry(blob));
+    if (this.has(blob.digest)) return true;
+    return this.#admit(blob, () => this.#large.put(blob, content, this.#indexEntry(blob)));
+  }
+
+  /** Writes to a large blob, unless it is refused before or meanwhile. */
+  async #admit<T>(blob: Pick<PartialBlob, "digest" | "by">, write: () => Promise<T>): Promise<T> {
+    const before = this.erasure.refusal(blob.digest);
+    if (before !== undefined) throw before;
+    const result = await write();
+    const after = this.erasure.refusal(blob.digest);
+    if (after === undefined) return result;
+    await this.remove([blob.digest]);
+    await this.#large.removePartial(blob);
+    throw after;
   }
 
   async putRecipe(
@@ -226,7 +246,9 @@ export class FileBlobStore implements BlobStore {
   ): Promise<boolean | undefined> {
     if (this.has(blob.digest)) return true;
     if (!this.#hasRecipes || this.#index.get(splice.digest)?.kind !== "large") return undefined;
-    return this.#large.putRecipe({ ...blob, splice }, middle, this.#indexEntry(blob));
+    return this.#admit(blob, () =>
+      this.#large.putRecipe({ ...blob, splice }, middle, this.#indexEntry(blob)),
+    );
   }
 
   #indexEntry({ digest, size }: Pick<PartialBlob, "digest" | "size">): IndexEntry {
@@ -248,7 +270,7 @@ export class FileBlobStore implements BlobStore {
   }
 
   putPart(blob: Omit<PartialBlob, "size">, pieces: readonly Uint8Array[]): Promise<void> {
-    return this.#large.putPart(blob, pieces);
+    return this.#admit(blob, () => this.#large.putPart(blob, pieces));
   }
 
   removePartial(blob: Pick<PartialBlob, "digest" | "by">): Promise<void> {

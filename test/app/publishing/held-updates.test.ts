@@ -2,8 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
-import { ContentFetcher, type Need } from "../../../src/app/host/content/index.ts";
+import { ChangeLists, ContentFetcher, type Need } from "../../../src/app/host/content/index.ts";
 import { HeldUpdates } from "../../../src/app/host/publishing/held-updates.ts";
+import { limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { EncodedChanges, encodeChanges } from "../../../src/core/mirror/index.ts";
 import { put } from "../../support/mirror/mirror-replica.ts";
@@ -14,28 +15,42 @@ test("a writer votes only once it withholds no file of an update, and has checke
   );
   const events: string[] = [];
   let isWithheld = true;
+  let decoded: object | undefined;
+  const pending = new Map();
   const updates = new HeldUpdates({
     archive: { outcome: () => undefined },
     content: { fileLookup: () => undefined },
     decryptor: { whenDecrypted: async () => undefined },
-    state: () => ({}),
+    state: () => ({ pending }),
     takedowns: { isEmpty: false, isWithheld: () => isWithheld },
     tasks: { run: (_: string, work: () => Promise<void>) => work() },
     fetcher: {
+      lists: { decode: async () => decoded },
       ensure: async (_: unknown, { need }: { need?: Need }) => {
         events.push(need === undefined ? "fetch all" : "fetch some");
         return list;
       },
     },
-    submitHeld: () => events.push("vote"),
+    submitHeld: (id: string) => events.push(`vote ${id}`),
   } as never);
   const hold = () =>
-    updates.hold({ id: "a", record: { changes: { bytes: 1 } } } as never, undefined);
+    updates.hold({ id: "a", record: { tree: "t", changes: { bytes: 1 } } } as never, undefined);
+  for (decoded of [undefined, { tree: "other" }]) await hold();
+  assert.deepEqual(
+    events.splice(0),
+    ["fetch some", "fetch some"],
+    "no vote without the record's list",
+  );
+  decoded = { tree: "t" };
   await assert.rejects(hold(), { code: "TAKEN_DOWN" });
   assert.deepEqual(events.splice(0), ["fetch some"]);
   isWithheld = false;
   await hold();
-  assert.deepEqual(events, ["fetch some", "fetch all", "vote"]);
+  await hold();
+  assert.deepEqual(events.splice(0), ["fetch some", "fetch all", "vote a"]);
+  pending.set("a", { id: "a", voteId: "b" });
+  await hold();
+  assert.deepEqual(events, ["fetch some", "fetch all", "vote b"]);
 });
 
 test("a fetch of all files does not end with a running fetch that skips some", async (t) => {
@@ -50,4 +65,20 @@ test("a fetch of all files does not end with a running fetch that skips some", a
   await partial.then(() => setImmediate());
   await blobs.putSmall([content]);
   assert.ok(await wasStored);
+});
+
+test("a large file that is named as a change list is not read", async () => {
+  const list = encodeChanges({ tree: "t", baseHeight: 0, changes: [] });
+  for (const [size, head] of [
+    [limits.packedBlobBytesMax + 1, Buffer.from("file")],
+    [limits.changeListBytesMax + 1, list],
+  ] as const) {
+    const blobs = {
+      has: () => true,
+      size: () => size,
+      stream: () => [head],
+      read: () => assert.fail("the file is read"),
+    };
+    assert.equal(await new ChangeLists(blobs as never).decode(sha256(head)), undefined);
+  }
 });

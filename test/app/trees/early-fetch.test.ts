@@ -19,6 +19,7 @@ import {
 import { initialState } from "../../../src/core/replica/index.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { bytesOf, digestOf } from "../../support/storage/blob-rules.ts";
+import { noTakedowns } from "../../support/storage/no-takedowns.ts";
 
 const bytes = bytesOf(1, 500_000);
 const blob = { digest: digestOf(bytes), size: bytes.length, base: undefined };
@@ -174,6 +175,7 @@ test("a writer fetches two files at a time for a publisher, eight in all, and no
   const service = new PrefetchService({
     network,
     verifier,
+    takedowns: noTakedowns,
     writer: { state, submitFault: undefined },
     nodeKey: { publicKey: network.writers[0]?.nodeKey ?? assert.fail() },
     fetcher: { fetchEarly: () => new Promise((done) => running.push(done)) },

@@ -109,7 +109,14 @@ describe("the outcome of an update", () => {
       serve(({ url }) => (url.includes(id) ? one : { state: "ordered" })),
     );
     const writers = await Promise.all(answers);
-    return resubmit({ trust, writers, update, changes: wire, files: new Map() });
+    const { verified } = await resubmit({
+      trust,
+      writers,
+      update,
+      changes: wire,
+      files: new Map(),
+    });
+    return verified.outcome;
   }
 
   test("one writer's claim that approvals are missing is ignored", async () => {

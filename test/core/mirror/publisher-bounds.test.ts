@@ -227,7 +227,7 @@ describe("the replicated state", () => {
         approvedBy = withApproval(
           policy,
           { publisher: author.key, approvedBy },
-          { approver, tsMs: 1 },
+          { approver, at: { protocol: 1, tsMs: 1 } },
         );
       for (const { key: by } of group) assert.ok(approvedBy.has(by));
       assert.ok(approvedBy.size <= limits.approversMax + 1);

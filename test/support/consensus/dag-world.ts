@@ -56,6 +56,7 @@ export interface WorldOptions {
   readonly leadersPerRound?: number;
   readonly gcRounds?: number;
   /** Probability that a message is lost. Lost blocks are fetched once they are missed. */
+  readonly hasAbstentions?: boolean;
   readonly loss?: number;
   /** Delay of every message, so that all writers proceed in step. Delays are random if it is not set. */
   readonly delayMs?: number;
@@ -86,6 +87,8 @@ export class DagWorld {
   #events: Event[] = [];
   #seq = 0;
   now = 1000;
+  /** Writer → how far its clock is behind, milliseconds. */
+  readonly clockLags: Map<number, number> = new Map();
   halted: string | undefined;
 
   constructor(options: WorldOptions) {
@@ -120,6 +123,7 @@ export class DagWorld {
     return new DagMachine({
       config: this.config,
       pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
+      hasAbstentions: this.#options.hasAbstentions === true,
       signer: { author: Author(i), sign: (message) => signer.sign(message) },
       recovery,
     });
@@ -204,7 +208,8 @@ export class DagWorld {
   step(i: number, input: DagInput): void {
     const host = this.hosts[i];
     if (!host?.up) return;
-    for (const effect of host.machine.step(input, this.now)) this.#perform(i, host, effect);
+    for (const effect of host.machine.step(input, this.now - (this.clockLags.get(i) ?? 0)))
+      this.#perform(i, host, effect);
   }
 
   #perform(i: number, host: Host, effect: DagEffect): void {
@@ -229,7 +234,7 @@ export class DagWorld {
         host.batches.push(effect.batch);
         return;
       case "wake":
-        host.wakeAt = Math.min(host.wakeAt, effect.atMs);
+        host.wakeAt = Math.min(host.wakeAt, effect.atMs + (this.clockLags.get(i) ?? 0));
         return;
       case "equivocation":
         host.equivocations.add(`${effect.author}`);

@@ -91,7 +91,7 @@ export class TestWitness {
           .map((line) => decode(line)),
       )
     )
-      return old === size ? [409, `${old}\n`] : [422];
+      return old === size ? [409, ""] : [422];
     this.#tree = tree;
     return [200, this.#cosign(this.behaviour === "forges" ? "other\n" : body)];
   }

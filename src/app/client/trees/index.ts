@@ -49,6 +49,7 @@ export {
 } from "./publish/listed-paths.ts";
 export { LocalTreeError } from "./publish/local-error.ts";
 export {
+  filesByDigest,
   type LocalLeaf,
   resolveDirectory,
   resolveFile,
@@ -67,7 +68,12 @@ export {
 } from "./publish/plan.ts";
 export { certifiedPolicy } from "./publish/policy-version.ts";
 export { refuseForeignKey, refuseSecret, refuseSecretFiles } from "./publish/private-keys.ts";
-export { changePublisher, publishChanges, resubmit } from "./publish/publish.ts";
+export {
+  changePublisher,
+  publishChanges,
+  resubmit,
+  type SignedContent,
+} from "./publish/publish.ts";
 export { ApprovalNeededError, ConflictError, RefusedError } from "./publish/publish-errors.ts";
 export { publishFile } from "./publish/publish-file.ts";
 export {

@@ -1,7 +1,9 @@
 import { LRUCache } from "lru-cache";
 import { type Digest, limits } from "../../../core/base/index.ts";
-import { EncodedChanges } from "../../../core/mirror/index.ts";
+import type { ChangeList, EncodedChanges } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
+import { runInSlices } from "../../shared/async/index.ts";
+import { readChangeList } from "../store/index.ts";
 
 /** A list that is unused for this long is evicted, milliseconds. */
 const idleMs = 60_000;
@@ -36,7 +38,21 @@ export class ChangeLists {
   async read(digest: Digest): Promise<EncodedChanges> {
     const cached = this.get(digest);
     if (cached !== undefined) return cached;
-    return this.add(digest, new EncodedChanges(await this.#blobs.read(digest)));
+    return this.add(digest, await readChangeList(this.#blobs, digest));
+  }
+
+  /**
+   * Returns a stored blob as a change list; `undefined` if it is none, or is not stored. That a record names a blob as
+   * its list is only a claim: nothing may keep or vouch for the blob before this has succeeded.
+   */
+  async decode(digest: Digest): Promise<ChangeList | undefined> {
+    if (!this.#blobs.has(digest)) return undefined;
+    const list = await this.read(digest).catch((error: unknown) => {
+      // The store drops a damaged blob. After any other error, the list must not count as absent.
+      if (this.#blobs.has(digest)) throw error;
+    });
+    const decoded = list && (await runInSlices(list.read()));
+    return decoded?.ok === true ? decoded.value : undefined;
   }
 
   /** Caches a list that is in the blob store now. Returns the cached one, which may have been decoded already. */

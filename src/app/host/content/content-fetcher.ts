@@ -1,4 +1,5 @@
 import type { Digest } from "../../../core/base/index.ts";
+import { BoundedSet, limits } from "../../../core/base/index.ts";
 import {
   blobsOf,
   type ChangeList,
@@ -49,6 +50,8 @@ export class ContentFetcher {
    * publisher; a fetch ends when no caller needs it.
    */
   readonly #running = new Map<Digest, RunningFetch>();
+  /** The lists that execution or a published height has needed lately. */
+  readonly #requiredLists = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
   readonly lists: ChangeLists;
   readonly copies?: CopySource | undefined;
   readonly incoming: IncomingRelays;
@@ -72,8 +75,18 @@ export class ContentFetcher {
     return this.#fetcher.isStopped;
   }
 
-  /** Returns a change list, and fetches it first if it is not stored. Retries until it has the list or is stopped. */
-  async changes(ref: ChangesRef, hint?: string): Promise<EncodedChanges> {
+  /** Whether this host cannot follow the order without a blob, so that not even a takedown keeps it out. */
+  isRequiredList(digest: Digest): boolean {
+    return this.#requiredLists.has(digest);
+  }
+
+  /** Returns a change list that a quorum has voted for. Retries until it has the list or is stopped. */
+  changes(ref: ChangesRef): Promise<EncodedChanges> {
+    this.#requiredLists.add(ref.digest);
+    return this.#list(ref);
+  }
+
+  async #list(ref: ChangesRef, hint?: string): Promise<EncodedChanges> {
     if (this.lists.get(ref.digest) === undefined)
       await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint });
     return this.lists.read(ref.digest);
@@ -85,6 +98,7 @@ export class ContentFetcher {
    */
   async complete(ref: ChangesRef, hints: FetchHints): Promise<boolean> {
     const { isWanted = always } = hints;
+    this.#requiredLists.add(ref.digest);
     for (let runMs = copyPollMs; isWanted() && !this.isStopped; runMs *= 2) {
       const version = this.copies?.version;
       if (this.copies?.isEmpty === false)
@@ -145,7 +159,7 @@ export class ContentFetcher {
     await this.incoming.drain(ref.digest, hint);
     await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint, isWanted });
     if (!isWanted()) return undefined;
-    const list = await this.changes(ref, hint).catch((error: unknown) =>
+    const list = await this.#list(ref, hint).catch((error: unknown) =>
       this.#rethrowUnlessStopped(error),
     );
     if (list === undefined) return undefined;

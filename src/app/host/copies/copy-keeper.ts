@@ -60,8 +60,7 @@ export class CopyKeeper implements Service {
     const state = `${untilMs} ${takedowns.root} ${takedowns.choices.local.size}`;
     if (state === this.#clearedFor) return;
     for (const digest of await takedowns.named())
-      if (takedowns.localReason(digest) !== undefined || takedowns.followed(digest).length > 0)
-        await copies.seeds.remove(digest);
+      if (takedowns.isNamed(digest)) await copies.seeds.remove(digest);
     this.#clearedFor = state;
   }
 }

@@ -109,20 +109,21 @@ export class EmbargoDecryptor {
       batch.push({ digest, bytes: await reader.readBytes(size) });
       batchBytes += size;
       if (batchBytes < batchMax.bytes && batch.length < batchMax.contents) continue;
-      await blobs.putSmall(batch);
+      await blobs.putSmall(batch).catch(ignoreTakenDown);
       [batch, batchBytes] = [[], 0];
     }
-    await blobs.putSmall(batch);
+    await blobs.putSmall(batch).catch(ignoreTakenDown);
     return totalBytes;
   }
 
   async #storeLarge(reader: DecryptingReader, { digest, size }: EmbargoBlob): Promise<void> {
     const { blobs } = this.#deps;
     const content = reader.readStream(size);
-    if (!blobs.has(digest))
-      await blobs.putLarge({ digest, size, offset: 0, by: "embargo" }, content);
-    // The blob is already stored, but the reader must still advance past it.
-    else for await (const _ of content);
+    await blobs
+      .putLarge({ digest, size, offset: 0, by: "embargo" }, content)
+      .catch(ignoreTakenDown);
+    // If the store has the blob or refuses it, the reader must still advance past it.
+    for await (const _ of content);
   }
 
   async *#ciphertext(tree: string, trees: Digest | undefined): AsyncGenerator<Uint8Array> {
@@ -143,4 +144,9 @@ export class EmbargoDecryptor {
 
 function isContentError(error: unknown): boolean {
   return error instanceof BlobError || (error as { code?: unknown }).code === "MALFORMED_EMBARGO";
+}
+
+/** The other files of a release are stored even if one was taken down. */
+function ignoreTakenDown(error: unknown): void {
+  if (!(error instanceof CodedError && error.code === "TAKEN_DOWN")) throw error;
 }

@@ -19,7 +19,7 @@ export function isReleaseReady(embargo: Embargo, state: MirrorState, quorum: num
   // A release that waits for signatures needs no extra batch: signature shares are ordered messages, and the signer
   // orders a message when their timeout expires.
   if (isWaitingAt(release.signatureWait, tsMs)) return false;
-  return mayWrite(policy, embargo, tsMs) && missingApprovals(policy, release, tsMs) === 0;
+  return mayWrite(policy, embargo, tsMs) && missingApprovals(policy, release, state) === 0;
 }
 
 /**

@@ -131,7 +131,7 @@ export class CheckpointPusher {
       const { status, text } = await addCheckpoint(this.#witness.url, submission, signal);
       if (status === 200) return this.#accept(signed, text);
       const reported = reportedSize(status, text);
-      if (status === 422 || reported === oldSize) return this.#onFork(oldSize);
+      if (isFork(status, reported, { oldSize, size })) return this.#onFork(oldSize);
       if (reported === undefined)
         return refusals[status] ?? `the witness responded with HTTP ${status}`;
       this.#oldSize = reported;
@@ -170,3 +170,12 @@ export class CheckpointPusher {
 
 const reportedSize = (status: number, text: string): number | undefined =>
   status === 409 && /^\d{1,15}\n?$/.test(text) ? Number(text) : undefined;
+
+/** Whether a response refuses a checkpoint as inconsistent. A witness with another root of that size may name no size. */
+function isFork(
+  status: number,
+  reported: number | undefined,
+  { oldSize, size }: { readonly oldSize: number; readonly size: number },
+): boolean {
+  return status === 422 || (status === 409 && (reported ?? size) === oldSize);
+}

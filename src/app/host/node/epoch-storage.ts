@@ -112,6 +112,9 @@ export function openEpochStorage(
   const tasks = new RetryingTasks({ notifier, log, fatal });
   const decryptor = new EmbargoDecryptor({ blobs: store.blobs, state, archive, tasks, log });
   const takedowns = new WithheldContent(archive, takedownChoices, () => currentRole().state.height);
+  store.blobs.erasure.refuse(
+    (digest) => takedowns.isBanned(digest) && !fetcher.isRequiredList(digest),
+  );
   const content = new ContentManager({
     takedowns,
     decryptedContent: (update) => decryptor.whenDecrypted(update),

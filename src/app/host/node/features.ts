@@ -264,7 +264,14 @@ const publishingFeature: Feature<PublishingServices> = {
       intake,
       relays: new RelayService({ ...deps, neighbours, nodeKey, verifier, mirrors, bandwidth }),
       stored: new StoredContentReports(deps),
-      prefetch: new PrefetchService({ network, fetcher, nodeKey, verifier, writer }),
+      prefetch: new PrefetchService({
+        network,
+        fetcher,
+        takedowns: storage.takedowns,
+        nodeKey,
+        verifier,
+        writer,
+      }),
       approvals: new ApprovalService(role, verifier),
       timelines: new TimelineService(storage),
       waiting: new WaitingService({

@@ -1,9 +1,5 @@
 import type { Digest } from "../../../core/base/index.ts";
-import {
-  type MirrorState,
-  missingApprovals,
-  type PendingUpdate,
-} from "../../../core/mirror/index.ts";
+import { missingApprovals } from "../../../core/mirror/index.ts";
 import { BucketError } from "../../../io/ports/index.ts";
 import { excludedBy } from "../../client/trees/index.ts";
 import type { PendingReport } from "../../shared/api/index.ts";
@@ -67,7 +63,8 @@ export function createGatewayContext(epoch: EpochContext, use: FeatureLookup): G
       const isCertified = (): boolean => {
         // A client whose update lacks approvals is told so at once.
         const pending = role.state.pending.get(id);
-        if (pending !== undefined && countMissingApprovals(role.state, pending) > 0) return true;
+        if (pending !== undefined && missingApprovals(role.state.policy, pending, role.state) > 0)
+          return true;
         const outcome = archive.outcome(id);
         return outcome !== undefined && outcome.leaf < (heads.newest?.due.size ?? 0);
       };
@@ -165,10 +162,6 @@ function pendingReport(
   if (pending === undefined) return undefined;
   const heldBy = [...pending.heldBy].map((author) => network.writers[author]?.name ?? "");
   const witness = writer?.witnessReport(id);
-  const missing = countMissingApprovals(role.state, pending);
+  const missing = missingApprovals(role.state.policy, pending, role.state);
   return { heldBy, missingApprovals: missing, ...(witness === undefined ? {} : { witness }) };
-}
-
-function countMissingApprovals({ policy, tsMs }: MirrorState, pending: PendingUpdate): number {
-  return missingApprovals(policy, pending, tsMs);
 }

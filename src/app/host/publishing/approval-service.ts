@@ -32,10 +32,11 @@ export class ApprovalService {
   }
 
   rows(onlyTree?: unknown): readonly UnapprovedRow[] {
-    const { pending, policy, tsMs } = this.#role.state;
+    const { state } = this.#role;
+    const { pending, policy } = state;
     const rows: UnapprovedRow[] = [];
     for (const entry of pending.values()) {
-      const missing = missingApprovals(policy, entry, tsMs);
+      const missing = missingApprovals(policy, entry, state);
       if (missing === 0) continue;
       const update = updateOf(entry.wire);
       if (update === undefined || (onlyTree ?? update.tree) !== update.tree) continue;
@@ -57,13 +58,13 @@ export class ApprovalService {
     if (!approval.ok) return approval;
     const { update, approver } = approval.value;
     const { state, submitFault } = this.#role;
-    const { pending, policy, tsMs } = state;
+    const { pending, policy } = state;
     const waiting = pending.get(update);
     if (waiting === undefined) return fail("NOT_FOUND", "no pending update has this id");
-    if (!mayApprove(policy, { publisher: waiting.publisher, approver }, tsMs))
+    if (!mayApprove(policy, { publisher: waiting.publisher, approver }, state))
       return fail(
         "NOT_PERMITTED",
-        `the key ${approver.slice(0, 16)}… does not publish together with the publisher of this update`,
+        `the key ${approver.slice(0, 16)}… does not publish together with the publisher of this update, or has lost some of their rights`,
       );
     if (waiting.approvedBy.has(approver)) return ok({ update });
     if (submitFault !== undefined) return { ok: false, error: submitFault };

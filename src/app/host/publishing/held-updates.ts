@@ -6,6 +6,7 @@ import {
   type MirrorState,
   readUpdate,
   type SignedUpdate,
+  voteIdOf,
 } from "../../../core/mirror/index.ts";
 import { FairQueue, fetchingBytesMax, runInSlices } from "../../shared/async/index.ts";
 import type {
@@ -26,7 +27,7 @@ interface HeldUpdatesDeps {
   readonly archive: Pick<Archive, "outcome">;
   readonly content: { fileLookup(trees: Digest | undefined): PreviousDigest };
   readonly decryptor: { whenDecrypted(update: Digest): Promise<void> };
-  readonly fetcher: Pick<ContentFetcher, "ensure">;
+  readonly fetcher: Pick<ContentFetcher, "ensure" | "lists">;
   readonly tasks: RetryingTasks;
   readonly takedowns: TakedownFilter;
   readonly witness: Witness;
@@ -40,9 +41,12 @@ interface HeldUpdatesDeps {
 /** Fetches the content of accepted updates, so that this writer can order `held`, its availability vote. */
 export class HeldUpdates {
   readonly #deps: HeldUpdatesDeps;
-  /** Bound: `pendingUpdatesMax`, plus the updates in this writer's queue; removed when the update is finished. */
-  readonly #held = new Set<Digest>();
-  /** Updates whose content is being fetched. Bound: one per pending update; removed when it is held or finished. */
+  /**
+   * Maps each update for which this writer has voted to what its vote named. Bound: `pendingUpdatesMax`, plus the
+   * updates in this writer's queue; removed when the update is finished.
+   */
+  readonly #held = new Map<Digest, Digest>();
+  /** The votes for which content is being fetched. Bound: one per pending update and voided vote; removed when it ends. */
   readonly #fetching = new Set<Digest>();
   readonly #queue = new FairQueue<PublicKey>(fetchingBytesMax);
 
@@ -67,48 +71,65 @@ export class HeldUpdates {
   /** Fetches an update. The writer `author` is known to have its content. */
   async hold(update: SignedUpdate, author: Author | undefined): Promise<void> {
     const { id, record } = update;
-    if (this.#held.has(id) || this.#fetching.has(id)) return;
-    this.#fetching.add(id);
+    const voteId = this.#voteId(id);
+    if (this.#held.get(id) === voteId || this.#fetching.has(voteId)) return;
+    this.#fetching.add(voteId);
     const { publisher, changes } = record;
     // The publisher claims the size. It counts as at least one, because a queue of size 0 would count as idle.
     await this.#queue
-      .run(publisher, changes.bytes + 1, () => this.#fetchAndVote(update, author))
-      .finally(() => this.#fetching.delete(id));
+      .run(publisher, changes.bytes + 1, () => this.#fetchAndVote(update, author, voteId))
+      .finally(() => this.#fetching.delete(voteId));
+  }
+
+  #voteId(id: Digest): Digest {
+    return voteIdOf(this.#deps.state().pending.get(id) ?? { id });
   }
 
   /** Fetches all content of an update. Rejects with TAKEN_DOWN, and leaves that file out, if this host withholds one. */
   async #fetch({ record }: SignedUpdate, hints: FetchHints): Promise<EncodedChanges | undefined> {
     const { takedowns, fetcher } = this.#deps;
     if (!takedowns.isEmpty) {
-      const need: Need = (file) => !takedowns.isWithheld(file);
+      const need: Need = (file) => file.tree === record.tree && !takedowns.isWithheld(file);
       const list = await fetcher.ensure(record.changes, { ...hints, need });
       const file = list && (await runInSlices(findFile(list, (one) => takedowns.isWithheld(one))));
+      if (list !== undefined && !(await this.#isList(record))) return undefined;
       if (file !== undefined)
         throw new CodedError("TAKEN_DOWN", `${file.tree}/${file.path} is taken down`);
     }
     // A vote vouches for every file and its size, also for one whose notice was lifted just now.
-    return fetcher.ensure(record.changes, hints);
+    const list = await fetcher.ensure(record.changes, hints);
+    return list !== undefined && (await this.#isList(record)) ? list : undefined;
   }
 
-  /** Fetches the content, then orders `held`. Gives up once the update is published or refused. */
-  async #fetchAndVote(update: SignedUpdate, author: Author | undefined): Promise<void> {
+  /** Every host must fetch and keep what execution reads, so no writer votes for anything but the record's list. */
+  async #isList({ changes, tree }: SignedUpdate["record"]): Promise<boolean> {
+    return (await this.#deps.fetcher.lists.decode(changes.digest))?.tree === tree;
+  }
+
+  /** Fetches the content, then orders `held`. Gives up once the update has an outcome, or the vote is void. */
+  async #fetchAndVote(
+    update: SignedUpdate,
+    author: Author | undefined,
+    voteId: Digest,
+  ): Promise<void> {
     const { archive, content, tasks, network, self, state, witness, submitHeld } = this.#deps;
     const { id, record } = update;
-    const hasOutcome = (): boolean => archive.outcome(id) !== undefined;
+    const isOver = (): boolean => archive.outcome(id) !== undefined || this.#voteId(id) !== voteId;
     const isRemote = author !== undefined && author !== self;
     const hint = isRemote ? network.writers[author]?.http : undefined;
     await this.#deps.decryptor.whenDecrypted(id);
     await tasks.run("hold an update", async () => {
+      if (isOver()) return;
       const before = content.fileLookup(state().trees);
-      const changes = await this.#fetch(update, { hint, before, isWanted: () => !hasOutcome() });
+      const changes = await this.#fetch(update, { hint, before, isWanted: () => !isOver() });
       if (changes === undefined) return;
       // For an update that names a source, `held` also says that this host saw the content there.
       const isWitnessed =
-        record.source === undefined || (await witness.verify(update, changes, hasOutcome));
+        record.source === undefined || (await witness.verify(update, changes, isOver));
       // The update may have finished meanwhile, or another call may have been faster.
-      if (!isWitnessed || this.#held.has(id) || hasOutcome()) return;
-      this.#held.add(id);
-      submitHeld(id);
+      if (!isWitnessed || this.#held.get(id) === voteId || isOver()) return;
+      this.#held.set(id, voteId);
+      submitHeld(voteId);
     });
   }
 }

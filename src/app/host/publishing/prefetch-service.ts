@@ -3,7 +3,7 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import { readFetchRequest } from "../../../core/mirror/index.ts";
 import { Quota } from "../../shared/async/index.ts";
-import type { ContentFetcher } from "../content/index.ts";
+import type { ContentFetcher, TakedownFilter } from "../content/index.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
 
 /** Files that are fetched concurrently: per publisher, and in all. */
@@ -17,6 +17,7 @@ interface PrefetchDeps {
   readonly nodeKey: { readonly publicKey: PublicKey };
   readonly writer: RefusingWriter | undefined;
   readonly fetcher: Pick<ContentFetcher, "fetchEarly">;
+  readonly takedowns: TakedownFilter;
 }
 
 /** Prefetches large files from another writer while their publisher is still uploading further files to it. */
@@ -48,6 +49,8 @@ export class PrefetchService {
     const source = network.writers.find(({ name }) => name === from && name !== this.name);
     if (source === undefined || writer.state.convicted.has(source.index))
       return fail("BAD_REQUEST", "the source must be another writer that is not convicted");
+    // The request names no path. The file is fetched later, with its change list.
+    if (this.#deps.takedowns.isNamed(digest)) return ok({ complete: false });
     if (!this.#quota.reserve(publisher, 1))
       return fail("BUSY", "this writer is fetching too many files; retry later");
     try {

@@ -11,7 +11,8 @@ import { blobsOf, type ChangesRef, EncodedChanges } from "../../../core/mirror/i
 import { BlobError, type BlobStore, StorageError } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import { readAll, ServerError } from "../../shared/http/index.ts";
-import type { ChangeLists } from "../content/index.ts";
+import type { ChangeLists, TakedownFilter } from "../content/index.ts";
+import { findFile } from "./find-file.ts";
 
 /** Turns errors in a publisher's bytes into faults. Rethrows storage errors, which are not the publisher's fault. */
 export async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Promise<Result<T>> {
@@ -36,7 +37,15 @@ export async function receiveChanges(
     owner,
   }: { readonly changes: ChangesRef; readonly tree: string; readonly owner: string },
   content: AsyncIterable<Uint8Array>,
-  { blobs, lists }: { readonly blobs: BlobStore; readonly lists: Pick<ChangeLists, "add"> },
+  {
+    blobs,
+    lists,
+    takedowns,
+  }: {
+    readonly blobs: BlobStore;
+    readonly lists: Pick<ChangeLists, "add">;
+    readonly takedowns: TakedownFilter;
+  },
 ): Promise<Result<ReadonlyMap<Digest, number>>> {
   const max = Math.min(changes.bytes, limits.changeListBytesMax);
   const body = await catchUploadErrors(async () => ok(await readAll(content, max, "change list")));
@@ -50,11 +59,30 @@ export async function receiveChanges(
   if (!decoded.ok) return decoded;
   if (decoded.value.tree !== tree)
     return fail("BAD_TREE", "record and change list name different trees");
+  const refusal = await takedownRefusal(list, takedowns);
+  if (refusal !== undefined) return refusal;
   return catchUploadErrors(async () => {
     await storeBlob(blobs, { digest: changes.digest, bytes, by: owner });
     lists.add(changes.digest, list);
     return ok(blobsOf(decoded.value));
   });
+}
+
+/** The fault TAKEN_DOWN, if a list adds a file where it is taken down. */
+export async function takedownRefusal(
+  list: EncodedChanges,
+  takedowns: TakedownFilter,
+): Promise<Result<never> | undefined> {
+  if (takedowns.isEmpty) return undefined;
+  const file = await runInSlices(
+    findFile(list, (one) => takedowns.isWithheld(one) || takedowns.isTakenDown(one)),
+  );
+  if (file === undefined) return undefined;
+  const cause = takedowns.isTakenDown(file) ? "a notice" : "the operator of this writer";
+  return fail(
+    "TAKEN_DOWN",
+    `the content of ${JSON.stringify(file.path)} was taken down by ${cause}; leave the file out, or see: smalti takedown ls`,
+  );
 }
 
 async function storeBlob(

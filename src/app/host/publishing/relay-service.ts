@@ -24,7 +24,7 @@ import {
   type SsrfGuard,
   withBandwidth,
 } from "../../shared/http/index.ts";
-import type { ChangeLists, IncomingRelays } from "../content/index.ts";
+import type { ChangeLists, IncomingRelays, TakedownFilter } from "../content/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { Arrivals } from "./arrivals.ts";
 import { publisherRefusal } from "./publisher-refusal.ts";
@@ -62,6 +62,7 @@ export interface RelayDeps {
   readonly blobs: BlobStore;
   readonly intake: Pick<BlobStore, "putLarge">;
   readonly lists: Pick<ChangeLists, "add">;
+  readonly takedowns: TakedownFilter;
   readonly incoming: IncomingRelays;
   /** Whether this host mirrors all of a tree. */
   readonly mirrors: (tree: string) => boolean;

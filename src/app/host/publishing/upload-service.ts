@@ -29,9 +29,8 @@ import {
   putSpliced,
   type TakedownFilter,
 } from "../content/index.ts";
-import { findFile } from "./find-file.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
-import { catchUploadErrors, receiveChanges } from "./receive-changes.ts";
+import { catchUploadErrors, receiveChanges, takedownRefusal } from "./receive-changes.ts";
 import { freeUploadSlot, type OpenUpload } from "./upload-quota.ts";
 
 /** Bytes of change lists that are being received concurrently: per publisher, and in all. */
@@ -123,11 +122,11 @@ export class UploadService {
     this.#forgetOrdered();
     if (!this.#open.has(id) && !freeUploadSlot(this.#open, this.#submitted))
       return fail("BUSY", "too many updates are waiting to be ordered on this writer; retry later");
-    const blobs = this.#open.get(id)?.blobs ?? this.#sharedBlobs(digest);
+    const blobs = this.#open.get(id)?.blobs ?? this.#sharedBlobs(record);
     const upload: OpenUpload = { update: update.value, blobs, completeUntil: 0 };
     this.#open.set(id, upload);
     if (this.#blobs.has(digest)) {
-      upload.blobs ??= await this.#blobsOfStoredList(digest);
+      upload.blobs ??= await this.#blobsOfStoredList(record);
       freeUploadSlot(this.#open, this.#submitted);
     }
     if (upload.blobs === undefined) return ok({ id, state: "needs-changes" });
@@ -145,16 +144,9 @@ export class UploadService {
     const { takedowns } = this.#currentDeps();
     if (takedowns.isEmpty) return undefined;
     const list = await this.#lists.read(update.record.changes.digest);
-    const file = await runInSlices(
-      findFile(list, (one) => takedowns.isWithheld(one) || takedowns.isTakenDown(one)),
-    );
-    if (file === undefined) return undefined;
-    this.#open.delete(update.id);
-    const cause = takedowns.isTakenDown(file) ? "a notice" : "the operator of this writer";
-    return fail(
-      "TAKEN_DOWN",
-      `the content of ${JSON.stringify(file.path)} was taken down by ${cause}; leave the file out, or see: smalti takedown ls`,
-    );
+    const refusal = await takedownRefusal(list, takedowns);
+    if (refusal !== undefined) this.#open.delete(update.id);
+    return refusal;
   }
 
   /** Returns why this writer refuses the update now; `undefined` if it accepts it. */
@@ -182,17 +174,21 @@ export class UploadService {
     return refusal && embargoFaults[refusal];
   }
 
-  /** Returns the blobs that a change list names, if another upload has the same list. */
-  #sharedBlobs(changes: Digest): ReadonlyMap<Digest, number> | undefined {
-    for (const { update, blobs } of [...this.#open.values(), ...this.#submitted.values()])
-      if (blobs !== undefined && update.record.changes.digest === changes) return blobs;
+  /** Returns the blobs that the change list of a record names, if another upload for its tree has the same list. */
+  #sharedBlobs({ changes, tree }: UpdateRecord): ReadonlyMap<Digest, number> | undefined {
+    for (const { update, blobs } of [...this.#open.values(), ...this.#submitted.values()]) {
+      const isSame = update.record.changes.digest === changes.digest && update.record.tree === tree;
+      if (blobs !== undefined && isSame) return blobs;
+    }
     return undefined;
   }
 
-  async #blobsOfStoredList(changes: Digest): Promise<ReadonlyMap<Digest, number> | undefined> {
-    const decoded = await runInSlices((await this.#lists.read(changes)).read());
-    if (!decoded.ok) return undefined;
-    return this.#sharedBlobs(changes) ?? blobsOf(decoded.value);
+  async #blobsOfStoredList(record: UpdateRecord): Promise<ReadonlyMap<Digest, number> | undefined> {
+    const { digest } = record.changes;
+    const list = await this.#lists.decode(digest);
+    // Nothing has reserved the list yet, so it may have been collected meanwhile.
+    if (list?.tree !== record.tree || !this.#blobs.has(digest)) return undefined;
+    return this.#sharedBlobs(record) ?? blobsOf(list);
   }
 
   /** The groups whose records this network accepts. */
@@ -207,7 +203,7 @@ export class UploadService {
       return fail("NOT_OPEN", "no such update is open on this writer; send its record first");
     this.#open.delete(id);
     this.#open.set(id, upload);
-    this.#currentDeps().renewLease(upload.update);
+    if (upload.blobs !== undefined) this.#currentDeps().renewLease(upload.update);
     return ok(upload);
   }
 
@@ -228,7 +224,9 @@ export class UploadService {
     } finally {
       this.#listQuota.release(publisher, changes.bytes);
     }
+    this.#currentDeps().renewLease(upload.value.update);
     freeUploadSlot(this.#open, this.#submitted);
+    // A notice may have been executed while the list was being stored.
     const refusal = await this.#refuseTakenDown(upload.value);
     return refusal ?? ok({ blobs: upload.value.blobs?.size ?? 0 });
   }
@@ -333,7 +331,8 @@ export class UploadService {
   reserves(digest: Digest): boolean {
     this.#forgetOrdered();
     for (const { update, blobs } of [...this.#open.values(), ...this.#submitted.values()])
-      if (update.record.changes.digest === digest || blobs?.has(digest) === true) return true;
+      if (blobs !== undefined && (update.record.changes.digest === digest || blobs.has(digest)))
+        return true;
     return false;
   }
 

@@ -104,7 +104,7 @@ export class WaitingService {
       acceptedMs,
       isCompared: isSmall || isHeld,
       heldBy: [...heldBy].map((author) => network.writers[author]?.name ?? ""),
-      missingApprovals: missingApprovals(role.state.policy, update, role.state.tsMs),
+      missingApprovals: missingApprovals(role.state.policy, update, role.state),
       ...(lacks === undefined ? {} : { lacks }),
       ...(witness === undefined ? {} : { witness }),
       ...this.#signingStatus(update),

@@ -1,6 +1,7 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { CodedError, type Digest } from "../../../core/base/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
+import type { OutcomeCode } from "../../../core/mirror/index.ts";
 import {
   decodeLeaf,
   type Leaf,
@@ -10,7 +11,6 @@ import {
   type WalkItem,
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { runInSlices } from "../../shared/async/index.ts";
 import { type ContentFetcher, fileAt, type PublishedFile } from "../content/index.ts";
 import type { Role } from "../loop/index.ts";
 import type { Archive } from "../store/index.ts";
@@ -47,8 +47,9 @@ interface LiveSetOptions {
   /** Heights below this one may lack directories. */
   readonly directoriesFrom: number;
   readonly signal: AbortSignal;
-  /** Limits the marked files to those that `isUse` accepts, and the walks to `paths`. All change lists are marked. */
+  /** Limits the search to `digests`, the marked files to those that `isUse` accepts, and the walks to `paths`. */
   readonly only?: {
+    readonly digests: ReadonlySet<Digest>;
     readonly paths: PathSet;
     readonly isUse: (file: PublishedFile, size: number) => boolean;
     /** Receives the marks instead of {@link LiveSet.blobs}, which has false positives. */
@@ -188,34 +189,49 @@ export class LiveSet {
       const stored = archive.leaf(this.#walkedLeaves);
       if (stored === undefined) return;
       const leaf = decodeLeaf(stored);
-      if (leaf.ok && leaf.value.kind === "update") this.#mark(leaf.value.changes);
+      if (leaf.ok && leaf.value.kind === "update") await this.#markFinished(leaf.value);
       if (this.#walkedLeaves % marksPerTurn === marksPerTurn - 1) await setImmediate();
     }
   }
 
-  async #markUpdate(id: Digest, wire: Uint8Array): Promise<void> {
-    const update = readUpdate(wire, undefined, this.#deps.verifier);
-    const list = update.ok ? update.value.record.changes.digest : undefined;
-    this.#pending.set(id, list === undefined || (await this.#markList(list)) ? "read" : list);
+  async #markFinished({
+    changes,
+    outcome,
+  }: {
+    readonly changes: Digest;
+    readonly outcome: OutcomeCode;
+  }): Promise<void> {
+    const { only } = this.#options;
+    if (only?.digests.has(changes) === false) return;
+    // Execution has decoded these. Writers of earlier releases also vote for a blob that is no list: whoever executes
+    // the history again needs that too, so only a takedown removes it.
+    const isNeeded =
+      outcome === "published" ||
+      outcome === "conflict" ||
+      (outcome === "malformed" && only === undefined);
+    if (isNeeded || (await this.#deps.fetcher.lists.decode(changes)) !== undefined)
+      this.#mark(changes);
   }
 
-  /** Marks a change list and its content. Returns false if the list is not stored. */
-  async #markList(digest: Digest): Promise<boolean> {
-    const { fetcher, store } = this.#deps;
+  async #markUpdate(id: Digest, wire: Uint8Array): Promise<void> {
+    const update = readUpdate(wire, undefined, this.#deps.verifier);
+    if (!update.ok) return void this.#pending.set(id, "read");
+    const { changes, tree } = update.value.record;
+    const isStored = this.#deps.store.blobs.has(changes.digest);
+    await this.#markList(changes.digest, tree);
+    const isRead = isStored && this.#deps.store.blobs.has(changes.digest);
+    this.#pending.set(id, isRead ? "read" : changes.digest);
+  }
+
+  /** Marks a stored change list. Marks its content too, unless it is for another tree than its record. */
+  async #markList(digest: Digest, tree?: string): Promise<void> {
+    const list = await this.#deps.fetcher.lists.decode(digest);
+    if (list === undefined) return;
     this.#mark(digest);
-    if (!store.blobs.has(digest)) return false;
-    const list = await fetcher.lists.read(digest).catch((error: unknown) => {
-      // The store drops a damaged blob. After any other error, the content must not count as garbage.
-      if (store.blobs.has(digest)) throw error;
-    });
-    if (list === undefined) return false;
-    const decoded = await runInSlices(list.read());
-    // A malformed list references no blobs.
-    if (!decoded.ok) return true;
-    for (const [i, { path, leaf }] of decoded.value.changes.entries()) {
-      this.#markFile(`${decoded.value.tree}/${path}`, leaf);
+    if ((tree ?? list.tree) !== list.tree) return;
+    for (const [i, { path, leaf }] of list.changes.entries()) {
+      this.#markFile(`${list.tree}/${path}`, leaf);
       if (i % marksPerTurn === marksPerTurn - 1) await setImmediate();
     }
-    return true;
   }
 }

@@ -59,6 +59,7 @@ export {
   reopenHostStore,
   type StorageBackend,
 } from "./open-store.ts";
+export { readChangeList } from "./read-change-list.ts";
 export { hasMissedUpgrade } from "./recovery/missed-upgrade.ts";
 export { rebuildState } from "./recovery/rebuild.ts";
 export { rewind } from "./recovery/rewind.ts";

@@ -35,7 +35,7 @@ export async function withContentUses(
     pruner: undefined,
     directoriesFrom: archive.directoriesFrom,
     signal,
-    only: { paths: pathsToSearch(deps, digests), isUse, onUse },
+    only: { digests, paths: pathsToSearch(deps, digests), isUse, onUse },
   });
   await live.mark(undefined);
   await live.whenCurrent(() => decide((digest) => used.has(digest)));

@@ -4,6 +4,7 @@ import {
   bigEndian,
   CodedError,
   type Digest,
+  limits,
   readBigEndian,
 } from "../../../core/base/index.ts";
 import { Limiter, type Notifier, type Service } from "../../shared/async/index.ts";
@@ -18,6 +19,8 @@ const passEveryMs = 20_000;
 const retryMs = 2000;
 /** A search for uses, or an erasure, is repeated at the earliest after this multiple of its duration. */
 const pauseFactor = 100;
+/** Any search waits for this multiple of the duration of the last one. Each publisher can cause many. */
+const searchPauseFactor = 10;
 const usedBlobsMax = 65_536;
 const digestsPerTurn = 256;
 const recordSpace = { start: "meta/withheld/", end: "meta/withheld0" };
@@ -58,6 +61,7 @@ export class TakedownEnforcer implements Service {
     "oldest",
   );
   #nextErasureMs = 0;
+  #nextSearchMs = 0;
 
   constructor(deps: EnforcerDeps) {
     this.#deps = deps;
@@ -75,7 +79,7 @@ export class TakedownEnforcer implements Service {
 
   /** Hides and restores blobs by the current notices and choices. */
   apply(): Promise<void> {
-    return this.#passes.run(() => this.#pass());
+    return this.#passes.run(async () => void (await this.#pass({ mayDefer: false })));
   }
 
   /** Erases all withheld content without the usual delay. Returns the number of blobs. */
@@ -92,9 +96,12 @@ export class TakedownEnforcer implements Service {
       try {
         const { root } = takedowns;
         const isReplaying = this.#isReplaying;
-        if (!isReplaying) await this.apply().then(() => this.#eraseIfDue());
+        const waitMs = isReplaying
+          ? passEveryMs
+          : await this.#passes.run(() => this.#pass({ mayDefer: true }));
+        if (!isReplaying) this.#eraseIfDue();
         const hasNews = (): boolean => takedowns.root !== root || this.#isReplaying !== isReplaying;
-        await notifier.until(hasNews, { ms: passEveryMs, signal });
+        await notifier.until(hasNews, { ms: waitMs, signal });
       } catch (error) {
         this.#report(error, "cannot apply takedowns; retrying");
         await notifier.until(() => false, { ms: retryMs, signal });
@@ -111,10 +118,26 @@ export class TakedownEnforcer implements Service {
     return this.#deps.role.state.commit.index < this.#deps.store.recoveredUntil;
   }
 
-  async #pass(): Promise<void> {
+  /** Returns the time until the next pass, milliseconds. */
+  async #pass({ mayDefer }: { readonly mayDefer: boolean }): Promise<number> {
     this.#stop.signal.throwIfAborted();
     if (this.#isReplaying)
       throw new CodedError("INCOMPLETE", "this host is still starting; try again later");
+    const undecided = await this.#findUndecided();
+    if (undecided.size > 0) await this.#deps.closeUploads([...undecided.keys()]);
+    for (const [digest, causes] of undecided)
+      if (await this.#decideWithoutSearch(digest, causes)) undecided.delete(digest);
+    if (undecided.size === 0) return passEveryMs;
+    const pauseMs = this.#nextSearchMs - performance.now();
+    if (mayDefer && pauseMs > 0) return Math.min(pauseMs, passEveryMs);
+    const startedMs = performance.now();
+    await this.#decide(undecided);
+    this.#nextSearchMs = performance.now() + searchPauseFactor * (performance.now() - startedMs);
+    return passEveryMs;
+  }
+
+  /** Releases the blobs without a takedown. Returns those that need a decision, with their takedowns. */
+  async #findUndecided(): Promise<Map<Digest, string>> {
     const undecided = new Map<Digest, string>();
     const digests = new Set([...this.#recorded(), ...(await this.#deps.takedowns.named())]);
     for (const [i, digest] of [...digests].entries()) {
@@ -123,9 +146,23 @@ export class TakedownEnforcer implements Service {
       else if (!this.#isDecided(digest, causes)) undecided.set(digest, causes);
       if (i % digestsPerTurn === digestsPerTurn - 1) await setImmediate();
     }
-    if (undecided.size === 0) return;
-    await this.#deps.closeUploads([...undecided.keys()]);
-    await this.#decide(undecided);
+    return undecided;
+  }
+
+  /** Hides a blob at once if it is absent, or is banned and no change list. Returns false if it may have a use. */
+  async #decideWithoutSearch(digest: Digest, causes: string): Promise<boolean> {
+    const { store, takedowns, fetcher } = this.#deps;
+    const size = store.blobs.size(digest);
+    // A hidden blob may be needed again, now that another of its takedowns is lifted.
+    const isAbsent = size === undefined && this.#read(digest) === undefined;
+    if (!isAbsent) {
+      if (!takedowns.isBanned(digest) || this.#used.has(digest)) return false;
+      if ((await fetcher.lists.decode(digest)) !== undefined) return false;
+    }
+    if (causes !== this.#causesOf(digest)) return true;
+    this.#hide(digest, causes);
+    // The search restores the name of a height.
+    return isAbsent || (size ?? 0) > limits.nameBytesMax;
   }
 
   #causesOf(digest: Digest): string {

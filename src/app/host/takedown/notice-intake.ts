@@ -53,7 +53,13 @@ export class NoticeIntake {
     const tsMs = Math.max(state.tsMs, Date.now());
     const error =
       submitFault ??
-      takedownSignersFault(takedown.value, { policy: state.policy, threshold, tsMs, verifier }) ??
+      takedownSignersFault(takedown.value, {
+        policy: state.policy,
+        protocol: state.protocol,
+        threshold,
+        tsMs,
+        verifier,
+      }) ??
       takedownHistoryFault(record, takedowns.notices(record.content));
     if (error !== undefined) return { ok: false, error };
     const status = this.#recent.begin(id, record.signer);

@@ -82,6 +82,19 @@ export class WithheldContent implements TakedownFilter, ServedTakedowns {
     return this.choices.local.get(content);
   }
 
+  isNamed(content: Digest): boolean {
+    return this.choices.local.has(content) || this.followed(content).length > 0;
+  }
+
+  /** Whether this host withholds some content at every path. */
+  isBanned(content: Digest): boolean {
+    if (this.isEmpty) return false;
+    return (
+      this.choices.local.has(content) ||
+      this.followed(content).some(({ trees }) => trees.length === 0)
+    );
+  }
+
   isWithheld(file: PublishedFile): boolean {
     if (this.choices.local.has(file.digest)) return true;
     return this.followed(file.digest).some((notice) => noticeCovers(notice, file));

@@ -27,6 +27,8 @@ export interface Stage {
   readonly floorMs: number;
   /** Whether the target tree was empty at some part, so that the history of paths does not list that part. */
   readonly createsTree: boolean;
+  /** For an import with witnesses, the order time until which it can be continued, POSIX milliseconds. */
+  readonly expiresMs?: number;
 }
 
 /** Open stages by the name of their staging tree, the least recently continued first. */
@@ -44,14 +46,15 @@ export function stageValue([name, stage]: readonly [string, Stage]): Value {
     base === undefined ? null : fromHex(base),
     floorMs,
     Number(createsTree),
+    ...(stage.expiresMs === undefined ? [] : [stage.expiresMs]),
   ];
 }
 
 export const stageShape: Shape<readonly [string, Stage]> = (value, what) => {
-  const [name, publisher, terms, opened, last, lastMs, base, floorMs, creates] = fields(9)(
-    value,
-    what,
-  );
+  const [name, publisher, terms, opened, last, lastMs, base, floorMs, creates, expiresMs] = fields(
+    9,
+    1,
+  )(value, what);
   return [
     text(limits.treeNameBytesMax)(name, `${what}.name`),
     {
@@ -63,6 +66,7 @@ export const stageShape: Shape<readonly [string, Stage]> = (value, what) => {
       base: optional(digest)(base, `${what}.base`) ?? undefined,
       floorMs: natural()(floorMs, `${what}.floorMs`),
       createsTree: natural(1)(creates, `${what}.createsTree`) === 1,
+      ...(expiresMs !== undefined && { expiresMs: natural()(expiresMs, `${what}.expiresMs`) }),
     },
   ];
 };

@@ -1,4 +1,4 @@
-import { type Digest, defined, limits, type Steps } from "../../base/index.ts";
+import { type Digest, defined, hasRule, limits, type Steps } from "../../base/index.ts";
 import { encode } from "../../codec/index.ts";
 import { sha256 } from "../../crypto/index.ts";
 import type { OutcomeCode } from "../leaves.ts";
@@ -8,6 +8,7 @@ import { signingRules } from "../threshold/signing-rules.ts";
 import type { ChangeList } from "../tree/changes.ts";
 import { collectingChanges } from "../tree/changes-between.ts";
 import type { DirectoryStore } from "../tree/directory.ts";
+import type { PathSet } from "../tree/mirrored-set.ts";
 import { isStagingTreeName, releasedTreeName } from "../tree/path.ts";
 import { type HistoryWriter, recordingPart, recordSwitch } from "../tree/path-history.ts";
 import { type Applied, applyingChanges, lookup, namedConflicts } from "../tree/tree.ts";
@@ -42,9 +43,8 @@ export class Staging {
     const { state } = this.#ledger;
     if (list.stage !== undefined) {
       const stage = state.stages.get(list.stage.name);
-      if (stage === undefined) return "expired";
-      const isOwn = stage.publisher === owner.publisher && stage.terms === this.#terms(owner);
-      if (!isOwn || stage.last !== list.stage.follows) return "refused";
+      if (stage === undefined || state.tsMs > (stage.expiresMs ?? Infinity)) return "expired";
+      if (!this.#continues(owner, list.stage, stage)) return "refused";
     }
     if (!isStagingTreeName(list.tree)) return undefined;
     // The writers sign only the files of the switch.
@@ -64,11 +64,36 @@ export class Staging {
     return hasRoom ? undefined : "busy";
   }
 
-  /** The most changes that {@link apply} may add to those of a list. */
-  mergedChangesMax({ stage: link, tree }: ChangeList): number {
-    const stage = link && this.#ledger.state.stages.get(link.name);
-    const hasMoved = stage !== undefined && stage.base !== this.#rootOf(releasedTreeName(tree));
-    return hasMoved ? limits.stageMergeChangesMax : 0;
+  /** Removes the stages in a scope that were opened before a height. The caller raises the height. */
+  endOpenedBefore(height: number, scope: PathSet): void {
+    const { stages, trees } = this.#ledger.state;
+    const isEnded = ([name, { opened }]: NamedStage): boolean =>
+      opened < height && scope.coverage(name, "") !== "none";
+    const ended = new Map([...stages].filter(isEnded).map(([name]) => [name, undefined]));
+    if (ended.size === 0) return;
+    this.#ledger.state = {
+      ...this.#ledger.state,
+      stages: new Map([...stages].filter(([name]) => !ended.has(name))),
+      trees: this.#store.edit(trees, ended)?.root,
+    };
+  }
+
+  /** The most changes that {@link apply} may add to those of a list. A list that cannot continue its stage adds none. */
+  mergedChangesMax(owner: UpdateRecord, { stage: link, tree }: ChangeList): number {
+    const { state } = this.#ledger;
+    const stage = link && state.stages.get(link.name);
+    if (link === undefined || stage === undefined) return 0;
+    if (hasRule("currentFacts", state) && !this.#continues(owner, link, stage)) return 0;
+    return stage.base === this.#rootOf(releasedTreeName(tree)) ? 0 : limits.stageMergeChangesMax;
+  }
+
+  #continues(
+    owner: UpdateRecord,
+    { follows }: NonNullable<ChangeList["stage"]>,
+    stage: Stage,
+  ): boolean {
+    const isOwn = stage.publisher === owner.publisher && stage.terms === this.#terms(owner);
+    return isOwn && stage.last === follows;
   }
 
   /**
@@ -123,6 +148,11 @@ export class Staging {
       base,
       floorMs: Math.max(floorMs, yield* recordingPart(part, history)),
       createsTree: createsTree || base === undefined,
+      // The writers compare an import with its source when they vote for a part.
+      ...(owner.source !== undefined &&
+        hasRule("currentFacts", this.#ledger.state) && {
+          expiresMs: earlier?.expiresMs ?? history.at.tsMs + limits.pendingUpdateMs,
+        }),
     };
   }
 

@@ -4,10 +4,13 @@ import { stateKeys } from "../keys.ts";
 import type { OutcomeCode } from "../leaves.ts";
 import type { Ledger } from "../ledger.ts";
 import { encodeOutcome } from "../records.ts";
+import type { Staging } from "../staging/staging.ts";
 import type { DirectoryStore } from "../tree/directory.ts";
 import type { Child } from "../tree/directory-node.ts";
 import type { Entry } from "../tree/entry.ts";
+import { MirroredSet } from "../tree/mirrored-set.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
+import type { Notice } from "./notices.ts";
 import { noticeLeaf, noticesAbout, noticesTree } from "./notices.ts";
 import { encodeTakedown, readTakedown, type Takedown } from "./takedown-record.ts";
 import { takedownHistoryFault, takedownSignersFault } from "./takedown-rules.ts";
@@ -16,7 +19,8 @@ interface TakedownContext {
   readonly ledger: Ledger;
   readonly config: MirrorConfig;
   readonly store: DirectoryStore;
-  readonly pending: Pick<PendingUpdates, "isKnown" | "consumeQuota">;
+  readonly pending: Pick<PendingUpdates, "isKnown" | "consumeQuota" | "onNotice">;
+  readonly staging: Pick<Staging, "endOpenedBefore">;
 }
 
 /** Work for verifying one approval, in the units of `Steps`. */
@@ -35,9 +39,9 @@ export function* onTakedown(
   const takedown = decoded.value;
   if (pending.isKnown(takedown.id)) return ledger.ignore("DUPLICATE_UPDATE", author);
   yield approvalWork * takedown.approvals.length;
-  const { policy, tsMs, trees } = ledger.state;
+  const { policy, tsMs, protocol, trees } = ledger.state;
   const { threshold } = configuration;
-  const fault = takedownSignersFault(takedown, { policy, threshold, tsMs, verifier });
+  const fault = takedownSignersFault(takedown, { policy, threshold, tsMs, protocol, verifier });
   // No outcome is recorded, or a writer could void a notice by removing an approval from it.
   if (fault !== undefined) return ledger.ignore(fault.code, author);
   const { record } = takedown;
@@ -47,8 +51,25 @@ export function* onTakedown(
   yield earlier.length;
   if (takedownHistoryFault(record, earlier) !== undefined)
     return finish(ledger, takedown, "refused");
+  if (hasRule("currentFacts", ledger.state))
+    voidVotes(
+      earlier.find(({ number }) => number === record.lifts),
+      context,
+    );
   addNotice(takedown, context);
   finish(ledger, takedown, "published");
+}
+
+/**
+ * A writer that has voted for an update erases a file that is taken down afterwards. A pending update is checked for such
+ * files before it is published. The files of a stage are too many, so a stage that has outlasted a whole takedown ends.
+ */
+function voidVotes(
+  lifted: Notice | undefined,
+  { ledger, pending, staging }: TakedownContext,
+): void {
+  pending.onNotice(ledger.state.height + 1);
+  if (lifted !== undefined) staging.endOpenedBefore(lifted.number, new MirroredSet(lifted.trees));
 }
 
 function addNotice({ record, wire }: Takedown, { ledger, store }: TakedownContext): void {

@@ -1,33 +1,23 @@
 // Who may order a notice. Execution applies these rules, and a writer applies them first, to name the cause of a refusal.
 
+import type { RuleContext } from "../../base/index.ts";
 import { type Fault, limits, type PublicKey } from "../../base/index.ts";
 import type { Verifier } from "../../crypto/index.ts";
 import {
-  isTreePattern,
   missingApprovals,
   type Policy,
-  splitPattern,
-  treeCovers,
+  patternIncludes,
   writablePatterns,
 } from "../update/policy.ts";
 import { readApproval } from "../update/update.ts";
 import { isInForce, type Notice } from "./notices.ts";
 import type { Takedown, TakedownRecord } from "./takedown-record.ts";
 
-interface Authorities {
+interface Authorities extends RuleContext {
   readonly policy: Policy;
   /** The number of administrators who must sign. */
   readonly threshold: number;
-  /** Order time, POSIX milliseconds. */
-  readonly tsMs: number;
   readonly verifier: Verifier;
-}
-
-/** Whether the pattern `granted` covers every path that `wanted` covers. */
-function includes(granted: string, wanted: string): boolean {
-  if (!isTreePattern(wanted) || /^(import|ref):/.test(wanted)) return false;
-  if (granted.includes("/")) return wanted === granted || wanted.startsWith(`${granted}/`);
-  return treeCovers(granted, splitPattern(wanted).tree);
 }
 
 function signerFault(
@@ -38,7 +28,9 @@ function signerFault(
   if (trees.length === 0)
     return policy.administrators.includes(signer) ? undefined : `${key} is not an administrator's`;
   const granted = writablePatterns(policy, signer, tsMs);
-  const foreign = trees.find((wanted) => !granted.some((pattern) => includes(pattern, wanted)));
+  const foreign = trees.find(
+    (wanted) => !granted.some((pattern) => patternIncludes(pattern, wanted)),
+  );
   return foreign === undefined ? undefined : `${key} may not write ${JSON.stringify(foreign)}`;
 }
 
@@ -49,7 +41,7 @@ export function takedownSignersFault(
 ): Fault | undefined {
   const detail = signerFault(record, authorities);
   if (detail !== undefined) return { code: "NOT_PERMITTED", detail };
-  const { policy, threshold, tsMs, verifier } = authorities;
+  const { policy, threshold, verifier } = authorities;
   const approvedBy = new Set<PublicKey>([record.signer]);
   for (const wire of approvals) {
     const approval = readApproval(wire, verifier);
@@ -60,7 +52,7 @@ export function takedownSignersFault(
   const missing =
     record.trees.length === 0
       ? threshold - policy.administrators.filter((key) => approvedBy.has(key)).length
-      : missingApprovals(policy, { publisher: record.signer, approvedBy }, tsMs);
+      : missingApprovals(policy, { publisher: record.signer, approvedBy }, authorities);
   if (missing <= 0) return undefined;
   const signatures = missing === 1 ? "signature" : "signatures";
   return { code: "TOO_FEW_SIGNATURES", detail: `the notice needs ${missing} more ${signatures}` };

@@ -71,6 +71,11 @@ export function encodeChanges(changes: ChangeList): Uint8Array {
   return runToEnd(encodingChanges(changes));
 }
 
+/** Whether bytes that begin like this can be a change list: a list of three or four values, the first a short text. */
+export function mayBeChanges([list = 0, text = 0]: Uint8Array): boolean {
+  return (list === 0x83 || list === 0x84) && text >> 5 === 3;
+}
+
 /** {@link encodeChanges} in steps: a long list takes seconds. */
 export function* encodingChanges(list: ChangeList): Steps<Uint8Array> {
   const { tree, baseHeight, changes, stage } = list;

@@ -3,18 +3,21 @@ import {
   assert,
   type Digest,
   defined,
+  fromHex,
   Height,
   hasRule,
   limits,
   type PublicKey,
   type Result,
 } from "../../base/index.ts";
+import { encode } from "../../codec/index.ts";
+import { taggedDigest } from "../../crypto/index.ts";
 import type { Executing, MirrorConfig, MirrorView, UnitWork } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
 import type { OutcomeCode } from "../leaves.ts";
 import type { Ledger } from "../ledger.ts";
 import { encodeOutcome } from "../records.ts";
-import { hourOf, type PendingUpdate } from "../state.ts";
+import { hourOf, type PendingUpdate, voteIdOf } from "../state.ts";
 import type { EncodedChanges } from "../tree/encoded-changes.ts";
 import { decideAdmission } from "./admission.ts";
 import { awaitsBuilders, buildersDigest, buildersOf, isExpired } from "./builders.ts";
@@ -67,6 +70,30 @@ export class PendingUpdates {
     this.#updates.set(pending.id, pending);
   }
 
+  /** The pending update for which an availability vote counts. */
+  votedFor(voteId: Digest): PendingUpdate | undefined {
+    const pending =
+      this.get(voteId) ?? [...this.#updates.values()].find((other) => other.voteId === voteId);
+    return pending && voteIdOf(pending) === voteId ? pending : undefined;
+  }
+
+  /** Discards the availability votes of an update, also those that are not ordered yet. The writers then vote again. */
+  voidVotes(update: SignedUpdate): undefined {
+    const { noticedSince: _, ...pending } = defined(this.get(update.id), "a pending update");
+    const { ledger } = this.#deps;
+    // It depends on this batch, so that no writer can vote in advance.
+    const { digest } = ledger.state.commit;
+    const voteId = taggedDigest("held", encode([voteIdOf(pending), digest].map(fromHex)));
+    this.set({ ...pending, heldBy: new Set(), voteId });
+    ledger.events.push({ type: "accepted", update, author: undefined });
+  }
+
+  /** Notes in every pending update that a notice was added at this height. */
+  onNotice(height: number): void {
+    for (const pending of [...this.#updates.values()])
+      if (pending.noticedSince === undefined) this.set({ ...pending, noticedSince: height });
+  }
+
   /** Removes an update without an outcome, so that it can be submitted again. Returns false if it was not pending. */
   discard(id: Digest): boolean {
     return this.#updates.delete(id);
@@ -89,8 +116,7 @@ export class PendingUpdates {
     const { ledger, config } = this.#deps;
     const observers = record.source?.observers ?? 0;
     const isHeld = pending.heldBy.size >= Math.max(config.heldQuorum, observers);
-    const { policy, tsMs } = ledger.state;
-    return isHeld && missingApprovals(policy, pending, tsMs) === 0;
+    return isHeld && missingApprovals(ledger.state.policy, pending, ledger.state) === 0;
   }
 
   /** Reads a new update, and checks its signature and that it is for an accepted group. Error codes: as `readUpdate`. */

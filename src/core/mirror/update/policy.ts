@@ -4,11 +4,13 @@ import {
   type Digest,
   fail,
   fromHex,
+  hasRule,
   isRegisterName,
   limits,
   ok,
   type PublicKey,
   type Result,
+  type RuleContext,
 } from "../../base/index.ts";
 import {
   encode,
@@ -240,13 +242,13 @@ export function missingApprovals(
     publisher,
     approvedBy,
   }: { readonly publisher: PublicKey; readonly approvedBy: ReadonlySet<PublicKey> },
-  tsMs: number,
+  at: RuleContext,
 ): number {
   const approval = findPublisher(policy, publisher)?.approval;
   if (approval === undefined) return 0;
   assert(approval.of.includes(publisher), "a publisher signs its own updates");
-  const counts = (key: PublicKey): boolean =>
-    approvedBy.has(key) && findActivePublisher(policy, key, tsMs) !== undefined;
+  const counts = (approver: PublicKey): boolean =>
+    approvedBy.has(approver) && mayApprove(policy, { publisher, approver }, at);
   return Math.max(0, approval.needs - approval.of.filter(counts).length);
 }
 
@@ -254,10 +256,25 @@ export function missingApprovals(
 export function mayApprove(
   policy: Policy,
   { publisher, approver }: { readonly publisher: PublicKey; readonly approver: PublicKey },
-  tsMs: number,
+  at: RuleContext,
 ): boolean {
-  const isNamed = findPublisher(policy, publisher)?.approval?.of.includes(approver) === true;
-  return isNamed && findActivePublisher(policy, approver, tsMs) !== undefined;
+  const grant = findPublisher(policy, publisher);
+  if (grant?.approval?.of.includes(approver) !== true) return false;
+  const own = findActivePublisher(policy, approver, at.tsMs)?.trees;
+  if (own === undefined || !hasRule("currentFacts", at)) return own !== undefined;
+  // The publisher's grant still names a key whose own grant was replaced since.
+  return grant.trees.every((wanted) =>
+    own.some((granted) => granted === wanted || patternIncludes(granted, wanted)),
+  );
+}
+
+/** Whether the pattern `granted` covers every path that `wanted` covers, with any content. */
+export function patternIncludes(granted: string, wanted: string): boolean {
+  const isPlain = (pattern: string): boolean =>
+    !pattern.startsWith(importOnly) && !pattern.startsWith(registers);
+  if (!isTreePattern(wanted) || !isPlain(wanted) || !isPlain(granted)) return false;
+  if (granted.includes("/")) return wanted === granted || wanted.startsWith(`${granted}/`);
+  return treeCovers(granted, splitPattern(wanted).tree);
 }
 
 /**
@@ -267,12 +284,12 @@ export function mayApprove(
 export function withApproval(
   policy: Policy,
   update: { readonly publisher: PublicKey; readonly approvedBy: ReadonlySet<PublicKey> },
-  { approver, tsMs }: { readonly approver: PublicKey; readonly tsMs: number },
+  { approver, at }: { readonly approver: PublicKey; readonly at: RuleContext },
 ): ReadonlySet<PublicKey> {
   const { publisher, approvedBy } = update;
   const isFull = approvedBy.size > limits.approversMax;
   const retained = [...approvedBy].filter(
-    (key) => key === publisher || !isFull || mayApprove(policy, { publisher, approver: key }, tsMs),
+    (key) => key === publisher || !isFull || mayApprove(policy, { publisher, approver: key }, at),
   );
   assert(
     retained.length <= limits.approversMax,

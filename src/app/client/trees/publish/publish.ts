@@ -153,29 +153,29 @@ function bytesOf({ length }: Uint8Array, sizes: ReadonlyMap<Digest, number>): Up
   return { list: length, total: [...sizes.values()].reduce((sum, size) => sum + size, length) };
 }
 
-/**
- * Submits an update, with its content, that its publisher signed for another group with the same history. Returns the
- * outcome in this group: `published`, `conflict`, …
- */
-export async function resubmit(options: {
-  readonly trust: Trust;
-  readonly writers: readonly string[];
+/** A signed update with its encoded change list, and the local files that have its content. */
+export interface SignedContent {
   readonly update: SignedUpdate;
   readonly changes: Uint8Array;
   readonly files: ReadonlyMap<Digest, string>;
-}): Promise<string> {
+}
+
+/** Sends a signed update with whatever content the writers lack, and waits for its outcome. It needs no key. */
+export async function resubmit(
+  options: SignedContent & { readonly trust: Trust; readonly writers: readonly string[] },
+): Promise<Published> {
   const { trust, update, changes, files } = options;
   const decoded = runToEnd(new EncodedChanges(changes).read());
   const sizes = sizesOf(decoded.ok ? decoded.value.changes : []);
   const progress = new UploadProgress(undefined);
   const upload = new Upload({ update, changes, sizes, files, bases: new Map(), progress });
   const writers = await sortByResponsiveness(options.writers);
-  const { verified } = await submitWithFailover(
+  const settled = await submitWithFailover(
     trust,
     { writers, id: update.id, bytes: bytesOf(changes, sizes) },
     (writer, signal) => upload.sendTo(writer, { signal }),
   );
-  return verified.outcome;
+  return { ...settled, uploadedBytes: progress.doneBytes };
 }
 
 /**

@@ -160,7 +160,7 @@ class Withheld {
 /** Why the hosts refuse a list that opens or continues a stage, by the code of the outcome. */
 const stageRefusals: Readonly<Record<string, string>> = {
   EXPIRED:
-    "a part waited for a day, or the earlier parts were dropped after a long pause or for another large update by this key",
+    "a part waited for a day, an import with witnesses took longer than that, or the earlier parts were dropped after a long pause, a lifted takedown or another large update by this key",
   BUSY: `the network has too many updates in progress, or this key has ${limits.stagesPerPublisherMax} large ones`,
   REFUSED: "this key's grant or a signing rule of the tree changed meanwhile",
 };

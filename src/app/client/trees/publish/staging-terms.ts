@@ -1,4 +1,4 @@
-import { hasRule, limits, type PublicKey } from "../../../../core/base/index.ts";
+import { hasRule, limits, newestRulesAt, type PublicKey } from "../../../../core/base/index.ts";
 import {
   isCovered,
   isSignature,
@@ -55,7 +55,13 @@ export async function fetchStagingTerms(intent: Intent): Promise<StagingTerms> {
   if (isTooOld)
     return impossible("the network's protocol version is below 3; see: smalti epoch upgrade");
   if (policy === undefined) return { kind: "possible", isSigned: () => false };
-  if (missingApprovals(policy, { publisher, approvedBy: new Set([publisher]) }, Date.now()) > 0)
+  if (
+    missingApprovals(
+      policy,
+      { publisher, approvedBy: new Set([publisher]) },
+      newestRulesAt(Date.now()),
+    ) > 0
+  )
     return impossible("other publishers must approve it");
   const quota = quotaOf(policy, publisher);
   if (quota < quotaMin) return impossible(`its grant allows only ${quota} updates an hour`);

@@ -8,7 +8,7 @@ import {
 import type { Network, NetworkParent } from "../../../../core/committee/index.ts";
 import { rootOf, type Verifier } from "../../../../core/crypto/index.ts";
 import {
-  EncodedChanges,
+  type EncodedChanges,
   encodeState,
   type MirrorState,
   stateKeys,
@@ -25,6 +25,7 @@ import { splitWrites } from "../epochs/split-writes.ts";
 import { type EpochSnapshot, removeReplicated, restoreSnapshot } from "../epochs/state-transfer.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys, logSpaces } from "../keys.ts";
+import { readChangeList } from "../read-change-list.ts";
 import { readMirrorState } from "../stored-state.ts";
 
 /** Batches read at a time. */
@@ -159,7 +160,7 @@ async function replayEpoch(
     executor.written();
     const needed = effects.find((effect) => effect.type === "changes-needed");
     const list = needed?.changes.digest;
-    if (list !== undefined) lists.set(list, new EncodedChanges(await blobs.read(list)));
+    if (list !== undefined) lists.set(list, await readChangeList(blobs, list));
     const isPaused = effects.some(({ type }) => type === "execution-paused");
     if (list !== undefined || isPaused) await perform(executor.run());
   };

@@ -1,0 +1,20 @@
+import { type Digest, limits } from "../../../core/base/index.ts";
+import { EncodedChanges, mayBeChanges } from "../../../core/mirror/index.ts";
+import type { BlobStore } from "../../../io/ports/index.ts";
+
+/**
+ * Reads the blob that a record names as its change list. Anybody can name any blob, so one that cannot be a list is not
+ * read: the result is then empty, and fails to decode like that blob. Throws a `BlobError` if it is missing or damaged.
+ */
+export async function readChangeList(blobs: BlobStore, digest: Digest): Promise<EncodedChanges> {
+  const size = blobs.size(digest) ?? 0;
+  const isRead =
+    size <= limits.packedBlobBytesMax ||
+    (size <= limits.changeListBytesMax && (await beginsLikeList(blobs, digest)));
+  return new EncodedChanges(isRead ? await blobs.read(digest) : new Uint8Array(0));
+}
+
+async function beginsLikeList(blobs: BlobStore, digest: Digest): Promise<boolean> {
+  for await (const head of blobs.stream(digest, 0, 2)) return mayBeChanges(head);
+  return false;
+}

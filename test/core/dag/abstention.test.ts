@@ -1,0 +1,33 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { DagWorld, ruleOf } from "../../support/consensus/dag-world.ts";
+
+const pauseMs = 900_000;
+
+/** How much earlier than its submission a message is dated, if its writer acts as if the network had not paused. */
+function backdatedMs(faulty: number, options: ConstructorParameters<typeof DagWorld>[0]): number {
+  const world = new DagWorld(options);
+  world.submit(0, ["before"]);
+  world.run(world.now + 10_000);
+  world.now += pauseMs;
+  world.clockLags.set(faulty, pauseMs - 20_000);
+  const submittedMs = world.now;
+  world.submit(faulty, ["after"]);
+  world.run(world.now + 10_000);
+  const honest = (faulty + 1) % options.rule.n;
+  assert.deepEqual(world.messages(honest), ["before", "after"]);
+  const batch = world.hosts[honest]?.batches.findLast(({ payloads }) => payloads.length > 0);
+  return submittedMs - (batch?.tsMs ?? 0);
+}
+
+for (const rule of [ruleOf("three", 4, 1), ruleOf("two", 6, 1)])
+  test(`no writer can date a message before a pause, under the rule ${rule.name}`, () => {
+    const worst = (hasAbstentions: boolean): number =>
+      Math.max(
+        ...Array.from({ length: 3 * rule.n }, (_, seed) =>
+          backdatedMs(seed % rule.n, { rule, seed, hasAbstentions }),
+        ),
+      );
+    assert.ok(worst(false) > pauseMs / 2, "without abstentions it can");
+    assert.ok(worst(true) <= 1);
+  });
