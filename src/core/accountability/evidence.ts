@@ -269,6 +269,13 @@ export interface DecodedEvidence {
   readonly wire: Uint8Array;
 }
 
+/** The digest of the file that a proof contains, if it contains one. */
+export function enclosedFile(wire: Uint8Array, network: Network): Digest | undefined {
+  const decoded = decodeEvidence(wire, misbehavioursOf(network));
+  const evidence = decoded.ok ? decoded.value.evidence : undefined;
+  return evidence?.kind === "false-possession" ? evidence.claim.content : undefined;
+}
+
 /**
  * Reads evidence from any source without verifying it. `kinds` are those of all algorithms that its group may run.
  * Error codes: MALFORMED_*, NOT_CANONICAL, TOO_MANY_ITEMS.

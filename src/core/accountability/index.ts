@@ -9,6 +9,7 @@
 export {
   decodeEvidence,
   type Evidence,
+  enclosedFile,
   encodeEvidence,
   evidenceId,
   evidenceKinds,

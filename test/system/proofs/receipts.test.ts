@@ -3,8 +3,9 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { homeOf } from "../../../src/app/host/config/index.ts";
+import { homeOf, loadGenesis } from "../../../src/app/host/config/index.ts";
 import type { MirrorRow } from "../../../src/app/shared/api/index.ts";
+import { enclosedFile } from "../../../src/core/accountability/index.ts";
 import { appendVia } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, type Ran, smalti, until } from "../../support/hosts/net.ts";
 import {
@@ -213,5 +214,19 @@ describe("a writer that claims to hold content that it cannot show", () => {
     const file = join(net.directory, "possession.evidence");
     await net.must("evidence", "export", row?.id ?? "", "--out", file);
     assert.match(await net.must("evidence", "verify", file), /false-possession/);
+
+    // The proof contains a file, so it must not undo a takedown of that file.
+    const proof = await readFile(file);
+    const content = enclosedFile(proof, await loadGenesis(net.testnet.genesisFile)) ?? "";
+    const { http: url, home } = net.host("w1").host;
+    await net.must("takedown", "--local", content, "--reason", "leak", "--home", home);
+    assert.equal((await fetch(`${url}/.smalti/evidence/${row?.id}`)).status, 451);
+    const headers = { "content-type": "application/octet-stream" };
+    const again = await fetch(`${url}/.smalti/v1/evidence`, {
+      method: "POST",
+      headers,
+      body: proof,
+    });
+    assert.match(await again.text(), /a file that this writer does not serve/);
   });
 });

@@ -46,12 +46,13 @@ export function accountabilityRoutes(
   );
   server.get(evidenceEndpoint.route, (request, reply) => {
     const { id } = request.params as { id: string };
-    const wire = isDigest(id) ? current().evidence.proof(id) : undefined;
-    if (wire === undefined) return refuseCode(reply, "NOT_FOUND", "this host has no such evidence");
+    if (!isDigest(id)) return refuseCode(reply, "NOT_FOUND", "this host has no such evidence");
+    const wire = current().evidence.proof(id);
+    if (!wire.ok) return sendResult(reply, wire);
     return reply
       .header("cache-control", "public, max-age=31536000, immutable")
       .type("application/cbor")
-      .send(Buffer.from(wire));
+      .send(Buffer.from(wire.value));
   });
   server.post(
     submitEvidenceEndpoint.route,

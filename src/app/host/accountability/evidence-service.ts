@@ -1,4 +1,5 @@
 import {
+  enclosedFile,
   isShunned,
   judge,
   judgeForOrder,
@@ -33,7 +34,7 @@ import {
   type Statement,
 } from "../../../core/opinion/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
-import type { StateStore } from "../../../io/ports/index.ts";
+import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
 import type {
   ConvictionRow,
   EvidenceRow,
@@ -57,7 +58,11 @@ interface EvidenceDeps {
   readonly nodeKey: LoadedKey;
   readonly config: Pick<Config, "moniker">;
   readonly archive: Archive;
-  readonly store: { readonly state: Pick<StateStore, "get"> };
+  readonly store: {
+    readonly state: Pick<StateStore, "get">;
+    readonly blobs: Pick<BlobStore, "has">;
+  };
+  readonly takedowns: { isNamed(content: Digest): boolean };
   readonly role: Role;
   readonly writer: WriterRole | undefined;
   /** A reader's opinions on its sources. */
@@ -239,9 +244,17 @@ export class EvidenceService {
     return row;
   }
 
-  proof(id: Digest): Uint8Array | undefined {
-    const unordered = this.#deps.writer?.pendingEvidence.find((verdict) => verdict.id === id);
-    return this.#deps.archive.evidenceById(id) ?? unordered?.wire;
+  /** Returns a proof. Error codes: NOT_FOUND, TAKEN_DOWN. */
+  proof(id: Digest): Result<Uint8Array> {
+    const { archive, network, store, takedowns, writer } = this.#deps;
+    const wire =
+      archive.evidenceById(id) ??
+      writer?.pendingEvidence.find((verdict) => verdict.id === id)?.wire;
+    if (wire === undefined) return fail("NOT_FOUND", "this host has no such evidence");
+    const file = enclosedFile(wire, network);
+    return file !== undefined && takedowns.isNamed(file) && !store.blobs.has(file)
+      ? fail("TAKEN_DOWN", "the proof contains a file that was taken down")
+      : ok(wire);
   }
 
   /** Accepts a proof from a client. Resolves once the writer has stored it. */
@@ -258,6 +271,10 @@ export class EvidenceService {
       ordered: { protocol: writer.state.protocol, tsMs: Infinity },
     });
     if (!verdict.ok) return verdict;
+    // Anybody can sign a false response with a new key, and nothing that is ordered can be erased.
+    const file = enclosedFile(wire, this.#deps.network);
+    if (file !== undefined && !this.#deps.store.blobs.has(file))
+      return fail("NOT_ORDERABLE", "the proof contains a file that this writer does not serve");
     const stored = await writer.pushDurably({ type: "evidence", wire: Uint8Array.from(wire) });
     if (!stored.ok) return stored;
     return ok({ id: verdict.value.id, detail: verdict.value.detail });
