@@ -4,6 +4,7 @@
 // uses real processes, sockets and time.
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
+import { features, pairsOf } from "../dist/test/walk/pool.js";
 import { real } from "../dist/test/walk/real.js";
 import { report, walkOf } from "../dist/test/walk/walk.js";
 import { walks } from "../dist/test/walk/walks.js";
@@ -31,8 +32,11 @@ if (values.real && minutes > 0) {
 }
 
 async function* onThisMachine() {
-  for (let seed = first; seed < first + count; seed++)
-    yield { says: `seed ${seed}`, report: await report(walkOf(seed, steps), { ground: real }) };
+  for (let seed = first; seed < first + count; seed++) {
+    const pairs = [];
+    const options = { ground: real, onPairs: (met) => pairs.push(...met) };
+    yield { says: `seed ${seed}`, report: await report(walkOf(seed, steps), options), pairs };
+  }
 }
 
 /**
@@ -58,7 +62,23 @@ const startedMs = performance.now();
 const total = { held: 0, simulatedMs: 0 };
 /** A walk counts as failed before it is shrunk, since the time may run out meanwhile. */
 const failed = new Set();
+/** Pair of features → the number of walks in which they met on one tree. */
+const meetings = new Map(pairsOf(features).map((pair) => [pair, 0]));
+
+function printMeetings() {
+  const rarest = [...meetings].sort(([, a], [, b]) => a - b);
+  const missing = rarest.filter(([, met]) => met === 0).length;
+  console.log(`${meetings.size - missing} of ${meetings.size} pairs of features met on one tree`);
+  // A short run shows what met, and a long one what is missing.
+  const isShort = missing > meetings.size / 2;
+  const shown = isShort ? rarest.slice(missing) : rarest.slice(0, Math.max(missing, 10));
+  console.log(
+    `  ${isShort ? "met" : "rarest"}: ${shown.map(([pair, met]) => `${pair} (${met})`).join(", ")}`,
+  );
+}
+
 const end = () => {
+  printMeetings();
   const tookMin = (performance.now() - startedMs) / 60_000;
   const hours = (total.simulatedMs / 3_600_000).toFixed(2);
   console.log(
@@ -71,6 +91,7 @@ async function follow(outcomes) {
   for await (const one of outcomes) {
     if (one.report === undefined) total.held++;
     else failed.add(one.says);
+    for (const pair of one.pairs ?? []) meetings.set(pair, meetings.get(pair) + 1);
     total.simulatedMs += one.simulatedMs ?? 0;
     if (one.isShortening)
       console.log(`${one.report}\n  repeat: ${one.repeat}\n  looking for fewer steps…`);

@@ -3,6 +3,7 @@
 import { broadcastMutants } from "./broadcast-mutants.mjs";
 import { durabilityMutants } from "./durability-mutants.mjs";
 import { embargoMutants } from "./embargo-mutants.mjs";
+import { gateMutants } from "./gate-mutants.mjs";
 import { jointKeyMutants } from "./joint-key-mutants.mjs";
 import { protocolMutants } from "./protocol-mutants.mjs";
 import { registerMutants } from "./register-mutants.mjs";
@@ -15,6 +16,7 @@ import { walkMutants } from "./walk-mutants.mjs";
 export const mutants = [
   ...votingMutants,
   ...walkMutants,
+  ...gateMutants,
   ...registerMutants,
   ...broadcastMutants,
   ...durabilityMutants,

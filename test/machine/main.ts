@@ -46,12 +46,17 @@ await Promise.all([
 for (const [number, walk] of chosen()) {
   const which = values.past ? "--past" : `--steps=${values.steps}`;
   const repeat = `npm run build && node dist/test/machine/main.js ${which} ${number}`;
+  let pairs: readonly string[] = [];
+  const onPairs = (met: readonly string[]): void => {
+    pairs = met;
+  };
   const tell = (said: string | undefined, isShortening = false): void => {
     const outcome: Outcome = {
       says: walk.says,
       repeat,
       report: said,
       isShortening,
+      pairs: isShortening ? [] : pairs,
       simulatedMs: trueMs(),
       events: eventsSoFar(),
     };
@@ -59,6 +64,8 @@ for (const [number, walk] of chosen()) {
   };
   const onShortening = ({ at, why }: WalkFailure): void =>
     tell(`${walk.says}: step ${at + 1} fails: ${why.message}`, true);
-  tell(await report(walk, { ground: simulated, ...(values.shorten ? { onShortening } : {}) }));
+  tell(
+    await report(walk, { ground: simulated, onPairs, ...(values.shorten ? { onShortening } : {}) }),
+  );
 }
 process.exit(0);

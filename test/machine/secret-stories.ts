@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import { encodeEvidence } from "../../src/core/accountability/index.ts";
-import { type Digest, defined, Prng } from "../../src/core/base/index.ts";
+import { type Digest, defined } from "../../src/core/base/index.ts";
 import {
   encodeThresholdMessage,
   messageKinds,
@@ -20,6 +20,7 @@ import { loadKeyFile } from "../../src/io/files/index.ts";
 import type { Ran } from "../support/hosts/net.ts";
 import { encoded, forgedBlame } from "../support/mirror/forged-proofs.ts";
 import { until } from "../support/until.ts";
+import { compareFiles } from "../walk/files.ts";
 import { endEpoch, joined } from "../walk/steps/members.ts";
 import { signFile } from "../walk/steps/threshold-keys.ts";
 import { World } from "../walk/world.ts";
@@ -187,14 +188,17 @@ async function complaint(world: World): Promise<void> {
 
 /** A sole writer creates a key, and crashes each time that it has to reshare it to one more writer. */
 async function growth(world: World): Promise<void> {
-  const [{ model }, founder, random] = [world, world.host("w0"), new Prng(1)];
+  const [{ model }, founder] = [world, world.host("w0")];
   await world.type("key", "create", "joint", ...world.signing());
-  await world.type("key", "sign", "joint", "signed/f", "--as", "signify", ...world.signing());
   model.holdsKey = true;
   const show = (): Promise<string> => world.type("key", "show", "joint", "--as", "signify");
   const key = await show();
+  const sign = async (): Promise<void> => {
+    await signFile(world);
+    await compareFiles(world, world.reader(world.writers));
+  };
   for (const name of ["b", "c", "d"]) {
-    await signFile(world, random);
+    await sign();
     await joined(world, name, (request) => ["add", request]);
     await endEpoch(world);
     model.writers = [...model.writers, name];
@@ -203,7 +207,7 @@ async function growth(world: World): Promise<void> {
     await sleep(10_000);
   }
   await founder.kill();
-  await signFile(world, random);
+  await sign();
   assert.equal(await show(), key);
 }
 

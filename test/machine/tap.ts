@@ -3,6 +3,7 @@ import { SharedEffects } from "../../src/app/host/node/roles/effects.ts";
 import { Reader } from "../../src/app/host/node/roles/reader.ts";
 import { Writer } from "../../src/app/host/node/roles/writer.ts";
 import { ok, type Result } from "../../src/core/base/index.ts";
+import { Proposer } from "../../src/core/dag/proposer.ts";
 import { postMessage } from "../walk/post-message.ts";
 import type { Tap, TapListener } from "../walk/tap.ts";
 import { type Life, life, plan } from "./events.ts";
@@ -36,10 +37,27 @@ SharedEffects.prototype.perform = function (this: SharedEffects, effect): void {
   perform.call(this, effect);
 };
 
+let backdater: string | undefined;
+/** Proposer → when it was last asked, and how much time was hidden from it, milliseconds. */
+const hiddenTimes = new WeakMap<Proposer, { askedAtMs: number; hiddenMs: number }>();
+const visiblePauseMs = 10_000;
+
+const { next } = Proposer.prototype;
+Proposer.prototype.next = function (this: Proposer, state, now) {
+  if (life().name !== backdater) return next.call(this, state, now);
+  const time = hiddenTimes.get(this) ?? { askedAtMs: now.monotonicMs, hiddenMs: 0 };
+  hiddenTimes.set(this, time);
+  time.hiddenMs += Math.max(0, now.monotonicMs - time.askedAtMs - visiblePauseMs);
+  const proposal = next.call(this, state, { ...now, monotonicMs: now.monotonicMs - time.hiddenMs });
+  if (proposal?.kind === "wait") return { ...proposal, untilMs: proposal.untilMs + time.hiddenMs };
+  return proposal;
+};
+
 /** Begins with a new machine, which nobody observes. */
 export function resetTap(): void {
   roles.clear();
   observer = undefined;
+  backdater = undefined;
 }
 
 /** The tap of the simulated machine. */
@@ -58,6 +76,9 @@ export const tap: Tap = {
       if (!submitted.ok) void postMessage(submission, writers);
     };
     plan(0, submit, running.process);
+  },
+  hidePauses: (host) => {
+    backdater = host;
   },
   later: (ms, work) => void plan(ms, () => void work(), observer?.process),
   replica: ({ name, home }) => {

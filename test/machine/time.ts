@@ -88,8 +88,8 @@ const after = (work: Work, ms = 0, ...args: unknown[]): Timer => new Timer(() =>
 const every = (work: Work, ms = 0, ...args: unknown[]): Timer =>
   new Timer(() => work(...args), ms, { isRepeated: true });
 const soon = (work: Work, ...args: unknown[]): Event => plan(0, () => work(...args));
-const notSoon = (event: Event | undefined): void => {
-  if (event !== undefined) event.isCancelled = true;
+const notSoon = (event: Event | null | undefined): void => {
+  if (event) event.isCancelled = true;
 };
 
 /** Resolves after a while, unless a signal comes first. */

@@ -1,4 +1,6 @@
+import { kindName } from "../../src/core/accountability/index.ts";
 import type { MirrorEvent } from "../../src/core/mirror/index.ts";
+import type { ShareLie } from "./model.ts";
 import type { ObservedWorld } from "./observed-world.ts";
 import { ShareLiar } from "./steps/share-liar.ts";
 import type { Replica, Submission, Tap, TapListener } from "./tap.ts";
@@ -9,17 +11,20 @@ interface ObserverOptions {
   readonly lie: ShareLie | undefined;
 }
 
-/** A writer that lies about shares does so at random, or only where a step scripts it. */
-export type ShareLie = "shares" | "scripted shares";
-
 /** Watches all hosts from the inside, and hands the messages of a writer that lies about shares to its liar. */
 export class Observer implements TapListener {
   readonly transcript: Transcript = new Transcript();
   readonly liar: ShareLiar | undefined;
   /** What the execution guard of any host skipped. */
   readonly skipped: string[] = [];
-  /** Whether an honest host has executed evidence against the liar. */
+  /** Whether an honest host has convicted the liar, which ends its part in all secrets. */
   isLiarConvicted = false;
+  /** Whether an honest host has executed any evidence against the liar. */
+  isLiarExposed = false;
+  /** Whether a proof with a whole file in it was ordered. */
+  hasOrderedFile = false;
+  /** Node keys of the writers that a host has excluded from a key or an embargo. */
+  readonly keyOffenders: Set<string> = new Set();
   /** Number of messages that the services of honest hosts have submitted. */
   submitted = 0;
   /** Delay of honest messages about shares, milliseconds. It lets the liar see them, and be ordered first. */
@@ -58,10 +63,18 @@ export class Observer implements TapListener {
 
   onEvent(host: string, event: MirrorEvent): void {
     if (event.type === "skipped") this.skipped.push(`${host}: ${String(event.cause?.error)}`);
-    const { writers } = this.#world.net.trust.network;
-    const liar = writers.find(({ name }) => name === this.liar?.host.name);
-    if (event.type === "convicted" && host !== liar?.name)
-      this.isLiarConvicted ||= event.conviction.culprit === liar?.nodeKey;
+    const { network } = this.#world.net.trust;
+    const liar = network.writers.find(({ name }) => name === this.liar?.host.name);
+    this.hasOrderedFile ||=
+      event.type === "convicted" &&
+      kindName(network, event.conviction.misbehaviourCode) === "false-possession";
+    if (event.type === "share-fault") this.keyOffenders.add(event.culprit);
+    if (host !== liar?.name && liar !== undefined) {
+      this.isLiarConvicted ||=
+        event.type === "convicted" && event.conviction.culprit === liar.nodeKey;
+      this.isLiarExposed ||=
+        this.isLiarConvicted || (event.type === "share-fault" && event.culprit === liar.nodeKey);
+    }
     if (event.type !== "embargo") return;
     this.#tap.later(0, () => {
       const replica = this.#tap.replica(this.#world.host(host));

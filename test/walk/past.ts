@@ -368,7 +368,7 @@ const stories: readonly Story[] = [
       "a release appears",
     ],
   },
-  ...[1, 2].flatMap((protocol): readonly Story[] => [
+  ...[1, 2, 5].flatMap((protocol): readonly Story[] => [
     {
       says: `protocol ${protocol}: no complaint about reused ephemeral keys reveals a share`,
       consensus: "dag",
@@ -380,7 +380,7 @@ const stories: readonly Story[] = [
       ],
     },
     {
-      says: `protocol ${protocol}: a writer that was replaced is convicted, and stops nobody`,
+      says: `protocol ${protocol}: a writer that was replaced is exposed, and stops nobody`,
       isSlow: true,
       consensus: "dag",
       lie: "scripted shares",

@@ -6,7 +6,10 @@ import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
 import type { EpochReport } from "../../src/app/shared/api/index.ts";
 import { lineageOf, type Network } from "../../src/core/committee/index.ts";
 import { until } from "../support/until.ts";
-import { isShareLie, type Model, type WalkHost, type World } from "./world.ts";
+import { isShareLie, type Model } from "./model.ts";
+import { wasTakenDown } from "./notices.ts";
+import { mustWait } from "./rights.ts";
+import type { WalkHost, World } from "./world.ts";
 
 /** Checks of a network that is left alone, with all its honest hosts up. */
 
@@ -30,29 +33,55 @@ export async function eventually(assertion: () => Promise<void>): Promise<void> 
   });
 }
 
-async function getJson<T>(url: string | undefined, path: string): Promise<T> {
+export async function getJson<T>(url: string | undefined, path: string): Promise<T> {
   return (await (await fetch(`${url}/.smalti/${path}`)).json()) as T;
 }
 
+const releaseProblem = (id: string): string => `the release of embargo ${id.slice(0, 16)}`;
+
 /** The beginnings of the problems that `smalti check` must report. */
 function expectedProblems({ hasKey, holdsKey, stuck }: Model): readonly string[] {
-  const releases = [...stuck].map((id) => `the release of embargo ${id.slice(0, 16)}`);
-  return [...(hasKey && !holdsKey ? ["key joint is lost"] : []), ...releases];
+  return [...(hasKey && !holdsKey ? ["key joint is lost"] : []), ...[...stuck].map(releaseProblem)];
+}
+
+/** The beginnings of the problems that it may report or not. */
+function possibleProblems({ model, observer }: World): readonly string[] {
+  const delayed = [...model.embargoes].filter(
+    ([id, release]) => model.delayed.has(id) || (model.stuck.has(id) && mustWait(model, release)),
+  );
+  const { former } = model;
+  const offenders = [
+    ...(observer?.isLiarExposed === true ? model.liars : []),
+    ...(former === undefined ? [] : [former.network.writers[former.index - 1]?.name]),
+  ];
+  // A faulty writer can order an update without its content.
+  const mayLackContent = model.offers.filter(
+    ({ tree, files }) =>
+      model.liars.size > 0 || [...files.values()].some((text) => wasTakenDown(model, tree, text)),
+  );
+  return [
+    ...mayLackContent.map(({ tree }) => `an update of ${tree} needs content`),
+    ...delayed.map(([id]) => releaseProblem(id)),
+    ...offenders.map((name) => `${name} signed a false message about its share`),
+  ];
 }
 
 /** `smalti check` reports the problems of the model and no others, and succeeds exactly if there are none. */
 export function assertVerdict(world: World): Promise<void> {
-  const expected = expectedProblems(world.model);
   const to = ["--genesis", world.net.genesisFile, "--from", ...world.writers];
   world.typed.push("smalti check");
   return eventually(async () => {
     const home = join(world.directory, "nobody");
     const { code, stdout, stderr } = await world.ground.run(["check", ...to], { home });
-    const found = [...stdout.matchAll(/^problem: (.*)/gm)].map(
-      ([, text = ""]) => expected.find((beginning) => text.startsWith(beginning)) ?? text,
-    );
+    const possible = possibleProblems(world);
+    const isCertain = (text: string): boolean => !possible.some((one) => text.startsWith(one));
+    const expected = expectedProblems(world.model).filter(isCertain);
+    const problems = [...stdout.matchAll(/^problem: (.*)/gm)].map(([, text = ""]) => text);
+    const found = problems
+      .filter(isCertain)
+      .map((text) => expected.find((beginning) => text.startsWith(beginning)) ?? text);
     assert.deepEqual(new Set(found), new Set(expected), `smalti check: ${stdout}${stderr}`);
-    assert.equal(code === 0, expected.length === 0, `smalti check: ${stdout}${stderr}`);
+    assert.equal(code === 0, problems.length === 0, `smalti check: ${stdout}${stderr}`);
   });
 }
 

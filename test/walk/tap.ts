@@ -20,6 +20,8 @@ export interface Tap {
   listen(listener: TapListener): void;
   /** Has a host submit a message without telling the listener. A host that is no writer sends it to `writers` by HTTP. */
   submit(submission: Submission, writers: readonly string[]): void;
+  /** Makes a writer act as if it had never paused, so that its first blocks have messages and votes. */
+  hidePauses(host: string): void;
   /** Runs work after a delay, outside all hosts, so that it survives them. */
   later(ms: number, work: () => Promise<void> | void): void;
   /** The replicated state of a running host, and its store. */

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
-import { createHash } from "node:crypto";
 import { BroadcastReader } from "../../src/app/client/broadcast/index.ts";
-import type { MirrorClient } from "../../src/app/client/trees/index.ts";
-import { limits, Prng, protocolVersions } from "../../src/core/base/index.ts";
+import { Prng, protocolVersions } from "../../src/core/base/index.ts";
 import { until } from "../support/until.ts";
+import { compareFiles } from "./files.ts";
+import { assertNobodyFramed, assertNotBackdated, assertWithheld } from "./invariants.ts";
+import { isShareLie, type Lie, mayLackPast } from "./model.ts";
 import { Observer } from "./observer.ts";
 import { assertSecrecy } from "./secrecy.ts";
 import { assertEpochsClosed, assertIdle, assertVerdict } from "./settled.ts";
@@ -12,52 +13,14 @@ import { compareBucket } from "./steps/buckets.ts";
 import { compareEmbargoes } from "./steps/embargoes.ts";
 import { compareRegisters } from "./steps/registers.ts";
 import { silence } from "./steps/share-lies.ts";
-import { drawSecretSteps, drawStepsFor, operationOf, type WalkStep } from "./steps/steps.ts";
-import { type Ground, isShareLie, mayLackPast, type Setting, sameText, World } from "./world.ts";
+import { operationOf, type WalkStep } from "./steps/steps.ts";
+import { drawSecretSteps, drawSwarmSteps } from "./swarm.ts";
+import { type Ground, type Setting, World } from "./world.ts";
 
 const lies = ["corrupt", "stale", "withhold", "forget", "drip"] as const;
 
 /** Time within which everything acknowledged must be readable, milliseconds. */
 const readableMs = 10_000;
-
-async function wholeOf(
-  client: MirrorClient,
-  blob: Parameters<MirrorClient["large"]>[0],
-): Promise<Buffer> {
-  let bytes = Buffer.alloc(0);
-  await client.large(blob, {
-    offset: async () => bytes.length,
-    hash: async () => createHash("sha256").update(bytes),
-    write: async (piece) => {
-      bytes = Buffer.concat([bytes, piece]);
-    },
-    reset: async () => {
-      bytes = Buffer.alloc(0);
-    },
-  });
-  return bytes;
-}
-
-/** Reads all trees, and compares them with the model. */
-async function compareFiles({ model }: World, client: MirrorClient): Promise<void> {
-  if (model.files.size === 0) return;
-  const head = await client.newestHead();
-  for (const [tree, files] of model.files) {
-    const leaves = await client.leaves(head, tree);
-    assert.deepEqual([...leaves.keys()].sort(), [...files.keys()].sort(), `files of ${tree}`);
-    for (const [path, text] of files) {
-      const leaf = leaves.get(path);
-      assert.ok(leaf?.kind === "file");
-      const bytes = await (leaf.size > limits.blobChunkBytes
-        ? wholeOf(client, leaf)
-        : client.small(leaf.digest, `/${tree}/${path}`));
-      sameText(Buffer.from(bytes).toString(), text, `${tree}/${path}`);
-      if (leaf.size <= limits.packedBlobBytesMax) continue;
-      for await (const item of client.mediumBlobs(new Map([[leaf.digest, leaf.size]])))
-        sameText(item.bytes.toString(), text, `${tree}/${path} in a bulk response`);
-    }
-  }
-}
 
 async function compareMessages({ model, servers, net }: World): Promise<void> {
   const last = Math.max(-1, ...model.log.keys());
@@ -96,17 +59,9 @@ async function check(world: World): Promise<void> {
   assert.deepEqual(world.observer?.skipped ?? [], [], "execution skips nothing");
   await assertSecrecy(world);
   await compareBucket(world);
-  // A liar that was replaced is known by its key only.
-  const liars = world.net.trust.network.writers
-    .filter(({ name }) => world.model.liars.has(name))
-    .map(({ nodeKey }): string => nodeKey);
-  for (const url of world.servers) {
-    const said = await fetch(`${url}/.smalti/opinions.json`).then((answer) => answer.json());
-    const { convicted } = said as { convicted: readonly { readonly key: string }[] };
-    const { invented } = world.model;
-    const honest = convicted.filter(({ key }) => !liars.includes(key) && !invented.has(key));
-    assert.deepEqual(honest, [], "no honest host is convicted");
-  }
+  await assertNobodyFramed(world);
+  await assertWithheld(world);
+  await assertNotBackdated(world);
 }
 
 /** Time within which a host that was away must have everything, milliseconds. */
@@ -125,7 +80,7 @@ async function checkSettled(world: World): Promise<void> {
 }
 
 /** At the end, all hosts are up, and each honest one alone must give everything. Then its data must be sound. */
-export async function checkEach(world: World): Promise<void> {
+async function checkEach(world: World): Promise<void> {
   const { model, hosts } = world;
   for (const name of model.wrongClocks) world.ground.setClock?.(name, 0);
   for (const name of model.stopped) await world.host(name).start();
@@ -160,10 +115,10 @@ export interface WalkFailure {
 }
 
 /** Takes steps in a new network. Returns the first failure. Steps that are impossible at their turn are left out. */
-export function take(
+function take(
   steps: readonly WalkStep[],
   setting: Setting,
-  ground: Ground,
+  { ground, onPairs }: ReportOptions,
 ): Promise<WalkFailure | undefined> {
   return ground.play(setting.seed, async () => {
     const world = await World.start(setting, ground);
@@ -180,16 +135,18 @@ export function take(
         (why: Error) => ({ at: steps.length - 1, why, typed: world.typed }),
       );
     } finally {
+      onPairs?.(world.pool.pairs);
       await world.close();
     }
   });
 }
 
-export async function takeStep(world: World, step: WalkStep): Promise<Error | undefined> {
+async function takeStep(world: World, step: WalkStep): Promise<Error | undefined> {
   const operation = operationOf(step);
   if (operation.when?.(world.model) === false) return undefined;
   const random = new Prng(step.seed);
   world.observer?.liar?.drawStrategy(new Prng(step.seed + 1));
+  world.pool.beginStep(step.seed + 2);
   const { model } = world;
   const { epoch } = model;
   try {
@@ -221,7 +178,7 @@ async function shorten(
     for (let from = 0; from < least.steps.length - 1; ) {
       const { steps } = least;
       const rest = steps.filter((_, i) => i < from || i >= from + size || i === steps.length - 1);
-      const again = await take(rest, walk.setting, ground);
+      const again = await take(rest, walk.setting, { ground });
       if (again === undefined || kindOf(again) !== kindOf(failure)) from += size;
       else least = { steps: rest.slice(0, again.at + 1), failure: again };
     }
@@ -240,25 +197,32 @@ export function walkOf(seed: number, steps: number): Walk {
   const random = new Prng(seed);
   const consensus = ["dag", "dag", "pbft", "collector"][random.below(4)] ?? "dag";
   const isAboutSecrets = seed % 16 === 3 || seed % 16 === 4;
-  const others = consensus === "dag" ? lies : ([...lies, "reopen"] as const);
-  const possible = isAboutSecrets ? Array<"shares">(4).fill("shares") : others;
-  const lie = [undefined, undefined, ...possible][random.below(2 + possible.length)];
-  const drawn = isAboutSecrets ? drawSecretSteps(random, steps) : drawStepsFor(seed, random, steps);
-  const isSmall = consensus === "dag" && lie === undefined && random.below(2) === 0;
-  const protocol = random.below(3) === 0 ? protocolVersions.oldest : protocolVersions.newest;
+  const others: readonly Lie[] =
+    consensus === "dag" ? [...lies, "backdate", "backdate"] : [...lies, "reopen"];
+  const isHonest = random.below(isAboutSecrets ? 3 : 2) === 0;
+  const lie = isHonest
+    ? undefined
+    : isAboutSecrets
+      ? "shares"
+      : others[random.below(others.length)];
+  const drawn = isAboutSecrets ? drawSecretSteps(random, steps) : drawSwarmSteps(random, steps);
+  const isSmall = consensus === "dag" && lie === undefined && random.below(3) === 0;
+  const protocol = random.below(4) === 0 ? protocolVersions.oldest : protocolVersions.newest;
   const setting = { seed, consensus, lie, protocol, writers: isSmall ? 3 : 4 } as const;
   return { says: `seed ${seed}`, setting, steps: drawn };
 }
 
+interface ReportOptions {
+  readonly ground: Ground;
+  readonly onShortening?: (first: WalkFailure) => void;
+  /** Receives the pairs of features that met on a tree. */
+  readonly onPairs?: (pairs: readonly string[]) => void;
+}
+
 /** Walks. Returns a report of the failure; with `onShortening`, by the fewest commands that show it. */
-export async function report(
-  walk: Walk,
-  {
-    ground,
-    onShortening,
-  }: { readonly ground: Ground; readonly onShortening?: (first: WalkFailure) => void },
-): Promise<string | undefined> {
-  const first = await take(walk.steps, walk.setting, ground);
+export async function report(walk: Walk, options: ReportOptions): Promise<string | undefined> {
+  const { ground, onShortening } = options;
+  const first = await take(walk.steps, walk.setting, options);
   if (first === undefined) return undefined;
   const isShortened = onShortening !== undefined;
   onShortening?.(first);

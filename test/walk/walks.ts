@@ -15,6 +15,8 @@ export interface Outcome {
   readonly report?: string | undefined;
   /** The walk failed, and another outcome with fewer steps follows. That takes many minutes. */
   readonly isShortening?: boolean;
+  /** The pairs of features that met on a tree. */
+  readonly pairs?: readonly string[];
   readonly simulatedMs: number;
   readonly events: number;
 }

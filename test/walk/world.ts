@@ -1,99 +1,20 @@
 import assert from "node:assert/strict";
 import { appendFile, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { EpochTrust, MirrorClient } from "../../src/app/client/trees/index.ts";
 import type { HostStatus } from "../../src/app/shared/api/index.ts";
 import type { LoadedTrust } from "../../src/app/shared/genesis/index.ts";
-import { defined, type Prng, protocolVersions } from "../../src/core/base/index.ts";
+import { defined, protocolVersions } from "../../src/core/base/index.ts";
 import type { Network } from "../../src/core/committee/index.ts";
-import type { Signer } from "../../src/core/crypto/index.ts";
 import { createKeyFile, loadKeyFile } from "../../src/io/files/index.ts";
 import type { HostFault, TestHost } from "../../testing/network/index.ts";
 import type { Ran } from "../support/hosts/net.ts";
 import { MemoryBucket } from "../support/storage/memory-bucket.ts";
-import type { Observer, ShareLie } from "./observer.ts";
+import { isShareLie, type Lie, type Model, type Publisher } from "./model.ts";
+import type { Observer } from "./observer.ts";
+import { Pool } from "./pool.ts";
 import type { Tap } from "./tap.ts";
-
-/** A release that has not appeared yet. */
-export interface Release {
-  readonly tree: string;
-  readonly files: Map<string, string>;
-  /** Whether a signing rule covers its file `small`, and whether the rule's form can sign that. */
-  rule?: "signable" | "unsignable" | undefined;
-}
-
-export const isShareLie = (lie: Setting["lie"]): lie is ShareLie =>
-  lie === "shares" || lie === "scripted shares";
-
-/** What a client must be able to read: everything that was acknowledged. It knows nothing of how hosts agree. */
-export interface Model {
-  /** Tree → path → text. */
-  readonly files: Map<string, Map<string, string>>;
-  /** Id → a release that waits for its time. */
-  readonly embargoes: Map<string, Release>;
-  /** Ids of the embargoes whose time has come, and of those among them whose release cannot be signed. */
-  readonly lifted: Set<string>;
-  readonly stuck: Set<string>;
-  /** Index → message. */
-  readonly log: Map<number, string>;
-  readonly registers: Map<string, string | undefined>;
-  /** Registers that may have lost their value with a committee, until somebody reads them. */
-  readonly unsure: Set<string>;
-  /** Names of the hosts in the committee. */
-  writers: readonly string[];
-  epoch: number;
-  /** Protocol version of the epoch. */
-  protocol: number;
-  /** Key files of the administrators, and how many must sign. */
-  administrators: readonly string[];
-  threshold: number;
-  /** What the next epoch changes. */
-  planned: Pick<Model, "administrators" | "threshold"> | undefined;
-  readonly stopped: Set<string>;
-  /** Hosts whose clock is wrong. */
-  readonly wrongClocks: Set<string>;
-  /** Whether a clock was ever wrong. What its host signed then may vouch for the state long after. */
-  hadWrongClock: boolean;
-  /** Whether the policy names a joint key. */
-  hasKey: boolean;
-  /** Whether the writers can sign with their joint key: a refounding loses the shares of half of them. */
-  holdsKey: boolean;
-  /** The network has split: its halves have different futures. */
-  isOver: boolean;
-  /** Keys of hosts that never existed, and that somebody accused. */
-  readonly invented: Set<string>;
-  /** Hosts that lie, as long as they run. */
-  readonly liars: ReadonlySet<string>;
-  readonly lie: Setting["lie"];
-  /** Hosts that keep their content in the bucket. */
-  readonly inBucket: Set<string>;
-  /** Host → how many of the newest heights it retains, unless it retains all. */
-  readonly retention: Map<string, number>;
-  /** Hosts that limited their retention later than others. */
-  readonly limitedLate: Set<string>;
-  /** Whether any host may have collected garbage. */
-  mayCollect: boolean;
-  /** Whether hosts drop the messages of earlier epochs. */
-  dropsHistory: boolean;
-  /** A height that has a name → the text of `kept/f` there. */
-  readonly named: Map<number, string>;
-}
-
-/** Whether all writers are up, honest and on time. Then one of them may fail. */
-export const isCalm = ({ stopped, wrongClocks, liars, writers }: Model): boolean =>
-  stopped.size === 0 && wrongClocks.size === 0 && !writers.some((name) => liars.has(name));
-
-/** The same, but a writer may lie about shares. Keys and embargoes must work then. */
-export const isCalmButForShares = (model: Model): boolean =>
-  isCalm(isShareLie(model.lie) ? { ...model, liars: new Set() } : model);
-
-/** Whether the committee bears a liar. Three writers bear a crash only. */
-export const mayLie = ({ writers }: Pick<Model, "writers">): boolean => writers.length > 3;
-
-/** Draws one of the writers. */
-export const anyWriter = ({ writers }: Pick<Model, "writers">, random: Prng): string =>
-  writers[random.below(writers.length)] ?? "";
 
 /** Asks a host for its status; `undefined` if it does not answer. */
 export async function statusOf(url: string): Promise<HostStatus | undefined> {
@@ -106,7 +27,7 @@ export interface Setting {
   readonly seed: number;
   readonly consensus: string;
   /** How one of the four writers lies, if it does. */
-  readonly lie?: HostFault | ShareLie | undefined;
+  readonly lie?: Lie | undefined;
   /** Default: four. */
   readonly writers?: 1 | 3 | 4;
   /** Protocol version of the first epoch. Default: the newest. */
@@ -167,12 +88,22 @@ export interface Ground {
   readonly quietMs: number;
 }
 
+interface Parts extends Pick<World, "net" | "bucket">, Pick<Model, "liars" | "lie"> {
+  /** The first one is that of the genesis. */
+  readonly publishers: readonly [Publisher, ...Publisher[]];
+}
+
+async function publisherIn(file: string): Promise<Publisher> {
+  return { file, signer: (await loadKeyFile(file, "publisher")).signer };
+}
+
 /** A network of hosts, a model of it, and people who use its commands. */
 export class World {
   readonly net: Founded;
   readonly ground: Ground;
   readonly directory: string;
   readonly model: Model;
+  readonly pool: Pool;
   /** A client that remembers the newest state that it has seen. */
   readonly remembering: MirrorClient;
   /** Commands as people would type them. */
@@ -181,12 +112,14 @@ export class World {
   readonly bucket: MemoryBucket;
   /** Host → how to put back a copy of its data. */
   readonly backups = new Map<string, () => Promise<void>>();
+  /** Updates in parts that have begun. Each function sends the rest of one, or abandons it. */
+  readonly openStages: ((isFinished: boolean) => Promise<void>)[] = [];
   /** Set by a walk whose ground has a tap. */
   observer: Observer | undefined;
   #files = 0;
 
   private constructor(
-    { net, bucket, ...lying }: Pick<World, "net" | "bucket"> & Pick<Model, "liars" | "lie">,
+    { net, bucket, publishers, ...lying }: Parts,
     directory: string,
     ground: Ground,
   ) {
@@ -197,6 +130,13 @@ export class World {
     this.directory = directory;
     this.model = {
       files: new Map(),
+      offers: [],
+      rights: new Map(),
+      notices: [],
+      noticed: new Map(),
+      signedTrees: new Set(),
+      signed: new Map(),
+      lastSeen: { height: 0, atMs: Date.now() },
       embargoes: new Map(),
       log: new Map(),
       registers: new Map(),
@@ -210,20 +150,24 @@ export class World {
       stopped: new Set(),
       wrongClocks: new Set(),
       hadWrongClock: false,
-      invented: new Set(),
+      culprits: new Set(),
+      former: undefined,
+      delayed: new Set(),
       lifted: new Set(),
       stuck: new Set(),
       hasKey: false,
       holdsKey: false,
       isOver: false,
-      inBucket: new Set(),
+      inBucket: new Map(),
       retention: new Map(),
       limitedLate: new Set(),
       mayCollect: false,
+      erasesAtOnce: false,
       dropsHistory: false,
       named: new Map(),
       ...lying,
     };
+    this.pool = new Pool(this.model, publishers);
     this.remembering = this.reader();
   }
 
@@ -232,21 +176,29 @@ export class World {
     const directory = await mkdtemp(join(tmpdir(), "smalti-walk-"));
     // If there are primaries, the first writer is the first one in each epoch.
     const liar = consensus === "dag" ? "w1" : "w0";
-    const liars = lie === undefined || isShareLie(lie) ? {} : { [liar]: lie };
-    // Its attack is a race, which it must win in every view.
-    if (lie === "reopen") ground.favour?.(liar);
+    const isHostFault = lie !== undefined && !isShareLie(lie) && lie !== "backdate";
+    const liars = isHostFault ? { [liar]: lie } : {};
+    if (lie === "backdate") ground.tap?.hidePauses(liar);
+    // These attacks are races: for each view, and for the clients' messages.
+    if (lie === "reopen" || lie === "backdate") ground.favour?.(liar);
     const net = await ground.found({ writers, readers: 1, consensus, protocol, liars });
     const bucket = await MemoryBucket.open();
     const lying = { liars: new Set(lie === undefined ? [] : [liar]), lie };
-    const world = new World({ net, bucket, ...lying }, directory, ground);
+    const publishers: [Publisher, ...Publisher[]] = [await publisherIn(net.publisherKey)];
+    for (const name of ["ann", "ben", "cem"]) {
+      await createKeyFile(join(directory, `${name}.json`), "publisher");
+      publishers.push(await publisherIn(join(directory, `${name}.json`)));
+    }
+    const world = new World({ net, bucket, publishers, ...lying }, directory, ground);
     const rules = `--protocol ${protocol} --embargoes --joint-keys`;
     world.typed.push(`smalti testnet --writers ${writers} --readers 1 ${rules}`);
-    if (isShareLie(lie)) world.typed.push(`# ${liar} lies about shares`);
-    else if (lie !== undefined) world.typed.push(`# ${liar} lies: --byzantine ${lie}@${liar}`);
+    if (isHostFault) world.typed.push(`# ${liar} lies: --byzantine ${lie}@${liar}`);
+    else if (lie !== undefined) world.typed.push(`# ${liar} lies: ${lie}`);
     return world;
   }
 
   async close(): Promise<void> {
+    for (const end of this.openStages.splice(0)) await end(false);
     await Promise.all(this.hosts.map((host) => host.kill()));
     await this.net.close();
     await this.bucket.close();
@@ -318,11 +270,11 @@ export class World {
     return this.run(args, ["--genesis", this.net.genesisFile, "--from", ...this.writers]);
   }
 
-  /** Types a command to the hosts that are up, and ends it after some time unless it is done. */
-  async breakOff(ms: number, ...args: readonly string[]): Promise<void> {
-    this.typed.push(`timeout -s KILL 0.${String(ms).padStart(3, "0")} \\`);
+  /** Types a command to the hosts that are up, and ends it after some time. Returns why it failed, if it did. */
+  breakOff(ms: number, ...args: readonly string[]): Promise<string | undefined> {
+    this.typed.push(`timeout -s KILL ${ms / 1000} \\`);
     const to = ["--genesis", this.net.genesisFile, "--from", ...this.writers];
-    await this.run(args, to, { killAfterMs: ms }).catch(() => undefined);
+    return this.run(args, to, { killAfterMs: ms }).then(() => undefined, String);
   }
 
   get quietMs(): number {
@@ -349,7 +301,7 @@ export class World {
     return ["--sign-with", ...new Set([...administrators.slice(0, threshold), ...others])];
   }
 
-  async newKey(role: "administrator" | "publisher"): Promise<{ file: string; signer: Signer }> {
+  async newKey(role: "administrator" | "publisher"): Promise<Publisher> {
     const file = join(this.directory, `${role}-${this.#files++}.json`);
     await createKeyFile(file, role);
     return { file, signer: (await loadKeyFile(file, role)).signer };
@@ -359,7 +311,10 @@ export class World {
   async tree(files: ReadonlyMap<string, string>): Promise<string> {
     const directory = join(this.directory, `tree-${this.#files++}`);
     await mkdir(directory);
-    for (const [name, text] of files) await writeFile(join(directory, name), text);
+    for (const [path, text] of files) {
+      await mkdir(dirname(join(directory, path)), { recursive: true });
+      await writeFile(join(directory, path), text);
+    }
     return directory;
   }
 }
@@ -368,9 +323,4 @@ export class World {
 export function sameText(found: string, text: string, path: string): void {
   if (path.endsWith("/InRelease")) assert.ok(found.includes(text), path);
   else assert.equal(found, text, path);
-}
-
-/** Whether a host wanted all heights, of which the others drop some. `fsck` then reports what it could not fetch. */
-export function mayLackPast({ retention, limitedLate }: Model, name: string): boolean {
-  return limitedLate.has(name) || (retention.size > 0 && !retention.has(name));
 }

@@ -4,8 +4,9 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
+import { anyWriter, isCalm, mayLackPast, mayLie } from "../model.ts";
 import type { Operation } from "../operation.ts";
-import { anyWriter, isCalm, mayLackPast, mayLie, statusOf, type World } from "../world.ts";
+import { statusOf, type World } from "../world.ts";
 
 /** Time within which a writer that lost its data must sign again, milliseconds. */
 const signsAgainMs = 30_000;
@@ -25,6 +26,18 @@ export async function signsAgain(world: World, name: string): Promise<void> {
   const { url } = world.host(name);
   const isSigning = async (): Promise<boolean> => (await statusOf(url))?.isSigning === true;
   await until(isSigning, signsAgainMs, `${name} signs again`);
+}
+
+/** Restarts a host with other settings. */
+export async function reconfigure(
+  world: World,
+  name: string,
+  edit: (home: string) => Promise<void>,
+): Promise<void> {
+  await stop(world, name);
+  await edit(world.host(name).home);
+  await start(world, name);
+  if (world.model.writers.includes(name)) await signsAgain(world, name);
 }
 
 /** In every third step, a writer dies or is cut off for a while as people are at work. */
@@ -78,16 +91,6 @@ export const accidents = {
       const name = anyWriter(world.model, random);
       world.typed.push(`kill ${name}`);
       await stop(world, name);
-    },
-  },
-  "start it again": {
-    weight: 10,
-    isSteady: true,
-    when: ({ stopped, wrongClocks }) => stopped.size + wrongClocks.size > 0,
-    run: async (world) => {
-      for (const name of [...world.model.stopped]) await start(world, name);
-      for (const name of world.model.wrongClocks) world.ground.setClock?.(name, 0);
-      world.model.wrongClocks.clear();
     },
   },
   "a clock goes wrong": {
@@ -199,6 +202,20 @@ export const accidents = {
       await rm(join(home, "data"), { recursive: true, force: true });
       await start(world, name);
       await signsAgain(world, name);
+    },
+  },
+} as const satisfies Record<string, Operation>;
+
+/** The end of every accident that lasts. */
+export const restart = {
+  "start it again": {
+    weight: 10,
+    isSteady: true,
+    when: ({ stopped, wrongClocks }) => stopped.size + wrongClocks.size > 0,
+    run: async (world) => {
+      for (const name of [...world.model.stopped]) await start(world, name);
+      for (const name of world.model.wrongClocks) world.ground.setClock?.(name, 0);
+      world.model.wrongClocks.clear();
     },
   },
 } as const satisfies Record<string, Operation>;

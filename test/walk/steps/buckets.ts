@@ -2,11 +2,12 @@ import assert from "node:assert/strict";
 import { appendFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Prng } from "../../../src/core/base/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { largeNames, largePath } from "../../support/storage/large-files.ts";
+import { anyWriter, isCalm } from "../model.ts";
 import type { Operation } from "../operation.ts";
-import { anyWriter, isCalm, type WalkHost, type World } from "../world.ts";
+import { addFiles } from "../publishing.ts";
+import type { WalkHost, World } from "../world.ts";
 import { start, stop } from "./accidents.ts";
 
 /** Time after which a host has freed the local copy of a file that nobody reads, milliseconds. */
@@ -21,22 +22,18 @@ export async function compareBucket(world: World): Promise<void> {
   if (!world.model.mayCollect)
     assert.deepEqual(bucket.deleted, [], "nobody deletes content in the bucket");
   for (const { name, home } of inBucket(world)) {
-    const { signer } = await loadKeyFile(join(home, "config", "keys", "node.json"), "node");
     const directory = join(home, "data");
     for (const file of (await largeNames(directory)).filter((one) => /^[0-9a-f]{64}$/.test(one))) {
       const { blocks, size } = await stat(largePath(directory, file));
-      const kept = bucket.objects.get(`${signer.publicKey.slice(0, 16)}/large/${file}`);
+      const kept = bucket.objects.get(`${world.model.inBucket.get(name)}/large/${file}`);
       if (blocks === 0) assert.equal(kept?.length, size, `the bucket has what ${name} has freed`);
     }
   }
 }
 
-/** Publishes one file of at least so many bytes, and waits until hosts with a bucket may have freed their copies. */
-async function publishCold(world: World, bytes: number, random: Prng): Promise<void> {
-  const files = new Map([["f", `${random.next()} `.padEnd(bytes, "cold")]]);
-  const options = ["--delete", "--key", world.net.publisherKey];
-  await world.type("publish", await world.tree(files), "cold", ...options);
-  world.model.files.set("cold", files);
+/** Publishes one file, and waits until hosts with a bucket may have freed their copies. */
+async function publishCold(world: World, tree: string, text: string): Promise<void> {
+  await addFiles(world, { tree, files: new Map([["cold", text]]) });
   await sleep(freedMs);
 }
 
@@ -45,12 +42,14 @@ export const buckets = {
   "move a host's content to a bucket": {
     weight: 2,
     isSteady: true,
+    isOpening: true,
     when: isCalm,
     run: async (world, random) => {
       const name = anyWriter(world.model, random);
       const { home } = world.host(name);
       if (world.model.inBucket.has(name)) return;
-      world.model.inBucket.add(name);
+      const { signer } = await loadKeyFile(join(home, "config", "keys", "node.json"), "node");
+      world.model.inBucket.set(name, signer.publicKey.slice(0, 16));
       await stop(world, name);
       const s3 = `{ endpoint = "${world.bucket.endpoint}", bucket = "b" }`;
       world.typed.push(
@@ -67,7 +66,8 @@ export const buckets = {
     when: (model) => model.stopped.size === 0 && model.inBucket.size > 0,
     run: async (world, random) => {
       const fault = random.below(3) === 0 ? "login" : "gone";
-      await publishCold(world, 200_000, random);
+      const tree = world.pool.tree("bucket");
+      await publishCold(world, tree, world.pool.text(tree, "large"));
       world.bucket.fault = fault;
       world.typed.push(`# the bucket is away for a second (${fault})`);
       // Meanwhile, people read from the hosts that keep their content there.
@@ -75,7 +75,7 @@ export const buckets = {
         const into = join(world.directory, `got-${random.next()}`);
         const asked = ["--genesis", world.net.genesisFile, "--from", url];
         await world
-          .run(["get", "cold", into, ...asked], [], { killAfterMs: 1000 })
+          .run(["get", tree, into, ...asked], [], { killAfterMs: 1000 })
           .catch(() => undefined);
       }
       await sleep(1000);
@@ -88,11 +88,12 @@ export const buckets = {
     run: async (world, random) => {
       world.typed.push("# the bucket ends each upload in parts with 200 and an error");
       world.bucket.fault = "unjoined";
-      await publishCold(world, 8 * 2 ** 20 + 1, random);
+      const tree = world.pool.tree("bucket");
+      await publishCold(world, tree, `${random.next()} `.padEnd(8 * 2 ** 20 + 1, "cold"));
       world.bucket.fault = undefined;
       await compareBucket(world);
       // Else every later step would read it again.
-      await publishCold(world, 1, random);
+      await publishCold(world, tree, world.pool.text(tree));
     },
   },
 } as const satisfies Record<string, Operation>;

@@ -2,11 +2,12 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { defined, type Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
+import { isCalmButForShares, isShareLie, type Model } from "../model.ts";
 import type { Observer } from "../observer.ts";
 import type { Operation } from "../operation.ts";
 import { assertSecrecy } from "../secrecy.ts";
 import { areSharesConfirmed, leftovers } from "../settled.ts";
-import { isCalmButForShares, isShareLie, type Model, type World } from "../world.ts";
+import type { World } from "../world.ts";
 import { sleepDays, start, stop } from "./accidents.ts";
 import { endEpoch, joined } from "./members.ts";
 import type { ShareLiar } from "./share-liar.ts";
@@ -29,7 +30,7 @@ const canAttack = (model: Model): boolean =>
   model.planned === undefined &&
   model.writers.some((name) => model.liars.has(name));
 
-/** Runs an attack unless the liar is convicted already. Its earlier lies get time to take effect first. */
+/** Runs an attack unless the liar is exposed already. Its earlier lies get time to take effect first. */
 function attack(run: (attack: Attack) => Promise<void>): Operation["run"] {
   return async (world, random) => {
     const { observer } = world;
@@ -38,14 +39,14 @@ function attack(run: (attack: Attack) => Promise<void>): Operation["run"] {
     const { strategy } = liar;
     liar.strategy = {};
     await sleep(3000);
-    if (!observer.isLiarConvicted) await run({ world, observer, liar, random });
+    if (!observer.isLiarExposed) await run({ world, observer, liar, random });
     liar.strategy = strategy;
     observer.delayMs = 0;
   };
 }
 
-const convicted = (observer: Observer): Promise<void> =>
-  until(() => observer.isLiarConvicted, 30_000, "the liar is convicted");
+const exposed = (observer: Observer): Promise<void> =>
+  until(() => observer.isLiarExposed, 30_000, "evidence against the liar is ordered");
 
 async function reuseKeys({ world, observer, liar }: Attack): Promise<void> {
   world.typed.push(`# ${liar.host.name} deals with the ephemeral keys of other ciphertexts`);
@@ -60,7 +61,7 @@ async function reuseKeys({ world, observer, liar }: Attack): Promise<void> {
   liar.strategy = {};
   observer.delayMs = 0;
   // In version 1 the cheated writers stay silent, and the generation begins again in the next epoch.
-  await (isV1 ? endEpoch(world) : convicted(observer));
+  await (isV1 ? endEpoch(world) : exposed(observer));
   await created;
   await revokeKey(world, "bait");
 }
@@ -75,7 +76,7 @@ async function lieAfterLeaving({ world, observer, liar, random }: Attack): Promi
   observer.delayMs = 1000;
   await endEpoch(world);
   await sleep(3000);
-  if (model.lie === "scripted shares") await convicted(observer);
+  if (model.lie === "scripted shares") await exposed(observer);
 }
 
 /** The victim is slow, not faulty: nothing needs it until it is back, because the liar cooperates until then. */
@@ -97,11 +98,11 @@ async function cheatAbsentWriter({ world, observer, liar, random }: Attack): Pro
   for (const name of honest)
     await until(() => hasOnlyShare(name), 60_000, `${name} has saved its share, and no old key`);
   await sleepDays(world, 1 / 8);
-  assert.ok(!observer.isLiarConvicted, "only the victim can notice the wrong share");
+  assert.ok(!observer.isLiarExposed, "only the victim can notice the wrong share");
   liar.strategy = silence;
   await start(world, victim);
-  await convicted(observer);
-  await signFile(world, random);
+  await exposed(observer);
+  await signFile(world);
 }
 
 export const cheats = {

@@ -1,44 +1,54 @@
 import assert from "node:assert/strict";
-import { readdir, readFile, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Prng } from "../../../src/core/base/index.ts";
+import { compareCopy } from "../files.ts";
+import { completeTrees } from "../notices.ts";
+import type { Operation } from "../operation.ts";
+import { recordFiles, replacing } from "../publishing.ts";
 import type { World } from "../world.ts";
 
+/** Runs a command that downloads a tree. It may report files that are taken down. */
+export async function download(world: World, ...args: readonly string[]): Promise<void> {
+  await world.type(...args).catch((error: unknown) => {
+    if (world.model.notices.length === 0) throw error;
+    assert.match(String(error), /: exit 10: /);
+  });
+}
+
 /** Publishes listed paths only, and brings a trusted copy forward, at times after an interrupted attempt. */
-export async function followChanges(world: World, random: Prng): Promise<void> {
-  const copy = join(world.directory, "copy");
-  const list = join(world.directory, "list");
+async function followChanges(world: World, random: Prng): Promise<void> {
+  const { model, pool } = world;
+  const tree = pool.tree("get", completeTrees(model));
+  const [copy, list] = [join(world.directory, `copy-${tree}`), join(world.directory, "list")];
   for (let version = 0; version < 2; version++) {
     const [written, deleted] = [`f${random.below(4)}`, `f${random.below(4)}`];
-    const text = `${random.below(3)}`;
-    const directory = await world.tree(
-      new Map([
-        [written, text],
-        ["unlisted", text],
-      ]),
-    );
+    const files = new Map([[written, pool.text(tree)]]);
+    const directory = await world.tree(new Map(files).set("unlisted", ""));
     await writeFile(list, `${written}\n${deleted}\n`);
     await world.type(
       "publish",
       directory,
-      "listed",
+      tree,
       "--files-from",
       list,
       "--delete",
-      "--key",
-      world.net.publisherKey,
+      ...pool.key(tree),
     );
-    const files = new Map(world.model.files.get("listed"));
-    files.delete(deleted);
-    world.model.files.set("listed", files.set(written, text));
-
-    const get = ["get", "listed", copy, "--trust-copy", "--delete"];
+    model.files.get(tree)?.delete(deleted);
+    recordFiles(world, tree, files);
+    const get = ["get", tree, copy, "--trust-copy", ...replacing];
     if (random.below(2) === 0) await world.breakOff(random.below(60), ...get);
-    await world.type(...get);
-    const names = (await readdir(copy)).filter((name) => !name.startsWith("."));
-    const found = names.map(
-      async (name) => [name, await readFile(join(copy, name), "utf8")] as const,
-    );
-    assert.deepEqual(new Map(await Promise.all(found)), files);
+    await download(world, ...get);
+    await compareCopy(world, tree, copy);
   }
 }
+
+/** Local copies that follow a tree. */
+export const copies = {
+  "listed paths are published, and a copy follows": {
+    weight: 3,
+    when: (model) => completeTrees(model).length > 0,
+    run: followChanges,
+  },
+} as const satisfies Record<string, Operation>;

@@ -2,9 +2,12 @@ import assert from "node:assert/strict";
 import type { MirrorClient } from "../../../src/app/client/trees/index.ts";
 import { defined, type Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
+import { expectSignature } from "../minisign.ts";
+import { isCalmButForShares, type Model, type Release, trees } from "../model.ts";
 import type { Operation } from "../operation.ts";
-import { assertSigned } from "../signify.ts";
-import { isCalmButForShares, type Model, type Release, type World } from "../world.ts";
+import { recordFiles } from "../publishing.ts";
+import { addOffer, mustWait } from "../rights.ts";
+import type { World } from "../world.ts";
 
 /** Longer than a walk takes. */
 const laterMs = 6 * 3_600_000;
@@ -15,74 +18,88 @@ const openMs = 30_000;
 export async function compareEmbargoes({ model }: World, client: MirrorClient): Promise<void> {
   if (model.embargoes.size === 0) return;
   const head = await client.newestHead();
-  for (const { tree, files } of model.embargoes.values()) {
+  for (const [id, { tree, files }] of model.embargoes) {
+    if (model.delayed.has(id)) continue;
     const leaves = await client.leaves(head, tree);
     for (const path of files.keys()) assert.ok(!leaves.has(path), `${tree}/${path} is sealed`);
   }
 }
 
+const freeTrees = ({ embargoes: waiting }: Model): readonly string[] =>
+  trees.filter((tree) => ![...waiting.values()].some((release) => release.tree === tree));
+
 async function publishLater(world: World, random: Prng, rule?: Release["rule"]): Promise<void> {
-  const tree = `later${random.next()}`;
-  // Signify embeds the text, which must end with a newline.
+  const { model, pool } = world;
+  const [tree, name] = [pool.tree("embargo", freeTrees(model)), `later-${random.next()}`];
+  // No text of the pool is valid for Nix.
+  const [path, format] = rule === "unsignable" ? [`${name}.narinfo`, "nix"] : [name, "minisign"];
   const files = new Map([
-    ["small", `${random.next()}${rule === "signable" ? "\n" : ""}`],
-    ["large", `${random.next()}`.repeat(1 + random.below(24_000))],
+    [path, pool.text(tree, "small")],
+    [`${name}-more`, pool.text(tree)],
   ]);
-  if (rule !== undefined)
-    await world.type(
-      "key",
-      "sign",
-      "joint",
-      `${tree}/small`,
-      "--as",
-      "signify",
-      ...world.signing(),
-    );
+  if (rule !== undefined) {
+    const pattern = `${pool.use("signing", tree)}/${path}`;
+    await world.type("key", "sign", "joint", pattern, "--as", format, ...world.signing());
+  }
+  const publisher = pool.publisher(tree);
   const at = new Date(Date.now() + laterMs).toISOString();
-  const how = ["--embargo", at, "-o", "json", "--key", world.net.publisherKey];
+  const how = ["--embargo", at, "-o", "json", "--key", publisher.file];
   const said = await world.type("publish", await world.tree(files), tree, ...how);
-  world.model.embargoes.set((JSON.parse(said) as { id: string }).id, { tree, files, rule });
+  model.embargoes.set((JSON.parse(said) as { id: string }).id, { tree, publisher, files, rule });
 }
 
-/** Waits for a release whose time has come, and for its signature. */
-export async function appears(world: World, id: string): Promise<void> {
+function forget({ embargoes: waiting, stuck, delayed }: Model, id: string): void {
+  for (const ids of [waiting, stuck, delayed]) ids.delete(id);
+}
+
+/** Waits for a release whose time has come, or for the report that it cannot be signed. */
+export async function settleRelease(world: World, id: string): Promise<void> {
   const { model } = world;
-  const { tree, files, rule } = defined(model.embargoes.get(id), "a release");
-  model.embargoes.delete(id);
+  const release = defined(model.embargoes.get(id), "a release");
+  const { tree, files, rule } = release;
   model.stuck.delete(id);
-  const isThere = (): Promise<boolean> =>
-    world.type("cat", `${tree}/small`).then(
-      (text) => text === files.get("small"),
-      () => false,
-    );
-  await until(isThere, openMs, `${tree} appears`);
-  model.files.set(tree, files);
-  if (rule === undefined) return;
-  const signature = await world.type("cat", `${tree}/small.sig`);
-  await assertSigned(world, files.get("small") ?? "", signature);
-  files.set("small.sig", signature);
+  if (mustWait(model, release)) return void model.delayed.add(id);
+  if (rule === "unsignable" || (rule === "signable" && !model.holdsKey)) {
+    model.stuck.add(id);
+    const isStuck = async (): Promise<boolean> => /stuck/.test(await world.type("why", tree));
+    return until(isStuck, openMs, "smalti why says that the release is stuck");
+  }
+  forget(model, id);
+  const [path, text] = defined([...files][0], "a file");
+  const isThere = async (): Promise<boolean> =>
+    (await world.type("cat", `${tree}/${path}`).catch(() => undefined)) === text;
+  await until(isThere, openMs, `${tree}/${path} appears`);
+  recordFiles(world, tree, files);
+  if (rule !== undefined) await expectSignature(world, { tree, path, text });
 }
 
 /** The oldest closed embargo whose outcome the model can predict: signing needs a quorum of the shares. */
 function nextToLift(model: Model): string | undefined {
-  const closed = [...model.embargoes].filter(([id]) => !model.stuck.has(id));
+  const closed = [...model.embargoes].filter(([id]) => !model.lifted.has(id));
   return closed.find(([, { rule }]) => rule === undefined || isCalmButForShares(model))?.[0];
 }
 
 async function lift(world: World): Promise<void> {
   const { model, net } = world;
   const id = defined(nextToLift(model), "a closed embargo");
-  const rule = model.embargoes.get(id)?.rule;
+  const release = defined(model.embargoes.get(id), "a release");
   model.lifted.add(id);
+  addOffer(model, release.publisher, release);
   await world.type("embargo", "lift", id, "--key", net.publisherKey);
-  if (rule === undefined || (rule === "signable" && model.holdsKey)) return appears(world, id);
-  model.stuck.add(id);
-  const isStuck = async (): Promise<boolean> =>
-    /stuck/.test(await world.type("why", model.embargoes.get(id)?.tree ?? ""));
-  await until(isStuck, openMs, "smalti why says that the release is stuck");
+  await settleRelease(world, id);
 }
 
-const hasCapacity = ({ embargoes: waiting }: Model): boolean => waiting.size < 3;
+async function withdraw(world: World): Promise<void> {
+  const { model, net } = world;
+  const [id = ""] = model.embargoes.keys();
+  await world.type("embargo", "withdraw", id, "--key", net.publisherKey).catch((error: unknown) => {
+    // It has appeared meanwhile.
+    if (!model.delayed.has(id) || !String(error).includes("NOT_FOUND")) throw error;
+  });
+  forget(model, id);
+}
+
+const hasCapacity = (model: Model): boolean => freeTrees(model).length > 0;
 const maySign = (model: Model): boolean =>
   hasCapacity(model) && model.hasKey && model.threshold === 1;
 
@@ -102,12 +119,6 @@ export const embargoes = {
   "a release is withdrawn": {
     weight: 2,
     when: ({ embargoes: waiting }) => waiting.size > 0,
-    run: async (world) => {
-      const { model, net } = world;
-      const [id = ""] = model.embargoes.keys();
-      await world.type("embargo", "withdraw", id, "--key", net.publisherKey);
-      model.embargoes.delete(id);
-      model.stuck.delete(id);
-    },
+    run: withdraw,
   },
 } as const satisfies Record<string, Operation>;

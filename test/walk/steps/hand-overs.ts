@@ -1,7 +1,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { defined, type Prng } from "../../../src/core/base/index.ts";
+import { isCalm, type Model, mayLie } from "../model.ts";
 import type { Operation } from "../operation.ts";
-import { isCalm, type Model, mayLie, type World } from "../world.ts";
+import type { World } from "../world.ts";
 import { signsAgain, start, stop } from "./accidents.ts";
 import { endEpoch, entered, joined } from "./members.ts";
 import { readRegister } from "./registers.ts";

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readSignatureFile } from "../../../src/app/host/signing/index.ts";
 import { signRelease } from "../../../src/app/host/signing/release-signatures.ts";
 import type { Prng } from "../../../src/core/base/index.ts";
+import { addFiles, recordFiles } from "../publishing.ts";
 import type { World } from "../world.ts";
 
 /** A publisher's `InRelease`. Its scalars are false, which the writers cannot know. */
@@ -21,33 +22,33 @@ async function ownSignature(text: string, timeS: number): Promise<string> {
 
 /** A publisher signs a `Release` itself, signs it again, and then offers the signature of another text. */
 export async function keepSignature(world: World, random: Prng): Promise<void> {
-  const rule = ["key", "sign", "joint", "twice/Release", "--keep-signatures", ...world.signing()];
+  const tree = world.pool.tree("signing");
+  const pattern = `${tree}/twice/Release`;
+  const rule = ["key", "sign", "joint", pattern, "--keep-signatures", ...world.signing()];
   if (world.model.protocol < 4) return assert.rejects(world.type(...rule), /BAD_GRANT/);
   await world.type(...rule);
   const text = `Origin: ${random.next()}\n`;
-  const publish = async (own: string): Promise<string> => {
-    const directory = await world.tree(
-      new Map([
-        ["Release", text],
-        ["InRelease", own],
+  const publish = (own: string): Promise<unknown> =>
+    addFiles(world, {
+      tree,
+      files: new Map([
+        ["twice/Release", text],
+        ["twice/InRelease", own],
       ]),
-    );
-    return world.type("publish", directory, "twice", "--delete", "--key", world.net.publisherKey);
-  };
+    });
   for (const timeS of [1, 2]) {
     const own = await ownSignature(text, timeS);
     await publish(own);
-    const [kept, both] = [own, await world.type("cat", "twice/InRelease")].map(
+    const [kept, both] = [own, await world.type("cat", `${tree}/twice/InRelease`)].map(
       (file) => readSignatureFile(Buffer.from(file))?.signatures,
     );
     assert.equal(both?.length, 2);
     assert.deepEqual(both.slice(0, 1), kept);
   }
   await assert.rejects(publish(await ownSignature("Origin: other\n", 3)), /not a signature of/);
-  const files = new Map([
-    ["Release", text],
-    ["InRelease", text],
+  const generated = new Map([
+    ["twice/InRelease", text],
+    ["twice/Release.gpg", await world.type("cat", `${pattern}.gpg`)],
   ]);
-  files.set("Release.gpg", await world.type("cat", "twice/Release.gpg"));
-  world.model.files.set("twice", files);
+  recordFiles(world, tree, generated);
 }

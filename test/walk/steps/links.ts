@@ -3,17 +3,17 @@ import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { formatLink } from "../../../src/app/shared/genesis/index.ts";
 import type { Prng } from "../../../src/core/base/index.ts";
+import { anyWriter, isCalm } from "../model.ts";
+import { readableFiles } from "../notices.ts";
 import type { Operation } from "../operation.ts";
-import { anyWriter, isCalm, sameText, type World } from "../world.ts";
+import { sameText, type World } from "../world.ts";
 
 /** A user without a genesis reads a file from a link, through whatever epochs and refoundings have passed. */
 async function readByLink(world: World, random: Prng): Promise<void> {
   const mirror = world.host(anyWriter(world.model, random)).url;
   const identity = world.net.trust.network.group;
-  const files = [...world.model.files].flatMap(([tree, paths]) =>
-    [...paths].map(([path, text]) => [`${tree}/${path}`, text] as const),
-  );
-  const [target = "", text = ""] = files[random.below(files.length)] ?? [];
+  const { tree, path, text } = world.pool.pick(readableFiles(world.model));
+  const target = `${world.pool.use("link", tree)}/${path}`;
   const link = formatLink({ mirror, identity, target });
   sameText(await world.run(["cat", link], ["--from", ...world.writers]), text, target);
   await meetImpostor(world, random, target);
@@ -43,7 +43,7 @@ export const links = {
   "read a file from a link": {
     weight: 3,
     isSteady: true,
-    when: (model) => isCalm(model) && [...model.files.values()].some(({ size }) => size > 0),
+    when: (model) => isCalm(model) && readableFiles(model).length > 0,
     run: readByLink,
   },
 } as const satisfies Record<string, Operation>;

@@ -4,11 +4,12 @@ import { join } from "node:path";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
 import { TestWitness } from "../../support/http/log-witness.ts";
+import { isCalm } from "../model.ts";
 import type { Operation } from "../operation.ts";
+import { publishFile } from "../publishing.ts";
 import { eventually } from "../settled.ts";
-import { isCalm, type World } from "../world.ts";
-import { signsAgain, start, stop } from "./accidents.ts";
-import { publishFile } from "./retention.ts";
+import type { World } from "../world.ts";
+import { reconfigure } from "./accidents.ts";
 
 /** Two writers push to the same two witnesses, of which one is faulty. */
 async function readWitnessed(world: World, random: Prng): Promise<void> {
@@ -30,15 +31,13 @@ async function readWitnessed(world: World, random: Prng): Promise<void> {
   const pushers = world.model.writers.slice(0, 2).map((name) => world.host(name));
   try {
     await needing(1);
-    for (const { name, home } of pushers) {
-      await stop(world, name);
-      await editConfig(home, { log_witnesses: { policy } });
-      await start(world, name);
-      await signsAgain(world, name);
-    }
-    const cat = ["cat", "witnessed/f", "--log-witnesses", policy];
-    for (const text of [`${random.next()}`, `${random.next()}`]) {
-      await publishFile(world, { tree: "witnessed", text });
+    for (const { name } of pushers)
+      await reconfigure(world, name, (home) => editConfig(home, { log_witnesses: { policy } }));
+    const tree = world.pool.tree("log witness");
+    const cat = ["cat", `${tree}/f`, "--log-witnesses", policy];
+    for (const size of ["small", "medium"] as const) {
+      const text = world.pool.text(tree, size);
+      await publishFile(world, { tree, text });
       for (const { url } of pushers)
         await eventually(async () =>
           assert.equal(

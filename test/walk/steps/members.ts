@@ -6,8 +6,11 @@ import type { EpochReport } from "../../../src/app/shared/api/index.ts";
 import { limits, type Prng, protocolVersions } from "../../../src/core/base/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { until } from "../../support/until.ts";
+import { anyWriter, isCalm, mayLie } from "../model.ts";
 import type { Operation } from "../operation.ts";
-import { anyWriter, isCalm, mayLie, statusOf, type World } from "../world.ts";
+import { addFiles } from "../publishing.ts";
+import { statusOf, type World } from "../world.ts";
+import { copyKeysOf } from "./former-writer.ts";
 
 /** Waits until all honest writers that are up have reached the epoch of the model. */
 async function inEpoch({ model, honest }: World): Promise<void> {
@@ -63,10 +66,8 @@ async function agreed({ servers }: World): Promise<void> {
 async function refound(world: World, random: Prng): Promise<void> {
   const { model } = world;
   // Messages of the last second before the loss may be lost, updates are not.
-  const files = new Map([["f", `${random.next()}`]]);
-  const publish = ["publish", await world.tree(files), "newest", "--delete"];
-  await world.type(...publish, "--key", world.net.publisherKey);
-  model.files.set("newest", files);
+  const tree = world.pool.tree("publish");
+  await addFiles(world, { tree, files: new Map([["f", world.pool.text(tree)]]) });
   await agreed(world);
   const liar = model.writers.findIndex((name) => model.liars.has(name));
   const first = liar >= 0 ? liar : random.below(4);
@@ -223,6 +224,8 @@ export const members = {
       const other = anyWriter(model, random);
       const old = liar === undefined || random.below(2) === 0 ? other : liar;
       await joined(world, name, (file) => ["replace", old, file]);
+      // With another liar, more than f writers of that epoch would be faulty.
+      if (model.liars.size === 0 || old === liar) model.former ??= await copyKeysOf(world, old);
       model.writers = model.writers.map((one) => (one === old ? name : one));
       if (await endsByItself(world)) await entered(world);
       else await endEpoch(world);

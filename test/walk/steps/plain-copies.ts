@@ -5,31 +5,34 @@ import { join } from "node:path";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { editConfig } from "../../support/hosts/edit-config.ts";
+import { isCalm, type TreeFile } from "../model.ts";
 import type { Operation } from "../operation.ts";
+import { publishFile } from "../publishing.ts";
 import { eventually } from "../settled.ts";
-import { isCalm, sameText, type WalkHost, type World } from "../world.ts";
-import { publishFile } from "./retention.ts";
+import { sameText, type WalkHost, type World } from "../world.ts";
 
-/** Publishes a file while the reader is down. Returns its text. */
-async function publishWithout(reader: WalkHost, world: World, random: Prng): Promise<string> {
-  const text = `${random.next()}`.padEnd(random.below(2) === 0 ? 0 : 300_000, "c");
+/** Publishes a new file while the reader is down. */
+async function publishWithout(reader: WalkHost, world: World): Promise<TreeFile> {
+  const tree = world.pool.tree("plain copy");
+  const file = { tree, path: "f", text: world.pool.newText(tree) };
   world.typed.push(`# ${reader.name} is down until it has a copy of the next update`);
   await reader.kill();
-  await publishFile(world, { tree: "copied", text });
-  return text;
+  await publishFile(world, file);
+  return file;
 }
 
-async function catchUp(reader: WalkHost, text: string): Promise<void> {
+async function catchUp(reader: WalkHost, { tree, path, text }: TreeFile): Promise<void> {
   await reader.start();
   await eventually(async () =>
-    sameText(await (await fetch(`${reader.url}/copied/f`)).text(), text, "copied/f"),
+    sameText(await (await fetch(`${reader.url}/${tree}/${path}`)).text(), text, path),
   );
 }
 
 async function seedReader(world: World, random: Prng): Promise<void> {
   const reader = world.host("r0");
-  const text = await publishWithout(reader, world, random);
-  const secret = `private ${text}`;
+  const file = await publishWithout(reader, world);
+  const { text } = file;
+  const secret = `private ${random.next()}`.padEnd(text.length);
   const copy = await world.tree(
     new Map([
       ["renamed", text],
@@ -43,7 +46,7 @@ async function seedReader(world: World, random: Prng): Promise<void> {
       join(reader.home, "data/blobs/seed", digest.slice(0, 2), digest),
       "x".repeat(text.length),
     );
-  await catchUp(reader, text);
+  await catchUp(reader, file);
   const byHash = `${reader.url}/.smalti/blob/sha256/${sha256(Buffer.from(secret))}`;
   assert.equal((await fetch(byHash, { method: "HEAD" })).status, 404);
 }
@@ -51,12 +54,13 @@ async function seedReader(world: World, random: Prng): Promise<void> {
 /** The mirror's head is genuine. Its file is right, wrong, too long, or never arrives. */
 async function listStaticMirror(world: World, random: Prng): Promise<void> {
   const reader = world.host("r0");
-  const text = await publishWithout(reader, world, random);
+  const file = await publishWithout(reader, world);
+  const { tree, text } = file;
   const root = join(world.directory, `www-${random.next()}`);
-  await world.type("export", root, "--tree", "copied");
+  await world.type("export", root, "--tree", tree);
   const served = [text, "x".repeat(text.length), `${text}x`, undefined][random.below(4)];
   const server = createServer(({ url = "" }, response) => {
-    if (url !== "/copied/f")
+    if (url !== `/${tree}/f`)
       readFile(join(root, url)).then(
         (bytes) => response.end(bytes),
         () => response.writeHead(404).end(),
@@ -75,16 +79,16 @@ async function listStaticMirror(world: World, random: Prng): Promise<void> {
       http: { static_mirrors: [mirror] },
       durability: { audit_every_s: 2 },
     });
-    await catchUp(reader, text);
+    await catchUp(reader, file);
     await eventually(async () => {
       const report = await (await fetch(`${reader.url}/.smalti/mirrors.json`)).text();
       assert.equal(report.includes("failed its audit"), served !== text, report);
-      const metalink = await (await fetch(`${reader.url}/copied/f.meta4`)).text();
+      const metalink = await (await fetch(`${reader.url}/${tree}/f.meta4`)).text();
       assert.equal(metalink.includes(`${mirror}/`), served === text);
     });
     await reader.kill();
     await writeFile(configFile, config);
-    await catchUp(reader, text);
+    await catchUp(reader, file);
   } finally {
     server.close();
   }

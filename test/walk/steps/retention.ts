@@ -1,57 +1,43 @@
 import assert from "node:assert/strict";
-import { readFile, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parse, stringify } from "smol-toml";
 import type { CollectionReport, FsckReport } from "../../../src/app/shared/api/index.ts";
 import { defined, type Prng } from "../../../src/core/base/index.ts";
-import { sha256 } from "../../../src/core/crypto/index.ts";
 import { decodeHeightRecord, stateKeys } from "../../../src/core/mirror/index.ts";
+import { editConfig } from "../../support/hosts/edit-config.ts";
 import { largePath } from "../../support/storage/large-files.ts";
+import { assertErased } from "../invariants.ts";
+import { anyWriter, isCalm, type Model, mayLackPast, type TreeFile } from "../model.ts";
+import { readableFiles, wasTakenDown } from "../notices.ts";
 import type { Operation } from "../operation.ts";
+import { digestOf } from "../pool.ts";
+import { publishFile, reachesAllHosts } from "../publishing.ts";
 import { eventually } from "../settled.ts";
-import { anyWriter, isCalm, mayLackPast, statusOf, type WalkHost, type World } from "../world.ts";
-import { signsAgain, start, stop } from "./accidents.ts";
+import type { WalkHost, World } from "../world.ts";
+import { reconfigure } from "./accidents.ts";
 import { endEpoch } from "./members.ts";
 
-const digestOf = (text: string): string => sha256(Buffer.from(text));
-
-/** Publishes a file, and waits until every honest host serves it. */
-export async function publishFile(
-  world: World,
-  {
-    tree,
-    path = "f",
-    text,
-  }: { readonly tree: string; readonly path?: string; readonly text: string },
-  ...options: readonly string[]
-): Promise<{ readonly height: number; readonly uploadedBytes: number }> {
-  const files = new Map([[path, text]]);
-  const flags = ["--delete", "--key", world.net.publisherKey, "-o", "json", ...options];
-  const published = JSON.parse(
-    await world.type("publish", await world.tree(files), tree, ...flags),
-  );
-  world.model.files.set(tree, files);
-  for (const { name, url } of world.honestHosts)
-    await eventually(async () => {
-      const height = (await statusOf(url))?.height ?? 0;
-      assert.ok(
-        height >= published.height,
-        `${name} serves height ${published.height}, not ${height}`,
-      );
-    });
-  return published;
-}
+/** A host that restored a snapshot waits for all writers before it collects. */
+export const mayCollectNow = ({ stopped, wrongClocks }: Model): boolean =>
+  stopped.size + wrongClocks.size === 0;
 
 /** Runs `smalti gc`. A host may refuse while it catches up, but not for long. */
-export async function collect(world: World, { home }: WalkHost): Promise<CollectionReport> {
+export async function collect(world: World, host: WalkHost): Promise<CollectionReport> {
   world.model.mayCollect = true;
+  await reachesAllHosts(world, world.model.notices.at(-1)?.number ?? 0);
   let outcome = Promise.resolve("");
   await eventually(async () => {
-    outcome = world.run(["gc", "--home", home, "-o", "json"]);
+    outcome = world.run(["gc", "--home", host.home, "-o", "json"]);
     await outcome.catch((error: unknown) => assert.doesNotMatch(String(error), /try again later/));
   });
-  return JSON.parse(await outcome);
+  const report = JSON.parse(await outcome);
+  await assertErased(world, host);
+  return report;
+}
+
+export async function collectEverywhere(world: World): Promise<void> {
+  for (const host of world.honestHosts) await collect(world, host);
 }
 
 async function fsck(
@@ -76,52 +62,52 @@ async function limitRetention(world: World, random: Prng): Promise<void> {
   if (model.dropsHistory) model.log.clear();
   for (const { name } of world.honestHosts)
     if (mayLackPast(model, name)) model.limitedLate.add(name);
-  for (const { name, home } of world.honestHosts) {
+  for (const { name } of world.honestHosts) {
     if (name === spared || model.retention.has(name)) continue;
     const heights = 1 + random.below(3);
     const retain = { heights: `${heights}`, history, every_s: random.below(2) === 0 ? 5 : 3600 };
-    const file = join(home, "config", "config.toml");
     world.typed.push(`kill ${name} # and set [retain] to ${JSON.stringify(retain)}`);
-    await stop(world, name);
-    await writeFile(file, stringify({ ...parse(await readFile(file, "utf8")), retain }));
     model.retention.set(name, heights);
-    await start(world, name);
-    if (model.writers.includes(name)) await signsAgain(world, name);
+    await reconfigure(world, name, (home) => editConfig(home, { retain }));
   }
 }
 
-/** Returns `Last-Modified` of the files outside `kept`, which comes from the path history. */
-async function datesAt({ model }: World, { url }: WalkHost): Promise<ReadonlyMap<string, unknown>> {
+/** Returns `Last-Modified` of some files, which comes from the path history. */
+async function datesAt(
+  { url }: WalkHost,
+  files: readonly TreeFile[],
+): Promise<ReadonlyMap<string, unknown>> {
   const dates = new Map<string, unknown>();
-  for (const [tree, files] of [...model.files].filter(([name]) => name !== "kept"))
-    for (const path of files.keys()) {
-      const { headers } = await fetch(`${url}/${tree}/${path}`, { method: "HEAD" });
-      assert.ok(headers.has("last-modified"), `${url}/${tree}/${path} has a date`);
-      dates.set(`${tree}/${path}`, headers.get("last-modified"));
-    }
+  for (const { tree, path } of files) {
+    const { headers } = await fetch(`${url}/${tree}/${path}`, { method: "HEAD" });
+    assert.ok(headers.has("last-modified"), `${url}/${tree}/${path} has a date`);
+    dates.set(`${tree}/${path}`, headers.get("last-modified"));
+  }
   return dates;
 }
 
-/** After a collection, a host has exactly the versions of `kept/f` that it must retain. */
+/** After a collection, a host has the named heights, and exactly those versions of a file that it must retain. */
 async function assertCollects(
   world: World,
   host: WalkHost,
-  versions: ReadonlyMap<number, string>,
+  versions: ReadonlyMap<number, TreeFile>,
 ): Promise<void> {
-  const { retention, named, protocol } = world.model;
+  const { model } = world;
+  const { retention, named, protocol } = model;
   const { newest } = (await collect(world, host)).heights;
   const from = newest + 1 - (retention.get(host.name) ?? newest);
-  for (const [height, text] of [...named, ...versions]) {
+  for (const [height, { tree, path, text }] of [...named, ...versions]) {
+    if (wasTakenDown(model, tree, text)) continue;
     const what = `height ${height} of ${newest} at ${host.name}`;
     const isKept = height >= from || named.has(height);
-    const response = await fetch(`${host.url}/@${height}/kept/f`);
+    const response = await fetch(`${host.url}/@${height}/${tree}/${path}`);
     const body = await response.text();
     assert.equal(response.status, isKept ? 200 : 410, what);
     if (isKept) assert.equal(body, text, what);
     const blob = await fetch(`${host.url}/.smalti/blob/sha256/${digestOf(text)}`, {
       method: "HEAD",
     });
-    const isNewest = text === world.model.files.get("kept")?.get("f");
+    const isNewest = text === model.files.get(tree)?.get(path);
     assert.equal(blob.ok, isKept || isNewest, `the content of ${what}`);
   }
   const replica = world.ground.tap?.replica(host);
@@ -140,37 +126,40 @@ export const retention = {
   "hosts limit their retention": {
     weight: 2,
     isSteady: true,
-    when: ({ stopped, wrongClocks }) => stopped.size + wrongClocks.size === 0,
+    isOpening: true,
+    when: mayCollectNow,
     run: limitRetention,
   },
   "a height gets a name": {
     weight: 2,
     isSteady: true,
-    run: async (world, random) => {
-      const text = `${random.next()} named`;
-      const { height } = await publishFile(world, { tree: "kept", text });
+    run: async (world) => {
+      const tree = world.pool.tree("retention");
+      const file = { tree, path: "f", text: world.pool.newText(tree) };
+      const { height } = await publishFile(world, file);
       const options = ["--height", `${height}`, "--key", world.net.publisherKey];
       await world.type("snapshot", "create", `name-${height}`, ...options);
-      world.model.named.set(height, text);
+      world.model.named.set(height, file);
     },
   },
   "all hosts collect garbage": {
     weight: 6,
     isSteady: true,
-    // A host that restored a snapshot waits for all writers.
-    when: ({ stopped, wrongClocks }) => stopped.size + wrongClocks.size === 0,
+    when: mayCollectNow,
     run: async (world, random) => {
       // A host sends its own time while that of a change is ahead.
       await sleep(10_000);
-      const dates = await datesAt(world, defined(world.honestHosts[0], "a host"));
-      const versions = new Map<number, string>();
+      const tree = world.pool.tree("retention");
+      const others = readableFiles(world.model).filter((file) => file.tree !== tree);
+      const dates = await datesAt(defined(world.honestHosts[0], "a host"), others);
+      const versions = new Map<number, TreeFile>();
       for (const bytes of [200_000, 20, 20]) {
-        const text = `${random.next()}`.padEnd(bytes, "v");
-        versions.set((await publishFile(world, { tree: "kept", text })).height, text);
+        const file = { tree, path: "f", text: `${random.next()}`.padEnd(bytes, "v") };
+        versions.set((await publishFile(world, file)).height, file);
       }
       for (const host of world.honestHosts) {
         await assertCollects(world, host, versions);
-        assert.deepEqual(await datesAt(world, host), dates);
+        assert.deepEqual(await datesAt(host, others), dates);
         await assertIntact(world, host);
       }
     },
@@ -181,7 +170,8 @@ export const retention = {
     run: async (world, random) => {
       let isChanging = true;
       const change = async (): Promise<void> => {
-        await publishFile(world, { tree: "kept", text: `${random.next()}` });
+        const tree = world.pool.tree("retention");
+        await publishFile(world, { tree, text: world.pool.text(tree) });
         if (random.below(2) === 0) await endEpoch(world);
       };
       const checks = world.honestHosts.map(async (host) => {
@@ -200,9 +190,10 @@ export const retention = {
     run: async (world, random) => {
       const host = world.host(anyWriter(world.model, random));
       if (world.model.inBucket.has(host.name) || mayLackPast(world.model, host.name)) return;
+      const tree = world.pool.tree("retention");
       const text = "".padEnd(200_000, `${random.next()} `);
-      await publishFile(world, { tree: "damaged", text });
-      world.typed.push(`# a byte of damaged/f changes on the disk of ${host.name}`);
+      await publishFile(world, { tree, text });
+      world.typed.push(`# a byte of ${tree}/f changes on the disk of ${host.name}`);
       await writeFile(largePath(join(host.home, "data"), digestOf(text)), "!", { flag: "r+" });
       const { problems } = await fsck(world, host, "--repair");
       assert.deepEqual(

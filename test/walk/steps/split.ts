@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
+import { isCalm, mayLie } from "../model.ts";
+import { readableFiles } from "../notices.ts";
 import type { Operation } from "../operation.ts";
-import { isCalm, mayLie, sameText, statusOf, type World } from "../world.ts";
+import { sameText, statusOf, type World } from "../world.ts";
 import { start, stop } from "./accidents.ts";
 
 /**
@@ -51,9 +53,8 @@ async function found(world: World, members: readonly string[]): Promise<void> {
 
 /** Compares what a group has with the model, by commands with the home of a member. */
 async function compare(world: World, host: string): Promise<void> {
-  for (const [tree, files] of world.model.files)
-    for (const [path, text] of files)
-      sameText(await operate(world, host, "cat", `${tree}/${path}`), text, `${tree}/${path}`);
+  for (const { tree, path, text } of readableFiles(world.model))
+    sameText(await operate(world, host, "cat", `${tree}/${path}`), text, `${tree}/${path}`);
 }
 
 /** The network splits into two halves. Both have all of the past, and can take over what the other publishes. */

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   EpochTrust,
@@ -7,20 +8,28 @@ import {
   scanDirectory,
 } from "../../../src/app/client/trees/index.ts";
 import type { Prng } from "../../../src/core/base/index.ts";
-import { loadKeyFile } from "../../../src/io/files/index.ts";
+import { anyWriter, isCalm, type Publisher } from "../model.ts";
 import type { Operation } from "../operation.ts";
+import { digestOf } from "../pool.ts";
+import { addFiles, type Files, recordFiles } from "../publishing.ts";
+import { addOffer } from "../rights.ts";
 import { eventually } from "../settled.ts";
-import { anyWriter, isCalm, type World } from "../world.ts";
+import type { World } from "../world.ts";
 import { accidents, signsAgain, start, stop } from "./accidents.ts";
+import { newPath } from "./builders.ts";
 import { endEpoch } from "./members.ts";
-import { collect } from "./retention.ts";
+import { collectEverywhere } from "./retention.ts";
 
-const tree = "staged";
+interface StagedUpdate {
+  readonly tree: string;
+  readonly publisher: Publisher;
+  readonly files: Files;
+}
 
 /** Publishes files with one change in each part. `between` runs after the second change was taken. */
 async function publishInParts(
   world: World,
-  files: ReadonlyMap<string, string>,
+  { tree, publisher, files }: StagedUpdate,
   between: () => Promise<void>,
 ): Promise<void> {
   const scanned = await scanDirectory(await world.tree(files));
@@ -34,36 +43,68 @@ async function publishInParts(
   await publishStream({
     trust: new EpochTrust(world.net.trust),
     writers: world.writers,
-    signer: (await loadKeyFile(world.net.publisherKey, "publisher")).signer,
+    signer: publisher.signer,
     tree,
     baseHeight: 0,
     changes: changes(),
     partBytes: 1,
   });
+  recordFiles(world, tree, files);
 }
 
+function drawUpdate({ pool }: World, tree: string, paths: Iterable<string>): StagedUpdate {
+  const files = new Map([...paths].map((path) => [path, pool.text(tree)]));
+  return { tree, publisher: pool.publisher(tree), files };
+}
+
+const abandon = (): Promise<void> => Promise.reject(new Error("abandoned"));
+
 /** An update goes in parts, at times after an attempt that was abandoned, while another one changes the same tree. */
-export async function stageUpdate(
+async function stageUpdate(
   world: World,
   random: Prng,
-  interrupt?: () => Promise<void>,
+  interrupt?: (tree: string) => Promise<void>,
 ): Promise<void> {
-  const drawn = (names: string) => new Map([...names].map((name) => [name, `${random.next()}`]));
-  const add = (files: ReadonlyMap<string, string>): void => {
-    world.model.files.set(tree, new Map([...(world.model.files.get(tree) ?? []), ...files]));
-  };
-  const abandon = (): Promise<void> => Promise.reject(new Error("abandoned"));
+  const tree = world.pool.tree("stage");
   if (random.below(3) === 0)
-    await assert.rejects(publishInParts(world, drawn("axy"), abandon), /abandoned/);
-  const [files, other] = [drawn("abc"), drawn("d")];
-  await publishInParts(world, files, async () => {
-    await world.type("publish", await world.tree(other), tree, "--key", world.net.publisherKey);
-    add(other);
-    await interrupt?.();
-    const listed = await world.type("cat", `${tree}/a`).catch(() => undefined);
-    assert.equal(listed, world.model.files.get(tree)?.get("a"), "no part is visible yet");
+    await assert.rejects(
+      publishInParts(world, drawUpdate(world, tree, "axy"), abandon),
+      /abandoned/,
+    );
+  await publishInParts(world, drawUpdate(world, tree, "abc"), async () => {
+    await addFiles(world, drawUpdate(world, tree, "d"));
+    await interrupt?.(tree);
+    const client = world.reader(world.honest);
+    const leaf = (await client.leaves(await client.newestHead(), tree)).get("a");
+    const before = world.model.files.get(tree)?.get("a");
+    const digest = leaf?.kind === "file" ? leaf.digest : undefined;
+    assert.equal(digest, before && digestOf(before), "no part is visible yet");
   });
-  add(files);
+}
+
+/** Sends the first parts of an update. Any steps may come before the rest, and may be a reason to refuse it. */
+async function openStage(world: World): Promise<void> {
+  const path = newPath(world);
+  const update = drawUpdate(
+    world,
+    world.pool.tree("stage"),
+    [..."abc"].map((prefix) => `${prefix}-${path}`),
+  );
+  const offer = addOffer(world.model, update.publisher, update);
+  offer.isWaiting = true;
+  const events = new EventEmitter();
+  const published = publishInParts(world, update, async () => {
+    events.emit("paused");
+    const [isFinished] = await once(events, "resumed");
+    if (!isFinished) await abandon();
+  });
+  await Promise.race([once(events, "paused"), published]);
+  world.openStages.push(async (isFinished) => {
+    world.typed.push(`# the rest of ${[...update.files.keys()].join(", ")} follows`);
+    offer.isWaiting = false;
+    events.emit("resumed", isFinished);
+    await published.catch((error: unknown) => world.typed.push(`# refused: ${String(error)}`));
+  });
 }
 
 async function restartWriters(world: World, random: Prng): Promise<void> {
@@ -74,15 +115,13 @@ async function restartWriters(world: World, random: Prng): Promise<void> {
   for (const name of names) await signsAgain(world, name);
 }
 
-export async function collectEverywhere(world: World): Promise<void> {
-  for (const host of world.honestHosts) await collect(world, host);
-}
-
 /** Publishes the same change list again after its content was collected. A reader misses the upload. */
-export async function rollBack(world: World, random: Prng): Promise<void> {
+async function rollBack(world: World, random: Prng): Promise<void> {
+  const tree = world.pool.tree("stage");
+  const publisher = world.pool.publisher(tree);
   const publish = async (text: string): Promise<void> => {
-    await publishInParts(world, new Map([["r", text]]), () => Promise.resolve());
-    world.model.files.set(tree, new Map(world.model.files.get(tree)).set("r", text));
+    const files = new Map([["r", text]]);
+    await publishInParts(world, { tree, publisher, files }, () => Promise.resolve());
     await sleep(3000);
   };
   const first = `${random.next()}`.padEnd(200_000, "r");
@@ -97,11 +136,11 @@ export async function rollBack(world: World, random: Prng): Promise<void> {
 }
 
 const betweenParts = (...events: readonly Operation["run"][]): Operation => ({
-  weight: 2,
+  weight: 1,
   isSteady: true,
   when: isCalm,
   run: (world, random) =>
-    stageUpdate(world, random, async () => {
+    stageUpdate(world, random, async (tree) => {
       for (const event of events) await event(world, random);
       // A host that rebuilt its state serves nothing until it has a checkpoint.
       await eventually(async () => void (await world.type("cat", `${tree}/d`)));
@@ -123,4 +162,21 @@ export const interruptedStages = {
     collectEverywhere,
     accidents["lose a disk"].run,
   ),
+} as const satisfies Record<string, Operation>;
+
+/** Updates in parts. */
+export const stages = {
+  "an update is staged in parts": { weight: 2, run: stageUpdate },
+  "an update in parts begins": {
+    weight: 6,
+    when: ({ protocol }) => protocol >= 5,
+    run: (world) => (world.openStages.length < 2 ? openStage(world) : Promise.resolve()),
+  },
+  "an update in parts ends": { weight: 4, run: async (world) => world.openStages.shift()?.(true) },
+  "an update is repeated after its content was collected": {
+    weight: 1,
+    isSteady: true,
+    when: isCalm,
+    run: rollBack,
+  },
 } as const satisfies Record<string, Operation>;

@@ -7,8 +7,10 @@ import { type Digest, defined, type Prng } from "../../../src/core/base/index.ts
 import { type Signer, sha256 } from "../../../src/core/crypto/index.ts";
 import { signChange } from "../../../src/core/mirror/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
+import { isCalm } from "../model.ts";
+import { readableFiles } from "../notices.ts";
 import type { Operation } from "../operation.ts";
-import { isCalm, type World } from "../world.ts";
+import type { World } from "../world.ts";
 
 /** Sends something that a host may refuse. It may also be killed meanwhile. */
 const post = (url: string, body: Uint8Array): Promise<unknown> =>
@@ -54,8 +56,7 @@ async function cheatWithRegisters(world: World, random: Prng): Promise<void> {
 /** Somebody invents hosts, signs a wrong answer for each, and reports them. */
 async function accuseInventions(world: World, random: Prng): Promise<void> {
   const { model, net } = world;
-  const [[tree, files] = []] = model.files;
-  const [path] = files?.keys() ?? [];
+  const { tree, path } = world.pool.pick(readableFiles(model));
   const { height } = await world.reader().newestHead();
   const trust = new EpochTrust(net.trust);
   world.typed.push("# somebody reports hosts that he invented");
@@ -77,7 +78,7 @@ async function accuseInventions(world: World, random: Prng): Promise<void> {
     );
     const checked = await checkReceipt(trust, world.writers, receipt);
     if (checked.kind !== "wrong") continue;
-    model.invented.add(signer.publicKey);
+    model.culprits.add(signer.publicKey);
     await post(`${world.writers[i % world.writers.length]}/.smalti/v1/evidence`, checked.evidence);
   }
 }
@@ -98,8 +99,7 @@ async function flood(world: World, signer: Signer, random: Prng): Promise<void> 
 /** Sends many expensive requests to one host at once. They take turns, and each must get its response. */
 async function requestMuch(world: World, random: Prng): Promise<void> {
   const url = world.honest[random.below(world.honest.length)];
-  const [tree, files] = defined([...world.model.files][0], "a tree");
-  const [path, text] = defined([...files][0], "a file");
+  const { tree, path, text } = world.pool.pick(readableFiles(world.model));
   const digest = sha256(Buffer.from(text));
   const targets = [
     `/${tree}/${path}`,
@@ -128,13 +128,13 @@ export const strangers = {
   },
   "somebody accuses hosts that he invented": {
     weight: 2,
-    when: ({ files }) => files.size > 0,
+    when: (model) => readableFiles(model).length > 0,
     run: accuseInventions,
   },
   "one client sends many expensive requests": {
     weight: 1,
     isSteady: true,
-    when: (model) => isCalm(model) && model.files.size > 0,
+    when: (model) => isCalm(model) && readableFiles(model).length > 0,
     run: requestMuch,
   },
   "one administrator floods the others": {

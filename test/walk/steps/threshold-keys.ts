@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Prng, toHex } from "../../../src/core/base/index.ts";
+import type { Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
+import { expectSignature, publicKeyOf } from "../minisign.ts";
+import { anyWriter, isCalm, isCalmButForShares, trees } from "../model.ts";
 import type { Operation } from "../operation.ts";
-import { assertSigned, signifyBytes } from "../signify.ts";
-import { anyWriter, isCalm, isCalmButForShares, type World } from "../world.ts";
+import { addFiles, recordFiles } from "../publishing.ts";
+import type { World } from "../world.ts";
 import { sleepDays, start, stop } from "./accidents.ts";
-import { appears } from "./embargoes.ts";
+import { settleRelease } from "./embargoes.ts";
 import { keepSignature } from "./kept-signatures.ts";
 
 /** Has the writers make a key. One of them dies meanwhile and returns, or lies. */
@@ -29,35 +31,54 @@ async function makeKey(world: World, random: Prng): Promise<void> {
   }
   model.hasKey = true;
   model.holdsKey = true;
-  // After a refounding nobody has the key any more.
-  const how = ["--as", "signify", "--patience", "10s"];
-  await world.type("key", "sign", "joint", "signed/f", ...how, ...world.signing());
-  await signFile(world, random);
+  await signFile(world);
 }
 
-export async function signFile(world: World, random: Prng): Promise<void> {
-  const { model } = world;
-  const text = `${random.next()}\n`;
-  const files = new Map([["f", text]]);
-  const publish = ["publish", await world.tree(files), "signed", "--delete"];
-  await world.type(...publish, "--key", world.net.publisherKey);
-  const signature = await world.type("cat", "signed/f.sig");
-  if (model.holdsKey) await assertSigned(world, text, signature);
-  files.set("f.sig", signature);
-  model.files.set("signed", files);
+/** Publishes a file under a signing rule. Returns its tree. */
+export async function signFile(world: World): Promise<string> {
+  const { model, pool } = world;
+  const tree = pool.tree("signing", model.holdsKey ? trees : [...model.signedTrees]);
+  if (!model.signedTrees.has(tree)) {
+    // After a refounding nobody has the key any more.
+    const how = ["--as", "minisign", "--timeout", "10s"];
+    await world.type("key", "sign", "joint", `${tree}/*.rel`, ...how, ...world.signing());
+    model.signedTrees.add(tree);
+  }
+  const file = { tree, path: "f.rel" };
+  const text = pool.text(tree, undefined, model.files.get(tree)?.get(file.path));
+  model.signed.delete(`${tree}/${file.path}`);
+  await addFiles(world, { tree, files: new Map([[file.path, text]]) });
+  if (model.holdsKey) await expectSignature(world, { ...file, text });
+  return tree;
 }
 
 /** Takes the rights of a key, so that the writers forget it. */
 export async function revokeKey(world: World, name: string): Promise<void> {
-  const shown = await world.type("key", "show", name, "--as", "signify");
   const key = ["--key", world.model.administrators[0] ?? ""];
-  await world.type("publisher", "revoke", toHex(signifyBytes(shown)), ...key);
+  await world.type("publisher", "revoke", await publicKeyOf(world, name), ...key);
+}
+
+/** A `Release` file gets a signature with an end, and a new one a day later. */
+async function signAgain(world: World, random: Prng): Promise<void> {
+  const tree = world.pool.tree("signing");
+  const rule = [`${tree}/dated/Release`, "--days", "7"];
+  await world.type("key", "sign", "joint", ...rule, ...world.signing());
+  const text = `Origin: ${random.next()}\n`;
+  await addFiles(world, { tree, files: new Map([["dated/Release", text]]) });
+  recordFiles(world, tree, new Map([["dated/InRelease", text]]));
+  const untilOf = async (): Promise<string | undefined> =>
+    /^Valid-Until: .*$/m.exec(await world.type("cat", `${tree}/dated/InRelease`))?.[0];
+  const before = await untilOf();
+  assert.ok(before !== undefined, "the signature says how long it counts");
+  await sleepDays(world, 1);
+  await until(async () => (await untilOf()) !== before, 60_000, "there is a new signature");
 }
 
 export const jointKeys = {
   "the writers make a key": {
     weight: 4,
     isSteady: true,
+    isOpening: true,
     when: (model) => isCalmButForShares(model) && model.threshold === 1 && !model.hasKey,
     run: makeKey,
   },
@@ -69,8 +90,10 @@ export const jointKeys = {
       await revokeKey(world, "joint");
       model.hasKey = false;
       model.holdsKey = false;
+      model.signedTrees.clear();
+      model.signed.clear();
       for (const release of model.embargoes.values()) release.rule = undefined;
-      for (const id of [...model.stuck]) await appears(world, id);
+      for (const id of [...model.stuck]) await settleRelease(world, id);
     },
   },
   "a day passes, and a Release file is signed again": {
@@ -78,24 +101,7 @@ export const jointKeys = {
     isSteady: true,
     when: (model) =>
       isCalm(model) && model.threshold === 1 && model.holdsKey && model.embargoes.size === 0,
-    run: async (world, random) => {
-      const { model } = world;
-      await world.type("key", "sign", "joint", "dated/Release", "--days", "7", ...world.signing());
-      const files = new Map([["Release", `Origin: ${random.next()}\n`]]);
-      const publish = ["publish", await world.tree(files), "dated", "--delete"];
-      await world.type(...publish, "--key", world.net.publisherKey);
-      const untilOf = async (): Promise<string | undefined> =>
-        /^Valid-Until: .*$/m.exec(await world.type("cat", "dated/InRelease"))?.[0];
-      const before = await untilOf();
-      assert.ok(before !== undefined, "the signature says how long it counts");
-      await sleepDays(world, 1);
-      const isNew = async (): Promise<boolean> => (await untilOf()) !== before;
-      await until(isNew, 60_000, "there is a new signature");
-      const signed = await world.type("cat", "dated/InRelease");
-      assert.ok(signed.includes(files.get("Release") ?? ""));
-      files.set("InRelease", files.get("Release") ?? "");
-      model.files.set("dated", files);
-    },
+    run: signAgain,
   },
   "the writers add their signature to a publisher's": {
     weight: 3,
@@ -105,6 +111,6 @@ export const jointKeys = {
   "the writers sign a file": {
     weight: 4,
     when: (model) => isCalmButForShares(model) && model.threshold === 1 && model.hasKey,
-    run: signFile,
+    run: async (world) => void (await signFile(world)),
   },
 } as const satisfies Record<string, Operation>;

@@ -2,8 +2,9 @@ import assert from "node:assert/strict";
 import { loadConfig } from "../../../src/app/host/config/index.ts";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
+import { anyWriter, isCalm } from "../model.ts";
 import type { Operation } from "../operation.ts";
-import { anyWriter, isCalm, type World } from "../world.ts";
+import type { World } from "../world.ts";
 
 /** In any epoch, a host counts a request for a tree, and a client cannot create a label by inventing one. */
 async function countRequests(world: World, random: Prng): Promise<void> {

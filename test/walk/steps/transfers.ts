@@ -4,9 +4,11 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { loadConfig } from "../../../src/app/host/config/index.ts";
 import type { Prng } from "../../../src/core/base/index.ts";
+import { isCalm } from "../model.ts";
 import type { Operation } from "../operation.ts";
-import { isCalm, type World } from "../world.ts";
-import { collect, publishFile } from "./retention.ts";
+import { publishFile } from "../publishing.ts";
+import type { World } from "../world.ts";
+import { collect } from "./retention.ts";
 
 /** Text without repetition, so that content-defined chunks differ. */
 const noise = (random: Prng, bytes: number): string =>
@@ -28,7 +30,7 @@ async function fetchedBytes({ honestHosts }: World): Promise<number> {
 
 /** Inserts text near both ends of a file, so that only content-defined chunks find the rest (decision 14). */
 async function publishDelta(world: World, random: Prng, isRenamed: boolean): Promise<void> {
-  const [tree, bytes] = ["delta", (isRenamed ? 4 : 1) * 2 ** 20];
+  const [tree, bytes] = [world.pool.tree("delta"), (isRenamed ? 4 : 1) * 2 ** 20];
   let text = noise(random, bytes);
   await publishFile(world, { tree, path: "image-1", text });
   for (const at of [bytes - 1 - random.below(50_000), random.below(bytes), random.below(50_000)])
@@ -48,17 +50,17 @@ async function publishDelta(world: World, random: Prng, isRenamed: boolean): Pro
     assert.ok(served === text, `${host.name} serves the new version`);
   }
   // Else every later step would read it again.
-  await publishFile(world, { tree, text: "small" });
+  await publishFile(world, { tree, text: world.pool.text(tree) });
 }
 
 /** Publishes and downloads with `--bwlimit`. Periodic collections run during the upload. */
 async function transferSlowly(world: World, random: Prng): Promise<void> {
   const [kib, rate] = [random.below(2) === 0 ? 48 : 320, 4 << random.below(4)];
   const [text, copy] = [noise(random, 1024 * kib), join(world.directory, `got-${random.next()}`)];
-  const limit = ["--bwlimit", `${rate}`];
+  const [tree, limit] = [world.pool.tree("get"), ["--bwlimit", `${rate}`]];
   for (const transfer of [
-    () => publishFile(world, { tree: "slow", text }, ...limit),
-    () => world.type("get", "slow", copy, ...limit),
+    () => publishFile(world, { tree, text }, ...limit),
+    () => world.type("get", tree, copy, ...limit),
   ]) {
     const startedMs = performance.now();
     await transfer();

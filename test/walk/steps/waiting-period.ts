@@ -1,23 +1,23 @@
 import assert from "node:assert/strict";
 import type { Prng } from "../../../src/core/base/index.ts";
+import { isCalm } from "../model.ts";
 import type { Operation } from "../operation.ts";
-import { isCalm, sameText, type World } from "../world.ts";
+import { addFiles, recordFiles } from "../publishing.ts";
+import { sameText, type World } from "../world.ts";
 
 /** A new file waits although a stranger tries to expedite it, and appears once the operator does. */
 async function expedite(world: World, random: Prng): Promise<void> {
-  const { files } = world.model;
   const key = ["--key", world.net.publisherKey];
-  const name = `fix-${random.next()}`;
-  const added = new Map([[name, name]]);
-  await world.type("publish", await world.tree(added), "delayed", ...key);
-  files.set("delayed", new Map([...(files.get("delayed") ?? []), ...added]));
+  const [tree, name] = [world.pool.tree("waiting period"), `fix-${random.next()}`];
+  const text = world.pool.text(tree);
+  await addFiles(world, { tree, files: new Map([[name, text]]) });
   const stranger = await world.newKey("publisher");
-  await assert.rejects(world.type("expedite", "delayed", "--key", stranger.file), /NOT_PERMITTED/);
-  const target = `@-7d/delayed/${name}`;
+  await assert.rejects(world.type("expedite", tree, "--key", stranger.file), /NOT_PERMITTED/);
+  const target = `@-7d/${tree}/${name}`;
   await assert.rejects(world.type("cat", target), /NOT_FOUND/);
-  const { height } = JSON.parse(await world.type("expedite", "delayed", ...key, "-o", "json"));
-  files.set("expedited", new Map(files.get("expedited")).set(`delayed/${height}`, ""));
-  sameText(await world.type("cat", target), name, target);
+  const { height } = JSON.parse(await world.type("expedite", tree, ...key, "-o", "json"));
+  recordFiles(world, "expedited", new Map([[`${tree}/${height}`, ""]]));
+  sameText(await world.type("cat", target), text, target);
 }
 
 /** What operators do who offer a waiting period. */

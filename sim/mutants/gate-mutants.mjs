@@ -1,0 +1,71 @@
+// Rules that hold at every entrance, and facts that end with their reason. Each bug removes all guards of one rule.
+const storeAdmitsAll = [
+  "app/host/node/epoch-storage.js",
+  "takedowns.isBanned(digest) && !fetcher.isRequiredList(digest)",
+  "false",
+];
+
+export const gateMutants = [
+  {
+    file: "app/host/store/read-change-list.js",
+    find: "isRead ? await",
+    put: "true ? await",
+    says: "any blob that a record names as its change list is read whole",
+    test: "app/store/read-change-list",
+  },
+  {
+    file: "app/host/retention/live-set.js",
+    find: "const list = await this.#deps.fetcher.lists.decode(digest);",
+    put: "this.#mark(digest);\n        const list = await this.#deps.fetcher.lists.decode(digest);",
+    also: [
+      ...["app/host/retention/live-set.js", "if (isNeeded ||", "if (true ||"],
+      ...[
+        "app/host/publishing/upload-service.js",
+        "if (blobs !== undefined && (update",
+        "if ((update",
+      ],
+      ...[
+        "app/host/publishing/upload-service.js",
+        "|| blobs.has(digest)))",
+        "|| blobs?.has(digest)))",
+      ],
+      ...[
+        "app/host/publishing/upload-service.js",
+        "if (upload.blobs !== undefined)\n            this.#c",
+        "this.#c",
+      ],
+      ...["app/host/takedown/enforcer.js", "!takedowns.isBanned(digest) ||", "true ||"],
+    ],
+    says: "a file that a record names as its change list survives its takedown",
+    by: "walk",
+  },
+  {
+    file: "app/host/publishing/receive-changes.js",
+    find: "await takedownRefusal(list, takedowns);",
+    put: "undefined;",
+    also: storeAdmitsAll,
+    says: "a relay stores content that is taken down",
+    by: "walk",
+  },
+  {
+    file: "core/mirror/takedown/execute-takedown.js",
+    find: "pending.onNotice(ledger.state.height + 1);",
+    put: "return;",
+    says: "votes for an update outlast the erasure of its content",
+    by: "walk",
+  },
+  {
+    file: "core/mirror/update/policy.js",
+    find: '!hasRule("currentFacts", at)',
+    put: "true",
+    says: "a removed builder counts again after any other grant",
+    by: "walk",
+  },
+  {
+    file: "core/replica/writer-options.js",
+    find: 'hasRule("attestedTime", recovery.state)',
+    put: "false",
+    says: "a writer can backdate a message by the length of a pause",
+    by: "walk",
+  },
+];
