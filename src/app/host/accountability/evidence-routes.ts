@@ -48,7 +48,7 @@ export function accountabilityRoutes(
     const { id } = request.params as { id: string };
     if (!isDigest(id)) return refuseCode(reply, "NOT_FOUND", "this host has no such evidence");
     const wire = current().evidence.proof(id);
-    if (!wire.ok) return sendResult(reply, wire);
+    if (!wire.ok) return refuseCode(reply, wire.error.code, wire.error.detail);
     return reply
       .header("cache-control", "public, max-age=31536000, immutable")
       .type("application/cbor")
