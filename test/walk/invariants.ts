@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import type { EvidenceRow, HeightsPage } from "../../src/app/shared/api/index.ts";
+import type { EvidenceRow } from "../../src/app/shared/api/index.ts";
 import { filesContaining } from "../support/storage/grep.ts";
 import { filesOf, noticeFor } from "./notices.ts";
 import { digestOf, markerOf } from "./pool.ts";
@@ -28,19 +28,13 @@ export async function assertNobodyFramed(world: World): Promise<void> {
 /** How much older than its message the order time may be (`dag.md`, "Order time"), milliseconds. */
 const backdatingMs = 180_000;
 
-/** No height since the last call is dated before that call. */
-export async function assertNotBackdated({ model, honest }: World): Promise<void> {
-  const { height, atMs } = model.lastSeen;
-  const nowMs = Date.now();
-  const page = await getJson<Partial<HeightsPage>>(honest[0], "v1/heights?limit=20");
-  for (const row of page.heights ?? [])
-    if (row.height > height && model.protocol >= 5)
-      assert.ok(
-        row.tsMs >= atMs - backdatingMs,
-        `height ${row.height} is dated ${(atMs - row.tsMs) / 1000} s before its submission`,
-      );
-  const heights = (await Promise.all(honest.map(statusOf))).map((one) => one?.height ?? 0);
-  model.lastSeen = { height: Math.max(height, ...heights), atMs: nowMs };
+/** No message of a step that began at this time took effect at an earlier order time. */
+export function assertNotBackdated({ model, observer }: World, startedMs: number): void {
+  const earlyMs = startedMs - (observer?.takeEarliestOrderTime() ?? startedMs);
+  assert.ok(
+    earlyMs <= backdatingMs || model.protocol < 5,
+    `a message is dated ${earlyMs / 1000} s before its submission`,
+  );
 }
 
 async function proofsWithFiles({ honest }: World): Promise<readonly string[]> {

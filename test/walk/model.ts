@@ -92,8 +92,6 @@ export interface Model {
   readonly signedTrees: Set<string>;
   /** `TREE/PATH` → what must have a signature, for as long as that file has this text. */
   readonly signed: Map<string, SignedText>;
-  /** The newest height at the end of the last step, and that time. */
-  lastSeen: { readonly height: number; readonly atMs: number };
   /** Id → a release that waits for its time. */
   readonly embargoes: Map<string, Release>;
   /** Ids of the embargoes whose time has come, and of those among them whose release cannot be signed. */

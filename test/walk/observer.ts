@@ -31,6 +31,8 @@ export class Observer implements TapListener {
   delayMs = 0;
   readonly #world: ObservedWorld;
   readonly #tap: Tap;
+  #newestCommit = 0;
+  #earliestOrderMs: number | undefined;
 
   constructor(world: ObservedWorld, tap: Tap, { seed, lie }: ObserverOptions) {
     this.#world = world;
@@ -61,7 +63,23 @@ export class Observer implements TapListener {
     return true;
   }
 
+  /** The order time of the first new commit that had an effect since the last call. */
+  takeEarliestOrderTime(): number | undefined {
+    const earliestMs = this.#earliestOrderMs;
+    this.#earliestOrderMs = undefined;
+    return earliestMs;
+  }
+
+  #noteCommit(host: string): void {
+    const known = this.#world.hosts.find(({ name }) => name === host);
+    const state = known && this.#tap.replica(known)?.state;
+    if (state === undefined || state.commit.index <= this.#newestCommit) return;
+    this.#newestCommit = state.commit.index;
+    this.#earliestOrderMs ??= state.tsMs;
+  }
+
   onEvent(host: string, event: MirrorEvent): void {
+    this.#noteCommit(host);
     if (event.type === "skipped") this.skipped.push(`${host}: ${String(event.cause?.error)}`);
     const { network } = this.#world.net.trust;
     const liar = network.writers.find(({ name }) => name === this.liar?.host.name);

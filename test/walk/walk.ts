@@ -61,7 +61,6 @@ async function check(world: World): Promise<void> {
   await compareBucket(world);
   await assertNobodyFramed(world);
   await assertWithheld(world);
-  await assertNotBackdated(world);
 }
 
 /** Time within which a host that was away must have everything, milliseconds. */
@@ -149,6 +148,7 @@ async function takeStep(world: World, step: WalkStep): Promise<Error | undefined
   world.pool.beginStep(step.seed + 2);
   const { model } = world;
   const { epoch } = model;
+  const startedMs = Date.now();
   try {
     const disturbed = operation.isSteady === true ? undefined : disturb(world, random);
     // Awaited below, unless the operation fails first.
@@ -157,6 +157,7 @@ async function takeStep(world: World, step: WalkStep): Promise<Error | undefined
     await disturbed;
     if (model.dropsHistory && model.epoch > epoch) model.log.clear();
     if (!world.model.isOver) await check(world);
+    assertNotBackdated(world, startedMs);
     return undefined;
   } catch (why) {
     return why as Error;

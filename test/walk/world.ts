@@ -136,7 +136,6 @@ export class World {
       noticed: new Map(),
       signedTrees: new Set(),
       signed: new Map(),
-      lastSeen: { height: 0, atMs: Date.now() },
       embargoes: new Map(),
       log: new Map(),
       registers: new Map(),
