@@ -35,9 +35,10 @@ async function getJson<T>(url: string | undefined, path: string): Promise<T> {
 }
 
 /** The beginnings of the problems that `smalti check` must report. */
-function expectedProblems({ hasKey, holdsKey, stuck }: Model): readonly string[] {
+function expectedProblems({ hasKey, hasSecondKey, holdsKey, stuck }: Model): readonly string[] {
   const releases = [...stuck].map((id) => `the release of embargo ${id.slice(0, 16)}`);
-  return [...(hasKey && !holdsKey ? ["key joint is lost"] : []), ...releases];
+  const keys = [...(hasKey ? ["joint"] : []), ...(hasSecondKey ? ["second"] : [])];
+  return [...(holdsKey ? [] : keys.map((name) => `key ${name} is lost`)), ...releases];
 }
 
 /** `smalti check` reports the problems of the model and no others, and succeeds exactly if there are none. */

@@ -57,6 +57,8 @@ export interface Model {
   hadWrongClock: boolean;
   /** Whether the policy names a joint key. */
   hasKey: boolean;
+  /** Whether it also names the key for formats other than signify. */
+  hasSecondKey: boolean;
   /** Whether the writers can sign with their joint key: a refounding loses the shares of half of them. */
   holdsKey: boolean;
   /** The network has split: its halves have different futures. */
@@ -214,6 +216,7 @@ export class World {
       lifted: new Set(),
       stuck: new Set(),
       hasKey: false,
+      hasSecondKey: false,
       holdsKey: false,
       isOver: false,
       inBucket: new Set(),

@@ -3,6 +3,7 @@ import { readSignatureFile } from "../../../src/app/host/signing/index.ts";
 import { signRelease } from "../../../src/app/host/signing/release-signatures.ts";
 import type { Prng } from "../../../src/core/base/index.ts";
 import type { World } from "../world.ts";
+import { ensureSecondKey } from "./second-key.ts";
 
 /** A publisher's `InRelease`. Its scalars are false, which the writers cannot know. */
 async function ownSignature(text: string, timeS: number): Promise<string> {
@@ -21,7 +22,8 @@ async function ownSignature(text: string, timeS: number): Promise<string> {
 
 /** A publisher signs a `Release` itself, signs it again, and then offers the signature of another text. */
 export async function keepSignature(world: World, random: Prng): Promise<void> {
-  const rule = ["key", "sign", "joint", "twice/Release", "--keep-signatures", ...world.signing()];
+  if (!(await ensureSecondKey(world))) return;
+  const rule = ["key", "sign", "second", "twice/Release", "--keep-signatures", ...world.signing()];
   if (world.model.protocol < 4) return assert.rejects(world.type(...rule), /BAD_GRANT/);
   await world.type(...rule);
   const text = `Origin: ${random.next()}\n`;

@@ -9,13 +9,15 @@ import { eventually } from "../settled.ts";
 import { isCalm, type World } from "../world.ts";
 import { signsAgain, start, stop } from "./accidents.ts";
 import { publishFile } from "./retention.ts";
+import { ensureSecondKey } from "./second-key.ts";
 
 /** Two writers push to the same two witnesses, of which one is faulty. */
 async function readWitnessed(world: World, random: Prng): Promise<void> {
-  await world.type("key", "sign", "joint", "--log", ...world.signing());
+  await ensureSecondKey(world);
+  await world.type("key", "sign", "second", "--log", ...world.signing());
   let logKey = "";
   await eventually(async () => {
-    logKey = await world.type("key", "show", "joint", "--as", "log");
+    logKey = await world.type("key", "show", "second", "--as", "log");
   });
   const [first, second] = await world.ground.ports(2);
   const honest = await new TestWitness(logKey).listen(first);

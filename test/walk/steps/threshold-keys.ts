@@ -8,10 +8,11 @@ import { anyWriter, isCalm, isCalmButForShares, type World } from "../world.ts";
 import { sleepDays, start, stop } from "./accidents.ts";
 import { appears } from "./embargoes.ts";
 import { keepSignature } from "./kept-signatures.ts";
+import { createKey, ensureSecondKey } from "./second-key.ts";
 
 /** Has the writers make a key. One of them dies meanwhile and returns, or lies. */
 async function makeKey(world: World, random: Prng): Promise<void> {
-  const { model, observer } = world;
+  const { model } = world;
   if (isCalm(model)) {
     const name = anyWriter(model, random);
     const made = world.type("key", "create", "joint", ...world.signing());
@@ -19,14 +20,7 @@ async function makeKey(world: World, random: Prng): Promise<void> {
     await stop(world, name);
     await start(world, name);
     await made;
-  } else if (model.protocol >= 2) {
-    await world.type("key", "create", "joint", "--allow-absent", ...world.signing());
-  } else {
-    // Version 1 waits ten minutes for a writer that lies or was convicted.
-    if (observer?.liar === undefined || observer.isLiarConvicted) return;
-    observer.liar.tellTruth();
-    await world.type("key", "create", "joint", ...world.signing());
-  }
+  } else if (!(await createKey(world, "joint"))) return;
   model.hasKey = true;
   model.holdsKey = true;
   // After a refounding nobody has the key any more.
@@ -67,7 +61,9 @@ export const jointKeys = {
     run: async (world) => {
       const { model } = world;
       await revokeKey(world, "joint");
+      if (model.hasSecondKey) await revokeKey(world, "second");
       model.hasKey = false;
+      model.hasSecondKey = false;
       model.holdsKey = false;
       for (const release of model.embargoes.values()) release.rule = undefined;
       for (const id of [...model.stuck]) await appears(world, id);
@@ -80,7 +76,8 @@ export const jointKeys = {
       isCalm(model) && model.threshold === 1 && model.holdsKey && model.embargoes.size === 0,
     run: async (world, random) => {
       const { model } = world;
-      await world.type("key", "sign", "joint", "dated/Release", "--days", "7", ...world.signing());
+      await ensureSecondKey(world);
+      await world.type("key", "sign", "second", "dated/Release", "--days", "7", ...world.signing());
       const files = new Map([["Release", `Origin: ${random.next()}\n`]]);
       const publish = ["publish", await world.tree(files), "dated", "--delete"];
       await world.type(...publish, "--key", world.net.publisherKey);
