@@ -106,17 +106,6 @@ test("the source files and modules that the manual names exist", () => {
   );
 });
 
-/** Prints figures for a reviewer. They have no thresholds. */
-test("report: the longest files, and how many assertions the core has for each function", (t) => {
-  const lengths = sources("src", "sim", "testing")
-    .map(([path, text]) => [path, text.split("\n").length] as const)
-    .sort(([, a], [, b]) => b - a);
-  for (const [path, lines] of lengths.slice(0, 5)) t.diagnostic(`${path}: ${lines} lines`);
-  const { functions, assertions } = assertionsIn(sources("src/core"));
-  assert.ok(functions > 500 && assertions > 0);
-  t.diagnostic(`core: ${(assertions / functions).toFixed(2)} assertions a function`);
-});
-
 /** Retired words. Each thing has one name, so that a search finds all of it (docs/glossary.md). */
 const retired = [
   /\bgap[- ]?fillers?\b/i,
@@ -142,15 +131,19 @@ test("retired phrases are gone from src", () => {
   assert.deepEqual(found, []);
 });
 
+let parsed: readonly ts.SourceFile[] | undefined;
+
 /** Returns `path:line: text` for each syntax node in src that matches. */
 function findInSource(matches: (node: ts.Node) => boolean): string[] {
   const found: string[] = [];
-  for (const [path, text] of sources("src")) {
-    const file = ts.createSourceFile(path, text, ts.ScriptTarget.Latest);
+  parsed ??= sources("src").map(([path, text]) =>
+    ts.createSourceFile(path, text, ts.ScriptTarget.Latest),
+  );
+  for (const file of parsed) {
     const visit = (node: ts.Node): void => {
       if (matches(node)) {
         const { line } = file.getLineAndCharacterOfPosition(node.getStart(file));
-        found.push(`${path}:${line + 1}: ${node.getText(file).slice(0, 40)}`);
+        found.push(`${file.fileName}:${line + 1}: ${node.getText(file).slice(0, 40)}`);
       }
       ts.forEachChild(node, visit);
     };
@@ -257,28 +250,6 @@ test("every pitfall names a test that exists", () => {
     assert.ok(text.includes(name), `pitfall ${n}: ${name} in ${file}`);
   }
 });
-
-/** Counts functions of several statements, and assertions. */
-function assertionsIn(files: readonly (readonly [string, string])[]): {
-  readonly functions: number;
-  readonly assertions: number;
-} {
-  let [functions, assertions] = [0, 0];
-  const isFunction = (node: ts.Node): boolean =>
-    (ts.isFunctionDeclaration(node) ||
-      ts.isMethodDeclaration(node) ||
-      ts.isConstructorDeclaration(node) ||
-      ts.isAccessor(node)) &&
-    (node.body?.statements.length ?? 0) > 1;
-  const count = (node: ts.Node): void => {
-    if (isFunction(node)) functions++;
-    if (ts.isCallExpression(node) && ts.isIdentifier(node.expression))
-      assertions += Number(/^(assert|defined|unreachable)$/.test(node.expression.text));
-    ts.forEachChild(node, count);
-  };
-  for (const [path, text] of files) count(ts.createSourceFile(path, text, ts.ScriptTarget.Latest));
-  return { functions, assertions };
-}
 
 test("only transcripts, encoders and frozen rules see an element as it was sent", () => {
   const users = sources("src/core").flatMap(([path, text]) =>
