@@ -99,7 +99,7 @@ describe("the console, in a real browser", () => {
   }
 
   test("before anything is published, it says so", async () => {
-    await says(/^Nothing is published yet\.$|lied/);
+    await says(/^Nothing is published yet\.$/);
   });
 
   test("it convicts a writer and a reader, and decides the order again", async () => {
