@@ -4,6 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Witness } from "../../../src/app/host/publishing/witness.ts";
+// The witness loads this on first use, which on a busy machine outlasts its pause before a retry.
+import "../../../src/app/shared/import/index.ts";
 import { EncodedChanges, encodeChanges } from "../../../src/core/mirror/index.ts";
 
 test("a witness check that fails to write to the disk does not affect the next one", async (t) => {
