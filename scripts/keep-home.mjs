@@ -33,6 +33,7 @@ const until = async (isTrue) => {
 };
 const statuses = () =>
   Promise.all(hosts.map(async ({ http }) => (await fetch(`${http}/.smalti/status.json`)).json()));
+const kept = ["net", "state", "receipt.json", "small.tlog-proof", "expected.json"];
 try {
   await until(async () => (await statuses()).length === hosts.length);
   const tree = join(work, "tree");
@@ -52,8 +53,21 @@ try {
     writeFileSync(join(tree, "small.txt"), "third\n");
     smalti("publish", tree, "files", "--receipt", "receipt.json");
   }
+  // Takedown notices, and threshold keys of a sole writer, both came with protocol version 4.
+  if (/^ +takedown /m.test(verbs)) {
+    smalti("key", "create", "kept", ...administrator);
+    smalti("key", "sign", "kept", "signed/text", "--as", "signify", ...administrator);
+    writeFileSync(join(work, "kept.pub"), smalti("key", "show", "kept", "--as", "signify"));
+    kept.push("kept.pub");
+    const signed = join(work, "signed");
+    mkdirSync(signed);
+    writeFileSync(join(signed, "text"), "signed\n");
+    writeFileSync(join(signed, "leak.txt"), "published by mistake\n");
+    smalti("publish", signed, "signed");
+    smalti("takedown", "signed/leak.txt", "--reason", "a mistake");
+  }
   if (/^ +embargo /m.test(verbs)) {
-    // Still open when the hosts stop, and due when a later release opens them. A threshold key needs several writers.
+    // Still open when the hosts stop, and due when a later release opens them.
     const later = join(work, "later");
     mkdirSync(later);
     writeFileSync(join(later, "secret.txt"), "not yet\n");
@@ -78,7 +92,6 @@ try {
   );
 }
 const out = fileURLToPath(new URL(`../test/homes/${name}.tgz`, import.meta.url));
-const kept = ["net", "state", "receipt.json", "small.tlog-proof", "expected.json"];
 execFileSync("tar", ["-czf", out, "-C", work, ...kept]);
 rmSync(work, { recursive: true, force: true });
 console.log(out);

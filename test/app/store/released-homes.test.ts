@@ -7,11 +7,21 @@ import { dataFormat, migrateData } from "../../../src/app/host/store/index.ts";
 import { protocolVersions } from "../../../src/core/base/index.ts";
 import { type Ran, smalti, until } from "../../support/hosts/net.ts";
 import { turnWith, unpackRelease } from "../../support/hosts/released.ts";
+import { assertSignify } from "../../support/hosts/signify.ts";
 
-for (const { release, format, tail, text, hasRegisters, hasEmbargo = false } of [
+for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasKey = false } of [
   { release: "dfc8607", format: 0, tail: 3, text: "second\n", hasRegisters: false },
   { release: "72dbc73", format: 1, tail: 3, text: "third\n", hasRegisters: true },
   { release: "e2358df", format: 2, tail: 3, text: "third\n", hasRegisters: true, hasEmbargo: true },
+  {
+    release: "b51a3d6b",
+    format: 3,
+    tail: 3,
+    text: "third\n",
+    hasRegisters: true,
+    hasEmbargo: true,
+    hasKey: true,
+  },
 ])
   describe(`a network that release ${release} wrote`, () => {
     let work: string;
@@ -144,6 +154,22 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false } of 
       await must("publish", "new", "upgraded", ...publisher);
       assert.equal(await must("cat", "files/small.txt", ...state()), text);
     });
+
+    if (hasKey) {
+      test("its threshold key still signs", async () => {
+        const key = await readFile(join(work, "kept.pub"), "utf8");
+        assertSignify(key, "signed\n", await must("cat", "signed/text.sig", ...state()));
+        await writeFile(join(work, "text"), "signed again\n");
+        await must("publish", "text", "signed/text", ...state());
+        assertSignify(key, "signed again\n", await must("cat", "signed/text.sig", ...state()));
+      });
+
+      test("its takedown notice still applies, on writer and reader", async () => {
+        for (const { http } of [writer, reader])
+          assert.equal((await fetch(`${http}/signed/leak.txt`)).status, 451);
+        assert.match((await run("cat", "signed/leak.txt", ...state())).stderr, /TAKEN_DOWN/);
+      });
+    }
 
     test("is migrated whatever a crash amid an earlier migration left", async () => {
       for (const lost of [[], ["lock.mdb"], ["data.mdb"], ["data.mdb", "lock.mdb"]]) {

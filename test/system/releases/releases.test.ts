@@ -34,6 +34,15 @@ const expected: Readonly<Record<string, unknown>> = {
     network: [1, "dag", 0],
   },
   e2358df: { messages: ["one", "two"], isSigned: true, isProven: false },
+  b51a3d6b: {
+    outcomes: ["published", "published"],
+    isUnchanged: true,
+    path: "a.txt",
+    copy: "text",
+    isLookedUp: true,
+    isInOrder: true,
+    quorum: "none",
+  },
 };
 
 /** The members of the JSON that a command printed, be it one value or one a line. */

@@ -6,6 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { version } from "../../../src/app/host/config/index.ts";
 import { createTestnet, type TestnetOptions } from "../../../src/app/host/setup/index.ts";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
+import type { ThresholdKeyRow } from "../../../src/app/shared/api/index.ts";
 import { defined, protocolVersions } from "../../../src/core/base/index.ts";
 import { createKeyFile, loadKeyFile } from "../../../src/io/files/index.ts";
 import { main } from "../../support/cli.ts";
@@ -14,11 +15,12 @@ import { noEvidence } from "../../support/consensus/signed-blocks.ts";
 import { checkHistory, Load } from "../../support/hosts/load.ts";
 import { HostProcess, Net, smalti, until } from "../../support/hosts/net.ts";
 import { buildRelease, type Release } from "../../support/hosts/released.ts";
+import { assertSignify } from "../../support/hosts/signify.ts";
 import { whenLong } from "../../support/scope.ts";
 import { needPythonPackage, runTool } from "../../support/tools.ts";
 
 // Every test that runs a released program is in this file, so that each release is built once.
-const commits = ["72dbc73", "e2358df"] as const;
+const commits = ["72dbc73", "e2358df", "b51a3d6b"] as const;
 type Commit = (typeof commits)[number];
 const releases = new Map<Commit, Release>();
 const release = (commit: Commit): Release => defined(releases.get(commit), "the release is built");
@@ -30,13 +32,13 @@ after(async () => {
   for (const built of releases.values()) await built.remove();
 });
 
-/** Starts a network of protocol version 1. `programOf` chooses each host's release. */
+/** Starts a network, by default of protocol version 1. `programOf` chooses each host's release. */
 async function startMixed(
-  options: Pick<TestnetOptions, "writers" | "readers" | "embargoes" | "jointKeys">,
+  options: Pick<TestnetOptions, "writers" | "readers" | "embargoes" | "jointKeys" | "protocol">,
   programOf: (name: string) => string,
 ): Promise<Net> {
   const directory = await mkdtemp(join(tmpdir(), "smalti-net-"));
-  const net = new Net(await createTestnet({ ...options, directory, protocol: 1 }), directory);
+  const net = new Net(await createTestnet({ protocol: 1, ...options, directory }), directory);
   for (const [name, host] of net.hosts) host.program = programOf(name);
   await Promise.all([...net.hosts.values()].map((host) => host.start())).catch(
     async (error: unknown) => {
@@ -76,29 +78,66 @@ async function assertDownloads(
   assert.equal(stdout, text, `client.py: ${stderr}`);
 }
 
-/** Makes a threshold key and an embargo with the commands of a release. Returns the id of the embargo. */
-async function dealShares(net: Net, program: string): Promise<string> {
-  const run = async (...args: readonly string[]): Promise<string> => {
-    const { code, stdout, stderr } = await smalti(args, { home: net.directory, program });
+/** Runs a command that must succeed. Returns its output. */
+type Commands = (...args: readonly string[]) => Promise<string>;
+
+/** Returns the commands of a release, for a network. */
+function commandsOf(net: Net, commit: Commit): Commands {
+  return async (...args) => {
+    const options = { home: net.directory, program: release(commit).main };
+    const { code, stdout, stderr } = await smalti(args, options);
     assert.equal(code, 0, stderr);
     return stdout;
   };
-  await run("key", "create", "joint");
-  await run("key", "sign", "joint", "signed/text", "--as", "signify");
-  const tree = await mkdtemp(join(net.directory, "tree-"));
-  await writeFile(join(tree, "text"), "not yet");
-  const at = new Date(Date.now() + 86_400_000).toISOString();
-  return JSON.parse(await run("publish", tree, "later", "--embargo", at, "-o", "json")).id;
 }
 
-/** Checks that the writers can still sign with that key, and open that embargo. */
-async function assertSharesWork(net: Net, embargo: string): Promise<void> {
-  await publishFile(net, "to sign\n", "signed");
-  assert.match(await net.must("ls", "signed"), /text\.sig/);
-  await net.must("embargo", "lift", embargo);
+/** Creates a threshold key that signs `signed/text`. Returns its public key. */
+async function createKey(run: Commands): Promise<string> {
+  await run("key", "create", "joint");
+  await run("key", "sign", "joint", "signed/text", "--as", "signify");
+  return run("key", "show", "joint", "--as", "signify");
+}
+
+/** Checks that the writers sign a new text with that key. */
+async function assertSigns(net: Net, key: string, text: string): Promise<void> {
+  await publishFile(net, text, "signed");
+  assertSignify(key, text, await net.must("cat", "signed/text.sig"));
+}
+
+/** An update under embargo, which adds the file `text` to a tree. */
+type Embargo = Readonly<Record<"id" | "tree", string>>;
+
+async function publishEmbargo(net: Net, run: Commands, tree: string): Promise<Embargo> {
+  const source = await mkdtemp(join(net.directory, "tree-"));
+  await writeFile(join(source, "text"), "not yet");
+  const at = new Date(Date.now() + 86_400_000).toISOString();
+  const { id } = JSON.parse(await run("publish", source, tree, "--embargo", at, "-o", "json"));
+  return { id, tree };
+}
+
+/** Checks that the writers can decrypt an embargoed update. */
+async function assertOpens(net: Net, { id, tree }: Embargo): Promise<void> {
+  await net.must("embargo", "lift", id);
   const isOut = async (): Promise<boolean> =>
-    (await net.run("cat", "later/text")).stdout === "not yet";
-  await until(isOut, 60_000, "the embargoed release appears");
+    (await net.run("cat", `${tree}/text`)).stdout === "not yet";
+  await until(isOut, 60_000, `the embargoed update of ${tree} appears`);
+}
+
+/** Waits until every writer of an epoch has confirmed its share of the key, and the embargoes are reshared too. */
+async function untilReshared(net: Net, epoch: number): Promise<void> {
+  type Row = Pick<ThresholdKeyRow, "epoch" | "unconfirmed">;
+  const list = async (route: string, member: string): Promise<readonly Row[]> => {
+    const response = await fetch(`${net.host("w0").http}/.smalti/v1/${route}`);
+    return defined(((await response.json()) as Record<string, Row[]>)[member], member);
+  };
+  let rows: readonly Row[] = [];
+  const isDone = async (): Promise<boolean> => {
+    rows = [...(await list("joint-keys", "keys")), ...(await list("embargoes", "embargoes"))];
+    return (
+      rows.length > 1 && rows.every((row) => row.epoch === epoch && row.unconfirmed === undefined)
+    );
+  };
+  await until(isDone, 60_000, () => `epoch ${epoch} has all shares: ${JSON.stringify(rows)}`);
 }
 
 for (const { commit, named, hasShares } of [
@@ -153,8 +192,11 @@ for (const { commit, named, hasShares } of [
     test("goes over to this one, readers last, and then to the newest protocol version", async () => {
       const refused = await net.run("epoch", "upgrade", "--force");
       assert.match(refused.stderr, /0 of 4 writers are ready.*even --force needs 3/);
-      const embargo = hasShares ? await dealShares(net, release(commit).main) : undefined;
-      if (commit === commits.at(-1)) {
+      const run = commandsOf(net, commit);
+      const shared = hasShares
+        ? { key: await createKey(run), embargo: await publishEmbargo(net, run, "later") }
+        : undefined;
+      if (commit === "e2358df") {
         // Until the protocol is upgraded, hosts can go back to the release before.
         await move(main, ["w2", "r0"], "trial");
         await move(release(commit).main, ["r0", "w2"], "back");
@@ -166,15 +208,69 @@ for (const { commit, named, hasShares } of [
       await checkHistory(net, loads);
       await publishFile(net, "upgraded");
       // Clients of 72dbc73 never could read a genesis with these two features.
-      const clients = hasShares ? ([commit] as const) : commits;
+      const clients = hasShares ? commits.slice(1) : commits;
       await assertDownloads(
         { genesis: net.testnet.genesisFile, server: net.host("w0").http },
         "upgraded",
         clients,
       );
-      if (embargo !== undefined) await assertSharesWork(net, embargo);
+      if (shared === undefined) return;
+      await assertSigns(net, shared.key, "to sign\n");
+      await assertOpens(net, shared.embargo);
     });
   });
+
+describe("a network of protocol version 4 with hosts of b51a3d6b and of this release", () => {
+  // Every quorum of three has writers of both releases.
+  const released = ["w0", "w1", "r0"];
+  let net: Net;
+  let run: Commands;
+  let key: string;
+  let pending: Embargo;
+
+  before(async () => {
+    net = await startMixed({ writers: 4, readers: 1, protocol: 4 }, (name) =>
+      released.includes(name) ? release("b51a3d6b").main : main,
+    );
+    run = commandsOf(net, "b51a3d6b");
+  });
+  after(() => net?.stop());
+
+  test("creates a threshold key, signs, reshares, and opens an embargo", async () => {
+    key = await createKey(run);
+    await assertSigns(net, key, "in the first epoch\n");
+    const embargo = await publishEmbargo(net, (...args) => net.must(...args), "later");
+    pending = await publishEmbargo(net, run, "pending");
+    await run("epoch", "end");
+    await untilReshared(net, 1);
+    await assertSigns(net, key, "after resharing\n");
+    await assertOpens(net, embargo);
+    await net.agree(1, 60_000);
+  });
+
+  test("upgrades to the newest version, and keeps its key and its other embargo", async () => {
+    assert.match((await net.run("epoch", "upgrade")).stderr, /UPGRADE_NOT_READY/);
+    for (const host of released.map((name) => net.host(name))) {
+      await host.end();
+      host.program = main;
+      await host.start();
+    }
+    await statusOfAll(net);
+    await net.must("epoch", "upgrade");
+    await net.must("epoch", "end");
+    await untilProtocol(net, protocolVersions.newest);
+    await untilReshared(net, 2);
+    await assertSigns(net, key, "after the upgrade\n");
+    await assertOpens(net, pending);
+  });
+
+  test("then takes an embargo from a released client, which also downloads it", async () => {
+    await assertOpens(net, await publishEmbargo(net, run, "newest"));
+    assert.equal(await run("cat", "newest/text"), "not yet");
+    await net.agree(1, 60_000);
+    await noEvidence(net);
+  });
+});
 
 describe("hosts of earlier releases that a forced upgrade leaves behind", () => {
   let net: Net;
