@@ -31,6 +31,7 @@ const troubles: Readonly<Record<string, Series>> = {
     ['smalti_height{job="smalti",instance="r0"}', "7x180"],
   ],
   SmaltiConviction: [['smalti_convicted_hosts{instance="w0"}', "1x180"]],
+  SmaltiFalseShare: [['smalti_share_faults_total{instance="w0"}', "0x60 1x120"]],
   SmaltiExecutionSkipped: [['smalti_execution_skips_total{instance="w0"}', "0x60 1x120"]],
   SmaltiSnapshotMissing: [['smalti_state_snapshot_missing{instance="w0"}', "1x180"]],
   SmaltiUpgradeRequired: [['smalti_upgrade_required{instance="r0"}', "1x180"]],

@@ -17,7 +17,6 @@ const tools: readonly Tool[] = [
 const rules: readonly (readonly string[])[] = [
   ["signed/dists/*/Release"],
   ["signed/**/*.iso", "--as", "minisign"],
-  ["signed/sums", "--as", "signify"],
   ["signed/*.tar", "--as", "ssh"],
   ["cache/*.narinfo"],
 ];
@@ -31,7 +30,7 @@ const checks: Readonly<Record<string, readonly string[]>> = {
   ],
   sqv: ["sqv", "--keyring", "KEYS/key.asc", "dists/stable/Release.gpg", "dists/stable/Release"],
   minisign: ["minisign", "-Vm", "deep/er/disk.iso", "-p", "KEYS/key.pub"],
-  signify: ["signify-openbsd", "-V", "-p", "KEYS/key.pub", "-x", "sums.sig", "-m", "sums"],
+  signify: ["signify-openbsd", "-V", "-p", "KEYS/sums.pub", "-x", "sums.sig", "-m", "sums"],
   ssh: [
     "sh",
     "-c",
@@ -63,9 +62,13 @@ describe("a key that the writers hold together", needing(...tools), () => {
     net = await startNet({ writers: 4, readers: 1, jointKeys: true });
     await net.must("key", "create", "archive", ...admin());
     for (const rule of rules) await net.must("key", "sign", "archive", ...rule, ...admin());
+    // A key with a signify rule gets no other format.
+    await net.must("key", "create", "sums", ...admin());
+    await net.must("key", "sign", "sums", "signed/sums", "--as", "signify", ...admin());
     await mkdir(keys());
-    const show = async (form: string, file: string): Promise<void> =>
-      writeFile(join(keys(), file), await net.must("key", "show", "archive", "--as", form));
+    const show = async (form: string, file: string, name = "archive"): Promise<void> =>
+      writeFile(join(keys(), file), await net.must("key", "show", name, "--as", form));
+    await show("signify", "sums.pub", "sums");
     await show("openpgp", "key.asc");
     await show("minisign", "key.pub");
     await show("ssh", "allowed");
@@ -230,9 +233,11 @@ describe("a key that the writers hold together", needing(...tools), () => {
         (await net.must("member", "plan", ...from())).includes(`n${i} is ready`);
       await until(isReady, 30_000, `n${i} is ready`);
       await net.must("epoch", "end", ...admin());
-      const isHandedOver = async (): Promise<boolean> =>
-        /archive .*ready/.test((await net.run("key", "ls", ...from())).stdout);
-      await until(isHandedOver, 30_000, `the writers of epoch ${i + 1} have the key`);
+      const isHandedOver = async (): Promise<boolean> => {
+        const { stdout } = await net.run("key", "ls", ...from());
+        return /^\W*archive .*ready/m.test(stdout) && /^\W*sums .*ready/m.test(stdout);
+      };
+      await until(isHandedOver, 30_000, `the writers of epoch ${i + 1} have the keys`);
       await old.end();
     }
     await isAccepted();

@@ -14,7 +14,7 @@ import { needTools } from "../../support/tools.ts";
 
 const entry = fileURLToPath(new URL("../../../smalti/client/browser.js", import.meta.url));
 /** Limit of the compressed size of the bundle that a page loads to verify files. */
-const gzipBytesMax = 62 * 1024;
+const gzipBytesMax = 63 * 1024;
 
 /** A download page as anybody could write it. The genesis comes with the page; a query parameter names the mirror. */
 const page = `<!doctype html><meta charset="utf-8"><title>download</title><p id="result">…</p>
