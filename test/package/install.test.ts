@@ -1,17 +1,16 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import {
-  cpSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
   rmSync,
-  symlinkSync,
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, relative } from "node:path";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 
@@ -24,13 +23,10 @@ describe("smalti installs, and runs the demonstration from an empty directory", 
 
   before(() => {
     work = mkdtempSync(join(tmpdir(), "smalti-install-"));
-    // Packing builds anew what other tests run meanwhile. So a copy is packed.
-    const copy = join(work, "source");
-    const isOurs = (path: string): boolean =>
-      !/^(node_modules|\.git)(\/|$)/.test(relative(root, path));
-    cpSync(root, copy, { recursive: true, filter: isOurs });
-    symlinkSync(join(root, "node_modules"), join(copy, "node_modules"));
-    execFileSync("npm", ["pack", "--silent", "--pack-destination", work], { cwd: copy });
+    assert.ok(existsSync(join(root, "dist/types")), "first run: node scripts/prepare.mjs package");
+    // The scripts would rebuild what other tests run meanwhile. `npm run package` and the git URL test them.
+    const pack = ["pack", "--silent", "--ignore-scripts", "--pack-destination", work];
+    execFileSync("npm", pack, { cwd: root });
     file = join(work, readdirSync(work).find((name) => name.endsWith(".tgz")) ?? "");
   });
   after(() => rmSync(work, { recursive: true, force: true }));

@@ -56,6 +56,19 @@ function programsIn(directory: string): Pick<Release, "main" | "directory"> {
   return { directory, main: join(directory, bin.smalti) };
 }
 
+/** Packages that only check or test a release. They are most of what it would install. */
+const tools =
+  /^(@arethetypeswrong|@biomejs|@size-limit|axe-core|dependency-cruiser|fast-check|knip|playwright|pnpm|publint|rollup|size-limit|typedoc|typescript|yarn)/;
+
+async function omitTools(file: string): Promise<void> {
+  const manifest = JSON.parse(await readFile(file, "utf8"));
+  const needed = Object.entries(manifest.devDependencies).filter(([name]) => !tools.test(name));
+  await writeFile(
+    file,
+    JSON.stringify({ ...manifest, devDependencies: Object.fromEntries(needed) }),
+  );
+}
+
 /**
  * Builds a released commit with the dependencies of its own lock file. To skip that while working on a test, let
  * `SMALTI_RELEASES` name a directory with a built checkout for each commit.
@@ -70,12 +83,18 @@ export async function buildRelease(commit: string): Promise<Release> {
   try {
     const git = ["-C", root, "archive", "--format=tar", commit];
     run("tar", ["-xf", "-"], execFileSync("git", git, { maxBuffer: 1 << 28 }));
+    await omitTools(join(directory, "package.json"));
     run("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"]);
-    // The compiler of this clone takes a fifth of the time.
+    // The compiler of this clone takes a fifth of the time, and a release needs no type check.
     const projects = ["src/cli", "src/page"].filter((one) =>
       existsSync(join(directory, one, "tsconfig.json")),
     );
-    run(process.execPath, [join(root, "node_modules/typescript-7/bin/tsc"), "-b", ...projects]);
+    run(process.execPath, [
+      join(root, "node_modules/typescript-7/bin/tsc"),
+      "-b",
+      "--noCheck",
+      ...projects,
+    ]);
     if (existsSync(join(directory, "scripts/bundle.mjs")))
       run(process.execPath, ["scripts/bundle.mjs"]);
     return {
