@@ -61,13 +61,14 @@ describe("a full disk", () => {
     assert.ok(ran === "runs" || ran === 8, `exit ${ran}: ${host.log.slice(-1500)}`);
   });
 
-  test("once the disk has space, the writer signs again, but no round twice", async () => {
+  test("once the disk has space, the writer signs again, but no round twice", async (t) => {
     remount("64m");
     await host.start();
     const one = load();
     one.start({ clients: 3 });
+    t.after(() => one.stop());
     await until(
-      async () => (await host.status()).isSigning === true,
+      async () => (await host.tryStatus())?.isSigning === true,
       20_000,
       "the writer signs again",
     );
