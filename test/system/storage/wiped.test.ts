@@ -109,7 +109,11 @@ describe("a writer that lost what it had signed", () => {
   /** Retries, because the victim may learn only after it accepted a message that it must not sign yet. */
   async function appendOnceItSigns(): Promise<void> {
     for (;;) {
-      await until(async () => (await victim.status()).isSigning === true, 40_000, "it signs again");
+      await until(
+        async () => (await victim.tryStatus())?.isSigning === true,
+        40_000,
+        "it signs again",
+      );
       try {
         return void (await appendVia(victim, "again"));
       } catch (error) {
@@ -171,7 +175,11 @@ describe("a writer that lost what it had signed", () => {
     await victim.end("SIGKILL");
     await rm(dataOf(victim), { recursive: true });
     await victim.start();
-    await until(async () => (await victim.status()).isSigning === true, 40_000, "it signs again");
+    await until(
+      async () => (await victim.tryStatus())?.isSigning === true,
+      40_000,
+      "it signs again",
+    );
     const ordered = appendVia(victim, "alone").then(() => true);
     assert.ok(await Promise.race([ordered, sleep(30_000, false)]), "its append is ordered in 30 s");
   });
