@@ -4,15 +4,15 @@ import { planOf, runPlan } from "../../sim/index.ts";
 import { smalti } from "../support/hosts/net.ts";
 import { unlessAll, whenAll } from "../support/scope.ts";
 
-for (const [seed, when] of [
-  [3, whenAll],
-  [17, unlessAll],
+for (const [seed, stormS, when] of [
+  [3, 10, whenAll],
+  [17, 2, unlessAll],
 ] as const) {
   test(`seed ${seed} gives the same execution in any run and process`, when, async () => {
-    const options = { n: 4, stormMs: 10_000 };
+    const options = { n: 4, stormMs: 1000 * stormS };
     const [one, two] = [await runPlan(planOf(seed, options)), await runPlan(planOf(seed, options))];
     assert.equal(one.trace, two.trace);
-    const args = ["simulate", "--seed", String(seed), "--writers", "4", "--storm", "10"];
+    const args = ["simulate", "--seed", String(seed), "--writers", "4", "--storm", String(stormS)];
     const { stdout, code, stderr } = await smalti([...args, "-o", "json"]);
     assert.equal(code, 0, stderr);
     assert.equal((JSON.parse(stdout) as { trace: string }).trace, one.trace);

@@ -20,7 +20,9 @@ const corpus = JSON.parse(
 /**
  * Worlds of every kind, with every algorithm, that reach many states and kinds of misbehaviour for their running time.
  */
-const sample = [1001, 1006, 1007, 1010, 1014, 1015, 1024, 1028, 1046, 1047];
+const sample = [1001, 1006, 1014, 1015, 1046];
+/** More such worlds, which the consecutive seeds below do not include. */
+const further = [1024, 1028, 1047];
 
 test(`${sample.length} seeds of every kind of world: the invariants hold`, unlessAll, async () => {
   const kinds = new Set<string>();
@@ -39,6 +41,13 @@ test(`${sample.length} seeds of every kind of world: the invariants hold`, unles
     "{}",
   ]);
   assert.ok(misbehaviours.size > 15, `${misbehaviours.size} kinds of misbehaviour`);
+});
+
+test(`${further.length} further seeds: the invariants hold`, whenAll, async () => {
+  const jobs = further.flatMap((seed) => [...seedsFrom(seed, 1)]);
+  const { failures, seeds } = await campaign({ jobs: jobs.values() });
+  assert.deepEqual(failures.map(reportOf), []);
+  assert.equal(seeds, further.length);
 });
 
 // Enough for every state and every misbehaviour to occur. A longer search: npm run sim:campaign.

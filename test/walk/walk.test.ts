@@ -4,25 +4,34 @@ import { draws, unlessAll, whenAll } from "../support/scope.ts";
 import { past } from "./past.ts";
 import { walks } from "./walks.ts";
 
-async function hold(all: readonly (readonly string[])[], count: number): Promise<void> {
+/** Takes the walks with these numbers. `option` says whether they are seeds or places in `past`. */
+async function hold(option: string, numbers: readonly number[], processes: number): Promise<void> {
+  const all = Array.from({ length: processes }, (_, lane) => [
+    option,
+    ...numbers.filter((_, i) => i % processes === lane).map(String),
+  ]);
   let held = 0;
   for await (const { repeat, report: why } of walks(all)) {
     assert.equal(why, undefined, `${why}\n  repeat: ${repeat}`);
     held++;
   }
-  assert.equal(held, count);
+  assert.equal(held, numbers.length);
 }
 
 const steps = draws(9, 9, 40);
-const seeds = draws(16, 16, 400);
+/** Short walks with every algorithm, the oldest and the newest protocol version, three writers, and two kinds of liar. */
+const sample = [4, 5, 10, 16];
+const others = Array.from({ length: draws(16, 16, 400) }, (_, i) => i + 1).filter(
+  (seed) => !sample.includes(seed),
+);
 
-test(`random walks over what people do, in simulated time: ${seeds} seeds`, unlessAll, () => {
-  const share = (first: number): readonly string[] =>
-    Object.entries({ steps, first, every: 2, count: seeds / 2 }).map(
-      ([name, value]) => `--${name}=${value}`,
-    );
-  return hold([share(1), share(2)], seeds);
-});
+for (const [seeds, processes, when] of [
+  [sample, 1, unlessAll],
+  [others, 2, whenAll],
+] as const)
+  test(`random walks over what people do, in simulated time: ${seeds.length} seeds`, when, () =>
+    hold(`--steps=${steps}`, seeds, processes),
+  );
 
 test("a seed gives the same walk, whatever its process has done before", whenAll, async () => {
   const second = ["--steps=12", "--first=8", "--count=2"];
@@ -35,12 +44,11 @@ test("a seed gives the same walk, whatever its process has done before", whenAll
   assert.deepEqual(ends, [ends[0], ends[0]]);
 });
 
-for (const [length, isShort, when] of [
-  ["short", true, unlessAll],
-  ["long", false, whenAll],
+for (const [length, isShort] of [
+  ["short", true],
+  ["long", false],
 ] as const)
-  test(`${length} walks that once failed`, when, () => {
-    const numbers = past.flatMap((walk, i) => (walk.isShort === isShort ? [String(i + 1)] : []));
-    const share = (lane: number) => ["--past", ...numbers.filter((_, i) => i % 2 === lane)];
-    return hold([share(0), share(1)], numbers.length);
+  test(`${length} walks that once failed`, whenAll, () => {
+    const numbers = past.flatMap((walk, i) => (walk.isShort === isShort ? [i + 1] : []));
+    return hold("--past", numbers, 2);
   });
