@@ -9,7 +9,7 @@ import { ecosystems } from "../support/clients/ecosystems.ts";
 import { LightProcess } from "../support/hosts/light.ts";
 import { type Net, startNet } from "../support/hosts/net.ts";
 import { FaultyMirror, type MirrorFault, mirrorFaults } from "../support/http/faulty-mirror.ts";
-import { isLong, isQuick } from "../support/scope.ts";
+import { isLong, isQuick, whenAll } from "../support/scope.ts";
 import { needing, needTools } from "../support/tools.ts";
 
 const table = fileURLToPath(new URL("../../../docs/guides/clients.md", import.meta.url));
@@ -17,15 +17,18 @@ const table = fileURLToPath(new URL("../../../docs/guides/clients.md", import.me
 type Row = Record<MirrorFault, { direct: Got; light: Got }>;
 
 /**
- * A quick run checks that each installed client gets right bytes through light, though its first mirror lies. An ordinary
- * one also tries all clients without light. A long run fills the whole table.
+ * A quick run checks that the most common clients get right bytes through light, though their first mirror lies. An
+ * ordinary one tries all clients, and also without light. A long run fills the whole table.
  */
 const faults: readonly MirrorFault[] = isLong
   ? mirrorFaults
   : isQuick
     ? ["corrupt"]
     : ["honest", "corrupt"];
-const tried = [...ecosystems].filter(([, { tools }]) => !("skip" in needing(...tools)));
+const common = ["curl", "git", "apt", "npm"];
+const when = (tree: string, { tools }: Ecosystem): { readonly skip?: string } =>
+  common.includes(tree) ? needing(...tools) : whenAll;
+const tried = [...ecosystems].filter(([tree, ecosystem]) => !("skip" in when(tree, ecosystem)));
 
 /** Records what each client does with failing mirrors, and checks that it gets right bytes through `smalti light`. */
 describe("real, unmodified clients", () => {
@@ -83,44 +86,40 @@ describe("real, unmodified clients", () => {
   }
 
   for (const [tree, ecosystem] of ecosystems)
-    test(
-      `${ecosystem.name} gets right bytes through light`,
-      needing(...ecosystem.tools),
-      async () => {
-        const row = {} as Row;
-        const one = async (fault: MirrorFault): Promise<void> => {
-          const [mirror, light] = [mirrors.get(fault), lights.get(fault)];
-          assert.ok(mirror && light);
-          const directly = fault === "honest" ? got : fetched;
-          // Only the table needs to know what a client does with wrong bytes.
-          const isAsked = isLong || fault !== "corrupt";
-          const direct = isAsked ? await directly(tree, ecosystem, mirror.url) : "refused";
-          const isThrough = isLong || fault !== "honest";
-          row[fault] = {
-            direct,
-            light: isThrough ? await got(tree, ecosystem, light.url) : direct,
-          };
+    test(`${ecosystem.name} gets right bytes through light`, when(tree, ecosystem), async () => {
+      const row = {} as Row;
+      const one = async (fault: MirrorFault): Promise<void> => {
+        const [mirror, light] = [mirrors.get(fault), lights.get(fault)];
+        assert.ok(mirror && light);
+        const directly = fault === "honest" ? got : fetched;
+        // Only the table needs to know what a client does with wrong bytes.
+        const isAsked = isLong || fault !== "corrupt";
+        const direct = isAsked ? await directly(tree, ecosystem, mirror.url) : "refused";
+        const isThrough = isLong || fault !== "honest";
+        row[fault] = {
+          direct,
+          light: isThrough ? await got(tree, ecosystem, light.url) : direct,
         };
-        // The client of the slow mirror mostly waits, so it runs beside the others.
-        const slow = isLong ? one("slow") : undefined;
-        for (const fault of faults) if (fault !== "slow") await one(fault);
-        await slow;
-        rows.set(tree, row);
-        for (const fault of faults)
-          assert.equal(
-            row[fault].light,
-            "new",
-            `${fault} first mirror, through light: ${JSON.stringify(row)}`,
-          );
-        if (isQuick) return;
-        assert.equal(row.honest.direct, "new");
-        if (!isLong) return;
-        // nix requests content by hash, which a stale mirror lacks. The others get a complete old state.
-        assert.equal(row.stale.direct, tree === "nix" ? "refused" : "old");
-        for (const fault of ["truncated", "slow", "dead"] as const)
-          assert.notEqual(row[fault].direct, "new", fault);
-      },
-    );
+      };
+      // The client of the slow mirror mostly waits, so it runs beside the others.
+      const slow = isLong ? one("slow") : undefined;
+      for (const fault of faults) if (fault !== "slow") await one(fault);
+      await slow;
+      rows.set(tree, row);
+      for (const fault of faults)
+        assert.equal(
+          row[fault].light,
+          "new",
+          `${fault} first mirror, through light: ${JSON.stringify(row)}`,
+        );
+      if (isQuick) return;
+      assert.equal(row.honest.direct, "new");
+      if (!isLong) return;
+      // nix requests content by hash, which a stale mirror lacks. The others get a complete old state.
+      assert.equal(row.stale.direct, tree === "nix" ? "refused" : "old");
+      for (const fault of ["truncated", "slow", "dead"] as const)
+        assert.notEqual(row[fault].direct, "new", fault);
+    });
 
   if (isLong)
     test("docs/guides/clients.md matches the results", async () => {

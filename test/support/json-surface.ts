@@ -29,6 +29,7 @@ export function jsonOutputSurface(root: string): Surface {
   // A function declared to return `object` hides its fields, so let the compiler infer them.
   host.readFile = (file) =>
     ts.sys.readFile(file)?.replaceAll(/\): (?:object|Promise<object>) (\{|=>)/g, ") $1");
+  host.jsDocParsingMode = ts.JSDocParsingMode.ParseNone;
   const program = ts.createProgram(files, options, host);
   const index = new SourceIndex(
     program.getTypeChecker(),

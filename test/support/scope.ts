@@ -14,6 +14,8 @@ export const isLong = scope === "long";
 export const unlessAll = given === "all" ? { skip: "npm test" } : {};
 /** Options of a test that `npm test` leaves out. */
 export const whenAll = isQuick ? { skip: "npm run test:all" } : {};
+/** Options of one of several similar tests, of which `npm test` runs only those that are `isSample`. */
+export const sampled = (isSample: boolean): { readonly skip?: string } => (isSample ? {} : whenAll);
 /** Options of a test that only a long run includes. */
 export const whenLong = isLong ? {} : { skip: "npm run test:long" };
 

@@ -5,6 +5,7 @@ import fc from "fast-check";
 import { openAdmin } from "../../../src/app/host/node/admin.ts";
 import { openGateway } from "../../../src/app/host/node/http.ts";
 import * as api from "../../../src/app/shared/api/index.ts";
+import { whenAll } from "../../support/scope.ts";
 import { routeSurface } from "../../support/surface.ts";
 
 const routes = Object.entries(api).filter(([name]) => /(Route|Endpoint)$/.test(name)) as [
@@ -121,7 +122,7 @@ const bodies = fc.oneof(
   objectOf(fc.oneof(leaf, rows)).map(bytesOf),
 );
 
-test("no parser throws, whatever a server sends", () => {
+test("no parser throws, whatever a server sends", whenAll, () => {
   const nested = Buffer.from(`{"configuration":${"[".repeat(100_000)}${"]".repeat(100_000)}}`);
   const survives = (body: Uint8Array): void => {
     for (const [name, endpoint] of routes) {

@@ -9,6 +9,7 @@ import { createTestnet, formatValidGenesis } from "../../../src/app/host/setup/i
 import { parseGenesis } from "../../../src/app/shared/genesis/index.ts";
 import { defined, limits } from "../../../src/core/base/index.ts";
 import { smalti } from "../../support/hosts/net.ts";
+import { whenAll } from "../../support/scope.ts";
 
 interface GenesisJson {
   readonly writers: readonly object[];
@@ -77,17 +78,21 @@ for (const [what, edit] of Object.entries(edits)) {
   });
 }
 
-test("a running network of version 1 keeps opening with such a genesis, also after a disk is lost", async (t) => {
-  const { home, file } = await editedHome(t, 1, () => ({}));
-  await startAndStop(home);
-  const genesis = JSON.parse(await readFile(file, "utf8"));
-  const edited = JSON.stringify({ ...genesis, ...longUrl(genesis) });
-  assert.equal(parseGenesis(edited, file).group, (await loadGenesis(file)).group);
-  await writeFile(file, edited);
-  await startAndStop(home);
-  await rm(join(home, "data"), { recursive: true });
-  // The genesis is accepted. Only then does a sole writer find that it cannot recover.
-  await assert.rejects(startAndStop(home), { code: "STORAGE_DATA_LOST" });
-  const init = await smalti(["init", "--home", join(home, "other"), "--genesis", file]);
-  assert.match(init.stderr, /could not read back the writers.*GENESIS_UNREADABLE/);
-});
+test(
+  "a running network of version 1 keeps opening with such a genesis, also after a disk is lost",
+  whenAll,
+  async (t) => {
+    const { home, file } = await editedHome(t, 1, () => ({}));
+    await startAndStop(home);
+    const genesis = JSON.parse(await readFile(file, "utf8"));
+    const edited = JSON.stringify({ ...genesis, ...longUrl(genesis) });
+    assert.equal(parseGenesis(edited, file).group, (await loadGenesis(file)).group);
+    await writeFile(file, edited);
+    await startAndStop(home);
+    await rm(join(home, "data"), { recursive: true });
+    // The genesis is accepted. Only then does a sole writer find that it cannot recover.
+    await assert.rejects(startAndStop(home), { code: "STORAGE_DATA_LOST" });
+    const init = await smalti(["init", "--home", join(home, "other"), "--genesis", file]);
+    assert.match(init.stderr, /could not read back the writers.*GENESIS_UNREADABLE/);
+  },
+);

@@ -9,7 +9,7 @@ import type { FastifyInstance } from "fastify";
 import { configureServer, listenOn, treeRoutes } from "../../../src/app/host/gateway/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { MemoryHost } from "../../support/mirror/memory-host.ts";
-import { draws } from "../../support/scope.ts";
+import { draws, whenAll } from "../../support/scope.ts";
 import { until } from "../../support/until.ts";
 
 const get = (path: string, ...fields: string[]): string =>
@@ -104,18 +104,22 @@ describe("requests that are answered on the bare socket", () => {
     assert.equal(parsed, 0);
   });
 
-  test("are answered in order wherever the bytes are cut, and a body is never a request", async () => {
-    const withBody = get("/t/a", `Content-Length: ${hot.length}`) + hot;
-    const all = [hot, hot, withBody, get("/t/b"), hot, last].join("");
-    const expected = await talk(all);
-    assert.deepEqual(expected.match(/(?<=\r\n\r\n)(content|other)/g), [
-      ...["content", "content", "content", "other", "content", "content"],
-    ]);
-    for (let cut = 1; cut < 4 * hot.length; cut++)
-      assert.equal(await talk(all.slice(0, cut), all.slice(cut)), expected, `cut at ${cut}`);
-  });
+  test(
+    "are answered in order wherever the bytes are cut, and a body is never a request",
+    whenAll,
+    async () => {
+      const withBody = get("/t/a", `Content-Length: ${hot.length}`) + hot;
+      const all = [hot, hot, withBody, get("/t/b"), hot, last].join("");
+      const expected = await talk(all);
+      assert.deepEqual(expected.match(/(?<=\r\n\r\n)(content|other)/g), [
+        ...["content", "content", "content", "other", "content", "content"],
+      ]);
+      for (let cut = 1; cut < 4 * hot.length; cut++)
+        assert.equal(await talk(all.slice(0, cut), all.slice(cut)), expected, `cut at ${cut}`);
+    },
+  );
 
-  test("are only those that Node's parser reads alike", async () => {
+  test("are only those that Node's parser reads alike", whenAll, async () => {
     const odd = fc.constantFrom(
       ...["\r", "\n", "\r\n", " ", "\t", ":", "\0", "\x7f", "\xe9", "0", "?", "/", ""],
       ...["Host: b\r\n", "Range: bytes=0-1\r\n", "Accept: a/json\r\n", "Expect: 100-continue\r\n"],
@@ -196,7 +200,7 @@ describe("requests that are answered on the bare socket", () => {
     assert.equal(destroy.mock.callCount(), 0, "a closed connection is forgotten");
   });
 
-  test("do not lift the back-pressure on an upload that follows", async () => {
+  test("do not lift the back-pressure on an upload that follows", whenAll, async () => {
     const { client, own } = await connection();
     const body = Buffer.alloc(32 * 2 ** 20);
     const fields = `Content-Type: application/vnd.smalti.stream\r\nContent-Length: ${body.length}`;

@@ -7,6 +7,7 @@ import type { FastifyInstance, FastifyRequest } from "fastify";
 import { accountabilityRoutes } from "../../../src/app/host/accountability/index.ts";
 import { configureServer, listenOn } from "../../../src/app/host/gateway/index.ts";
 import { limits, ok } from "../../../src/core/base/index.ts";
+import { whenAll } from "../../support/scope.ts";
 
 /** A server behind a trusted proxy on loopback. Each request to `/work/NAME` takes a whole time slice of a false clock. */
 class Gateway {
@@ -103,26 +104,32 @@ test("requests of a client that has left are not served", async (t) => {
   assert.ok(gateway.served.filter((name) => name === "gone").length < 10, gateway.served.join());
 });
 
-test("beyond its queue, a client gets 503 with Retry-After, and others are served", async (t) => {
-  const gateway = new Gateway(t);
-  const { server } = gateway;
-  // Injected requests all arrive at once, so the first one must use up the time slice before it awaits anything.
-  server.addHook("onRequest", (_, __, proceed) => {
-    gateway.nowMs += 11;
-    proceed();
-  });
-  await server.ready();
-  const from = (remoteAddress: string) => server.inject({ url: "/work/any", remoteAddress });
-  const flood = Array.from({ length: limits.httpQueuedPerClientMax + 50 }, () => from("192.0.2.1"));
-  assert.equal((await from("192.0.2.2")).statusCode, 200);
-  const refused = (await Promise.all(flood)).filter(({ statusCode }) => statusCode !== 200);
-  assert.ok(refused.length > 0 && refused.length <= 50, `${refused.length} were refused`);
-  for (const response of refused)
-    assert.deepEqual(
-      [response.statusCode, response.headers["retry-after"], response.json().code],
-      [503, "2", "BUSY"],
+test(
+  "beyond its queue, a client gets 503 with Retry-After, and others are served",
+  whenAll,
+  async (t) => {
+    const gateway = new Gateway(t);
+    const { server } = gateway;
+    // Injected requests all arrive at once, so the first one must use up the time slice before it awaits anything.
+    server.addHook("onRequest", (_, __, proceed) => {
+      gateway.nowMs += 11;
+      proceed();
+    });
+    await server.ready();
+    const from = (remoteAddress: string) => server.inject({ url: "/work/any", remoteAddress });
+    const flood = Array.from({ length: limits.httpQueuedPerClientMax + 50 }, () =>
+      from("192.0.2.1"),
     );
-});
+    assert.equal((await from("192.0.2.2")).statusCode, 200);
+    const refused = (await Promise.all(flood)).filter(({ statusCode }) => statusCode !== 200);
+    assert.ok(refused.length > 0 && refused.length <= 50, `${refused.length} were refused`);
+    for (const response of refused)
+      assert.deepEqual(
+        [response.statusCode, response.headers["retry-after"], response.json().code],
+        [503, "2", "BUSY"],
+      );
+  },
+);
 
 test("few possession proofs are read at once, and another client gets the next slot but one", async (t) => {
   const gateway = new Gateway(t);

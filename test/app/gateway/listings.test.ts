@@ -5,6 +5,7 @@ import { directoryPage } from "../../../src/app/host/gateway/pages/listing.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { DirectoryStore, type Entry, MissingNodeError } from "../../../src/core/mirror/index.ts";
+import { whenAll } from "../../support/scope.ts";
 
 describe("listings", () => {
   const nodes = new Map<Digest, Uint8Array>();
@@ -29,32 +30,36 @@ describe("listings", () => {
     return made.root;
   };
 
-  test("a long listing comes in pages, in name order, and its nodes are read once", async () => {
-    const [root, listings] = [directoryOf(2 * pageEntriesMax + 5), new Listings()];
-    reads = 0;
-    const seen: string[] = [];
-    let after: string | undefined = "";
-    let pages = 0;
-    while (after !== undefined) {
-      const page = await listings.page(store, root, { after });
-      assert.ok(page.entries.length <= pageEntriesMax);
-      assert.equal(page.total, 2 * pageEntriesMax + 5);
-      seen.push(...page.entries.map(({ name }) => name));
-      after = page.more;
-      pages++;
-    }
-    assert.equal(pages, 3);
-    assert.deepEqual(
-      seen,
-      store.list(root).map(({ name }) => name),
-    );
-    const once = reads / 2;
-    await Promise.all(Array.from({ length: 20 }, () => listings.page(store, root)));
-    assert.equal(reads / 2, once, "cached nodes were read again");
-    assert.deepEqual((await listings.page(store, root, { after: "~" })).entries, []);
-  });
+  test(
+    "a long listing comes in pages, in name order, and its nodes are read once",
+    whenAll,
+    async () => {
+      const [root, listings] = [directoryOf(2 * pageEntriesMax + 5), new Listings()];
+      reads = 0;
+      const seen: string[] = [];
+      let after: string | undefined = "";
+      let pages = 0;
+      while (after !== undefined) {
+        const page = await listings.page(store, root, { after });
+        assert.ok(page.entries.length <= pageEntriesMax);
+        assert.equal(page.total, 2 * pageEntriesMax + 5);
+        seen.push(...page.entries.map(({ name }) => name));
+        after = page.more;
+        pages++;
+      }
+      assert.equal(pages, 3);
+      assert.deepEqual(
+        seen,
+        store.list(root).map(({ name }) => name),
+      );
+      const once = reads / 2;
+      await Promise.all(Array.from({ length: 20 }, () => listings.page(store, root)));
+      assert.equal(reads / 2, once, "cached nodes were read again");
+      assert.deepEqual((await listings.page(store, root, { after: "~" })).entries, []);
+    },
+  );
 
-  test("building a listing does not block the event loop", async () => {
+  test("building a listing does not block the event loop", whenAll, async () => {
     const root = directoryOf(20_000);
     let turns = 0;
     const tick = setInterval(() => turns++, 1);

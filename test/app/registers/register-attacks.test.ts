@@ -24,6 +24,7 @@ import {
   until,
 } from "../../support/registers/register-committees.ts";
 import { RegisterServers, signer, verifier } from "../../support/registers/register-servers.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const all = [0, 1, 2, 3];
 const text = (record: RegisterRecord | undefined): string =>
@@ -133,7 +134,7 @@ describe("a client's register operations while one of four servers lies", () => 
     }
   });
 
-  test("a listing ends although the liar invents names without end", async (t) => {
+  test("a listing ends although the liar invents names without end", whenAll, async (t) => {
     const net = new RegisterServers();
     askLiarFirst(t);
     writeAll(net, ["a", "1"], ["b", "2"]);
@@ -160,7 +161,7 @@ describe("a client's register operations while one of four servers lies", () => 
   });
 });
 
-test("a listing is complete although one server lacks half of the names", async () => {
+test("a listing is complete although one server lacks half of the names", whenAll, async () => {
   const net = new RegisterServers();
   const names = Array.from(
     { length: 2 * limits.registersListedMax + 40 },

@@ -8,6 +8,7 @@ import { Height } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { encodeChanges, type SignedUpdate, stateKeys } from "../../../src/core/mirror/index.ts";
 import { encodeOutcome } from "../../../src/core/mirror/records.ts";
+import { whenAll } from "../../support/scope.ts";
 import { changeTo, digestOfText, RetainingHost } from "../../support/storage/retaining-host.ts";
 
 const dayMs = 86_400_000;
@@ -57,33 +58,39 @@ test("nor does one that cannot read a directory", async () => {
   assert.ok(host.has("live"));
 });
 
-test("property: a collection keeps exactly the mirrored files of retained heights", async () => {
-  // With forty names, directories change between one bucket and several.
-  const path = fc.tuple(fc.constantFrom("", "x/", "y/"), fc.nat(40)).map(([at, n]) => `${at}${n}`);
-  const text = fc.option(fc.nat(300).map(String), { nil: undefined, freq: 2 });
-  const files = fc.array(fc.tuple(path, text), { maxLength: 90, size: "max" });
-  const updates = fc.array(fc.tuple(fc.constantFrom("a", "b", "a~s0000000"), files), {
-    minLength: 1,
-  });
-  const trees = fc.constantFrom([], ["a"], ["a/x", "b"]);
-  const check = fc.asyncProperty(updates, fc.nat(3), trees, async (all, older, trees) => {
-    const host = new RetainingHost({ retain: { heights: String(older + 1) }, trees });
-    const isMirrored = (at: string): boolean =>
-      trees.length === 0 || trees.some((tree) => at.replace(/~\w+/, "").startsWith(`${tree}/`));
-    const [current, expected] = [new Map<string, string | undefined>(), new Set<string>()];
-    for (const [i, [tree, changes]] of all.entries()) {
-      await host.publish(tree, Object.fromEntries(changes));
-      for (const [at, content] of changes) current.set(`${tree}/${at}`, content);
-      for (const [at, content] of i + older + 1 < all.length ? [] : current)
-        if (content !== undefined && isMirrored(at)) expected.add(digestOfText(content));
-    }
-    await host.collector().run();
-    const left = new Set<string>();
-    for await (const { digest } of host.blobs.all()) left.add(digest);
-    assert.deepEqual(left, expected);
-  });
-  await fc.assert(check, { numRuns: 25 });
-});
+test(
+  "property: a collection keeps exactly the mirrored files of retained heights",
+  whenAll,
+  async () => {
+    // With forty names, directories change between one bucket and several.
+    const path = fc
+      .tuple(fc.constantFrom("", "x/", "y/"), fc.nat(40))
+      .map(([at, n]) => `${at}${n}`);
+    const text = fc.option(fc.nat(300).map(String), { nil: undefined, freq: 2 });
+    const files = fc.array(fc.tuple(path, text), { maxLength: 90, size: "max" });
+    const updates = fc.array(fc.tuple(fc.constantFrom("a", "b", "a~s0000000"), files), {
+      minLength: 1,
+    });
+    const trees = fc.constantFrom([], ["a"], ["a/x", "b"]);
+    const check = fc.asyncProperty(updates, fc.nat(3), trees, async (all, older, trees) => {
+      const host = new RetainingHost({ retain: { heights: String(older + 1) }, trees });
+      const isMirrored = (at: string): boolean =>
+        trees.length === 0 || trees.some((tree) => at.replace(/~\w+/, "").startsWith(`${tree}/`));
+      const [current, expected] = [new Map<string, string | undefined>(), new Set<string>()];
+      for (const [i, [tree, changes]] of all.entries()) {
+        await host.publish(tree, Object.fromEntries(changes));
+        for (const [at, content] of changes) current.set(`${tree}/${at}`, content);
+        for (const [at, content] of i + older + 1 < all.length ? [] : current)
+          if (content !== undefined && isMirrored(at)) expected.add(digestOfText(content));
+      }
+      await host.collector().run();
+      const left = new Set<string>();
+      for await (const { digest } of host.blobs.all()) left.add(digest);
+      assert.deepEqual(left, expected);
+    });
+    await fc.assert(check, { numRuns: 25 });
+  },
+);
 
 test("content that a height names again during the sweep stays", async () => {
   const host = await hostWithGarbage();
@@ -95,42 +102,50 @@ test("content that a height names again during the sweep stays", async () => {
   assert.equal((await host.collector().run()).removed, 0);
 });
 
-test("a periodic run reads only what the dropped heights changed, until that is worth a collection", async () => {
-  const host = new RetainingHost({ retain: { heights: "2" } });
-  const files = (count: number, version: string): Record<string, string> =>
-    Object.fromEntries(Array.from({ length: count }, (_, i) => [`${i % 400}/${i}`, version + i]));
-  await host.publish("demo", files(4000, "first"));
-  assert.ok(await host.collector().runIfDue(), "nothing is known about the store yet");
-  const readsOfRun = async (): Promise<number> => {
-    host.nodeReads = 0;
-    assert.equal(await host.collector().runIfDue(), undefined);
-    return host.nodeReads;
-  };
-  assert.ok((await readsOfRun()) <= 1);
-  for (const version of ["a", "b", "c"]) await host.publish("demo", files(1, version));
-  const reads = await readsOfRun();
-  assert.ok(reads <= 30, `${reads} nodes were read`);
-  // Neither of these two is enough by itself, and the host restarts between them.
-  await host.publish("demo", files(60, "d"));
-  await host.publish("demo", files(60, "e"));
-  await readsOfRun();
-  await host.publish("demo", { other: "other" });
-  await host.publish("demo", files(60, "f"));
-  await host.publish("demo", { other: undefined });
-  assert.equal((await host.collector().runIfDue())?.removed, 3 * 60 + 3);
-});
+test(
+  "a periodic run reads only what the dropped heights changed, until that is worth a collection",
+  whenAll,
+  async () => {
+    const host = new RetainingHost({ retain: { heights: "2" } });
+    const files = (count: number, version: string): Record<string, string> =>
+      Object.fromEntries(Array.from({ length: count }, (_, i) => [`${i % 400}/${i}`, version + i]));
+    await host.publish("demo", files(4000, "first"));
+    assert.ok(await host.collector().runIfDue(), "nothing is known about the store yet");
+    const readsOfRun = async (): Promise<number> => {
+      host.nodeReads = 0;
+      assert.equal(await host.collector().runIfDue(), undefined);
+      return host.nodeReads;
+    };
+    assert.ok((await readsOfRun()) <= 1);
+    for (const version of ["a", "b", "c"]) await host.publish("demo", files(1, version));
+    const reads = await readsOfRun();
+    assert.ok(reads <= 30, `${reads} nodes were read`);
+    // Neither of these two is enough by itself, and the host restarts between them.
+    await host.publish("demo", files(60, "d"));
+    await host.publish("demo", files(60, "e"));
+    await readsOfRun();
+    await host.publish("demo", { other: "other" });
+    await host.publish("demo", files(60, "f"));
+    await host.publish("demo", { other: undefined });
+    assert.equal((await host.collector().runIfDue())?.removed, 3 * 60 + 3);
+  },
+);
 
-test("a periodic run collects if a retained height was skipped, although there is no garbage", async () => {
-  const host = new RetainingHost({ retain: { heights: "2" } });
-  const files = Array.from({ length: 4000 }, (_, i) => [`${i % 400}/${i}`, `content ${i}`]);
-  await host.publish("demo", Object.fromEntries(files));
-  await host.publish("demo", { other: "other" });
-  await host.collector().run();
-  assert.equal(await host.collector().runIfDue(), undefined);
-  writeSkippedHeights(host.state, { from: 1, to: 2 });
-  assert.ok(await host.collector().runIfDue());
-  assert.equal(await host.collector().runIfDue(), undefined);
-});
+test(
+  "a periodic run collects if a retained height was skipped, although there is no garbage",
+  whenAll,
+  async () => {
+    const host = new RetainingHost({ retain: { heights: "2" } });
+    const files = Array.from({ length: 4000 }, (_, i) => [`${i % 400}/${i}`, `content ${i}`]);
+    await host.publish("demo", Object.fromEntries(files));
+    await host.publish("demo", { other: "other" });
+    await host.collector().run();
+    assert.equal(await host.collector().runIfDue(), undefined);
+    writeSkippedHeights(host.state, { from: 1, to: 2 });
+    assert.ok(await host.collector().runIfDue());
+    assert.equal(await host.collector().runIfDue(), undefined);
+  },
+);
 
 test("the content of an upload outlives a restart, until it is published or idle for two weeks", async () => {
   const host = await hostWithGarbage();

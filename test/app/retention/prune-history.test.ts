@@ -24,6 +24,7 @@ import {
 } from "../../../src/core/mirror/index.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 import { held, Replica, update } from "../../support/mirror/mirror-replica.ts";
+import { whenAll } from "../../support/scope.ts";
 import { changeTo, RetainingHost } from "../../support/storage/retaining-host.ts";
 
 const [admin, alice] = ["admin", "alice"].map((name) => fakeSigner(name)) as [Signer, Signer];
@@ -119,28 +120,32 @@ function sendRandom(hosts: readonly Host[], stages: Map<string, StageLink>, rand
   else if (link !== undefined && stage !== undefined) stages.delete(name);
 }
 
-test("hosts agree on states and snapshots, whatever history they have dropped or never had", async () => {
-  for (const seed of [1, 2]) {
-    const [random, stages] = [new Prng(seed), new Map<string, StageLink>()];
-    const [full, pruning] = [new Host(), new Host("3", 3, seed === 1 ? ["other"] : [])];
-    let joiner = new Host();
-    for (let step = 1; step <= 60; step++) {
-      sendRandom([full, pruning, joiner], stages, random);
-      if (step % 2 === 0) await pruning.collect();
-      const { height } = full.replica.state;
-      for (const kept of [height - 2, height - 1, height])
-        assert.deepEqual(pruning.filesAt(kept), full.filesAt(kept), `${seed}: height ${kept}`);
-      if (step % 20 !== 0) continue;
-      const snapshot = await full.snapshot();
-      assert.deepEqual(await pruning.snapshot({ linesPerBlock: 1 }), snapshot, `${seed}/${step}`);
-      assert.deepEqual(await joiner.snapshot(), snapshot, `${seed}/${step}`);
-      joiner = new Host();
-      await joiner.restore(pruning, snapshot);
+test(
+  "hosts agree on states and snapshots, whatever history they have dropped or never had",
+  whenAll,
+  async () => {
+    for (const seed of [1, 2]) {
+      const [random, stages] = [new Prng(seed), new Map<string, StageLink>()];
+      const [full, pruning] = [new Host(), new Host("3", 3, seed === 1 ? ["other"] : [])];
+      let joiner = new Host();
+      for (let step = 1; step <= 60; step++) {
+        sendRandom([full, pruning, joiner], stages, random);
+        if (step % 2 === 0) await pruning.collect();
+        const { height } = full.replica.state;
+        for (const kept of [height - 2, height - 1, height])
+          assert.deepEqual(pruning.filesAt(kept), full.filesAt(kept), `${seed}: height ${kept}`);
+        if (step % 20 !== 0) continue;
+        const snapshot = await full.snapshot();
+        assert.deepEqual(await pruning.snapshot({ linesPerBlock: 1 }), snapshot, `${seed}/${step}`);
+        assert.deepEqual(await joiner.snapshot(), snapshot, `${seed}/${step}`);
+        joiner = new Host();
+        await joiner.restore(pruning, snapshot);
+      }
+      assert.ok(full.replica.state.height > 25 && full.keysIn("p").length > 60);
+      assert.ok(pruning.keysIn("n").length < full.keysIn("n").length / 3);
     }
-    assert.ok(full.replica.state.height > 25 && full.keysIn("p").length > 60);
-    assert.ok(pruning.keysIn("n").length < full.keysIn("n").length / 3);
-  }
-});
+  },
+);
 
 /** The time with which each of a full host and a new one would sign the path `a`. */
 async function signingTimes(full: Host): Promise<number[]> {

@@ -6,6 +6,7 @@ import { defined, type PublicKey } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { type Leaf, rulesForPath, signingRules } from "../../../src/core/mirror/index.ts";
 import { ThresholdWorld } from "../../support/mirror/threshold-world.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const key = "ab".repeat(32) as PublicKey;
 const patterns = [
@@ -114,7 +115,7 @@ test("version 4 links the signatures of a link, or leaves it the publisher's", a
   }
 });
 
-test("rules that earlier releases cannot read are refused before version 4", () => {
+test("rules that earlier releases cannot read are refused before version 4", whenAll, () => {
   for (const protocol of [3, 4]) {
     const world = new ThresholdWorld(4, 1, { protocol });
     world.change({ kind: "joint-key", name: "k" });

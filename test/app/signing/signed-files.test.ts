@@ -6,6 +6,7 @@ import { signFiles } from "../../../src/app/host/signing/signed-files.ts";
 import type { PublicKey } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import type { Change, Leaf, SignatureForm } from "../../../src/core/mirror/index.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const key = "ab".repeat(32) as PublicKey;
 const text = Buffer.from("a text\n");
@@ -68,10 +69,14 @@ test("deleted files take along the signatures that there are, and no others", as
   );
 });
 
-test("more signatures than an update can hold are refused before anything is signed", async () => {
-  const files = Array.from({ length: 600_000 }, (_, i) => added(`f${i}`));
-  const counts: number[] = [];
-  const signing = sign(files, "ssh", undefined, counts);
-  await assert.rejects(signing, { code: "UNSIGNABLE", message: /too long together/ });
-  assert.deepEqual(counts, []);
-});
+test(
+  "more signatures than an update can hold are refused before anything is signed",
+  whenAll,
+  async () => {
+    const files = Array.from({ length: 600_000 }, (_, i) => added(`f${i}`));
+    const counts: number[] = [];
+    const signing = sign(files, "ssh", undefined, counts);
+    await assert.rejects(signing, { code: "UNSIGNABLE", message: /too long together/ });
+    assert.deepEqual(counts, []);
+  },
+);

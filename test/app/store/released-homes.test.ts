@@ -8,6 +8,7 @@ import { protocolVersions } from "../../../src/core/base/index.ts";
 import { type Ran, smalti, until } from "../../support/hosts/net.ts";
 import { turnWith, unpackRelease } from "../../support/hosts/released.ts";
 import { assertSignify } from "../../support/hosts/signify.ts";
+import { whenAll } from "../../support/scope.ts";
 
 for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasKey = false } of [
   { release: "dfc8607", format: 0, tail: 3, text: "second\n", hasRegisters: false },
@@ -92,14 +93,14 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
       assert.equal(told, "0\tone\n1\ttwo\n2\tthree\n");
     });
 
-    test("its receipts and proofs verify", async () => {
+    test("its receipts and proofs verify", whenAll, async () => {
       await must("verify", "--receipt", "receipt.json");
       await writeFile(join(work, "small.txt"), text);
       await must("proof", "check", "small.tlog-proof", "small.txt");
       assert.match(await must("find", "small.txt", ...state()), /^newest: files\/small\.txt/);
     });
 
-    test("takes new updates and messages", async () => {
+    test("takes new updates and messages", whenAll, async () => {
       await mkdir(join(work, "new"));
       await writeFile(join(work, "new", "new.txt"), "new\n");
       const key = ["--key", join(work, "net", "keys", "publisher.json")];
@@ -116,22 +117,27 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
       assert.match(said, /"a\\u202eb\\u0007"/, "invisible characters are escaped");
     });
 
-    test("its writer moves to another address, with a new epoch, and keeps the registers", async () => {
-      const sign = ["--sign-with", join(work, "net", "keys", "administrator.json"), ...state()];
-      await must("member", "describe", "w0", "--http", writer.http, ...sign);
-      await must("epoch", "end", ...sign);
-      await until(() => writer.status().epoch === expected.epoch + 1, 20_000, "the next epoch");
-      // A host offers its state only if it is that of a quorum. Only the writer has searched for files.
-      const offers = async (): Promise<boolean> => (await fetch(`${reader.http}/.smalti/state`)).ok;
-      await until(offers, 20_000, "the reader has the same state as the writer");
-      if (!hasRegisters) return;
-      assert.equal(await must("ref", "get", "greeting", ...state()), "hello\n");
-      const key = ["--key", join(work, "net", "keys", "publisher.json")];
-      await must("ref", "set", "greeting", "again", ...key, ...state());
-      assert.equal(await must("ref", "get", "greeting", ...state()), "again\n");
-    });
+    test(
+      "its writer moves to another address, with a new epoch, and keeps the registers",
+      whenAll,
+      async () => {
+        const sign = ["--sign-with", join(work, "net", "keys", "administrator.json"), ...state()];
+        await must("member", "describe", "w0", "--http", writer.http, ...sign);
+        await must("epoch", "end", ...sign);
+        await until(() => writer.status().epoch === expected.epoch + 1, 20_000, "the next epoch");
+        // A host offers its state only if it is that of a quorum. Only the writer has searched for files.
+        const offers = async (): Promise<boolean> =>
+          (await fetch(`${reader.http}/.smalti/state`)).ok;
+        await until(offers, 20_000, "the reader has the same state as the writer");
+        if (!hasRegisters) return;
+        assert.equal(await must("ref", "get", "greeting", ...state()), "hello\n");
+        const key = ["--key", join(work, "net", "keys", "publisher.json")];
+        await must("ref", "set", "greeting", "again", ...key, ...state());
+        assert.equal(await must("ref", "get", "greeting", ...state()), "again\n");
+      },
+    );
 
-    test("its writer rebuilds a lost state in that epoch, and signs again", async () => {
+    test("its writer rebuilds a lost state in that epoch, and signs again", whenAll, async () => {
       const { height, stateDigest, epoch } = writer.status();
       await writer.stop();
       await rm(join(work, "net", "w0", "data", "state"), { recursive: true });
@@ -143,7 +149,7 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
       assert.equal(told, "0\tone\n1\ttwo\n2\tthree\n");
     });
 
-    test("upgrades to the newest protocol version, with all that it has", async () => {
+    test("upgrades to the newest protocol version, with all that it has", whenAll, async () => {
       const sign = ["--sign-with", join(work, "net", "keys", "administrator.json"), ...state()];
       const publisher = ["--key", join(work, "net", "keys", "publisher.json"), ...state()];
       await must("epoch", "upgrade", ...sign);
@@ -156,7 +162,7 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
     });
 
     if (hasKey) {
-      test("its threshold key still signs", async () => {
+      test("its threshold key still signs", whenAll, async () => {
         const key = await readFile(join(work, "kept.pub"), "utf8");
         assertSignify(key, "signed\n", await must("cat", "signed/text.sig", ...state()));
         await writeFile(join(work, "text"), "signed again\n");
@@ -224,7 +230,7 @@ describe("data of the first release", () => {
   });
 });
 
-test("data of a newer release are refused, with the next step", async (t) => {
+test("data of a newer release are refused, with the next step", whenAll, async (t) => {
   t.after(await turnWith("72dbc73"));
   const work = await unpackRelease("72dbc73");
   try {

@@ -31,6 +31,7 @@ import {
   type Leaf,
   loadNode,
 } from "../../../src/core/mirror/index.ts";
+import { whenAll } from "../../support/scope.ts";
 
 /** A directory, its caches, and a server that has every tree that the directory has been. */
 class Site {
@@ -188,27 +189,31 @@ const wideChanges: Readonly<Record<number, (site: Site) => void>> = {
   10: (site) => site.put("wide"),
 };
 
-test("an index has the root of its tree, and the differences to any other, removals first", async (t) => {
-  const [site, random] = [new Site(t), new Prng(7)];
-  const roots: (Digest | undefined)[] = [undefined];
-  let replaced = 0;
-  for (const run of range(24)) {
-    changeSome(site, random, run);
-    const [before, after] = [roots.at(-1), await site.publish()];
-    const { root, found } = await site.scan(before);
-    assert.equal(root, after, `run ${run}`);
-    assert.deepEqual(site.requests, [], "the last scan knows the tree");
-    site.check(found, { before, after });
-    for (const other of [before, roots[random.below(roots.length)]])
-      site.check((await site.scan(other)).found, { before: other, after });
-    replaced += found.filter(({ isReplaced }) => isReplaced).length;
-    roots.push(after);
-  }
-  assert.ok(replaced > 10);
-  assert.equal(site.cacheFiles().length, 1);
-});
+test(
+  "an index has the root of its tree, and the differences to any other, removals first",
+  whenAll,
+  async (t) => {
+    const [site, random] = [new Site(t), new Prng(7)];
+    const roots: (Digest | undefined)[] = [undefined];
+    let replaced = 0;
+    for (const run of range(24)) {
+      changeSome(site, random, run);
+      const [before, after] = [roots.at(-1), await site.publish()];
+      const { root, found } = await site.scan(before);
+      assert.equal(root, after, `run ${run}`);
+      assert.deepEqual(site.requests, [], "the last scan knows the tree");
+      site.check(found, { before, after });
+      for (const other of [before, roots[random.below(roots.length)]])
+        site.check((await site.scan(other)).found, { before: other, after });
+      replaced += found.filter(({ isReplaced }) => isReplaced).length;
+      roots.push(after);
+    }
+    assert.ok(replaced > 10);
+    assert.equal(site.cacheFiles().length, 1);
+  },
+);
 
-test("a list of all changed paths gives the differences of a walk", async (t) => {
+test("a list of all changed paths gives the differences of a walk", whenAll, async (t) => {
   const [site, random] = [new Site(t), new Prng(11)];
   let before: Digest | undefined;
   for (const run of range(40)) {

@@ -35,6 +35,7 @@ import {
   served,
 } from "../../support/mirror/evidence-cast.ts";
 import { executeWhole } from "../../support/mirror/execute.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const cast = castOf();
 const { network, verifier, signer } = cast;
@@ -140,33 +141,37 @@ describe("ordered evidence", () => {
     }
   });
 
-  test("proofs against invented readers evict only the oldest of the same reporter", () => {
-    const most = limits.readerProofsPerWriterMax;
-    const against = (reader: number): Uint8Array =>
-      wireOf({
-        kind: "wrong-answer",
-        receipt: served(cast, { content: digestOf("something else") }, `reader ${reader}`),
-        proof: proofOfCast,
-      });
-    const isConvicted = (reader: number): boolean =>
-      replica.data.has(stateKeys.conviction(signer(`reader ${reader}`).publicKey));
-    replica.run(report(against(0), 1), report(against(1), 3));
-    for (let i = 2; i <= most; i++) replica.run(report(against(i), 3));
-    assert.ok(isConvicted(0) && isConvicted(1));
-    // The cheater's share is full: each new proof replaces its oldest one.
-    const keys = replica.data.size;
-    replica.run(report(against(most + 1), 3));
-    assert.ok(isConvicted(0), "another reporter's proof stays");
-    assert.equal(isConvicted(1), false);
-    assert.ok(isConvicted(most + 1));
-    replica.run(report(against(most + 2), 1));
-    assert.ok(isConvicted(most + 2), "a reader can be convicted at any time");
-    assert.ok(replica.data.size < keys + 100, "evicted proofs are deleted");
-    const decoded = decodeState(encodeState(replica.state));
-    assert.deepEqual(decoded.ok && decoded.value.readerProofs, replica.state.readerProofs);
-    replica.run(report(against(1), 1));
-    assert.ok(isConvicted(1), "an evicted reader is convicted again by the same proof");
-  });
+  test(
+    "proofs against invented readers evict only the oldest of the same reporter",
+    whenAll,
+    () => {
+      const most = limits.readerProofsPerWriterMax;
+      const against = (reader: number): Uint8Array =>
+        wireOf({
+          kind: "wrong-answer",
+          receipt: served(cast, { content: digestOf("something else") }, `reader ${reader}`),
+          proof: proofOfCast,
+        });
+      const isConvicted = (reader: number): boolean =>
+        replica.data.has(stateKeys.conviction(signer(`reader ${reader}`).publicKey));
+      replica.run(report(against(0), 1), report(against(1), 3));
+      for (let i = 2; i <= most; i++) replica.run(report(against(i), 3));
+      assert.ok(isConvicted(0) && isConvicted(1));
+      // The cheater's share is full: each new proof replaces its oldest one.
+      const keys = replica.data.size;
+      replica.run(report(against(most + 1), 3));
+      assert.ok(isConvicted(0), "another reporter's proof stays");
+      assert.equal(isConvicted(1), false);
+      assert.ok(isConvicted(most + 1));
+      replica.run(report(against(most + 2), 1));
+      assert.ok(isConvicted(most + 2), "a reader can be convicted at any time");
+      assert.ok(replica.data.size < keys + 100, "evicted proofs are deleted");
+      const decoded = decodeState(encodeState(replica.state));
+      assert.deepEqual(decoded.ok && decoded.value.readerProofs, replica.state.readerProofs);
+      replica.run(report(against(1), 1));
+      assert.ok(isConvicted(1), "an evicted reader is convicted again by the same proof");
+    },
+  );
 
   test("a writer submits no proof against an invented reader that another writer sent", () => {
     const proofs = new PendingEvidence({

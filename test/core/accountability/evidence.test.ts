@@ -29,6 +29,7 @@ import {
   rootOfText,
   served,
 } from "../../support/mirror/evidence-cast.ts";
+import { sampled, whenAll } from "../../support/scope.ts";
 
 const cast = castOf();
 const kinds = Object.keys(misbehaviours) as readonly (keyof typeof misbehaviours)[];
@@ -172,7 +173,7 @@ describe("nobody is convicted for", () => {
     refused({ kind: "contradicting-checkpoint", author: slot(3).author, size: 6, first, second });
   });
 
-  test("any combination of honestly signed statements", () => {
+  test("any combination of honestly signed statements", whenAll, () => {
     const works = honestWorks(cast, castOf(4, { name: "another" }));
     fc.assert(
       fc.property(works, (evidence) => {
@@ -183,7 +184,7 @@ describe("nobody is convicted for", () => {
     );
   });
 
-  test("any combination of honestly signed statements with changed bytes", () => {
+  test("any combination of honestly signed statements with changed bytes", whenAll, () => {
     const works = honestWorks(cast, castOf(4, { name: "another" }));
     fc.assert(
       fc.property(works, edits, (evidence, edit) => {
@@ -317,21 +318,25 @@ test("an answer from before a refounding convicts nobody, where the heights were
 
 describe("valid evidence with changed bytes", () => {
   for (const kind of kinds) {
-    test(`${kind}: changes convict the same offender of the same offence, or nobody`, () => {
-      const wire = encodeEvidence(cast.network, evidenceOf(kind, cast));
-      const truth = judge(wire, cast.court);
-      assert.ok(truth.ok);
-      fc.assert(
-        fc.property(edits, (edit) => {
-          const changed = edited(wire, edit);
-          const verdict = judge(changed, cast.court);
-          if (!verdict.ok || equalBytes(changed, wire)) return;
-          assert.equal(verdict.value.culprit, truth.value.culprit);
-          assert.equal(verdict.value.offence, truth.value.offence);
-        }),
-        { numRuns: 3000 },
-      );
-    });
+    test(
+      `${kind}: changes convict the same offender of the same offence, or nobody`,
+      sampled(kind === "equivocation"),
+      () => {
+        const wire = encodeEvidence(cast.network, evidenceOf(kind, cast));
+        const truth = judge(wire, cast.court);
+        assert.ok(truth.ok);
+        fc.assert(
+          fc.property(edits, (edit) => {
+            const changed = edited(wire, edit);
+            const verdict = judge(changed, cast.court);
+            if (!verdict.ok || equalBytes(changed, wire)) return;
+            assert.equal(verdict.value.culprit, truth.value.culprit);
+            assert.equal(verdict.value.offence, truth.value.offence);
+          }),
+          { numRuns: 3000 },
+        );
+      },
+    );
 
     test(`${kind}: every bit of every signature counts`, () => {
       const evidence = evidenceOf(kind, cast);

@@ -5,7 +5,7 @@ import { encodeBundle, signStatement } from "../../../src/core/agreement/message
 import { type Digest, Prng } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { fakeSigner, fakeVerifier } from "../../support/consensus/dag-world.ts";
-import { isQuick } from "../../support/scope.ts";
+import { isQuick, whenAll } from "../../support/scope.ts";
 
 const bytesOf = (text: string): Uint8Array => Buffer.from(text);
 const signers = Array.from({ length: 10 }, (_, i) => fakeSigner(`p${i}`));
@@ -78,7 +78,7 @@ test("without cheaters, everybody has all values after two rounds", () => {
   }
 });
 
-test("all honest participants agree on every value, whatever up to f others do", () => {
+test("all honest participants agree on every value, whatever up to f others do", whenAll, () => {
   const most = new Map<string, number>();
   for (const n of isQuick ? [4, 7] : [4, 7, 10])
     for (let cheaters = 0; cheaters <= (n - 1) / 3; cheaters++)

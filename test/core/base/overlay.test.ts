@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { KeySpaceMap, Overlay } from "../../../src/core/base/index.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const key = fc.tuple(fc.constantFrom("a", "b", "n"), fc.nat(20)).map(([kind, n]) => `${kind}/${n}`);
 const entry = fc.tuple(key, fc.option(fc.nat(9), { nil: undefined }));
@@ -19,30 +20,34 @@ const part = fc.oneof(
   },
 );
 
-test("property: an overlay returns the newest value of each key, copied or adopted", () => {
-  fc.assert(
-    fc.property(fc.array(part, { maxLength: 8 }), key, key, (parts, start, end) => {
-      const overlay = new Overlay<number | undefined>();
-      const model = new Map<string, number | undefined>();
-      for (const each of parts) {
-        const before = new Map(each);
-        overlay.add(each);
-        for (const [name, value] of before) model.set(name, value);
-      }
-      for (const [name, value] of model) assert.equal(overlay.layerWith(name)?.get(name), value);
-      assert.equal(overlay.layerWith("y/1"), undefined);
-      const sorted = (map: Iterable<readonly [string, number | undefined]>): unknown =>
-        [...map].sort(([a], [b]) => (a < b ? -1 : 1));
-      const between = [...model].filter(([name]) => name >= start && name < end);
-      assert.deepEqual(sorted(overlay.between(start, end)), sorted(between));
-      assert.deepEqual(sorted(new Map(overlay.entries())), sorted(model));
-      assert.ok(overlay.size >= model.size);
-      overlay.clear();
-      assert.deepEqual([overlay.size, ...overlay.entries()], [0]);
-    }),
-    { numRuns: 200 },
-  );
-});
+test(
+  "property: an overlay returns the newest value of each key, copied or adopted",
+  whenAll,
+  () => {
+    fc.assert(
+      fc.property(fc.array(part, { maxLength: 8 }), key, key, (parts, start, end) => {
+        const overlay = new Overlay<number | undefined>();
+        const model = new Map<string, number | undefined>();
+        for (const each of parts) {
+          const before = new Map(each);
+          overlay.add(each);
+          for (const [name, value] of before) model.set(name, value);
+        }
+        for (const [name, value] of model) assert.equal(overlay.layerWith(name)?.get(name), value);
+        assert.equal(overlay.layerWith("y/1"), undefined);
+        const sorted = (map: Iterable<readonly [string, number | undefined]>): unknown =>
+          [...map].sort(([a], [b]) => (a < b ? -1 : 1));
+        const between = [...model].filter(([name]) => name >= start && name < end);
+        assert.deepEqual(sorted(overlay.between(start, end)), sorted(between));
+        assert.deepEqual(sorted(new Map(overlay.entries())), sorted(model));
+        assert.ok(overlay.size >= model.size);
+        overlay.clear();
+        assert.deepEqual([overlay.size, ...overlay.entries()], [0]);
+      }),
+      { numRuns: 200 },
+    );
+  },
+);
 
 test("a range over a large batch has all keys of its kind, each with its last value", () => {
   const batch = new KeySpaceMap<number>();

@@ -14,6 +14,7 @@ import {
   relayedBytesMax,
 } from "../../../src/core/broadcast/relay-messages.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
+import { whenAll } from "../../support/scope.ts";
 
 /** One way from a writer to another takes this long, milliseconds. */
 const hopMs = 20;
@@ -252,7 +253,7 @@ describe("messages that writers pass on for one another", () => {
     assert.deepEqual(writers.textsAt(Author(1)), ["0:again", "0:again"]);
   });
 
-  test("floods of announcements, and of frames that nobody announced, are bounded", () => {
+  test("floods of announcements, and of frames that nobody announced, are bounded", whenAll, () => {
     const host = spreadingOf(0, 7);
     const hear = (peer: number, message: RelayMessage) => {
       const heard = host.receive(Author(peer), encodeRelayMessage(message), 0);

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { collector, isPbftMessage, pbft } from "../../../src/core/pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
+import { sampled } from "../../support/scope.ts";
 
 /** Frames of the algorithm for one decision without faults. The payload is sent to all, apart from the votes. */
 const formulas = {
@@ -11,19 +12,23 @@ const formulas = {
 
 for (const algorithm of [pbft, collector])
   for (const n of [4, 7, 10, 13])
-    test(`${algorithm.name}, n = ${n}: a decision has the expected message count`, async () => {
-      const faults = { n, f: (n - 1) / 3, c: 0, k: 0 };
-      const net = new ConformanceNet({ algorithm, parameters: {}, faults }, n);
-      await net.boot();
-      await net.run(2000);
-      let frames = 0;
-      net.isLost = (_from, _to, frame) => {
-        if (isPbftMessage(frame)) frames++;
-        return false;
-      };
-      net.writers[0]?.submit(1, "one");
-      await net.run(3000);
-      for (const { accepted } of net.writers) assert.equal(accepted.length, 1);
-      assert.equal(frames, formulas[algorithm.name as keyof typeof formulas](n));
-      if (algorithm === collector) assert.ok(frames <= 6 * n);
-    });
+    test(
+      `${algorithm.name}, n = ${n}: a decision has the expected message count`,
+      sampled(n <= 7),
+      async () => {
+        const faults = { n, f: (n - 1) / 3, c: 0, k: 0 };
+        const net = new ConformanceNet({ algorithm, parameters: {}, faults }, n);
+        await net.boot();
+        await net.run(2000);
+        let frames = 0;
+        net.isLost = (_from, _to, frame) => {
+          if (isPbftMessage(frame)) frames++;
+          return false;
+        };
+        net.writers[0]?.submit(1, "one");
+        await net.run(3000);
+        for (const { accepted } of net.writers) assert.equal(accepted.length, 1);
+        assert.equal(frames, formulas[algorithm.name as keyof typeof formulas](n));
+        if (algorithm === collector) assert.ok(frames <= 6 * n);
+      },
+    );

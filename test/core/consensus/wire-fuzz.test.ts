@@ -10,7 +10,7 @@ const corpus = (JSON.parse(readFileSync(file, "utf8")) as string[]).map((hex) =>
   Buffer.from(hex, "hex"),
 );
 /** Takes some seconds. `npm run fuzz` runs for as long as it is told to. */
-const frames = draws(600, 3000, 8000);
+const frames = draws(200, 3000, 8000);
 
 test("the fuzzer starts with every kind of message", () => {
   const types = plainMessages().map((message) => {

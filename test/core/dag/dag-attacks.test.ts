@@ -32,7 +32,7 @@ import { DagNet } from "../../support/consensus/dag-net.ts";
 import { cheaterWorld, ranNet, twinChain } from "../../support/consensus/dag-siege.ts";
 import { storm } from "../../support/consensus/dag-storm.ts";
 import { fakeVerifier, ruleOf } from "../../support/consensus/dag-world.ts";
-import { isForCoverage, isQuick } from "../../support/scope.ts";
+import { isForCoverage, isQuick, whenAll } from "../../support/scope.ts";
 
 const three = ruleOf("three", 4, 1);
 
@@ -199,7 +199,7 @@ test("the leader time-out ends although the clock stepped back an hour", () => {
   );
 });
 
-test("after state transfer a host asks for the tips it dropped while it lagged", () => {
+test("after state transfer a host asks for the tips it dropped while it lagged", whenAll, () => {
   const { net, range } = ranNet((k) => `m${k}`, 200);
   assert.ok(
     range.commits.length > limits.commitLagMax,
@@ -298,7 +298,7 @@ test("a cheating writer cannot fill the graph with twins that no correct writer 
   );
 });
 
-test("each writer's blocks that wait for parents are bounded in bytes", () => {
+test("each writer's blocks that wait for parents are bounded in bytes", whenAll, () => {
   const config = configOf(three);
   const machine = machineOf(config, 0);
   const invented = (round: number, author: number): Ref => ({

@@ -6,6 +6,7 @@ import { checkFigure } from "../../support/consensus/dag-figure.ts";
 import { forge, genesisParents } from "../../support/consensus/dag-forge.ts";
 import { ruleOf } from "../../support/consensus/dag-world.ts";
 import { LeaderWorld, leader } from "../../support/consensus/leader-world.ts";
+import { sampled } from "../../support/scope.ts";
 
 // The three cases of a faulty primary (University of Washington, CSE 452, lecture on PBFT): it falls silent after its
 // message reached all correct hosts, f+1 of them, or fewer. In the DAG a reference is a vote, so the case is the number
@@ -431,13 +432,17 @@ function drawnCase(rule: CommitRule, seed: number): string {
 }
 
 for (const rule of [four, seven]) {
-  test(`n=${rule.n}: whatever a faulty leader shows, hosts agree on one complete order`, () => {
-    const seen = new Map<string, number>();
-    for (let seed = 1; seed <= 60; seed++) {
-      const decision = drawnCase(rule, seed);
-      seen.set(decision, (seen.get(decision) ?? 0) + 1);
-    }
-    for (const kind of ["commit direct", "skip direct", "skip indirect"])
-      assert.ok((seen.get(kind) ?? 0) > 0, `${kind} was drawn: ${JSON.stringify([...seen])}`);
-  });
+  test(
+    `n=${rule.n}: whatever a faulty leader shows, hosts agree on one complete order`,
+    sampled(rule === four),
+    () => {
+      const seen = new Map<string, number>();
+      for (let seed = 1; seed <= 60; seed++) {
+        const decision = drawnCase(rule, seed);
+        seen.set(decision, (seen.get(decision) ?? 0) + 1);
+      }
+      for (const kind of ["commit direct", "skip direct", "skip indirect"])
+        assert.ok((seen.get(kind) ?? 0) > 0, `${kind} was drawn: ${JSON.stringify([...seen])}`);
+    },
+  );
 }

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Author } from "../../../src/core/base/index.ts";
 import { LeaderWaitPolicy, RoundClock } from "../../../src/core/dag/pacing.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const all = (n: number): Author[] => Array.from({ length: n - 1 }, (_, i) => Author(i + 1));
 
@@ -27,29 +28,33 @@ describe("the writers for whose blocks a writer waits", () => {
     assert.deepEqual(awaitedOf(absence, 4), [1, 2, 3]);
   });
 
-  test("a writer that misses rounds repeatedly is not awaited for longer and longer", () => {
-    const absence = absenceOf(4, 1);
-    const missedIn = (round: number): number => {
-      absence.missed(Author(3), round);
-      let until = round;
-      while (!absence.isAwaited(Author(3), until)) until++;
-      return until;
-    };
-    const first = missedIn(10);
-    assert.equal(first, 10 + 256);
-    const second = missedIn(first);
-    assert.equal(second - first, 512, "twice as long if it misses a round at once again");
-    const third = missedIn(second + 512);
-    assert.equal(third - second - 512, 512, "the same if it took part for as long");
-    assert.equal(
-      missedIn(third + 5000) - third - 5000,
-      256,
-      "the minimum if it took part for long",
-    );
-    let round = third + 10_000;
-    for (let i = 0; i < 20; i++) round = missedIn(round);
-    assert.ok(missedIn(round) - round <= 8192, "never longer than 8192 rounds");
-  });
+  test(
+    "a writer that misses rounds repeatedly is not awaited for longer and longer",
+    whenAll,
+    () => {
+      const absence = absenceOf(4, 1);
+      const missedIn = (round: number): number => {
+        absence.missed(Author(3), round);
+        let until = round;
+        while (!absence.isAwaited(Author(3), until)) until++;
+        return until;
+      };
+      const first = missedIn(10);
+      assert.equal(first, 10 + 256);
+      const second = missedIn(first);
+      assert.equal(second - first, 512, "twice as long if it misses a round at once again");
+      const third = missedIn(second + 512);
+      assert.equal(third - second - 512, 512, "the same if it took part for as long");
+      assert.equal(
+        missedIn(third + 5000) - third - 5000,
+        256,
+        "the minimum if it took part for long",
+      );
+      let round = third + 10_000;
+      for (let i = 0; i < 20; i++) round = missedIn(round);
+      assert.ok(missedIn(round) - round <= 8192, "never longer than 8192 rounds");
+    },
+  );
 
   test("once f writers are convicted, all others are awaited", () => {
     const absence = absenceOf(7, 2);

@@ -18,6 +18,7 @@ import {
 } from "../../../src/core/durability/index.ts";
 import { applyChanges, DirectoryStore, MirroredSet } from "../../../src/core/mirror/index.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const { signer, verifier, network } = castOf(4);
 const { group } = network;
@@ -209,7 +210,7 @@ describe("the mirrors that a writer audits", () => {
     assert.deepEqual(isHeld(), [true]);
   });
 
-  test("mirrors of one network, or dead ones, cannot push others out of the roll", () => {
+  test("mirrors of one network, or dead ones, cannot push others out of the roll", whenAll, () => {
     const roll = new AuditSchedule(60);
     const honest = Array.from({ length: 40 }, (_, i) => mirror(`h${i}`));
     for (const one of honest) {
@@ -235,7 +236,7 @@ describe("the mirrors that a writer audits", () => {
   });
 });
 
-test("audits draw from exactly the files that a mirror holds", () => {
+test("audits draw from exactly the files that a mirror holds", whenAll, () => {
   const nodes = new Map<string, Uint8Array>();
   const store = new DirectoryStore(
     (root) => nodes.get(root),

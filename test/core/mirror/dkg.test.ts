@@ -32,6 +32,7 @@ import {
   timeUp,
   Writer,
 } from "../../support/mirror/threshold-world.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const name = "archive";
 const dayMs = 86_400_000;
@@ -177,18 +178,22 @@ describe("a blame message", () => {
 });
 
 describe("a writer that is away", () => {
-  it("gets a right share whenever it returns, also after the old block keys are erased", () => {
-    const { world, away, liar } = cheatedWhileAway();
-    for (const writer of world.writers) world.eraseOldKeys(writer);
-    world.nowMs += 30 * dayMs;
-    world.order(timeUp);
-    [away.lie, liar.lie] = [honest, silent];
-    world.talk();
-    assert.deepEqual(world.culprits, ["w3"]);
-    assert.ok(world.sign(name, "without the liar"));
-  });
+  it(
+    "gets a right share whenever it returns, also after the old block keys are erased",
+    whenAll,
+    () => {
+      const { world, away, liar } = cheatedWhileAway();
+      for (const writer of world.writers) world.eraseOldKeys(writer);
+      world.nowMs += 30 * dayMs;
+      world.order(timeUp);
+      [away.lie, liar.lie] = [honest, silent];
+      world.talk();
+      assert.deepEqual(world.culprits, ["w3"]);
+      assert.ok(world.sign(name, "without the liar"));
+    },
+  );
 
-  it("is not needed in time for the next epoch either", () => {
+  it("is not needed in time for the next epoch either", whenAll, () => {
     const { world, away, liar } = cheatedWhileAway();
     liar.lie = silent;
     world.follow(world.writers);
@@ -200,7 +205,7 @@ describe("a writer that is away", () => {
     assert.ok(world.sign(name, "two epochs later"));
   });
 
-  it("is cheated in two epochs, and the first sharing stays the fallback", () => {
+  it("is cheated in two epochs, and the first sharing stays the fallback", whenAll, () => {
     const { world, away, liar } = cheatedWhileAway();
     world.follow(world.writers);
     liarFirst(world, liar);
@@ -213,27 +218,31 @@ describe("a writer that is away", () => {
     assert.ok(world.sign(name, "text"));
   });
 
-  it("is cheated after an epoch in which only the liar did not confirm, and a holder of the first one is gone", () => {
-    const world = founded();
-    const [gone, away, liar] = [writerOf(world, 2), writerOf(world, 0), writerOf(world, 3)];
-    const writers = world.writers.with(2, new Writer("new", () => world.network.group));
-    world.follow(writers);
-    liar.lie = silent;
-    world.talk();
-    gone.lie = silent;
-    world.follow(writers);
-    [away.lie, liar.lie] = [silent, lying(cheating(1), world)];
-    liarFirst(world, liar);
-    assert.deepEqual(
-      sharings(world).fallbacks.map(({ epoch }) => epoch),
-      [0, 1],
-    );
-    [away.lie, liar.lie] = [honest, silent];
-    world.talk();
-    assert.ok(world.sign(name, "text"));
-  });
+  it(
+    "is cheated after an epoch in which only the liar did not confirm, and a holder of the first one is gone",
+    whenAll,
+    () => {
+      const world = founded();
+      const [gone, away, liar] = [writerOf(world, 2), writerOf(world, 0), writerOf(world, 3)];
+      const writers = world.writers.with(2, new Writer("new", () => world.network.group));
+      world.follow(writers);
+      liar.lie = silent;
+      world.talk();
+      gone.lie = silent;
+      world.follow(writers);
+      [away.lie, liar.lie] = [silent, lying(cheating(1), world)];
+      liarFirst(world, liar);
+      assert.deepEqual(
+        sharings(world).fallbacks.map(({ epoch }) => epoch),
+        [0, 1],
+      );
+      [away.lie, liar.lie] = [honest, silent];
+      world.talk();
+      assert.ok(world.sign(name, "text"));
+    },
+  );
 
-  it("gets a share once it has announced its keys, and then the fallback goes", () => {
+  it("gets a share once it has announced its keys, and then the fallback goes", whenAll, () => {
     const world = founded();
     const [late, ...others] = world.writers;
     world.follow(world.writers, others);
@@ -276,7 +285,7 @@ describe("a writer that is away", () => {
     assert.deepEqual(holder.overdue, []);
   });
 
-  it("keeps a new key from being created on the claim of a possibly faulty writer", () => {
+  it("keeps a new key from being created on the claim of a possibly faulty writer", whenAll, () => {
     const world = new ThresholdWorld(4);
     const [away, liar] = [writerOf(world, 0), writerOf(world, 3)];
     [away.lie, liar.lie] = [silent, lying(cheating(1), world)];
@@ -310,23 +319,27 @@ describe("a key that waits for a silent writer", () => {
 });
 
 describe("a liar that blames its own dealing", () => {
-  it("neither destroys the key after the earlier holders are gone, nor causes more than one resharing", () => {
-    const world = founded();
-    const liar = writerOf(world, 3);
-    const successors = [0, 1, 2].map((i) => new Writer(`n${i}`, () => world.network.group));
-    const gone = world.writers.slice(0, 3);
-    world.follow([...successors, liar]);
-    const cheat = lying(cheating(4), world);
-    liar.lie = (word, what) => (what.startsWith("deal") ? cheat(word, what, liar) : undefined);
-    liarFirst(world, liar);
-    for (const writer of gone) writer.lie = silent;
-    const { round } = keyOf(world);
-    liar.lie = cheat;
-    for (let i = 0; i < 3; i++) liarFirst(world, liar);
-    assert.equal(keyOf(world).round, round + 1);
-    liar.lie = silent;
-    assert.ok(world.sign(name, "text"));
-  });
+  it(
+    "neither destroys the key after the earlier holders are gone, nor causes more than one resharing",
+    whenAll,
+    () => {
+      const world = founded();
+      const liar = writerOf(world, 3);
+      const successors = [0, 1, 2].map((i) => new Writer(`n${i}`, () => world.network.group));
+      const gone = world.writers.slice(0, 3);
+      world.follow([...successors, liar]);
+      const cheat = lying(cheating(4), world);
+      liar.lie = (word, what) => (what.startsWith("deal") ? cheat(word, what, liar) : undefined);
+      liarFirst(world, liar);
+      for (const writer of gone) writer.lie = silent;
+      const { round } = keyOf(world);
+      liar.lie = cheat;
+      for (let i = 0; i < 3; i++) liarFirst(world, liar);
+      assert.equal(keyOf(world).round, round + 1);
+      liar.lie = silent;
+      assert.ok(world.sign(name, "text"));
+    },
+  );
 });
 
 describe("share keys", () => {
@@ -429,18 +442,22 @@ describe("protocol version 1", () => {
     assert.deepEqual([...world.state.convicted], [3]);
   });
 
-  it("hands its keys over to version 2, also one whose resharing a liar has blocked", () => {
-    const world = founded({ protocol: 1 });
-    const { publicKey } = keyOf(world);
-    const liar = writerOf(world, 3);
-    world.follow(world.writers);
-    liar.lie = lying(cheating(1, 2), world);
-    liarFirst(world, liar);
-    assert.equal(keyOf(world).epoch, 0);
-    world.state = { ...world.state, protocol: 2 };
-    world.follow(world.writers);
-    liarFirst(world, liar);
-    assert.deepEqual([keyOf(world).publicKey, world.culprits], [publicKey, ["w3"]]);
-    assert.ok(world.sign(name, toHex(randomBytes(4))));
-  });
+  it(
+    "hands its keys over to version 2, also one whose resharing a liar has blocked",
+    whenAll,
+    () => {
+      const world = founded({ protocol: 1 });
+      const { publicKey } = keyOf(world);
+      const liar = writerOf(world, 3);
+      world.follow(world.writers);
+      liar.lie = lying(cheating(1, 2), world);
+      liarFirst(world, liar);
+      assert.equal(keyOf(world).epoch, 0);
+      world.state = { ...world.state, protocol: 2 };
+      world.follow(world.writers);
+      liarFirst(world, liar);
+      assert.deepEqual([keyOf(world).publicKey, world.culprits], [publicKey, ["w3"]]);
+      assert.ok(world.sign(name, toHex(randomBytes(4))));
+    },
+  );
 });

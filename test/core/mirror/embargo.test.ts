@@ -35,6 +35,7 @@ import {
 import { initialState, mirrorConfigOf } from "../../../src/core/replica/index.ts";
 import { type LoadedKey, newKey } from "../../../src/io/files/index.ts";
 import { executeWhole } from "../../support/mirror/execute.ts";
+import { whenAll } from "../../support/scope.ts";
 
 type Key = Pick<LoadedKey, "publicKey" | "signer" | "seed">;
 
@@ -242,7 +243,7 @@ describe("an embargo", () => {
     );
   });
 
-  it("opens with the shares of a committee that replaced the one that sealed it", () => {
+  it("opens with the shares of a committee that replaced the one that sealed it", whenAll, () => {
     const mirror = new Mirror();
     const { release, sealing, update } = embargoed(mirror);
     mirror.publish(1, update);
@@ -308,24 +309,28 @@ describe("an embargo", () => {
     );
   });
 
-  it("is void, and names its publisher, if that encrypted something other than its own updates", () => {
-    const other = newKey();
-    const foreign = (mirror: Mirror) => {
-      const mine = mirror.update("alpha", link("a"), releasedMark);
-      return signUpdate({ ...mine.record, publisher: other.publicKey }, other.signer).wire;
-    };
-    const elsewhere = (mirror: Mirror) => mirror.update("beta", link("b"), releasedMark).wire;
-    const unmarked = (mirror: Mirror) => mirror.update("alpha", link("a")).wire;
-    for (const garbage of [() => randomBytes(40), foreign, elsewhere, unmarked]) {
-      const mirror = new Mirror();
-      const { update } = embargoed(mirror, [garbage(mirror)]);
-      assert.equal(mirror.publish(1, update), "published");
-      const events = mirror.order(hourMs, mirror.word(1), mirror.word(2));
-      assert.ok(!events.some(({ type }) => type === "accepted"));
-      const [, { phase, publisher: by }] = mirror.only;
-      assert.deepEqual([phase, by], ["void", publisher.publicKey]);
-    }
-  });
+  it(
+    "is void, and names its publisher, if that encrypted something other than its own updates",
+    whenAll,
+    () => {
+      const other = newKey();
+      const foreign = (mirror: Mirror) => {
+        const mine = mirror.update("alpha", link("a"), releasedMark);
+        return signUpdate({ ...mine.record, publisher: other.publicKey }, other.signer).wire;
+      };
+      const elsewhere = (mirror: Mirror) => mirror.update("beta", link("b"), releasedMark).wire;
+      const unmarked = (mirror: Mirror) => mirror.update("alpha", link("a")).wire;
+      for (const garbage of [() => randomBytes(40), foreign, elsewhere, unmarked]) {
+        const mirror = new Mirror();
+        const { update } = embargoed(mirror, [garbage(mirror)]);
+        assert.equal(mirror.publish(1, update), "published");
+        const events = mirror.order(hourMs, mirror.word(1), mirror.word(2));
+        assert.ok(!events.some(({ type }) => type === "accepted"));
+        const [, { phase, publisher: by }] = mirror.only;
+        assert.deepEqual([phase, by], ["void", publisher.publicKey]);
+      }
+    },
+  );
 
   it("ends earlier or later if its publisher says so, and is withdrawn with its content", () => {
     const mirror = new Mirror();

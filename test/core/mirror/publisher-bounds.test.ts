@@ -25,6 +25,7 @@ import {
 import { decideAdmission } from "../../../src/core/mirror/update/admission.ts";
 import { changePolicy, withApproval } from "../../../src/core/mirror/update/policy.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const leaf: Leaf = {
   kind: "file",
@@ -59,7 +60,7 @@ describe("the cost of a change list is bounded by its length", () => {
     );
   });
 
-  test("the usual layouts of trees are accepted", () => {
+  test("the usual layouts of trees are accepted", whenAll, () => {
     const layouts: readonly ((i: string) => string)[] = [
       (i) => `usr/share/doc/package-${i}/copyright`,
       (i) => `org/example/group/artifact-${i}/1.0.${i}/artifact-${i}-1.0.${i}.jar`,
@@ -127,19 +128,23 @@ describe("the cost of a change list is bounded by its length", () => {
     );
   });
 
-  test("80 000 conflicts are found in one pass, and a hundred of them are reported", () => {
-    const store = new DirectoryStore(
-      () => undefined,
-      () => undefined,
-    );
-    const paths = count(80_000, (i) => `d/${i}`);
-    const read = decodeChanges(listOf(paths, { expect: sha256(Buffer.from("other")) }));
-    assert.ok(read.ok);
-    // Comparing each with each would take 3.2 billion comparisons, and the test would not end.
-    const applied = applyChanges(store, undefined, read.value.changes);
-    assert.equal(applied.kind, "conflict");
-    assert.equal(applied.kind === "conflict" && applied.paths.length, limits.conflictPathsMax);
-  });
+  test(
+    "80 000 conflicts are found in one pass, and a hundred of them are reported",
+    whenAll,
+    () => {
+      const store = new DirectoryStore(
+        () => undefined,
+        () => undefined,
+      );
+      const paths = count(80_000, (i) => `d/${i}`);
+      const read = decodeChanges(listOf(paths, { expect: sha256(Buffer.from("other")) }));
+      assert.ok(read.ok);
+      // Comparing each with each would take 3.2 billion comparisons, and the test would not end.
+      const applied = applyChanges(store, undefined, read.value.changes);
+      assert.equal(applied.kind, "conflict");
+      assert.equal(applied.kind === "conflict" && applied.paths.length, limits.conflictPathsMax);
+    },
+  );
 });
 
 describe("a publisher's share", () => {
@@ -199,7 +204,7 @@ describe("the replicated state", () => {
     trees: Array.from({ length: trees }, (_, j) => `tree-${i}-${j}*`),
   });
 
-  test("a policy with the longest paths in any script can be decoded", () => {
+  test("a policy with the longest paths in any script can be decoded", whenAll, () => {
     const trees = Array.from({ length: limits.grantsMax }, () => `t/${"漢".repeat(198)}`);
     const publishers = Array.from({ length: limits.grantsTotalMax / limits.grantsMax }, (_, i) => ({
       ...publisherOf(i, 0),
@@ -234,7 +239,7 @@ describe("the replicated state", () => {
     }
   });
 
-  test("the largest state within the limits decodes to itself", () => {
+  test("the largest state within the limits decodes to itself", whenAll, () => {
     const each = Math.floor(limits.grantsTotalMax / limits.publishersMax);
     const publishers = Array.from({ length: limits.publishersMax }, (_, i) => publisherOf(i, each));
     const state = genesisState({

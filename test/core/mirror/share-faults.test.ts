@@ -151,7 +151,7 @@ describe("a blame with another encoding of the ECDH secret", () => {
 });
 
 describe("a false signature share", () => {
-  it("excludes its sender until a pardon, and again after it", () => {
+  it("excludes its sender until a pardon, and again after it", whenAll, () => {
     const world = withKey();
     const culprit = writerOf(world, 1).node.publicKey;
     const evidence = catchLiar(world, 1);
@@ -176,7 +176,7 @@ describe("a false signature share", () => {
     assert.deepEqual(excluded(world), []);
   });
 
-  it("excludes at most f writers, and reports all", () => {
+  it("excludes at most f writers, and reports all", whenAll, () => {
     const world = withKey({ unconfirmed: 1 });
     writerOf(world, 4).lie = (wire) => wire;
     catchLiar(world, 1);

@@ -29,6 +29,7 @@ import type { ThresholdKey } from "../../../src/core/mirror/threshold/key-state.
 import { type Grant, withGrant } from "../../../src/core/mirror/update/policy.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 import { file, held, put, Replica, update } from "../../support/mirror/mirror-replica.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const [admin, alice, bob] = ["admin", "alice", "bob"].map((name) => fakeSigner(name)) as [
   Signer,
@@ -112,27 +113,31 @@ function randomChanges(random: Prng, prefix: string): Change[] {
 }
 
 describe("a staged update", () => {
-  test("changes its tree only with the switch, as if all its changes came after those of others", () => {
-    for (let seed = 1; seed <= 20; seed++) {
-      const [random, staged, plain] = [new Prng(seed), new Network(), new Network()];
-      const own: Change[][] = [];
-      let stage: StageLink | undefined;
-      for (let i = 0; i < 6; i++) {
-        const others = randomChanges(random, i === 0 ? "own" : "other");
-        if (random.below(3) > 0) for (const one of [staged, plain]) one.send(others, { by: bob });
-        own.push(randomChanges(random, "own"));
-        stage = staged.part(own[i] ?? [], stage && { stage });
-        assert.equal(staged.root(), plain.root(), "a part leaves the tree alone");
-        assert.equal(staged.state.stages.get(stage.name)?.base, plain.root());
+  test(
+    "changes its tree only with the switch, as if all its changes came after those of others",
+    whenAll,
+    () => {
+      for (let seed = 1; seed <= 20; seed++) {
+        const [random, staged, plain] = [new Prng(seed), new Network(), new Network()];
+        const own: Change[][] = [];
+        let stage: StageLink | undefined;
+        for (let i = 0; i < 6; i++) {
+          const others = randomChanges(random, i === 0 ? "own" : "other");
+          if (random.below(3) > 0) for (const one of [staged, plain]) one.send(others, { by: bob });
+          own.push(randomChanges(random, "own"));
+          stage = staged.part(own[i] ?? [], stage && { stage });
+          assert.equal(staged.root(), plain.root(), "a part leaves the tree alone");
+          assert.equal(staged.state.stages.get(stage.name)?.base, plain.root());
+        }
+        const decoded = decodeState(encodeState(staged.state));
+        assert.deepEqual(decoded.ok && decoded.value.stages, staged.state.stages);
+        assert.equal(staged.send([set("last", "1")], stage && { stage }), "published");
+        for (const changes of [...own, [set("last", "1")]]) plain.send(changes);
+        assert.equal(staged.state.trees, plain.state.trees, `seed ${seed}`);
+        assert.equal(staged.state.stages.size, 0);
       }
-      const decoded = decodeState(encodeState(staged.state));
-      assert.deepEqual(decoded.ok && decoded.value.stages, staged.state.stages);
-      assert.equal(staged.send([set("last", "1")], stage && { stage }), "published");
-      for (const changes of [...own, [set("last", "1")]]) plain.send(changes);
-      assert.equal(staged.state.trees, plain.state.trees, `seed ${seed}`);
-      assert.equal(staged.state.stages.size, 0);
-    }
-  });
+    },
+  );
 
   test("may empty its staging tree on the way", () => {
     const network = new Network();
@@ -156,7 +161,7 @@ describe("a staged update", () => {
     }
   });
 
-  test("conflicts if others changed more than can be merged", () => {
+  test("conflicts if others changed more than can be merged", whenAll, () => {
     const network = new Network();
     const stage = network.part([set("own", "1")]);
     const link = { kind: "link", target: "x".repeat(30) } as const;
@@ -166,7 +171,7 @@ describe("a staged update", () => {
     assert.equal(network.send([set("last", "1")], { stage }), "conflict");
   });
 
-  test("conflicts if the few changes of others are too long to be merged", () => {
+  test("conflicts if the few changes of others are too long to be merged", whenAll, () => {
     const network = new Network();
     const stage = network.part([set("own", "1")]);
     const leaf = { kind: "link", target: "x".repeat(4000) } as const;
@@ -278,7 +283,7 @@ describe("a staged update", () => {
     assert.deepEqual(network.trees, ["tree", "tree~s2222222", "tree~s4444444", "two~s3333333"]);
   });
 
-  test("is bounded per publisher first, and then in total", () => {
+  test("is bounded per publisher first, and then in total", whenAll, () => {
     const count = limits.stagesMax / limits.stagesPerPublisherMax;
     const publishers = Array.from({ length: count }, (_, i) => fakeSigner(`p${i}`));
     const network = new Network(3, [alice, ...publishers]);

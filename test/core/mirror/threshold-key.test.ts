@@ -29,7 +29,7 @@ import {
   timeUp,
   Writer,
 } from "../../support/mirror/threshold-world.ts";
-import { draws } from "../../support/scope.ts";
+import { draws, sampled, whenAll } from "../../support/scope.ts";
 
 function founded(n = 4, seed = 1): ThresholdWorld {
   const world = new ThresholdWorld(n, seed);
@@ -52,7 +52,7 @@ describe("a threshold key", () => {
     assert.equal(world.culprits.length, 0);
   });
 
-  it("stays the same while every writer is replaced", () => {
+  it("stays the same while every writer is replaced", whenAll, () => {
     const world = founded();
     const key = keyOf(world);
     const members = [...world.writers];
@@ -67,7 +67,7 @@ describe("a threshold key", () => {
     }
   });
 
-  it("signs after all writers lost what they had in memory", () => {
+  it("signs after all writers lost what they had in memory", whenAll, () => {
     const world = founded();
     const message = Buffer.from("a");
     const want = { key: "archive", payload: { kind: "messages", messages: [message] } } as const;
@@ -82,24 +82,28 @@ describe("a threshold key", () => {
     ...jointLies,
     "frames the honest": framesTheHonest,
   }))
-    it(`is made, used and handed over while a writer ${name}`, () => {
-      for (let seed = 1; seed <= draws(1, 3, 3); seed++) {
-        const world = new ThresholdWorld(4, seed);
-        const liar = defined(world.writers[seed % 4], "writer");
-        liar.lie = lying(twist, world);
-        world.change({ kind: "joint-key", name: "archive", allowsAbsent: true });
-        world.talk();
-        const key = keyOf(world);
-        assert.ok(world.sign("archive", "one"), "the first epoch");
-        world.follow(world.writers.slice(0, 4));
-        world.talk();
-        assert.equal(keyOf(world), key);
-        assert.ok(world.sign("archive", "two"), "the second epoch");
-        for (const culprit of world.culprits) assert.equal(culprit, liar.name);
-      }
-    });
+    it(
+      `is made, used and handed over while a writer ${name}`,
+      sampled(name === "gives a wrong part"),
+      () => {
+        for (let seed = 1; seed <= draws(1, 3, 3); seed++) {
+          const world = new ThresholdWorld(4, seed);
+          const liar = defined(world.writers[seed % 4], "writer");
+          liar.lie = lying(twist, world);
+          world.change({ kind: "joint-key", name: "archive", allowsAbsent: true });
+          world.talk();
+          const key = keyOf(world);
+          assert.ok(world.sign("archive", "one"), "the first epoch");
+          world.follow(world.writers.slice(0, 4));
+          world.talk();
+          assert.equal(keyOf(world), key);
+          assert.ok(world.sign("archive", "two"), "the second epoch");
+          for (const culprit of world.culprits) assert.equal(culprit, liar.name);
+        }
+      },
+    );
 
-  it("convicts a writer whose misbehaviour others can verify", () => {
+  it("convicts a writer whose misbehaviour others can verify", whenAll, () => {
     const seen = ["deals a wrong share", "complains of the honest", "gives a wrong part"] as const;
     for (const name of seen) {
       const world = new ThresholdWorld(4, 7);
@@ -131,7 +135,7 @@ describe("a threshold key", () => {
     assert.deepEqual(events, [{ type: "ignored", code: "KNOWN_LIAR", author: Author(2) }]);
   });
 
-  it("is of no use to those who hand it over", () => {
+  it("is of no use to those who hand it over", whenAll, () => {
     const world = founded();
     const payload = { kind: "messages", messages: [Buffer.from("a")] } as const;
     const { configuration } = world.network;
@@ -167,7 +171,7 @@ describe("a threshold key", () => {
     assert.ok(!world.sign("archive", "the founder alone"));
   });
 
-  it("is refused twice, and to a sole writer before protocol version 4", () => {
+  it("is refused twice, and to a sole writer before protocol version 4", whenAll, () => {
     const world = founded();
     const refused = world.change({ kind: "joint-key", name: "archive" });
     assert.ok(refused.some((event) => event.type === "finished" && event.outcome === "refused"));
@@ -177,7 +181,7 @@ describe("a threshold key", () => {
     assert.equal(thresholdKeyHolders(alone.network.configuration).threshold, 1);
   });
 
-  it("is forgotten with its rights", () => {
+  it("is forgotten with its rights", whenAll, () => {
     const world = founded();
     const publishers = [keyOf(world)];
     world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [] });
@@ -219,7 +223,7 @@ describe("a writer with a share", () => {
 });
 
 describe("a writer with much to sign", () => {
-  it("says a little at a time, and all of it", () => {
+  it("says a little at a time, and all of it", whenAll, () => {
     const world = founded();
     const { configuration } = world.network;
     const view = { state: world.state, get: (key: string) => world.data.get(key), configuration };
@@ -307,29 +311,36 @@ describe("an update with files that the writers sign", () => {
     assert.equal(world.state.pending.size, 0);
   });
 
-  it("is signed anew if the writers expected another signature, but not if the publisher did", () => {
-    const { world, id } = waiting();
-    const [path, release] = ["dists/stable/InRelease", "dists/stable/Release"];
-    const both = [path, release].map(
-      (path) => ({ path, leaf: leafOf(path), expect: "anything" }) as const,
-    );
-    signWith(world, id, both);
-    const removal = { path: release, leaf: undefined, expect: "anything" } as const;
-    const outdated = { path, leaf: undefined, expect: fingerprint(leafOf("of yesterday")) };
-    const deleting = (...changes: readonly Change[]): Digest => {
-      const update = world.update("debian", changes);
-      world.publish(update);
-      signWith(world, update.id, [outdated, removal]);
-      return update.id;
-    };
-    assert.ok(!world.state.pending.has(deleting(outdated, removal)));
-    const again = deleting(removal);
-    assert.deepEqual([[...world.state.pending.keys()], filesOf(world)], [[again], [path, release]]);
-    signWith(world, again, [{ ...outdated, expect: fingerprint(leafOf(path)) }, removal]);
-    assert.deepEqual([world.state.pending.size, filesOf(world)], [0, []]);
-  });
+  it(
+    "is signed anew if the writers expected another signature, but not if the publisher did",
+    whenAll,
+    () => {
+      const { world, id } = waiting();
+      const [path, release] = ["dists/stable/InRelease", "dists/stable/Release"];
+      const both = [path, release].map(
+        (path) => ({ path, leaf: leafOf(path), expect: "anything" }) as const,
+      );
+      signWith(world, id, both);
+      const removal = { path: release, leaf: undefined, expect: "anything" } as const;
+      const outdated = { path, leaf: undefined, expect: fingerprint(leafOf("of yesterday")) };
+      const deleting = (...changes: readonly Change[]): Digest => {
+        const update = world.update("debian", changes);
+        world.publish(update);
+        signWith(world, update.id, [outdated, removal]);
+        return update.id;
+      };
+      assert.ok(!world.state.pending.has(deleting(outdated, removal)));
+      const again = deleting(removal);
+      assert.deepEqual(
+        [[...world.state.pending.keys()], filesOf(world)],
+        [[again], [path, release]],
+      );
+      signWith(world, again, [{ ...outdated, expect: fingerprint(leafOf(path)) }, removal]);
+      assert.deepEqual([world.state.pending.size, filesOf(world)], [0, []]);
+    },
+  );
 
-  it("appears without them when its time is over", () => {
+  it("appears without them when its time is over", whenAll, () => {
     const { world } = waiting(60);
     world.nowMs += 59_000;
     world.order(timeUp);
@@ -339,7 +350,7 @@ describe("an update with files that the writers sign", () => {
     assert.deepEqual(filesOf(world), ["dists/stable/Release"]);
   });
 
-  it("appears once nothing of it is to be signed any more", () => {
+  it("appears once nothing of it is to be signed any more", whenAll, () => {
     const other = writeRule({ form: "openpgp", tree: "debian", path: ["readme"] });
     for (const rule of [noRule, other]) {
       const { world } = waiting();

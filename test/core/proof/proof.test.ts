@@ -12,6 +12,7 @@ import {
 } from "../../../src/core/proof/index.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { type Committee, Log, provenIn } from "../../support/mirror/made-log.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const { network, verifier, signer } = castOf();
 const trust = { network, verifier };
@@ -101,19 +102,23 @@ describe("a proof of a path", () => {
     assert.ok(!again.ok && again.error.code === "NO_QUORUM", "one writer counts once");
   });
 
-  test("a proof takes at most 8 KB, with many files in a directory and many leaves", (t) => {
-    // SMALTI_FILES=1000000 takes most of a minute.
-    const files = Number(process.env["SMALTI_FILES"] ?? 40_000);
-    const all = Array.from({ length: files }, (_, i) => `package-${i}_1.0-${i % 9}_amd64.deb`);
-    const written = provenIn(committee, all, `demo/${all[12_345]}`, files / 2);
-    t.diagnostic(`${written.length} bytes`);
-    assert.ok(written.length <= 8192, `${written.length} bytes`);
-    const startedAt = performance.now();
-    for (let i = 0; i < 20; i++) assert.ok(checkPathProof(trust, written).ok);
-    t.diagnostic(
-      `${((performance.now() - startedAt) / 20).toFixed(2)} ms to check it, with simulated signatures`,
-    );
-  });
+  test(
+    "a proof takes at most 8 KB, with many files in a directory and many leaves",
+    whenAll,
+    (t) => {
+      // SMALTI_FILES=1000000 takes most of a minute.
+      const files = Number(process.env["SMALTI_FILES"] ?? 40_000);
+      const all = Array.from({ length: files }, (_, i) => `package-${i}_1.0-${i % 9}_amd64.deb`);
+      const written = provenIn(committee, all, `demo/${all[12_345]}`, files / 2);
+      t.diagnostic(`${written.length} bytes`);
+      assert.ok(written.length <= 8192, `${written.length} bytes`);
+      const startedAt = performance.now();
+      for (let i = 0; i < 20; i++) assert.ok(checkPathProof(trust, written).ok);
+      t.diagnostic(
+        `${((performance.now() - startedAt) / 20).toFixed(2)} ms to check it, with simulated signatures`,
+      );
+    },
+  );
 
   test("text that is not a proof is refused", () => {
     for (const text of [

@@ -91,7 +91,7 @@ function drawBatch(random: Prng, index: number, tsMs: number): AcceptedBatch {
   return { index, digest, tsMs, payloads: [{ author, segments, tickets: [] }] };
 }
 
-test("a subscriber numbers messages as hosts do, and its epoch ends with theirs", () => {
+test("a subscriber numbers messages as hosts do, and its epoch ends with theirs", whenAll, () => {
   let [ended, repeated] = [0, 0];
   for (let seed = 1; seed <= 30; seed++) {
     const random = new Prng(seed);

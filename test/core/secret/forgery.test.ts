@@ -50,7 +50,7 @@ import {
   onlySecret,
   shifted,
 } from "../../support/mirror/forged-proofs.ts";
-import { draws } from "../../support/scope.ts";
+import { draws, whenAll } from "../../support/scope.ts";
 
 /**
  * The adversary of these tests alters a value, and then proves again whatever it can prove. One that only damages
@@ -271,7 +271,7 @@ describe("a forged proof about an embargo", () => {
         assert.deepEqual(keyFrom(dealing.shares, 1, 2), keyFrom(dealing.shares, 2, 3));
     }));
 
-  it("passes as a resharing only if the key stays the same", () =>
+  it("passes as a resharing only if the key stays the same", whenAll, () =>
     always((chosen) => {
       const created = newSecret(random);
       const { shares } = created.deal(to, context);
@@ -291,7 +291,8 @@ describe("a forged proof about an embargo", () => {
       });
       if (chosen.isRight)
         assert.deepEqual(keyFrom(combineResharings(new Map(resharings)), 1, 3), created.key);
-    }));
+    }),
+  );
 
   it("passes as a decryption only if it gives the key", () =>
     always(({ by, isRight, labelsProofs }) => {

@@ -34,6 +34,7 @@ import {
   verificationShare,
 } from "../../../src/core/secret/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const hex = (text: string): Uint8Array => Buffer.from(text, "hex");
 const verifier = new Ed25519Verifier();
@@ -170,21 +171,25 @@ describe("signatures of a committee", () => {
     assert.ok(verifies(hex(rfc.key), hex(rfc.message), hex(rfc.signature)));
   });
 
-  it("are ordinary ones of a key that nobody has, before and after everybody was replaced", () => {
-    const message = Buffer.from("Origin: smalti\n");
-    const old = founded(4, 3);
-    const { key } = old;
-    assert.ok(verifies(key, message, old.sign(message, [1, 2, 4])));
-    const next = new Committee(7, 5);
-    const dealt = [1, 3, 4].map((by) => [by, next.deal(old.shares[by - 1] ?? 0n)] as const);
-    next.take(new Map(dealt), true);
-    assert.deepEqual(next.key, key);
-    assert.ok(verifies(key, message, next.sign(message, [1, 2, 4, 6, 7])));
-    // Too few, and those of two committees.
-    assert.ok(!verifies(key, message, next.sign(message, [1, 2, 4, 6])));
-    next.shares = [...old.shares, ...next.shares.slice(4)];
-    assert.throws(() => next.sign(message, [1, 2, 3, 6, 7]));
-  });
+  it(
+    "are ordinary ones of a key that nobody has, before and after everybody was replaced",
+    whenAll,
+    () => {
+      const message = Buffer.from("Origin: smalti\n");
+      const old = founded(4, 3);
+      const { key } = old;
+      assert.ok(verifies(key, message, old.sign(message, [1, 2, 4])));
+      const next = new Committee(7, 5);
+      const dealt = [1, 3, 4].map((by) => [by, next.deal(old.shares[by - 1] ?? 0n)] as const);
+      next.take(new Map(dealt), true);
+      assert.deepEqual(next.key, key);
+      assert.ok(verifies(key, message, next.sign(message, [1, 2, 4, 6, 7])));
+      // Too few, and those of two committees.
+      assert.ok(!verifies(key, message, next.sign(message, [1, 2, 4, 6])));
+      next.shares = [...old.shares, ...next.shares.slice(4)];
+      assert.throws(() => next.sign(message, [1, 2, 3, 6, 7]));
+    },
+  );
 
   it("name the signer of a wrong signature share", () => {
     const { shares, coefficients, key } = founded(4, 3);

@@ -17,6 +17,7 @@ import {
 } from "../../../src/core/secret/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
 import { encoded } from "../../support/mirror/forged-proofs.ts";
+import { whenAll } from "../../support/scope.ts";
 
 let draws = 0;
 const random = (count: number): Uint8Array =>
@@ -63,24 +64,28 @@ describe("a secret that everybody can see to be shared", () => {
     assert.notDeepEqual(open(dealt.shares, old, [3]), secret.key);
   });
 
-  it("stays the same secret with another committee, to which the old shares say nothing", () => {
-    const next = committee(7, 3);
-    const given = [4, 2].map((number) => {
-      const share = defined(dealt.shares[number - 1], "share");
-      const key = defined(old.keys[number - 1], "key");
-      const one = reshare({ context: about, share }, key, { holders: next.holders, random });
-      assert.ok(
-        isResharingValid(one, { context: about, share, holderKey: key.publicKey }, next.holders),
-      );
-      return [number, one.shares] as const;
-    });
-    const shares = combineResharings(new Map(given));
-    assert.deepEqual(open(shares, next, [1, 5, 7]), secret.key);
-    assert.notDeepEqual(open(shares, next, [1, 5]), secret.key);
-    const mixed = [defined(dealt.shares[0], "old"), ...shares.slice(1)];
-    const both = { keys: [defined(old.keys[0], "old"), ...next.keys.slice(1)] };
-    assert.notDeepEqual(open(mixed, both, [1, 5, 7]), secret.key);
-  });
+  it(
+    "stays the same secret with another committee, to which the old shares say nothing",
+    whenAll,
+    () => {
+      const next = committee(7, 3);
+      const given = [4, 2].map((number) => {
+        const share = defined(dealt.shares[number - 1], "share");
+        const key = defined(old.keys[number - 1], "key");
+        const one = reshare({ context: about, share }, key, { holders: next.holders, random });
+        assert.ok(
+          isResharingValid(one, { context: about, share, holderKey: key.publicKey }, next.holders),
+        );
+        return [number, one.shares] as const;
+      });
+      const shares = combineResharings(new Map(given));
+      assert.deepEqual(open(shares, next, [1, 5, 7]), secret.key);
+      assert.notDeepEqual(open(shares, next, [1, 5]), secret.key);
+      const mixed = [defined(dealt.shares[0], "old"), ...shares.slice(1)];
+      const both = { keys: [defined(old.keys[0], "old"), ...next.keys.slice(1)] };
+      assert.notDeepEqual(open(mixed, both, [1, 5, 7]), secret.key);
+    },
+  );
 
   it("is refused if a share is wrong, for other holders, or about anything else", () => {
     const [first, ...others] = dealt.shares;

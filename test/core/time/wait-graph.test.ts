@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { collectUntilStable } from "../../../src/cli/diagnostics/collect-until-stable.ts";
 import { Prng } from "../../../src/core/base/index.ts";
 import { findDeadlocked, type WaitNode } from "../../../src/core/time/index.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const graph = (waits: Readonly<Record<string, WaitNode>>): string[] =>
   [...findDeadlocked(new Map(Object.entries(waits)))].sort();
@@ -60,31 +61,35 @@ class Workers {
   }
 }
 
-test("two rounds of reports that agree show no phantom deadlock, but a single round does", async () => {
-  let [phantoms, found, wrong] = [0, 0, 0];
-  for (let seed = 1; seed <= 10_000; seed++) {
-    const workers = new Workers(new Prng(seed));
-    for (let i = 0; i < 6; i++) workers.step();
-    const { latest, isSettled } = await collectUntilStable(
-      async () => {
-        const before = findDeadlocked(workers.waits);
-        const reports = workers.collect();
-        const after = findDeadlocked(workers.waits);
-        const reported = [...findDeadlocked(reports)];
-        phantoms += reported.filter((name) => !after.has(name)).length;
-        return { reports, reported, before };
-      },
-      ({ reports }) => JSON.stringify([...reports]),
-    );
-    if (!isSettled) continue;
-    // Each reported deadlock must have existed between the last two rounds.
-    wrong += latest.reported.filter((name) => !latest.before.has(name)).length;
-    found += latest.reported.length;
-  }
-  assert.ok(phantoms > 100, `${phantoms} phantoms seen by a single round`);
-  assert.ok(found > 1000, `${found} found`);
-  assert.equal(wrong, 0);
-});
+test(
+  "two rounds of reports that agree show no phantom deadlock, but a single round does",
+  whenAll,
+  async () => {
+    let [phantoms, found, wrong] = [0, 0, 0];
+    for (let seed = 1; seed <= 10_000; seed++) {
+      const workers = new Workers(new Prng(seed));
+      for (let i = 0; i < 6; i++) workers.step();
+      const { latest, isSettled } = await collectUntilStable(
+        async () => {
+          const before = findDeadlocked(workers.waits);
+          const reports = workers.collect();
+          const after = findDeadlocked(workers.waits);
+          const reported = [...findDeadlocked(reports)];
+          phantoms += reported.filter((name) => !after.has(name)).length;
+          return { reports, reported, before };
+        },
+        ({ reports }) => JSON.stringify([...reports]),
+      );
+      if (!isSettled) continue;
+      // Each reported deadlock must have existed between the last two rounds.
+      wrong += latest.reported.filter((name) => !latest.before.has(name)).length;
+      found += latest.reported.length;
+    }
+    assert.ok(phantoms > 100, `${phantoms} phantoms seen by a single round`);
+    assert.ok(found > 1000, `${found} found`);
+    assert.equal(wrong, 0);
+  },
+);
 
 test("reports that keep changing are returned as unsettled after five rounds", async () => {
   let rounds = 0;

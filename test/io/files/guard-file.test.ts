@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { createGuard, type GuardRow, openGuard } from "../../../src/io/files/index.ts";
 import { flipByte } from "../../support/consensus/signed-blocks.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const rowOf = (round: number): GuardRow => ({
   round,
@@ -63,7 +64,7 @@ describe("guard file", () => {
     assert.deepEqual(await readBack(), { round: 9, isWhole: true });
   });
 
-  test("a damaged guard is not whole until both slots are rewritten", async () => {
+  test("a damaged guard is not whole until both slots are rewritten", whenAll, async () => {
     for (const size of [undefined, 0, 1, 100, 512, 540]) {
       await writeRounds(4);
       if (size === undefined) await rm(path);
@@ -80,7 +81,7 @@ describe("guard file", () => {
     }
   });
 
-  test("every flipped byte outside the padding is detected", async () => {
+  test("every flipped byte outside the padding is detected", whenAll, async () => {
     await writeRounds(7);
     const whole = await readFile(path);
     for (let offset = 0; offset < whole.length; offset++) {

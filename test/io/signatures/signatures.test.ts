@@ -9,6 +9,7 @@ import { fromHex, type PublicKey, toHex } from "../../../src/core/base/index.ts"
 import { Ed25519Verifier, isSoundKey } from "../../../src/core/crypto/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
 import { SodiumVerifier, sodiumSigner } from "../../../src/io/signatures/index.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const { BASE, Fn } = ed25519.Point;
 const torsion = ED25519_TORSION_SUBGROUP.map((hex) => ed25519.Point.fromHex(hex));
@@ -41,7 +42,7 @@ function* crooked(): Iterable<Case> {
       }
 }
 
-test("hosts with and without libsodium, and browsers, agree on crooked signatures", () => {
+test("hosts with and without libsodium, and browsers, agree on crooked signatures", whenAll, () => {
   const seen = new Set<string>();
   for (const one of crooked()) {
     const [key, message, signature] = one;

@@ -7,6 +7,7 @@ import { putSpliced } from "../../../src/app/host/content/index.ts";
 import type { StateStore } from "../../../src/io/ports/index.ts";
 import { type FileBlobStore, openBlobStore } from "../../../src/io/storage/blob-store.ts";
 import { openStateStore } from "../../../src/io/storage/index.ts";
+import { whenAll } from "../../support/scope.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
 import { filesContaining } from "../../support/storage/grep.ts";
 import { largeNames } from "../../support/storage/large-files.ts";
@@ -62,33 +63,42 @@ beforeEach(async () => {
 });
 afterEach(() => close().then(() => rm(directory, { recursive: true })));
 
-test("hidden blobs are absent, survive a restart and a compaction, and can be restored", async () => {
-  await put(small, large, ...neighbours);
-  await putCleanVersion();
-  const digests = [small, large, clean].map(digestOf);
-  for (const digest of digests) store.erasure.hide(digest);
-  await store.remove(neighbours.map(digestOf));
-  assert.ok((await store.compact()) > 200_000);
-  await close();
-  await rm(join(directory, "blobs", "journal"), { recursive: true });
-  await open();
-  for (const digest of digests) await assert.rejects(store.read(digest), { code: "BLOB_MISSING" });
-  for (const digest of digests) store.erasure.restore(digest);
-  await assertReadable(small, large, clean);
-});
+test(
+  "hidden blobs are absent, survive a restart and a compaction, and can be restored",
+  whenAll,
+  async () => {
+    await put(small, large, ...neighbours);
+    await putCleanVersion();
+    const digests = [small, large, clean].map(digestOf);
+    for (const digest of digests) store.erasure.hide(digest);
+    await store.remove(neighbours.map(digestOf));
+    assert.ok((await store.compact()) > 200_000);
+    await close();
+    await rm(join(directory, "blobs", "journal"), { recursive: true });
+    await open();
+    for (const digest of digests)
+      await assert.rejects(store.read(digest), { code: "BLOB_MISSING" });
+    for (const digest of digests) store.erasure.restore(digest);
+    await assertReadable(small, large, clean);
+  },
+);
 
-test("erasure removes the copies in sealed and open packs, and keeps their other blobs", async () => {
-  await put(small, ...neighbours);
-  await store.remove([digestOf(small)]);
-  await put(small, large);
-  assert.equal((await copies()).length, 3);
-  await erase(small, large);
-  assert.deepEqual(await copies(), []);
-  store.erasure.restore(digestOf(small));
-  await close().then(() => open());
-  assert.ok(!store.has(digestOf(small)) && !store.has(digestOf(large)));
-  await assertReadable(...neighbours);
-});
+test(
+  "erasure removes the copies in sealed and open packs, and keeps their other blobs",
+  whenAll,
+  async () => {
+    await put(small, ...neighbours);
+    await store.remove([digestOf(small)]);
+    await put(small, large);
+    assert.equal((await copies()).length, 3);
+    await erase(small, large);
+    assert.deepEqual(await copies(), []);
+    store.erasure.restore(digestOf(small));
+    await close().then(() => open());
+    assert.ok(!store.has(digestOf(small)) && !store.has(digestOf(large)));
+    await assertReadable(...neighbours);
+  },
+);
 
 test("erasure removes partial files, and the base of a recipe whose blob was collected earlier", async () => {
   await put(large);

@@ -14,6 +14,7 @@ import {
 import { LargeBlobs } from "../../../src/io/storage/large-blobs.ts";
 import { LargeDirectory } from "../../../src/io/storage/large-directory.ts";
 import { LargeJournal } from "../../../src/io/storage/large-journal.ts";
+import { whenAll } from "../../support/scope.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
 import { largeNames, largePath } from "../../support/storage/large-files.ts";
 
@@ -59,13 +60,19 @@ describe("the directory of large files", () => {
     await rename(join(data, "backup"), join(data, "state"));
   }
 
-  test("is not listed at a start, which still finds a blob whose entry a crash lost", async (t) => {
-    await forgetSecond(() => t.mock.method(LargeJournal.prototype, "close", async () => undefined));
-    const listings = countListings(t);
-    for (const _ of [1, 2]) await during(readBoth);
-    assert.equal(listings(), 0);
-    assert.deepEqual(await readdir(join(data, "blobs", "journal")), ["generation"]);
-  });
+  test(
+    "is not listed at a start, which still finds a blob whose entry a crash lost",
+    whenAll,
+    async (t) => {
+      await forgetSecond(() =>
+        t.mock.method(LargeJournal.prototype, "close", async () => undefined),
+      );
+      const listings = countListings(t);
+      for (const _ of [1, 2]) await during(readBoth);
+      assert.equal(listings(), 0);
+      assert.deepEqual(await readdir(join(data, "blobs", "journal")), ["generation"]);
+    },
+  );
 
   test("is listed once after the state was restored from a backup", async (t) => {
     await forgetSecond();

@@ -10,6 +10,7 @@ import { StorageError } from "../../../src/io/ports/index.ts";
 import { BlobIndex } from "../../../src/io/storage/blob-index.ts";
 import { type LmdbStateStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { WritingThread } from "../../../src/io/storage/state-thread.ts";
+import { whenAll } from "../../support/scope.ts";
 
 const isDamaged = (error: unknown): boolean =>
   error instanceof StorageError &&
@@ -83,51 +84,55 @@ describe("state store", () => {
     }
   });
 
-  test("a large batch is readable while a thread writes it, and after reopening", async () => {
-    const many = 60_000;
-    const expected = new Map<string, string>();
-    const entries: [string, Uint8Array | undefined][] = [["a/2", undefined]];
-    for (let index = 0; index < many; index++) {
-      const key = `c/${index.toString(16).padStart(6, "0")}`;
-      expected.set(key, `value ${index}`);
-      entries.push([key, Buffer.from(`value ${index}`)]);
-    }
-    store.write(entries);
-    // Writes during the thread's work are newer than its batch, in every answer.
-    store.write([
-      ["c/000001", undefined],
-      ["c/000002", Buffer.from("newer")],
-    ]);
-    expected.delete("c/000001");
-    expected.set("c/000002", "newer");
-    const isAsExpected = (): void => {
-      assert.equal(store.get("a/2"), undefined);
-      assert.equal(store.get("c/000001"), undefined);
-      assert.equal(Buffer.from(store.get("c/000002") ?? []).toString(), "newer");
-      const ends = { start: "a/2", end: "c/000005" };
-      const names = ["a/3", "a/4", "b/1", "c/000000", "c/000002", "c/000003", "c/000004"];
-      assert.deepEqual(keys(ends), names);
-      assert.deepEqual(keys({ ...ends, reverse: true }), names.toReversed());
-      assert.deepEqual(keys({ ...ends, limit: 3 }), names.slice(0, 3));
-    };
-    isAsExpected();
-    let turns = 0;
-    const timer = setInterval(() => turns++, 1);
-    await store.flushed();
-    clearInterval(timer);
-    assert.ok(turns > 10, `the event loop ran only ${turns} times`);
-    isAsExpected();
-    await store.close();
-    store = await openStateStore(directory);
-    isAsExpected();
-    const all = [...store.range({ start: "c/", end: "c0" })];
-    assert.deepEqual(
-      new Map(all.map(([key, value]) => [key, Buffer.from(value).toString()])),
-      expected,
-    );
-  });
+  test(
+    "a large batch is readable while a thread writes it, and after reopening",
+    whenAll,
+    async () => {
+      const many = 60_000;
+      const expected = new Map<string, string>();
+      const entries: [string, Uint8Array | undefined][] = [["a/2", undefined]];
+      for (let index = 0; index < many; index++) {
+        const key = `c/${index.toString(16).padStart(6, "0")}`;
+        expected.set(key, `value ${index}`);
+        entries.push([key, Buffer.from(`value ${index}`)]);
+      }
+      store.write(entries);
+      // Writes during the thread's work are newer than its batch, in every answer.
+      store.write([
+        ["c/000001", undefined],
+        ["c/000002", Buffer.from("newer")],
+      ]);
+      expected.delete("c/000001");
+      expected.set("c/000002", "newer");
+      const isAsExpected = (): void => {
+        assert.equal(store.get("a/2"), undefined);
+        assert.equal(store.get("c/000001"), undefined);
+        assert.equal(Buffer.from(store.get("c/000002") ?? []).toString(), "newer");
+        const ends = { start: "a/2", end: "c/000005" };
+        const names = ["a/3", "a/4", "b/1", "c/000000", "c/000002", "c/000003", "c/000004"];
+        assert.deepEqual(keys(ends), names);
+        assert.deepEqual(keys({ ...ends, reverse: true }), names.toReversed());
+        assert.deepEqual(keys({ ...ends, limit: 3 }), names.slice(0, 3));
+      };
+      isAsExpected();
+      let turns = 0;
+      const timer = setInterval(() => turns++, 1);
+      await store.flushed();
+      clearInterval(timer);
+      assert.ok(turns > 10, `the event loop ran only ${turns} times`);
+      isAsExpected();
+      await store.close();
+      store = await openStateStore(directory);
+      isAsExpected();
+      const all = [...store.range({ start: "c/", end: "c0" })];
+      assert.deepEqual(
+        new Map(all.map(([key, value]) => [key, Buffer.from(value).toString()])),
+        expected,
+      );
+    },
+  );
 
-  test("behaves like a map under any writes, reads, flushes and reopenings", async () => {
+  test("behaves like a map under any writes, reads, flushes and reopenings", whenAll, async () => {
     const key = fc.integer({ min: 0, max: 30 }).map((number) => `k/${number.toString(36)}`);
     const step = fc.oneof(
       {
@@ -201,7 +206,7 @@ describe("state store", () => {
     assert.deepEqual(taken, [0, 0, 1, 2, 2, 2]);
   });
 
-  test("the index of blobs knows the newest locations, however many there are", () => {
+  test("the index of blobs knows the newest locations, however many there are", whenAll, () => {
     const index = new BlobIndex(store);
     const digestOf = (n: number) => n.toString(16).padStart(64, "0") as Digest;
     const all = (size: number) =>
@@ -215,28 +220,32 @@ describe("state store", () => {
     }
   });
 
-  test("the index finds most locations of a large update in its cache, and later those of the next", (t) => {
-    const index = new BlobIndex(store);
-    const digests = Array.from(
-      { length: 70_000 },
-      (_, n) => n.toString(16).padStart(64, "0") as Digest,
-    );
-    index.set(digests.map((digest) => [digest, { kind: "large", size: 1 }] as const));
-    const get = store.get.bind(store);
-    let reads = 0;
-    t.after(() => Reflect.deleteProperty(store, "get"));
-    store.get = (key) => {
-      reads++;
-      return get(key);
-    };
-    for (const digest of digests) index.get(digest);
-    assert.equal(reads, 70_000 - 65_536);
-    reads = 0;
-    for (let i = 0; i < 400_000; i++) index.get(digests.at(-1) as Digest);
-    assert.ok(reads < 4 * 65_536, `${reads} reads of one place`);
-  });
+  test(
+    "the index finds most locations of a large update in its cache, and later those of the next",
+    whenAll,
+    (t) => {
+      const index = new BlobIndex(store);
+      const digests = Array.from(
+        { length: 70_000 },
+        (_, n) => n.toString(16).padStart(64, "0") as Digest,
+      );
+      index.set(digests.map((digest) => [digest, { kind: "large", size: 1 }] as const));
+      const get = store.get.bind(store);
+      let reads = 0;
+      t.after(() => Reflect.deleteProperty(store, "get"));
+      store.get = (key) => {
+        reads++;
+        return get(key);
+      };
+      for (const digest of digests) index.get(digest);
+      assert.equal(reads, 70_000 - 65_536);
+      reads = 0;
+      for (let i = 0; i < 400_000; i++) index.get(digests.at(-1) as Digest);
+      assert.ok(reads < 4 * 65_536, `${reads} reads of one place`);
+    },
+  );
 
-  test("what the thread has written is read at once", async () => {
+  test("what the thread has written is read at once", whenAll, async () => {
     await store.flushed();
     for (let round = 1; round <= 12; round++) {
       const value = Uint8Array.of(round);
