@@ -1,6 +1,7 @@
 // Makes a fresh clone runnable: installs the locked dependencies when they changed, then builds. `package` also builds
 // what only an installed package needs. npm runs that before it packs, and after it installed the dependencies of a
 // clone (as `preprepare`: for `prepare`, it would warn every user who installs the package).
+// `unchecked` omits the type check, which is half of the build.
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
@@ -24,7 +25,11 @@ if (!isInstalled) {
 writeFileSync(stamp, lock);
 if (!existsSync(`${root}dist/smalti/main.js`)) console.error("smalti: building…");
 // TypeScript 7 compiles in a fifth of the time. Version 6 is there for tools that use it as a library.
-const steps = [[`${root}node_modules/typescript-7/bin/tsc`, "-b"], [`${root}scripts/bundle.mjs`]];
+const checks = process.argv[2] === "unchecked" ? ["--noCheck"] : [];
+const steps = [
+  [`${root}node_modules/typescript-7/bin/tsc`, "-b", ...checks],
+  [`${root}scripts/bundle.mjs`],
+];
 if (isForPackage) steps.push([`${root}scripts/types.mjs`]);
 // Standard output is reserved for the command that runs after this script.
 const stdio = ["ignore", process.stderr, "inherit"];

@@ -6,10 +6,14 @@ const reasonMax = 1500;
 
 /** Adds the result of a test to the totals. */
 function add({ totals, skipped, files, failures }, isGood, { file, name, nesting, skip, details }) {
-  files[file] ??= { ms: 0 };
-  if (nesting === 0) files[file].ms += details.duration_ms;
+  files[file] ??= { ms: 0, tests: [] };
+  const ms = Math.round(details.duration_ms);
+  if (nesting === 0) files[file].ms += ms;
   if (skip !== undefined) skipped.push(String(skip));
-  else if (details.type !== "suite") totals[isGood ? "pass" : "fail"]++;
+  else if (details.type !== "suite") {
+    totals[isGood ? "pass" : "fail"]++;
+    files[file].tests.push([name, ms]);
+  }
   const { error } = details;
   if (!isGood && error?.failureType !== "subtestsFailed") {
     const reason = String(error?.cause?.stack ?? error?.cause ?? error).slice(0, reasonMax);

@@ -1,5 +1,5 @@
 // Runs tests, and prints a one-line summary: `quick` (npm test), `all` (what it left out), `long` (everything, with all
-// cases), or `check` (types, lint, edges and unit tests).
+// cases), or `check` (types, lint, edges and most unit tests).
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import {
@@ -15,6 +15,7 @@ import { availableParallelism, constants, setPriority, tmpdir } from "node:os";
 import { basename, delimiter, dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { expectedS, nameOf, saveDurations } from "./durations.mjs";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const bin = (name) => join(root, "node_modules", ".bin", name);
@@ -27,6 +28,8 @@ const totals = { pass: 0, fail: 0 };
 const missing = new Set();
 /** The failures, for the summary: the output of a long run may be truncated. */
 const failures = [];
+/** File → its duration and those of its tests, in the scope of this run. */
+const durations = {};
 
 /** Runs commands in parallel, and prints the output of each in order. */
 async function steps(...all) {
@@ -68,6 +71,8 @@ const env = {
   ...process.env,
   SMALTI_TESTS: isQuick ? "quick" : what,
 };
+/** Quick tests download nothing, and extra root certificates triple the time that Node 20 takes to start. */
+const offline = { NODE_EXTRA_CA_CERTS: undefined };
 
 /** Installs a Node binary from the registry, and returns its path. */
 function nodeOf(version) {
@@ -82,35 +87,13 @@ function nodeOf(version) {
   return program;
 }
 
-/**
- * The slowest files, in this order. They start first, so that no processor is idle at the end while one of them runs.
- */
-const longest = [
-  ...[
-    "joint-key",
-    "threshold-key",
-    "conformance",
-    "rolling-upgrade",
-    "clients",
-    "walk",
-    "console",
-    "s3",
-    "operator-guides",
-    "file-service",
-    "receipts",
-  ],
-  ...["split", "registers", "epochs", "releases", "delta", "start", "hostile-names", "refounding"],
-  ...["adversaries", "seeds", "one-cheater", "crash-matrix", "threshold-signers", "passing-on"],
-].map((name) => `${name}.test.js`);
-const rank = (file) => {
-  const place = longest.indexOf(basename(file));
-  return place < 0 ? longest.length : place;
-};
+const totalS = (files, scope) => files.reduce((sum, file) => sum + expectedS(file, scope), 0);
 
-/** Distributes files round-robin over `count` lists. */
-function dealt(files, count) {
+/** Distributes files over `count` lists that take about equally long. */
+function balanced(files, count, scope) {
   const lists = Array.from({ length: count }, () => []);
-  for (const [i, file] of files.entries()) lists[i % lists.length].push(file);
+  for (const file of files.toSorted((a, b) => expectedS(b, scope) - expectedS(a, scope)))
+    lists.toSorted((a, b) => totalS(a, scope) - totalS(b, scope))[0].push(file);
   return lists;
 }
 
@@ -126,24 +109,25 @@ const isPure = isIn(unitFolders.slice(0, 2));
  * test of the blob store lowers the limit on open files.
  */
 const alone = /\/(s3-bucket|free-ports|blob-store)\.test\.js$/;
-const filesPerProcess = 8;
+const filesPerProcess = (scope) => (scope === "quick" ? 50 : 16);
 
 /**
  * Unit tests share processes, since loading the modules takes longer than most of them: a few for the
- * core, which is pure, and one for every few other files. Tests with real processes need one of their own. Node runs files
- * in the order of their names.
+ * core, which is pure, and a few for the other files. Tests with real processes need one of their own. Node runs files
+ * in the order of their names. The slowest start first, so that no processor is idle at the end while one of them runs.
  */
-function together(files) {
+function together(files, scope) {
   const directory = mkdtempSync(join(work, "suite-"));
   const pure = files.filter(isPure);
   const shared = files.filter((file) => isUnit(file) && !isPure(file) && !alone.test(file));
   const others = files.filter((file) => !pure.includes(file) && !shared.includes(file));
   return [
-    ...dealt(pure, availableParallelism() + 1),
-    ...dealt(shared, Math.ceil(shared.length / filesPerProcess)),
-    ...others.sort((a, b) => rank(a) - rank(b)).map((file) => [file]),
+    ...balanced(pure, availableParallelism(), scope),
+    ...balanced(shared, Math.ceil(shared.length / filesPerProcess(scope)), scope),
+    ...others.map((file) => [file]),
   ]
     .filter(({ length }) => length > 0)
+    .sort((a, b) => totalS(b, scope) - totalS(a, scope))
     .map((list, i) => {
       const path = join(directory, `${String(i).padStart(3, "0")}-${basename(list[0])}.mjs`);
       const lines = list.map((file) => `await import(${JSON.stringify(join(root, file))});\n`);
@@ -186,12 +170,18 @@ async function run(
   const limits = [`--test-concurrency=${concurrency}`, `--test-timeout=${limitMs}`];
   // Property tests draw the same cases in each run; see there.
   const seeds = ["--import", "./dist/test/support/same-seeds.js"];
-  const args = [...flags, ...seeds, "--test", ...limits, ...reporters, ...together(files)];
+  const args = [...flags, ...seeds, "--test", ...limits, ...reporters, ...together(files, scope)];
   const startedMs = performance.now();
   const child = spawn(program, args, {
     cwd: root,
     stdio: ["ignore", "pipe", "pipe"],
-    env: { ...env, ...more, PATH: dirname(program) + delimiter + env.PATH, SMALTI_TESTS: scope },
+    env: {
+      ...env,
+      ...(scope === "quick" ? offline : {}),
+      ...more,
+      PATH: dirname(program) + delimiter + env.PATH,
+      SMALTI_TESTS: scope,
+    },
   });
   if (isLast) setPriority(child.pid, constants.priority.PRIORITY_BELOW_NORMAL);
   for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", print);
@@ -200,6 +190,8 @@ async function run(
   const { totals, skipped, files: ran, failures } = JSON.parse(readFileSync(summary, "utf8"));
   for (const [, tools] of skipped.map((reason) => /^needs (.+)/.exec(reason)).filter(Boolean))
     for (const tool of tools.split(", ")) missing.add(tool);
+  if (scope === env.SMALTI_TESTS)
+    for (const [file, took] of Object.entries(ran)) durations[nameOf(file)] = took;
   const longest = Object.entries(ran).sort(([, a], [, b]) => b.ms - a.ms);
   const times = longest.map(([file, { ms }]) => `${basename(file)} ${(ms / 1000).toFixed(0)}`);
   print(`${tookS} s. Longest files, in seconds: ${times.slice(0, 10).join(", ")}\n`);
@@ -254,21 +246,23 @@ const slow = [
   /\/sim\/(adversaries|crash-matrix|epochs|impossible|one-cheater|power-cut)\.test\.js$/,
   /\/sim\/(registers|situations|swarm|twins)\.test\.js$/,
 ];
+/** Files that `npm test` leaves out too, because most of their tests take a second or more. `npm run check` runs them. */
+const costly = [
+  /\/repo\/(collections|house|install)\.test\.js$/,
+  /\/core\/\w+\/(all-stopped|causality|embargo-resharing|execution-fuzz|pbft-lost-disk)\.test\.js$/,
+  /\/io\/storage\/(bucket-listing|bucket-mishaps|cold-files|s3-bucket)\.test\.js$/,
+  /\/io\/\w+\/(blob-recovery|node-file|recipes|sorted-runs|uploads)\.test\.js$/,
+  /\/app\/content\/(content-swarm|delta-limits|large-intake|slow-sources)\.test\.js$/,
+  /\/app\/trees\/(bulk-download|chunk-download|hash-pool|selection|tree-queries)\.test\.js$/,
+  /\/app\/\w+\/(broadcast-client|data-check|key-erasure|state-transfer)\.test\.js$/,
+  /\/app\/signing\/(renewals|threshold-signers)\.test\.js$/,
+  /\/cli\/(import-run|shell-completion)\.test\.js$/,
+];
 /** Tests with real processes that find only what smaller tests or simulated seeds find too: `npm run test:long`. */
 const long =
   /\/(attack-matrix|consensus|damage|failover|hand-over|independent|lag|odd-trees|opinion|repute|situations|walk)\.test\.js$/;
 /** Tests that kill hosts, fill or damage their disks, or depend on timing. They do not run among many others. */
 const killing = /\/(disk-full|failpoints|hand-over|kill|lag|power-cut|wiped)\.test\.js$/;
-
-/**
- * Long computations, which hardly depend on the version of Node. `npm run test:all` does not repeat them for another
- * one.
- */
-const computing = [
-  /\/(agreeing|conformance|dag-order|faulty-leader|threshold-key|broadcast-subscriber|pbft|register-attacks)\.test\.js$/,
-  /\/(dag-mutants|evidence|threshold-signers|publisher-bounds|register-server)\.test\.js$/,
-  /\/(dkg|embargo-resharing|execution-fuzz)\.test\.js$/,
-];
 
 /** The oldest and the newest version in the range that `engines` promises. */
 const [oldestNode, newestNode] = ["20.19.0", "26"];
@@ -280,17 +274,37 @@ const manyProcesses = { more: { NODE_COMPILE_CACHE: join(work, "compiled") } };
 const small = unitFolders.flatMap((name) => testFiles(join("test", name)));
 const simulated = testFiles("test/sim");
 const walks = "dist/test/walk/walk.test.js";
-const isSlow = (file) => slow.some((one) => one.test(file));
+const isSlow = (file) =>
+  [...slow, ...(what === "check" ? [] : costly)].some((one) => one.test(file));
 /** Whether a test draws more cases in longer runs. */
 const draws = (file) =>
   /support\/scope\.js|"fast-check"/.test(readFileSync(join(root, file), "utf8"));
+/** Whether a test, or a helper of it, uses sockets, files, threads or `node:crypto`, which differ among versions of Node. */
+function usesPlatform(file, seen = new Set()) {
+  if (seen.has(file)) return false;
+  seen.add(file);
+  const text = readFileSync(join(root, file), "utf8");
+  const platform =
+    /"node:(fs|net|https?|tls|worker_threads|child_process|crypto)\b|\/(src\/io\/(?!ports)|testing\/network)/;
+  const imported = [...text.matchAll(/from "(\.[^"]+)"/g)].map(([, path]) =>
+    join(dirname(file), path),
+  );
+  return (
+    platform.test(text) ||
+    imported.some((path) => path.startsWith("dist/test/") && usesPlatform(path, seen))
+  );
+}
+/** The unit tests that are worth repeating on another version of Node. Those of `repo` only read the sources. */
+const dependsOnNode = (file) => !isIn(["repo"])(file) && usesPlatform(file);
 /** Which of these files this run includes. */
 const included = (files) =>
   files.filter((file) =>
-    isQuick ? !isSlow(file) : what === "long" || isSlow(file) || draws(file),
+    isQuick
+      ? !isSlow(file)
+      : what === "long" || isSlow(file) || draws(file) || (isUnit(file) && dependsOnNode(file)),
   );
 
-if (isQuick || what === "long")
+if (what !== "quick")
   await steps(
     { title: "lint and format (biome)", command: bin("biome"), args: ["check", "."] },
     {
@@ -321,36 +335,36 @@ if (!isQuick)
   );
 // Packing, which rebuilds, has finished. These do not depend on timing. They get the processors while the others wait.
 const computed = meanwhile(
-  "the core with more cases, and simulated worlds",
-  what === "all" ? [...included([...small.filter(isPure), ...simulated]), walks] : [],
-  { concurrency: availableParallelism(), isLast: true },
+  "the core, simulated worlds and random walks",
+  what === "quick" || what === "all"
+    ? [...included([...small.filter(isPure), ...simulated]), walks]
+    : [],
+  {
+    concurrency: what === "all" ? availableParallelism() : 2 * availableParallelism(),
+    isLast: true,
+  },
 );
+/** It installs all missing tools. One early installation takes far less time than one for each test. */
+const tools = "dist/test/clients/tools.test.js";
 const packaged = [
   "the package, installed",
-  testFiles("test/package"),
+  [...testFiles("test/package"), tools],
   { program: process.execPath },
 ];
 const units = "unit tests, properties, figures";
+const impure = included(small).filter((file) => !isPure(file));
 if (what === "all")
   await sideBySide(
-    [units, included(small).filter((file) => !isPure(file)), { concurrency: 2, ...manyProcesses }],
+    [units, impure, manyProcesses],
     // It waits for downloads much of the time.
     packaged,
   );
 else if (what === "quick")
-  // Many of these mostly wait, and need enough others beside them to keep the processors busy to the end.
-  await sideBySide(
-    [units, included(small), { concurrency: 2 * availableParallelism() + 1 }],
-    [
-      "simulated worlds, one story over real processes, and real, unmodified clients",
-      [
-        ...included(simulated),
-        walks,
-        ...testFiles("test/story"),
-        "dist/test/clients/clients.test.js",
-      ],
-      { concurrency: availableParallelism() + 1, ...manyProcesses },
-    ],
+  // Many of these mostly wait, so all their processes start at once.
+  await suite(
+    `${units}, one story over real processes, and real, unmodified clients`,
+    [...impure, ...testFiles("test/story"), "dist/test/clients/clients.test.js"],
+    { concurrency: 4 * availableParallelism(), ...manyProcesses },
   );
 else await suite(units, included(small));
 if (what === "long") await suite("simulated worlds", simulated, { flags: [] });
@@ -359,24 +373,19 @@ if (!isQuick) {
   await suite(
     "real processes, sockets and disks; real, unmodified clients",
     [
-      ...testFiles("test/clients"),
+      ...testFiles("test/clients").filter((file) => file !== tools),
       ...testFiles("test/walk").filter((file) => what === "long" || file !== walks),
       ...system.filter((file) => !killing.test(file)),
     ],
     manyProcesses,
   );
-  const quick = small.filter(
-    (file) => !isSlow(file) && (what === "long" || !computing.some((one) => one.test(file))),
+  const repeated = small.filter((file) =>
+    what === "long" ? !slow.some((one) => one.test(file)) : !isSlow(file) && dependsOnNode(file),
   );
-  // The newest has run those that draw cases. The core is pure: `npm test` has run it, perhaps on the oldest V8.
-  const isOld = process.versions.node.split(".")[0] === oldestNode.split(".")[0];
-  const but = (isDone) => quick.filter((file) => what === "long" || !isDone(file));
-  const versions = [
-    [oldestNode, but((file) => isOld && isPure(file))],
-    [newestNode, but(draws)],
-  ].map(([version, files]) => [
+  // In `npm run test:all`, the newest has run them already.
+  const versions = (what === "long" ? [oldestNode, newestNode] : [oldestNode]).map((version) => [
     `unit tests on Node ${version}`,
-    files,
+    repeated,
     { program: nodeOf(version), scope: "quick", concurrency: 2, ...manyProcesses },
   ]);
   await sideBySide(
@@ -390,10 +399,11 @@ if (!isQuick) {
   if (what === "long") await suite(...packaged);
 }
 await computed();
+saveDurations(what, durations);
 rmSync(work, { recursive: true, force: true });
 if (what === "quick")
   console.log(
-    `\nProperties drew 30 of 100 cases. npm run test:all runs the rest, as root on Debian.${
+    `\nProperties drew 30 of 100 cases. npm run check adds types and lint. npm run test:all runs all the rest, as root on Debian.${
       missing.size === 0
         ? ""
         : `\nNot tested, since it is not installed: ${[...missing].sort().join(", ")}.`
