@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, test } from "node:test";
+import { afterEach, beforeEach, describe, test } from "node:test";
 import { putSpliced } from "../../../src/app/host/content/index.ts";
 import type { StateStore } from "../../../src/io/ports/index.ts";
 import { type FileBlobStore, openBlobStore } from "../../../src/io/storage/blob-store.ts";
@@ -57,94 +57,97 @@ async function putCleanVersion() {
   assert.ok((await largeNames(directory)).includes(`${digestOf(clean)}.recipe`));
 }
 
-beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), "smalti-erasure-"));
-  await open();
-});
-afterEach(() => close().then(() => rm(directory, { recursive: true })));
-
-test(
-  "hidden blobs are absent, survive a restart and a compaction, and can be restored",
-  whenAll,
-  async () => {
-    await put(small, large, ...neighbours);
-    await putCleanVersion();
-    const digests = [small, large, clean].map(digestOf);
-    for (const digest of digests) store.erasure.hide(digest);
-    await store.remove(neighbours.map(digestOf));
-    assert.ok((await store.compact()) > 200_000);
-    await close();
-    await rm(join(directory, "blobs", "journal"), { recursive: true });
+// Hooks outside a suite would also run for the other files of the process.
+describe("erasure in a blob store", () => {
+  beforeEach(async () => {
+    directory = await mkdtemp(join(tmpdir(), "smalti-erasure-"));
     await open();
-    for (const digest of digests)
-      await assert.rejects(store.read(digest), { code: "BLOB_MISSING" });
-    for (const digest of digests) store.erasure.restore(digest);
-    await assertReadable(small, large, clean);
-  },
-);
+  });
+  afterEach(() => close().then(() => rm(directory, { recursive: true })));
 
-test(
-  "erasure removes the copies in sealed and open packs, and keeps their other blobs",
-  whenAll,
-  async () => {
-    await put(small, ...neighbours);
-    await store.remove([digestOf(small)]);
-    await put(small, large);
-    assert.equal((await copies()).length, 3);
-    await erase(small, large);
+  test(
+    "hidden blobs are absent, survive a restart and a compaction, and can be restored",
+    whenAll,
+    async () => {
+      await put(small, large, ...neighbours);
+      await putCleanVersion();
+      const digests = [small, large, clean].map(digestOf);
+      for (const digest of digests) store.erasure.hide(digest);
+      await store.remove(neighbours.map(digestOf));
+      assert.ok((await store.compact()) > 200_000);
+      await close();
+      await rm(join(directory, "blobs", "journal"), { recursive: true });
+      await open();
+      for (const digest of digests)
+        await assert.rejects(store.read(digest), { code: "BLOB_MISSING" });
+      for (const digest of digests) store.erasure.restore(digest);
+      await assertReadable(small, large, clean);
+    },
+  );
+
+  test(
+    "erasure removes the copies in sealed and open packs, and keeps their other blobs",
+    whenAll,
+    async () => {
+      await put(small, ...neighbours);
+      await store.remove([digestOf(small)]);
+      await put(small, large);
+      assert.equal((await copies()).length, 3);
+      await erase(small, large);
+      assert.deepEqual(await copies(), []);
+      store.erasure.restore(digestOf(small));
+      await close().then(() => open());
+      assert.ok(!store.has(digestOf(small)) && !store.has(digestOf(large)));
+      await assertReadable(...neighbours);
+    },
+  );
+
+  test("erasure removes partial files, and the base of a recipe whose blob was collected earlier", async () => {
+    await put(large);
+    await putCleanVersion();
+    await store.remove([digestOf(large)]);
+    await store.putLarge({ ...blobOf(large), by: "a" }, inPieces(large.subarray(0, 400_000)));
+    assert.equal((await copies()).length, 2);
+    await erase(large);
     assert.deepEqual(await copies(), []);
-    store.erasure.restore(digestOf(small));
-    await close().then(() => open());
-    assert.ok(!store.has(digestOf(small)) && !store.has(digestOf(large)));
+    await assertReadable(clean);
+  });
+
+  test("erasure leaves a blob that was stored again, and other hidden blobs", async () => {
+    const other = Buffer.from("hidden later");
+    await put(small, other, large);
+    for (const bytes of [small, other, large]) store.erasure.hide(digestOf(bytes));
+    await put(large);
+    await store.erasure.erase([small, large].map(digestOf));
+    store.erasure.restore(digestOf(other));
+    await assertReadable(large, other);
+  });
+
+  test("erasure reaches packs and files that are only in the bucket", async () => {
+    const bucket = new PlainBucket();
+    const inBucket = () =>
+      [...bucket.files.values()].filter((one) => Buffer.from(one).includes(marker));
+    await close().then(() => open({ bucket, cacheBytes: 0 }));
+    await put(small, large, ...neighbours);
+    await until(async () => (await copies()).length === 0, 30_000, "the files are evicted");
+    assert.equal(inBucket().length, 2);
+    await erase(small, large);
+    await until(() => inBucket().length === 0, 30_000, "the objects are deleted");
+    assert.deepEqual(await copies(), []);
     await assertReadable(...neighbours);
-  },
-);
+  });
 
-test("erasure removes partial files, and the base of a recipe whose blob was collected earlier", async () => {
-  await put(large);
-  await putCleanVersion();
-  await store.remove([digestOf(large)]);
-  await store.putLarge({ ...blobOf(large), by: "a" }, inPieces(large.subarray(0, 400_000)));
-  assert.equal((await copies()).length, 2);
-  await erase(large);
-  assert.deepEqual(await copies(), []);
-  await assertReadable(clean);
-});
-
-test("erasure leaves a blob that was stored again, and other hidden blobs", async () => {
-  const other = Buffer.from("hidden later");
-  await put(small, other, large);
-  for (const bytes of [small, other, large]) store.erasure.hide(digestOf(bytes));
-  await put(large);
-  await store.erasure.erase([small, large].map(digestOf));
-  store.erasure.restore(digestOf(other));
-  await assertReadable(large, other);
-});
-
-test("erasure reaches packs and files that are only in the bucket", async () => {
-  const bucket = new PlainBucket();
-  const inBucket = () =>
-    [...bucket.files.values()].filter((one) => Buffer.from(one).includes(marker));
-  await close().then(() => open({ bucket, cacheBytes: 0 }));
-  await put(small, large, ...neighbours);
-  await until(async () => (await copies()).length === 0, 30_000, "the files are evicted");
-  assert.equal(inBucket().length, 2);
-  await erase(small, large);
-  await until(() => inBucket().length === 0, 30_000, "the objects are deleted");
-  assert.deepEqual(await copies(), []);
-  await assertReadable(...neighbours);
-});
-
-test("a blob that is restored while its pack is compacted stays readable", async () => {
-  const other = Buffer.from("stays");
-  await put(small, other, ...neighbours);
-  store.erasure.hide(digestOf(small));
-  await store.remove(neighbours.map(digestOf));
-  const readMany = store.readMany.bind(store);
-  store.readMany = (digests) => {
-    store.erasure.restore(digestOf(small));
-    return readMany(digests);
-  };
-  await store.compact();
-  await assertReadable(small, other);
+  test("a blob that is restored while its pack is compacted stays readable", async () => {
+    const other = Buffer.from("stays");
+    await put(small, other, ...neighbours);
+    store.erasure.hide(digestOf(small));
+    await store.remove(neighbours.map(digestOf));
+    const readMany = store.readMany.bind(store);
+    store.readMany = (digests) => {
+      store.erasure.restore(digestOf(small));
+      return readMany(digests);
+    };
+    await store.compact();
+    await assertReadable(small, other);
+  });
 });
