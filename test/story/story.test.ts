@@ -162,7 +162,12 @@ describe("the story of a network", () => {
     assert.equal(collected.code, 6, collected.stderr);
     const isConvicted = async (): Promise<boolean> =>
       /convicted:.*wrong-answer/s.test(await must("opinion", "ls"));
-    await until(isConvicted, 30_000, "the order has the proof");
+    const logs = (): string => writers.map(({ log }) => log.slice(-1500)).join("\n");
+    await until(
+      isConvicted,
+      30_000,
+      () => `the order has the proof (${collected.stdout}${logs()})`,
+    );
   });
 
   test("a new user gets the oldest and the newest files, with proofs", async () => {
