@@ -254,7 +254,7 @@ const costly = [
   /\/io\/\w+\/(blob-recovery|node-file|recipes|sorted-runs|uploads)\.test\.js$/,
   /\/app\/content\/(content-swarm|delta-limits|large-intake|slow-sources)\.test\.js$/,
   /\/app\/trees\/(bulk-download|chunk-download|hash-pool|selection|tree-queries)\.test\.js$/,
-  /\/app\/\w+\/(broadcast-client|data-check|key-erasure|state-transfer)\.test\.js$/,
+  /\/app\/\w+\/(broadcast-(client|reader)|data-check|key-erasure|state-transfer)\.test\.js$/,
   /\/app\/signing\/(renewals|threshold-signers)\.test\.js$/,
   /\/cli\/(import-run|shell-completion)\.test\.js$/,
 ];

@@ -18,7 +18,6 @@ import { newKey } from "../../../src/io/files/index.ts";
 import { startTestNetwork, type TestNetwork } from "../../../testing/network/index.ts";
 import { smalti, until } from "../../support/hosts/net.ts";
 import { serveFor } from "../../support/http/local-server.ts";
-import { whenAll } from "../../support/scope.ts";
 
 const bytesOf = (texts: readonly string[]): Uint8Array[] => texts.map((text) => Buffer.from(text));
 const textOf = ({ bytes }: VerifiedMessage): string => Buffer.from(bytes).toString();
@@ -31,7 +30,7 @@ async function read(reader: BroadcastReader, count: number): Promise<VerifiedMes
 }
 
 for (const consensus of ["dag", "pbft", "collector"])
-  test(`messages are verified, signed and numbered (${consensus})`, whenAll, async () => {
+  test(`messages are verified, signed and numbered (${consensus})`, async () => {
     const net = await startTestNetwork({ consensus, liars: { r0: "corrupt" } });
     try {
       const { signer } = newKey();
@@ -127,32 +126,28 @@ describe("a reader goes on where it was", () => {
 
   const textsOf = (messages: readonly VerifiedMessage[]): string[] => messages.map(textOf);
 
-  test(
-    "in the middle of a batch, over the end of an epoch, and past repetitions",
-    whenAll,
-    async () => {
-      await append("a", "b", "c");
-      await submit("numbered", 3);
-      const reader = readerFrom(undefined);
-      assert.deepEqual(textsOf(await read(reader, 2)), ["a", "b"]);
-      const { position } = reader;
-      assert.ok(position !== undefined && position.length < 1000, `${position?.length} bytes`);
-      await endEpoch();
-      await submit("numbered", 3);
-      await append("d");
-      for (const one of [reader, readerFrom(position)]) {
-        const found = await read(one, 3);
-        assert.deepEqual(
-          found.map((message) => [message.index, textOf(message)]),
-          [
-            [2, "c"],
-            [3, "numbered"],
-            [4, "d"],
-          ],
-        );
-      }
-    },
-  );
+  test("in the middle of a batch, over the end of an epoch, and past repetitions", async () => {
+    await append("a", "b", "c");
+    await submit("numbered", 3);
+    const reader = readerFrom(undefined);
+    assert.deepEqual(textsOf(await read(reader, 2)), ["a", "b"]);
+    const { position } = reader;
+    assert.ok(position !== undefined && position.length < 1000, `${position?.length} bytes`);
+    await endEpoch();
+    await submit("numbered", 3);
+    await append("d");
+    for (const one of [reader, readerFrom(position)]) {
+      const found = await read(one, 3);
+      assert.deepEqual(
+        found.map((message) => [message.index, textOf(message)]),
+        [
+          [2, "c"],
+          [3, "numbered"],
+          [4, "d"],
+        ],
+      );
+    }
+  });
 
   test("from now on", async () => {
     const reader = readerFrom("now");
@@ -162,7 +157,7 @@ describe("a reader goes on where it was", () => {
     assert.deepEqual(textsOf(await next), ["new"]);
   });
 
-  test("with a certified state, once the history before it was dropped", whenAll, async (t) => {
+  test("with a certified state, once the history before it was dropped", async (t) => {
     const earlier = readerFrom(order.length - 1);
     await read(earlier, 1);
     for (const host of net.hosts) {
@@ -215,31 +210,27 @@ describe("servers that withhold messages", () => {
     return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   }
 
-  test(
-    "one hangs, one has no new commits, one refuses, one trickles: a fifth is asked",
-    whenAll,
-    async () => {
-      const net = await startTestNetwork({ writers: 1, readers: 0 });
-      try {
-        const [honest = ""] = net.writers;
-        const empty = await fetch(`${honest}/.smalti/v1/commits?after=999999&size=999999999999999`);
-        const nothing = Buffer.from(await empty.arrayBuffer());
-        const liars = [
-          await serve(() => undefined),
-          await serve((_, answer) => void answer.end(nothing)),
-          await serve((_, answer) => void answer.writeHead(500).end()),
-          await serve((_, answer) => void answer.writeHead(200).write("x")),
-        ];
-        await appendMessages(honest, bytesOf(["here"]));
-        const reader = new BroadcastReader({ trust: net.trust, servers: [...liars, honest] });
-        assert.deepEqual((await read(reader, 1)).map(textOf), ["here"]);
-        await appendMessages(honest, bytesOf(["there"]));
-        assert.deepEqual((await read(reader, 1)).map(textOf), ["there"]);
-      } finally {
-        await net.close();
-      }
-    },
-  );
+  test("one hangs, one has no new commits, one refuses, one trickles: a fifth is asked", async () => {
+    const net = await startTestNetwork({ writers: 1, readers: 0 });
+    try {
+      const [honest = ""] = net.writers;
+      const empty = await fetch(`${honest}/.smalti/v1/commits?after=999999&size=999999999999999`);
+      const nothing = Buffer.from(await empty.arrayBuffer());
+      const liars = [
+        await serve(() => undefined),
+        await serve((_, answer) => void answer.end(nothing)),
+        await serve((_, answer) => void answer.writeHead(500).end()),
+        await serve((_, answer) => void answer.writeHead(200).write("x")),
+      ];
+      await appendMessages(honest, bytesOf(["here"]));
+      const reader = new BroadcastReader({ trust: net.trust, servers: [...liars, honest] });
+      assert.deepEqual((await read(reader, 1)).map(textOf), ["here"]);
+      await appendMessages(honest, bytesOf(["there"]));
+      assert.deepEqual((await read(reader, 1)).map(textOf), ["there"]);
+    } finally {
+      await net.close();
+    }
+  });
 
   test("three that lag wait for new commits: a fourth has some", { timeout: 15_000 }, async () => {
     const net = await startTestNetwork({ writers: 1, readers: 0 });
@@ -263,35 +254,31 @@ describe("servers that withhold messages", () => {
     }
   });
 
-  test(
-    "a server that is down for long does not end a reader that waits for new commits",
-    whenAll,
-    async () => {
-      const net = await startTestNetwork({ writers: 1, readers: 0 });
-      let onRetried: () => void = () => undefined;
-      const retried = new Promise<void>((resolve) => {
-        onRetried = resolve;
-      });
-      let asked = 0;
-      const down = await serve((_, answer) => {
-        // It is asked again every second, and all servers may fail for ten.
-        if (++asked === 14) onRetried();
-        answer.writeHead(500).end();
-      });
-      try {
-        const [honest = ""] = net.writers;
-        await appendMessages(honest, bytesOf(["one"]));
-        const reader = new BroadcastReader({ trust: net.trust, servers: [honest, down] });
-        await read(reader, 1);
-        const next = read(reader, 1);
-        await Promise.race([retried, next]);
-        await appendMessages(honest, bytesOf(["two"]));
-        assert.deepEqual((await next).map(textOf), ["two"]);
-      } finally {
-        await net.close();
-      }
-    },
-  );
+  test("a server that is down for long does not end a reader that waits for new commits", async () => {
+    const net = await startTestNetwork({ writers: 1, readers: 0 });
+    let onRetried: () => void = () => undefined;
+    const retried = new Promise<void>((resolve) => {
+      onRetried = resolve;
+    });
+    let asked = 0;
+    const down = await serve((_, answer) => {
+      // It is asked again every second, and all servers may fail for ten.
+      if (++asked === 14) onRetried();
+      answer.writeHead(500).end();
+    });
+    try {
+      const [honest = ""] = net.writers;
+      await appendMessages(honest, bytesOf(["one"]));
+      const reader = new BroadcastReader({ trust: net.trust, servers: [honest, down] });
+      await read(reader, 1);
+      const next = read(reader, 1);
+      await Promise.race([retried, next]);
+      await appendMessages(honest, bytesOf(["two"]));
+      assert.deepEqual((await next).map(textOf), ["two"]);
+    } finally {
+      await net.close();
+    }
+  });
 
   test("only liars are left: the error names them", async () => {
     const net = await startTestNetwork({ writers: 1, readers: 1, liars: { r0: "corrupt" } });
