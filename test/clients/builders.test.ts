@@ -24,7 +24,9 @@ describe("a release needs two of three builders", () => {
     content: string,
     ...flags: string[]
   ): Promise<Ran> => {
-    const directory = writeFiles(at(`${who}-${content}`), { "app.tar": content, notes: "n" });
+    // Too large to be sent before the writer has said what it lacks.
+    const files = { "app.tar": content.repeat(10_000), notes: "n" };
+    const directory = writeFiles(at(`${who}-${content}`), files);
     return net.run("publish", directory, `app/${platform}`, "--key", at(`${who}.json`), ...flags);
   };
 
