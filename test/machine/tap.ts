@@ -38,17 +38,19 @@ SharedEffects.prototype.perform = function (this: SharedEffects, effect): void {
 };
 
 let backdater: string | undefined;
-/** Proposer → when it was last asked, and how much time was hidden from it, milliseconds. */
-const hiddenTimes = new WeakMap<Proposer, { askedAtMs: number; hiddenMs: number }>();
+/** Proposer → when it signed its last block by its own clock, and how much time was hidden from it, milliseconds. */
+const hiddenTimes = new WeakMap<Proposer, { signedAtMs: number; hiddenMs: number }>();
 const visiblePauseMs = 10_000;
 
 const { next } = Proposer.prototype;
 Proposer.prototype.next = function (this: Proposer, state, now) {
   if (life().name !== backdater) return next.call(this, state, now);
-  const time = hiddenTimes.get(this) ?? { askedAtMs: now.monotonicMs, hiddenMs: 0 };
+  const time = hiddenTimes.get(this) ?? { signedAtMs: now.monotonicMs, hiddenMs: 0 };
   hiddenTimes.set(this, time);
-  time.hiddenMs += Math.max(0, now.monotonicMs - time.askedAtMs - visiblePauseMs);
-  const proposal = next.call(this, state, { ...now, monotonicMs: now.monotonicMs - time.hiddenMs });
+  time.hiddenMs = Math.max(time.hiddenMs, now.monotonicMs - time.signedAtMs - visiblePauseMs);
+  const monotonicMs = now.monotonicMs - time.hiddenMs;
+  const proposal = next.call(this, state, { ...now, monotonicMs });
+  if (proposal?.kind === "block") time.signedAtMs = monotonicMs;
   if (proposal?.kind === "wait") return { ...proposal, untilMs: proposal.untilMs + time.hiddenMs };
   return proposal;
 };

@@ -2,7 +2,7 @@ import type { StepName, WalkStep } from "./steps/steps.ts";
 import type { Walk } from "./walk.ts";
 import type { Setting } from "./world.ts";
 
-type Story = Pick<Setting, "consensus" | "lie" | "writers" | "protocol"> & {
+type Story = Pick<Setting, "consensus" | "lie" | "writers" | "protocol" | "preferred"> & {
   readonly says: string;
   readonly seed?: number;
   /** Whether it takes long although it has few steps. */

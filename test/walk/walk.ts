@@ -209,7 +209,9 @@ export function walkOf(seed: number, steps: number): Walk {
   const drawn = isAboutSecrets ? drawSecretSteps(random, steps) : drawSwarmSteps(random, steps);
   const isSmall = consensus === "dag" && lie === undefined && random.below(3) === 0;
   const protocol = random.below(4) === 0 ? protocolVersions.oldest : protocolVersions.newest;
-  const setting = { seed, consensus, lie, protocol, writers: isSmall ? 3 : 4 } as const;
+  // One of these two is the liar, if there is one.
+  const preferred = `w${random.below(2)}`;
+  const setting = { seed, consensus, lie, protocol, preferred, writers: isSmall ? 3 : 4 } as const;
   return { says: `seed ${seed}`, setting, steps: drawn };
 }
 

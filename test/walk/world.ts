@@ -32,6 +32,8 @@ export interface Setting {
   readonly writers?: 1 | 3 | 4;
   /** Protocol version of the first epoch. Default: the newest. */
   readonly protocol?: number;
+  /** The writer that commands try first while it is up. Default: the oldest. */
+  readonly preferred?: string | undefined;
 }
 
 /** A host that people start and stop. */
@@ -88,7 +90,10 @@ export interface Ground {
   readonly quietMs: number;
 }
 
-interface Parts extends Pick<World, "net" | "bucket">, Pick<Model, "liars" | "lie"> {
+interface Parts
+  extends Pick<World, "net" | "bucket">,
+    Pick<Model, "liars" | "lie">,
+    Pick<Setting, "preferred"> {
   /** The first one is that of the genesis. */
   readonly publishers: readonly [Publisher, ...Publisher[]];
 }
@@ -116,10 +121,11 @@ export class World {
   readonly openStages: ((isFinished: boolean) => Promise<void>)[] = [];
   /** Set by a walk whose ground has a tap. */
   observer: Observer | undefined;
+  readonly #preferred: string | undefined;
   #files = 0;
 
   private constructor(
-    { net, bucket, publishers, ...lying }: Parts,
+    { net, bucket, publishers, preferred, ...lying }: Parts,
     directory: string,
     ground: Ground,
   ) {
@@ -128,6 +134,7 @@ export class World {
     this.bucket = bucket;
     this.hosts = [...net.hosts];
     this.directory = directory;
+    this.#preferred = preferred;
     this.model = {
       files: new Map(),
       offers: [],
@@ -171,7 +178,7 @@ export class World {
   }
 
   static async start(setting: Setting, ground: Ground): Promise<World> {
-    const { consensus, lie, writers = 4, protocol = protocolVersions.newest } = setting;
+    const { consensus, lie, preferred, writers = 4, protocol = protocolVersions.newest } = setting;
     const directory = await mkdtemp(join(tmpdir(), "smalti-walk-"));
     // If there are primaries, the first writer is the first one in each epoch.
     const liar = consensus === "dag" ? "w1" : "w0";
@@ -188,7 +195,7 @@ export class World {
       await createKeyFile(join(directory, `${name}.json`), "publisher");
       publishers.push(await publisherIn(join(directory, `${name}.json`)));
     }
-    const world = new World({ net, bucket, publishers, ...lying }, directory, ground);
+    const world = new World({ net, bucket, publishers, preferred, ...lying }, directory, ground);
     const rules = `--protocol ${protocol} --embargoes --joint-keys`;
     world.typed.push(`smalti testnet --writers ${writers} --readers 1 ${rules}`);
     if (isHostFault) world.typed.push(`# ${liar} lies: --byzantine ${lie}@${liar}`);
@@ -266,14 +273,19 @@ export class World {
 
   /** Types a command to the hosts that are up. Throws what it says if it fails. */
   type(...args: readonly string[]): Promise<string> {
-    return this.run(args, ["--genesis", this.net.genesisFile, "--from", ...this.writers]);
+    return this.run(args, this.#target());
   }
 
   /** Types a command to the hosts that are up, and ends it after some time. Returns why it failed, if it did. */
   breakOff(ms: number, ...args: readonly string[]): Promise<string | undefined> {
     this.typed.push(`timeout -s KILL ${ms / 1000} \\`);
-    const to = ["--genesis", this.net.genesisFile, "--from", ...this.writers];
-    return this.run(args, to, { killAfterMs: ms }).then(() => undefined, String);
+    return this.run(args, this.#target(), { killAfterMs: ms }).then(() => undefined, String);
+  }
+
+  #target(): readonly string[] {
+    const first = this.hosts.find(({ name }) => name === this.#preferred)?.url;
+    const writers = this.writers.toSorted((a, b) => Number(b === first) - Number(a === first));
+    return ["--genesis", this.net.genesisFile, "--from", ...writers];
   }
 
   get quietMs(): number {

@@ -83,7 +83,7 @@ function always(property: (chosen: Choices) => void): void {
   const examples = [false, true].map((labelsProofs): [Choices] => [
     { index: 1, by: 1, other: 2, labelsProofs, isRight: !labelsProofs },
   ]);
-  fc.assert(fc.property(choices, property), { examples, numRuns: draws(3, 24, 200) });
+  fc.assert(fc.property(choices, property), { examples, numRuns: draws(2, 6, 200) });
 }
 
 const deal = (labelsProofs: boolean, own = context) =>

@@ -150,25 +150,28 @@ describe("erasure in a blob store", () => {
     await store.compact();
     await assertReadable(small, other);
   });
-});
 
-test("a refused blob enters the store in no way, also if the refusal begins during its upload", async () => {
-  const refused = new Set([digestOf(small)]);
-  const takenDown = { code: "TAKEN_DOWN" };
-  store.erasure.refuse((digest) => refused.has(digest));
-  const batch = [small, ...neighbours].map((bytes) => ({ digest: digestOf(bytes), bytes }));
-  await assert.rejects(store.putSmall(batch), takenDown);
-  await assertReadable(...neighbours);
-  async function* refusedMeanwhile() {
-    yield large.subarray(0, 1000);
-    refused.add(digestOf(large));
-    yield large.subarray(1000);
-  }
-  await assert.rejects(store.putLarge(blobOf(large), refusedMeanwhile()), takenDown);
-  await assert.rejects(put(large), takenDown);
-  await assert.rejects(store.putPart(blobOf(large), [large]), takenDown);
-  await put(clean);
-  const splice = { digest: digestOf(clean), prefix: 0, suffix: clean.length };
-  await assert.rejects(putSpliced(store, { ...blobOf(large), splice }, inPieces(small)), takenDown);
-  assert.deepEqual(await copies(), []);
+  test("a refused blob enters the store in no way, also if the refusal begins during its upload", async () => {
+    const refused = new Set([digestOf(small)]);
+    const takenDown = { code: "TAKEN_DOWN" };
+    store.erasure.refuse((digest) => refused.has(digest));
+    const batch = [small, ...neighbours].map((bytes) => ({ digest: digestOf(bytes), bytes }));
+    await assert.rejects(store.putSmall(batch), takenDown);
+    await assertReadable(...neighbours);
+    async function* refusedMeanwhile() {
+      yield large.subarray(0, 1000);
+      refused.add(digestOf(large));
+      yield large.subarray(1000);
+    }
+    await assert.rejects(store.putLarge(blobOf(large), refusedMeanwhile()), takenDown);
+    await assert.rejects(put(large), takenDown);
+    await assert.rejects(store.putPart(blobOf(large), [large]), takenDown);
+    await put(clean);
+    const splice = { digest: digestOf(clean), prefix: 0, suffix: clean.length };
+    await assert.rejects(
+      putSpliced(store, { ...blobOf(large), splice }, inPieces(small)),
+      takenDown,
+    );
+    assert.deepEqual(await copies(), []);
+  });
 });
