@@ -41,7 +41,7 @@ export const gateMutants = [
   },
   {
     file: "app/host/publishing/receive-changes.js",
-    find: "await takedownRefusal(list, takedowns);",
+    find: "await takedownRefusal(decoded.value, takedowns);",
     put: "undefined;",
     also: storeAdmitsAll,
     says: "a relay stores content that is taken down",
@@ -60,6 +60,27 @@ export const gateMutants = [
     put: "true",
     says: "a removed builder counts again after any other grant",
     by: "walk",
+  },
+  {
+    file: "app/host/content/change-lists.js",
+    find: "this.#blobs.size(changes.digest) !== changes.bytes",
+    put: "false",
+    says: "a writer votes for a record that misstates the size of its list",
+    test: "app/publishing/held-updates",
+  },
+  {
+    file: "core/pbft/agreement.js",
+    find: "isBackdated(batch, this.#examined.time)",
+    put: "false",
+    says: "a primary can backdate a batch by the timeouts of failed views",
+    test: "core/pbft/agreement",
+  },
+  {
+    file: "core/mirror/governance/share-faults.js",
+    find: "!isAboutShare(record.misbehaviourCode)",
+    put: "true",
+    says: "a framed writer stays convicted in version 5",
+    test: "core/mirror/share-faults",
   },
   {
     file: "core/replica/writer-options.js",

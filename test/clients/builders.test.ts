@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fetchPendingBuilds, probePendingBuilds } from "../../src/cli/builders/pending-builds.ts";
+import { sha256Text } from "../../src/core/crypto/index.ts";
 import { createKeyFile, Ed25519Verifier, loadGenesis, verifyReceipt } from "../../src/index.ts";
 import { Page } from "../support/clients/page.ts";
 import { type Net, type Ran, startNet } from "../support/hosts/net.ts";
@@ -145,6 +146,17 @@ describe("a release needs two of three builders", () => {
     });
     assert.match(await outputOf(publish("cem", "mac", "next", "--from", late)), /builders: /);
     assert.deepEqual(await pending(), earlier);
+  });
+
+  test("an approval of taken-down content is refused, and works again after a lift", async () => {
+    await failureOf(publish("ann", "mac", "leak"), 1, /APPROVAL_NEEDED/);
+    const digest = sha256Text("leak".repeat(10_000));
+    const asAdministrator = ["--reason", "a test", "--sign-with", at("keys/administrator.json")];
+    await net.must("takedown", digest, ...asAdministrator);
+    await failureOf(publish("cem", "mac", "leak"), 10, /TAKEN_DOWN/);
+    await net.must("gc", "--home", at("w0"));
+    await net.must("takedown", "lift", digest, ...asAdministrator);
+    assert.match(await outputOf(publish("cem", "mac", "leak")), /builders: /);
   });
 
   test("find does not credit a file to the builders of another height", async (t) => {

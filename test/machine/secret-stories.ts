@@ -6,8 +6,9 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
-import { encodeEvidence } from "../../src/core/accountability/index.ts";
-import { type Digest, defined } from "../../src/core/base/index.ts";
+import { encodeEvidence, wrongVerdict } from "../../src/core/accountability/index.ts";
+import { Author, type Digest, defined } from "../../src/core/base/index.ts";
+import { readNote } from "../../src/core/crypto/index.ts";
 import {
   encodeThresholdMessage,
   messageKinds,
@@ -15,7 +16,9 @@ import {
   readThresholdMessage,
 } from "../../src/core/mirror/index.ts";
 import { isKind, signThresholdMessage } from "../../src/core/mirror/threshold/messages.ts";
+import { signStatement } from "../../src/core/opinion/index.ts";
 import { scalarProofBytes } from "../../src/core/secret/index.ts";
+import { encodePlan, readPlan } from "../../src/core/split/index.ts";
 import { loadKeyFile } from "../../src/io/files/index.ts";
 import type { Ran } from "../support/hosts/net.ts";
 import { encoded, forgedBlame } from "../support/mirror/forged-proofs.ts";
@@ -251,6 +254,34 @@ async function appealAll(world: World, report: string): Promise<void> {
   await sleep(2000);
 }
 
+/** With one honest writer left out, the other two would lack the quorum, and w3 could found a group alone. */
+async function assertNoSplitBy(world: World, evidence: Uint8Array): Promise<void> {
+  const { trust } = world.net;
+  await publish(world, ["plain", "0"]);
+  const note = await (await fetch(`${world.host("w0").url}/.smalti/checkpoint`)).text();
+  const read = readNote(note);
+  assert.ok(read.ok);
+  const { state } = defined(world.ground.tap?.replica(world.host("w3")), "a running host");
+  const victim = defined(wrongVerdict(evidence, trust), "a wrong verdict").author;
+  const others = [0, 1, 2].map(Author).filter((author) => author !== victim);
+  const { signer } = await loadKeyFile(
+    join(world.host("w3").home, "config/keys/node.json"),
+    "node",
+  );
+  const reason = { code: "silent", sinceMs: 5, rounds: 6, unanswered: 7 } as const;
+  const dead = { by: Author(3), opinion: "dead", reason, serial: 1 } as const;
+  const { wire } = encodePlan({
+    parent: { ...state, ...read.value.checkpoint, group: trust.network.group, epoch: 0, note },
+    sides: [[Author(3)], others],
+    statements: others.map(
+      (about) => signStatement(trust.network, { ...dead, about }, signer).wire,
+    ),
+    evidence: [evidence],
+  });
+  const plans = [false, true].map((isFollowed) => readPlan(wire, { ...trust, isFollowed }).ok);
+  assert.deepEqual(plans, [false, true]);
+}
+
 /** A writer convicts the honest ones in protocol version 4. The steps of the security note end that. */
 async function framed(world: World): Promise<void> {
   const tap = defined(world.ground.tap, "simulated hosts");
@@ -259,7 +290,8 @@ async function framed(world: World): Promise<void> {
     await sleep(2000);
   };
   await createKey(world);
-  const old = (await framings(world)).map(({ evidence }) => evidence);
+  const [last, ...old] = (await framings(world)).map(({ evidence }) => evidence);
+  await assertNoSplitBy(world, defined(last, "a false blame"));
   for (const evidence of old) {
     const request = { method: "POST", headers: { "content-type": "application/octet-stream" } };
     const response = await fetch(`${world.host("w0").url}/.smalti/v1/evidence`, {
@@ -301,6 +333,8 @@ async function framed(world: World): Promise<void> {
     },
   });
   await world.type("epoch", "upgrade", ...world.signing());
+  await orderAsW3(messageKinds.evidence, [defined(last, "a false blame")]);
+  assert.match(await world.type("opinion", "ls"), /corrupt/);
   await endEpoch(world);
   await sleep(10_000);
   const fresh = await framings(world);

@@ -1,6 +1,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   ApprovalNeededError,
+  agreedRefusal,
+  agreementThreshold,
   ConflictError,
   type Published,
   RefusedError,
@@ -10,7 +12,7 @@ import {
   submitWithFailover,
 } from "../../app/client/trees/index.ts";
 import { approveEndpoint, call } from "../../app/shared/api/index.ts";
-import { CodedError, type Digest, newestRulesAt } from "../../core/base/index.ts";
+import { CodedError, type Digest, type RuleContext } from "../../core/base/index.ts";
 import type { Signer } from "../../core/crypto/index.ts";
 import { missingApprovals, type Policy, signApproval } from "../../core/mirror/index.ts";
 import { type BuildTarget, fetchPendingBuilds, type PendingBuild } from "./pending-builds.ts";
@@ -23,23 +25,21 @@ interface Builder extends BuildTarget {
   readonly content?: SignedContent;
 }
 
+/** What decides whose approval counts. */
+export interface Terms {
+  readonly policy: Policy;
+  readonly rules: RuleContext;
+}
+
 /** Signs a pending update, and returns its receipt. Throws {@link ApprovalNeededError} if it needs further builders. */
-export async function approveBuild(
-  id: Digest,
-  builder: Builder,
-  policy: Policy,
-): Promise<Published> {
-  const { writers, signer } = builder;
-  const body = Buffer.from(signApproval(id, signer));
+export async function approveBuild(id: Digest, builder: Builder, terms: Terms): Promise<Published> {
+  const { signer } = builder;
   for (const endMs = performance.now() + timeoutMs; performance.now() < endMs; ) {
-    // A single writer could accept the approval and drop it.
-    await requestQuorum(writers, (writer, signal) =>
-      call(writer, approveEndpoint, {}, { body, signal }),
-    );
+    await sendApproval(id, builder);
     await sleep(pollMs);
     const build = (await fetchPendingBuilds(builder)).find((other) => other.id === id);
     if (build?.isSignedBy(signer.publicKey) === true)
-      throw new ApprovalNeededError(id, countMissing(build, policy));
+      throw new ApprovalNeededError(id, countMissing(build, terms));
     const published = build === undefined ? await awaitOutcome(id, builder) : undefined;
     if (published !== undefined) return published;
   }
@@ -49,12 +49,27 @@ export async function approveBuild(
   );
 }
 
-function countMissing({ record: { publisher }, isSignedBy }: PendingBuild, policy: Policy): number {
-  const approvedBy = new Set(policy.publishers.map(({ key }) => key).filter(isSignedBy));
-  return Math.max(
-    1,
-    missingApprovals(policy, { publisher, approvedBy }, newestRulesAt(Date.now())),
+/** Sends the approval to all writers, because a single one could accept it and drop it. */
+async function sendApproval(id: Digest, { trust, writers, signer }: Builder): Promise<void> {
+  const body = Buffer.from(signApproval(id, signer));
+  const errors: unknown[] = [];
+  const accepted = await requestQuorum(writers, (writer, signal) =>
+    call(writer, approveEndpoint, {}, { body, signal }).catch((error: unknown) => {
+      errors.push(error);
+      throw error;
+    }),
   );
+  const refusal = agreedRefusal(errors, agreementThreshold(trust, writers));
+  // An update that is not found has its outcome.
+  if (accepted.length === 0 && refusal !== undefined && refusal.code !== "NOT_FOUND") throw refusal;
+}
+
+function countMissing(
+  { record: { publisher }, isSignedBy }: PendingBuild,
+  { policy, rules }: Terms,
+): number {
+  const approvedBy = new Set(policy.publishers.map(({ key }) => key).filter(isSignedBy));
+  return Math.max(1, missingApprovals(policy, { publisher, approvedBy }, rules));
 }
 
 /** Returns `undefined` if some writers have yet to see the approval. */

@@ -5,25 +5,25 @@ import {
   ApprovalNeededError,
   ConflictError,
   certifiedPolicy,
+  fetchRules,
   filesByDigest,
   type MirrorClient,
   type Published,
   refuseSecretFiles,
 } from "../../app/client/trees/index.ts";
-import { CodedError, type Digest, limits, newestRulesAt } from "../../core/base/index.ts";
+import { CodedError, type Digest, limits } from "../../core/base/index.ts";
 import type { Signer } from "../../core/crypto/index.ts";
 import {
   type Change,
   mayApprove,
   mayWrite,
-  type Policy,
   type UpdateRecord,
   type UpdateSource,
 } from "../../core/mirror/index.ts";
 import { fetchChangeList } from "../lib/change-list.ts";
 import { printStderr } from "../lib/output.ts";
 import { collectPlan, type StreamedPlan } from "../trees/publish-plan.ts";
-import { approveBuild } from "./approve-build.ts";
+import { approveBuild, type Terms } from "./approve-build.ts";
 import { withBuilders } from "./builder-names.ts";
 import { type Comparison, compareBuilds, leafIdentity } from "./compare-builds.ts";
 import { leafReader } from "./leaf-reader.ts";
@@ -78,10 +78,13 @@ async function submitAndJoin(build: Build, submit: () => Promise<Published>): Pr
 
 /** Approves the oldest update with our changes. Returns `undefined` if there is none, or it is the one just `submitted`. */
 async function joinPending(build: Build, submitted?: Digest): Promise<Published | undefined> {
-  const policy = await certifiedPolicy(build.trust, build.writers);
+  const [policy, rules] = await Promise.all([
+    certifiedPolicy(build.trust, build.writers),
+    fetchRules(build.trust, build.writers),
+  ]);
   if (policy === undefined || build.plan.total > limits.changesMax) return undefined;
   const candidates = (await fetchPendingBuilds(build)).filter(({ record }) =>
-    isCandidate(record, build, policy),
+    isCandidate(record, build, { policy, rules }),
   );
   if (candidates.length === 0) return undefined;
   const { plan, local } = await collectPlan(build.plan);
@@ -95,18 +98,25 @@ async function joinPending(build: Build, submitted?: Digest): Promise<Published 
     await refuseSecretFiles(plan.changes, local, build);
     printStderr(`the same changes are pending as ${describeUpdate(other)}`);
     const content = { update: other, changes: comparison.changes, files: filesByDigest(local) };
-    return withBuilders(await approveBuild(other.id, { ...build, content }, policy), build);
+    return withBuilders(
+      await approveBuild(other.id, { ...build, content }, { policy, rules }),
+      build,
+    );
   }
   reportDifferences(reports, build, submitted);
   return undefined;
 }
 
 /** An approval covers the whole record, so it must claim nothing that ours would not. */
-function isCandidate(record: UpdateRecord, { signer, source }: Build, policy: Policy): boolean {
-  const [{ publisher }, nowMs] = [record, Date.now()];
+function isCandidate(
+  record: UpdateRecord,
+  { signer, source }: Build,
+  { policy, rules }: Terms,
+): boolean {
+  const { publisher } = record;
   return (
-    mayApprove(policy, { publisher, approver: signer.publicKey }, newestRulesAt(nowMs)) &&
-    mayWrite(policy, record, nowMs) &&
+    mayApprove(policy, { publisher, approver: signer.publicKey }, rules) &&
+    mayWrite(policy, record, rules.tsMs) &&
     record.embargo === undefined &&
     isDeepStrictEqual(record.source, source)
   );

@@ -9,6 +9,7 @@ import {
   wrongVerdict,
 } from "../../core/accountability/index.ts";
 import { CodedError, isDigest, limits } from "../../core/base/index.ts";
+import { lineageOf, type Network } from "../../core/committee/index.ts";
 import type { Reason } from "./waiting.ts";
 
 /** Time in which a server must respond, milliseconds. */
@@ -66,10 +67,10 @@ function explain(
   { isConviction }: Report,
   trust: EvidenceContext,
 ): readonly Reason[] {
-  const nameOf = ({ culprit }: Verdict): string =>
-    trust.network.writers.find(({ nodeKey }) => nodeKey === culprit)?.name ?? culprit;
+  const writerOf = ({ culprit }: Verdict, network: Network): string | undefined =>
+    network.writers.find(({ nodeKey }) => nodeKey === culprit)?.name;
   const appeal = (verdict: Verdict): string =>
-    `smalti opinion appeal ${nameOf(verdict)} --why REASON --key FILE`;
+    `smalti opinion appeal ${writerOf(verdict, trust.network) ?? verdict.culprit} --why REASON --key FILE`;
   const verdict = judge(wire, trust);
   if (!verdict.ok) return [];
   const { detail } = verdict.value;
@@ -81,9 +82,15 @@ function explain(
       },
     ];
   const wrong = wrongVerdict(wire, trust);
-  if (wrong === undefined) return [];
-  const next = `pardon it: ${appeal(wrong)}; before protocol version 5 this can recur, so also run: smalti epoch upgrade`;
-  return [{ why: `${nameOf(wrong)} is convicted by a false blame: ${detail}`, next }];
+  const isWriter = writerOf(wrong ?? verdict.value, trust.network) !== undefined;
+  if (wrong === undefined) return isWriter ? [{ why: detail, next: "replace that writer" }] : [];
+  const name = lineageOf(trust.network).flatMap((epoch) => writerOf(wrong, epoch) ?? []);
+  const next = isWriter
+    ? `pardon it: ${appeal(wrong)}; before protocol version 5 this can recur, so also run: smalti epoch upgrade`
+    : `it has left the committee; pardon it: ${appeal(wrong)}; then add a new writer in its place`;
+  return [
+    { why: `${name.at(-1) ?? wrong.culprit} is convicted by a false blame: ${detail}`, next },
+  ];
 }
 
 /** Finds writers that were convicted by a false blame, and writers that sent a false message about a threshold key. */

@@ -171,7 +171,7 @@ function keyShareFindings(
     return [{ kind: "lost", why, next: remedy }];
   }
   const why = `the current writers have not received their shares of key ${name}, and cannot sign with it`;
-  const next = `start ${holders} until they have reshared it; if they are gone, ${remedy}`;
+  const next = `start ${holders} until they have reshared it; if their logs report a false blame, run smalti epoch upgrade and smalti epoch end; if they are gone, ${remedy}`;
   return [{ kind: "not-received", why, next }];
 }
 
@@ -196,7 +196,7 @@ export async function clashingKeys(
   const policy = servers.length === 0 ? undefined : await certifiedPolicy(trust, servers);
   return (policy?.publishers ?? []).flatMap(({ name, trees }) => {
     const clash = formatClash(trees);
-    const next = `move one format to a new key: smalti key create NEW, smalti key unsign ${name} PATTERN, smalti key sign NEW PATTERN; signatures that ${name} has made stay valid in both formats`;
+    const next = `create a key for signify: smalti key create NEW, smalti key unsign ${name} PATTERN, smalti key sign NEW PATTERN --as signify; users of signify must then replace the public key of ${name} with the new one, since whatever ${name} signs stays valid for signify`;
     return clash === undefined ? [] : [{ why: `${name} is ${clash}`, next }];
   });
 }

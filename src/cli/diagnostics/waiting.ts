@@ -326,7 +326,7 @@ function explainReplication(update: ReportedUpdate, waiting: PendingReports): re
     none: [
       {
         why: "no writer has the missing content, so the update cannot complete",
-        next: "publish it again",
+        next: "publish it again, unless a file of it is taken down: smalti takedown ls",
       },
     ],
   }[findWaitResolver(update, waiting)];

@@ -1,5 +1,10 @@
 import type { Command } from "commander";
-import { changePublisher, requestAny, type Trust } from "../../app/client/trees/index.ts";
+import {
+  changePublisher,
+  findRefusal,
+  requestAny,
+  type Trust,
+} from "../../app/client/trees/index.ts";
 import {
   approveEndpoint,
   call,
@@ -284,7 +289,11 @@ async function approve(text: string, options: CommonOptions): Promise<void> {
   for (const { path, leaf } of list.changes)
     printStderr(`${leaf === undefined ? "D" : "M"} ${record.tree}/${path}`);
   const body = Buffer.from(signApproval(id, signer));
-  await requestAny(servers, (server) => call(server, approveEndpoint, {}, { body }));
+  await requestAny(servers, (server) => call(server, approveEndpoint, {}, { body })).catch(
+    (error: unknown) => {
+      throw findRefusal(error, trust.network.faults.f + 1) ?? error;
+    },
+  );
   if (options.output === "json") return printJson({ id, missing: missing - 1 });
   printLine(
     missing > 1

@@ -1,13 +1,14 @@
 import {
   AbsentError,
   certifiedPolicy,
+  fetchRules,
   type MirrorClient,
   NoticeBoard,
   submitNotice,
   type Trust,
   type VerifiedHead,
 } from "../../app/client/trees/index.ts";
-import { CodedError, newestRulesAt } from "../../core/base/index.ts";
+import { CodedError } from "../../core/base/index.ts";
 import {
   isInForce,
   MirroredSet,
@@ -142,7 +143,8 @@ async function order(
   const authorities = {
     policy,
     threshold,
-    ...newestRulesAt(newest.tsMs),
+    ...(await fetchRules(trust, client.servers)),
+    tsMs: newest.tsMs,
     verifier: trust.verifier,
   };
   const fault =

@@ -29,9 +29,11 @@ import {
   type ConvictionRecord,
   encodeShareMessage,
   encodeThresholdMessage,
+  isAboutShare,
   readShareMessage,
   readThresholdMessage,
   type ShareFault,
+  shareFaultCodes,
 } from "../mirror/index.ts";
 import { type StateProof, stateProofShape, stateProofValue } from "../proof/index.ts";
 import { type PossessionClaim, possessionShape, possessionValue } from "./possession.ts";
@@ -87,24 +89,13 @@ const codes: Readonly<Record<HostEvidenceKind, number>> = {
   "wrong-answer": 3,
   "false-possession": 4,
   "double-split": 5,
-  "false-share": 6,
-  "false-part": 7,
+  ...shareFaultCodes,
 };
 const hostEvidenceKinds = Object.keys(codes) as readonly HostEvidenceKind[];
 assert(
   new Set(Object.values(codes)).size === hostEvidenceKinds.length,
   "every kind has its own code",
 );
-
-/**
- * Whether a kind of evidence, by its name or its code, is about the share of a secret. Nobody avoids a host for such
- * evidence: it concerns one key or embargo.
- */
-export function isAboutShare(kind: string | number): boolean {
-  return (["false-share", "false-part"] as const).some(
-    (name) => kind === name || kind === codes[name],
-  );
-}
 
 /** Whether a conviction makes other hosts avoid the convicted one. */
 export function isShunned(conviction: ConvictionRecord | undefined): boolean {

@@ -6,6 +6,7 @@
  * RFC 9421), their responses to possession challenges (`possession.ts`) and their side of a split (`split-point.ts`).
  */
 
+export { isAboutShare } from "../mirror/index.ts";
 export {
   decodeEvidence,
   type Evidence,
@@ -13,7 +14,6 @@ export {
   encodeEvidence,
   evidenceId,
   evidenceKinds,
-  isAboutShare,
   isShunned,
   kindName,
   misbehavioursOf,

@@ -27,6 +27,7 @@ import {
 import { areSignedTwins, sha256, signingBytes, verifyCosignature } from "../crypto/index.ts";
 import {
   findFaultyMessage,
+  isAboutShare,
   isShareMessageSigned,
   isShareProofValid,
   isThresholdMessageSigned,
@@ -40,7 +41,6 @@ import {
   type CosignedRoot,
   decodeEvidence,
   type Evidence,
-  isAboutShare,
   kindOf,
   misbehavioursOf,
 } from "./evidence.ts";

@@ -72,7 +72,8 @@ const introducedIn = {
   attestedTime: 5,
   /**
    * An approval counts only while its key has the publisher's rights. Availability votes end with a notice about their
-   * content, and those for an import after a day. Only its owner is charged for continuing a stage.
+   * content, and those for an import after a day. Only its owner is charged for continuing a stage. An embargo that is
+   * due cannot be postponed.
    */
   currentFacts: 5,
 } as const;

@@ -21,6 +21,7 @@ import {
   onOrigin,
   onPardon,
 } from "./governance/convictions.ts";
+import { pardonShareConvictions } from "./governance/share-faults.ts";
 import { stateKeys } from "./keys.ts";
 import type { OutcomeCode } from "./leaves.ts";
 import { Ledger } from "./ledger.ts";
@@ -29,7 +30,7 @@ import type { BatchTask } from "./skips.ts";
 import { Staging } from "./staging/staging.ts";
 import type { MirrorState, PendingUpdate } from "./state.ts";
 import { onTakedown } from "./takedown/execute-takedown.ts";
-import { hasNoticeSince } from "./takedown/notices.ts";
+import { RecentNotices } from "./takedown/recent-notices.ts";
 import { onShareKeys } from "./threshold/share-keys.ts";
 import { SignatureGate } from "./threshold/signature-gate.ts";
 import { isThresholdKey } from "./threshold/signature-wait.ts";
@@ -76,6 +77,7 @@ export class Execution {
   readonly #ledger: Ledger;
   readonly #store: DirectoryStore;
   readonly #pending: PendingUpdates;
+  readonly #notices: RecentNotices;
   readonly #embargoes: Embargoes;
   readonly #releases: EmbargoRelease;
   readonly #thresholdKeys: ThresholdKeys;
@@ -107,6 +109,7 @@ export class Execution {
       enterUnit: (update) => skips.enter({ update }),
       leaveUnit: () => this.#leaveUnit(),
     });
+    this.#notices = new RecentNotices(this.#store);
     this.#staging = new Staging(ledger, this.#store);
     this.#embargoes = new Embargoes(ledger, config);
     this.#releases = new EmbargoRelease({
@@ -140,6 +143,7 @@ export class Execution {
     const { index, digest, tsMs } = this.#batch;
     this.#ledger.state = { ...this.#ledger.state, commit: { index, digest }, tsMs };
     this.#ledger.append({ kind: "commit", index, digest, tsMs });
+    yield* this.#task("pardons", () => pardonShareConvictions(this.#ledger, this.#config));
     // The network may have been idle for a long time. Expire first, so that this commit cannot publish an update that
     // is too old.
     yield* this.#task("expiry", () => this.#pending.expire(this.#embargoes.releasedUpdates));
@@ -462,7 +466,7 @@ export class Execution {
   *#mayBeErased({ id }: SignedUpdate, list: ChangeList): Executing<boolean> {
     const since = this.#pending.get(id)?.noticedSince;
     if (since === undefined) return false;
-    return yield* hasNoticeSince(this.#store, { trees: this.#ledger.state.trees, since }, list);
+    return yield* this.#notices.cover(list, { trees: this.#ledger.state.trees, since });
   }
 
   /** Refuses an update for a temporary reason. An update that execution itself issued stays pending instead. */

@@ -62,10 +62,12 @@ export type {
 export { endsAt } from "./governance/administration.ts";
 export {
   type Conviction,
+  isAboutShare,
   isPardonable,
   offenceKey,
   readConviction,
   type ShareFault,
+  shareFaultCodes,
 } from "./governance/convictions.ts";
 export {
   decide,

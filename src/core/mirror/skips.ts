@@ -28,6 +28,7 @@ const unitKinds = [
   "releases",
   "unsigned-updates",
   "epoch-end",
+  "pardons",
 ] as const;
 
 /** Work of a batch that belongs to no message. */

@@ -13,7 +13,7 @@ import {
 } from "./batch.ts";
 import type { Chain } from "./chain.ts";
 import type { PbftConfig } from "./config.ts";
-import { isTimely, type TimeRange, timeAfter } from "./network-time.ts";
+import { isBackdated, isTimely, type TimeRange, timeAfter } from "./network-time.ts";
 import type { VerifiedChain } from "./range.ts";
 import { Requests } from "./requests.ts";
 import { restoreState } from "./restored.ts";
@@ -68,6 +68,8 @@ export class Agreement {
   forgotten: { readonly view: number } | undefined;
   /** Batches up to this index are proposed even without payload. */
   wantedUntil = 0;
+  /** The last proposal that this host examined, with the clocks at the first look. Its requests may arrive later. */
+  #examined: { readonly digest: Batch["digest"]; readonly time: TimeRange } | undefined;
 
   constructor(deps: AgreementDeps, output: AgreementOutput) {
     const { config, self, records } = deps;
@@ -270,6 +272,8 @@ export class Agreement {
     if (last === undefined || batch === undefined) return false;
     if (!this.#view.isInWindow(batch.index, this.chain.accepted.index)) return false;
     if (!isTimely(batch, last, { time, slackMs })) return false;
+    if (this.#examined?.digest !== batch.digest) this.#examined = { digest: batch.digest, time };
+    if (isBackdated(batch, this.#examined.time)) return false;
     if (!follows(batch, last) || !this.chain.isNext(batch, this.#find)) return false;
     this.#logBatch(batch);
     this.#output.vote(this.#cast("prepare", batch));

@@ -56,6 +56,14 @@ export function isTimely(
   return tsMs >= time.low - slackMs && tsMs <= Math.max(last.tsMs, time.high + slackMs);
 }
 
+/** How old the time of a proposal may be on arrival, whatever the slack, milliseconds. */
+const backdatingMaxMs = 120_000;
+
+/** Whether a proposal that arrives at `time` could give its messages a time long before they existed. */
+export function isBackdated({ tsMs }: { readonly tsMs: number }, time: TimeRange): boolean {
+  return tsMs < time.low - backdatingMaxMs;
+}
+
 /**
  * Returns the time of the next batch. Order time advances by the time since the last accepted batch, within what the
  * clocks allow, so hosts that know different clocks agree on it.

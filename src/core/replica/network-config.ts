@@ -74,7 +74,7 @@ function verifySibling(wire: Uint8Array, network: Network, verifier: Verifier): 
   const { parent, group } = firstEpochOf(network);
   if (parent === undefined) return fail("NO_SIBLING", "this network did not come from a split");
   assert(parent.network.group !== group, "a split founds another group");
-  const split = readGroup(wire, { network: parent.network, verifier });
+  const split = readGroup(wire, { network: parent.network, verifier, isFollowed: true });
   if (!split.ok) return split;
   const isSibling = split.value.group !== group;
   return isSibling ? ok(split.value.group) : fail("NO_SIBLING", "this is the group itself");

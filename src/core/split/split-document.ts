@@ -1,4 +1,10 @@
-import { judge, rulesBeforeV5, type SplitPoint, splitIdentity } from "../accountability/index.ts";
+import {
+  judge,
+  rulesBeforeV5,
+  type SplitPoint,
+  splitIdentity,
+  wrongVerdict,
+} from "../accountability/index.ts";
 import {
   Author,
   assert,
@@ -132,10 +138,7 @@ const planShape: Shape<Omit<SplitPlan, "id" | "wire">> = (value, what) => {
  * Reads and verifies a plan from any source against the network that would split. Error codes: TOO_LONG, MALFORMED_*,
  * WRONG_GROUP, NO_QUORUM and other faults of the checkpoint, WRONG_SIDES if the opinions do not justify these groups.
  */
-export function readPlan(
-  wire: Uint8Array,
-  trust: { readonly network: Network; readonly verifier: Verifier },
-): Result<SplitPlan> {
+export function readPlan(wire: Uint8Array, trust: PlanTrust): Result<SplitPlan> {
   if (wire.length > limits.splitPlanBytesMax) return fail("TOO_LONG", "the plan is too long");
   const decoded = read(wire, planShape, "plan");
   if (!decoded.ok) return decoded;
@@ -187,16 +190,22 @@ function sidesFault(plan: SplitPlan, trust: PlanTrust): string | undefined {
 interface PlanTrust {
   readonly network: Network;
   readonly verifier: Verifier;
+  /**
+   * Whether the caller already follows a group of this split. Its documents must stay valid, also if they leave out a
+   * writer because of a false blame.
+   */
+  readonly isFollowed?: boolean;
 }
 
 /** The writers that the plan's evidence convicts, or why a proof is invalid. */
 function convictedWriters(plan: SplitPlan, trust: PlanTrust): ReadonlySet<Author> | string {
-  // A founding document must stay valid. Writers judge the evidence of a new plan again before they consent.
   const context = { network: trust.network, verifier: trust.verifier, ordered: rulesBeforeV5 };
   const convicted = new Set<Author>();
   for (const wire of plan.evidence) {
     const verdict = judge(wire, context);
     if (!verdict.ok || verdict.value.author === undefined) return "a proof convicts no writer";
+    if (trust.isFollowed !== true && wrongVerdict(wire, context) !== undefined)
+      return "a writer is left out because of a false blame";
     convicted.add(verdict.value.author);
   }
   return convicted;
@@ -309,10 +318,7 @@ const groupShape = (
 };
 
 /** Reads and verifies the founding document of a group. Error codes: those of {@link readPlan}, and NOT_JOINED. */
-export function readGroup(
-  wire: Uint8Array,
-  trust: { readonly network: Network; readonly verifier: Verifier },
-): Result<SplitGroup> {
+export function readGroup(wire: Uint8Array, trust: PlanTrust): Result<SplitGroup> {
   const decoded = read(wire, groupShape, "group");
   if (!decoded.ok) return decoded;
   const { side, signatures } = decoded.value;

@@ -282,6 +282,7 @@ export class FileBlobStore implements BlobStore {
     start: number,
     buffer: Uint8Array,
   ): Promise<Uint8Array | undefined> {
+    if (this.erasure.refusal(blob.digest) !== undefined) return Promise.resolve(undefined);
     return this.#large.readPart(blob, start, buffer);
   }
 

@@ -25,7 +25,7 @@ test("a writer votes only once it withholds no file of an update, and has checke
     takedowns: { isEmpty: false, isWithheld: () => isWithheld },
     tasks: { run: (_: string, work: () => Promise<void>) => work() },
     fetcher: {
-      lists: { decode: async () => decoded },
+      lists: { decodeFor: async () => decoded },
       ensure: async (_: unknown, { need }: { need?: Need }) => {
         events.push(need === undefined ? "fetch all" : "fetch some");
         return list;
@@ -35,13 +35,9 @@ test("a writer votes only once it withholds no file of an update, and has checke
   } as never);
   const hold = () =>
     updates.hold({ id: "a", record: { tree: "t", changes: { bytes: 1 } } } as never, undefined);
-  for (decoded of [undefined, { tree: "other" }]) await hold();
-  assert.deepEqual(
-    events.splice(0),
-    ["fetch some", "fetch some"],
-    "no vote without the record's list",
-  );
-  decoded = { tree: "t" };
+  await hold();
+  assert.deepEqual(events.splice(0), ["fetch some"], "no vote without the record's list");
+  decoded = { tree: "t", changes: [put("f", "x")] };
   await assert.rejects(hold(), { code: "TAKEN_DOWN" });
   assert.deepEqual(events.splice(0), ["fetch some"]);
   isWithheld = false;
@@ -81,4 +77,45 @@ test("a large file that is named as a change list is not read", async () => {
     };
     assert.equal(await new ChangeLists(blobs as never).decode(sha256(head)), undefined);
   }
+});
+
+test("a list counts for a record only with its size and tree, and execution gets it in any case", async (t) => {
+  const bytes = encodeChanges({ tree: "t", baseHeight: 0, changes: [put("f", "x")] });
+  const [blobs, digest] = [new SimBlobStore(), sha256(bytes)];
+  await blobs.putSmall([{ digest, bytes }]);
+  const fetcher = new ContentFetcher({ blobs, sources: () => [] } as never);
+  t.after(() => fetcher.stop());
+  const [right, wrong] = [0, 1].map((more) => ({ digest, bytes: bytes.length + more }));
+  assert.ok(right !== undefined && wrong !== undefined);
+  assert.deepEqual((await fetcher.changes(wrong)).bytes.length, bytes.length);
+  const records = [
+    { tree: "t", changes: right },
+    { tree: "t", changes: wrong },
+    { tree: "other", changes: right },
+  ];
+  const lists = await Promise.all(records.map((record) => fetcher.lists.decodeFor(record)));
+  assert.deepEqual(lists.map(Boolean), [true, false, false]);
+});
+
+test("large blobs that begin like a change list are read once each, and one at a time", async () => {
+  const head = encodeChanges({ tree: "t", baseHeight: 0, changes: [] });
+  const reads = { total: 0, running: 0, most: 0 };
+  const read = async () => {
+    reads.total++;
+    reads.most = Math.max(reads.most, ++reads.running);
+    await setImmediate();
+    reads.running--;
+    return head;
+  };
+  const blobs = {
+    has: () => true,
+    size: () => limits.changeListBytesMax,
+    stream: () => [head],
+    read,
+  };
+  const lists = new ChangeLists(blobs as never);
+  const digests = Array.from({ length: 30 }, (_, i) => sha256(Uint8Array.of(i % 3)));
+  await Promise.all(digests.map((digest) => lists.decode(digest)));
+  for (const digest of digests) await lists.decode(digest);
+  assert.deepEqual(reads, { total: 3, running: 0, most: 1 });
 });

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
-import { describe, it } from "node:test";
+import { describe, it, mock } from "node:test";
 import { Author, type Digest, defined, limits } from "../../../src/core/base/index.ts";
 import { type Signer, sha256 } from "../../../src/core/crypto/index.ts";
 import {
   changesDigest,
+  DirectoryStore,
   decodeState,
   encodeChanges,
   encodeState,
@@ -12,8 +13,10 @@ import {
   type StageLink,
   signApproval,
   signTakedown,
+  stateKeys,
   voteIdOf,
 } from "../../../src/core/mirror/index.ts";
+import { RecentNotices } from "../../../src/core/mirror/takedown/recent-notices.ts";
 import { type Grant, withGrant } from "../../../src/core/mirror/update/policy.ts";
 import { fakeSigner } from "../../support/consensus/dag-world.ts";
 import { group, held, put, Replica, update } from "../../support/mirror/mirror-replica.ts";
@@ -159,6 +162,7 @@ describe("the availability votes for an update", () => {
     for (const [protocol, text, trees] of [
       [5, "b", []],
       [5, "a", ["two"]],
+      [5, "a", ["tree/b"]],
       [4, "a", []],
     ] as const) {
       const network = new Network(protocol);
@@ -166,6 +170,35 @@ describe("the availability votes for an update", () => {
       network.notice(text, { trees: [...trees] });
       assert.deepEqual(network.vote(id, 2), ["published"]);
     }
+  });
+
+  it("are void after a notice for their tree, or for a directory above their file", () => {
+    for (const scope of ["tree", "tree/d", "tree/d/e/a"]) {
+      const network = new Network();
+      const { id } = network.submit("d/e/a", [0, 1]);
+      network.notice("d/e/a", { trees: ["two", scope] });
+      assert.deepEqual(network.vote(id, 2), [], scope);
+    }
+  });
+
+  it("cost the work of recent notices once, however often a list has their content", () => {
+    const network = new Network();
+    for (let i = 0; i < 8; i++) {
+      const lifts = network.notice("a", { trees: ["two"] });
+      network.notice("a", { lifts, trees: ["two"] });
+    }
+    const changes = Array.from({ length: 100 }, (_, i) => put(`${i}`, "a"));
+    const store = new DirectoryStore(
+      (root) => network.data.get(stateKeys.node(root)),
+      () => undefined,
+    );
+    const listing = mock.method(DirectoryStore.prototype, "listing");
+    const workSince = (since: number) =>
+      [...new RecentNotices(store).cover({ tree: "tree", changes }, { ...network.state, since })]
+        .length;
+    assert.equal(workSince(network.state.height) - workSince(network.state.height + 1), 1);
+    assert.equal(listing.mock.callCount(), 2);
+    listing.mock.restore();
   });
 
   it("are void for an import that has waited a day for its builders", () => {
@@ -190,6 +223,9 @@ describe("a stage", () => {
     for (const [trees, isOpenedFirst, outcome] of [
       [[], true, "expired"],
       [["two"], true, "published"],
+      [["tree"], true, "expired"],
+      [["tree/a"], true, "expired"],
+      [["tree/docs"], true, "published"],
       [[], false, "published"],
     ] as const) {
       const network = new Network();

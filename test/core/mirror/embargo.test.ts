@@ -343,6 +343,9 @@ describe("an embargo", () => {
     assert.equal(mirror.publish(hourMs + 1, again(rescheduleTerms(startMs))), "published");
     assert.equal(mirror.only[1].phase, "due");
     assert.equal(mirror.publish(hourMs + 2, again(terms)), "refused");
+    const later = again(rescheduleTerms(startMs + 3 * hourMs));
+    mirror.state = { ...mirror.state, protocol: 5 };
+    assert.equal(mirror.publish(hourMs + 2, later), "refused");
     const removal = mirror.update(sealedTree, deletion);
     assert.equal(mirror.publish(hourMs + 3, removal), "published");
     assert.equal(mirror.state.embargoes.size, 0);

@@ -15,6 +15,7 @@ import {
   keyOffences,
   type MirrorEvent,
   messageKinds,
+  readConviction,
   readSharings,
   readThresholdMessage,
   stateKeys,
@@ -148,6 +149,18 @@ describe("a blame with another encoding of the ECDH secret", () => {
       });
       assert.deepEqual([...world.state.convicted], []);
     });
+
+  it("is pardoned by the first batch of version 5, before any resharing can rely on it", () => {
+    const world = withKey({ protocol: 4, unconfirmed: 1 });
+    const { evidence } = framing(world, 1);
+    world.order({ author: Author(3), kind: messageKinds.evidence, bytes: evidence });
+    world.order(timeUp);
+    assert.deepEqual([...world.state.convicted], [0]);
+    world.state = { ...world.state, protocol: 5 };
+    world.order(timeUp);
+    const record = readConviction(writerOf(world, 1).node.publicKey, world);
+    assert.deepEqual([[...world.state.convicted], record?.count], [[], 0]);
+  });
 });
 
 describe("a false signature share", () => {
@@ -313,13 +326,13 @@ describe("the formats of one key", () => {
       [signify, nix, ssh],
       [signify, log],
       [nix, "sign:signify:e/*"],
-      [note, log],
+      [note, signify],
     ])
       assert.deepEqual(grant(world, ...trees), ["BAD_GRANT"], `${trees}`);
     for (const trees of [
       [signify, "sign:signify:e/*"],
       [nix, note, ssh],
-      [nix, log],
+      [nix, note, log],
     ])
       assert.deepEqual(grant(world, ...trees), [], `${trees}`);
   });

@@ -9,6 +9,7 @@ import {
   type Batch,
   genesisBatch,
   makeBatch,
+  nextBatch,
   type Request,
   requestSigner,
 } from "../../../src/core/pbft/batch.ts";
@@ -141,6 +142,24 @@ describe("proposals of the primary", () => {
 
   test("a backup rejects a proposal whose time stands still while the clocks advance", () => {
     assert.ok(!votesFor(batchOf([first]), startMs + 3_600_000));
+  });
+
+  test("after many failed views, a backup waits long for requests, but accepts no old time", () => {
+    const advance = (afterMs: number) => {
+      const time = { low: startMs + afterMs, high: startMs + afterMs };
+      backup.advance({ nowMs: 0, time, slackMs: 3_600_000 });
+    };
+    const request = requestOf(3, 1);
+    const batch = batchOf([request]);
+    backup.onProposal(batch, voteFor(0, batch));
+    advance(120_000);
+    backup.requests.add(request, 0);
+    advance(600_000);
+    assert.equal(votes.length, 1);
+    const next = nextBatch(batch, [first], batch.tsMs);
+    assert.ok(backup.onProposal(next, voteFor(0, next)).ok);
+    advance(600_000);
+    assert.equal(votes.length, 1);
   });
 
   test("a backup rejects a proposal too long for one state-transfer answer", () => {

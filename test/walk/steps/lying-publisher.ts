@@ -118,9 +118,13 @@ async function lie(world: World, random: Prng): Promise<void> {
   const publisher = pool.pick([...model.rights.keys(), pool.pick(pool.publishers)]);
   const tree = pool.tree("lie", model.rights.get(publisher)?.trees ?? trees);
   const text = pool.anyText(tree);
-  const claims = drawClaims(world, { signer: publisher.signer, tree, text }, random);
+  // Their records often name the same list, and differ in what they claim about it.
+  const twins = [0, 1].map(() =>
+    drawClaims(world, { signer: publisher.signer, tree, text }, random),
+  );
   addOffer(model, publisher, { tree, files: new Map([[newPath(world), text]]) });
-  for (let i = random.below(3); i >= 0; i--) {
+  for (let i = random.below(4); i >= 0; i--) {
+    const claims = pool.pick(twins);
     const [name, entrance] = pool.pick(Object.entries(entrances));
     const { name: host, url } = pool.pick(world.honestHosts);
     world.typed.push(

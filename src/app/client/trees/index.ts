@@ -56,6 +56,7 @@ export {
   scanDirectory,
   scanFile,
 } from "./publish/local-tree.ts";
+export { fetchRules } from "./publish/network-rules.ts";
 export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./publish/overlap.ts";
 export { type Overlay, overlayOf } from "./publish/overlay.ts";
 export {
@@ -99,7 +100,13 @@ export { submitWithFailover } from "./publish/submit.ts";
 export type { PublishProgress } from "./publish/upload-progress.ts";
 export { countLocalFiles } from "./publish/walk-local.ts";
 export type { WitnessStatus } from "./publish/witnesses.ts";
-export { findRefusal, requestAny, requestQuorum, sortByResponsiveness } from "./read/any-server.ts";
+export {
+  agreedRefusal,
+  findRefusal,
+  requestAny,
+  requestQuorum,
+  sortByResponsiveness,
+} from "./read/any-server.ts";
 export { applyPlan } from "./read/apply-plan.ts";
 export { compareLocal } from "./read/compare-local.ts";
 export { ContentClient, locateContent, streamChunksOf } from "./read/content-client.ts";

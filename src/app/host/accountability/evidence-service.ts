@@ -199,6 +199,11 @@ export class EvidenceService {
     );
   }
 
+  /** The number of hosts that are convicted, for whatever reason, and not pardoned. */
+  get convictedCount(): number {
+    return [...this.#deps.archive.convictions()].filter(([, { pardon }]) => pardon === "").length;
+  }
+
   /** Lists the first few convictions for which clients should avoid a host. `opinions.json` has all. */
   convicted(): readonly { readonly key: PublicKey; readonly evidence: Digest }[] {
     const rows: { key: PublicKey; evidence: Digest }[] = [];

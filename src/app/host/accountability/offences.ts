@@ -1,4 +1,11 @@
-import { kindName, type Verdict } from "../../../core/accountability/index.ts";
+import {
+  type EvidenceContext,
+  encodeEvidence,
+  judge,
+  kindName,
+  type Verdict,
+  wrongVerdict,
+} from "../../../core/accountability/index.ts";
 import { BoundedSet, type PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { ConvictionRecord, MirrorEvent } from "../../../core/mirror/index.ts";
@@ -7,12 +14,17 @@ import type { Log, Metrics } from "../telemetry/index.ts";
 /** Offences to remember; the oldest are forgotten. */
 const offencesMax = 10_000;
 
+interface OffencesDeps extends Pick<EvidenceContext, "network" | "verifier"> {
+  readonly log: Log;
+  readonly metrics: Metrics;
+}
+
 /** Counts each proven misbehaviour once, and logs it for the operator. */
 export class Offences {
   readonly #counted = new BoundedSet<string>(offencesMax, "oldest");
-  readonly #deps: { readonly network: Network; readonly log: Log; readonly metrics: Metrics };
+  readonly #deps: OffencesDeps;
 
-  constructor(deps: { readonly network: Network; readonly log: Log; readonly metrics: Metrics }) {
+  constructor(deps: OffencesDeps) {
     this.#deps = deps;
   }
 
@@ -28,6 +40,19 @@ export class Offences {
     log.error(
       { offender, kind: proof.kind, detail: proof.detail },
       "misbehaviour is proven; see: smalti evidence ls",
+    );
+  }
+
+  /** Before protocol version 5, execution believes a false blame, and no proof is ordered. This names its sender. */
+  recordBlame({ message, subject }: Extract<MirrorEvent, { type: "false-part" }>): void {
+    const { network, verifier, log, metrics } = this.#deps;
+    const wire = encodeEvidence(network, { kind: "false-part", message, about: subject });
+    const verdict = wrongVerdict(wire, { network, verifier }) && judge(wire, { network, verifier });
+    if (verdict?.ok !== true) return;
+    metrics.shareFaults.inc();
+    log.error(
+      { detail: verdict.value.detail },
+      "a false blame has excluded an honest dealer from a threshold key; run: smalti epoch upgrade",
     );
   }
 

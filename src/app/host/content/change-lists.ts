@@ -1,14 +1,29 @@
 import { LRUCache } from "lru-cache";
 import { type Digest, limits } from "../../../core/base/index.ts";
-import type { ChangeList, EncodedChanges } from "../../../core/mirror/index.ts";
+import { type ChangeList, EncodedChanges, type UpdateRecord } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { runInSlices } from "../../shared/async/index.ts";
+import { Limiter, runInSlices } from "../../shared/async/index.ts";
 import { readChangeList } from "../store/index.ts";
 
 /** A list that is unused for this long is evicted, milliseconds. */
 const idleMs = 60_000;
 /** A new list of at least `memoryBytes` evicts other such lists that have been unused for `idleMs`. */
 const large = { memoryBytes: 4 * 1024 * 1024, idleMs: 3000 };
+
+/** Longer blobs are decoded one after the other, bytes. */
+const unqueuedBytesMax = 1024 * 1024;
+/** Stands in the cache for a blob that has failed to decode. */
+const noList = new EncodedChanges(new Uint8Array(0));
+
+function shared<T>(
+  running: Map<Digest, Promise<T>>,
+  digest: Digest,
+  work: () => Promise<T>,
+): Promise<T> {
+  const done = running.get(digest) ?? work().finally(() => running.delete(digest));
+  running.set(digest, done);
+  return done;
+}
 
 /**
  * Reads the change lists of updates for the whole host, and caches the most recently used ones. Publishing, fetching,
@@ -25,6 +40,12 @@ export class ChangeLists {
     updateAgeOnGet: true,
   });
 
+  /** Reads and decodings in progress, which all their callers share. Bound: one per stored blob. */
+  readonly #reading = new Map<Digest, Promise<EncodedChanges>>();
+  readonly #decoding = new Map<Digest, Promise<ChangeList | undefined>>();
+  /** Anybody can have a large blob decoded, so only one is in memory for that at a time. */
+  readonly #largeDecodings = new Limiter(1, Number.POSITIVE_INFINITY);
+
   constructor(blobs: BlobStore) {
     this.#blobs = blobs;
   }
@@ -37,21 +58,43 @@ export class ChangeLists {
   /** Reads a list that is in the blob store. Throws a `BlobError` if it is missing or damaged there. */
   async read(digest: Digest): Promise<EncodedChanges> {
     const cached = this.get(digest);
-    if (cached !== undefined) return cached;
-    return this.add(digest, await readChangeList(this.#blobs, digest));
+    const read = async (): Promise<EncodedChanges> =>
+      this.add(digest, await readChangeList(this.#blobs, digest));
+    return cached ?? shared(this.#reading, digest, read);
   }
 
   /**
    * Returns a stored blob as a change list; `undefined` if it is none, or is not stored. That a record names a blob as
    * its list is only a claim: nothing may keep or vouch for the blob before this has succeeded.
    */
-  async decode(digest: Digest): Promise<ChangeList | undefined> {
+  decode(digest: Digest): Promise<ChangeList | undefined> {
+    const decode = (): Promise<ChangeList | undefined> => this.#decode(digest);
+    const isLarge = (this.#blobs.size(digest) ?? 0) > unqueuedBytesMax;
+    return shared(
+      this.#decoding,
+      digest,
+      isLarge ? () => this.#largeDecodings.run(decode) : decode,
+    );
+  }
+
+  /** Like {@link decode}, if the list is all that a record claims it to be. */
+  async decodeFor({
+    changes,
+    tree,
+  }: Pick<UpdateRecord, "changes" | "tree">): Promise<ChangeList | undefined> {
+    if (this.#blobs.size(changes.digest) !== changes.bytes) return undefined;
+    const list = await this.decode(changes.digest);
+    return list?.tree === tree ? list : undefined;
+  }
+
+  async #decode(digest: Digest): Promise<ChangeList | undefined> {
     if (!this.#blobs.has(digest)) return undefined;
     const list = await this.read(digest).catch((error: unknown) => {
       // The store drops a damaged blob. After any other error, the list must not count as absent.
       if (this.#blobs.has(digest)) throw error;
     });
     const decoded = list && (await runInSlices(list.read()));
+    if (decoded?.ok === false) this.#cached.set(digest, noList);
     return decoded?.ok === true ? decoded.value : undefined;
   }
 

@@ -21,6 +21,7 @@ import {
   type Need,
   needsByDigest,
   noBases,
+  WrongSizeError,
 } from "./fetch-options.ts";
 import { IncomingRelays } from "./incoming-relays.ts";
 import { missingBlobs } from "./missing-blobs.ts";
@@ -88,7 +89,10 @@ export class ContentFetcher {
 
   async #list(ref: ChangesRef, hint?: string): Promise<EncodedChanges> {
     if (this.lists.get(ref.digest) === undefined)
-      await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint });
+      await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint }).catch((error: unknown) => {
+        // The blob is stored. Execution needs it to refuse the record that misstates its size.
+        if (!(error instanceof WrongSizeError)) throw error;
+      });
     return this.lists.read(ref.digest);
   }
 

@@ -57,7 +57,7 @@ export class CopyKeeper implements Service {
 
   async #removeTakenDown(untilMs: number): Promise<void> {
     const { takedowns, copies } = this.#deps;
-    const state = `${untilMs} ${takedowns.root} ${takedowns.choices.local.size}`;
+    const state = `${untilMs} ${takedowns.root} ${takedowns.choices.revision}`;
     if (state === this.#clearedFor) return;
     for (const digest of await takedowns.named())
       if (takedowns.isNamed(digest)) await copies.seeds.remove(digest);

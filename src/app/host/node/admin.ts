@@ -75,7 +75,7 @@ export async function openAdmin(
   server.get(adminStatusRoute.route, (_, reply) => reply.send(current().gateway.status()));
   server.get(metricsRoute.route, async (_, reply) => {
     updateMetrics(current());
-    metrics.convicted.set(current().gateway.use(accountabilityFeature).evidence.convicted().length);
+    metrics.convicted.set(current().gateway.use(accountabilityFeature).evidence.convictedCount);
     await updateDiskMetrics(current());
     return reply.type(metrics.registry.contentType).send(await metrics.registry.metrics());
   });

@@ -272,7 +272,7 @@ const publishingFeature: Feature<PublishingServices> = {
         verifier,
         writer,
       }),
-      approvals: new ApprovalService(role, verifier),
+      approvals: new ApprovalService({ ...deps, verifier }),
       timelines: new TimelineService(storage),
       waiting: new WaitingService({
         network,

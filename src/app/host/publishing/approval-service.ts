@@ -9,7 +9,9 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { UnapprovedRow } from "../../shared/api/index.ts";
 import { RecentActions } from "../../shared/async/index.ts";
+import type { ChangeLists, TakedownFilter } from "../content/index.ts";
 import type { Role } from "../loop/index.ts";
+import { takedownRefusal } from "./receive-changes.ts";
 
 /** An approval is not submitted again within this time, milliseconds. Each publisher has a quota of `approvalsMax`. */
 const resubmitAfterMs = 10_000;
@@ -17,22 +19,27 @@ const approvalsMax = 64;
 /** Updates in one response. */
 const rowsMax = 1000;
 
+interface ApprovalDeps {
+  readonly role: Role;
+  readonly verifier: Verifier;
+  readonly lists: ChangeLists;
+  readonly takedowns: TakedownFilter;
+}
+
 /**
  * Lists updates that need the approval of further publishers, and accepts approvals. Such updates are ordered, but stay
  * pending until enough publishers have signed.
  */
 export class ApprovalService {
-  readonly #role: Role;
-  readonly #verifier: Verifier;
+  readonly #deps: ApprovalDeps;
   readonly #recent = new RecentActions(resubmitAfterMs, approvalsMax);
 
-  constructor(role: Role, verifier: Verifier) {
-    this.#role = role;
-    this.#verifier = verifier;
+  constructor(deps: ApprovalDeps) {
+    this.#deps = deps;
   }
 
   rows(onlyTree?: unknown): readonly UnapprovedRow[] {
-    const { state } = this.#role;
+    const { state } = this.#deps.role;
     const { pending, policy } = state;
     const rows: UnapprovedRow[] = [];
     for (const entry of pending.values()) {
@@ -50,14 +57,15 @@ export class ApprovalService {
   }
 
   /**
-   * Submits a publisher's approval. Error codes: those of the approval; NOT_FOUND, NOT_PERMITTED, NOT_A_WRITER, STOPPED,
-   * NOT_SIGNING, BUSY.
+   * Submits a publisher's approval. Error codes: those of the approval; NOT_FOUND, NOT_PERMITTED, TAKEN_DOWN,
+   * NOT_A_WRITER, STOPPED, NOT_SIGNING, BUSY.
    */
-  approve(wire: Uint8Array): Result<{ readonly update: Digest }> {
-    const approval = readApproval(wire, this.#verifier);
+  async approve(wire: Uint8Array): Promise<Result<{ readonly update: Digest }>> {
+    const { role, verifier } = this.#deps;
+    const approval = readApproval(wire, verifier);
     if (!approval.ok) return approval;
     const { update, approver } = approval.value;
-    const { state, submitFault } = this.#role;
+    const { state } = role;
     const { pending, policy } = state;
     const waiting = pending.get(update);
     if (waiting === undefined) return fail("NOT_FOUND", "no pending update has this id");
@@ -67,11 +75,22 @@ export class ApprovalService {
         `the key ${approver.slice(0, 16)}… does not publish together with the publisher of this update, or has lost some of their rights`,
       );
     if (waiting.approvedBy.has(approver)) return ok({ update });
+    const refusal = await this.#takedownRefusal(waiting.wire);
+    if (refusal !== undefined) return refusal;
+    const { submitFault } = role;
     if (submitFault !== undefined) return { ok: false, error: submitFault };
     const status = this.#recent.begin(update, approver);
     if (status === "full")
       return fail("BUSY", "too many approvals are pending; retry in a few seconds");
-    if (status === "new") this.#role.order(messageKinds.approval, wire);
+    if (status === "new") role.order(messageKinds.approval, wire);
     return ok({ update });
+  }
+
+  /** With its last approval, an update that is held back would vanish from the list, and no builder could resume it. */
+  async #takedownRefusal(wire: Uint8Array): Promise<Result<never> | undefined> {
+    const { lists, takedowns } = this.#deps;
+    const record = takedowns.isEmpty ? undefined : updateOf(wire);
+    const list = record && (await lists.decodeFor(record));
+    return list && takedownRefusal(list, takedowns);
   }
 }

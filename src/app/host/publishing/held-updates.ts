@@ -85,25 +85,24 @@ export class HeldUpdates {
     return voteIdOf(this.#deps.state().pending.get(id) ?? { id });
   }
 
-  /** Fetches all content of an update. Rejects with TAKEN_DOWN, and leaves that file out, if this host withholds one. */
+  /**
+   * Fetches all content of an update. Rejects with TAKEN_DOWN, and leaves that file out, if this host withholds one.
+   * Every host must fetch and keep what execution reads, so it returns `undefined` unless the record describes its list.
+   */
   async #fetch({ record }: SignedUpdate, hints: FetchHints): Promise<EncodedChanges | undefined> {
     const { takedowns, fetcher } = this.#deps;
     if (!takedowns.isEmpty) {
       const need: Need = (file) => file.tree === record.tree && !takedowns.isWithheld(file);
-      const list = await fetcher.ensure(record.changes, { ...hints, need });
-      const file = list && (await runInSlices(findFile(list, (one) => takedowns.isWithheld(one))));
-      if (list !== undefined && !(await this.#isList(record))) return undefined;
+      await fetcher.ensure(record.changes, { ...hints, need });
+      const list = await fetcher.lists.decodeFor(record);
+      if (list === undefined) return undefined;
+      const file = await runInSlices(findFile(list, (one) => takedowns.isWithheld(one)));
       if (file !== undefined)
         throw new CodedError("TAKEN_DOWN", `${file.tree}/${file.path} is taken down`);
     }
     // A vote vouches for every file and its size, also for one whose notice was lifted just now.
     const list = await fetcher.ensure(record.changes, hints);
-    return list !== undefined && (await this.#isList(record)) ? list : undefined;
-  }
-
-  /** Every host must fetch and keep what execution reads, so no writer votes for anything but the record's list. */
-  async #isList({ changes, tree }: SignedUpdate["record"]): Promise<boolean> {
-    return (await this.#deps.fetcher.lists.decode(changes.digest))?.tree === tree;
+    return list !== undefined && (await fetcher.lists.decodeFor(record)) ? list : undefined;
   }
 
   /** Fetches the content, then orders `held`. Gives up once the update has an outcome, or the vote is void. */

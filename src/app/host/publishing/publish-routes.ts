@@ -97,8 +97,8 @@ export function publishRoutes(server: FastifyInstance, current: () => Publishing
     reply.header("cache-control", "no-store").send(await current().waiting.report()),
   );
   timelineRoute(server, () => current().timelines);
-  server.post(approveEndpoint.route, recordOptions, (request, reply) =>
-    sendResult(reply, current().approvals.approve(bodyOf(request))),
+  server.post(approveEndpoint.route, recordOptions, async (request, reply) =>
+    sendResult(reply, await current().approvals.approve(bodyOf(request))),
   );
   contentRoutes(server, withUploads);
   streamRoutes(server, current, withUploads);

@@ -7,7 +7,12 @@ import {
   type Result,
 } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
-import { blobsOf, type ChangesRef, EncodedChanges } from "../../../core/mirror/index.ts";
+import {
+  blobsOf,
+  type ChangeList,
+  type ChangesRef,
+  EncodedChanges,
+} from "../../../core/mirror/index.ts";
 import { BlobError, type BlobStore, StorageError } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import { readAll, ServerError } from "../../shared/http/index.ts";
@@ -59,7 +64,7 @@ export async function receiveChanges(
   if (!decoded.ok) return decoded;
   if (decoded.value.tree !== tree)
     return fail("BAD_TREE", "record and change list name different trees");
-  const refusal = await takedownRefusal(list, takedowns);
+  const refusal = await takedownRefusal(decoded.value, takedowns);
   if (refusal !== undefined) return refusal;
   return catchUploadErrors(async () => {
     await storeBlob(blobs, { digest: changes.digest, bytes, by: owner });
@@ -70,7 +75,7 @@ export async function receiveChanges(
 
 /** The fault TAKEN_DOWN, if a list adds a file where it is taken down. */
 export async function takedownRefusal(
-  list: EncodedChanges,
+  list: ChangeList,
   takedowns: TakedownFilter,
 ): Promise<Result<never> | undefined> {
   if (takedowns.isEmpty) return undefined;

@@ -143,8 +143,8 @@ export class UploadService {
   async #refuseTakenDown({ update }: OpenUpload): Promise<Result<never> | undefined> {
     const { takedowns } = this.#currentDeps();
     if (takedowns.isEmpty) return undefined;
-    const list = await this.#lists.read(update.record.changes.digest);
-    const refusal = await takedownRefusal(list, takedowns);
+    const list = await this.#lists.decodeFor(update.record);
+    const refusal = list && (await takedownRefusal(list, takedowns));
     if (refusal !== undefined) this.#open.delete(update.id);
     return refusal;
   }
@@ -184,10 +184,9 @@ export class UploadService {
   }
 
   async #blobsOfStoredList(record: UpdateRecord): Promise<ReadonlyMap<Digest, number> | undefined> {
-    const { digest } = record.changes;
-    const list = await this.#lists.decode(digest);
+    const list = await this.#lists.decodeFor(record);
     // Nothing has reserved the list yet, so it may have been collected meanwhile.
-    if (list?.tree !== record.tree || !this.#blobs.has(digest)) return undefined;
+    if (list === undefined || !this.#blobs.has(record.changes.digest)) return undefined;
     return this.#sharedBlobs(record) ?? blobsOf(list);
   }
 

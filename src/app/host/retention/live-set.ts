@@ -51,7 +51,8 @@ interface LiveSetOptions {
   readonly only?: {
     readonly digests: ReadonlySet<Digest>;
     readonly paths: PathSet;
-    readonly isUse: (file: PublishedFile, size: number) => boolean;
+    /** `size` is `undefined` until the file is published: before, it is only a claim. */
+    readonly isUse: (file: PublishedFile, size: number | undefined) => boolean;
     /** Receives the marks instead of {@link LiveSet.blobs}, which has false positives. */
     readonly onUse: (digest: Digest) => void;
   };
@@ -163,7 +164,7 @@ export class LiveSet {
     };
     await this.#files.walk(trees, (item) => {
       markHistory(item);
-      if (item.kind === "leaf") this.#markFile(item.path, item.leaf);
+      if (item.kind === "leaf") this.#markFile(item.path, item.leaf, { isPublished: true });
       return missing?.check(item);
     });
     await this.#allTrees?.walk(trees, markHistory);
@@ -176,9 +177,10 @@ export class LiveSet {
     else only.onUse(digest);
   }
 
-  #markFile(treePath: string, leaf: Leaf | undefined): void {
+  #markFile(treePath: string, leaf: Leaf | undefined, { isPublished = false } = {}): void {
     if (leaf?.kind !== "file") return;
-    const { digest, size } = leaf;
+    const { digest } = leaf;
+    const size = isPublished ? leaf.size : undefined;
     if (this.#options.only?.isUse(fileAt(treePath, digest), size) ?? true) this.#mark(digest);
   }
 

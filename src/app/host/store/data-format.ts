@@ -82,7 +82,7 @@ export async function downgradeData(directory: string): Promise<number> {
       if (protocol > protocolVersions.oldest)
         throw new StorageError(
           "STORAGE_NEWER_FORMAT",
-          `the network runs protocol version ${protocol}, which release 0.2.0 lacks; ${directory} is unchanged: keep this release`,
+          `the network runs protocol version ${protocol}, which release 0.2.0 lacks; ${directory} is unchanged, and release 0.3.0 needs no conversion up to protocol version 4`,
         );
       await flattenBlobStore(join(directory, "blobs"), state);
       await state.dissolveRuns();

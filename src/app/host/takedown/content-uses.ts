@@ -23,7 +23,7 @@ export async function withContentUses(
   decide: (isUsed: (digest: Digest) => boolean) => void,
 ): Promise<void> {
   const { archive, content, takedowns } = deps;
-  const isUse = (file: PublishedFile, size: number): boolean =>
+  const isUse = (file: PublishedFile, size = Number.POSITIVE_INFINITY): boolean =>
     digests.has(file.digest) &&
     (!takedowns.isWithheld(file) || (file.tree === snapshotsTree && size <= limits.nameBytesMax));
   const used = new Set<Digest>();

@@ -18,6 +18,8 @@ export class OperatorChoices {
   #local: ReadonlyMap<Digest, string> = new Map();
   /** Bound: the operator's files. */
   #accepted: ReadonlySet<Digest> = new Set();
+  /** Rises whenever the choices are read again. */
+  revision = 0;
 
   private constructor(directory: string, mode: Mode) {
     this.#directory = directory;
@@ -53,6 +55,7 @@ export class OperatorChoices {
       if (reason !== undefined) local.set(digest, reason.trim());
     }
     [this.#local, this.#accepted] = [local, accepted];
+    this.revision++;
   }
 
   takeDown(content: Digest, reason: string): Promise<void> {

@@ -126,7 +126,11 @@ function followHops(from: Network, hops: readonly Uint8Array[]): Network {
 /** Returns the group that a founding document forms out of a network. Throws GENESIS_SPLIT. */
 function followSplit(parent: Network, split: string, source: string): Network {
   const wire = fromBase64(split) ?? new Uint8Array(0);
-  const group = readGroup(wire, { network: parent, verifier: new Ed25519Verifier() });
+  const group = readGroup(wire, {
+    network: parent,
+    verifier: new Ed25519Verifier(),
+    isFollowed: true,
+  });
   const fraction = group.ok ? networkAfterSplit(parent, group.value) : group;
   if (fraction.ok) return fraction.value;
   throw new ConfigError(

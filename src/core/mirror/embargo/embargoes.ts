@@ -90,7 +90,8 @@ export function embargoRefusal(
   const isSealedTree = isSealedTreeName(record.tree);
   if (terms === undefined || !isSealedTree || !areTermsValid(terms, state)) return "malformed";
   const existing = findEmbargo(state, record.tree)?.[1];
-  if (terms.sealed === undefined) return existing && isEncrypted(existing) ? undefined : "refused";
+  if (terms.sealed === undefined)
+    return existing && mayReschedule(existing, terms, state) ? undefined : "refused";
   if (existing !== undefined) return "refused";
   // The epoch has changed since the shares were dealt, so the current writers have none.
   if (terms.sealed.epoch !== configuration.epoch) return "expired";
@@ -98,6 +99,12 @@ export function embargoRefusal(
   const registry = { shareKeys: state.shareKeys, configuration };
   if (recipients !== undefined && !areAnnounced(recipients, registry, "embargo")) return "expired";
   return isFull(record.publisher, state) ? "busy" : undefined;
+}
+
+/** Once an embargo is due, the writers reveal their shares, and no later time can stop that. */
+function mayReschedule(embargo: Embargo, { untilMs }: EmbargoTerms, at: RuleContext): boolean {
+  const isTooLate = embargo.phase === "due" && untilMs > at.tsMs && hasRule("currentFacts", at);
+  return isEncrypted(embargo) && !isTooLate;
 }
 
 function areTermsValid({ untilMs, sealed }: EmbargoTerms, context: RuleContext): boolean {

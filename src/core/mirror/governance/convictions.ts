@@ -52,6 +52,20 @@ export type ShareFault =
       readonly about: Uint8Array;
     };
 
+/** Codes of the kinds of {@link ShareFault} in records and leaves. They never change. */
+export const shareFaultCodes: Readonly<Record<ShareFault["kind"], number>> = {
+  "false-share": 6,
+  "false-part": 7,
+};
+
+/**
+ * Whether a kind of evidence, by its name or its code, is about the share of a secret. Nobody avoids a host for such
+ * evidence: it concerns one key or embargo.
+ */
+export function isAboutShare(kind: string | number): boolean {
+  return Object.entries(shareFaultCodes).some((nameAndCode) => nameAndCode.includes(kind));
+}
+
 /** A threshold key by its name, or an embargo by its sealed tree. */
 export interface SharedSecret {
   readonly kind: "key" | "embargo";

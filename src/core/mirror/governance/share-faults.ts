@@ -1,9 +1,16 @@
-import { type Digest, defined } from "../../base/index.ts";
+import { type Digest, defined, hasRule } from "../../base/index.ts";
 import type { EpochConfiguration } from "../../committee/index.ts";
 import type { MirrorConfig } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
 import type { Ledger } from "../ledger.ts";
-import type { SharedSecret, ShareFault } from "./convictions.ts";
+import {
+  isAboutShare,
+  pardon,
+  readConviction,
+  type SharedSecret,
+  type ShareFault,
+} from "./convictions.ts";
+import { nodeKeysOf } from "./membership.ts";
 
 /**
  * Misbehaviour in a threshold key or an embargo, from protocol version 5 on. Judging it takes far more cryptography than
@@ -50,4 +57,22 @@ export function recordShareFault(
     secret,
   });
   return id;
+}
+
+/**
+ * Pardons the writers that an earlier protocol version convicted for a share. They may have been framed, and then must
+ * neither leave the committee nor count as faulty when a key is reshared.
+ */
+export function pardonShareConvictions(ledger: Ledger, config: MirrorConfig): void {
+  if (!hasRule("containedShareFaults", ledger.state)) return;
+  const get = (key: string): Uint8Array | undefined => ledger.get(key);
+  for (const culprit of nodeKeysOf(ledger.state.convicted, config.configuration)) {
+    const record = readConviction(culprit, { get });
+    if (record === undefined || !isAboutShare(record.misbehaviourCode)) continue;
+    // This text becomes replicated state.
+    const reason = "protocol version 5 convicts nobody for a share";
+    const context = { state: ledger.state, get, evidenceVerifier: config.evidenceVerifier };
+    const effect = pardon({ culprit, evidence: record.evidence, reason }, config, context);
+    if (effect.kind === "taken") ledger.applyHostEffect(effect);
+  }
 }

@@ -3,16 +3,16 @@ import { encode } from "../../codec/index.ts";
 import { sha256 } from "../../crypto/index.ts";
 import type { OutcomeCode } from "../leaves.ts";
 import type { Ledger } from "../ledger.ts";
+import type { Notice } from "../takedown/notices.ts";
 import { requiredWait } from "../threshold/signature-wait.ts";
 import { signingRules } from "../threshold/signing-rules.ts";
 import type { ChangeList } from "../tree/changes.ts";
 import { collectingChanges } from "../tree/changes-between.ts";
 import type { DirectoryStore } from "../tree/directory.ts";
-import type { PathSet } from "../tree/mirrored-set.ts";
 import { isStagingTreeName, releasedTreeName } from "../tree/path.ts";
 import { type HistoryWriter, recordingPart, recordSwitch } from "../tree/path-history.ts";
 import { type Applied, applyingChanges, lookup, namedConflicts } from "../tree/tree.ts";
-import { grantValue, isActivePublisher } from "../update/policy.ts";
+import { grantValue, isActivePublisher, splitPattern, treeCovers } from "../update/policy.ts";
 import type { UpdateRecord } from "../update/update.ts";
 import type { Stage } from "./stage.ts";
 
@@ -64,12 +64,25 @@ export class Staging {
     return hasRoom ? undefined : "busy";
   }
 
-  /** Removes the stages in a scope that were opened before a height. The caller raises the height. */
-  endOpenedBefore(height: number, scope: PathSet): void {
+  /**
+   * Removes the stages that were opened before a takedown, and have changed something in its scope. The caller raises
+   * the height.
+   */
+  *endCoveredBy({ number, trees: patterns }: Pick<Notice, "number" | "trees">): Steps<void> {
     const { stages, trees } = this.#ledger.state;
-    const isEnded = ([name, { opened }]: NamedStage): boolean =>
-      opened < height && scope.coverage(name, "") !== "none";
-    const ended = new Map([...stages].filter(isEnded).map(([name]) => [name, undefined]));
+    const ended = new Map<string, undefined>();
+    for (const [name, { opened, base }] of stages) {
+      if (opened >= number) continue;
+      yield patterns.length;
+      const isChanged = (pattern: string): boolean => {
+        const { tree, path } = splitPattern(pattern);
+        if (!treeCovers(tree, name)) return false;
+        const entryIn = (root: Digest | undefined): Digest | undefined =>
+          path === undefined ? root : this.#contentAt(root, path);
+        return entryIn(this.#rootOf(name)) !== entryIn(base);
+      };
+      if (patterns.length === 0 || patterns.some(isChanged)) ended.set(name, undefined);
+    }
     if (ended.size === 0) return;
     this.#ledger.state = {
       ...this.#ledger.state,
@@ -192,6 +205,13 @@ export class Staging {
         rules.map(({ rule }) => rule.path.join("/")),
       ]),
     );
+  }
+
+  /** The root of the directory or the content of the file at a path. */
+  #contentAt(root: Digest | undefined, path: string): Digest | undefined {
+    const entry = lookup(this.#store, root, path.split("/"));
+    if (entry?.kind === "directory") return entry.root;
+    return entry?.kind === "file" ? entry.digest : undefined;
   }
 
   #stage(name: string): Stage {

@@ -8,7 +8,6 @@ import type { Staging } from "../staging/staging.ts";
 import type { DirectoryStore } from "../tree/directory.ts";
 import type { Child } from "../tree/directory-node.ts";
 import type { Entry } from "../tree/entry.ts";
-import { MirroredSet } from "../tree/mirrored-set.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
 import type { Notice } from "./notices.ts";
 import { noticeLeaf, noticesAbout, noticesTree } from "./notices.ts";
@@ -20,7 +19,7 @@ interface TakedownContext {
   readonly config: MirrorConfig;
   readonly store: DirectoryStore;
   readonly pending: Pick<PendingUpdates, "isKnown" | "consumeQuota" | "onNotice">;
-  readonly staging: Pick<Staging, "endOpenedBefore">;
+  readonly staging: Pick<Staging, "endCoveredBy">;
 }
 
 /** Work for verifying one approval, in the units of `Steps`. */
@@ -52,7 +51,7 @@ export function* onTakedown(
   if (takedownHistoryFault(record, earlier) !== undefined)
     return finish(ledger, takedown, "refused");
   if (hasRule("currentFacts", ledger.state))
-    voidVotes(
+    yield* voidVotes(
       earlier.find(({ number }) => number === record.lifts),
       context,
     );
@@ -64,12 +63,12 @@ export function* onTakedown(
  * A writer that has voted for an update erases a file that is taken down afterwards. A pending update is checked for such
  * files before it is published. The files of a stage are too many, so a stage that has outlasted a whole takedown ends.
  */
-function voidVotes(
+function* voidVotes(
   lifted: Notice | undefined,
   { ledger, pending, staging }: TakedownContext,
-): void {
+): Steps<void> {
   pending.onNotice(ledger.state.height + 1);
-  if (lifted !== undefined) staging.endOpenedBefore(lifted.number, new MirroredSet(lifted.trees));
+  if (lifted !== undefined) yield* staging.endCoveredBy(lifted);
 }
 
 function addNotice({ record, wire }: Takedown, { ledger, store }: TakedownContext): void {

@@ -1,9 +1,7 @@
 // Ordered notices are entries of a reserved tree, so the usual proofs show that one exists, or that there is no other.
 
-import type { Steps } from "../../base/index.ts";
 import { assert, type Digest, fromBase64, limits, toBase64 } from "../../base/index.ts";
 import { bytes, encode, fields, natural, read, type Shape } from "../../codec/index.ts";
-import type { ChangeList } from "../tree/changes.ts";
 import type { DirectoryStore } from "../tree/directory.ts";
 import type { Leaf, NamedEntry } from "../tree/entry.ts";
 import { MirroredSet } from "../tree/mirrored-set.ts";
@@ -49,7 +47,8 @@ const storedShape: Shape<StoredNotice> = (value, what) => {
   };
 };
 
-function readNotice({ name, entry }: NamedEntry): Omit<Notice, "liftedBy"> | undefined {
+/** Reads one entry of a directory of {@link noticesTree}. */
+export function readNotice({ name, entry }: NamedEntry): Omit<Notice, "liftedBy"> | undefined {
   const encoded = entry.kind === "link" ? fromBase64(entry.target) : undefined;
   const stored = encoded && read(encoded, storedShape, "notice");
   if (!stored?.ok) return undefined;
@@ -91,24 +90,4 @@ export function noticeCovers(
   { tree, path }: { readonly tree: string; readonly path: string },
 ): boolean {
   return lifts === 0 && new MirroredSet(trees).has(tree, path);
-}
-
-/** Work for looking up the notices about one file, in the units of `Steps`. */
-const lookupWork = 2;
-
-/** Whether a file of a list was taken down at the height `since` or later, or had its takedown lifted then. */
-export function* hasNoticeSince(
-  store: DirectoryStore,
-  { trees, since }: { readonly trees: Digest | undefined; readonly since: number },
-  { tree, changes }: Pick<ChangeList, "tree" | "changes">,
-): Steps<boolean> {
-  const remembering = store.remembering();
-  for (const { path, leaf } of changes) {
-    if (leaf?.kind !== "file") continue;
-    yield lookupWork;
-    const isNewer = (notice: Notice): boolean =>
-      Math.max(notice.number, notice.liftedBy) >= since && noticeCovers(notice, { tree, path });
-    if (noticesAbout(remembering, trees, leaf.digest).some(isNewer)) return true;
-  }
-  return false;
 }

@@ -95,20 +95,12 @@ export function unsupportedRuleFault(
   return `this signing rule needs protocol version 4, and the network runs version ${context.protocol}; run: smalti epoch upgrade`;
 }
 
-/**
- * The formats that sign a publisher's text as it is, each with the test for the formats whose messages such a text can
- * imitate. A note cannot have control characters, so it can only pass for a checkpoint.
- */
-const imitations: Readonly<Partial<Record<string, (other: string) => boolean>>> = {
-  signify: (other) => other !== "signify",
-  note: (other) => other === "log",
-};
-
 const formatsOf = (patterns: readonly string[]): readonly string[] =>
   patterns.flatMap((pattern) => (pattern === logRule ? "log" : (readRule(pattern)?.form ?? [])));
 
 /**
- * Why one key must not have all these patterns; `undefined` if it may. Only clashes with a pattern that is not in
+ * Why one key must not have all these patterns; `undefined` if it may. `signify` signs a publisher's text as it is, so
+ * its signatures and those of any other format can pass for one another. Only clashes with a pattern that is not in
  * `before` count, so that a key with several clashes can lose its rules one by one.
  */
 export function formatClash(
@@ -117,12 +109,10 @@ export function formatClash(
 ): string | undefined {
   const all = formatsOf(patterns);
   const added = formatsOf(patterns.filter((pattern) => !before.includes(pattern)));
-  for (const format of all) {
-    const other = (added.includes(format) ? all : added).find(imitations[format] ?? (() => false));
-    if (other !== undefined)
-      return `a key for both ${format} and ${other}, and a signature in one of these formats can pass for one in the other`;
-  }
-  return undefined;
+  const other = (added.includes("signify") ? all : added).find((format) => format !== "signify");
+  return other === undefined || !all.includes("signify")
+    ? undefined
+    : `a key for both signify and ${other}, and a signature in one of these formats can pass for one in the other`;
 }
 
 /** A rule with its key. */

@@ -46,6 +46,8 @@ export class PendingUpdates {
   readonly #updates: Map<Digest, PendingUpdate>;
   /** A copy of this hour's quota usage, made when the batch first accepts an update. Bound: one count per publisher. */
   #quotaUsage: Map<PublicKey, number> | undefined;
+  /** What votes must name → the update, made at the batch's first vote. Bound: the updates and their voided votes. */
+  #idsByVote: Map<Digest, Digest> | undefined;
 
   constructor(deps: PendingUpdatesDeps) {
     this.#deps = deps;
@@ -72,8 +74,8 @@ export class PendingUpdates {
 
   /** The pending update for which an availability vote counts. */
   votedFor(voteId: Digest): PendingUpdate | undefined {
-    const pending =
-      this.get(voteId) ?? [...this.#updates.values()].find((other) => other.voteId === voteId);
+    this.#idsByVote ??= new Map([...this.#updates.values()].map((one) => [voteIdOf(one), one.id]));
+    const pending = this.get(this.#idsByVote.get(voteId) ?? voteId);
     return pending && voteIdOf(pending) === voteId ? pending : undefined;
   }
 
@@ -85,6 +87,7 @@ export class PendingUpdates {
     const { digest } = ledger.state.commit;
     const voteId = taggedDigest("held", encode([voteIdOf(pending), digest].map(fromHex)));
     this.set({ ...pending, heldBy: new Set(), voteId });
+    this.#idsByVote?.set(voteId, pending.id);
     ledger.events.push({ type: "accepted", update, author: undefined });
   }
 

@@ -1,4 +1,4 @@
-import { hasRule, limits, newestRulesAt, type PublicKey } from "../../../../core/base/index.ts";
+import { hasRule, limits, type PublicKey } from "../../../../core/base/index.ts";
 import {
   isCovered,
   isSignature,
@@ -11,10 +11,8 @@ import {
   type UpdateSource,
 } from "../../../../core/mirror/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
-import { call, readProtocolStatus, statusReleaseEndpoint } from "../../../shared/api/index.ts";
-import { requestQuorum } from "../read/any-server.ts";
+import { fetchRules } from "./network-rules.ts";
 import { certifiedPolicy } from "./policy-version.ts";
-import { agreementThreshold } from "./receipts.ts";
 
 /** Whether an update can be staged in parts, and how. */
 export type StagingTerms =
@@ -48,20 +46,14 @@ export async function fetchStagingTerms(intent: Intent): Promise<StagingTerms> {
     return impossible(`the name of its tree is longer than ${limits.treeNameBytesMax - 9}`);
   if (source !== undefined && !divisibleSources.includes(source.kind))
     return impossible(`the writers check a source of the kind ${source.kind} as a whole`);
-  const [isTooOld, policy] = await Promise.all([
-    lacksStaging(trust, writers),
+  const [at, policy] = await Promise.all([
+    fetchRules(trust, writers),
     certifiedPolicy(trust, writers),
   ]);
-  if (isTooOld)
+  if (!hasRule("staging", at))
     return impossible("the network's protocol version is below 3; see: smalti epoch upgrade");
   if (policy === undefined) return { kind: "possible", isSigned: () => false };
-  if (
-    missingApprovals(
-      policy,
-      { publisher, approvedBy: new Set([publisher]) },
-      newestRulesAt(Date.now()),
-    ) > 0
-  )
+  if (missingApprovals(policy, { publisher, approvedBy: new Set([publisher]) }, at) > 0)
     return impossible("other publishers must approve it");
   const quota = quotaOf(policy, publisher);
   if (quota < quotaMin) return impossible(`its grant allows only ${quota} updates an hour`);
@@ -72,15 +64,4 @@ export async function fetchStagingTerms(intent: Intent): Promise<StagingTerms> {
         isCovered(rule, path) || (isSignature(path) && isCovered(rule, signedFile(path))),
     );
   return { kind: "possible", isSigned };
-}
-
-/** Whether so many writers report an older protocol version that one of them is honest. */
-async function lacksStaging(trust: Trust, writers: readonly string[]): Promise<boolean> {
-  const statuses = await requestQuorum(writers, (writer, signal) =>
-    call(writer, statusReleaseEndpoint, {}, { signal }),
-  );
-  const older = statuses.filter(
-    (status) => !hasRule("staging", { protocol: readProtocolStatus(status).version }),
-  );
-  return older.length >= agreementThreshold(trust, writers);
 }

@@ -193,7 +193,7 @@ export class SplitService {
     const { parent } = firstEpochOf(network);
     if (parent === undefined)
       return fail("NO_SIBLING", "this network came from no split: there is no other group");
-    const split = readGroup(wire, { network: parent.network, verifier });
+    const split = readGroup(wire, { network: parent.network, verifier, isFollowed: true });
     if (!split.ok) return split;
     const { group } = split.value;
     if (group === network.group) return fail("NO_SIBLING", "this is the group itself");

@@ -44,7 +44,7 @@ export class SharedEffects {
   constructor(storage: EpochStorage, role: RoleCallbacks, verifier: Verifier) {
     this.#storage = storage;
     this.#role = role;
-    this.#offences = new Offences(storage);
+    this.#offences = new Offences({ ...storage, verifier });
     this.#upcoming = new UpcomingLists(storage.fetcher, (wire) => {
       const update = readUpdate(wire, undefined, verifier);
       const { policy, tsMs } = role.state;
@@ -164,7 +164,7 @@ export class SharedEffects {
       case "share-fault":
         return this.#offences.recordShareFault(event);
       case "pardoned":
-        return log.warn({ host: event.culprit }, "an administrator pardoned a convicted host");
+        return log.warn({ host: event.culprit }, "a convicted host is pardoned");
       case "epoch-ended": {
         const { epoch, members } = event.next;
         const writers = members.map(({ name }) => name).join(", ");
@@ -177,8 +177,9 @@ export class SharedEffects {
       case "checkpoint-due":
       case "embargo":
       case "false-share":
-      case "false-part":
         return;
+      case "false-part":
+        return this.#offences.recordBlame(event);
       case "joint-key":
         return log.info(
           { name: event.name, publicKey: event.publicKey },

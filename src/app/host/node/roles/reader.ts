@@ -185,7 +185,7 @@ export class Reader implements ReaderRole, Service {
 
   /** Prefetches the content of an accepted update while the writers fetch it. A reader orders nothing itself. */
   onAccepted({ update, author }: Extract<MirrorEvent, { type: "accepted" }>): void {
-    const { content, tasks, fetcher } = this.#storage;
+    const { content, tasks, fetcher, takedowns } = this.#storage;
     const { id, record } = update;
     // An embargo released the update, so its content is already stored.
     if (author === undefined) return;
@@ -196,7 +196,8 @@ export class Reader implements ReaderRole, Service {
       tasks.run("prefetch an update", async () => {
         const before = content.fileLookup(this.state.trees);
         const { holding } = content.retainer;
-        const need: Need = ({ tree, path }) => holding.has(tree, path);
+        const need: Need = (file) =>
+          holding.has(file.tree, file.path) && !takedowns.isWithheld(file);
         if (isWanted()) await fetcher.prefetch(record.changes, { before, isWanted, need });
       }),
     );
