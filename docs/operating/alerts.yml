@@ -41,7 +41,7 @@ groups:
         expr: increase(smalti_share_faults_total[1d]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "A writer sent a false message about a threshold key or an embargo. Run smalti evidence ls to see which"
+          summary: "A writer sent a false message about a threshold key or an embargo. Run smalti evidence ls to see which; before protocol version 5, see the log"
       - alert: SmaltiExecutionSkipped
         expr: increase(smalti_execution_skips_total[1d]) > 0
         labels: { severity: critical }

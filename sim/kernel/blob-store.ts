@@ -18,6 +18,7 @@ export class SimBlobStore implements BlobStore {
     restore: (digest) => move(digest, this.#hidden, this.#blobs),
     erase: async (digests) => {
       for (const digest of digests) this.#hidden.delete(digest);
+      return new Set();
     },
   };
 

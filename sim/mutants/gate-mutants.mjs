@@ -1,7 +1,7 @@
 // Rules that hold at every entrance, and facts that end with their reason. Each bug removes all guards of one rule.
 const storeAdmitsAll = [
   "app/host/node/epoch-storage.js",
-  "takedowns.isBanned(digest) && !fetcher.isRequiredList(digest)",
+  "takedowns.isWithheldEverywhere(digest) && !fetcher.isRequiredList(digest)",
   "false",
 ];
 
@@ -34,7 +34,7 @@ export const gateMutants = [
         "if (upload.blobs !== undefined)\n            this.#c",
         "this.#c",
       ],
-      ...["app/host/takedown/enforcer.js", "!takedowns.isBanned(digest) ||", "true ||"],
+      ...["app/host/takedown/enforcer.js", "!takedowns.isWithheldEverywhere(digest) ||", "true ||"],
     ],
     says: "a file that a record names as its change list survives its takedown",
     by: "walk",
@@ -52,14 +52,14 @@ export const gateMutants = [
     find: "pending.onNotice(ledger.state.height + 1);",
     put: "return;",
     says: "votes for an update outlast the erasure of its content",
-    by: "walk",
+    test: "core/mirror/current-facts",
   },
   {
     file: "core/mirror/update/policy.js",
-    find: '!hasRule("currentFacts", at)',
+    find: '!hasRule("approverRights", at)',
     put: "true",
     says: "a removed builder counts again after any other grant",
-    by: "walk",
+    test: "core/mirror/current-facts",
   },
   {
     file: "app/host/content/change-lists.js",
@@ -67,6 +67,20 @@ export const gateMutants = [
     put: "false",
     says: "a writer votes for a record that misstates the size of its list",
     test: "app/publishing/held-updates",
+  },
+  {
+    file: "core/dag/proposer.js",
+    find: "state.decidedRound > stalledRounds",
+    put: "state.decidedRound > Infinity",
+    says: "a writer that always abstains stops the order while another one is distant",
+    test: "core/dag/abstention",
+  },
+  {
+    file: "core/mirror/threshold/dkg-v2.js",
+    find: 'hasRule("keptOldestFallback", this.#records.ledger.state)',
+    put: "false",
+    says: "faulty writers can evict the last good sharing of a key",
+    test: "core/mirror/fallback-eviction",
   },
   {
     file: "core/pbft/agreement.js",

@@ -182,7 +182,7 @@ export const walkMutants = [
   },
   {
     file: "core/dag/proposer.js",
-    find: "if (config.rule.f < roundJumpFaultsMin)",
+    find: "if (config.rule.f < roundJumpFaultsMin && !this.#isStalled)",
     put: "if (true)",
     says: "honest writers jump over rounds, however many may cheat",
   },

@@ -584,6 +584,42 @@ const stories: readonly Story[] = [
     steps: ["expedite a fix", "end the epoch", "expedite a fix", "check the network"],
     isSlow: true,
   },
+  {
+    says: "no claim at any entrance keeps or restores a file that is taken down",
+    consensus: "dag",
+    steps: [
+      "every entrance accepts true claims",
+      "every entrance is tried before and after a takedown",
+    ],
+  },
+  {
+    says: "the writer that clients prefer hides its pauses",
+    consensus: "dag",
+    lie: "backdate",
+    preferred: "w1",
+    steps: [
+      "publish",
+      "a quiet while",
+      "publish",
+      "a quiet while",
+      "publish",
+      "a quiet while",
+      "publish",
+    ],
+  },
+  {
+    says: "imports, a served directory and a local proxy share trees with a former writer",
+    consensus: "dag",
+    steps: [
+      "a directory is imported",
+      "a web site is imported",
+      "writers witness an import",
+      "a host serves a directory",
+      "a tree is read through a local proxy",
+      "replace a writer",
+      "a former writer lies",
+    ],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

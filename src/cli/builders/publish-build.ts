@@ -5,7 +5,7 @@ import {
   ApprovalNeededError,
   ConflictError,
   certifiedPolicy,
-  fetchRules,
+  fetchRuleContext,
   filesByDigest,
   type MirrorClient,
   type Published,
@@ -80,7 +80,7 @@ async function submitAndJoin(build: Build, submit: () => Promise<Published>): Pr
 async function joinPending(build: Build, submitted?: Digest): Promise<Published | undefined> {
   const [policy, rules] = await Promise.all([
     certifiedPolicy(build.trust, build.writers),
-    fetchRules(build.trust, build.writers),
+    fetchRuleContext(build.trust, build.writers),
   ]);
   if (policy === undefined || build.plan.total > limits.changesMax) return undefined;
   const candidates = (await fetchPendingBuilds(build)).filter(({ record }) =>

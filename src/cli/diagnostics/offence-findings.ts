@@ -66,13 +66,14 @@ function explain(
   wire: Uint8Array,
   { isConviction }: Report,
   trust: EvidenceContext,
-): readonly Reason[] {
+): readonly Reason[] | undefined {
   const writerOf = ({ culprit }: Verdict, network: Network): string | undefined =>
     network.writers.find(({ nodeKey }) => nodeKey === culprit)?.name;
   const appeal = (verdict: Verdict): string =>
     `smalti opinion appeal ${writerOf(verdict, trust.network) ?? verdict.culprit} --why REASON --key FILE`;
   const verdict = judge(wire, trust);
-  if (!verdict.ok) return [];
+  const wrong = wrongVerdict(wire, trust);
+  if (!verdict.ok) return undefined;
   const { detail } = verdict.value;
   if (!isConviction)
     return [
@@ -81,7 +82,6 @@ function explain(
         next: `replace that writer, or repair it and readmit it to the key: ${appeal(verdict.value)}`,
       },
     ];
-  const wrong = wrongVerdict(wire, trust);
   const isWriter = writerOf(wrong ?? verdict.value, trust.network) !== undefined;
   if (wrong === undefined) return isWriter ? [{ why: detail, next: "replace that writer" }] : [];
   const name = lineageOf(trust.network).flatMap((epoch) => writerOf(wrong, epoch) ?? []);
@@ -101,7 +101,11 @@ export async function offenceFindings(
   const findings: Reason[] = [];
   for (const report of await fetchReports(trust, servers)) {
     const wire = await fetchEvidence(report);
-    if (wire !== undefined) findings.push(...explain(wire, report, trust));
+    const unverified = {
+      why: `${report.servers.length} hosts report a false share, but none supplies a valid proof`,
+      next: "see who is accused: smalti opinion ls",
+    };
+    findings.push(...((wire && explain(wire, report, trust)) ?? [unverified]));
   }
   return findings;
 }

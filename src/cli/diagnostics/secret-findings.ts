@@ -196,7 +196,7 @@ export async function clashingKeys(
   const policy = servers.length === 0 ? undefined : await certifiedPolicy(trust, servers);
   return (policy?.publishers ?? []).flatMap(({ name, trees }) => {
     const clash = formatClash(trees);
-    const next = `create a key for signify: smalti key create NEW, smalti key unsign ${name} PATTERN, smalti key sign NEW PATTERN --as signify; users of signify must then replace the public key of ${name} with the new one, since whatever ${name} signs stays valid for signify`;
+    const next = `create a key for signify: smalti key create NEW, smalti key unsign ${name} PATTERN (then add its other formats again), smalti key sign NEW PATTERN --as signify; users of signify must then replace the public key of ${name} with the new one, since whatever ${name} signs stays valid for signify; if untrusted publishers wrote files under that rule, replace ${name} too`;
     return clash === undefined ? [] : [{ why: `${name} is ${clash}`, next }];
   });
 }

@@ -88,7 +88,7 @@ export function opinionCommands(program: Command): void {
       opinion
         .command("appeal <host>")
         .description(
-          "pardon a host that was convicted of misbehaviour; needs an administrator's key",
+          "pardon a host that is convicted, or excluded from a threshold key; needs an administrator's key",
         ),
     ),
   )
@@ -280,7 +280,7 @@ async function appeal(
   );
   if (options.output === "json") return printJson({ id, host, evidence });
   printLine(
-    `${host} is pardoned once this is committed; any further misbehaviour convicts it again`,
+    `${host} is pardoned once this is committed; the pardon covers no further misbehaviour`,
   );
 }
 
@@ -296,7 +296,10 @@ async function provenAgainst(host: string, options: CommonOptions, trust: Trust)
     (row) => row.host === host || row.key === host,
   );
   if (named === undefined)
-    throw coded("NOTHING_TO_PARDON", `${host} is not convicted, or was pardoned already`);
+    throw coded(
+      "NOTHING_TO_PARDON",
+      `${host} is neither convicted nor excluded from a key, or was pardoned already`,
+    );
   const wire = await fetchProof(named.evidence, options);
   const isAgainstHost = (key: PublicKey): boolean => {
     const name = trust.network.writers.find(({ nodeKey }) => nodeKey === key)?.name;

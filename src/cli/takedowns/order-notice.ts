@@ -1,7 +1,7 @@
 import {
   AbsentError,
   certifiedPolicy,
-  fetchRules,
+  fetchRuleContext,
   type MirrorClient,
   NoticeBoard,
   submitNotice,
@@ -143,7 +143,7 @@ async function order(
   const authorities = {
     policy,
     threshold,
-    ...(await fetchRules(trust, client.servers)),
+    ...(await fetchRuleContext(trust, client.servers)),
     tsMs: newest.tsMs,
     verifier: trust.verifier,
   };

@@ -98,7 +98,7 @@ assert(
 );
 
 /** Whether a conviction makes other hosts avoid the convicted one. */
-export function isShunned(conviction: ConvictionRecord | undefined): boolean {
+export function isAvoided(conviction: ConvictionRecord | undefined): boolean {
   return conviction?.pardon === "" && !isAboutShare(conviction.misbehaviourCode);
 }
 

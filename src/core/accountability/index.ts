@@ -14,7 +14,7 @@ export {
   encodeEvidence,
   evidenceId,
   evidenceKinds,
-  isShunned,
+  isAvoided,
   kindName,
   misbehavioursOf,
 } from "./evidence.ts";

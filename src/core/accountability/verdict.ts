@@ -134,8 +134,8 @@ export function wrongVerdict(
   { network, verifier }: EvidenceContext,
 ): Verdict | undefined {
   const old = judge(wire, { network, verifier, ordered: rulesBeforeV5 });
-  const correct = judge(wire, { network, verifier });
   if (!old.ok || !isAboutShare(old.value.kind)) return undefined;
+  const correct = judge(wire, { network, verifier });
   return correct.ok && correct.value.culprit === old.value.culprit ? undefined : old.value;
 }
 

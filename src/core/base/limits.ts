@@ -143,6 +143,8 @@ export const limits = {
   signingsMax: 4096,
   /** Unfinished signing requests of one writer. One more is ignored, and retried later. */
   signingsPerWriterMax: 48,
+  /** Age at which an open signing request gives way to a new one of its writer, milliseconds. */
+  signingAbandonedMs: 60_000,
   /** Message of one signing request, in bytes. A longer one is ignored. */
   signedBytesMax: 16_384,
   /** Name of the kind of source that an update was imported from, in bytes. A longer one is malformed. */

@@ -64,18 +64,27 @@ const introducedIn = {
   containedShareFaults: 5,
   /** The writers' zero-knowledge proofs are labelled. */
   labelledProofs: 5,
-  /** A signing request counts only in its sender's own block, and a stalled attempt stays charged to its stallers. */
+  /**
+   * A signing request counts only in its sender's own block, and may evict an old one of that sender. A stalled attempt
+   * stays charged to its stallers.
+   */
   robustSigning: 5,
+  /** The last fully confirmed sharing of a key stays a fallback, however many there are. */
+  keptOldestFallback: 5,
   /** A key gets no signing rule whose signatures would also be valid in another of its formats. */
   separateFormats: 5,
   /** A batch is committed only with the votes of writers that can vouch for its time. */
   attestedTime: 5,
-  /**
-   * An approval counts only while its key has the publisher's rights. Availability votes end with a notice about their
-   * content, and those for an import after a day. Only its owner is charged for continuing a stage. An embargo that is
-   * due cannot be postponed.
-   */
-  currentFacts: 5,
+  /** An approval counts only while its key has all the publisher's rights. */
+  approverRights: 5,
+  /** A notice voids the availability votes for its content, and a lift ends the stages in its scope. */
+  voidedVotes: 5,
+  /** The votes for an import with witnesses, and its stage, last a day. */
+  importExpiry: 5,
+  /** Only a list that can continue a stage is charged for the merge. */
+  stageOwnerPays: 5,
+  /** An embargo that is due cannot be postponed. */
+  dueEmbargoIsFinal: 5,
 } as const;
 
 /** Whether a protocol version has a rule. */

@@ -177,6 +177,13 @@ export class LeaderWaitPolicy {
     );
   }
 
+  /** The other writers that are reachable and not convicted. */
+  get present(): readonly Author[] {
+    return [...this.#lateMs.keys()].filter(
+      (author) => !this.#absent.includes(author) && !this.#convicted.has(author),
+    );
+  }
+
   isAwaited(author: Author, round: number): boolean {
     if (this.#ignored === undefined || this.#ignoredIn !== round) {
       const groups = [this.#absent, this.#backoff.at(round), this.#suspected, this.#late()];

@@ -39,6 +39,12 @@ const roundJumpFaultsMin = 3;
 /** Limit on the missed rounds for which a late writer still makes blocks. It makes them all at once. */
 const backfilledRoundsMax = 64;
 
+/**
+ * Undecided rounds after which the order counts as stalled. A faulty writer can complete each round's quorum with blocks
+ * that vote for no leader, so that the votes of a slower honest writer always come too late.
+ */
+const stalledRounds = 12;
+
 /** Time without an own block after which the clocks of its parents may be old, milliseconds. */
 const pauseMs = 60_000;
 
@@ -87,6 +93,7 @@ export class Proposer {
   #resumedIn = Number.NEGATIVE_INFINITY;
   /** The last round in which a wanted block waited for missing leaders. */
   #waitedIn = 0;
+  #isStalled = false;
   #votePendingSinceMs: number | undefined;
   readonly #joins = new JoinBudget();
   readonly #load = new BlockLoad();
@@ -197,6 +204,7 @@ export class Proposer {
     now: { monotonicMs: number; wallMs: number },
   ): Proposal | undefined {
     const { clock } = this.#deps;
+    this.#isStalled = clock.round - state.decidedRound > stalledRounds;
     const round = state.isWanted ? this.#nextRound(state.decidedRound) : clock.round;
     // Others may need this writer for their next quorum, so it does not wait for payload.
     if (round < this.#minRound) return this.isSigning ? { kind: "stuck" } : undefined;
@@ -229,7 +237,7 @@ export class Proposer {
    */
   #nextRound(decidedRound: number): number {
     const { clock, config } = this.#deps;
-    if (config.rule.f < roundJumpFaultsMin) return clock.round;
+    if (config.rule.f < roundJumpFaultsMin && !this.#isStalled) return clock.round;
     // The round of the newest decided slot may have others that are not decided yet.
     const first = Math.max(this.#signedRound + 1, this.#minRound, decidedRound + 2);
     return Math.min(clock.round, Math.max(first, clock.round - backfilledRoundsMax));
@@ -244,7 +252,9 @@ export class Proposer {
     const earliest = (this.#lastOwn?.atMs ?? Number.NEGATIVE_INFINITY) + pacing.minRoundMs;
     if (monotonicMs < earliest) return earliest;
     const deadlineMs = clock.advancedAtMs + this.#leaderTimeoutMs;
-    if (this.#waitsForLeaders(round, isWanted, monotonicMs < deadlineMs)) return deadlineMs;
+    const isBeforeDeadline = monotonicMs < deadlineMs;
+    if (this.#waitsForLeaders(round, isWanted, isBeforeDeadline)) return deadlineMs;
+    if (this.#isStalled && isBeforeDeadline && this.#lacksBlocks(round - 1)) return deadlineMs;
     const join = isWanted ? undefined : this.#joins.take(monotonicMs);
     return join?.ok === false ? join.atMs : undefined;
   }
@@ -296,6 +306,14 @@ export class Proposer {
     return this.#votePendingSinceMs === undefined
       ? Number.POSITIVE_INFINITY
       : this.#votePendingSinceMs + voteDelayMs;
+  }
+
+  /** Whether a writer that can still vote has no block in `round` yet. */
+  #lacksBlocks(round: number): boolean {
+    const { graph, leaderWait } = this.#deps;
+    return leaderWait.present.some(
+      (author) => (graph.newestOf(author, Number.POSITIVE_INFINITY)?.ref.round ?? 0) < round,
+    );
   }
 
   /** Awaited leaders that have no block in `round` yet. */

@@ -66,14 +66,20 @@ export function isBackdated({ tsMs }: { readonly tsMs: number }, time: TimeRange
 
 /**
  * Returns the time of the next batch. Order time advances by the time since the last accepted batch, within what the
- * clocks allow, so hosts that know different clocks agree on it.
+ * clocks allow, so hosts that know different clocks agree on it. The low end may be a slow clock, which backups refuse
+ * as backdated. So after failed views the time moves towards the high end, as the slack grows.
  */
 export function timeAfter(
   last: { readonly tsMs: number },
   accepted: { readonly tsMs: number },
-  { sinceMs, time }: { readonly sinceMs: number; readonly time: TimeRange },
+  {
+    sinceMs,
+    time,
+    slackMs,
+  }: { readonly sinceMs: number; readonly time: TimeRange; readonly slackMs: number },
 ): number {
   assert(time.low <= time.high, "the interval is not reversed");
-  const advanced = Math.min(Math.max(accepted.tsMs + sinceMs, time.low), time.high);
+  const earliest = time.low + Math.max(0, slackMs - backdatingMaxMs);
+  const advanced = Math.min(Math.max(accepted.tsMs + sinceMs, earliest), time.high);
   return Math.max(last.tsMs, Math.floor(advanced));
 }

@@ -3,7 +3,7 @@ import {
   encodeEvidence,
   fitsOrder,
   isAboutShare,
-  isShunned,
+  isAvoided,
   type Verdict,
 } from "../accountability/index.ts";
 import { type Author, assert, type Result } from "../base/index.ts";
@@ -84,8 +84,8 @@ export class Accountability {
   readonly splitting: Splitting;
   readonly #stall = new StallTimer();
   #standing = "/";
-  /** The last result of `#convicted`, with its input. Every conviction and pardon replaces that set. */
-  #shunned:
+  /** The last result of `#avoided`, with its input. Every conviction and pardon replaces that set. */
+  #lastAvoided:
     | { readonly convicted: ReadonlySet<Author>; readonly authors: readonly Author[] }
     | undefined;
   #progress: ProgressView | undefined;
@@ -245,7 +245,7 @@ export class Accountability {
   propose({ parent, proofs, splitAfterMs, friend }: SplitRequest, nowMs: number): void {
     const { network, verifier, author: self } = this.#options;
     const convicted = new Map<Author, Uint8Array>();
-    for (const author of this.#convicted) {
+    for (const author of this.#avoided) {
       const wire = proofs.get(author);
       if (wire !== undefined) convicted.set(author, wire);
     }
@@ -269,16 +269,16 @@ export class Accountability {
   }
 
   /** The convicted writers, except those whose last conviction is about a share. */
-  get #convicted(): readonly Author[] {
+  get #avoided(): readonly Author[] {
     const { network, view } = this.#options;
     const { convicted } = this.#state();
-    if (this.#shunned?.convicted === convicted) return this.#shunned.authors;
+    if (this.#lastAvoided?.convicted === convicted) return this.#lastAvoided.authors;
     const authors = [...convicted].filter((author) => {
       const writer = network.writers[author];
       const record = writer && readConviction(writer.nodeKey, view);
-      return record === undefined || isShunned(record);
+      return record === undefined || isAvoided(record);
     });
-    this.#shunned = { convicted, authors };
+    this.#lastAvoided = { convicted, authors };
     return authors;
   }
 
@@ -287,7 +287,7 @@ export class Accountability {
     const proven = this.proofs.verdicts.flatMap(({ author, kind }) =>
       isAboutShare(kind) ? [] : (author ?? []),
     );
-    const corrupt = new Set([...this.#convicted, ...proven]);
+    const corrupt = new Set([...this.#avoided, ...proven]);
     const { shunned } = this.opinions.monitor;
     const standing = `${shunned}/${[...corrupt].sort((a, b) => a - b)}`;
     if (standing === this.#standing) return;

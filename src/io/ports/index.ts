@@ -252,8 +252,9 @@ export interface BlobErasure {
   /**
    * Removes every copy of blobs that are hidden or were removed earlier: in packs, in partial files, as the base of
    * recipes, and soon afterwards in the bucket. It leaves stored blobs alone. After a rejection it can be repeated.
+   * Returns the blobs for which it must be repeated, because a running transfer may leave a copy.
    */
-  erase(digests: readonly Digest[]): Promise<void>;
+  erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>>;
 }
 
 /**

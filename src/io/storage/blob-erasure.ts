@@ -18,11 +18,20 @@ interface ErasureDeps {
   readonly compaction: PackCompaction;
 }
 
+/** A write to a large blob. That of a recipe links to a file, which may hold any earlier version. */
+export interface Write {
+  readonly digest: Digest;
+  readonly isRecipe?: boolean;
+}
+
 /** Hides blobs of a store in files, and erases every copy of them. */
 export class FileBlobErasure implements BlobErasure {
   readonly #deps: ErasureDeps;
 
   #isRefused: (digest: Digest) => boolean = () => false;
+
+  /** Bound: the transfers that are writing to the store. */
+  readonly #writes = new Set<Write>();
 
   constructor(deps: ErasureDeps) {
     this.#deps = deps;
@@ -38,6 +47,12 @@ export class FileBlobErasure implements BlobErasure {
     return new CodedError("TAKEN_DOWN", `blob ${digest} was taken down; see: smalti takedown ls`);
   }
 
+  /** Runs a write that an erasure cannot see until it has ended. */
+  during<T>(write: Write, work: () => Promise<T>): Promise<T> {
+    this.#writes.add(write);
+    return work().finally(() => this.#writes.delete(write));
+  }
+
   hide(digest: Digest): void {
     this.#deps.index.hide(digest);
     this.#deps.recent.delete(digest);
@@ -50,7 +65,7 @@ export class FileBlobErasure implements BlobErasure {
       this.#deps.cold?.notifyStored(largeName(digest));
   }
 
-  async erase(digests: readonly Digest[]): Promise<void> {
+  async erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
     const { store, state, index, large, compaction } = this.#deps;
     const erased = new Set(digests.filter((digest) => !store.has(digest)));
     const packable = new Set(
@@ -58,6 +73,9 @@ export class FileBlobErasure implements BlobErasure {
         (one) => (index.hiddenLocation(one)?.size ?? 0) <= limits.packedBlobBytesMax,
       ),
     );
+    const writes = [...this.#writes];
+    const isBusy = (one: Digest): boolean =>
+      writes.some(({ digest, isRecipe }) => digest === one || isRecipe === true);
     index.forgetHidden([...erased]);
     await state.flushed();
     for (const digest of erased) if (!store.has(digest)) await large.remove(digest);
@@ -68,6 +86,7 @@ export class FileBlobErasure implements BlobErasure {
     } finally {
       if (packable.size > 0) await compaction.erase(packable);
     }
+    return new Set([...erased].filter(isBusy));
   }
 
   /** Removes the link from a recipe (delta) to its base. */

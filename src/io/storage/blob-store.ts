@@ -11,7 +11,7 @@ import {
   type StateStore,
   StorageError,
 } from "../ports/index.ts";
-import { FileBlobErasure } from "./blob-erasure.ts";
+import { FileBlobErasure, type Write } from "./blob-erasure.ts";
 import { BlobIndex } from "./blob-index.ts";
 import {
   type BlobLocation,
@@ -228,10 +228,10 @@ export class FileBlobStore implements BlobStore {
   }
 
   /** Writes to a large blob, unless it is refused before or meanwhile. */
-  async #admit<T>(blob: Pick<PartialBlob, "digest" | "by">, write: () => Promise<T>): Promise<T> {
+  async #admit<T>(blob: Pick<PartialBlob, "by"> & Write, write: () => Promise<T>): Promise<T> {
     const before = this.erasure.refusal(blob.digest);
     if (before !== undefined) throw before;
-    const result = await write();
+    const result = await this.erasure.during({ ...blob }, write);
     const after = this.erasure.refusal(blob.digest);
     if (after === undefined) return result;
     await this.remove([blob.digest]);
@@ -246,7 +246,7 @@ export class FileBlobStore implements BlobStore {
   ): Promise<boolean | undefined> {
     if (this.has(blob.digest)) return true;
     if (!this.#hasRecipes || this.#index.get(splice.digest)?.kind !== "large") return undefined;
-    return this.#admit(blob, () =>
+    return this.#admit({ ...blob, isRecipe: true }, () =>
       this.#large.putRecipe({ ...blob, splice }, middle, this.#indexEntry(blob)),
     );
   }

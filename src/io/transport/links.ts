@@ -220,7 +220,7 @@ export class Links {
     await new Promise<void>((resolve) => this.#server.close(() => resolve()));
   }
 
-  #isBanned(peer: Author): boolean {
+  #isWithheldEverywhere(peer: Author): boolean {
     return (this.#bannedUntil.get(peer) ?? 0) > performance.now();
   }
 
@@ -309,7 +309,7 @@ export class Links {
     socket: TLSSocket,
     { peer, release }: { readonly peer: Author; readonly release: string | undefined },
   ): boolean {
-    if (this.#isBanned(peer)) {
+    if (this.#isWithheldEverywhere(peer)) {
       socket.destroy();
       return false;
     }

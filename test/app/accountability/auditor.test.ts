@@ -23,7 +23,7 @@ for (const [name, { isFound }] of Object.entries(slow))
       neighbours: {
         roll: { takeDue: () => due.pop(), recordOutcome: assert.fail, forget: assert.fail },
       },
-      archive: { isConvicted: () => false },
+      archive: { isAvoided: () => false },
       writer: { push: () => assert.fail() },
       nodeKey: { publicKey: "writer" },
       network: { writers: [] },

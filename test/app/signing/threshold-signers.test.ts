@@ -126,7 +126,7 @@ describe("writers that sign together", () => {
     const gone = files.filter((_, i) => i % 3 === 0);
     assert.equal(await hosts.publish(...gone.map(deleted)), "published");
     const isDone = async () => signed().length >= 160;
-    await until(isDone, 60_000, "the others are signed");
+    await until(isDone, 300_000, "the others are signed");
     const alone = signed().filter((path) => !hosts.files.has(path.replace(/\.sshsig$/, "")));
     // Only those whose last part was on its way.
     assert.ok(alone.length < 12, `${alone.length} of ${gone.length}`);

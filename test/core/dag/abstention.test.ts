@@ -31,3 +31,22 @@ for (const rule of [ruleOf("three", 4, 1), ruleOf("two", 6, 1)])
     assert.ok(worst(false) > pauseMs / 2, "without abstentions it can");
     assert.ok(worst(true) <= 1);
   });
+
+test("a writer that always abstains cannot keep a distant one from voting in time", () => {
+  const rule = ruleOf("three", 4, 1);
+  const world = new DagWorld({
+    rule,
+    seed: 1,
+    delayMs: 2,
+    hasAbstentions: true,
+    statesOwnClock: 1,
+  });
+  world.clockLags.set(1, 1);
+  world.distances.set(3, 100);
+  const texts = Array.from({ length: 5 }, (_, i) => `${i}`);
+  for (const text of texts) {
+    world.submit(0, [text]);
+    world.run(world.now + 2000);
+  }
+  assert.deepEqual(world.messages(0), texts);
+});

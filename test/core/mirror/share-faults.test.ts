@@ -7,7 +7,7 @@ import {
   judgeForOrder,
   wrongVerdict,
 } from "../../../src/core/accountability/index.ts";
-import { Author, type Digest, defined } from "../../../src/core/base/index.ts";
+import { Author, type Digest, defined, limits } from "../../../src/core/base/index.ts";
 import {
   decodeSigning,
   encodeThresholdMessage,
@@ -231,9 +231,35 @@ describe("a signing request", () => {
     assert.equal(forwardingFault(message.value, context), "OTHER_SHARE");
     assert.deepEqual(
       [codes(order(world, 2, wire)), stored(world)],
-      [["KNOWN_SIGNATURE"], undefined],
+      [["NOT_OWN_REQUEST"], undefined],
     );
     assert.deepEqual([codes(order(world, 1, wire)), stored(world)?.waiting.size], [[], 1]);
+  });
+
+  it("evicts its sender's oldest one from full slots, but only after a minute", () => {
+    const world = withKey();
+    const commitments = [newNonces(1n, randomBytes).commitment];
+    const request = () => {
+      const body = {
+        payload: { kind: "messages", messages: [randomBytes(8)] },
+        commitments,
+      } as const;
+      return codes(
+        order(
+          world,
+          1,
+          from(world, 1, { kind: "asks", sequence: 0, atMs: world.state.tsMs, ...body }),
+        ),
+      );
+    };
+    const open = () => [...world.state.signings].flatMap(([id, { isDone }]) => (isDone ? [] : id));
+    world.isRestarting = false;
+    while (open().length < limits.signingsPerWriterMax) assert.deepEqual(request(), []);
+    assert.deepEqual(request(), ["BUSY"]);
+    const [, ...younger] = open();
+    world.nowMs += limits.signingAbandonedMs;
+    assert.deepEqual(request(), []);
+    assert.deepEqual(open().slice(0, -1), younger);
   });
 
   it("is signed although f writers take turns at stalling", whenAll, () => {

@@ -181,10 +181,12 @@ test("order time stays between the honest clocks, whatever f writers say", () =>
     assert.ok(low >= 50_000 && high <= 60_000, `${low} to ${high}`);
   }
   const range = { low: 50_000, high: 60_000 };
-  const after = (tsMs: number, sinceMs: number): number =>
-    timeAfter({ tsMs }, { tsMs }, { sinceMs, time: range });
+  const after = (tsMs: number, sinceMs: number, slackMs = 2000): number =>
+    timeAfter({ tsMs }, { tsMs }, { sinceMs, time: range, slackMs });
   assert.equal(after(52_000, 300), 52_300);
   assert.equal(after(1000, 300), 50_000);
+  assert.equal(after(1000, 300, 125_000), 55_000, "it leaves the low end after failed views");
+  assert.equal(after(1000, 300, 10 ** 6), 60_000);
   assert.equal(after(59_990, 300), 60_000);
   assert.equal(after(70_000, 300), 70_000, "it never goes back");
 });

@@ -151,6 +151,24 @@ describe("erasure in a blob store", () => {
     await assertReadable(small, other);
   });
 
+  test("must be repeated after a transfer of the blob, or of a delta, that was running", async () => {
+    const [leaked, other] = [digestOf(large), digestOf(small)];
+    const busy: string[][] = [];
+    async function* erasing(bytes: Buffer) {
+      yield bytes;
+      store.erasure.hide(leaked);
+      busy.push([...(await store.erasure.erase([leaked, other]))]);
+    }
+    await store.putLarge(blobOf(large), erasing(large.subarray(0, -1)));
+    store.erasure.restore(leaked);
+    await put(large);
+    const splice = { digest: leaked, prefix: 0, suffix: clean.length };
+    await putSpliced(store, { ...blobOf(clean), splice }, erasing(Buffer.alloc(0)));
+    assert.deepEqual(busy, [[leaked], [leaked, other]]);
+    assert.equal((await store.erasure.erase([leaked])).size, 0);
+    assert.deepEqual(await copies(), []);
+  });
+
   test("a refused blob enters the store in no way, also if the refusal begins during its upload", async () => {
     const refused = new Set([digestOf(small)]);
     const takenDown = { code: "TAKEN_DOWN" };

@@ -60,6 +60,8 @@ export interface WorldOptions {
   readonly loss?: number;
   /** Delay of every message, so that all writers proceed in step. Delays are random if it is not set. */
   readonly delayMs?: number;
+  /** A writer whose blocks state its clock as it is, so that they abstain if that is odd. */
+  readonly statesOwnClock?: number;
 }
 
 interface Host {
@@ -89,6 +91,8 @@ export class DagWorld {
   now = 1000;
   /** Writer → how far its clock is behind, milliseconds. */
   readonly clockLags: Map<number, number> = new Map();
+  /** Writer → extra delay of its blocks and of those sent to it, milliseconds. */
+  readonly distances: Map<number, number> = new Map();
   halted: string | undefined;
 
   constructor(options: WorldOptions) {
@@ -123,7 +127,7 @@ export class DagWorld {
     return new DagMachine({
       config: this.config,
       pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
-      hasAbstentions: this.#options.hasAbstentions === true,
+      hasAbstentions: this.#options.hasAbstentions === true && i !== this.#options.statesOwnClock,
       signer: { author: Author(i), sign: (message) => signer.sign(message) },
       recovery,
     });
@@ -257,7 +261,8 @@ export class DagWorld {
 
   #send(from: number, to: number, block: VerifiedBlock): void {
     if (this.#random.chance(this.#options.loss ?? 0)) return;
-    this.#at(this.#delay(), () => this.deliver(from, to, block));
+    const distanceMs = (this.distances.get(from) ?? 0) + (this.distances.get(to) ?? 0);
+    this.#at(this.#delay() + distanceMs, () => this.deliver(from, to, block));
   }
 
   /** Delivers a block to a host as if it had come over the network. */

@@ -3,7 +3,7 @@ import type { TakedownFilter } from "../../../src/app/host/content/index.ts";
 /** The filter of a host on which nothing was taken down. */
 export const noTakedowns: TakedownFilter = {
   isEmpty: true,
-  isNamed: () => false,
+  isWithheldAnywhere: () => false,
   isWithheld: () => false,
   isTakenDown: () => false,
   mayBeErased: () => false,

@@ -19,7 +19,7 @@ import type { World } from "../world.ts";
 import { drawClaims, entrances, send } from "./lying-publisher.ts";
 import { falseProof } from "./share-lies.ts";
 
-/** Copies the keys of a writer before it leaves, and erases them. */
+/** Copies the keys of a writer before it leaves and erases them. */
 export async function copyKeysOf(world: World, name: string): Promise<FormerWriter | undefined> {
   const directory = join(world.host(name).home, "config", "keys");
   const network = await world.newestNetwork();

@@ -32,12 +32,44 @@ interface Claims {
   readonly ticket: (item: Item, from?: string) => Uint8Array;
 }
 
-const itemOf = (bytes: Uint8Array): Item => ({ digest: sha256(bytes), size: bytes.length, bytes });
+export const itemOf = (bytes: Uint8Array): Item => ({
+  digest: sha256(bytes),
+  size: bytes.length,
+  bytes,
+});
+
+interface Author {
+  readonly signer: Signer;
+  readonly tree: string;
+}
+
+export function listOf(world: World, tree: string, { digest, size }: Item): Item {
+  const leaf = { kind: "file", digest, size, executable: false } as const;
+  const changes = [{ path: newPath(world), leaf, expect: "absent" }] as const;
+  return itemOf(encodeChanges({ tree, baseHeight: 0, changes }));
+}
+
+export function signClaims(
+  world: World,
+  { signer, tree, list, file }: Author & Pick<Claims, "list" | "file">,
+  random: Prng,
+): Claims {
+  const owner = { group: world.net.trust.network.group, publisher: signer.publicKey, tree };
+  const nonce = toHex(Uint8Array.from({ length: 16 }, () => random.below(256)));
+  const changes = { digest: list.digest, bytes: list.size };
+  return {
+    update: signUpdate({ ...owner, changes, nonce }, signer),
+    list,
+    file,
+    ticket: ({ digest, size }, from = "") =>
+      signFetchRequest({ ...owner, digest, size, atMs: Date.now(), from }, signer),
+  };
+}
 
 /** Draws an update of a text. Each of its claims is false at times. */
 export function drawClaims(
   world: World,
-  { signer, tree, text }: { readonly signer: Signer; readonly tree: string; readonly text: string },
+  { text, ...author }: Author & { readonly text: string },
   random: Prng,
 ): Claims {
   const { pool } = world;
@@ -49,45 +81,35 @@ export function drawClaims(
     bytes: orElse(item.bytes, () => Buffer.alloc(item.size)),
   });
   const file = misstated(itemOf(Buffer.from(text)));
-  const leaf = { kind: "file", digest: file.digest, size: file.size, executable: false } as const;
-  const changes = [{ path: newPath(world), leaf, expect: "absent" }] as const;
-  const named = orElse(tree, () => pool.pick(trees));
-  const real = itemOf(encodeChanges({ tree: named, baseHeight: 0, changes }));
-  const list = orElse(misstated(real), () => misstated(itemOf(Buffer.from(text))), 3);
-  const owner = { group: world.net.trust.network.group, publisher: signer.publicKey, tree };
-  const nonce = toHex(Uint8Array.from({ length: 16 }, () => random.below(256)));
-  return {
-    update: signUpdate(
-      { ...owner, changes: { digest: list.digest, bytes: list.size }, nonce },
-      signer,
-    ),
-    list,
+  const real = listOf(
+    world,
+    orElse(author.tree, () => pool.pick(trees)),
     file,
-    ticket: ({ digest, size }, from = "") =>
-      signFetchRequest({ ...owner, digest, size, atMs: Date.now(), from }, signer),
-  };
+  );
+  const list = orElse(misstated(real), () => misstated(itemOf(Buffer.from(text))), 3);
+  return signClaims(world, { ...author, list, file }, random);
 }
 
-/** Sends a request that a host may refuse, or never answer. */
+/** Sends a request that a host may refuse, or never answer. Returns whether it succeeded. */
 export async function send(
   url: string,
   parts: readonly Uint8Array[],
   method: "GET" | "POST" | "PUT" = "POST",
-): Promise<void> {
+): Promise<boolean> {
   const isStream = /\/(uploads|relays)/.test(url);
   const headers = {
     "content-type": isStream ? "application/vnd.smalti.stream" : "application/octet-stream",
   };
   const request = method === "GET" ? {} : { method, headers, body: Buffer.concat(parts) };
-  await fetch(url, { ...request, signal: AbortSignal.timeout(5000) })
-    .then((response) => response.arrayBuffer())
-    .catch(() => undefined);
+  return fetch(url, { ...request, signal: AbortSignal.timeout(5000) })
+    .then((response) => response.arrayBuffer().then(() => response.ok))
+    .catch(() => false);
 }
 
 const streamOf = (...items: readonly Item[]): readonly Uint8Array[] =>
   items.flatMap((item) => [writeItemHeader({ ...item, start: 0 }), item.bytes]);
 
-type Entrance = (claims: Claims, api: string, world: World) => Promise<void>;
+type Entrance = (claims: Claims, api: string, world: World) => Promise<boolean>;
 
 export const entrances: Readonly<Record<string, Entrance>> = {
   "one upload": ({ update, list, file, ticket }, api) =>
@@ -101,15 +123,21 @@ export const entrances: Readonly<Record<string, Entrance>> = {
       () => send(`${url}/blobs/${file.digest}`, [file.bytes], "PUT"),
       () => send(`${url}/submit`, []),
     ];
-    for (const request of requests.slice(0, pool.pick([3, 4, 5, 5]))) await request();
+    const results: boolean[] = [];
+    for (const request of requests.slice(0, pool.pick([3, 4, 5, 5]))) results.push(await request());
+    return results.every(Boolean);
   },
   "a relay": ({ list, file, ticket }, api) =>
     send(`${api}/relays?via=00000000`, [frameOf(ticket(list)), ...streamOf(list, file)]),
-  "a request to fetch": ({ file, ticket }, api, { model, pool }) =>
-    send(`${api}/fetches`, [ticket(file, pool.pick(model.writers))]),
+  "a request to fetch": ({ file, ticket }, api, { honestHosts, model, pool }) => {
+    const target = honestHosts.find(({ url }) => api.startsWith(`${url}/`))?.name;
+    const source = pool.pick(model.writers.filter((name) => name !== target));
+    return send(`${api}/fetches`, [ticket(file, source)]);
+  },
   "the block of a faulty writer": async ({ update }, _, { model, ground }) => {
     for (const host of model.writers.filter((name) => model.liars.has(name)))
       ground.tap?.submit({ host, kind: messageKinds.update, bytes: update.wire }, []);
+    return true;
   },
 };
 

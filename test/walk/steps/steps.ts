@@ -9,6 +9,7 @@ import { cheats } from "./cheats.ts";
 import { copies } from "./copies.ts";
 import { edits } from "./edits.ts";
 import { embargoes } from "./embargoes.ts";
+import { everyEntrance } from "./every-entrance.ts";
 import { formerWriters } from "./former-writer.ts";
 import { grants } from "./grants.ts";
 import { handOvers } from "./hand-overs.ts";
@@ -74,7 +75,7 @@ export const families = {
   applications: { ...messages, ...registers },
   committee: { ...members, ...handOvers, ...formerWriters, ...splits },
   accidents,
-  lies: lyingPublishers,
+  lies: { ...lyingPublishers, ...everyEntrance },
   strangers,
 } as const satisfies Record<string, Record<string, Operation>>;
 

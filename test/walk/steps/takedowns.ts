@@ -35,7 +35,7 @@ interface Takedown {
   readonly by?: Publisher | undefined;
 }
 
-async function takeDown(world: World, { text, file, by }: Takedown): Promise<Notice> {
+export async function takeDown(world: World, { text, file, by }: Takedown): Promise<Notice> {
   const { model } = world;
   const target = file === undefined ? digestOf(text) : `${file.tree}/${file.path}`;
   const keys = by === undefined ? world.signing() : ["--key", by.file];

@@ -56,7 +56,6 @@ export {
   scanDirectory,
   scanFile,
 } from "./publish/local-tree.ts";
-export { fetchRules } from "./publish/network-rules.ts";
 export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./publish/overlap.ts";
 export { type Overlay, overlayOf } from "./publish/overlay.ts";
 export {
@@ -85,6 +84,7 @@ export {
 } from "./publish/receipts.ts";
 export { fetchRefusalCause } from "./publish/refusal-cause.ts";
 export { findRenamedBases, renamedBases } from "./publish/renamed-bases.ts";
+export { fetchRuleContext } from "./publish/rule-context.ts";
 export { ScanFiles } from "./publish/scan-files.ts";
 export { ScratchFile } from "./publish/scratch-file.ts";
 export { shareRecipients } from "./publish/share-keys.ts";

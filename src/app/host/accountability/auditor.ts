@@ -86,7 +86,7 @@ export class Auditor implements Service {
     if (roll === undefined || record === undefined) return;
     const { key } = record;
     try {
-      if (archive.isConvicted(key)) return roll.forget(key);
+      if (archive.isAvoided(key)) return roll.forget(key);
       const isOwn = key === nodeKey.publicKey;
       const outcome = isOwn ? this.#ownOutcome() : await this.#audit(record, signal);
       // A cancelled audit says nothing about the mirror.

@@ -1,6 +1,6 @@
 import {
   enclosedFile,
-  isShunned,
+  isAvoided,
   judge,
   judgeForOrder,
   kindName,
@@ -62,7 +62,7 @@ interface EvidenceDeps {
     readonly state: Pick<StateStore, "get">;
     readonly blobs: Pick<BlobStore, "has">;
   };
-  readonly takedowns: { isNamed(content: Digest): boolean };
+  readonly takedowns: { isWithheldAnywhere(content: Digest): boolean };
   readonly role: Role;
   readonly writer: WriterRole | undefined;
   /** A reader's opinions on its sources. */
@@ -205,10 +205,10 @@ export class EvidenceService {
   }
 
   /** Lists the first few convictions for which clients should avoid a host. `opinions.json` has all. */
-  convicted(): readonly { readonly key: PublicKey; readonly evidence: Digest }[] {
+  avoided(): readonly { readonly key: PublicKey; readonly evidence: Digest }[] {
     const rows: { key: PublicKey; evidence: Digest }[] = [];
     for (const [key, record] of this.#deps.archive.convictions())
-      if (isShunned(record) && rows.length < limits.committeeWritersMax)
+      if (isAvoided(record) && rows.length < limits.committeeWritersMax)
         rows.push({ key, evidence: record.evidence });
     return rows;
   }
@@ -257,7 +257,7 @@ export class EvidenceService {
       writer?.pendingEvidence.find((verdict) => verdict.id === id)?.wire;
     if (wire === undefined) return fail("NOT_FOUND", "this host has no such evidence");
     const file = enclosedFile(wire, network);
-    return file !== undefined && takedowns.isNamed(file) && !store.blobs.has(file)
+    return file !== undefined && takedowns.isWithheldAnywhere(file) && !store.blobs.has(file)
       ? fail("TAKEN_DOWN", "the proof contains a file that was taken down")
       : ok(wire);
   }

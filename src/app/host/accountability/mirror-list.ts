@@ -132,7 +132,7 @@ export class MirrorList implements Service {
       const isDead =
         opinions.some(({ about, opinion }) => about === index && opinion === "dead") ||
         this.#isDeadToOthers(index);
-      const isConvicted = archive.isConvicted(nodeKey);
+      const isConvicted = archive.isAvoided(nodeKey);
       const problem = isConvicted ? "convicted" : isDead ? "dead" : undefined;
       const isSelf = nodeKey === this.#deps.nodeKey.publicKey;
       const status = this.#statuses.get(http);
@@ -148,7 +148,7 @@ export class MirrorList implements Service {
         height: undefined,
         problem: "not asked yet",
       };
-      const isConvicted = key !== undefined && archive.isConvicted(key);
+      const isConvicted = key !== undefined && archive.isAvoided(key);
       const isSilent = key !== undefined && neighbours.roll?.isSilent(key) === true;
       return {
         url,

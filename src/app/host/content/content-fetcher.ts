@@ -1,5 +1,4 @@
-import type { Digest } from "../../../core/base/index.ts";
-import { BoundedSet, limits } from "../../../core/base/index.ts";
+import { BoundedSet, type Digest, limits } from "../../../core/base/index.ts";
 import {
   blobsOf,
   type ChangeList,
@@ -138,10 +137,11 @@ export class ContentFetcher {
   async ensure(ref: ChangesRef, hints: FetchHints = {}): Promise<EncodedChanges | undefined> {
     const { isWanted = always } = hints;
     while (isWanted() && !this.isStopped) {
-      const running = this.#running.get(ref.digest) ?? this.#start(ref, hints);
+      const joined = this.#running.get(ref.digest);
+      const running = joined ?? this.#start(ref, hints);
       const list = await running.done;
       // Another caller's fetch may have left out files that this one needs.
-      if (!running.isWhole && hints.need === undefined) continue;
+      if (joined?.isWhole === false) continue;
       // `undefined` means that the caller that started the fetch no longer wants the content, so this caller restarts
       // it.
       if (list !== undefined) return this.isStopped ? undefined : list;

@@ -6,7 +6,7 @@ export interface TakedownFilter {
   /** Whether nothing was ever taken down. */
   readonly isEmpty: boolean;
   /** Whether this host withholds some content at any path. */
-  isNamed(content: Digest): boolean;
+  isWithheldAnywhere(content: Digest): boolean;
   /** Whether this host neither serves nor fetches a file. */
   isWithheld(file: PublishedFile): boolean;
   /** Whether a notice in force covers a file, even if this host does not follow it. */

@@ -60,7 +60,7 @@ export class CopyKeeper implements Service {
     const state = `${untilMs} ${takedowns.root} ${takedowns.choices.revision}`;
     if (state === this.#clearedFor) return;
     for (const digest of await takedowns.named())
-      if (takedowns.isNamed(digest)) await copies.seeds.remove(digest);
+      if (takedowns.isWithheldAnywhere(digest)) await copies.seeds.remove(digest);
     this.#clearedFor = state;
   }
 }

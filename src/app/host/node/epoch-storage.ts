@@ -86,7 +86,7 @@ export function openEpochStorage(
   const keys = new SourceKeys(network, swarmNeighbours?.ssrfGuard);
   const isTrusted = (source: string): boolean => {
     const key = keys.keyOf(source);
-    return key === undefined || !archive.isConvicted(key);
+    return key === undefined || !archive.isAvoided(key);
   };
   const writers = (): readonly string[] => options.sources.filter(isTrusted);
   const intake = new LargeIntake(store.blobs, () => neighbours.followerSlots.taken > 0);
@@ -113,7 +113,7 @@ export function openEpochStorage(
   const decryptor = new EmbargoDecryptor({ blobs: store.blobs, state, archive, tasks, log });
   const takedowns = new WithheldContent(archive, takedownChoices, () => currentRole().state.height);
   store.blobs.erasure.refuse(
-    (digest) => takedowns.isBanned(digest) && !fetcher.isRequiredList(digest),
+    (digest) => takedowns.isWithheldEverywhere(digest) && !fetcher.isRequiredList(digest),
   );
   const content = new ContentManager({
     takedowns,

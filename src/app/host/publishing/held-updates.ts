@@ -87,22 +87,27 @@ export class HeldUpdates {
 
   /**
    * Fetches all content of an update. Rejects with TAKEN_DOWN, and leaves that file out, if this host withholds one.
-   * Every host must fetch and keep what execution reads, so it returns `undefined` unless the record describes its list.
+   * Returns `undefined` if the record misstates its change list: a vote would oblige every host to keep that blob.
    */
   async #fetch({ record }: SignedUpdate, hints: FetchHints): Promise<EncodedChanges | undefined> {
     const { takedowns, fetcher } = this.#deps;
     if (!takedowns.isEmpty) {
       const need: Need = (file) => file.tree === record.tree && !takedowns.isWithheld(file);
       await fetcher.ensure(record.changes, { ...hints, need });
-      const list = await fetcher.lists.decodeFor(record);
-      if (list === undefined) return undefined;
-      const file = await runInSlices(findFile(list, (one) => takedowns.isWithheld(one)));
-      if (file !== undefined)
-        throw new CodedError("TAKEN_DOWN", `${file.tree}/${file.path} is taken down`);
+      if (!(await this.#mayVoteFor(record))) return undefined;
     }
     // A vote vouches for every file and its size, also for one whose notice was lifted just now.
     const list = await fetcher.ensure(record.changes, hints);
-    return list !== undefined && (await fetcher.lists.decodeFor(record)) ? list : undefined;
+    return list !== undefined && (await this.#mayVoteFor(record)) ? list : undefined;
+  }
+
+  async #mayVoteFor(record: SignedUpdate["record"]): Promise<boolean> {
+    const { takedowns, fetcher } = this.#deps;
+    const list = await fetcher.lists.decodeFor(record);
+    if (list === undefined || takedowns.isEmpty) return list !== undefined;
+    const file = await runInSlices(findFile(list, (one) => takedowns.isWithheld(one)));
+    if (file === undefined) return true;
+    throw new CodedError("TAKEN_DOWN", `${file.tree}/${file.path} is taken down`);
   }
 
   /** Fetches the content, then orders `held`. Gives up once the update has an outcome, or the vote is void. */

@@ -50,7 +50,7 @@ export class PrefetchService {
     if (source === undefined || writer.state.convicted.has(source.index))
       return fail("BAD_REQUEST", "the source must be another writer that is not convicted");
     // The request names no path. The file is fetched later, with its change list.
-    if (this.#deps.takedowns.isNamed(digest)) return ok({ complete: false });
+    if (this.#deps.takedowns.isWithheldAnywhere(digest)) return ok({ complete: false });
     if (!this.#quota.reserve(publisher, 1))
       return fail("BUSY", "this writer is fetching too many files; retry later");
     try {

@@ -122,15 +122,18 @@ export class UploadService {
     this.#forgetOrdered();
     if (!this.#open.has(id) && !freeUploadSlot(this.#open, this.#submitted))
       return fail("BUSY", "too many updates are waiting to be ordered on this writer; retry later");
-    const blobs = this.#open.get(id)?.blobs ?? this.#sharedBlobs(record);
-    const upload: OpenUpload = { update: update.value, blobs, completeUntil: 0 };
+    const upload: OpenUpload = {
+      update: update.value,
+      blobs: this.#open.get(id)?.blobs,
+      completeUntil: 0,
+    };
     this.#open.set(id, upload);
-    if (this.#blobs.has(digest)) {
-      upload.blobs ??= await this.#blobsOfStoredList(record);
-      freeUploadSlot(this.#open, this.#submitted);
-    }
-    if (upload.blobs === undefined) return ok({ id, state: "needs-changes" });
-    return (await this.#refuseTakenDown(upload)) ?? ok({ id, state: "open" });
+    // An upload reserves its blobs, so it learns them only after this check.
+    const takenDown = await this.#refuseTakenDown(upload);
+    if (takenDown !== undefined) return takenDown;
+    upload.blobs ??= this.#sharedBlobs(record) ?? (await this.#blobsOfStoredList(record));
+    freeUploadSlot(this.#open, this.#submitted);
+    return ok({ id, state: upload.blobs === undefined ? "needs-changes" : "open" });
   }
 
   /** Closes the open uploads that add one of these blobs where it is taken down, so that they do not reserve it. */
@@ -139,7 +142,7 @@ export class UploadService {
       if (digests.some((digest) => upload.blobs?.has(digest))) await this.#refuseTakenDown(upload);
   }
 
-  /** Closes an upload that adds a file which is taken down. Its change list must be stored. */
+  /** Closes an upload that adds a file which is taken down. */
   async #refuseTakenDown({ update }: OpenUpload): Promise<Result<never> | undefined> {
     const { takedowns } = this.#currentDeps();
     if (takedowns.isEmpty) return undefined;

@@ -1,11 +1,11 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
-import { CodedError, type Digest } from "../../../core/base/index.ts";
+import { BoundedSet, CodedError, type Digest, limits } from "../../../core/base/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
-import type { OutcomeCode } from "../../../core/mirror/index.ts";
 import {
   decodeLeaf,
   type Leaf,
   type MirroredSet,
+  type OutcomeCode,
   type PathSet,
   readUpdate,
   type WalkItem,
@@ -72,6 +72,7 @@ export class LiveSet {
    * `pendingUpdatesMax` plus the updates accepted during the collection.
    */
   readonly #pending = new Map<Digest, Digest | "read">();
+  readonly #decoded = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
   #walkedHeight: number;
   #walkedLeaves: number;
 
@@ -211,8 +212,15 @@ export class LiveSet {
       outcome === "published" ||
       outcome === "conflict" ||
       (outcome === "malformed" && only === undefined);
-    if (isNeeded || (await this.#deps.fetcher.lists.decode(changes)) !== undefined)
-      this.#mark(changes);
+    if (isNeeded || (await this.#isNewList(changes))) this.#mark(changes);
+  }
+
+  /** Any number of refused records can name one blob, so it is decoded for the first only. */
+  async #isNewList(digest: Digest): Promise<boolean> {
+    const { store, fetcher } = this.#deps;
+    if (!store.blobs.has(digest) || this.#decoded.has(digest)) return false;
+    this.#decoded.add(digest);
+    return (await fetcher.lists.decode(digest)) !== undefined;
   }
 
   async #markUpdate(id: Digest, wire: Uint8Array): Promise<void> {

@@ -67,6 +67,9 @@ interface TreeScan {
   readonly failures: number;
 }
 
+/** Whether signatures expire under a rule, or its files may be published unsigned. */
+const isDaily = ({ days, timeoutS }: KeyRule["rule"]): boolean => (days ?? timeoutS) !== undefined;
+
 /**
  * Signs files that are already published: those that a new rule matches, and, every day, those whose signatures expire.
  * Expiry makes apt reject a mirror that serves an old state. A day begins at midnight UTC in order time.
@@ -115,7 +118,7 @@ export class Renewals {
     for (const tree of trees) {
       const treeRules = this.#rulesOf(tree);
       const inputs = treeRules.map(({ key, rule }) =>
-        [key, writeRule(rule), ...(rule.days === undefined ? [] : [day])].join(" "),
+        [key, writeRule(rule), ...(isDaily(rule) ? [day] : [])].join(" "),
       );
       this.#pollTree(tree, treeRules, { day, now: inputs.join("\n") });
     }

@@ -2,6 +2,7 @@ import {
   CodedError,
   type Digest,
   defined,
+  limits,
   type PublicKey,
   type Steps,
 } from "../../../core/base/index.ts";
@@ -46,6 +47,14 @@ type SchedulingInfo = Pick<
   "publisher" | "size" | "failures"
 >;
 
+/** Recently abandoned attempts at which a publisher's updates wait. */
+const abandonedMax = 16;
+
+interface AbandonedAttempt extends Pick<PendingUpdate, "id" | "publisher"> {
+  readonly wasPending: boolean;
+  readonly atMs: number;
+}
+
 /** Signs the files of pending updates, and publishes each update together with its signatures. */
 export class SignedUpdates {
   readonly #deps: SignerDeps;
@@ -67,6 +76,8 @@ export class SignedUpdates {
    * update, `pendingUpdatesMax`; removed with it.
    */
   readonly #problems = new Map<Digest, { readonly why: string; readonly finalBy?: Policy }>();
+  /** Bound: the attempts that were cancelled within `signingAbandonedMs`. */
+  #abandoned: AbandonedAttempt[] = [];
 
   constructor(deps: SignerDeps, { signing, publisher, hashes }: FileSigningDeps) {
     this.#deps = deps;
@@ -87,6 +98,8 @@ export class SignedUpdates {
     for (const id of this.#problems.keys()) if (!pending.has(id)) this.#problems.delete(id);
     for (const id of this.#schedulingInfo.keys())
       if (!pending.has(id)) this.#schedulingInfo.delete(id);
+    const sinceMs = performance.now() - limits.signingAbandonedMs;
+    this.#abandoned = this.#abandoned.filter(({ atMs }) => atMs > sinceMs);
     const due = [...pending.values()].filter(
       (update) => this.#problems.get(update.id)?.finalBy !== policy && this.#isDue(update),
     );
@@ -94,8 +107,19 @@ export class SignedUpdates {
       due.map((update) => ({ ...this.#infoFor(update), id: update.id })),
     );
     for (const update of due)
-      if (this.#scheduled.has(update.id) && !this.#inProgress.has(update.id))
-        void this.#start(update);
+      if (this.#scheduled.has(update.id) && this.#mayStart(update)) void this.#start(update);
+  }
+
+  /** An abandoned attempt leaves requests open, in slots that all keys and publishers share. */
+  #mayStart({ id, publisher }: PendingUpdate): boolean {
+    if (this.#inProgress.has(id)) return false;
+    // A writer that lags also abandons the updates that the others have signed.
+    const abandoned = this.#abandoned.filter(
+      (one) =>
+        one.publisher === publisher &&
+        (one.wasPending || this.#deps.archive.outcome(one.id)?.outcome !== "published"),
+    );
+    return abandoned.length < abandonedMax;
   }
 
   #infoFor({ id, wire, publisher }: PendingUpdate): SchedulingInfo {
@@ -124,8 +148,14 @@ export class SignedUpdates {
     } finally {
       this.#inProgress.delete(update.id);
       // The update may restart at once, or another one may be scheduled.
-      if (wasCancelled) this.#signing.pollAgain();
+      if (wasCancelled) this.#onAbandoned(update);
     }
+  }
+
+  #onAbandoned({ id, publisher }: PendingUpdate): void {
+    const wasPending = this.#deps.role.state.pending.has(id);
+    this.#abandoned.push({ id, publisher, wasPending, atMs: performance.now() });
+    this.#signing.pollAgain();
   }
 
   /** Whether an update waits for signatures, and both this host and a quorum hold its files. */

@@ -1,4 +1,4 @@
-import { isShunned } from "../../../core/accountability/index.ts";
+import { isAvoided } from "../../../core/accountability/index.ts";
 import {
   assert,
   BoundedMap,
@@ -138,8 +138,8 @@ export class Archive {
   }
 
   /** Whether a host is convicted, of more than a false share, and was not pardoned. */
-  isConvicted(key: PublicKey): boolean {
-    return isShunned(this.conviction(key));
+  isAvoided(key: PublicKey): boolean {
+    return isAvoided(this.conviction(key));
   }
 
   *convictions(): Generator<readonly [PublicKey, ConvictionRecord]> {

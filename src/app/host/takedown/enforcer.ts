@@ -156,12 +156,12 @@ export class TakedownEnforcer implements Service {
     // A hidden blob may be needed again, now that another of its takedowns is lifted.
     const isAbsent = size === undefined && this.#read(digest) === undefined;
     if (!isAbsent) {
-      if (!takedowns.isBanned(digest) || this.#used.has(digest)) return false;
+      if (!takedowns.isWithheldEverywhere(digest) || this.#used.has(digest)) return false;
       if ((await fetcher.lists.decode(digest)) !== undefined) return false;
     }
     if (causes !== this.#causesOf(digest)) return true;
     this.#hide(digest, causes);
-    // The search restores the name of a height.
+    // A blob this short may be a snapshot's name, which only the search can tell.
     return isAbsent || (size ?? 0) > limits.nameBytesMax;
   }
 
@@ -228,13 +228,15 @@ export class TakedownEnforcer implements Service {
       this.#stop.signal.throwIfAborted();
       const due = this.#hiddenBefore(beforeMs);
       if (due.length === 0) return 0;
-      await store.blobs.erasure.erase(due.map(([digest]) => digest));
+      const busy = await store.blobs.erasure.erase(due.map(([digest]) => digest));
       for (const [digest, { sinceMs }] of due) {
         const record = this.#read(digest);
-        if (record?.sinceMs === sinceMs) this.#write(digest, { ...record, sinceMs: 0 });
+        if (record?.sinceMs === sinceMs && !busy.has(digest))
+          this.#write(digest, { ...record, sinceMs: 0 });
       }
-      log.info({ blobs: due.length }, "withheld content is erased");
-      return due.length;
+      const blobs = due.length - busy.size;
+      if (blobs > 0) log.info({ blobs }, "withheld content is erased");
+      return blobs;
     });
   }
 

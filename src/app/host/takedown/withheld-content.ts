@@ -82,12 +82,12 @@ export class WithheldContent implements TakedownFilter, ServedTakedowns {
     return this.choices.local.get(content);
   }
 
-  isNamed(content: Digest): boolean {
+  isWithheldAnywhere(content: Digest): boolean {
     return this.choices.local.has(content) || this.followed(content).length > 0;
   }
 
   /** Whether this host withholds some content at every path. */
-  isBanned(content: Digest): boolean {
+  isWithheldEverywhere(content: Digest): boolean {
     if (this.isEmpty) return false;
     return (
       this.choices.local.has(content) ||

@@ -103,7 +103,8 @@ export function embargoRefusal(
 
 /** Once an embargo is due, the writers reveal their shares, and no later time can stop that. */
 function mayReschedule(embargo: Embargo, { untilMs }: EmbargoTerms, at: RuleContext): boolean {
-  const isTooLate = embargo.phase === "due" && untilMs > at.tsMs && hasRule("currentFacts", at);
+  const isTooLate =
+    embargo.phase === "due" && untilMs > at.tsMs && hasRule("dueEmbargoIsFinal", at);
   return isEncrypted(embargo) && !isTooLate;
 }
 

@@ -96,7 +96,7 @@ export class Staging {
     const { state } = this.#ledger;
     const stage = link && state.stages.get(link.name);
     if (link === undefined || stage === undefined) return 0;
-    if (hasRule("currentFacts", state) && !this.#continues(owner, link, stage)) return 0;
+    if (hasRule("stageOwnerPays", state) && !this.#continues(owner, link, stage)) return 0;
     return stage.base === this.#rootOf(releasedTreeName(tree)) ? 0 : limits.stageMergeChangesMax;
   }
 
@@ -163,7 +163,7 @@ export class Staging {
       createsTree: createsTree || base === undefined,
       // The writers compare an import with its source when they vote for a part.
       ...(owner.source !== undefined &&
-        hasRule("currentFacts", this.#ledger.state) && {
+        hasRule("importExpiry", this.#ledger.state) && {
           expiresMs: earlier?.expiresMs ?? history.at.tsMs + limits.pendingUpdateMs,
         }),
     };

@@ -50,8 +50,8 @@ export function* onTakedown(
   yield earlier.length;
   if (takedownHistoryFault(record, earlier) !== undefined)
     return finish(ledger, takedown, "refused");
-  if (hasRule("currentFacts", ledger.state))
-    yield* voidVotes(
+  if (hasRule("voidedVotes", ledger.state))
+    yield* notifyPendingWork(
       earlier.find(({ number }) => number === record.lifts),
       context,
     );
@@ -63,7 +63,7 @@ export function* onTakedown(
  * A writer that has voted for an update erases a file that is taken down afterwards. A pending update is checked for such
  * files before it is published. The files of a stage are too many, so a stage that has outlasted a whole takedown ends.
  */
-function* voidVotes(
+function* notifyPendingWork(
   lifted: Notice | undefined,
   { ledger, pending, staging }: TakedownContext,
 ): Steps<void> {

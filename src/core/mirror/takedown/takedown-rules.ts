@@ -1,7 +1,6 @@
 // Who may order a notice. Execution applies these rules, and a writer applies them first, to name the cause of a refusal.
 
-import type { RuleContext } from "../../base/index.ts";
-import { type Fault, limits, type PublicKey } from "../../base/index.ts";
+import { type Fault, limits, type PublicKey, type RuleContext } from "../../base/index.ts";
 import type { Verifier } from "../../crypto/index.ts";
 import {
   missingApprovals,

@@ -1,4 +1,4 @@
-import { defined, limits, type PublicKey, type Steps } from "../../base/index.ts";
+import { defined, hasRule, limits, type PublicKey, type Steps } from "../../base/index.ts";
 import { configurationDigest } from "../../committee/index.ts";
 import { quorumOf } from "../../consensus/index.ts";
 import { stateKeys } from "../keys.ts";
@@ -269,6 +269,8 @@ export class DkgV2 implements DkgRules {
     const counts = retained.map(
       (sharing) => confirmers(sharing).filter((writer) => writers.has(writer)).length,
     );
-    return retained.toSpliced(counts.indexOf(Math.min(...counts)), 1);
+    // Faulty writers can make every later sharing look better than the only one that is known to be good.
+    const first = hasRule("keptOldestFallback", this.#records.ledger.state) ? 1 : 0;
+    return retained.toSpliced(counts.indexOf(Math.min(...counts.slice(first)), first), 1);
   }
 }

@@ -142,13 +142,22 @@ export class Signings {
    */
   #makeCapacity(index: number): boolean {
     const { signings } = this.#ledger.state;
-    const open = [...signings.values()].filter(({ isDone }) => !isDone);
-    if (open.filter(({ requester }) => requester === index).length >= limits.signingsPerWriterMax)
-      return false;
+    const own = [...signings].filter(([, { isDone, requester }]) => !isDone && requester === index);
+    if (own.length >= limits.signingsPerWriterMax) return this.#evictAbandoned(own);
     if (signings.size < limits.signingsMax) return true;
     const [oldest] = [...signings].find(([, { isDone }]) => isDone) ?? [];
     if (oldest !== undefined) this.forgetOne(oldest);
     return oldest !== undefined;
+  }
+
+  /** Nobody withdraws a request that is no longer wanted. One that is still wanted is made again. */
+  #evictAbandoned([oldest]: readonly (readonly [Digest, OpenSigning])[]): boolean {
+    const { state } = this.#ledger;
+    if (oldest === undefined || !hasRule("robustSigning", state)) return false;
+    const [id, { sinceMs }] = oldest;
+    if (sinceMs > state.tsMs - limits.signingAbandonedMs) return false;
+    this.forgetOne(id);
+    return true;
   }
 
   #isExcluded({ key }: SigningKey, index: number): boolean {

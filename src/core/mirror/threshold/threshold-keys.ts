@@ -209,7 +209,7 @@ export class ThresholdKeys {
     // A finished request is evicted when the table is full. After that, only this keeps others from opening it again.
     const isReplayable = isKind(message, "asks") && message.index !== author + 1;
     if (isReplayable && hasRule("robustSigning", this.#ledger.state))
-      return void this.#ledger.ignore("KNOWN_SIGNATURE", author);
+      return void this.#ledger.ignore("NOT_OWN_REQUEST", author);
     const key = defined(
       this.#ledger.state.thresholdKeys.get(message.key),
       "the key that the message names",

@@ -38,5 +38,5 @@ export function isExpired(update: PendingUpdate, state: MirrorState): boolean {
 /** Whether the writers compared an import with its source too long ago. Only builders can keep it pending for that long. */
 export function isWitnessingStale(update: PendingUpdate, state: MirrorState): boolean {
   const isOld = state.tsMs - update.acceptedMs > limits.pendingUpdateMs;
-  return hasRule("currentFacts", state) && isOld && updateOf(update.wire)?.source !== undefined;
+  return hasRule("importExpiry", state) && isOld && updateOf(update.wire)?.source !== undefined;
 }

@@ -261,7 +261,7 @@ export function mayApprove(
   const grant = findPublisher(policy, publisher);
   if (grant?.approval?.of.includes(approver) !== true) return false;
   const own = findActivePublisher(policy, approver, at.tsMs)?.trees;
-  if (own === undefined || !hasRule("currentFacts", at)) return own !== undefined;
+  if (own === undefined || !hasRule("approverRights", at)) return own !== undefined;
   // The publisher's grant still names a key whose own grant was replaced since.
   return grant.trees.every((wanted) =>
     own.some((granted) => granted === wanted || patternIncludes(granted, wanted)),

@@ -11,8 +11,8 @@ import {
   type UpdateSource,
 } from "../../../../core/mirror/index.ts";
 import type { Trust } from "../../../../core/proof/index.ts";
-import { fetchRules } from "./network-rules.ts";
 import { certifiedPolicy } from "./policy-version.ts";
+import { fetchRuleContext } from "./rule-context.ts";
 
 /** Whether an update can be staged in parts, and how. */
 export type StagingTerms =
@@ -47,7 +47,7 @@ export async function fetchStagingTerms(intent: Intent): Promise<StagingTerms> {
   if (source !== undefined && !divisibleSources.includes(source.kind))
     return impossible(`the writers check a source of the kind ${source.kind} as a whole`);
   const [at, policy] = await Promise.all([
-    fetchRules(trust, writers),
+    fetchRuleContext(trust, writers),
     certifiedPolicy(trust, writers),
   ]);
   if (!hasRule("staging", at))

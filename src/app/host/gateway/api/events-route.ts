@@ -77,7 +77,7 @@ function* newEvents(host: Host, cursor: StreamCursor): Generator<string> {
     cursor.epoch = host.network.epoch;
     yield eventText("epoch", { epoch: cursor.epoch });
   }
-  for (const { key, evidence } of host.evidence.convicted()) {
+  for (const { key, evidence } of host.evidence.avoided()) {
     if (cursor.convictions.has(evidence)) continue;
     cursor.convictions.add(evidence);
     yield eventText("conviction", { key, evidence });

@@ -24,7 +24,7 @@ export interface GatewayHost extends TreeHost {
   /** The host's own key, and the convicted hosts without a pardon, each with the last proof against it. */
   readonly evidence: {
     readonly key: PublicKey;
-    convicted(): readonly { readonly key: PublicKey; readonly evidence: Digest }[];
+    avoided(): readonly { readonly key: PublicKey; readonly evidence: Digest }[];
   };
   readonly mirrors: {
     rows(): readonly MirrorRow[];

@@ -72,7 +72,7 @@ function headRoute(server: FastifyInstance, currentHost: () => GatewayHost): voi
       return reply.header("cache-control", "no-store").send({
         ...proof,
         host: evidence.key,
-        convicted: evidence.convicted(),
+        convicted: evidence.avoided(),
       } satisfies HeadReply);
     });
   });

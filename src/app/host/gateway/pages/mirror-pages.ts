@@ -77,7 +77,7 @@ function statusPage(host: GatewayHost): string {
   const neighbours = host.neighbours
     .report()
     .neighbours.filter(({ key, isMet }) => isMet && key !== ownKey && !listed.has(key));
-  const convicted = new Set(host.evidence.convicted().map(({ key }) => key));
+  const convicted = new Set(host.evidence.avoided().map(({ key }) => key));
   const rows = [
     ...others.map(mirrorRow),
     ...(host.staticMirrors?.rows() ?? []).map((row) =>

@@ -164,7 +164,7 @@ export class SharedEffects {
       case "share-fault":
         return this.#offences.recordShareFault(event);
       case "pardoned":
-        return log.warn({ host: event.culprit }, "a convicted host is pardoned");
+        return log.warn({ host: event.culprit }, "a host is pardoned");
       case "epoch-ended": {
         const { epoch, members } = event.next;
         const writers = members.map(({ name }) => name).join(", ");

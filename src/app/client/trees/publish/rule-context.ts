@@ -8,7 +8,10 @@ import { agreementThreshold } from "./receipts.ts";
  * Returns the rules that the network applies now, for checks ahead of a submission. No proof covers the protocol version,
  * so an older one counts only if so many servers report it that one of them is honest.
  */
-export async function fetchRules(trust: Trust, servers: readonly string[]): Promise<RuleContext> {
+export async function fetchRuleContext(
+  trust: Trust,
+  servers: readonly string[],
+): Promise<RuleContext> {
   const statuses = await requestQuorum(servers, (server, signal) =>
     call(server, statusReleaseEndpoint, {}, { signal }),
   );

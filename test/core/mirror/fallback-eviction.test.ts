@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Author } from "../../../src/core/base/index.ts";
+import { messageKinds, readSharings } from "../../../src/core/mirror/index.ts";
+import { withWrongShares } from "../../support/mirror/threshold-lies.ts";
+import { jointLies, lying, ThresholdWorld } from "../../support/mirror/threshold-world.ts";
+import { whenAll } from "../../support/scope.ts";
+
+test(
+  "the only good sharing stays while two liars cheat another writer in each epoch",
+  whenAll,
+  () => {
+    const world = new ThresholdWorld(7, 1);
+    world.isRestarting = false;
+    const all = [...world.writers];
+    const [liars, honest] = [all.slice(0, 2), all.slice(2)];
+    const talkWithLiarsFirst = (): void => {
+      const view = {
+        state: world.state,
+        get: world.get,
+        configuration: world.network.configuration,
+      };
+      for (const [author, liar] of liars.entries())
+        for (const [what, word] of liar.holder.poll(view, [])) {
+          const bytes = liar.lie(word, what, liar);
+          if (bytes) world.order({ author: Author(author), kind: messageKinds.joint, bytes });
+        }
+      world.talk();
+    };
+    // One liar is excluded at once, so that the first sharing has no more confirmations than the later ones.
+    const unsound = jointLies["deals one coefficient more"];
+    for (const liar of liars.slice(0, 1))
+      liar.lie = lying(
+        (body, view) => (body.kind === "deals" ? unsound(body, view) : undefined),
+        world,
+      );
+    world.change({ kind: "joint-key", name: "k" });
+    talkWithLiarsFirst();
+    for (const late of honest.slice(0, 4)) {
+      const victims = [all.indexOf(late) + 1];
+      for (const writer of honest) writer.lie = (wire) => (writer === late ? undefined : wire);
+      for (const liar of liars)
+        liar.lie = lying(
+          (body, { word }) => (body.kind === "deals" ? withWrongShares(word, victims) : body),
+          world,
+        );
+      world.follow(all);
+      talkWithLiarsFirst();
+    }
+    assert.deepEqual(
+      readSharings("k", world).fallbacks.map(({ epoch }) => epoch),
+      [0, 2, 3],
+    );
+  },
+);
