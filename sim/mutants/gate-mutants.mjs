@@ -70,8 +70,8 @@ export const gateMutants = [
   },
   {
     file: "core/dag/proposer.js",
-    find: "state.decidedRound > stalledRounds",
-    put: "state.decidedRound > Infinity",
+    find: "state.decidedRound - stalledRounds",
+    put: "Infinity",
     says: "a writer that always abstains stops the order while another one is distant",
     test: "core/dag/abstention",
   },

@@ -182,7 +182,7 @@ export const walkMutants = [
   },
   {
     file: "core/dag/proposer.js",
-    find: "if (config.rule.f < roundJumpFaultsMin && !this.#isStalled)",
+    find: "if (config.rule.f < roundJumpFaultsMin && this.#stalledFor === 0)",
     put: "if (true)",
     says: "honest writers jump over rounds, however many may cheat",
   },

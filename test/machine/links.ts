@@ -63,10 +63,7 @@ class MemoryLinks implements Pick<Links, keyof Links> {
       const there = writers.get(peer.address.split(":").at(-1) ?? "");
       if (there === undefined || there.#key !== peer.nodeKey) return this.#dial(author);
       const known = there.#authorOf(this.#key);
-      const isWelcome =
-        known !== undefined &&
-        !there.#isWithheldEverywhere(known) &&
-        !this.#isWithheldEverywhere(author);
+      const isWelcome = known !== undefined && !there.#isBanned(known) && !this.#isBanned(author);
       if (!isWelcome) return this.#dial(author);
       // Nothing arrives at a process that is killed meanwhile.
       const arrived = there.#life.atEnd(() => this.#dial(author));
@@ -92,7 +89,7 @@ class MemoryLinks implements Pick<Links, keyof Links> {
     return this.#options.peers.find((one) => one.nodeKey === key)?.author;
   }
 
-  #isWithheldEverywhere(peer: Author): boolean {
+  #isBanned(peer: Author): boolean {
     return (this.#bannedUntilMs.get(peer) ?? 0) > trueMs();
   }
 

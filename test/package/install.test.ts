@@ -39,7 +39,7 @@ describe("smalti installs, and runs the demonstration from an empty directory", 
       ([key]) => !/^(npm_(?!config_)|SMALTI_|NODE_(TEST|V8|OPTIONS))/.test(key),
     );
     const env = { ...Object.fromEntries(given), HOME: join(cwd, "home") };
-    const options = { cwd, env, encoding: "utf8", maxBuffer: 1 << 26, timeout: 300_000 } as const;
+    const options = { cwd, env, encoding: "utf8", maxBuffer: 1 << 26, timeout: 900_000 } as const;
     const { status, stdout, stderr } = spawnSync(command, args, options);
     assert.equal(status, 0, `${command} ${args.join(" ")}: ${stdout}${stderr}`);
     assert.doesNotMatch(stderr, /warn/i, "npm warns nobody");

@@ -141,7 +141,7 @@ export const limits = {
   thresholdKeysMax: 16,
   /** Threshold-signing requests in the replicated state. One more is ignored, and retried later. */
   signingsMax: 4096,
-  /** Unfinished signing requests of one writer. One more is ignored, and retried later. */
+  /** Unfinished signing requests of one writer for one key. One more is ignored, and retried later. */
   signingsPerWriterMax: 48,
   /** Age at which an open signing request gives way to a new one of its writer, milliseconds. */
   signingAbandonedMs: 60_000,

@@ -44,6 +44,8 @@ const backfilledRoundsMax = 64;
  * that vote for no leader, so that the votes of a slower honest writer always come too late.
  */
 const stalledRounds = 12;
+/** In a stall, the wait for all writers doubles every few rounds, since a faulty one can also delay the others' blocks. */
+const stalledWait = { roundsPerDoubling: 3, maxMs: 16_000 };
 
 /** Time without an own block after which the clocks of its parents may be old, milliseconds. */
 const pauseMs = 60_000;
@@ -93,7 +95,8 @@ export class Proposer {
   #resumedIn = Number.NEGATIVE_INFINITY;
   /** The last round in which a wanted block waited for missing leaders. */
   #waitedIn = 0;
-  #isStalled = false;
+  /** The undecided rounds beyond `stalledRounds`. */
+  #stalledFor = 0;
   #votePendingSinceMs: number | undefined;
   readonly #joins = new JoinBudget();
   readonly #load = new BlockLoad();
@@ -204,7 +207,7 @@ export class Proposer {
     now: { monotonicMs: number; wallMs: number },
   ): Proposal | undefined {
     const { clock } = this.#deps;
-    this.#isStalled = clock.round - state.decidedRound > stalledRounds;
+    this.#stalledFor = Math.max(0, clock.round - state.decidedRound - stalledRounds);
     const round = state.isWanted ? this.#nextRound(state.decidedRound) : clock.round;
     // Others may need this writer for their next quorum, so it does not wait for payload.
     if (round < this.#minRound) return this.isSigning ? { kind: "stuck" } : undefined;
@@ -237,7 +240,7 @@ export class Proposer {
    */
   #nextRound(decidedRound: number): number {
     const { clock, config } = this.#deps;
-    if (config.rule.f < roundJumpFaultsMin && !this.#isStalled) return clock.round;
+    if (config.rule.f < roundJumpFaultsMin && this.#stalledFor === 0) return clock.round;
     // The round of the newest decided slot may have others that are not decided yet.
     const first = Math.max(this.#signedRound + 1, this.#minRound, decidedRound + 2);
     return Math.min(clock.round, Math.max(first, clock.round - backfilledRoundsMax));
@@ -252,11 +255,17 @@ export class Proposer {
     const earliest = (this.#lastOwn?.atMs ?? Number.NEGATIVE_INFINITY) + pacing.minRoundMs;
     if (monotonicMs < earliest) return earliest;
     const deadlineMs = clock.advancedAtMs + this.#leaderTimeoutMs;
-    const isBeforeDeadline = monotonicMs < deadlineMs;
-    if (this.#waitsForLeaders(round, isWanted, isBeforeDeadline)) return deadlineMs;
-    if (this.#isStalled && isBeforeDeadline && this.#lacksBlocks(round - 1)) return deadlineMs;
+    if (this.#waitsForLeaders(round, isWanted, monotonicMs < deadlineMs)) return deadlineMs;
+    const stalledUntilMs = clock.advancedAtMs + this.#stalledWaitMs;
+    if (monotonicMs < stalledUntilMs && this.#lacksBlocks(round - 1)) return stalledUntilMs;
     const join = isWanted ? undefined : this.#joins.take(monotonicMs);
     return join?.ok === false ? join.atMs : undefined;
+  }
+
+  get #stalledWaitMs(): number {
+    if (this.#stalledFor === 0) return 0;
+    const doublings = Math.floor(this.#stalledFor / stalledWait.roundsPerDoubling);
+    return Math.min(stalledWait.maxMs, this.#leaderTimeoutMs * 2 ** doublings);
   }
 
   get #leaderTimeoutMs(): number {

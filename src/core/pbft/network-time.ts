@@ -33,11 +33,9 @@ export class NetworkTime {
 
   read(nowMs: number): TimeRange {
     const offsets = [0, ...this.#offsets.values()].sort((a, b) => a - b);
-    const median = offsets[(offsets.length - 1) >> 1] ?? 0;
-    // With so few writers no batch is accepted anyway.
+    // Among so few clocks, only the own one is known to be honest.
     const isEnough = offsets.length > 2 * this.#f;
-    const low = isEnough ? (offsets[this.#f] ?? median) : median;
-    const high = isEnough ? (offsets[offsets.length - 1 - this.#f] ?? median) : median;
+    const [low = 0, high = 0] = isEnough ? [offsets[this.#f], offsets.at(-1 - this.#f)] : [];
     assert(low <= high, "the interval is not reversed");
     return { low: Math.max(0, nowMs + low), high: Math.max(0, nowMs + high) };
   }

@@ -155,10 +155,11 @@ export class PendingEvidence {
 
   /** Whether an offence is new to this host, and execution would still accept a proof of it. */
   #isNew(verdict: Verdict): boolean {
-    const { offence, culprit, author } = verdict;
+    const { offence, culprit, author, wire } = verdict;
+    // A proof that is too long to be ordered stays, so it must leave room for those that can be.
+    const pendingMax = fitsOrder(wire) ? limits.evidencePerHostMax : 1;
+    if (author !== undefined && this.#pendingCount(culprit) >= pendingMax) return false;
     if (this.#pending.has(offence) || !this.#isFirst(verdict)) return false;
-    if (author !== undefined && this.#pendingCount(culprit) >= limits.evidencePerHostMax)
-      return false;
     return this.#get(offenceKey(offence)) === undefined && !this.#hasEnough(culprit);
   }
 

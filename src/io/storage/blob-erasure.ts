@@ -32,6 +32,7 @@ export class FileBlobErasure implements BlobErasure {
 
   /** Bound: the transfers that are writing to the store. */
   readonly #writes = new Set<Write>();
+  #erasures = 0;
 
   constructor(deps: ErasureDeps) {
     this.#deps = deps;
@@ -65,8 +66,18 @@ export class FileBlobErasure implements BlobErasure {
       this.#deps.cold?.notifyStored(largeName(digest));
   }
 
-  async erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
-    const { store, state, index, large, compaction } = this.#deps;
+  /** While this holds, a new recipe could link to a file that is being erased. */
+  get isRunning(): boolean {
+    return this.#erasures > 0;
+  }
+
+  erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
+    this.#erasures++;
+    return this.#erase(digests).finally(() => this.#erasures--);
+  }
+
+  async #erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
+    const { store, state, index, large, cold, compaction } = this.#deps;
     const erased = new Set(digests.filter((digest) => !store.has(digest)));
     const packable = new Set(
       [...erased].filter(
@@ -78,7 +89,10 @@ export class FileBlobErasure implements BlobErasure {
       writes.some(({ digest, isRecipe }) => digest === one || isRecipe === true);
     index.forgetHidden([...erased]);
     await state.flushed();
-    for (const digest of erased) if (!store.has(digest)) await large.remove(digest);
+    for (const digest of erased) {
+      if (!store.has(digest)) await large.remove(digest);
+      if (!store.has(digest)) cold?.scheduleErasure(largeName(digest));
+    }
     await large.files.directory.sync([...erased]);
     await large.removeStalePartials(Date.now(), (digest) => erased.has(digest));
     try {

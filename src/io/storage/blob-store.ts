@@ -245,6 +245,7 @@ export class FileBlobStore implements BlobStore {
     middle: AsyncIterable<Uint8Array>,
   ): Promise<boolean | undefined> {
     if (this.has(blob.digest)) return true;
+    if (this.erasure.isRunning) return undefined;
     if (!this.#hasRecipes || this.#index.get(splice.digest)?.kind !== "large") return undefined;
     return this.#admit({ ...blob, isRecipe: true }, () =>
       this.#large.putRecipe({ ...blob, splice }, middle, this.#indexEntry(blob)),

@@ -166,7 +166,15 @@ export class ColdFiles {
 
   /** Reports that a file was removed. It is deleted from the bucket as soon as that is reachable. */
   scheduleDeletion(name: string): void {
-    if (this.#index.sizeOf(name) === undefined) return;
+    if (this.#index.sizeOf(name) !== undefined) this.#delete(name);
+  }
+
+  /** Also deletes an object that the index lacks, because it is suspect or the response to its upload was lost. */
+  scheduleErasure(name: string): void {
+    if (this.target !== "disk") this.#delete(name);
+  }
+
+  #delete(name: string): void {
     this.#index.set(name, "remove");
     this.#hasDeletions = true;
     this.notifyWork();

@@ -87,6 +87,15 @@ test("a list counts for a record only with its size and tree, and execution gets
   t.after(() => fetcher.stop());
   const [right, wrong] = [0, 1].map((more) => ({ digest, bytes: bytes.length + more }));
   assert.ok(right !== undefined && wrong !== undefined);
+  const need = () => false;
+  const fetches = await Promise.allSettled([
+    fetcher.ensure(wrong),
+    fetcher.ensure(right, { need }),
+  ]);
+  assert.deepEqual(
+    fetches.map(({ status }) => status),
+    ["rejected", "fulfilled"],
+  );
   assert.deepEqual((await fetcher.changes(wrong)).bytes.length, bytes.length);
   const records = [
     { tree: "t", changes: right },

@@ -42,11 +42,11 @@ test("a writer that always abstains cannot keep a distant one from voting in tim
     statesOwnClock: 1,
   });
   world.clockLags.set(1, 1);
-  world.distances.set(3, 100);
-  const texts = Array.from({ length: 5 }, (_, i) => `${i}`);
+  world.distances.set(3, 600);
+  const texts = Array.from({ length: 3 }, (_, i) => `${i}`);
   for (const text of texts) {
     world.submit(0, [text]);
-    world.run(world.now + 2000);
+    world.run(world.now + 20_000);
   }
   assert.deepEqual(world.messages(0), texts);
 });

@@ -4,11 +4,11 @@ import { Author } from "../../../src/core/base/index.ts";
 import { messageKinds, readSharings } from "../../../src/core/mirror/index.ts";
 import { withWrongShares } from "../../support/mirror/threshold-lies.ts";
 import { jointLies, lying, ThresholdWorld } from "../../support/mirror/threshold-world.ts";
-import { whenAll } from "../../support/scope.ts";
+import { whenThorough } from "../../support/scope.ts";
 
 test(
   "the only good sharing stays while two liars cheat another writer in each epoch",
-  whenAll,
+  whenThorough,
   () => {
     const world = new ThresholdWorld(7, 1);
     world.isRestarting = false;

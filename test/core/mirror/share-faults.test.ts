@@ -256,6 +256,9 @@ describe("a signing request", () => {
     world.isRestarting = false;
     while (open().length < limits.signingsPerWriterMax) assert.deepEqual(request(), []);
     assert.deepEqual(request(), ["BUSY"]);
+    world.change({ kind: "joint-key", name: "other" });
+    world.talk();
+    assert.ok(world.sign("other", "another key has slots of its own"));
     const [, ...younger] = open();
     world.nowMs += limits.signingAbandonedMs;
     assert.deepEqual(request(), []);

@@ -173,6 +173,8 @@ describe("what a writer can be convicted of", () => {
 
 test("order time stays between the honest clocks, whatever f writers say", () => {
   const time = new NetworkTime(1);
+  time.observe(Author(1), 0, 50_000);
+  assert.deepEqual(time.read(50_000), { low: 50_000, high: 50_000 });
   time.observe(Author(1), 60_000, 50_000);
   time.observe(Author(2), 55_000, 50_000);
   for (const lie of [0, 10 ** 12]) {

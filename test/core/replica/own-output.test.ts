@@ -148,6 +148,16 @@ describe("a host's own blocks are valid, whatever it has to submit", () => {
     );
   });
 
+  test("proofs that are too long to be ordered leave room for a short one", () => {
+    const driven = new Driven(0).meet();
+    for (let round = 1; round <= limits.evidencePerHostMax + 1; round++) {
+      const bytes = round > limits.evidencePerHostMax ? 10 : limits.evidenceBytesMax;
+      const payload = Buffer.alloc(bytes, 0xff);
+      driven.hear(3, { type: "block", wire: blockOf(cast, { author: 3, round, payload }).wire });
+    }
+    assert.notEqual(driven.host.accountability?.proofs.due(driven.nowMs + 60_000), undefined);
+  });
+
   test("repeated messages replace their old versions while nothing is ordered", () => {
     const driven = new Driven(0).meet();
     const payload = Buffer.alloc(50_000, 0xff);

@@ -120,6 +120,19 @@ describe("a plan to split", () => {
     assert.equal(propose(1, 2, [0, 2], [2, 1]), "WRONG_SIDES");
   });
 
+  test("no plan is proposed before the order has stalled for long enough", () => {
+    const of = {
+      network,
+      verifier,
+      self: Author(0),
+      parent: parentOf(),
+      statements: [signed(0, 2)],
+    };
+    const known = { convicted: new Map(), reachable: new Set(all) };
+    const made = proposeSplit({ ...of, ...known, stalledMs: 2999, splitAfterMs: 3000 });
+    assert.match(made.ok ? "" : made.error.detail, /stalled for 2 s.*after 3 s/);
+  });
+
   test("a plan is refused if its sides do not follow from its statements", () => {
     const bad: readonly Partial<Parts>[] = [
       { sides: sidesOf([0, 2], [1, 3]) },

@@ -169,6 +169,18 @@ describe("erasure in a blob store", () => {
     assert.deepEqual(await copies(), []);
   });
 
+  test("admits no new recipe while it runs", async () => {
+    await put(large);
+    const erasing = store.erasure.erase([digestOf(small)]);
+    const splice = { digest: digestOf(large), prefix: 0, suffix: clean.length };
+    assert.equal(
+      await store.putRecipe(blobOf(clean), splice, inPieces(Buffer.alloc(0))),
+      undefined,
+    );
+    await erasing;
+    await putCleanVersion();
+  });
+
   test("a refused blob enters the store in no way, also if the refusal begins during its upload", async () => {
     const refused = new Set([digestOf(small)]);
     const takenDown = { code: "TAKEN_DOWN" };

@@ -114,7 +114,7 @@ export class HostProcess {
     this.spawn(wrap);
     await until(
       async () => (await this.tryStatus()) !== undefined || !this.isRunning,
-      20_000,
+      90_000,
       `${this.host.name} answers`,
     );
     if (!this.isRunning) throw new Error(`${this.host.name} ended:\n${this.log}`);

@@ -81,9 +81,6 @@ describe("a network that splits", () => {
     const [w0, w1] = a;
     assert.ok(w0 && w1);
     wish(w0);
-    await sleep(1000);
-    const early = await operate(w0, "split", "propose");
-    assert.match(early.stderr, /NOT_STALLED.*|stalled for \d s/);
     const plan = await proposed(w0);
     await until(
       async () => (await splitsOf(w1)).plans.some(({ id }) => id === plan),

@@ -32,11 +32,17 @@ describe("kill -9 at durable steps, on real files", () => {
   });
   after(() => net.stop());
 
-  /** Starts a host that dies at `step`, and waits for that. Returns false if it still runs after 12 s. */
+  /** Starts a host that dies at `step`, and waits for that. Returns false if it still runs 12 s after its start. */
   async function dies(host: HostProcess, step: number, turn: number): Promise<boolean> {
     await host.end("SIGKILL");
     host.spawn(dyingAt(step, modes[turn % modes.length] ?? "before"));
     // A host that gets more in one answer takes fewer durable steps, and reaches the later ones later.
+    // The time counts from the first response, since a busy machine takes long to start a process.
+    await until(
+      async () => !host.isRunning || (await host.tryStatus()) !== undefined,
+      90_000,
+      "the host starts",
+    );
     for (let i = 0; i < 240 && host.isRunning; i++) await sleep(50);
     return !host.isRunning;
   }

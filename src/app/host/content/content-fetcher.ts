@@ -41,6 +41,9 @@ interface RunningFetch {
   readonly isWhole: boolean;
 }
 
+/** A fetch fails if its record misstates the size, so records with different sizes share none. */
+const keyOf = ({ digest, bytes }: ChangesRef): string => `${digest} ${bytes}`;
+
 /** Fetches the content of updates: their change lists, and the blobs that these name. */
 export class ContentFetcher {
   readonly #blobs: BlobStore;
@@ -49,7 +52,7 @@ export class ContentFetcher {
    * Fetches in progress. Bound: the change lists of published updates, and of pending ones up to `fetchingBytesMax` per
    * publisher; a fetch ends when no caller needs it.
    */
-  readonly #running = new Map<Digest, RunningFetch>();
+  readonly #running = new Map<string, RunningFetch>();
   /** The lists that execution or a published height has needed lately. */
   readonly #requiredLists = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
   readonly lists: ChangeLists;
@@ -137,7 +140,7 @@ export class ContentFetcher {
   async ensure(ref: ChangesRef, hints: FetchHints = {}): Promise<EncodedChanges | undefined> {
     const { isWanted = always } = hints;
     while (isWanted() && !this.isStopped) {
-      const joined = this.#running.get(ref.digest);
+      const joined = this.#running.get(keyOf(ref));
       const running = joined ?? this.#start(ref, hints);
       const list = await running.done;
       // Another caller's fetch may have left out files that this one needs.
@@ -150,9 +153,9 @@ export class ContentFetcher {
   }
 
   #start(ref: ChangesRef, hints: FetchHints): RunningFetch {
-    const done = this.#ensure(ref, hints).finally(() => this.#running.delete(ref.digest));
+    const done = this.#ensure(ref, hints).finally(() => this.#running.delete(keyOf(ref)));
     const running = { done, isWhole: hints.need === undefined };
-    this.#running.set(ref.digest, running);
+    this.#running.set(keyOf(ref), running);
     return running;
   }
 

@@ -110,7 +110,7 @@ export class SignedUpdates {
       if (this.#scheduled.has(update.id) && this.#mayStart(update)) void this.#start(update);
   }
 
-  /** An abandoned attempt leaves requests open, in slots that all keys and publishers share. */
+  /** An abandoned attempt leaves requests open, in slots that all publishers under a key share. */
   #mayStart({ id, publisher }: PendingUpdate): boolean {
     if (this.#inProgress.has(id)) return false;
     // A writer that lags also abandons the updates that the others have signed.

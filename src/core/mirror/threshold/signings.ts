@@ -137,13 +137,20 @@ export class Signings {
   }
 
   /**
-   * Whether a writer may open another request. Each writer has its own limit. Evicts the oldest finished request if
-   * needed.
+   * Whether a writer may open another request. Each writer has its own limit, and from protocol version 5 on one for
+   * each key. Evicts the oldest finished request if needed.
    */
-  #makeCapacity(index: number): boolean {
-    const { signings } = this.#ledger.state;
-    const own = [...signings].filter(([, { isDone, requester }]) => !isDone && requester === index);
-    if (own.length >= limits.signingsPerWriterMax) return this.#evictAbandoned(own);
+  #makeCapacity({ index, key: name }: KeyMessage<"asks">): boolean {
+    const { state } = this.#ledger;
+    const { signings, thresholdKeys } = state;
+    const isPerKey = hasRule("robustSigning", state);
+    const own = [...signings].filter(
+      ([, { isDone, requester, key }]) =>
+        !isDone && requester === index && (!isPerKey || key === name),
+    );
+    const shares = this.#config.configuration.members.length * (isPerKey ? thresholdKeys.size : 1);
+    const ownMax = Math.min(limits.signingsPerWriterMax, Math.floor(limits.signingsMax / shares));
+    if (own.length >= ownMax) return this.#evictAbandoned(own);
     if (signings.size < limits.signingsMax) return true;
     const [oldest] = [...signings].find(([, { isDone }]) => isDone) ?? [];
     if (oldest !== undefined) this.forgetOne(oldest);
@@ -177,7 +184,7 @@ export class Signings {
     const known = signings.get(id);
     if (known?.isDone === true) return "KNOWN_SIGNATURE";
     if (this.#isExcluded(signingKey, index)) return "KNOWN_LIAR";
-    if (known === undefined && !this.#makeCapacity(index)) return "BUSY";
+    if (known === undefined && !this.#makeCapacity(message)) return "BUSY";
     const before = known === undefined ? { ...emptySigning, payload } : this.#read(id);
     if ((before.commitmentCounts.get(index) ?? 0) !== body.sequence) return "KNOWN_SIGNATURE";
     const opened = { key: name, requester: index, sinceMs: tsMs, isDone: false, revision: 0 };
