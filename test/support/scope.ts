@@ -16,8 +16,10 @@ export const unlessAll = given === "all" ? { skip: "npm test" } : {};
 export const whenAll = isQuick ? { skip: "npm run test:all" } : {};
 /** Options of one of several similar tests, of which `npm test` runs only those that are `isSample`. */
 export const sampled = (isSample: boolean): { readonly skip?: string } => (isSample ? {} : whenAll);
-/** Options of a costly test that runs when it is named, as for a planted bug, and in a long run. */
-export const whenThorough = given === undefined || isLong ? {} : { skip: "npm run test:long" };
+/** Whether a test file runs by itself, as for a planted bug, or in a long run. Costly cases are drawn only then. */
+export const isThorough = given === undefined || isLong;
+/** Options of a test that runs only if {@link isThorough}. */
+export const whenThorough = isThorough ? {} : { skip: "npm run test:long" };
 /** Options of a test that only a long run includes. */
 export const whenLong = isLong ? {} : { skip: "npm run test:long" };
 

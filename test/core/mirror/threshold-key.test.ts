@@ -29,7 +29,7 @@ import {
   timeUp,
   Writer,
 } from "../../support/mirror/threshold-world.ts";
-import { draws, sampled, whenAll } from "../../support/scope.ts";
+import { isThorough, sampled, whenAll } from "../../support/scope.ts";
 
 function founded(n = 4, seed = 1): ThresholdWorld {
   const world = new ThresholdWorld(n, seed);
@@ -86,7 +86,7 @@ describe("a threshold key", () => {
       `is made, used and handed over while a writer ${name}`,
       sampled(name === "gives a wrong part"),
       () => {
-        for (let seed = 1; seed <= draws(1, 3, 3); seed++) {
+        for (let seed = 1; seed <= (isThorough ? 3 : 1); seed++) {
           const world = new ThresholdWorld(4, seed);
           const liar = defined(world.writers[seed % 4], "writer");
           liar.lie = lying(twist, world);

@@ -50,7 +50,7 @@ import {
   onlySecret,
   shifted,
 } from "../../support/mirror/forged-proofs.ts";
-import { draws, whenAll } from "../../support/scope.ts";
+import { draws, isThorough, whenAll } from "../../support/scope.ts";
 
 /**
  * The adversary of these tests alters a value, and then proves again whatever it can prove. One that only damages
@@ -83,7 +83,10 @@ function always(property: (chosen: Choices) => void): void {
   const examples = [false, true].map((labelsProofs): [Choices] => [
     { index: 1, by: 1, other: 2, labelsProofs, isRight: !labelsProofs },
   ]);
-  fc.assert(fc.property(choices, property), { examples, numRuns: draws(2, 6, 200) });
+  fc.assert(fc.property(choices, property), {
+    examples,
+    numRuns: draws(2, isThorough ? 24 : 4, 200),
+  });
 }
 
 const deal = (labelsProofs: boolean, own = context) =>
