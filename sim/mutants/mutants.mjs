@@ -935,7 +935,7 @@ export const mutants = [
   },
   {
     file: "core/replica/pending-evidence.js",
-    find: "if (author !== undefined && this.#pendingCount(culprit) >= limits.evidencePerHostMax)\n            return false;",
+    find: "if (author !== undefined && this.#pendingCount(culprit) >= pendingMax)\n            return false;",
     put: "",
     says: "proofs of one writer without bound",
   },
