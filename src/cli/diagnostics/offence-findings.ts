@@ -5,6 +5,7 @@ import {
   evidenceId,
   isAboutShare,
   judge,
+  mayFrame,
   type Verdict,
   wrongVerdict,
 } from "../../core/accountability/index.ts";
@@ -22,7 +23,7 @@ interface Report {
   readonly servers: readonly string[];
 }
 
-/** The convictions and offences about shares that more than f servers report, so that they are in force. */
+/** The convictions that may be wrong, and the offences about shares, that more than f servers report, so that they are in force. */
 async function fetchReports(
   { network }: EvidenceContext,
   servers: readonly string[],
@@ -33,7 +34,7 @@ async function fetchReports(
   }));
   const reports = new Map<string, Report>();
   for (const { server, convicted, keyOffenders = [] } of responses) {
-    const convictions = convicted.filter(({ kind, pardon }) => pardon === "" && isAboutShare(kind));
+    const convictions = convicted.filter(({ kind, pardon }) => pardon === "" && mayFrame(kind));
     const rows = [...convictions, ...keyOffenders].slice(
       0,
       limits.thresholdKeysMax * limits.committeeWritersMax,
@@ -73,7 +74,15 @@ function explain(
     `smalti opinion appeal ${writerOf(verdict, trust.network) ?? verdict.culprit} --why REASON --key FILE`;
   const verdict = judge(wire, trust);
   const wrong = wrongVerdict(wire, trust);
+  if (wrong !== undefined && !isAboutShare(wrong.kind))
+    return [
+      {
+        why: `a receipt that any client could obtain from release 0.3.0 convicts a host: ${wrong.detail}`,
+        next: `pardon it: ${appeal(wrong)}; then run: smalti epoch upgrade`,
+      },
+    ];
   if (!verdict.ok) return undefined;
+  if (!isAboutShare(verdict.value.kind)) return [];
   const { detail } = verdict.value;
   if (!isConviction)
     return [
@@ -102,7 +111,7 @@ export async function offenceFindings(
   for (const report of await fetchReports(trust, servers)) {
     const wire = await fetchEvidence(report);
     const unverified = {
-      why: `${report.servers.length} hosts report a false share, but none supplies a valid proof`,
+      why: `${report.servers.length} hosts report an offence, but none supplies a valid proof`,
       next: "see who is accused: smalti opinion ls",
     };
     findings.push(...((wire && explain(wire, report, trust)) ?? [unverified]));

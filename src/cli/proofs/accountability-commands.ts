@@ -2,6 +2,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import type { Command } from "commander";
 import {
   checkReceipt,
+  requestQuorum,
   requestSigned,
   sortByResponsiveness,
   type Trust,
@@ -275,9 +276,14 @@ async function appeal(
   if (configuration.threshold > 1)
     return void (await proposeWithKeys({ kind: "pardon", ...terms }, [key], options));
   const pardon = signPardon({ group, administrator: key.publicKey, ...terms }, key.signer);
-  const { id } = await firstResponse(options, (server) =>
-    call(server, pardonEndpoint, {}, { body: pardon.wire }),
-  );
+  const submit = (
+    server: string,
+    signal?: AbortSignal,
+  ): Promise<Readonly<Record<string, unknown>>> =>
+    call(server, pardonEndpoint, {}, { body: pardon.wire, ...(signal && { signal }) });
+  const { id } = await firstResponse(options, submit);
+  // The first server may be convicted itself, and the others then ignore its blocks.
+  await requestQuorum(selectServers(options, trust), submit);
   if (options.output === "json") return printJson({ id, host, evidence });
   printLine(
     `${host} is pardoned once this is committed; the pardon covers no further misbehaviour`,
@@ -309,7 +315,7 @@ async function provenAgainst(host: string, options: CommonOptions, trust: Trust)
   if (verdict.ok && isAgainstHost(verdict.value.culprit)) return verdict.value;
   const wrong = wrongVerdict(wire, trust);
   if (wrong !== undefined && isAgainstHost(wrong.culprit))
-    return { ...wrong, detail: `${host} was convicted by a false blame` };
+    return { ...wrong, detail: `${host} was convicted by evidence that proves nothing against it` };
   throw coded("VERIFICATION_FAILED", `the server's evidence is not a valid proof against ${host}`);
 }
 

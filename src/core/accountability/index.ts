@@ -37,6 +37,7 @@ export {
   judge,
   judgeForOrder,
   judgeOrdered,
+  mayFrame,
   rulesBeforeV5,
   type Verdict,
   wrongVerdict,

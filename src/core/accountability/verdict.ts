@@ -117,24 +117,26 @@ export function judgeForOrder(
   context: Required<EvidenceContext>,
 ): Result<Verdict> {
   const executed = orderingRefusal(wire, context) ?? judge(wire, context);
-  if (!executed.ok || !isAboutShare(executed.value.kind) || !wrongVerdict(wire, context))
+  if (!executed.ok || !mayFrame(executed.value.kind) || !wrongVerdict(wire, context))
     return executed;
-  return fail(
-    "NOT_ORDERABLE",
-    "the blame is false, and this protocol version would convict the honest dealer",
-  );
+  return fail("NOT_ORDERABLE", "this protocol version would convict a host that may be honest");
 }
 
 /** The rules by which releases up to 0.3.0 judge evidence that is not ordered. */
 export const rulesBeforeV5: RuleContext = { protocol: 4, tsMs: 0 };
 
-/** The verdict of protocol versions up to 4 on a false blame, if it convicts the honest dealer. */
+/** Whether protocol versions up to 4 can convict an honest host by a kind of evidence. */
+export function mayFrame(kind: string): boolean {
+  return isAboutShare(kind) || kind === "wrong-answer";
+}
+
+/** The verdict of protocol versions up to 4, if it convicts a host against which the evidence proves nothing. */
 export function wrongVerdict(
   wire: Uint8Array,
   { network, verifier }: EvidenceContext,
 ): Verdict | undefined {
   const old = judge(wire, { network, verifier, ordered: rulesBeforeV5 });
-  if (!old.ok || !isAboutShare(old.value.kind)) return undefined;
+  if (!old.ok || !mayFrame(old.value.kind)) return undefined;
   const correct = judge(wire, { network, verifier });
   return correct.ok && correct.value.culprit === old.value.culprit ? undefined : old.value;
 }
@@ -145,12 +147,30 @@ function orderingRefusal(
 ): Result<never> | undefined {
   if (!hasRule("containedShareFaults", ordered)) return undefined;
   const decoded = decodeEvidence(wire, misbehavioursOf(network));
-  return decoded.ok && isAboutShare(decoded.value.evidence.kind)
+  const evidence = decoded.ok ? decoded.value.evidence : undefined;
+  if (evidence?.kind === "wrong-answer" && mayPredateV5(evidence.proof, network))
+    return fail(
+      "NOT_ORDERABLE",
+      "in an upgraded network, a receipt counts only for a height of this epoch",
+    );
+  return evidence !== undefined && isAboutShare(evidence.kind)
     ? fail(
         "NOT_ORDERABLE",
         "a false share or part counts only if the writers find it in the total order",
       )
     : undefined;
+}
+
+/**
+ * Whether a release up to 0.3.0 may have served a state. With the help of a publisher, a client could make it sign a
+ * wrong receipt for any path, and keep that for later.
+ */
+function mayPredateV5(
+  { leafIndex }: { readonly leafIndex: number },
+  { genesis, parent }: Network,
+): boolean {
+  const isUpgraded = !hasRule("trustedReceipts", { protocol: genesis.protocol ?? 1 });
+  return isUpgraded && leafIndex < (parent?.at.size ?? 0);
 }
 
 function verify(wire: Uint8Array, context: EvidenceContext): Result<Verdict> {
@@ -262,6 +282,11 @@ function hostName(network: Network, key: PublicKey): string {
   return writer?.name ?? `host ${key.slice(0, 16)}`;
 }
 
+/** In releases up to 0.3.0, a path with a space before a slash could hit the cached response of another one. */
+function isAmbiguous(path: readonly string[], { ordered }: OffenceContext): boolean {
+  return hasRule("trustedReceipts", ordered) && path.join("/").includes(" /");
+}
+
 function verifyWrongResponse(
   { receipt, proof }: EvidenceOfKind<"wrong-answer">,
   context: OffenceContext,
@@ -271,6 +296,8 @@ function verifyWrongResponse(
   const path = receiptFilePath(claim.path);
   if (path === undefined || !isNonce(claim.nonce))
     return notProven("hosts sign no receipts for such requests");
+  if (isAmbiguous(path, context))
+    return notProven("releases up to 0.3.0 could be made to sign a wrong receipt for this path");
   const comparable = isComparable(receipt, proof.leafIndex, context);
   if (!comparable.ok) return comparable;
   // Earlier releases cannot read a node with a name that begins with U+FEFF, and all hosts must reach the same verdict.

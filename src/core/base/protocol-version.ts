@@ -71,6 +71,10 @@ const introducedIn = {
   robustSigning: 5,
   /** The last fully confirmed sharing of a key stays a fallback, however many there are. */
   keptOldestFallback: 5,
+  /** No receipt convicts that a client may have got from the confused response cache of a release up to 0.3.0. */
+  trustedReceipts: 5,
+  /** A grant that needs approvals allows no stages, because the builders would approve only the last list. */
+  noStagedBuilds: 5,
   /** A key gets no signing rule whose signatures would also be valid in another of its formats. */
   separateFormats: 5,
   /** A batch is committed only with the votes of writers that can vouch for its time. */

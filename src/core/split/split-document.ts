@@ -205,7 +205,7 @@ function convictedWriters(plan: SplitPlan, trust: PlanTrust): ReadonlySet<Author
     const verdict = judge(wire, context);
     if (!verdict.ok || verdict.value.author === undefined) return "a proof convicts no writer";
     if (trust.isFollowed !== true && wrongVerdict(wire, context) !== undefined)
-      return "a writer is left out because of a false blame";
+      return "a writer is left out that may have been framed";
     convicted.add(verdict.value.author);
   }
   return convicted;

@@ -8,6 +8,7 @@ import { limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { EncodedChanges, encodeChanges } from "../../../src/core/mirror/index.ts";
 import { put } from "../../support/mirror/mirror-replica.ts";
+import { whenAll } from "../../support/scope.ts";
 
 test("a writer votes only once it withholds no file of an update, and has checked all of them", async () => {
   const list = new EncodedChanges(
@@ -62,6 +63,20 @@ test("a fetch of all files does not end with a running fetch that skips some", a
   await blobs.putSmall([content]);
   assert.ok(await wasStored);
 });
+
+test(
+  "a fetch that can do without a file does not wait forever with one that cannot",
+  whenAll,
+  async (t) => {
+    const bytes = encodeChanges({ tree: "t", baseHeight: 0, changes: [put("f", "x")] });
+    const [blobs, ref] = [new SimBlobStore(), { digest: sha256(bytes), bytes: bytes.length }];
+    await blobs.putSmall([{ digest: ref.digest, bytes }]);
+    const fetcher = new ContentFetcher({ blobs, sources: () => [] } as never);
+    t.after(() => fetcher.stop());
+    void fetcher.ensure(ref);
+    assert.notEqual(await fetcher.ensure(ref, { need: () => false }), undefined);
+  },
+);
 
 test("a large file that is named as a change list is not read", async () => {
   const list = encodeChanges({ tree: "t", baseHeight: 0, changes: [] });

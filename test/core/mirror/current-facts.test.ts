@@ -238,6 +238,12 @@ describe("a stage", () => {
     }
   });
 
+  it("is refused under a grant that needs approvals", () => {
+    const network = new Network();
+    network.grant([ann, ben], ["tree"]);
+    assert.deepEqual(network.approve(network.submit("a", all, { tree }).id), ["refused"]);
+  });
+
   it("of an import with witnesses ends a day after its first part", () => {
     for (const options of [{}, { source }]) {
       const network = new Network();

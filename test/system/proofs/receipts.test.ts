@@ -62,6 +62,17 @@ describe("readers that sign wrong answers", () => {
     }
   });
 
+  test("no Accept header makes one path get the response of another", async () => {
+    assert.equal(
+      (await fetch(url("r2", "a.txt"), { headers: { accept: "json /demo/x" } })).status,
+      200,
+    );
+    assert.equal(
+      (await fetch(url("r2", "x%20/demo/a.txt"), { headers: { accept: "json" } })).status,
+      404,
+    );
+  });
+
   test("evidence collect finds every signed answer of an honest reader right", async () => {
     for (const path of ["a.txt", "sub/b.txt", "none", "sub/none/x", "a%2Etxt"]) {
       const ran = await collect(url("r2", path));

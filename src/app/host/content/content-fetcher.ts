@@ -39,6 +39,17 @@ interface RunningFetch {
   readonly done: Promise<EncodedChanges | undefined>;
   /** Whether it fetches every file of its update. */
   readonly isWhole: boolean;
+  readonly isWanted: () => boolean;
+}
+
+/** How long a caller waits for a fetch with other needs before it starts its own, milliseconds. */
+const joinMs = 5000;
+
+/** Waits for another caller's fetch: briefly, or until its last round is over if that caller has given it up. */
+async function hasEnded({ done, isWanted }: RunningFetch): Promise<boolean> {
+  const untilMs = performance.now() + joinMs;
+  const ended = done.then(always, always);
+  return (await waitWhile(ended, () => !isWanted() || performance.now() < untilMs)) === true;
 }
 
 /** A fetch fails if its record misstates the size, so records with different sizes share none. */
@@ -140,21 +151,24 @@ export class ContentFetcher {
   async ensure(ref: ChangesRef, hints: FetchHints = {}): Promise<EncodedChanges | undefined> {
     const { isWanted = always } = hints;
     while (isWanted() && !this.isStopped) {
-      const joined = this.#running.get(keyOf(ref));
-      const running = joined ?? this.#start(ref, hints);
-      const list = await running.done;
-      // Another caller's fetch may have left out files that this one needs.
-      if (joined?.isWhole === false) continue;
-      // `undefined` means that the caller that started the fetch no longer wants the content, so this caller restarts
-      // it.
+      const list = await this.#joinOrStart(ref, hints);
+      // `undefined` means that another caller's fetch has ended, so this caller starts its own.
       if (list !== undefined) return this.isStopped ? undefined : list;
     }
     return undefined;
   }
 
+  async #joinOrStart(ref: ChangesRef, hints: FetchHints): Promise<EncodedChanges | undefined> {
+    const running = this.#running.get(keyOf(ref));
+    if (running === undefined) return this.#start(ref, hints).done;
+    if (running.isWhole && hints.need === undefined) return running.done;
+    // A fetch for another caller may leave out files, or wait forever for one that this caller can do without.
+    return (await hasEnded(running)) ? undefined : this.#ensure(ref, hints);
+  }
+
   #start(ref: ChangesRef, hints: FetchHints): RunningFetch {
     const done = this.#ensure(ref, hints).finally(() => this.#running.delete(keyOf(ref)));
-    const running = { done, isWhole: hints.need === undefined };
+    const running = { done, isWhole: hints.need === undefined, isWanted: hints.isWanted ?? always };
     this.#running.set(keyOf(ref), running);
     return running;
   }

@@ -64,7 +64,7 @@ export async function openGateway(
   fileLocationsRoute(server, () => current().files);
   treeRoutes(server, current, (exchange, response) =>
     signResponse(
-      { ...exchange, signer: current().use(accountabilityFeature).possession },
+      { ...exchange, host: current(), signer: current().use(accountabilityFeature).possession },
       response,
     ),
   );

@@ -81,11 +81,13 @@ export class Witness {
     changes: EncodedChanges,
     hasOutcome: () => boolean,
   ): Promise<boolean> {
-    const running =
-      this.#running.get(update.id) ??
-      this.#checkUntilMatch(update, changes, hasOutcome).finally(() =>
-        this.#running.delete(update.id),
-      );
+    // The check of an earlier caller ends without a result if that caller's vote is void.
+    const earlier = this.#running.get(update.id);
+    if (earlier !== undefined)
+      return (await earlier) || (!hasOutcome() && this.verify(update, changes, hasOutcome));
+    const running = this.#checkUntilMatch(update, changes, hasOutcome).finally(() =>
+      this.#running.delete(update.id),
+    );
     this.#running.set(update.id, running);
     return running;
   }

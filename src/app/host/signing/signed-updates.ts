@@ -9,6 +9,7 @@ import {
 import {
   type Change,
   type KeyRule,
+  missingApprovals,
   type PendingUpdate,
   type Policy,
   rulesForChanges,
@@ -158,12 +159,15 @@ export class SignedUpdates {
     this.#signing.pollAgain();
   }
 
-  /** Whether an update waits for signatures, and both this host and a quorum hold its files. */
-  #isDue({ signatureWait, heldBy }: PendingUpdate): boolean {
-    const isWaiting = signatureWait !== undefined && signatureWait.kind !== "ended";
+  /** Whether an update lacks only signatures, and this host holds its files. */
+  #isDue(update: PendingUpdate): boolean {
+    const { signatureWait, heldBy, wire } = update;
+    if (signatureWait === undefined || signatureWait.kind === "ended") return false;
+    const { network, role } = this.#deps;
     // After an epoch change, the writers must order `held` again.
-    const isHeld = heldBy.size >= this.#deps.network.quorum;
-    return isWaiting && isHeld && [...heldBy].some((author) => author === this.#self);
+    const votes = Math.max(network.quorum, updateOf(wire)?.source?.observers ?? 0);
+    const isHeld = heldBy.size >= votes && [...heldBy].some((author) => author === this.#self);
+    return isHeld && missingApprovals(role.state.policy, update, role.state) === 0;
   }
 
   #recordFailure(id: Digest, error: unknown, policy: Policy): void {

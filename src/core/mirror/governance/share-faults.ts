@@ -61,7 +61,7 @@ export function recordShareFault(
 
 /**
  * Pardons the writers that an earlier protocol version convicted for a share. They may have been framed, and then must
- * neither leave the committee nor count as faulty when a key is reshared.
+ * not leave the committee.
  */
 export function pardonShareConvictions(ledger: Ledger, config: MirrorConfig): void {
   if (!hasRule("containedShareFaults", ledger.state)) return;

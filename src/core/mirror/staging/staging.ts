@@ -41,6 +41,7 @@ export class Staging {
   /** Returns why a list may not open, continue or switch a stage. `owner` is the record that its publisher signed. */
   *refusal(owner: UpdateRecord, list: ChangeList): Steps<OutcomeCode | undefined> {
     const { state } = this.#ledger;
+    if (this.#isStagedBuild(owner, list)) return "refused";
     if (list.stage !== undefined) {
       const stage = state.stages.get(list.stage.name);
       if (stage === undefined || state.tsMs > (stage.expiresMs ?? Infinity)) return "expired";
@@ -51,6 +52,13 @@ export class Staging {
     const asTarget = { tree: releasedTreeName(list.tree), changes: list.changes };
     if ((yield* requiredWait(state, asTarget)) !== undefined) return "refused";
     return list.stage === undefined ? this.#openingRefusal(owner, list) : undefined;
+  }
+
+  #isStagedBuild({ publisher }: UpdateRecord, { stage, tree }: ChangeList): boolean {
+    if (stage === undefined && !isStagingTreeName(tree)) return false;
+    const { state } = this.#ledger;
+    const grant = state.policy.publishers.find(({ key }) => key === publisher);
+    return hasRule("noStagedBuilds", state) && grant?.approval !== undefined;
   }
 
   #openingRefusal(owner: UpdateRecord, list: ChangeList): OutcomeCode | undefined {

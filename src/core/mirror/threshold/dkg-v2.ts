@@ -3,13 +3,7 @@ import { configurationDigest } from "../../committee/index.ts";
 import { quorumOf } from "../../consensus/index.ts";
 import { stateKeys } from "../keys.ts";
 import { judgeComplaint } from "./key-evidence.ts";
-import {
-  type Committee,
-  excludedDealers,
-  excludedWriters,
-  faultyWriters,
-  onKeyFault,
-} from "./key-offenders.ts";
+import { type Committee, excludedDealers, excludedWriters, onKeyFault } from "./key-offenders.ts";
 import {
   type DkgRules,
   dealingsNeeded,
@@ -47,7 +41,7 @@ function countSettled(
   { confirmed }: Pick<Sharing, "confirmed">,
   committee: Committee,
 ): number {
-  return new Set([...confirmed, ...faultyWriters(key, committee)]).size;
+  return new Set([...confirmed, ...excludedWriters(key, committee)]).size;
 }
 
 /** Whether the honest writers alone can sign with these shares, even if f of the confirmations are false. */

@@ -46,19 +46,14 @@ export function excludedDealers(
     : offenders;
 }
 
-/** Indexes of the current writers that neither sign nor blame. */
+/**
+ * Indexes of the current writers that neither sign nor blame, and whose confirmations are not awaited. From version 5
+ * on no conviction counts: a wrong one would let a faulty dealer make the key depend on it.
+ */
 export function excludedWriters(key: ThresholdKey, committee: Committee): readonly number[] {
   return hasRule("containedShareFaults", committee.state)
     ? excludedDealers(key, committee.configuration, committee)
     : convictedIndexes(committee);
-}
-
-/** Indexes of the current writers that are known to be faulty, so that nothing waits for their confirmations. */
-export function faultyWriters(key: ThresholdKey, committee: Committee): readonly number[] {
-  const convicted = convictedIndexes(committee);
-  if (!hasRule("containedShareFaults", committee.state)) return convicted;
-  const known = new Set([...excludedWriters(key, committee), ...convicted]);
-  return excludedAmong(known, committee.configuration);
 }
 
 /** A false message about a key, and what proves it false. */

@@ -8,6 +8,7 @@ import {
   signatureParams,
 } from "../../../../core/accountability/index.ts";
 import { type Digest, toBase64 } from "../../../../core/base/index.ts";
+import type { TreeHost } from "./tree-host.ts";
 
 interface SignatureRequest {
   readonly label: string;
@@ -34,6 +35,20 @@ function parseAcceptSignature(request: FastifyRequest): SignatureRequest | undef
   return undefined;
 }
 
+/** Looks the path up as the judge of evidence would, so that no fault in routing or caching can convict this host. */
+function isProvable(
+  { archive }: Pick<TreeHost, "archive">,
+  { path, height, content }: Pick<ServedClaim, "path" | "height" | "content">,
+): boolean {
+  const [tree, ...names] = receiptFilePath(path) ?? [];
+  const record = archive.height(height);
+  if (tree === undefined || record === undefined) return false;
+  const entry = archive.entry(record, tree, names);
+  return entry === undefined
+    ? content === undefined
+    : entry.kind === "file" && entry.digest === content;
+}
+
 /**
  * Signs the response to a request for a file, if the client requested a signature: method, path, status, digest of the
  * whole file, height and network (RFC 9421, RFC 9530). Callers sign only for files at the requested path itself, at the
@@ -44,6 +59,7 @@ export async function signResponse(
     readonly signer: {
       receipt(claim: Omit<ServedClaim, "group" | "key">): ServedReceipt | Promise<ServedReceipt>;
     };
+    readonly host: Pick<TreeHost, "archive">;
     readonly request: FastifyRequest;
     readonly reply: FastifyReply;
   },
@@ -53,11 +69,11 @@ export async function signResponse(
     readonly content: Digest | undefined;
   },
 ): Promise<void> {
-  const { signer, request, reply } = exchange;
+  const { signer, host, request, reply } = exchange;
   const requested = parseAcceptSignature(request);
   const [path = ""] = (request.raw.url ?? "").split("?");
-  if (requested === undefined || receiptFilePath(path) === undefined) return;
   const { content, status, height } = response;
+  if (requested === undefined || !isProvable(host, { path, height, content })) return;
   const { claim, signature } = await signer.receipt({
     method: request.method === "HEAD" ? "HEAD" : "GET",
     path,

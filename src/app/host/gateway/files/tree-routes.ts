@@ -108,8 +108,8 @@ async function serve(context: RequestContext): Promise<FastifyReply> {
   const path = decodePath(rawPath);
   if (path === undefined)
     return refuse(reply, 400, "BAD_PATH", "the path is not valid percent-encoded UTF-8");
-  // A height never changes, so its responses can be cached.
-  const key = `${host.servedHeight} ${jsonAccept(request)} ${path}`;
+  // A height never changes, so its responses can be cached. The client chooses two parts of the key.
+  const key = JSON.stringify([host.servedHeight, jsonAccept(request), path]);
   const cached = responses.get(key);
   // A proxy may have evicted the URL of the file. Looking the path up again restores it.
   if (cached !== undefined && host.blobs.has(cached.file.digest))

@@ -1,0 +1,49 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  encodeEvidence,
+  judge,
+  judgeForOrder,
+  wrongVerdict,
+} from "../../../src/core/accountability/index.ts";
+import type { Result } from "../../../src/core/base/index.ts";
+import type { Network } from "../../../src/core/committee/index.ts";
+import { misbehaviours } from "../../support/mirror/evidence-cases.ts";
+import { castOf, served } from "../../support/mirror/evidence-cast.ts";
+
+const cast = castOf();
+const { network, verifier } = cast;
+const lie = misbehaviours["wrong-answer"](cast);
+const codeOf = (result: Result<unknown>): string => (result.ok ? "ok" : result.error.code);
+const at = (protocol: number, of = network) => ({
+  network: of,
+  verifier,
+  ordered: { protocol, tsMs: 0 },
+});
+
+test("a receipt for a path that could hit another one's cached response convicts nobody", () => {
+  assert.ok(lie.kind === "wrong-answer");
+  const receipt = served(cast, { path: "/alpha/x%20/alpha/a%20file" });
+  const wire = encodeEvidence(network, { ...lie, receipt });
+  const results = [judge(wire, at(4)), judgeForOrder(wire, at(4)), judge(wire, at(5))];
+  assert.deepEqual(results.map(codeOf), ["ok", "NOT_ORDERABLE", "NOT_PROVEN"]);
+  assert.equal(wrongVerdict(wire, cast)?.culprit, receipt.claim.key);
+});
+
+test("an upgraded network orders no receipt for a height of an earlier epoch", () => {
+  assert.ok(lie.kind === "wrong-answer");
+  const wire = encodeEvidence(network, lie);
+  const codeIn = (protocol: number, size: number): string => {
+    const later = {
+      ...network,
+      genesis: { ...network.genesis, protocol },
+      parent: { network, at: { size } },
+    };
+    return codeOf(judgeForOrder(wire, at(5, later as Network)));
+  };
+  const { leafIndex } = lie.proof;
+  assert.deepEqual(
+    [codeIn(4, leafIndex + 1), codeIn(4, leafIndex), codeIn(5, leafIndex + 1)],
+    ["NOT_ORDERABLE", "ok", "ok"],
+  );
+});
