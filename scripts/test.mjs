@@ -353,13 +353,11 @@ const packaged = [
 ];
 const units = "unit tests, properties, figures";
 const impure = included(small).filter((file) => !isPure(file));
-if (what === "all")
-  await sideBySide(
-    [units, impure, manyProcesses],
-    // It waits for downloads much of the time.
-    packaged,
-  );
-else if (what === "quick")
+// Many of these tests depend on timing, so the suites run one after the other.
+if (what === "all") {
+  await suite(units, impure, manyProcesses);
+  await suite(...packaged);
+} else if (what === "quick")
   // Many of these mostly wait, so all their processes start at once.
   await suite(
     `${units}, one story over real processes, and real, unmodified clients`,

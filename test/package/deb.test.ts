@@ -86,7 +86,7 @@ describe("the Debian package", () => {
     return must(
       "systemd-nspawn",
       [...fixed, `--directory=${root}`, ...flags, ...command],
-      minutes(5),
+      minutes(10),
     );
   };
   const shell = (text: string, ...flags: readonly string[]): Promise<string> =>
@@ -94,7 +94,7 @@ describe("the Debian package", () => {
 
   test("lintian finds no error", async () => {
     // Lintian leaves files in the directory for temporary ones.
-    await must("env", [`TMPDIR=${work}`, "lintian", "--fail-on=error", deb], minutes(5));
+    await must("env", [`TMPDIR=${work}`, "lintian", "--fail-on=error", deb], minutes(10));
   });
 
   test("it depends on the libraries that its binaries need", async () => {

@@ -281,7 +281,7 @@ async function appeal(
     signal?: AbortSignal,
   ): Promise<Readonly<Record<string, unknown>>> =>
     call(server, pardonEndpoint, {}, { body: pardon.wire, ...(signal && { signal }) });
-  const { id } = await firstResponse(options, submit);
+  const { id } = await firstResponse(options, (server) => submit(server));
   // The first server may be convicted itself, and the others then ignore its blocks.
   await requestQuorum(selectServers(options, trust), submit);
   if (options.output === "json") return printJson({ id, host, evidence });

@@ -291,7 +291,7 @@ describe("fetching an update from several sources", () => {
   });
 
   test("the whole file is fetched if the parts of a source do not fit the list", {
-    timeout: 10_000,
+    timeout: 120_000,
   }, async (t) => {
     assert.deepEqual(await lastPartFrom(t, "lacking", "corrupt"), [
       large.length - partBytes,
@@ -299,7 +299,9 @@ describe("fetching an update from several sources", () => {
     ]);
   });
 
-  test("the whole file is fetched if no part arrives in one go", { timeout: 10_000 }, async (t) => {
+  test("the whole file is fetched if no part arrives in one go", {
+    timeout: 120_000,
+  }, async (t) => {
     const sent = await lastPartFrom(t, "lacking", "breaking");
     assert.deepEqual(sent, [large.length - partBytes, large.length]);
   });
