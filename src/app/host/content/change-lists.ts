@@ -40,8 +40,9 @@ export class ChangeLists {
     updateAgeOnGet: true,
   });
 
-  /** Reads and decodings in progress, which all their callers share. Bound: one per stored blob. */
+  /** Reads in progress, which all their callers share. Bound: one per stored blob. */
   readonly #reading = new Map<Digest, Promise<EncodedChanges>>();
+  /** The same for decodings. Bound: one per stored blob. */
   readonly #decoding = new Map<Digest, Promise<ChangeList | undefined>>();
   /** Anybody can have a large blob decoded, so only one is in memory for that at a time. */
   readonly #largeDecodings = new Limiter(1, Number.POSITIVE_INFINITY);
