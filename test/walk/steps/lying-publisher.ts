@@ -96,7 +96,7 @@ export async function send(
   parts: readonly Uint8Array[],
   method: "GET" | "POST" | "PUT" = "POST",
 ): Promise<boolean> {
-  const isStream = /\/(uploads|relays)/.test(url);
+  const isStream = method === "PUT" || /\/(uploads|relays)/.test(url);
   const headers = {
     "content-type": isStream ? "application/vnd.smalti.stream" : "application/octet-stream",
   };
