@@ -44,8 +44,10 @@ const backfilledRoundsMax = 64;
  * that vote for no leader, so that the votes of a slower honest writer always come too late.
  */
 const stalledRounds = 12;
-/** In a stall, the wait for all writers doubles every few rounds, since a faulty one can also delay the others' blocks. */
-const stalledWait = { roundsPerDoubling: 3, maxMs: 16_000 };
+/** In a stall, the wait for all writers doubles after a few timeouts, since a faulty one can delay the others' blocks. */
+const stalledWait = { timeoutsPerDoubling: 3, maxMs: 16_000 };
+/** Each round of a stall lasts this much longer than the one before, milliseconds. Undecided rounds stay in memory. */
+const stalledSlowdownMs = 10;
 
 /** Time without an own block after which the clocks of its parents may be old, milliseconds. */
 const pauseMs = 60_000;
@@ -97,6 +99,8 @@ export class Proposer {
   #waitedIn = 0;
   /** The undecided rounds beyond `stalledRounds`. */
   #stalledFor = 0;
+  /** The rounds of this stall in which the wait for all writers timed out. */
+  #stalledTimeouts = 0;
   #votePendingSinceMs: number | undefined;
   readonly #joins = new JoinBudget();
   readonly #load = new BlockLoad();
@@ -208,6 +212,7 @@ export class Proposer {
   ): Proposal | undefined {
     const { clock } = this.#deps;
     this.#stalledFor = Math.max(0, clock.round - state.decidedRound - stalledRounds);
+    if (this.#stalledFor === 0) this.#stalledTimeouts = 0;
     const round = state.isWanted ? this.#nextRound(state.decidedRound) : clock.round;
     // Others may need this writer for their next quorum, so it does not wait for payload.
     if (round < this.#minRound) return this.isSigning ? { kind: "stuck" } : undefined;
@@ -216,7 +221,9 @@ export class Proposer {
     if (round < clock.round) return this.#sign(Round(round), state.votes(), now);
     const wait = this.#waitReason(state, now.monotonicMs);
     if (wait === "idle") return undefined;
-    return wait ?? this.#sign(Round(round), state.votes(), now);
+    if (wait !== undefined) return wait;
+    if (this.#stalledFor > 0 && this.#lacksBlocks(round - 1)) this.#stalledTimeouts++;
+    return this.#sign(Round(round), state.votes(), now);
   }
 
   /** What a block of the current round waits for, if anything; `idle` if no block is needed. */
@@ -252,7 +259,9 @@ export class Proposer {
    */
   #pauseUntilMs(round: number, isWanted: boolean, monotonicMs: number): number | undefined {
     const { clock, pacing } = this.#deps;
-    const earliest = (this.#lastOwn?.atMs ?? Number.NEGATIVE_INFINITY) + pacing.minRoundMs;
+    const slowdownMs = Math.min(stalledWait.maxMs, this.#stalledFor * stalledSlowdownMs);
+    const gapMs = Math.max(pacing.minRoundMs, slowdownMs);
+    const earliest = (this.#lastOwn?.atMs ?? Number.NEGATIVE_INFINITY) + gapMs;
     if (monotonicMs < earliest) return earliest;
     const deadlineMs = clock.advancedAtMs + this.#leaderTimeoutMs;
     if (this.#waitsForLeaders(round, isWanted, monotonicMs < deadlineMs)) return deadlineMs;
@@ -264,7 +273,7 @@ export class Proposer {
 
   get #stalledWaitMs(): number {
     if (this.#stalledFor === 0) return 0;
-    const doublings = Math.floor(this.#stalledFor / stalledWait.roundsPerDoubling);
+    const doublings = Math.floor(this.#stalledTimeouts / stalledWait.timeoutsPerDoubling);
     return Math.min(stalledWait.maxMs, this.#leaderTimeoutMs * 2 ** doublings);
   }
 

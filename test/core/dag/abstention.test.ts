@@ -50,3 +50,24 @@ test("a writer that always abstains cannot keep a distant one from voting in tim
   }
   assert.deepEqual(world.messages(0), texts);
 });
+
+test("few rounds pass while one writer abstains and another is down, and ordering resumes at once", () => {
+  const rule = ruleOf("three", 4, 1);
+  const world = new DagWorld({
+    rule,
+    seed: 1,
+    delayMs: 20,
+    hasAbstentions: true,
+    statesOwnClock: 1,
+  });
+  world.clockLags.set(1, 1);
+  world.kill(3);
+  world.submit(0, ["waits"]);
+  world.run(world.now + 60_000);
+  const { round = 0, decidedRound = 0 } = world.hosts[0]?.machine ?? {};
+  assert.ok(round - decidedRound > 50 && round - decidedRound < 150, `${round} ${decidedRound}`);
+  world.restart(3);
+  world.distances.set(1, 600_000);
+  world.run(world.now + 10_000);
+  assert.deepEqual(world.messages(0), ["waits"]);
+});
