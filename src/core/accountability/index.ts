@@ -2,8 +2,9 @@
  * Evidence of misbehaviour that anybody can verify offline, and the signed claims from which it arises.
  *
  * `evidence.ts` defines and encodes the kinds of `Evidence`. Start with `judge` in `verdict.ts`, which verifies evidence
- * against an `EvidenceContext` and returns a `Verdict`. Hosts can be held to their signed HTTP responses (`receipt.ts`,
- * RFC 9421), their responses to possession challenges (`possession.ts`) and their side of a split (`split-point.ts`).
+ * against an `EvidenceContext` and returns a `Verdict`; `orderable.ts` says which verdicts convict. Hosts can be held to
+ * their signed HTTP responses (`receipt.ts`, RFC 9421), their responses to possession challenges (`possession.ts`) and
+ * their side of a split (`split-point.ts`).
  */
 
 export { isAboutShare } from "../mirror/index.ts";
@@ -19,6 +20,14 @@ export {
   misbehavioursOf,
 } from "./evidence.ts";
 export type { EvidenceContext } from "./evidence-context.ts";
+export {
+  fitsOrder,
+  judgeForOrder,
+  judgeOrdered,
+  mayFrame,
+  rulesBeforeV5,
+  wrongVerdict,
+} from "./orderable.ts";
 export { isPossessionSigned, possessionHash, signPossession } from "./possession.ts";
 export {
   isNonce,
@@ -32,13 +41,4 @@ export {
   signServed,
 } from "./receipt.ts";
 export { type SplitPoint, splitIdentity } from "./split-point.ts";
-export {
-  fitsOrder,
-  judge,
-  judgeForOrder,
-  judgeOrdered,
-  mayFrame,
-  rulesBeforeV5,
-  type Verdict,
-  wrongVerdict,
-} from "./verdict.ts";
+export { judge, type Verdict } from "./verdict.ts";
