@@ -76,6 +76,20 @@ export const gateMutants = [
     test: "core/dag/abstention",
   },
   {
+    file: "core/dag/proposer.js",
+    find: "this.#stalledFor * stalledSlowdownMs",
+    put: "0",
+    says: "a stalled DAG races through rounds while a writer is down",
+    test: "core/dag/abstention",
+  },
+  {
+    file: "app/host/embargo/embargo-decryptor.js",
+    find: "takedowns.isWithheldAnywhere(digest)",
+    put: "false",
+    says: "the end of an embargo stores a file that its publisher has taken down",
+    test: "app/embargo/embargo-decryptor",
+  },
+  {
     file: "core/mirror/threshold/dkg-v2.js",
     find: 'hasRule("keptOldestFallback", this.#records.ledger.state)',
     put: "false",

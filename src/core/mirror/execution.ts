@@ -99,8 +99,8 @@ export type MirrorEvent =
       readonly tree: string;
       readonly trees: Digest | undefined;
       readonly key: Uint8Array;
-      /** The updates that it releases. */
-      readonly updates: readonly Digest[];
+      /** The updates that it releases, as encoded and not yet verified. */
+      readonly updates: readonly Uint8Array[];
     }
   /** The holder of an embargo share signed an invalid proof. Before protocol version 5, the writers order that as evidence. */
   | { readonly type: "false-share"; readonly message: SignedShareMessage }

@@ -26,11 +26,11 @@ export {
 } from "./append.ts";
 export { decodeSeal, type Embargo, hasShare } from "./embargo/embargo-state.ts";
 export {
-  decryptUpdateIds,
   deriveContentKey,
   isReleased,
   newEmbargo,
   releasedMark,
+  releasedUpdates,
   rescheduleTerms,
 } from "./embargo/embargo-terms.ts";
 export {

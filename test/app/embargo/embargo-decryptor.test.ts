@@ -2,15 +2,45 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { beforeEach, describe, test } from "node:test";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
+import { ChangeLists } from "../../../src/app/host/content/index.ts";
 import { EmbargoDecryptor } from "../../../src/app/host/embargo/embargo-decryptor.ts";
 import { encryptEmbargo } from "../../../src/app/shared/embargo-cipher/index.ts";
-import type { Digest } from "../../../src/core/base/index.ts";
+import { type Digest, Height } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
-import { DirectoryStore, type Leaf } from "../../../src/core/mirror/index.ts";
+import {
+  DirectoryStore,
+  encodeChanges,
+  type Leaf,
+  signUpdate,
+} from "../../../src/core/mirror/index.ts";
+import { SodiumVerifier } from "../../../src/io/signatures/index.ts";
+import { realSigner } from "../../support/consensus/dag-world.ts";
 
-const update = sha256(randomBytes(32));
 const key = randomBytes(32);
-const contents = [300, 400_000, 5, 1_300_001, 70_000].map((size) => randomBytes(size));
+const files = [300, 400_000, 5, 1_300_001, 70_000].map((size) => randomBytes(size));
+const fileLeaf = (bytes: Uint8Array): Leaf => ({
+  kind: "file",
+  digest: sha256(bytes),
+  size: bytes.length,
+  executable: false,
+});
+const list = encodeChanges({
+  tree: "t",
+  baseHeight: Height(0),
+  changes: files.map((bytes, i) => ({ path: `f${i}`, leaf: fileLeaf(bytes), expect: "absent" })),
+});
+const contents = [list, ...files];
+const signer = realSigner();
+const update = signUpdate(
+  {
+    group: sha256(key),
+    publisher: signer.publicKey,
+    tree: "t",
+    changes: { digest: sha256(list), bytes: list.length },
+    nonce: "00".repeat(16),
+  },
+  signer,
+);
 
 /** What a publisher seals: these contents, one after the other. */
 async function sealed(): Promise<Buffer> {
@@ -31,25 +61,31 @@ describe("an embargo that ended", () => {
     warnings = [];
   });
 
-  /** Opens a sealed tree with these files. */
-  async function open(files: readonly Uint8Array[]): Promise<void> {
+  /** Opens a sealed tree with these parts. All content has a notice if `withheld` names any path. */
+  async function open(
+    parts: readonly Uint8Array[],
+    withheld: readonly string[] = [],
+  ): Promise<void> {
     const nodes = new Map<Digest, Uint8Array>();
     const directories = new DirectoryStore(
       (root) => nodes.get(root),
       (root, node) => nodes.set(root, node),
     );
-    await blobs.putSmall(files.map((bytes) => ({ digest: sha256(bytes), bytes })));
-    const leaves = files.map((bytes, i): readonly [string, Leaf] => [
-      String(i),
-      { kind: "file", digest: sha256(bytes), size: bytes.length, executable: false },
-    ]);
-    const root = directories.edit(undefined, new Map(leaves))?.root ?? update;
+    await blobs.putSmall(parts.map((bytes) => ({ digest: sha256(bytes), bytes })));
+    const leaves = parts.map((bytes, i): readonly [string, Leaf] => [String(i), fileLeaf(bytes)]);
+    const root = directories.edit(undefined, new Map(leaves))?.root ?? update.id;
     const trees = directories.edit(
       undefined,
-      new Map([["t~1", { kind: "directory", root, count: files.length }]]),
+      new Map([["t~1", { kind: "directory", root, count: parts.length }]]),
     );
     const unsealer = new EmbargoDecryptor({
       blobs,
+      lists: new ChangeLists(blobs),
+      verifier: new SodiumVerifier(),
+      takedowns: {
+        isWithheldAnywhere: () => withheld.length > 0,
+        isWithheld: ({ path }: { path: string }) => withheld.includes(path),
+      },
       archive: { directories },
       state: { get: () => undefined },
       tasks: { run: (_: string, work: () => Promise<void>) => work() },
@@ -58,8 +94,8 @@ describe("an embargo that ended", () => {
         warn: ({ reason }: { reason: string }) => warnings.push(reason),
       },
     } as unknown as ConstructorParameters<typeof EmbargoDecryptor>[0]);
-    unsealer.decrypt({ tree: "t~1", trees: trees?.root, key, updates: [update] });
-    await unsealer.whenDecrypted(update);
+    unsealer.decrypt({ tree: "t~1", trees: trees?.root, key, updates: [update.wire] });
+    await unsealer.whenDecrypted(update.id);
   }
 
   test("gives all its content, however it was cut into files", async () => {
@@ -70,11 +106,19 @@ describe("an embargo that ended", () => {
       assert.ok(Buffer.from(await blobs.read(sha256(bytes))).equals(bytes));
   });
 
+  test("gives no file that is taken down at its path, and those that are taken down elsewhere", async () => {
+    await open([await sealed()], ["f0", "f3"]);
+    assert.deepEqual(
+      contents.map((bytes) => blobs.has(sha256(bytes))),
+      [true, false, true, true, false, true],
+    );
+  });
+
   test("that ends too early, or names a file twice, gives what was right until there", async () => {
     const stream = await sealed();
     await open([stream.subarray(0, 1_000_000)]);
     assert.match(warnings.join(), /is truncated/);
-    assert.ok(blobs.has(sha256(contents[1] ?? key)) && !blobs.has(sha256(contents[3] ?? key)));
+    assert.ok(blobs.has(sha256(files[1] ?? key)) && !blobs.has(sha256(files[3] ?? key)));
     const half = stream.subarray(0, 900_000);
     await open([half, half]);
     assert.match(warnings.join(), /the same file twice/);

@@ -1,26 +1,32 @@
 import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
+import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   decodeSeal,
-  decryptUpdateIds,
   deriveContentKey,
   leavesOf,
   lookup,
   type MirrorEvent,
   type MirrorState,
+  readUpdate,
+  releasedTreeName,
+  releasedUpdates,
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import { BlobError, type BlobStore, type StateStore } from "../../../io/ports/index.ts";
 import { DecryptingReader, type EmbargoBlob } from "../../shared/embargo-cipher/index.ts";
-import type { RetryingTasks } from "../content/index.ts";
+import type { RetryingTasks, TakedownFilter } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import { ReleasedContent, type ReleasedContentDeps } from "./released-content.ts";
 
 type EndedEmbargo = Omit<Extract<MirrorEvent, { type: "unsealed" }>, "type">;
 
 /** Limits on a batch of small blobs that is stored with one write. */
 const batchMax = { contents: 1024, bytes: 4 * 1024 * 1024 };
 
-interface DecryptorDeps {
+interface DecryptorDeps extends ReleasedContentDeps {
+  readonly takedowns: Pick<TakedownFilter, "isWithheld" | "isWithheldAnywhere">;
+  readonly verifier: Verifier;
   readonly blobs: BlobStore;
   readonly state: Pick<StateStore, "get">;
   readonly archive: Pick<Archive, "directories">;
@@ -57,7 +63,7 @@ export class EmbargoDecryptor {
         tree,
         trees,
         key: deriveContentKey(key),
-        updates: decryptUpdateIds(key, body),
+        updates: releasedUpdates(key, body),
       });
     }
   }
@@ -67,11 +73,18 @@ export class EmbargoDecryptor {
    * hosts.
    */
   decrypt(embargo: EndedEmbargo): void {
-    const { tasks, log } = this.#deps;
-    const { tree, updates } = embargo;
+    const { tasks, log, verifier } = this.#deps;
+    const { tree } = embargo;
+    const updates = embargo.updates.flatMap((wire) => {
+      const update = readUpdate(wire, undefined, verifier);
+      return update.ok ? [update.value] : [];
+    });
+    const records = updates
+      .map(({ record }) => record)
+      .filter((record) => releasedTreeName(record.tree) === releasedTreeName(tree));
     const decrypt = async (): Promise<void> => {
       try {
-        const bytes = await this.#decrypt(embargo);
+        const bytes = await this.#decrypt(embargo, new ReleasedContent(this.#deps, records));
         log.info({ tree, bytes }, "an embargo has ended; its content is decrypted");
       } catch (error) {
         // Only errors in the embargo's content are handled here; a storage error propagates.
@@ -82,37 +95,41 @@ export class EmbargoDecryptor {
     this.#queue = this.#queue
       .then(() => tasks.run("decrypt an embargo", decrypt))
       .finally(() => {
-        for (const update of updates) this.#running.delete(update);
+        for (const { id } of updates) this.#running.delete(id);
       });
-    for (const update of updates) this.#running.set(update, this.#queue);
+    for (const { id } of updates) this.#running.set(id, this.#queue);
   }
 
-  async #decrypt({ tree, trees, key }: EndedEmbargo): Promise<number> {
+  async #decrypt({ tree, trees, key }: EndedEmbargo, released: ReleasedContent): Promise<number> {
     const reader = new DecryptingReader(key, this.#ciphertext(tree, trees));
     try {
-      return await this.#storeBlobs(reader);
+      return await this.#storeBlobs(reader, released);
     } finally {
       await reader.close();
     }
   }
 
-  async #storeBlobs(reader: DecryptingReader): Promise<number> {
-    const { blobs } = this.#deps;
+  async #storeBlobs(reader: DecryptingReader, released: ReleasedContent): Promise<number> {
+    const { blobs, takedowns } = this.#deps;
     let batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
     let [batchBytes, totalBytes] = [0, 0];
-    for await (const { digest, size } of reader.blobs(limits.changesMax + 2)) {
-      totalBytes += size;
-      if (size > limits.packedBlobBytesMax) {
-        await this.#storeLarge(reader, { digest, size });
-        continue;
-      }
-      batch.push({ digest, bytes: await reader.readBytes(size) });
-      batchBytes += size;
-      if (batchBytes < batchMax.bytes && batch.length < batchMax.contents) continue;
+    const flush = async (): Promise<void> => {
       await blobs.putSmall(batch).catch(ignoreTakenDown);
       [batch, batchBytes] = [[], 0];
+    };
+    for await (const { digest, size } of reader.blobs(limits.changesMax + 2)) {
+      totalBytes += size;
+      const hasNotice = takedowns.isWithheldAnywhere(digest);
+      if (hasNotice) await flush();
+      if (hasNotice && !(await released.needs(digest))) await discard(reader.readStream(size));
+      else if (size > limits.packedBlobBytesMax) await this.#storeLarge(reader, { digest, size });
+      else {
+        batch.push({ digest, bytes: await reader.readBytes(size) });
+        batchBytes += size;
+      }
+      if (batchBytes >= batchMax.bytes || batch.length >= batchMax.contents) await flush();
     }
-    await blobs.putSmall(batch).catch(ignoreTakenDown);
+    await flush();
     return totalBytes;
   }
 
@@ -123,7 +140,7 @@ export class EmbargoDecryptor {
       .putLarge({ digest, size, offset: 0, by: "embargo" }, content)
       .catch(ignoreTakenDown);
     // If the store has the blob or refuses it, the reader must still advance past it.
-    for await (const _ of content);
+    await discard(content);
   }
 
   async *#ciphertext(tree: string, trees: Digest | undefined): AsyncGenerator<Uint8Array> {
@@ -140,6 +157,10 @@ export class EmbargoDecryptor {
       yield* this.#deps.blobs.lend(leaf.digest, { start: 0, end: leaf.size });
     }
   }
+}
+
+async function discard(content: AsyncIterable<Uint8Array>): Promise<void> {
+  for await (const _ of content);
 }
 
 function isContentError(error: unknown): boolean {

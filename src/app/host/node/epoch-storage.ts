@@ -110,8 +110,17 @@ export function openEpochStorage(
   });
   const notifier = new Notifier();
   const tasks = new RetryingTasks({ notifier, log, fatal });
-  const decryptor = new EmbargoDecryptor({ blobs: store.blobs, state, archive, tasks, log });
   const takedowns = new WithheldContent(archive, takedownChoices, () => currentRole().state.height);
+  const decryptor = new EmbargoDecryptor({
+    blobs: store.blobs,
+    state,
+    archive,
+    tasks,
+    log,
+    takedowns,
+    verifier,
+    lists: fetcher.lists,
+  });
   store.blobs.erasure.refuse(
     (digest) => takedowns.isWithheldEverywhere(digest) && !fetcher.isRequiredList(digest),
   );

@@ -35,7 +35,6 @@ import {
   pvssProofBytes,
 } from "../../secret/index.ts";
 import { recipientsShape } from "../threshold/share-keys-codec.ts";
-import { recordId } from "../update/signed.ts";
 import type { UpdateRecord } from "../update/update.ts";
 
 /** The part of an update that creates or reschedules the embargo on a sealed tree. */
@@ -201,10 +200,10 @@ export function rescheduleTerms(untilMs: number): Uint8Array {
   return encodeTerms({ untilMs });
 }
 
-/** Decrypts an embargo and returns the ids of its updates; none if the plaintext is malformed. */
-export function decryptUpdateIds(key: Uint8Array, body: Uint8Array): readonly Digest[] {
+/** The updates of an embargo, as encoded and not yet verified; none if the plaintext is malformed. */
+export function releasedUpdates(key: Uint8Array, body: Uint8Array): readonly Uint8Array[] {
   const updates = decryptUpdates(key, body);
-  return updates.ok ? updates.value.flatMap((wire) => recordId(wire, "update") ?? []) : [];
+  return updates.ok ? updates.value : [];
 }
 
 /**

@@ -33,7 +33,6 @@ import { mayWrite } from "../update/policy.ts";
 import type { SignedUpdate, UpdateRecord } from "../update/update.ts";
 import { decodeSeal, type Embargo, encodeSeal, type Seal } from "./embargo-state.ts";
 import {
-  decryptUpdateIds,
   decryptUpdates,
   deriveContentKey,
   type EmbargoTerms,
@@ -41,6 +40,7 @@ import {
   embargoHolders,
   isReleased,
   readTerms,
+  releasedUpdates,
 } from "./embargo-terms.ts";
 import {
   isShareMessageSigned,
@@ -322,7 +322,7 @@ export class Embargoes {
     this.#setSeal(id, { ...seal, key });
     if (!decryptUpdates(key, seal.body).ok) return this.#markVoid([id, embargo], seal);
     this.#set(id, { ...embargo, phase: "open" });
-    const updates = decryptUpdateIds(key, seal.body);
+    const updates = releasedUpdates(key, seal.body);
     const content = { tree: embargo.tree, trees: this.#ledger.state.trees, updates };
     this.#ledger.events.push({ type: "unsealed", ...content, key: deriveContentKey(key) });
   }
