@@ -90,6 +90,27 @@ export const gateMutants = [
     test: "app/embargo/embargo-decryptor",
   },
   {
+    file: "app/host/signing/signed-updates.js",
+    find: "abandoned.length < abandonedMax",
+    put: "true",
+    says: "one publisher's abandoned attempts fill the slots for signing",
+    test: "app/signing/signed-updates",
+  },
+  {
+    file: "app/host/signing/signed-updates.js",
+    find: "missingApprovals(role.state.policy, update, role.state) === 0",
+    put: "true",
+    says: "the writers sign an update that lacks an approval",
+    test: "app/signing/signed-updates",
+  },
+  {
+    file: "app/host/signing/renewals.js",
+    find: "(days ?? timeoutS) !== undefined",
+    put: "days !== undefined",
+    says: "a file that was published unsigned after the timeout stays unsigned",
+    test: "app/signing/renewals",
+  },
+  {
     file: "core/mirror/threshold/dkg-v2.js",
     find: 'hasRule("keptOldestFallback", this.#records.ledger.state)',
     put: "false",

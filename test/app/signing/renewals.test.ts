@@ -69,7 +69,7 @@ class Before {
   }
 
   /** Has all files signed that lack a signature. The signatures are false, which nobody checks here. */
-  look(): void {
+  look(): Renewals {
     const { world } = this;
     const publicKey = defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key");
     const named = { name: "archive", publicKey, createdS: 0, number: undefined };
@@ -117,14 +117,16 @@ class Before {
       store: { state: { get: (key: string) => world.data.get(key), range }, blobs: { read } },
       log: { warn: ({ path = "" }: { readonly path?: string }) => this.complaints.push(path) },
     };
-    new Renewals(
+    const renewals = new Renewals(
       of as unknown as ConstructorParameters<typeof Renewals>[0],
       {
         signing,
         publisher,
         hashes: new ContentHashes({ lend }),
       } as unknown as ConstructorParameters<typeof Renewals>[1],
-    ).poll();
+    );
+    renewals.poll();
+    return renewals;
   }
 }
 
@@ -162,6 +164,26 @@ test("a file that cannot be signed is tried once, and the others are signed", as
   // Whatever it would try again, it does so in the next turns of the event loop.
   for (let i = 0; i < 100; i++) await new Promise((done) => setImmediate(done));
   assert.deepEqual(before.complaints, ["a"]);
+});
+
+test("a file that was published without its signature after the timeout is signed the next day", async () => {
+  const before = new Before();
+  const { world } = before;
+  before.publish(before.change("a", "a"));
+  const rule = writeRule({ form: "ssh", tree: "files", path: ["*"], timeoutS: 1 });
+  const publishers = [defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key")];
+  world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [rule] });
+  const renewals = before.look();
+  await until(async () => "a.sshsig" in before.files, 10_000, "the first file is signed");
+  for (let i = 0; i < 100; i++) await new Promise((done) => setImmediate(done));
+  before.publish(before.change("b", "b"));
+  for (const ms of [2000, 86_400_000]) {
+    world.nowMs += ms;
+    world.order(timeUp);
+  }
+  assert.ok("b" in before.files && !("b.sshsig" in before.files));
+  renewals.poll();
+  await until(async () => "b.sshsig" in before.files, 10_000, "the second file is signed");
 });
 
 /** Has these files signed, and waits until `isDone` and whatever follows in the next turns of the event loop. */

@@ -63,11 +63,14 @@ test("few rounds pass while one writer abstains and another is down, and orderin
   world.clockLags.set(1, 1);
   world.kill(3);
   world.submit(0, ["waits"]);
-  world.run(world.now + 60_000);
+  for (let ms = 0; ms < 20_000; ms += 40) {
+    world.submit(1, [`${ms}`]);
+    world.run(ms + 40);
+  }
   const { round = 0, decidedRound = 0 } = world.hosts[0]?.machine ?? {};
-  assert.ok(round - decidedRound > 50 && round - decidedRound < 150, `${round} ${decidedRound}`);
+  assert.ok(round - decidedRound > 40 && round - decidedRound < 100, `${round} ${decidedRound}`);
   world.restart(3);
   world.distances.set(1, 600_000);
   world.run(world.now + 10_000);
-  assert.deepEqual(world.messages(0), ["waits"]);
+  assert.ok(world.messages(0).includes("waits"));
 });
