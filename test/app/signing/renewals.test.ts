@@ -33,6 +33,8 @@ class Before {
   readonly nonces: string[] = [];
   /** What happens while the writers sign. */
   meanwhile: () => void = () => undefined;
+  /** If set, no other writer requests the same updates, which then collect here. */
+  unanswered: Publication[] | undefined;
 
   constructor() {
     this.world.change({ kind: "joint-key", name: "archive" });
@@ -84,7 +86,10 @@ class Before {
       },
     };
     const publisher = {
-      publish: async ({ signed, nonce }: Publication) => {
+      publish: async (publication: Publication) => {
+        const { signed, nonce, onStored } = publication;
+        onStored?.();
+        if (this.unanswered?.push(publication)) await new Promise(() => undefined);
         this.nonces.push(nonce);
         for (const { digest, bytes } of signed.blobs) this.#contents.set(digest, bytes);
         // The writers would publish it without waiting for themselves.
@@ -203,6 +208,21 @@ async function signed(
 }
 
 const all = { tree: "files", path: ["*"] };
+
+test("a writer gives up an update of links that no other writer requests", async (t) => {
+  const before = new Before();
+  before.publish({ path: "latest", leaf: { kind: "link", target: "a" }, expect: "anything" });
+  before.publish(before.change("a", "a"));
+  const rule = { ...all, form: "ssh" } as const;
+  await signed(before, [{ ...rule, path: ["a"] }], () => "a.sshsig" in before.files);
+  const unanswered: Publication[] = [];
+  before.unanswered = unanswered;
+  await signed(before, [rule], () => unanswered.length > 0);
+  assert.equal(unanswered[0]?.isCancelled(), false);
+  const laterMs = performance.now() + 121_000;
+  t.mock.method(performance, "now", () => laterMs);
+  assert.equal(unanswered[0]?.isCancelled(), true);
+});
 
 test("a second form is added to files of which some are signed already", async () => {
   const before = new Before();

@@ -12,7 +12,7 @@ import {
   signingRules,
   writeRule,
 } from "../../../core/mirror/index.ts";
-import { Limiter, runInSlices } from "../../shared/async/index.ts";
+import { FairQueue, Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
 import { DueGroups } from "./due-groups.ts";
 import { LiveTree } from "./live-tree.ts";
@@ -84,7 +84,8 @@ export class Renewals {
   readonly #hashes: ContentHashes;
   /** Bound: one per tree with signing rules. */
   readonly #scans = new Map<string, TreeScan>();
-  readonly #treeLimiter = new Limiter(1, Number.POSITIVE_INFINITY);
+  /** The trees of one key are signed one after the other. A tree that waits for other writers delays no other key. */
+  readonly #trees = new FairQueue<PublicKey | undefined>(1);
 
   constructor(deps: SignerDeps, { signing, publisher, hashes }: FileSigningDeps) {
     this.#deps = deps;
@@ -147,8 +148,8 @@ export class Renewals {
         return scan?.inputs !== inputs || scan.failures !== failures;
       },
     };
-    this.#treeLimiter
-      .run(() => this.#signTree(tree, rules, attempt))
+    this.#trees
+      .run(rules[0]?.key, 1, () => this.#signTree(tree, rules, attempt))
       // Updates that were signed under the previous rules may have been published meanwhile.
       .then(() => scheduleRetry(isNew ? performance.now() + retryMs : Number.POSITIVE_INFINITY))
       .catch((error: unknown) => {
@@ -307,11 +308,11 @@ export class Renewals {
       !liveTree.isUnchanged ||
       attempt.isObsolete() ||
       isTimedOut();
-    // The timeout starts only once the files are hashed.
-    const onHashed = (): void => {
+    // Local work has no timeout. Every wait for other writers has one, since they may never request the same.
+    const onWaiting = (): void => {
       deadlineMs = performance.now() + timeoutMs;
     };
-    await this.#publish(tree, due, { day: attempt.day, isCancelled, onHashed }).catch(
+    await this.#publish(tree, due, { day: attempt.day, isCancelled, onWaiting }).catch(
       (error: unknown) => {
         if (!(error instanceof CancelledError))
           return this.#signSeparately(error, { tree, due, run: attempt });
@@ -345,8 +346,12 @@ export class Renewals {
     {
       day,
       isCancelled,
-      onHashed,
-    }: { readonly day: number; readonly isCancelled: () => boolean; readonly onHashed: () => void },
+      onWaiting,
+    }: {
+      readonly day: number;
+      readonly isCancelled: () => boolean;
+      readonly onWaiting: () => void;
+    },
   ): Promise<void> {
     const files = new Map<string, UnsignedFile[]>();
     for (const file of due) files.set(file.path, [...(files.get(file.path) ?? []), file]);
@@ -368,7 +373,7 @@ export class Renewals {
         hashes: this.#hashes,
         schedule: (step) => step(),
         sign: (name, messages) => {
-          onHashed();
+          onWaiting();
           return this.#signing.signMany(name, messages, isCancelled);
         },
       },
@@ -404,6 +409,7 @@ export class Renewals {
       signed: { ...signed, changes },
       publisherKey,
       isCancelled,
+      onStored: onWaiting,
     };
     await this.#publisher.publish(publication);
   }
