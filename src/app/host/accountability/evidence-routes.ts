@@ -100,6 +100,7 @@ function mirrorRoutes(server: FastifyInstance, current: () => AccountabilityServ
   });
   // One URL per line, the format of apt's mirror lists. Mirrors with a known problem are left out.
   server.get(mirrorListRoute.route, (_, reply) => {
+    void current().mirrors.refresh();
     const healthy = current()
       .mirrors.rows()
       .filter(({ problem }) => problem === undefined);

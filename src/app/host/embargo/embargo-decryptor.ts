@@ -1,3 +1,4 @@
+import { setImmediate } from "node:timers/promises";
 import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
@@ -116,6 +117,8 @@ export class EmbargoDecryptor {
     const flush = async (): Promise<void> => {
       await blobs.putSmall(batch).catch(ignoreTakenDown);
       [batch, batchBytes] = [[], 0];
+      // Blobs that are empty and stored already cause no I/O.
+      await setImmediate();
     };
     for await (const { digest, size } of reader.blobs(limits.changesMax + 2)) {
       totalBytes += size;
