@@ -111,6 +111,20 @@ export const gateMutants = [
     test: "app/signing/renewals",
   },
   {
+    file: "app/host/signing/renewals.js",
+    find: "onStored: onWaiting,",
+    put: "",
+    says: "a writer waits forever for others to sign links",
+    test: "app/signing/renewals",
+  },
+  {
+    file: "core/accountability/orderable.js",
+    find: "verdict.value.isLegacyReceipt",
+    put: "false",
+    says: "a receipt of release 0.3.0 convicts in version 5",
+    test: "core/accountability/old-receipts",
+  },
+  {
     file: "core/mirror/threshold/dkg-v2.js",
     find: 'hasRule("keptOldestFallback", this.#records.ledger.state)',
     put: "false",

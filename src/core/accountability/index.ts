@@ -32,9 +32,9 @@ export { isPossessionSigned, possessionHash, signPossession } from "./possession
 export {
   isNonce,
   isSigned,
+  readTag,
   receiptFilePath,
-  receiptTag,
-  refoundingFromTag,
+  receiptTagV2,
   type ServedClaim,
   type ServedReceipt,
   signatureParams,

@@ -1,10 +1,11 @@
 /** Which valid evidence may convict a host through the total order, under the rules of each protocol version. */
 
 import { fail, hasRule, limits, type Result, type RuleContext } from "../base/index.ts";
-import type { Network } from "../committee/index.ts";
+import { lineageOf, type Network } from "../committee/index.ts";
 import { isAboutShare } from "../mirror/index.ts";
 import { decodeEvidence, misbehavioursOf } from "./evidence.ts";
 import type { EvidenceContext } from "./evidence-context.ts";
+import { receiptTagV2 } from "./receipt.ts";
 import { judge, type Verdict, verify } from "./verdict.ts";
 
 /** Whether evidence is short enough to be ordered. */
@@ -20,7 +21,7 @@ export function judgeOrdered(
   wire: Uint8Array,
   context: Required<EvidenceContext>,
 ): Result<Verdict> {
-  return orderingRefusal(wire, context) ?? verify(wire, context);
+  return admit(wire, context, verify);
 }
 
 /**
@@ -31,7 +32,7 @@ export function judgeForOrder(
   wire: Uint8Array,
   context: Required<EvidenceContext>,
 ): Result<Verdict> {
-  const executed = orderingRefusal(wire, context) ?? judge(wire, context);
+  const executed = admit(wire, context, judge);
   if (!executed.ok || !mayFrame(executed.value.kind) || !wrongVerdict(wire, context))
     return executed;
   return fail("NOT_ORDERABLE", "this protocol version would convict a host that may be honest");
@@ -56,34 +57,33 @@ export function wrongVerdict(
   return correct.ok && correct.value.culprit === old.value.culprit ? undefined : old.value;
 }
 
-function orderingRefusal(
+/** Verifies evidence with `check`, unless the rules of `context.ordered` let no evidence of its sort convict. */
+function admit(
   wire: Uint8Array,
-  { network, ordered }: Required<EvidenceContext>,
-): Result<never> | undefined {
-  if (!hasRule("containedShareFaults", ordered)) return undefined;
+  context: Required<EvidenceContext>,
+  check: typeof verify,
+): Result<Verdict> {
+  const { network, ordered } = context;
+  if (!hasRule("containedShareFaults", ordered)) return check(wire, context);
   const decoded = decodeEvidence(wire, misbehavioursOf(network));
-  const evidence = decoded.ok ? decoded.value.evidence : undefined;
-  if (evidence?.kind === "wrong-answer" && mayPredateV5(evidence.proof, network))
+  if (decoded.ok && isAboutShare(decoded.value.evidence.kind))
     return fail(
       "NOT_ORDERABLE",
-      "in an upgraded network, a receipt counts only for a height of this epoch",
+      "a false share or part counts only if the writers find it in the total order",
     );
-  return evidence !== undefined && isAboutShare(evidence.kind)
+  const verdict = check(wire, context);
+  // With the help of a publisher, a client could make release 0.3.0 sign a wrong receipt for any path, and keep it.
+  return verdict.ok && verdict.value.isLegacyReceipt && isUpgraded(network)
     ? fail(
         "NOT_ORDERABLE",
-        "a false share or part counts only if the writers find it in the total order",
+        `in an upgraded network, a receipt counts only with the tag ${receiptTagV2}`,
       )
-    : undefined;
+    : verdict;
 }
 
-/**
- * Whether a release up to 0.3.0 may have served a state. With the help of a publisher, a client could make it sign a
- * wrong receipt for any path, and keep that for later.
- */
-function mayPredateV5(
-  { leafIndex }: { readonly leafIndex: number },
-  { genesis, parent }: Network,
-): boolean {
-  const isUpgraded = !hasRule("trustedReceipts", { protocol: genesis.protocol ?? 1 });
-  return isUpgraded && leafIndex < (parent?.at.size ?? 0);
+/** Whether a release up to 0.3.0 may have served a network. */
+function isUpgraded(network: Network): boolean {
+  return lineageOf(network).some(
+    ({ genesis }) => !hasRule("trustedReceipts", { protocol: genesis.protocol ?? 1 }),
+  );
 }

@@ -43,6 +43,11 @@ export interface ServedClaim {
    * heights. Evidence does not store this field: the verifier finds it by trying each value against the signature.
    */
   readonly refounded?: number;
+  /**
+   * Set if the tag is {@link receiptTagV2}, which no release up to 0.3.0 signs. A client could trick those into signing
+   * a wrong receipt. The verifier finds this field like `refounded`.
+   */
+  readonly isV2?: true;
 }
 
 /** A claim with the signature of its host (RFC 9421). */
@@ -55,8 +60,10 @@ export interface ServedReceipt {
  * The `tag` parameter of a receipt's signature (RFC 9421 §2.3). After a refounding, a hyphen and the number of its epoch
  * follow.
  */
-export const receiptTag = "smalti-receipt";
-const tagPattern = new RegExp(`^${receiptTag}(?:-([1-9][0-9]{0,9}))?$`);
+const receiptTag = "smalti-receipt";
+/** The tag from protocol version 5 on, for clients that request it. */
+export const receiptTagV2: string = `${receiptTag}-v2`;
+const tagPattern = new RegExp(`^${receiptTag}(-v2)?(?:-([1-9][0-9]{0,9}))?$`);
 const nonceLengthMax = 128;
 const noncePattern = /^[\x20\x21\x23-\x5b\x5d-\x7e]{0,128}$/;
 
@@ -74,14 +81,21 @@ export function signatureParams(claim: ServedClaim): string {
   const content = claim.content === undefined ? "" : ' "repr-digest"';
   const covered = `("@method";req "@path";req "@status"${content} "smalti-height" "smalti-network")`;
   const nonce = claim.nonce === "" ? "" : `;nonce="${claim.nonce}"`;
-  const tag = claim.refounded === undefined ? receiptTag : `${receiptTag}-${claim.refounded}`;
+  const name = claim.isV2 ? receiptTagV2 : receiptTag;
+  const tag = claim.refounded === undefined ? name : `${name}-${claim.refounded}`;
   return `${covered};created=${claim.createdS};keyid="${claim.key}";alg="ed25519";tag="${tag}"${nonce}`;
 }
 
-/** Returns the refounding that the `tag` of a receipt names. */
-export function refoundingFromTag(tag: string): Pick<ServedClaim, "refounded"> {
-  const [, epoch] = tagPattern.exec(tag) ?? [];
-  return epoch === undefined ? {} : { refounded: Number(epoch) };
+/** What the `tag` of a receipt says. */
+export type TagFields = Pick<ServedClaim, "refounded" | "isV2">;
+
+/** Reads the `tag` of a receipt. */
+export function readTag(tag: string): TagFields {
+  const [, version, epoch] = tagPattern.exec(tag) ?? [];
+  return {
+    ...(version !== undefined && { isV2: true }),
+    ...(epoch !== undefined && { refounded: Number(epoch) }),
+  };
 }
 
 /** The value of `Repr-Digest` (RFC 9530). */

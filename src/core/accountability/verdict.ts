@@ -44,7 +44,13 @@ import {
 } from "./evidence.ts";
 import type { EvidenceContext } from "./evidence-context.ts";
 import { isPossessionSigned, possessionHash } from "./possession.ts";
-import { isNonce, isSigned, receiptFilePath, type ServedReceipt } from "./receipt.ts";
+import {
+  isNonce,
+  isSigned,
+  receiptFilePath,
+  type ServedReceipt,
+  type TagFields,
+} from "./receipt.ts";
 import { splitIdentity } from "./split-point.ts";
 
 /** What verified evidence proves. Every host comes to the same verdict, at any time. */
@@ -66,6 +72,8 @@ export interface Verdict {
   /** One sentence for users. */
   readonly detail: string;
   readonly wire: Uint8Array;
+  /** Set for a receipt that a release up to 0.3.0 may have signed. */
+  readonly isLegacyReceipt?: true;
 }
 
 /** The context in the epoch of the offence. */
@@ -77,7 +85,7 @@ interface OffenceContext extends EvidenceContext {
 
 const newestRules: RuleContext = newestRulesAt(0);
 
-type Finding = Pick<Verdict, "culprit" | "offence" | "detail">;
+type Finding = Pick<Verdict, "culprit" | "offence" | "detail" | "isLegacyReceipt">;
 
 /**
  * Verifies evidence from any source. Pure: every host gets the same result, offline. Error codes: those of
@@ -214,10 +222,8 @@ function verifyWrongResponse(
   const path = receiptFilePath(claim.path);
   if (path === undefined || !isNonce(claim.nonce))
     return notProven("hosts sign no receipts for such requests");
-  if (isAmbiguous(path, context))
-    return notProven("releases up to 0.3.0 could be made to sign a wrong receipt for this path");
-  const comparable = isComparable(receipt, proof.leafIndex, context);
-  if (!comparable.ok) return comparable;
+  const tag = bindingTag(receipt, { path, leaf: proof.leafIndex }, context);
+  if (!tag.ok) return tag;
   // Earlier releases cannot read a node with a name that begins with U+FEFF, and all hosts must reach the same verdict.
   const isReadable = (node: Uint8Array): boolean => decode(node).ok;
   const entry = provenEntry(proof, { height: claim.height, path, isReadable }, context);
@@ -240,30 +246,51 @@ function verifyWrongResponse(
     culprit: claim.key,
     offence: `${claim.key} ${claim.height} ${path.join("/")}`,
     detail: `${name} signed that ${claim.path} had ${claimed === "nothing" ? claimed : `content ${claimed}`} at height ${claim.height}, where it has ${actual}`,
+    ...(!tag.value.isV2 && { isLegacyReceipt: true }),
   });
 }
 
-/**
- * Whether a receipt and a proof are about the same history. A refounding voids and reuses the last heights that the
- * lost committee certified. An honest host that does not know of it yet still serves the void ones. Error codes: NOT_PROVEN
- * if the host did not sign, REFOUNDED.
- */
-function isComparable(receipt: ServedReceipt, leaf: number, context: OffenceContext): Result<void> {
-  const { network, newest, verifier, ordered } = context;
-  const receiptsNameRefounding = hasDatedRule("receiptsNameRefoundingMs", ordered);
-  const refoundings = receiptsNameRefounding ? refoundingsOf(newest) : [];
-  const { refounded: _, ...claim } = receipt.claim;
-  const signedEpoch = [0, ...refoundings.map(({ epoch }) => epoch)].find((epoch) => {
-    const candidate = epoch === 0 ? claim : { ...claim, refounded: epoch };
-    return isSigned({ ...receipt, claim: candidate }, verifier);
-  });
-  if (signedEpoch === undefined) return notProven("the response is not signed by its host");
-  const isVoid = refoundings.some(
-    ({ epoch, size }) => leaf >= size && (signedEpoch < epoch || network.epoch < epoch),
-  );
-  if (!isVoid) return ok(undefined);
+/** The tag of a receipt, if its host can be held to it for this path and state leaf. Error codes: NOT_PROVEN, REFOUNDED. */
+function bindingTag(
+  receipt: ServedReceipt,
+  { path, leaf }: { readonly path: readonly string[]; readonly leaf: number },
+  context: OffenceContext,
+): Result<TagFields> {
+  const tag = signedTag(receipt, context);
+  if (tag === undefined) return notProven("the response is not signed by its host");
+  if (!tag.isV2 && isAmbiguous(path, context))
+    return notProven("releases up to 0.3.0 could be made to sign a wrong receipt for this path");
   const detail = "the response may be from before the network was refounded, and proves nothing";
-  return fail("REFOUNDED", detail);
+  return isVoid(tag, leaf, context) ? fail("REFOUNDED", detail) : ok(tag);
+}
+
+/** The refoundings that a receipt can name. */
+function namedRefoundings({ newest, ordered }: OffenceContext): ReturnType<typeof refoundingsOf> {
+  return hasDatedRule("receiptsNameRefoundingMs", ordered) ? refoundingsOf(newest) : [];
+}
+
+/** The tag under which a receipt is signed; `undefined` if there is none. Evidence does not store it. */
+function signedTag(
+  { claim, signature }: ServedReceipt,
+  context: OffenceContext,
+): TagFields | undefined {
+  const plain = [{}, ...namedRefoundings(context).map(({ epoch }) => ({ refounded: epoch }))];
+  const v2 = hasRule("trustedReceipts", context.ordered) ? plain : [];
+  const tags: readonly TagFields[] = [
+    ...v2.map((tag) => ({ ...tag, isV2: true }) as const),
+    ...plain,
+  ];
+  return tags.find((tag) => isSigned({ claim: { ...claim, ...tag }, signature }, context.verifier));
+}
+
+/**
+ * Whether a receipt and a proof may be about different histories. A refounding voids and reuses the last heights that the
+ * lost committee certified. An honest host that does not know of it yet still serves the void ones.
+ */
+function isVoid({ refounded = 0 }: TagFields, leaf: number, context: OffenceContext): boolean {
+  return namedRefoundings(context).some(
+    ({ epoch, size }) => leaf >= size && (refounded < epoch || context.network.epoch < epoch),
+  );
 }
 
 function claimedContent(

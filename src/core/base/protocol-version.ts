@@ -71,7 +71,7 @@ const introducedIn = {
   robustSigning: 5,
   /** The last fully confirmed sharing of a key stays a fallback, however many there are. */
   keptOldestFallback: 5,
-  /** No receipt convicts that a client may have got from the confused response cache of a release up to 0.3.0. */
+  /** Receipts can have a new tag, and none convicts that a release up to 0.3.0 may have been tricked into signing. */
   trustedReceipts: 5,
   /** A grant that needs approvals allows no stages, because the builders would approve only the last list. */
   noStagedBuilds: 5,

@@ -4,6 +4,8 @@ import {
   fitsOrder,
   isAboutShare,
   isAvoided,
+  judgeForOrder,
+  rulesBeforeV5,
   type Verdict,
 } from "../accountability/index.ts";
 import { type Author, assert, type Result } from "../base/index.ts";
@@ -247,7 +249,7 @@ export class Accountability {
     const convicted = new Map<Author, Uint8Array>();
     for (const author of this.#avoided) {
       const wire = proofs.get(author);
-      if (wire !== undefined) convicted.set(author, wire);
+      if (wire !== undefined && this.#fitsPlan(wire)) convicted.set(author, wire);
     }
     const reachable = this.#progress?.reachable ?? new Set<Author>();
     const plan = proposeSplit({
@@ -266,6 +268,15 @@ export class Accountability {
       friend,
     });
     this.#effects.push({ type: "split-proposed", plan });
+  }
+
+  /** Whether released clients, which must follow a split, and the other writers all accept a proof. */
+  #fitsPlan(wire: Uint8Array): boolean {
+    const { network, verifier } = this.#options;
+    const current = { protocol: this.#state().protocol, tsMs: Number.POSITIVE_INFINITY };
+    return [rulesBeforeV5, current].every(
+      (ordered) => judgeForOrder(wire, { network, verifier, ordered }).ok,
+    );
   }
 
   /** The convicted writers, except those whose last conviction is about a share. */

@@ -30,20 +30,15 @@ test("a receipt for a path that could hit another one's cached response convicts
   assert.equal(wrongVerdict(wire, cast)?.culprit, receipt.claim.key);
 });
 
-test("an upgraded network orders no receipt for a height of an earlier epoch", () => {
+test("an upgraded network orders only receipts with the new tag, which older versions refuse", () => {
   assert.ok(lie.kind === "wrong-answer");
-  const wire = encodeEvidence(network, lie);
-  const codeIn = (protocol: number, size: number): string => {
-    const later = {
-      ...network,
-      genesis: { ...network.genesis, protocol },
-      parent: { network, at: { size } },
-    };
-    return codeOf(judgeForOrder(wire, at(5, later as Network)));
+  const receipt = served(cast, { ...lie.receipt.claim, isV2: true });
+  const wires = [lie, { ...lie, receipt }].map((one) => encodeEvidence(network, one));
+  const codes = (first: number, protocol: number): readonly string[] => {
+    const of = { ...network, genesis: { ...network.genesis, protocol: first } };
+    return wires.map((wire) => codeOf(judgeForOrder(wire, at(protocol, of as Network))));
   };
-  const { leafIndex } = lie.proof;
-  assert.deepEqual(
-    [codeIn(4, leafIndex + 1), codeIn(4, leafIndex), codeIn(5, leafIndex + 1)],
-    ["NOT_ORDERABLE", "ok", "ok"],
-  );
+  assert.deepEqual(codes(4, 4), ["ok", "NOT_PROVEN"]);
+  assert.deepEqual(codes(4, 5), ["NOT_ORDERABLE", "ok"]);
+  assert.deepEqual(codes(5, 5), ["ok", "ok"]);
 });

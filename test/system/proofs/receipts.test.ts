@@ -62,6 +62,14 @@ describe("readers that sign wrong answers", () => {
     }
   });
 
+  test("only a client that requests the new tag gets it", async () => {
+    for (const tag of ["smalti-receipt", "smalti-receipt-v2"]) {
+      const headers = { "accept-signature": `sig1=();tag="${tag}"` };
+      const response = await fetch(url("r2", "a.txt"), { headers });
+      assert.ok(response.headers.get("signature-input")?.endsWith(`;tag="${tag}"`), tag);
+    }
+  });
+
   test("no Accept header makes one path get the response of another", async () => {
     assert.equal(
       (await fetch(url("r2", "a.txt"), { headers: { accept: "json /demo/x" } })).status,

@@ -9,6 +9,7 @@ import {
   type Digest,
   fail,
   hasDatedRule,
+  hasRule,
   limits,
   ok,
   type PublicKey,
@@ -45,7 +46,10 @@ export class PossessionService {
   }
 
   /** Signs the response to a request for a file. */
-  receipt(claim: Omit<ServedClaim, "group" | "key">): ServedReceipt | Promise<ServedReceipt> {
+  receipt({
+    isV2,
+    ...claim
+  }: Omit<ServedClaim, "group" | "key">): ServedReceipt | Promise<ServedReceipt> {
     const { network, nodeKey, role } = this.#deps;
     const ruleContext = { protocol: role.state.protocol, tsMs: claim.createdS * 1000 };
     // Earlier releases cannot read receipts that name a refounding.
@@ -53,7 +57,8 @@ export class PossessionService {
     const last = namesRefounding ? refoundingsOf(network).at(-1) : undefined;
     const signer = { group: network.group, key: nodeKey.publicKey };
     const refounding = last === undefined ? {} : { refounded: last.epoch };
-    return signServed({ ...claim, ...signer, ...refounding }, nodeKey.signer);
+    const version = isV2 && hasRule("trustedReceipts", ruleContext) && { isV2 };
+    return signServed({ ...claim, ...signer, ...refounding, ...version }, nodeKey.signer);
   }
 
   /**

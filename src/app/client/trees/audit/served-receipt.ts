@@ -2,8 +2,8 @@ import { createHash } from "node:crypto";
 import { type InnerList, type Item, parseDictionary } from "structured-headers";
 import {
   isSigned,
-  receiptTag,
-  refoundingFromTag,
+  readTag,
+  receiptTagV2,
   type ServedClaim,
   type ServedReceipt,
   signatureParams,
@@ -34,7 +34,7 @@ export async function requestSigned(
   bytesMax = 0,
 ): Promise<SignedResponse> {
   const nonce = toHex(crypto.getRandomValues(new Uint8Array(16)));
-  const accept = `smalti=();nonce="${nonce}";tag="${receiptTag}"`;
+  const accept = `smalti=();nonce="${nonce}";tag="${receiptTagV2}"`;
   const response = await fetch(url, {
     headers: { ...authHeaderFor(url), "accept-signature": accept },
     redirect: "manual",
@@ -111,7 +111,7 @@ function parseClaim(
     height: context.height,
     createdS: created,
     nonce: context.nonce,
-    ...refoundingFromTag(String(parameters.get("tag"))),
+    ...readTag(String(parameters.get("tag"))),
   };
   const signatureInput = headers.get("signature-input") ?? "";
   return signatureInput === `smalti=${signatureParams(claim)}`

@@ -2,6 +2,7 @@ import type { FastifyReply, FastifyRequest } from "fastify";
 import { type InnerList, type Item, parseDictionary } from "structured-headers";
 import {
   isNonce,
+  readTag,
   receiptFilePath,
   type ServedClaim,
   type ServedReceipt,
@@ -10,13 +11,13 @@ import {
 import { type Digest, toBase64 } from "../../../../core/base/index.ts";
 import type { TreeHost } from "./tree-host.ts";
 
-interface SignatureRequest {
+interface SignatureRequest extends Pick<ServedClaim, "isV2"> {
   readonly label: string;
   readonly nonce: string;
 }
 
 /**
- * Returns the label and the nonce of the signature that the client requests (RFC 9421 §5.1). The client always gets a
+ * Returns the label, nonce and version of the signature that the client requests (RFC 9421 §5.1). The client always gets a
  * receipt, whichever components it listed.
  */
 function parseAcceptSignature(request: FastifyRequest): SignatureRequest | undefined {
@@ -30,7 +31,9 @@ function parseAcceptSignature(request: FastifyRequest): SignatureRequest | undef
   }
   for (const [label, [, parameters]] of dictionary) {
     const nonce = parameters.get("nonce") ?? "";
-    return typeof nonce === "string" && isNonce(nonce) ? { label, nonce } : undefined;
+    if (typeof nonce !== "string" || !isNonce(nonce)) return undefined;
+    const { isV2 } = readTag(String(parameters.get("tag")));
+    return { label, nonce, ...(isV2 && { isV2 }) };
   }
   return undefined;
 }
@@ -82,6 +85,7 @@ export async function signResponse(
     content,
     createdS: Math.floor(Date.now() / 1000),
     nonce: requested.nonce,
+    ...(requested.isV2 && { isV2: true }),
   });
   if (claim.content !== undefined)
     reply.header(
