@@ -41,9 +41,10 @@ const backfilledRoundsMax = 64;
 
 /**
  * Undecided rounds after which the order counts as stalled. A faulty writer can complete each round's quorum with blocks
- * that vote for no leader, so that the votes of a slower honest writer always come too late.
+ * that vote for no leader, so that the votes of a slower honest writer always come too late. Without any stall, the
+ * slots of silent writers can be decided through a chain of anchors that takes three rounds for each of them.
  */
-const stalledRounds = 12;
+const stalledRounds = ({ f, c }: DagConfig["rule"]): number => 8 + 4 * (f + c);
 /** In a stall, the wait for all writers doubles after a few timeouts, since a faulty one can delay the others' blocks. */
 const stalledWait = { timeoutsPerDoubling: 3, maxMs: 16_000 };
 /** Each round of a stall lasts this much longer than the one before, milliseconds. Undecided rounds stay in memory. */
@@ -210,8 +211,8 @@ export class Proposer {
     },
     now: { monotonicMs: number; wallMs: number },
   ): Proposal | undefined {
-    const { clock } = this.#deps;
-    this.#stalledFor = Math.max(0, clock.round - state.decidedRound - stalledRounds);
+    const { clock, config } = this.#deps;
+    this.#stalledFor = Math.max(0, clock.round - state.decidedRound - stalledRounds(config.rule));
     if (this.#stalledFor === 0) this.#stalledTimeouts = 0;
     const round = state.isWanted ? this.#nextRound(state.decidedRound) : clock.round;
     // Others may need this writer for their next quorum, so it does not wait for payload.
