@@ -70,7 +70,7 @@ export const gateMutants = [
   },
   {
     file: "core/dag/proposer.js",
-    find: "state.decidedRound - stalledRounds",
+    find: "state.decidedRound - stalledRounds(config.rule)",
     put: "Infinity",
     says: "a writer that always abstains stops the order while another one is distant",
     test: "core/dag/abstention",
@@ -123,6 +123,27 @@ export const gateMutants = [
     put: "false",
     says: "a receipt of release 0.3.0 convicts in version 5",
     test: "core/accountability/old-receipts",
+  },
+  {
+    file: "app/host/publishing/held-updates.js",
+    find: "await this.#deps.fetcher.hasAll(list)",
+    put: "true",
+    says: "a writer votes on the word of a fetch",
+    test: "app/publishing/held-updates",
+  },
+  {
+    file: "app/host/content/content-fetcher.js",
+    find: "void (await running.done)",
+    put: "running.done",
+    says: "a fetch returns the stale result of another one",
+    test: "app/publishing/held-updates",
+  },
+  {
+    file: "app/host/retention/live-set.js",
+    find: 'phase === "open"',
+    put: "false",
+    says: "a collection removes what an open embargo has yet to release",
+    test: "walk/secrets",
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",

@@ -355,7 +355,21 @@ async function framed(world: World): Promise<void> {
   await problems(world);
 }
 
-const stories = { unsignableRelease, refounding, complaint, growth, framed };
+/** Only the ciphertext can supply the updates that an embargo has yet to release. */
+async function collectedRelease(world: World): Promise<void> {
+  await createKey(world);
+  assert.equal((await publish(world, ["t", "no newline"], 20_000)).code, 0);
+  const isStuck = async (): Promise<boolean> => /stuck/.test(await world.type("embargo", "ls"));
+  await until(isStuck, 60_000, "the release cannot be signed");
+  for (const { home } of world.hosts) await world.run(["gc", "--home", home]);
+  await world.type("key", "unsign", "k", "t/*", ...world.signing());
+  const isOver = async (): Promise<boolean> =>
+    world.ground.tap?.replica(world.host("w0"))?.state.embargoes.size === 0;
+  await until(isOver, 60_000, "the ciphertext is removed");
+  assert.equal(await world.type("cat", "t/f"), "no newline");
+}
+
+const stories = { collectedRelease, unsignableRelease, refounding, complaint, growth, framed };
 const name = process.argv[2] as keyof typeof stories;
 
 // Loading a module takes real time, in which the simulated one would go on.

@@ -8,6 +8,7 @@ const main = fileURLToPath(new URL("../machine/secret-stories.js", import.meta.u
 
 for (const [story, title] of Object.entries({
   unsignableRelease: "a release that its rule cannot sign is reported, and orders nothing",
+  collectedRelease: "a collection keeps what an open embargo has yet to release",
   refounding: "commands name the key and the embargo that a refounding lost, and the cure works",
   ...(isLong && {
     growth: "a sole writer's key outlasts growth by one writer at a time, and crashes",

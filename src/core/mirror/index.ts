@@ -26,17 +26,16 @@ export {
 } from "./append.ts";
 export { decodeSeal, type Embargo, hasShare } from "./embargo/embargo-state.ts";
 export {
-  deriveContentKey,
   isReleased,
   newEmbargo,
   releasedMark,
-  releasedUpdates,
   rescheduleTerms,
 } from "./embargo/embargo-terms.ts";
 export {
   checkShareMessage,
   embargoRefusal,
   embargoTerms,
+  readOpenedEmbargo,
   resharingsTo,
 } from "./embargo/embargoes.ts";
 export {

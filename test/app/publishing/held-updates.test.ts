@@ -15,7 +15,7 @@ test("a writer votes only once it withholds no file of an update, and has checke
     encodeChanges({ tree: "t", baseHeight: 0, changes: [put("f", "x")] }),
   );
   const events: string[] = [];
-  let isWithheld = true;
+  let [isWithheld, isStored] = [true, false];
   let decoded: object | undefined;
   const pending = new Map();
   const updates = new HeldUpdates({
@@ -27,6 +27,7 @@ test("a writer votes only once it withholds no file of an update, and has checke
     tasks: { run: (_: string, work: () => Promise<void>) => work() },
     fetcher: {
       lists: { decodeFor: async () => decoded },
+      hasAll: async () => isStored,
       ensure: async (_: unknown, { need }: { need?: Need }) => {
         events.push(need === undefined ? "fetch all" : "fetch some");
         return list;
@@ -42,6 +43,9 @@ test("a writer votes only once it withholds no file of an update, and has checke
   await assert.rejects(hold(), { code: "TAKEN_DOWN" });
   assert.deepEqual(events.splice(0), ["fetch some"]);
   isWithheld = false;
+  await assert.rejects(hold(), { code: "INCOMPLETE" });
+  assert.deepEqual(events.splice(0), ["fetch some", "fetch all"], "only the store is believed");
+  isStored = true;
   await hold();
   await hold();
   assert.deepEqual(events.splice(0), ["fetch some", "fetch all", "vote a"]);
@@ -61,6 +65,24 @@ test("a fetch of all files does not end with a running fetch that skips some", a
   const wasStored = fetcher.ensure(ref).then(() => blobs.has(content.digest));
   await partial.then(() => setImmediate());
   await blobs.putSmall([content]);
+  assert.ok(await wasStored);
+});
+
+test("a fetch does not end with an earlier one whose files were removed meanwhile", async (t) => {
+  const changes = [put("a", "a"), put("b", "b")];
+  const bytes = encodeChanges({ tree: "t", baseHeight: 0, changes });
+  const [blobs, ref] = [new SimBlobStore(), { digest: sha256(bytes), bytes: bytes.length }];
+  const blob = (text: string) => ({ digest: sha256(Buffer.from(text)), bytes: Buffer.from(text) });
+  await blobs.putSmall([{ digest: ref.digest, bytes }, blob("a")]);
+  const fetcher = new ContentFetcher({ blobs, sources: () => [] } as never);
+  t.after(() => fetcher.stop());
+  const earlier = fetcher.ensure(ref);
+  for (let i = 0; i < 20; i++) await setImmediate();
+  await blobs.remove([blob("a").digest]);
+  const wasStored = fetcher.ensure(ref).then(() => blobs.has(blob("a").digest));
+  await blobs.putSmall([blob("b")]);
+  await earlier.then(() => setImmediate());
+  await blobs.putSmall([blob("a")]);
   assert.ok(await wasStored);
 });
 

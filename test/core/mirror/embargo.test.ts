@@ -6,13 +6,13 @@ import { Author, type Digest, defined, limits } from "../../../src/core/base/ind
 import { type Network, networkOf } from "../../../src/core/committee/index.ts";
 import { Ed25519Verifier, sha256 } from "../../../src/core/crypto/index.ts";
 import { dag } from "../../../src/core/dag/index.ts";
+import { deriveContentKey } from "../../../src/core/mirror/embargo/embargo-terms.ts";
 import {
   type Change,
   changesDigest,
   DirectoryStore,
   decodeSeal,
   decodeState,
-  deriveContentKey,
   EncodedChanges,
   encodeChanges,
   encodeHeld,

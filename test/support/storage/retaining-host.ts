@@ -53,6 +53,7 @@ export class RetainingHost {
     commit: { index: 0 },
     pending: new Map(),
     stages: new Map(),
+    embargoes: new Map(),
   };
   recoveredUntil = 0;
   /** The result of fetching past directories. */

@@ -161,7 +161,8 @@ export class ContentFetcher {
   async #joinOrStart(ref: ChangesRef, hints: FetchHints): Promise<EncodedChanges | undefined> {
     const running = this.#running.get(keyOf(ref));
     if (running === undefined) return this.#start(ref, hints).done;
-    if (running.isWhole && hints.need === undefined) return running.done;
+    // Its result proves nothing: blobs that it found stored may have been removed before this caller needed them.
+    if (running.isWhole && hints.need === undefined) return void (await running.done);
     // A fetch for another caller may leave out files, or wait forever for one that this caller can do without.
     return (await hasEnded(running)) ? undefined : this.#ensure(ref, hints);
   }
@@ -186,7 +187,7 @@ export class ContentFetcher {
     if (list === undefined) return undefined;
     const changes = await runInSlices(list.read());
     // A malformed list names no blobs. Execution rejects it on every host alike.
-    if (changes.ok && !(await this.#hasAll(changes.value))) {
+    if (changes.ok && !(await this.hasAll(changes.value))) {
       const bases = before === undefined ? noBases : findBases(changes.value, before);
       const isNeeded =
         need === undefined ? undefined : await runInSlices(needsByDigest(changes.value, need));
@@ -197,7 +198,8 @@ export class ContentFetcher {
     return list;
   }
 
-  async #hasAll(changes: ChangeList): Promise<boolean> {
+  /** Whether every file of a list is stored now, with the size that it states. */
+  async hasAll(changes: ChangeList): Promise<boolean> {
     const { missing, mismatch } = await runInSlices(
       missingBlobs(this.#blobs, blobsOf(changes), { limit: 1 }),
     );

@@ -2,16 +2,13 @@ import { setImmediate } from "node:timers/promises";
 import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
-  decodeSeal,
-  deriveContentKey,
   leavesOf,
   lookup,
   type MirrorEvent,
   type MirrorState,
+  readOpenedEmbargo,
   readUpdate,
   releasedTreeName,
-  releasedUpdates,
-  stateKeys,
 } from "../../../core/mirror/index.ts";
 import { BlobError, type BlobStore, type StateStore } from "../../../io/ports/index.ts";
 import { DecryptingReader, type EmbargoBlob } from "../../shared/embargo-cipher/index.ts";
@@ -57,15 +54,8 @@ export class EmbargoDecryptor {
   /** After a restart, decrypts the embargoes that have ended but whose updates are not all published yet. */
   resume({ embargoes, trees }: Pick<MirrorState, "embargoes" | "trees">): void {
     for (const [id, { phase, tree }] of embargoes) {
-      const stored = phase === "open" ? this.#deps.state.get(stateKeys.seal(id)) : undefined;
-      const { key, body } = stored === undefined ? {} : decodeSeal(stored);
-      if (key === undefined || body === undefined) continue;
-      this.decrypt({
-        tree,
-        trees,
-        key: deriveContentKey(key),
-        updates: releasedUpdates(key, body),
-      });
+      const opened = phase === "open" ? readOpenedEmbargo(id, this.#deps.state) : undefined;
+      if (opened !== undefined) this.decrypt({ tree, trees, ...opened });
     }
   }
 
@@ -123,9 +113,11 @@ export class EmbargoDecryptor {
     for await (const { digest, size } of reader.blobs(limits.changesMax + 2)) {
       totalBytes += size;
       const hasNotice = takedowns.isWithheldAnywhere(digest);
-      if (hasNotice) await flush();
+      const isLarge = size > limits.packedBlobBytesMax;
+      // The change lists come first. Only once they are stored do the files count as used.
+      if (hasNotice || isLarge) await flush();
       if (hasNotice && !(await released.needs(digest))) await discard(reader.readStream(size));
-      else if (size > limits.packedBlobBytesMax) await this.#storeLarge(reader, { digest, size });
+      else if (isLarge) await this.#storeLarge(reader, { digest, size });
       else {
         batch.push({ digest, bytes: await reader.readBytes(size) });
         batchBytes += size;

@@ -2,10 +2,12 @@ import { type Author, CodedError, type Digest, type PublicKey } from "../../../c
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
+  type ChangeList,
   type EncodedChanges,
   type MirrorState,
   readUpdate,
   type SignedUpdate,
+  type UpdateRecord,
   voteIdOf,
 } from "../../../core/mirror/index.ts";
 import { FairQueue, fetchingBytesMax, runInSlices } from "../../shared/async/index.ts";
@@ -27,7 +29,7 @@ interface HeldUpdatesDeps {
   readonly archive: Pick<Archive, "outcome">;
   readonly content: { fileLookup(trees: Digest | undefined): PreviousDigest };
   readonly decryptor: { whenDecrypted(update: Digest): Promise<void> };
-  readonly fetcher: Pick<ContentFetcher, "ensure" | "lists">;
+  readonly fetcher: Pick<ContentFetcher, "ensure" | "hasAll" | "lists">;
   readonly tasks: RetryingTasks;
   readonly takedowns: TakedownFilter;
   readonly witness: Witness;
@@ -85,29 +87,40 @@ export class HeldUpdates {
     return voteIdOf(this.#deps.state().pending.get(id) ?? { id });
   }
 
-  /**
-   * Fetches all content of an update. Rejects with TAKEN_DOWN, and leaves that file out, if this host withholds one.
-   * Returns `undefined` if the record misstates its change list: a vote would oblige every host to keep that blob.
-   */
+  /** Fetches the content of an update, except files that this host withholds. Then it rejects with TAKEN_DOWN. */
   async #fetch({ record }: SignedUpdate, hints: FetchHints): Promise<EncodedChanges | undefined> {
     const { takedowns, fetcher } = this.#deps;
     if (!takedowns.isEmpty) {
       const need: Need = (file) => file.tree === record.tree && !takedowns.isWithheld(file);
       await fetcher.ensure(record.changes, { ...hints, need });
-      if (!(await this.#mayVoteFor(record))) return undefined;
+      if ((await this.#checkedList(record)) === undefined) return undefined;
     }
     // A vote vouches for every file and its size, also for one whose notice was lifted just now.
-    const list = await fetcher.ensure(record.changes, hints);
-    return list !== undefined && (await this.#mayVoteFor(record)) ? list : undefined;
+    return fetcher.ensure(record.changes, hints);
   }
 
-  async #mayVoteFor(record: SignedUpdate["record"]): Promise<boolean> {
+  /** The list of a record; `undefined` if the record misstates it. Rejects with TAKEN_DOWN if a file is withheld. */
+  async #checkedList(record: UpdateRecord): Promise<ChangeList | undefined> {
     const { takedowns, fetcher } = this.#deps;
     const list = await fetcher.lists.decodeFor(record);
-    if (list === undefined || takedowns.isEmpty) return list !== undefined;
+    if (list === undefined || takedowns.isEmpty) return list;
     const file = await runInSlices(findFile(list, (one) => takedowns.isWithheld(one)));
-    if (file === undefined) return true;
+    if (file === undefined) return list;
     throw new CodedError("TAKEN_DOWN", `${file.tree}/${file.path} is taken down`);
+  }
+
+  /**
+   * The last check before every vote. It trusts only the store, whatever a fetch has reported. A vote for a record that
+   * misstates its list would oblige every host to keep that blob. Rejects if a later attempt may succeed.
+   */
+  async #mayVoteFor(record: UpdateRecord): Promise<boolean> {
+    const list = await this.#checkedList(record);
+    if (list === undefined) return false;
+    if (await this.#deps.fetcher.hasAll(list)) return true;
+    throw new CodedError(
+      "INCOMPLETE",
+      "a file of the update was removed while others were fetched",
+    );
   }
 
   /** Fetches the content, then orders `held`. Gives up once the update has an outcome, or the vote is void. */
@@ -116,7 +129,8 @@ export class HeldUpdates {
     author: Author | undefined,
     voteId: Digest,
   ): Promise<void> {
-    const { archive, content, tasks, network, self, state, witness, submitHeld } = this.#deps;
+    const { archive, content, fetcher, tasks, network, self, state, witness, submitHeld } =
+      this.#deps;
     const { id, record } = update;
     const isOver = (): boolean => archive.outcome(id) !== undefined || this.#voteId(id) !== voteId;
     const isRemote = author !== undefined && author !== self;
@@ -126,12 +140,13 @@ export class HeldUpdates {
       if (isOver()) return;
       const before = content.fileLookup(state().trees);
       const changes = await this.#fetch(update, { hint, before, isWanted: () => !isOver() });
-      if (changes === undefined) return;
+      if (changes === undefined || (await fetcher.lists.decodeFor(record)) === undefined) return;
       // For an update that names a source, `held` also says that this host saw the content there.
       const isWitnessed =
         record.source === undefined || (await witness.verify(update, changes, isOver));
+      if (!isWitnessed || !(await this.#mayVoteFor(record))) return;
       // The update may have finished meanwhile, or another call may have been faster.
-      if (!isWitnessed || this.#held.get(id) === voteId || isOver()) return;
+      if (this.#held.get(id) === voteId || isOver()) return;
       this.#held.set(id, voteId);
       submitHeld(voteId);
     });

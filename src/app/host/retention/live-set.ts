@@ -1,16 +1,18 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { BoundedSet, CodedError, type Digest, limits } from "../../../core/base/index.ts";
-import type { Verifier } from "../../../core/crypto/index.ts";
+import { sha256, type Verifier } from "../../../core/crypto/index.ts";
 import {
   decodeLeaf,
   type Leaf,
   type MirroredSet,
   type OutcomeCode,
   type PathSet,
+  type PendingUpdate,
+  readOpenedEmbargo,
   readUpdate,
   type WalkItem,
 } from "../../../core/mirror/index.ts";
-import type { BlobStore } from "../../../io/ports/index.ts";
+import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
 import { type ContentFetcher, fileAt, type PublishedFile } from "../content/index.ts";
 import type { Role } from "../loop/index.ts";
 import type { Archive } from "../store/index.ts";
@@ -29,7 +31,7 @@ const storeRetryMs = 5;
 /** What marking reads. */
 export interface LiveSetDeps {
   readonly verifier: Verifier;
-  readonly store: { readonly blobs: BlobStore };
+  readonly store: { readonly blobs: BlobStore; readonly state: Pick<StateStore, "get"> };
   readonly archive: Archive;
   readonly content: ContentManager;
   readonly fetcher: ContentFetcher;
@@ -58,6 +60,8 @@ interface LiveSetOptions {
   };
 }
 
+type UnfinishedUpdate = Pick<PendingUpdate, "id" | "wire">;
+
 /** The mark phase of a garbage collection: the blobs that are needed. It grows while the host runs. */
 export class LiveSet {
   readonly blobs: MarkFilter = new MarkFilter();
@@ -72,6 +76,8 @@ export class LiveSet {
    * `pendingUpdatesMax` plus the updates accepted during the collection.
    */
   readonly #pending = new Map<Digest, Digest | "read">();
+  /** The updates of each embargo that was open during the collection. Bound: 4 for each. */
+  readonly #released = new Map<Digest, readonly UnfinishedUpdate[]>();
   readonly #decoded = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
   #walkedHeight: number;
   #walkedLeaves: number;
@@ -128,19 +134,35 @@ export class LiveSet {
 
   get #isCurrent(): boolean {
     const { role, store } = this.#deps;
-    const { log, pending, height } = role.state;
+    const { log, height } = role.state;
     if (this.#walkedLeaves < log.size || this.#walkedHeight < height) return false;
-    for (const id of pending.keys()) {
+    return this.#unfinished().every(({ id }) => {
       const list = this.#pending.get(id);
-      if (list === undefined || (list !== "read" && store.blobs.has(list))) return false;
-    }
-    return true;
+      return list === "read" || (list !== undefined && !store.blobs.has(list));
+    });
+  }
+
+  /** The pending updates, and those that an open embargo has yet to release. Only it can supply their content. */
+  #unfinished(): readonly UnfinishedUpdate[] {
+    const { pending, embargoes } = this.#deps.role.state;
+    const open = [...embargoes].filter(([, { phase }]) => phase === "open");
+    return [...pending.values(), ...open.flatMap(([id]) => this.#releasedBy(id))];
+  }
+
+  #releasedBy(embargo: Digest): readonly UnfinishedUpdate[] {
+    const known = this.#released.get(embargo);
+    if (known !== undefined) return known;
+    // Nothing is decrypted before the key is stored.
+    const opened = readOpenedEmbargo(embargo, this.#deps.store.state);
+    const updates = opened?.updates.map((wire) => ({ id: sha256(wire), wire }));
+    if (updates !== undefined) this.#released.set(embargo, updates);
+    return updates ?? [];
   }
 
   async #advance(missing: MissingContent | undefined): Promise<void> {
-    const { archive, role } = this.#deps;
+    const { archive } = this.#deps;
     this.#options.signal.throwIfAborted();
-    for (const { id, wire } of [...role.state.pending.values()])
+    for (const { id, wire } of this.#unfinished())
       if (this.#pending.get(id) !== "read") await this.#markUpdate(id, wire);
     for (let next = archive.height(this.#walkedHeight + 1); next !== undefined; ) {
       await this.#markTrees(next, missing);

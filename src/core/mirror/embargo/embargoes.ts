@@ -364,6 +364,18 @@ export class Embargoes {
   }
 }
 
+/** The content key and the encoded updates of a stored embargo; `undefined` while it is encrypted. */
+export function readOpenedEmbargo(
+  id: Digest,
+  store: Pick<MirrorView, "get">,
+): { readonly key: Uint8Array; readonly updates: readonly Uint8Array[] } | undefined {
+  const stored = store.get(stateKeys.seal(id));
+  const seal = stored && decodeSeal(stored);
+  return (
+    seal?.key && { key: deriveContentKey(seal.key), updates: releasedUpdates(seal.key, seal.body) }
+  );
+}
+
 /** The resharings to an epoch so far. Resharings can be combined only if they are encrypted to the same keys. */
 export function resharingsTo(
   { nextEpoch, resharings, nextRecipients }: Seal,
