@@ -31,7 +31,8 @@ export class Observer implements TapListener {
   delayMs = 0;
   readonly #world: ObservedWorld;
   readonly #tap: Tap;
-  #newestCommit = 0;
+  /** The updates and heights seen so far. A host that lags or restarts emits their events again. */
+  readonly #timed = new Set<string>();
   #earliestOrderMs: number | undefined;
 
   constructor(world: ObservedWorld, tap: Tap, { seed, lie }: ObserverOptions) {
@@ -63,23 +64,28 @@ export class Observer implements TapListener {
     return true;
   }
 
-  /** The order time of the first new commit that had an effect since the last call. */
+  /** The earliest order time at which an update was accepted or a height was made since the last call. */
   takeEarliestOrderTime(): number | undefined {
     const earliestMs = this.#earliestOrderMs;
     this.#earliestOrderMs = undefined;
     return earliestMs;
   }
 
-  #noteCommit(host: string): void {
-    const known = this.#world.hosts.find(({ name }) => name === host);
-    const state = known && this.#tap.replica(known)?.state;
-    if (state === undefined || state.commit.index <= this.#newestCommit) return;
-    this.#newestCommit = state.commit.index;
-    this.#earliestOrderMs ??= state.tsMs;
+  #noteTime(name: string, tsMs: number | undefined): void {
+    if (tsMs === undefined || this.#timed.has(name)) return;
+    this.#timed.add(name);
+    this.#earliestOrderMs = Math.min(this.#earliestOrderMs ?? tsMs, tsMs);
   }
 
   onEvent(host: string, event: MirrorEvent): void {
-    this.#noteCommit(host);
+    if (event.type === "height") this.#noteTime(`${event.record.height}`, event.record.tsMs);
+    if (event.type === "accepted") {
+      const { id } = event.update;
+      const known = this.#world.hosts.find(({ name }) => name === host);
+      const state = known && this.#tap.replica(known)?.state;
+      // An update that is no longer pending was accepted at most this late.
+      this.#noteTime(id, state?.pending.get(id)?.acceptedMs ?? state?.tsMs);
+    }
     if (event.type === "skipped") this.skipped.push(`${host}: ${String(event.cause?.error)}`);
     const { network } = this.#world.net.trust;
     const liar = network.writers.find(({ name }) => name === this.liar?.host.name);

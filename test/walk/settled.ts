@@ -74,7 +74,10 @@ export function assertVerdict(world: World): Promise<void> {
     const home = join(world.directory, "nobody");
     const { code, stdout, stderr } = await world.ground.run(["check", ...to], { home });
     const possible = possibleProblems(world);
-    const isCertain = (text: string): boolean => !possible.some((one) => text.startsWith(one));
+    const mayBeExposed = world.observer?.liar?.hasComplained === true;
+    const isCertain = (text: string): boolean =>
+      !possible.some((one) => text.startsWith(one)) &&
+      !(mayBeExposed && text.includes("may be exposed: a complaint"));
     const expected = expectedProblems(world.model).filter(isCertain);
     const problems = [...stdout.matchAll(/^problem: (.*)/gm)].map(([, text = ""]) => text);
     const found = problems

@@ -61,6 +61,8 @@ export class ShareLiar {
   readonly host: ObservedHost;
   /** What it does at present; `undefined` for lies that it draws anew in each step. */
   strategy: Strategy | undefined;
+  /** Whether it has sent a complaint of protocol version 1. Hosts cannot tell that from an honest one, which leaks. */
+  hasComplained = false;
   readonly #world: ObservedWorld;
   readonly #tap: Tap;
   readonly #transcript: Transcript;
@@ -134,6 +136,8 @@ export class ShareLiar {
 
   async #send(kind: number, bytes: Uint8Array): Promise<void> {
     this.#transcript.markSeen(bytes);
+    const message = kind === messageKinds.joint ? readThresholdMessage(bytes) : undefined;
+    this.hasComplained ||= message?.ok === true && message.value.body.kind === "complains";
     this.#tap.submit({ host: this.host.name, kind, bytes }, []);
     await postMessage({ kind, bytes }, this.#world.honest.slice(0, 1));
   }
