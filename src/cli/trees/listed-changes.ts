@@ -135,7 +135,10 @@ export async function isNewNetwork(servers: readonly string[]): Promise<boolean>
     call(server, statusEndpoint, {}, { signal }),
   );
   const faultyMax = servers.length - quorumOf(servers.length);
-  return statuses.length > faultyMax && statuses.every(({ height }) => height === 0);
+  return (
+    statuses.length > faultyMax &&
+    statuses.every(({ height, isBehind }) => height === 0 && !isBehind)
+  );
 }
 
 /** Refuses a path that is absolute or begins with the directory, as `find DIR` prints it. */

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 // Plans an update, sends it, and prints the result: the part that `publish`, `import`, `rm`, `cp` and `rollback` share.
 
 import { open, writeFile } from "node:fs/promises";
@@ -63,6 +64,9 @@ export interface UpdateFlags extends LocalFlags, PrivateKeysFlag {
   readonly timeoutS?: number;
 }
 
+/** Delays between requests for the first state of servers that are about to serve one, milliseconds. */
+const headRetriesMs = [0, 250, 1000];
+
 /**
  * Returns the newest state, or `undefined` if no server has a valid one. Rejects on a stale or contradictory state, so
  * that nothing is published on top of it. An update that deletes needs a state unless the network is new: the tree
@@ -74,12 +78,15 @@ function fetchBaseHead(
   options: UpdateFlags,
 ): Promise<VerifiedHead | undefined> {
   const isDeleting = options.delete === true && options.dryRun !== true;
-  const pendingHead = client.newestHead({ prefetch }).catch(async (error: unknown) => {
-    if (!(error instanceof NoHonestServerError)) throw error;
-    if (!isDeleting || (await isNewNetwork(client.servers))) return undefined;
-    // The first update may have arrived since the first request.
-    return client.newestHead({ prefetch });
-  });
+  const attempt = ([delayMs, ...later]: readonly number[]): Promise<VerifiedHead | undefined> =>
+    client.newestHead({ prefetch }).catch(async (error: unknown) => {
+      if (!(error instanceof NoHonestServerError)) throw error;
+      if (!isDeleting || (await isNewNetwork(client.servers))) return undefined;
+      if (delayMs === undefined) throw error;
+      await sleep(delayMs);
+      return attempt(later);
+    });
+  const pendingHead = attempt(headRetriesMs);
   // The caller awaits it only after reading the directory. Until then, a rejection must count as handled.
   pendingHead.catch(() => undefined);
   return pendingHead;

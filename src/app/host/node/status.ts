@@ -13,7 +13,7 @@ import type { EpochContext } from "./roles/roles.ts";
 export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus {
   const { role, writer, reader } = epoch;
   const { config, nodeKey } = epoch.host;
-  const { network, archive, heads } = epoch.storage;
+  const { network, archive, heads, store } = epoch.storage;
   const vitals = writer?.vitals;
   const { state } = role;
   const leaf = archive.height(heads.servedHeight)?.leaf;
@@ -26,6 +26,7 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
     group: network.group,
     epoch: network.epoch,
     height: heads.servedHeight,
+    isBehind: state.height > heads.servedHeight || state.commit.index < store.recoveredUntil,
     root: heads.newest === undefined ? "" : toBase64(heads.newest.due.root),
     logSize: heads.newest?.due.size ?? 0,
     stateDigest: decoded?.ok && decoded.value.kind === "state" ? decoded.value.state : "",

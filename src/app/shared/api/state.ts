@@ -45,6 +45,8 @@ export interface HostStatus {
   readonly epoch: number;
   /** Newest certified height whose content is all stored on this host. */
   readonly height: number;
+  /** Whether it has executed a later height, or is still replaying its log. Releases before 0.4.0 do not report this. */
+  readonly isBehind?: boolean;
   /** Root of the certified log, base64. */
   readonly root: string;
   readonly logSize: number;
@@ -81,7 +83,7 @@ export interface ProtocolStatus {
 
 /** The identity and progress in a {@link HostStatus}. A field that is missing or invalid is `undefined`. */
 type StatusSummary = {
-  readonly [Name in "moniker" | "group" | "epoch" | "height" | "isSigning"]:
+  readonly [Name in "moniker" | "group" | "epoch" | "height" | "isBehind" | "isSigning"]:
     | HostStatus[Name]
     | undefined;
 } & { readonly nodeKey: PublicKey | undefined };
@@ -93,12 +95,13 @@ export const statusEndpoint: Endpoint<NoParams, StatusSummary> = {
   url: () => "/.smalti/status.json",
   replyBytesMax: jsonBytesMax,
   parse: (body) =>
-    mapObject(body, ({ moniker, nodeKey, group, epoch, height, isSigning }) => ({
+    mapObject(body, ({ moniker, nodeKey, group, epoch, height, isBehind, isSigning }) => ({
       moniker: textIn(moniker),
       nodeKey: isPublicKey(nodeKey) ? nodeKey : undefined,
       group: textIn(group),
       epoch: naturalIn(epoch),
       height: naturalIn(height),
+      isBehind: isBehind === true,
       isSigning: typeof isSigning === "boolean" ? isSigning : undefined,
     })),
 };
