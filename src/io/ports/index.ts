@@ -175,7 +175,7 @@ export interface BlobStore {
   ): Promise<boolean | undefined>;
   /**
    * Writes one part of a large blob. Parts may arrive in any order. Once all are written, {@link putLarge} with the
-   * size as `offset` verifies and stores the blob.
+   * size as `offset` verifies and stores the blob. Meanwhile, further parts are rejected with BLOB_MISSING.
    */
   putPart(blob: Omit<PartialBlob, "size">, pieces: readonly Uint8Array[]): Promise<void>;
   /** Removes one client's partial file of a large blob. */

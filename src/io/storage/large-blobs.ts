@@ -49,6 +49,23 @@ export function partialPath(directory: string, { digest, by: client }: ClientBlo
   return join(directory, "partial", client === undefined ? digest : `${digest}.${client}`);
 }
 
+const writtenAlready = (digest: Digest): BlobError =>
+  new BlobError("BLOB_MISSING", digest, `blob ${digest} is being written already`);
+
+async function writePart(
+  path: string,
+  offset: number,
+  pieces: readonly Uint8Array[],
+): Promise<void> {
+  const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW;
+  const handle = await open(path, flags, 0o600);
+  try {
+    await writeFully(handle, pieces, offset);
+  } finally {
+    await handle.close();
+  }
+}
+
 /** Opens the large blobs of a directory. Creates its subdirectories, and moves the files of earlier formats. */
 export async function openLargeBlobs(
   directory: string,
@@ -76,6 +93,8 @@ export class LargeBlobs {
   readonly #cold: ColdFiles | undefined;
   /** Partial files that {@link put} is writing. */
   readonly #uploads = new Uploads();
+  /** Bound: the parts that this host is fetching. */
+  readonly #partWrites = new Set<{ readonly path: string; readonly done: Promise<void> }>();
   /** Blobs that are being moved to their final names. Bound: one per upload or fetch that is being completed. */
   readonly #completing = new Map<Digest, Promise<void>>();
 
@@ -126,7 +145,7 @@ export class LargeBlobs {
     return this.#exclusively(blob, content, (incoming) => this.#receive(blob, incoming, index));
   }
 
-  /** Runs an upload while no other upload writes the same client's partial file. */
+  /** Runs an upload while nothing else writes the same client's partial file. */
   async #exclusively<T>(
     blob: ClientBlob,
     content: AsyncIterable<Uint8Array>,
@@ -135,9 +154,11 @@ export class LargeBlobs {
     const { digest } = blob;
     const path = this.#partialPath(blob);
     const incoming = await this.#uploads.begin(path, content);
-    if (incoming === undefined)
-      throw new BlobError("BLOB_MISSING", digest, `blob ${digest} is being written already`);
+    if (incoming === undefined) throw writtenAlready(digest);
     try {
+      // A part that is written after the file was hashed would change the stored blob.
+      const parts = [...this.#partWrites].filter((write) => write.path === path);
+      await Promise.allSettled(parts.map(({ done }) => done));
       return await receive(incoming);
     } catch (error) {
       throw toWriteError(digest, error);
@@ -216,16 +237,16 @@ export class LargeBlobs {
 
   /** See `BlobStore.putPart`. */
   async putPart(blob: Omit<PartialBlob, "size">, pieces: readonly Uint8Array[]): Promise<void> {
+    const path = this.#partialPath(blob);
+    if (this.#uploads.has(path)) throw writtenAlready(blob.digest);
+    const write = { path, done: writePart(path, blob.offset, pieces) };
+    this.#partWrites.add(write);
     try {
-      const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW;
-      const handle = await open(this.#partialPath(blob), flags, 0o600);
-      try {
-        await writeFully(handle, pieces, blob.offset);
-      } finally {
-        await handle.close();
-      }
+      await write.done;
     } catch (error) {
       throw toWriteError(blob.digest, error);
+    } finally {
+      this.#partWrites.delete(write);
     }
   }
 

@@ -128,6 +128,23 @@ describe("recovery of the blob store from disk damage", () => {
     await during((store) => areHere(store, blobs), options);
   });
 
+  test("no part is written between the verification of a blob and its storage", async () => {
+    await during(async (store) => {
+      const part = { digest: whole.digest, by: "parts", offset: 0 };
+      const finish = () =>
+        store.putLarge({ ...whole, by: "parts", offset: large.length }, inPieces(Buffer.alloc(0)));
+      await store.putPart(part, [large]);
+      const early = store.putPart(part, [Buffer.from("wrong")]);
+      await assert.rejects(finish(), { code: "BLOB_CORRUPT" });
+      await early;
+      await store.putPart(part, [large]);
+      const storing = finish();
+      await assert.rejects(store.putPart(part, [Buffer.from("wrong")]), { code: "BLOB_MISSING" });
+      assert.equal(await storing, true);
+      await areHere(store, [large]);
+    });
+  });
+
   test("parts fetched to repair a damaged blob are kept until the blob is complete", async () => {
     await during(async (store) => {
       await store.putLarge(whole, inPieces(large));

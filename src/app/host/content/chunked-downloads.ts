@@ -17,8 +17,8 @@ import { isLocalFault, minimumRateFor, type SourceTimeouts } from "./fetch-optio
 import { type BlobPart, type ChunkedBlob, partsOf } from "./pieces.ts";
 
 const chunkBytes = limits.blobChunkBytes;
-/** Owner name of the partial files that are written part by part. Sequential downloads use separate partial files. */
-const partialOwner = "parts";
+/** Owner name of a partial file that is written part by part. Each claimed chunk list has its own file. */
+const ownerOf = ({ chunks }: ChunkedBlob): string => `parts-${chunks.slice(0, 16)}`;
 /** The number of blobs for which mismatching chunk lists are remembered. */
 const mismatchesMax = 1024;
 /** Once this many sources have sent a mismatching chunk list, a blob is fetched only as a whole. */
@@ -157,11 +157,13 @@ export class ChunkedDownloads {
   /** Returns a reader for serving these bytes to another host; `undefined` if {@link has} is false. */
   read(digest: Digest, start: number, end: number): PartReader | undefined {
     if (!this.has(digest, start, end)) return undefined;
-    return (buffer) => this.#read(digest, { start, end, buffer });
+    const download = this.#downloads.get(digest);
+    const by = download && ownerOf(download.blob);
+    return (buffer) => this.#read({ digest, by }, { start, end, buffer });
   }
 
   async *#read(
-    digest: Digest,
+    { digest, by }: { readonly digest: Digest; readonly by: string | undefined },
     {
       start,
       end,
@@ -170,9 +172,9 @@ export class ChunkedDownloads {
   ): AsyncGenerator<Uint8Array> {
     let offset = start;
     // The blob may be completed at any moment.
-    while (offset < end && !this.#blobs.has(digest)) {
+    while (offset < end && by !== undefined && !this.#blobs.has(digest)) {
       const target = buffer.subarray(0, end - offset);
-      const bytes = await this.#blobs.readPart({ digest, by: partialOwner }, offset, target);
+      const bytes = await this.#blobs.readPart({ digest, by }, offset, target);
       if (bytes?.length !== target.length) break;
       yield bytes;
       offset += bytes.length;
@@ -218,7 +220,9 @@ export class ChunkedDownloads {
         digest,
         `${source} sent corrupt chunks of blob ${digest}`,
       );
-    await this.#blobs.putPart({ digest, by: partialOwner, offset: from }, pieces);
+    // Another source may have sent the same part meanwhile.
+    if (download.missingRange(from, to) !== undefined)
+      await this.#blobs.putPart({ digest, by: ownerOf(blob), offset: from }, pieces);
     for (const piece of pieces) freeBuffer(piece);
     download.markArrived(from, bytes);
     return bytes;
@@ -262,7 +266,7 @@ export class ChunkedDownloads {
     try {
       const emptyBody = Readable.from([]);
       const storing = this.#blobs.putLarge(
-        { digest, size, offset: size, by: partialOwner },
+        { digest, size, offset: size, by: ownerOf(blob) },
         emptyBody,
       );
       download.storing = storing.catch(() => undefined);
@@ -331,11 +335,12 @@ export class ChunkedDownloads {
 
   /** Recovers the valid chunks that an earlier attempt left on disk. */
   async #recoverPartial(digest: Digest, size: number, download: Download): Promise<void> {
-    const partialSize = Math.min(size, await this.#blobs.partialSize(digest, partialOwner));
+    const by = ownerOf(download.blob);
+    const partialSize = Math.min(size, await this.#blobs.partialSize(digest, by));
     const buffer = Buffer.allocUnsafe(partialSize > 0 ? chunkBytes : 0);
     for (let offset = 0; offset < partialSize; offset += chunkBytes) {
       const bytes = await this.#blobs.readPart(
-        { digest, by: partialOwner },
+        { digest, by },
         offset,
         buffer.subarray(0, size - offset),
       );
@@ -363,7 +368,7 @@ export class ChunkedDownloads {
           continue;
         const bytes = await concatPieces(this.#blobs.stream(base, offset + shift, end + shift));
         if (!download.matches(offset, bytes)) continue;
-        await this.#blobs.putPart({ digest, by: partialOwner, offset }, [bytes]);
+        await this.#blobs.putPart({ digest, by: ownerOf(download.blob), offset }, [bytes]);
         download.markArrived(offset, bytes.length);
       }
   }
