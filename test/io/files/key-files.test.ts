@@ -7,6 +7,7 @@ import {
   checkRoleKeys,
   freshKeys,
   hasEnteredLaterEpoch,
+  hasEnteredRival,
   keyFilePrefix,
   markEntered,
 } from "../../../src/app/host/committee/epoch-keys.ts";
@@ -71,6 +72,23 @@ describe("key files", () => {
     await markEntered(keys, of);
     await markEntered(keys, { group, epoch: 2 });
     assert.equal(await hasMoved(0), true, "it may have signed in the later epoch");
+  });
+
+  test("a mark tells an epoch from an abandoned one with its number", async () => {
+    const keys = join(directory, "rivals");
+    const [first, second] = [1, 2].map(
+      (root) =>
+        ({
+          group: "cd".repeat(32),
+          epoch: 1,
+          parent: { at: { root: Uint8Array.of(root) } },
+        }) as Network,
+    ) as [Network, Network];
+    await freshKeys(keys, first);
+    assert.equal(await hasEnteredRival(keys, second), false);
+    await markEntered(keys, first, ["http://a.example"]);
+    assert.equal(await hasEnteredRival(keys, first), false);
+    assert.equal(await hasEnteredRival(keys, second), true);
   });
 
   test("two callers erase a key at once", async () => {

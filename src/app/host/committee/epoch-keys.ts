@@ -1,6 +1,6 @@
 import { access, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { Author, PublicKey } from "../../../core/base/index.ts";
+import { type Author, type PublicKey, toHex } from "../../../core/base/index.ts";
 import { lineageOf, type Member, type Network } from "../../../core/committee/index.ts";
 import {
   createKeyFile,
@@ -167,6 +167,24 @@ export async function hasEntered(directory: string, target: GroupEpoch): Promise
   return (await readdir(directory)).includes(`${keyFilePrefix(target)}entered`);
 }
 
+/** An epoch with its place in a history. A refounding that was abandoned has the number of another epoch. */
+type EnteredEpoch = GroupEpoch & Partial<Pick<Network, "parent" | "configurationDigest">>;
+
+const markerFile = (directory: string, target: GroupEpoch): string =>
+  join(directory, `${keyFilePrefix(target)}entered`);
+
+function historyLine({ parent, configurationDigest }: EnteredEpoch): string {
+  return `history ${toHex(parent?.at.root ?? new Uint8Array(0))} ${configurationDigest ?? ""}`;
+}
+
+/** Whether this host has signed in another epoch with this number. Signing in both would convict it. */
+export async function hasEnteredRival(directory: string, target: EnteredEpoch): Promise<boolean> {
+  if (!(await hasEntered(directory, target))) return false;
+  const [line] = /^history .*/m.exec(await readFile(markerFile(directory, target), "utf8")) ?? [];
+  // Releases up to 0.3.0 do not write this line.
+  return line !== undefined && line !== historyLine(target);
+}
+
 /**
  * Whether this host has been in a later epoch. A host that lost its data starts in the first epoch, and may then only
  * follow. Prepared keys prove nothing: a host creates them while its epoch ends, and may use its current keys in the
@@ -196,16 +214,18 @@ export async function hasEnteredLaterEpoch(
 }
 
 /**
- * Writes the marker of {@link hasEntered}, with the number of the epoch's writers and the URLs of the others. It must
- * be durable before anything is signed in the epoch.
+ * Writes the marker of {@link hasEntered}, with the number of the epoch's writers, the URLs of the others and its
+ * history. It must be durable before anything is signed in the epoch.
  */
 export async function markEntered(
   directory: string,
-  target: GroupEpoch,
+  target: EnteredEpoch,
   others: readonly string[] = [],
 ): Promise<void> {
-  const text = [others.length + 1, ...others].map((line) => `${line}\n`).join("");
-  await replaceFile(join(directory, `${keyFilePrefix(target)}entered`), text);
+  const text = [others.length + 1, ...others, historyLine(target)]
+    .map((line) => `${line}\n`)
+    .join("");
+  await replaceFile(markerFile(directory, target), text);
 }
 
 /** The content of an epoch marker. An earlier release did not record the number of writers. */
@@ -225,10 +245,7 @@ export async function lastEpochMarker(
     return group === target.group.slice(0, 16) ? Math.max(last, Number(epochText)) : last;
   }, 0);
   if (epoch === 0) return undefined;
-  const text = await readFile(
-    join(directory, `${keyFilePrefix({ ...target, epoch })}entered`),
-    "utf8",
-  );
+  const text = await readFile(markerFile(directory, { ...target, epoch }), "utf8");
   const writers = /^\d+(?=\n)/.exec(text)?.[0];
   const others = text.split("\n").filter((url) => /^https?:/.test(url) && URL.canParse(url));
   return { epoch, writers: writers === undefined ? undefined : Number(writers), others };

@@ -15,6 +15,7 @@ export {
   findBlockKey,
   hasEntered,
   hasEnteredLaterEpoch,
+  hasEnteredRival,
   lastEpochMarker,
   lastKnownWriters,
   loadBlockKeys,

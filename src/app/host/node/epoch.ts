@@ -6,6 +6,7 @@ import {
   eraseUnneededKeys,
   hasEntered,
   hasEnteredLaterEpoch,
+  hasEnteredRival,
   lastKnownWriters,
 } from "../committee/index.ts";
 import { certificateCopier } from "../retention/index.ts";
@@ -47,6 +48,21 @@ interface RecoveredEpoch extends Pick<OpenedEpochStore, "store" | "position"> {
   readonly contested: readonly PublicKey[] | undefined;
 }
 
+/** Whether what this host has signed before, perhaps with another disk, lets it sign in an epoch. */
+async function mayEnter(
+  { home, log }: HostContext,
+  position: RecoveredEpoch["position"],
+): Promise<boolean> {
+  const { network, self } = position;
+  if (await hasEnteredLaterEpoch(home.keysDirectory, position)) return false;
+  if (self === undefined || !(await hasEnteredRival(home.keysDirectory, network))) return true;
+  log.error(
+    { epoch: network.epoch },
+    "this writer has signed in an abandoned epoch with this number, and only follows until the next one; run: smalti epoch end",
+  );
+  return false;
+}
+
 /** Opens and recovers the store. `mayRepair`: the host is starting, and has not discarded a diverged state yet. */
 async function recoverEpoch(
   host: HostContext,
@@ -58,7 +74,7 @@ async function recoverEpoch(
   const contested = readContest(store.state)?.signers;
   const { keysDirectory, genesisFile } = host.home;
   // While a refounding is contested, two networks claim one name, and this host signs for neither.
-  const maySign = contested === undefined && !(await hasEnteredLaterEpoch(keysDirectory, position));
+  const maySign = contested === undefined && (await mayEnter(host, position));
   const self = maySign ? position.self : undefined;
   const storedEpoch = readGroupEpoch(store.state);
   const isNewEpoch = storedEpoch === undefined || !isSameGroupEpoch(storedEpoch, network);
