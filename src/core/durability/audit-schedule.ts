@@ -140,12 +140,14 @@ export class AuditSchedule {
   }
 
   /** Rows of a report. Mirrors that hold something come first, since a report may be too short for all. */
-  rows(): readonly AuditRow[] {
+  rows(nowS: number): readonly AuditRow[] {
+    // Slow mirrors can delay the audits of all others, so a passed one expires.
+    const sinceS = Math.max(0, nowS - (missesMax + 1) * this.#everyS);
     const rows = [...this.#mirrors.values()].map(({ record, rightS, misses }) => ({
       record: record.wire,
       rightS,
       misses,
-      isHeld: rightS > 0 && misses < missesMax,
+      isHeld: rightS > sinceS && misses < missesMax,
     }));
     return [...rows.filter(({ isHeld }) => isHeld), ...rows.filter(({ isHeld }) => !isHeld)];
   }

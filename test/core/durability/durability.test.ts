@@ -180,7 +180,7 @@ describe("the mirrors that a writer audits", () => {
     const roll = new AuditSchedule(60);
     const [good, none] = [mirror("good"), mirror("none")];
     for (const one of [good, none]) roll.add(one, nowS);
-    const isHeld = (): readonly boolean[] => roll.rows().map((row) => row.isHeld);
+    const isHeld = (): readonly boolean[] => roll.rows(0).map((row) => row.isHeld);
     roll.recordOutcome(good.key, "right", nowS);
     for (let i = 0; i < 2; i++)
       for (const { key } of [good, none]) roll.recordOutcome(key, "unreachable", nowS);
@@ -190,6 +190,8 @@ describe("the mirrors that a writer audits", () => {
     assert.ok(roll.isSilent(good.key));
     roll.recordOutcome(good.key, "right", nowS);
     assert.deepEqual(isHeld(), [true]);
+    const later = [239, 240].map((s) => roll.rows(nowS + s)[0]?.isHeld);
+    assert.deepEqual(later, [true, false], "a passed audit expires if no other follows");
   });
 
   test("a mirror that restarts and lags before its first passed audit is not forgotten", () => {
@@ -204,7 +206,7 @@ describe("the mirrors that a writer audits", () => {
       "missing",
     ] as const;
     for (const outcome of outcomes) roll.recordOutcome(slow.key, outcome, nowS);
-    const isHeld = (): readonly boolean[] => roll.rows().map((row) => row.isHeld);
+    const isHeld = (): readonly boolean[] => roll.rows(0).map((row) => row.isHeld);
     assert.deepEqual([isHeld(), roll.isSilent(slow.key)], [[false], false]);
     roll.recordOutcome(slow.key, "right", nowS);
     assert.deepEqual(isHeld(), [true]);
@@ -230,7 +232,7 @@ describe("the mirrors that a writer audits", () => {
     const late = mirror("late");
     roll.add(late, nowS);
     assert.ok(roll.size <= limits.auditedMirrorsMax);
-    const known = new Set(roll.rows().map(({ record }) => Buffer.from(record).toString("hex")));
+    const known = new Set(roll.rows(0).map(({ record }) => Buffer.from(record).toString("hex")));
     for (const { wire, url } of [...honest, late])
       assert.ok(known.has(Buffer.from(wire).toString("hex")), url);
   });

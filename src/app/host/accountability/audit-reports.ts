@@ -60,7 +60,7 @@ export class AuditReports {
 
   #createOwn(): Uint8Array | undefined {
     const { neighbours, network, nodeKey } = this.#deps;
-    const rows = neighbours.roll?.rows();
+    const rows = neighbours.roll?.rows(Date.now() / 1000);
     const madeS = Math.floor(Date.now() / 1000);
     return rows && signReport(network.group, { madeS, rows }, nodeKey.signer);
   }

@@ -49,16 +49,15 @@ interface AuditorDeps {
 export class Auditor implements Service {
   readonly #deps: AuditorDeps;
   readonly #random = new Prng(randomBytes(4).readUInt32BE(0));
-  #running: Promise<void> | undefined;
+  #running: Promise<unknown> | undefined;
 
   constructor(deps: AuditorDeps) {
     this.#deps = deps;
   }
 
   start(signal: AbortSignal): void {
-    this.#running = every(pollEveryMs, signal, () =>
-      Promise.all(Array.from({ length: mirrorsAtOnce }, () => this.#auditNext(signal))),
-    );
+    const lane = (): Promise<void> => every(pollEveryMs, signal, () => this.#auditNext(signal));
+    this.#running = Promise.all(Array.from({ length: mirrorsAtOnce }, lane));
   }
 
   async stop(): Promise<void> {
