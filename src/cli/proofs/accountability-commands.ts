@@ -28,14 +28,20 @@ import {
   OrderedSelector,
   ServerError,
 } from "../../app/shared/http/index.ts";
-import { evidenceId, judge, type Verdict, wrongVerdict } from "../../core/accountability/index.ts";
+import {
+  evidenceId,
+  judge,
+  mayBeFramed,
+  type ServedReceipt,
+  type Verdict,
+  wrongVerdict,
+} from "../../core/accountability/index.ts";
 import {
   CodedError,
   type Digest,
   isDigest,
   limits,
   type PublicKey,
-  type Result,
 } from "../../core/base/index.ts";
 import { signPardon } from "../../core/mirror/index.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
@@ -113,7 +119,9 @@ export function evidenceCommands(program: Command): void {
     withTrust(
       evidence
         .command("verify <file>")
-        .description("verify a proof offline; needs only the genesis"),
+        .description(
+          "verify a proof; needs the genesis, and a server only to learn of later epochs",
+        ),
     ),
   ).action(verify);
   withTrust(
@@ -360,9 +368,24 @@ async function fetchProof(text: string, options: CommonOptions): Promise<Uint8Ar
   );
 }
 
-async function verifyEvidence(wire: Uint8Array, options: CommonOptions): Promise<Result<Verdict>> {
-  const { network, verifier } = await loadTrust(options);
-  return judge(wire, { network, verifier });
+/** Asks servers only if the evidence is from an epoch that this client does not know yet. Throws VERIFICATION_FAILED. */
+async function verifyEvidence(wire: Uint8Array, options: CommonOptions): Promise<Verdict> {
+  const known = await loadTrust(options);
+  const first = judge(wire, known);
+  const isLater = !first.ok && first.error.code === "OTHER_EPOCH";
+  const trust = isLater ? await loadNewestTrust(options) : known;
+  const verdict = isLater ? judge(wire, trust) : first;
+  if (!verdict.ok) {
+    const { code, detail } = verdict.error;
+    const text =
+      code === "OTHER_EPOCH"
+        ? `cannot verify the evidence: ${detail}; name a current host with --from`
+        : `the evidence is invalid: ${detail}`;
+    throw coded("VERIFICATION_FAILED", text);
+  }
+  if (mayBeFramed(wire, trust))
+    printStderr("warning: a client could make an honest host of release 0.3.0 sign such a receipt");
+  return verdict.value;
 }
 
 async function readProof(file: string): Promise<Uint8Array> {
@@ -384,10 +407,7 @@ async function verify(file: string, options: CommonOptions): Promise<void> {
 }
 
 async function printVerdict(wire: Uint8Array, options: CommonOptions): Promise<void> {
-  const verdict = await verifyEvidence(wire, options);
-  if (!verdict.ok)
-    throw coded("VERIFICATION_FAILED", `the evidence is invalid: ${verdict.error.detail}`);
-  const { id, group, kind, culprit, detail, offence } = verdict.value;
+  const { id, group, kind, culprit, detail, offence } = await verifyEvidence(wire, options);
   if (options.output === "json")
     return printJson({
       ok: true,
@@ -410,11 +430,42 @@ async function exportProof(
 ): Promise<void> {
   const wire = await fetchProof(text, options);
   const verdict = await verifyEvidence(wire, options);
-  if (!verdict.ok)
-    throw coded("VERIFICATION_FAILED", `the evidence is invalid: ${verdict.error.detail}`);
-  const file = options.out ?? `${verdict.value.id.slice(0, 16)}.evidence`;
+  const file = options.out ?? `${verdict.id.slice(0, 16)}.evidence`;
   await writeFile(file, wire, { flag: "wx" });
-  printLine(`${file}: ${verdict.value.detail}`);
+  printLine(`${file}: ${verdict.detail}`);
+}
+
+/** `evidence collect` downloads and compares a file up to this size, bytes. */
+const comparedBytesMax = 8 * 1024 * 1024;
+
+function unprovable(url: string, detail: string): Error {
+  return coded(
+    "VERIFICATION_FAILED",
+    `${url}: ${detail}; this proves nothing to others, so avoid that host`,
+  );
+}
+
+/** Reports a right receipt. Throws VERIFICATION_FAILED if the body differs from it. */
+function printCorrect(
+  url: string,
+  response: {
+    readonly receipt: ServedReceipt;
+    readonly content: Digest | undefined;
+    readonly size: number | undefined;
+  },
+  { output }: CommonOptions,
+): void {
+  const { height, key, content } = response.receipt.claim;
+  const isCompared = (response.size ?? 0) <= comparedBytesMax;
+  if (content !== undefined && isCompared && response.content !== content)
+    throw unprovable(url, "the host signed the right digest, but sent other bytes");
+  if (output === "json") return printJson({ ok: true, height, key, isCompared });
+  if (!isCompared)
+    printStderr("the file is too large to compare here; verify its bytes with: smalti get");
+  const subject = isCompared ? url : `the signed digest of ${url}`;
+  printLine(
+    `${pc.green("correct")}: ${subject} is what the writers certified for height ${height}`,
+  );
 }
 
 async function collect(
@@ -423,21 +474,18 @@ async function collect(
 ): Promise<void> {
   const url = extractCredentials(argument);
   const trust = await loadTrust(options);
-  const response = await requestSigned(trust, url);
-  if (response.receipt === undefined)
+  const response = await requestSigned(trust, url, comparedBytesMax);
+  const { receipt } = response;
+  if (receipt === undefined)
     throw coded(
       "NO_RECEIPT",
       `${url}: ${response.problem}; nothing can be proven, try another host`,
     );
-  const checked = await checkReceipt(trust, selectServers(options, trust), response.receipt);
+  const checked = await checkReceipt(trust, selectServers(options, trust), receipt);
   if (checked.kind === "unknown") throw coded("NO_SERVER", checked.detail);
-  if (checked.kind === "right") {
-    const { height, key } = response.receipt.claim;
-    if (options.output === "json") return printJson({ ok: true, height, key });
-    return printLine(
-      `${pc.green("correct")}: ${url} is what the writers certified for height ${height}`,
-    );
-  }
+  if (checked.kind === "unprovable") throw unprovable(url, checked.detail);
+  if (checked.kind === "right")
+    return printCorrect(url, { ...response, receipt, size: checked.size }, options);
   const id = evidenceId(checked.evidence);
   const file = options.out ?? `${id.slice(0, 16)}.evidence`;
   await writeFile(file, checked.evidence, { flag: "wx" });
@@ -449,9 +497,7 @@ async function collect(
 
 async function submit(file: string, options: CommonOptions): Promise<void> {
   const wire = await readProof(file);
-  const verdict = await verifyEvidence(wire, options);
-  if (!verdict.ok)
-    throw coded("VERIFICATION_FAILED", `the evidence is invalid: ${verdict.error.detail}`);
+  await verifyEvidence(wire, options);
   const { id, detail } = await firstResponse(options, (server) =>
     call(server, submitEvidenceEndpoint, {}, { body: wire }),
   );

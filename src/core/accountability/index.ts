@@ -24,6 +24,7 @@ export {
   fitsOrder,
   judgeForOrder,
   judgeOrdered,
+  mayBeFramed,
   mayFrame,
   rulesBeforeV5,
   wrongVerdict,

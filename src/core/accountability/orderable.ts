@@ -57,6 +57,15 @@ export function wrongVerdict(
   return correct.ok && correct.value.culprit === old.value.culprit ? undefined : old.value;
 }
 
+/** Whether evidence that protocol versions up to 4 accept may be against an honest host. */
+export function mayBeFramed(wire: Uint8Array, { network, verifier }: EvidenceContext): boolean {
+  const verdict = judge(wire, { network, verifier });
+  return (
+    (verdict.ok && isUntrustedReceipt(verdict.value, network)) ||
+    wrongVerdict(wire, { network, verifier }) !== undefined
+  );
+}
+
 /** Verifies evidence with `check`, unless the rules of `context.ordered` let no evidence of its sort convict. */
 function admit(
   wire: Uint8Array,
@@ -72,8 +81,7 @@ function admit(
       "a false share or part counts only if the writers find it in the total order",
     );
   const verdict = check(wire, context);
-  // With the help of a publisher, a client could make release 0.3.0 sign a wrong receipt for any path, and keep it.
-  return verdict.ok && verdict.value.isLegacyReceipt && isUpgraded(network)
+  return verdict.ok && isUntrustedReceipt(verdict.value, network)
     ? fail(
         "NOT_ORDERABLE",
         `in an upgraded network, a receipt counts only with the tag ${receiptTagV2}`,
@@ -81,9 +89,9 @@ function admit(
     : verdict;
 }
 
-/** Whether a release up to 0.3.0 may have served a network. */
-function isUpgraded(network: Network): boolean {
-  return lineageOf(network).some(
-    ({ genesis }) => !hasRule("trustedReceipts", { protocol: genesis.protocol ?? 1 }),
-  );
+/** With the help of a publisher, a client could make release 0.3.0 sign a wrong receipt for any path, and keep it. */
+function isUntrustedReceipt({ isLegacyReceipt }: Verdict, network: Network): boolean {
+  const wasOlder = ({ genesis }: Network): boolean =>
+    !hasRule("trustedReceipts", { protocol: genesis.protocol ?? 1 });
+  return isLegacyReceipt === true && lineageOf(network).some(wasOlder);
 }

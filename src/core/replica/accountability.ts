@@ -5,10 +5,11 @@ import {
   isAboutShare,
   isAvoided,
   judgeForOrder,
+  mayBeFramed,
   rulesBeforeV5,
   type Verdict,
 } from "../accountability/index.ts";
-import { type Author, assert, type Result } from "../base/index.ts";
+import { type Author, assert, type Result, type RuleContext } from "../base/index.ts";
 import { fitsPayload, StallTimer, type Submission } from "../consensus/index.ts";
 import {
   type MirrorEvent,
@@ -274,8 +275,10 @@ export class Accountability {
   #fitsPlan(wire: Uint8Array): boolean {
     const { network, verifier } = this.#options;
     const current = { protocol: this.#state().protocol, tsMs: Number.POSITIVE_INFINITY };
-    return [rulesBeforeV5, current].every(
-      (ordered) => judgeForOrder(wire, { network, verifier, ordered }).ok,
+    const isAccepted = (ordered: RuleContext): boolean =>
+      judgeForOrder(wire, { network, verifier, ordered }).ok;
+    return (
+      isAccepted(rulesBeforeV5) && isAccepted(current) && !mayBeFramed(wire, { network, verifier })
     );
   }
 

@@ -1,9 +1,9 @@
 import {
   judge,
+  mayBeFramed,
   rulesBeforeV5,
   type SplitPoint,
   splitIdentity,
-  wrongVerdict,
 } from "../accountability/index.ts";
 import {
   Author,
@@ -204,7 +204,7 @@ function convictedWriters(plan: SplitPlan, trust: PlanTrust): ReadonlySet<Author
   for (const wire of plan.evidence) {
     const verdict = judge(wire, context);
     if (!verdict.ok || verdict.value.author === undefined) return "a proof convicts no writer";
-    if (trust.isFollowed !== true && wrongVerdict(wire, context) !== undefined)
+    if (trust.isFollowed !== true && mayBeFramed(wire, context))
       return "a writer is left out that may have been framed";
     convicted.add(verdict.value.author);
   }

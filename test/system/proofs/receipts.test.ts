@@ -15,6 +15,7 @@ import {
   publishFiles,
   startTuned,
 } from "../../support/hosts/repute.ts";
+import { serveFor } from "../../support/http/local-server.ts";
 
 const asked = { headers: { "accept-signature": 'sig1=();nonce="abcdefgh12345678"' } };
 
@@ -87,6 +88,19 @@ describe("readers that sign wrong answers", () => {
       assert.equal(ran.code, 0, `${path}: ${ran.stdout}${ran.stderr}`);
       assert.match(ran.stdout, /^correct: /, path);
     }
+  });
+
+  test("it calls no response correct whose body differs from the signed digest", async (t) => {
+    const proxy = await serveFor(t, async ({ url: path, headers }, response) => {
+      const signed = await fetch(`${net.host("r2").http}${path}`, {
+        headers: { "accept-signature": String(headers["accept-signature"]) },
+      });
+      const body = (await signed.text()).toUpperCase();
+      response.writeHead(signed.status, Object.fromEntries(signed.headers)).end(body);
+    });
+    const ran = await collect(`${proxy}/demo/a.txt`);
+    assert.equal(ran.code, 3, ran.stdout + ran.stderr);
+    assert.match(ran.stderr, /signed the right digest, but sent other bytes/);
   });
 
   test("answers without a signature prove nothing", async () => {

@@ -17,6 +17,7 @@ import {
 import {
   decodeStateBody,
   directoriesIn,
+  type Entry,
   lookup,
   MissingNodeError,
   nodeDigest,
@@ -86,7 +87,10 @@ function missingNode(work: () => void): MissingNodeError | undefined {
 
 /** Result of comparing a signed response with what the writers certified. */
 export type ReceiptCheck =
-  | { readonly kind: "right" }
+  /** `size` is that of the certified file; `undefined` if the path is absent. */
+  | { readonly kind: "right"; readonly size: number | undefined }
+  /** The receipt is wrong, but convicts nobody. */
+  | { readonly kind: "unprovable"; readonly detail: string }
   /** `evidence` is the portable proof. */
   | { readonly kind: "wrong"; readonly evidence: Uint8Array; readonly detail: string }
   | { readonly kind: "unknown"; readonly detail: string };
@@ -105,13 +109,15 @@ export async function checkReceipt(
     selector: new OrderedSelector(servers),
     request: async (server) => {
       const proof = await fetchStateProof(server, trust, target);
-      if (proof !== undefined && provenEntry(proof, target, trust).ok) return proof;
+      const entry = proof && provenEntry(proof, target, trust);
+      if (proof !== undefined && entry?.ok === true) return { proof, entry: entry.value };
       throw new CodedError("WRONG_ANSWER", "the response does not prove that state");
     },
   });
-  const [proof] = responses.values();
-  if (proof === undefined)
+  const [proven] = responses.values();
+  if (proven === undefined)
     return { kind: "unknown", detail: `no server proves the state at height ${target.height}` };
+  const { proof, entry } = proven;
   const evidence = encodeEvidence(trust.network, { kind: "wrong-answer", receipt, proof });
   const verdict = judge(evidence, { network: trust.network, verifier: trust.verifier });
   if (verdict.ok) return { kind: "wrong", evidence, detail: verdict.value.detail };
@@ -124,8 +130,19 @@ export async function checkReceipt(
     };
   // Any other fault means that the receipt itself is malformed, and implies nothing about the response.
   return verdict.error.code === "NOT_PROVEN"
-    ? { kind: "right" }
+    ? compareClaim(receipt, entry)
     : { kind: "unknown", detail: verdict.error.detail };
+}
+
+/** That a receipt convicts nobody does not make it right. */
+function compareClaim({ claim }: ServedReceipt, entry: Entry | undefined): ReceiptCheck {
+  const file = entry?.kind === "file" ? entry : undefined;
+  return entry === file && claim.content === file?.digest
+    ? { kind: "right", size: file?.size }
+    : {
+        kind: "unprovable",
+        detail: "the host signed something other than what the writers certified",
+      };
 }
 
 /** Time in which servers must prove the convictions that they report, milliseconds. */
