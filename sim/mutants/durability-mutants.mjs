@@ -50,7 +50,7 @@ export const durabilityMutants = [
   },
   {
     file: "core/durability/audit-schedule.js",
-    find: "isHeld: rightS > 0 && misses < missesMax",
+    find: "isHeld: rightS > sinceS && misses < missesMax",
     put: "isHeld: misses < missesMax",
     says: "copies: a mirror counts before it passed an audit",
   },

@@ -119,7 +119,7 @@ export const gateMutants = [
   },
   {
     file: "core/accountability/orderable.js",
-    find: "verdict.value.isLegacyReceipt",
+    find: "isLegacyReceipt === true",
     put: "false",
     says: "a receipt of release 0.3.0 convicts in version 5",
     test: "core/accountability/old-receipts",
@@ -144,6 +144,20 @@ export const gateMutants = [
     put: "false",
     says: "a collection removes what an open embargo has yet to release",
     test: "walk/secrets",
+  },
+  {
+    file: "app/host/retention/live-set.js",
+    find: "...released, ...signed]",
+    put: "...released]",
+    says: "a late signature share publishes an update whose list was collected",
+    test: "app/retention/garbage-collector",
+  },
+  {
+    file: "io/storage/large-blobs.js",
+    find: "throw writtenAlready(blob.digest);",
+    put: ";",
+    says: "a part overwrites a verified blob",
+    test: "io/storage/blob-recovery",
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",

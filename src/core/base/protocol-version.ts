@@ -87,6 +87,8 @@ const introducedIn = {
   importExpiry: 5,
   /** Only a list that can continue a stage is charged for the merge. */
   stageOwnerPays: 5,
+  /** A signature update that exceeds the budget of its commit has the outcome `busy`. */
+  loggedSignatureUpdates: 5,
   /** An embargo that is due cannot be postponed. */
   dueEmbargoIsFinal: 5,
 } as const;

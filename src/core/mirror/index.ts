@@ -184,6 +184,7 @@ export {
 } from "./threshold/share-keys.ts";
 export type { ShareKeys } from "./threshold/share-keys-codec.ts";
 export { Shareholder, type SigningRequest, signaturesFor } from "./threshold/shareholder.ts";
+export { updatesBeingSigned } from "./threshold/signature-gate.ts";
 export { linkedPath, signatureLinks } from "./threshold/signature-links.ts";
 export { isWaitingAt } from "./threshold/signature-wait.ts";
 export {

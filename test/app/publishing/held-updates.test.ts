@@ -51,7 +51,13 @@ test("a writer votes only once it withholds no file of an update, and has checke
   assert.deepEqual(events.splice(0), ["fetch some", "fetch all", "vote a"]);
   pending.set("a", { id: "a", voteId: "b" });
   await hold();
-  assert.deepEqual(events, ["fetch some", "fetch all", "vote b"]);
+  assert.deepEqual(events.splice(0), ["fetch some", "fetch all", "vote b"]);
+  const part = { id: "c", record: { tree: "t~s0000000", changes: { bytes: 1 } } } as never;
+  await updates.hold(part, undefined);
+  assert.deepEqual(events.splice(0), [], "a part of a stage gets no vote before it is accepted");
+  pending.set("c", { id: "c" });
+  await updates.hold(part, undefined);
+  assert.equal(events.at(-1), "vote c");
 });
 
 test("a fetch of all files does not end with a running fetch that skips some", async (t) => {

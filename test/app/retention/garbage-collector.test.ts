@@ -6,8 +6,15 @@ import { MarkFilter } from "../../../src/app/host/retention/mark-filter.ts";
 import { writeSkippedHeights } from "../../../src/app/host/retention/skipped-heights.ts";
 import { Height } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
-import { encodeChanges, type SignedUpdate, stateKeys } from "../../../src/core/mirror/index.ts";
+import {
+  encodeChanges,
+  type SignedUpdate,
+  stateKeys,
+  updateBody,
+} from "../../../src/core/mirror/index.ts";
 import { encodeOutcome } from "../../../src/core/mirror/records.ts";
+import { encodeSigning, type Signing } from "../../../src/core/mirror/threshold/key-state.ts";
+import { realSigner } from "../../support/consensus/dag-world.ts";
 import { whenAll } from "../../support/scope.ts";
 import { changeTo, digestOfText, RetainingHost } from "../../support/storage/retaining-host.ts";
 
@@ -33,6 +40,34 @@ test("a collection requested during a dry run really removes the blobs", async (
   assert.deepEqual([host.has("garbage"), host.has("live")], [false, true]);
   await collector.stop();
   await assert.rejects(collector.run(), { name: "AbortError" });
+});
+
+test("an update is kept while a signature share for it may be outstanding", async () => {
+  const host = await hostWithGarbage();
+  const bytes = encodeChanges({ tree: "demo", baseHeight: 0, changes: [changeTo("b", "garbage")] });
+  const digest = sha256(bytes);
+  const body = updateBody({
+    group: digest,
+    publisher: realSigner().publicKey,
+    tree: "demo",
+    changes: { digest, bytes: bytes.length },
+    nonce: "00".repeat(16),
+  });
+  await host.blobs.putSmall([{ digest, bytes }]);
+  host.executed.signings.set(digest, { isDone: false });
+  const removable = async (attempts: Signing["attempts"]): Promise<number> => {
+    const [waiting, commitmentCounts, abandonCounts] = [new Map(), new Map(), new Map()];
+    const signing = { waiting, commitmentCounts, abandonCounts, attempts, signatures: undefined };
+    const stored = encodeSigning({
+      ...signing,
+      payload: { kind: "update", body },
+      faulty: new Set(),
+    });
+    host.state.write([[stateKeys.signing(digest), stored]]);
+    return (await host.collector().run({ isDry: true })).removed;
+  };
+  assert.equal(await removable([]), 2, "one writer's request keeps nothing");
+  assert.equal(await removable([{ signers: new Map(), responses: new Map() }]), 0);
 });
 
 test("a host without heights collects no garbage: it may have the last copies", async () => {

@@ -54,6 +54,7 @@ export class RetainingHost {
     pending: new Map(),
     stages: new Map(),
     embargoes: new Map(),
+    signings: new Map(),
   };
   recoveredUntil = 0;
   /** The result of fetching past directories. */

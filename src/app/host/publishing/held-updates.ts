@@ -4,6 +4,7 @@ import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   type ChangeList,
   type EncodedChanges,
+  isStagingTreeName,
   type MirrorState,
   readUpdate,
   type SignedUpdate,
@@ -73,6 +74,9 @@ export class HeldUpdates {
   /** Fetches an update. The writer `author` is known to have its content. */
   async hold(update: SignedUpdate, author: Author | undefined): Promise<void> {
     const { id, record } = update;
+    // A vote before the acceptance saves a commit, but may be ordered after a notice that this writer has not seen. A
+    // stage would then keep the erased file beyond the lift.
+    if (isStagingTreeName(record.tree) && !this.#deps.state().pending.has(id)) return;
     const voteId = this.#voteId(id);
     if (this.#held.get(id) === voteId || this.#fetching.has(voteId)) return;
     this.#fetching.add(voteId);

@@ -1,6 +1,6 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { BoundedSet, CodedError, type Digest, limits } from "../../../core/base/index.ts";
-import { sha256, type Verifier } from "../../../core/crypto/index.ts";
+import { sha256 } from "../../../core/crypto/index.ts";
 import {
   decodeLeaf,
   type Leaf,
@@ -9,7 +9,8 @@ import {
   type PathSet,
   type PendingUpdate,
   readOpenedEmbargo,
-  readUpdate,
+  updateOf,
+  updatesBeingSigned,
   type WalkItem,
 } from "../../../core/mirror/index.ts";
 import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
@@ -30,7 +31,6 @@ const storeRetryMs = 5;
 
 /** What marking reads. */
 export interface LiveSetDeps {
-  readonly verifier: Verifier;
   readonly store: { readonly blobs: BlobStore; readonly state: Pick<StateStore, "get"> };
   readonly archive: Archive;
   readonly content: ContentManager;
@@ -76,8 +76,8 @@ export class LiveSet {
    * `pendingUpdatesMax` plus the updates accepted during the collection.
    */
   readonly #pending = new Map<Digest, Digest | "read">();
-  /** The updates of each embargo that was open during the collection. Bound: 4 for each. */
-  readonly #released = new Map<Digest, readonly UnfinishedUpdate[]>();
+  /** Embargo or signing request → its updates. Bound: those that were open during the collection. */
+  readonly #issued = new Map<Digest, readonly UnfinishedUpdate[]>();
   readonly #decoded = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
   #walkedHeight: number;
   #walkedLeaves: number;
@@ -142,20 +142,28 @@ export class LiveSet {
     });
   }
 
-  /** The pending updates, and those that an open embargo has yet to release. Only it can supply their content. */
+  /** The updates that any later batch may publish, without another vote of this host. */
   #unfinished(): readonly UnfinishedUpdate[] {
-    const { pending, embargoes } = this.#deps.role.state;
-    const open = [...embargoes].filter(([, { phase }]) => phase === "open");
-    return [...pending.values(), ...open.flatMap(([id]) => this.#releasedBy(id))];
+    const { role, store } = this.#deps;
+    const { pending, embargoes, signings } = role.state;
+    // Only the ciphertext can supply the content of an embargo.
+    const released = [...embargoes].flatMap(([id, { phase }]) =>
+      phase === "open" ? this.#readOnce(id, () => readOpenedEmbargo(id, store.state)?.updates) : [],
+    );
+    // A signature share counts as a vote, also after this host has lost interest in the signature.
+    const signed = [...signings].flatMap(([id, { isDone }]) =>
+      isDone ? [] : this.#readOnce(id, () => updatesBeingSigned(id, store.state)),
+    );
+    return [...pending.values(), ...released, ...signed];
   }
 
-  #releasedBy(embargo: Digest): readonly UnfinishedUpdate[] {
-    const known = this.#released.get(embargo);
-    if (known !== undefined) return known;
-    // Nothing is decrypted before the key is stored.
-    const opened = readOpenedEmbargo(embargo, this.#deps.store.state);
-    const updates = opened?.updates.map((wire) => ({ id: sha256(wire), wire }));
-    if (updates !== undefined) this.#released.set(embargo, updates);
+  /** The store may be behind the state. `read` then returns `undefined`, and the host has not acted on the record. */
+  #readOnce(
+    id: Digest,
+    read: () => readonly Uint8Array[] | undefined,
+  ): readonly UnfinishedUpdate[] {
+    const updates = this.#issued.get(id) ?? read()?.map((wire) => ({ id: sha256(wire), wire }));
+    if (updates !== undefined) this.#issued.set(id, updates);
     return updates ?? [];
   }
 
@@ -246,9 +254,9 @@ export class LiveSet {
   }
 
   async #markUpdate(id: Digest, wire: Uint8Array): Promise<void> {
-    const update = readUpdate(wire, undefined, this.#deps.verifier);
-    if (!update.ok) return void this.#pending.set(id, "read");
-    const { changes, tree } = update.value.record;
+    const record = updateOf(wire);
+    if (record === undefined) return void this.#pending.set(id, "read");
+    const { changes, tree } = record;
     const isStored = this.#deps.store.blobs.has(changes.digest);
     await this.#markList(changes.digest, tree);
     const isRead = isStored && this.#deps.store.blobs.has(changes.digest);

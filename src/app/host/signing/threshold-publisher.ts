@@ -90,7 +90,9 @@ export class ThresholdPublisher {
           ...(source === undefined ? {} : { source }),
         });
       const isUsed = (outcome: OutcomeCode): boolean =>
-        publication.skipsFinished === true || (source !== undefined && outcome === "conflict");
+        publication.skipsFinished === true ||
+        outcome === "busy" ||
+        (source !== undefined && outcome === "conflict");
       const body = bodyWith(this.#unusedNonce(nonce, bodyWith, isUsed));
       const { name } = defined(this.#signing.keys.get(publisherKey), "a key that signs");
       await this.#signing.sign({ key: name, payload: { kind: "update", body } }, isCancelled);

@@ -1,12 +1,14 @@
-import { type Author, type Digest, defined } from "../../base/index.ts";
+import { type Author, type Digest, defined, hasRule } from "../../base/index.ts";
 import { encode } from "../../codec/index.ts";
-import type { Executing, MirrorConfig, OrderedMessage } from "../execution.ts";
+import type { Executing, MirrorConfig, MirrorView, OrderedMessage } from "../execution.ts";
+import { stateKeys } from "../keys.ts";
 import type { Ledger } from "../ledger.ts";
 import type { PendingUpdate, SignatureWait } from "../state.ts";
 import type { ChangeList } from "../tree/changes.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
 import type { Policy } from "../update/policy.ts";
 import { type SignedUpdate, signedUpdateId, updateOf } from "../update/update.ts";
+import { decodeSigning } from "./key-state.ts";
 import {
   isOwnConflict,
   isThresholdKey,
@@ -25,6 +27,21 @@ interface SignatureGateDeps {
   readonly publish: (update: SignedUpdate) => Executing<void>;
   /** Returns what an update changes; `undefined` if it was refused or must wait. */
   readonly allowedChanges: (update: SignedUpdate) => Executing<ChangeList | undefined>;
+}
+
+/**
+ * The update that the last signature share for a request would publish, with an empty signature; none for other
+ * payloads. Returns `undefined` until an attempt has begun, since one faulty writer alone can request anything.
+ */
+export function updatesBeingSigned(
+  request: Digest,
+  store: Pick<MirrorView, "get">,
+): readonly Uint8Array[] | undefined {
+  const stored = store.get(stateKeys.signing(request));
+  if (stored === undefined) return undefined;
+  const { payload, attempts } = decodeSigning(stored);
+  if (payload.kind !== "update") return [];
+  return attempts.length === 0 ? undefined : [encode([payload.body, new Uint8Array(64)])];
 }
 
 /**
@@ -115,8 +132,12 @@ export class SignatureGate {
     }
     const added = pending.add(update.value, { heldBy: signers, approvedBy: [record.publisher] });
     yield* pending.runUnit(added, () => publish(update.value));
-    // It is still pending if it exceeded this commit's budget. The writers will sign it again.
-    if (pending.discard(id)) keys.forgetSigned(body);
+    if (!pending.has(id)) return;
+    // It has exceeded this commit's budget, and the writers will sign it again. Execution may have read its list, which
+    // hosts keep for those that execute the history later only if a leaf names it.
+    if (hasRule("loggedSignatureUpdates", ledger.state)) pending.finish(update.value, "busy");
+    else pending.discard(id);
+    keys.forgetSigned(body);
   }
 
   /** Also refuses the update if its publisher has lost permission. */
