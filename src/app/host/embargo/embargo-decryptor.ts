@@ -8,7 +8,6 @@ import {
   type MirrorState,
   readOpenedEmbargo,
   readUpdate,
-  releasedTreeName,
 } from "../../../core/mirror/index.ts";
 import { BlobError, type BlobStore, type StateStore } from "../../../io/ports/index.ts";
 import { DecryptingReader, type EmbargoBlob } from "../../shared/embargo-cipher/index.ts";
@@ -53,8 +52,10 @@ export class EmbargoDecryptor {
 
   /** After a restart, decrypts the embargoes that have ended but whose updates are not all published yet. */
   resume({ embargoes, trees }: Pick<MirrorState, "embargoes" | "trees">): void {
-    for (const [id, { phase, tree }] of embargoes) {
-      const opened = phase === "open" ? readOpenedEmbargo(id, this.#deps.state) : undefined;
+    for (const [id, embargo] of embargoes) {
+      const { phase, tree } = embargo;
+      const opened =
+        phase === "open" ? readOpenedEmbargo([id, embargo], this.#deps.state) : undefined;
       if (opened !== undefined) this.decrypt({ tree, trees, ...opened });
     }
   }
@@ -70,9 +71,7 @@ export class EmbargoDecryptor {
       const update = readUpdate(wire, undefined, verifier);
       return update.ok ? [update.value] : [];
     });
-    const records = updates
-      .map(({ record }) => record)
-      .filter((record) => releasedTreeName(record.tree) === releasedTreeName(tree));
+    const records = updates.map(({ record }) => record);
     const decrypt = async (): Promise<void> => {
       try {
         const bytes = await this.#decrypt(embargo, new ReleasedContent(this.#deps, records));

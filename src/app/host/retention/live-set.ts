@@ -147,8 +147,10 @@ export class LiveSet {
     const { role, store } = this.#deps;
     const { pending, embargoes, signings } = role.state;
     // Only the ciphertext can supply the content of an embargo.
-    const released = [...embargoes].flatMap(([id, { phase }]) =>
-      phase === "open" ? this.#readOnce(id, () => readOpenedEmbargo(id, store.state)?.updates) : [],
+    const released = [...embargoes].flatMap(([id, embargo]) =>
+      embargo.phase === "open"
+        ? this.#readOnce(id, () => readOpenedEmbargo([id, embargo], store.state)?.updates)
+        : [],
     );
     // A signature share counts as a vote, also after this host has lost interest in the signature.
     const signed = [...signings].flatMap(([id, { isDone }]) =>

@@ -1,12 +1,11 @@
-import { type Digest, defined, type PublicKey } from "../../base/index.ts";
+import { defined, type PublicKey } from "../../base/index.ts";
 import type { Executing, MirrorConfig } from "../execution.ts";
 import type { Ledger } from "../ledger.ts";
 import type { PendingUpdate } from "../state.ts";
-import { releasedTreeName } from "../tree/path.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
 import { mayWrite } from "../update/policy.ts";
 import type { SignedUpdate } from "../update/update.ts";
-import { isReleased } from "./embargo-terms.ts";
+import { mayRelease } from "./embargo-terms.ts";
 import type { DecryptedEmbargo, Embargoes } from "./embargoes.ts";
 
 interface EmbargoReleaseDeps {
@@ -33,9 +32,13 @@ export class EmbargoRelease {
 
   #release({ embargo, updates, approvedBy }: DecryptedEmbargo): void {
     const { ledger, embargoes, pending } = this.#deps;
+    const owner = defined(
+      ledger.state.embargoes.get(embargo),
+      "an embargo that releases something",
+    );
     for (const wire of updates) {
       const update = pending.verify(wire);
-      if (!update.ok || !this.#isReleasable(update.value, embargo))
+      if (!update.ok || !mayRelease(owner, update.value.record))
         return embargoes.invalidate(embargo);
       if (pending.isKnown(update.value.id)) continue;
       embargoes.recordRelease(embargo, update.value.id);
@@ -44,16 +47,6 @@ export class EmbargoRelease {
       return;
     }
     embargoes.recordRelease(embargo, undefined);
-  }
-
-  /** An embargo may release only updates of its own publisher, for its sealed tree or for the tree that this one targets. */
-  #isReleasable({ record }: SignedUpdate, embargo: Digest): boolean {
-    const { tree, publisher } = defined(
-      this.#deps.ledger.state.embargoes.get(embargo),
-      "an embargo that releases something",
-    );
-    const isForTree = record.tree === tree || record.tree === releasedTreeName(tree);
-    return isForTree && record.publisher === publisher && isReleased(record);
   }
 
   /** Retries released updates that exceeded an earlier commit's budget, or whose publisher lacked permission. */

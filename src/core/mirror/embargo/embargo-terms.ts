@@ -35,7 +35,8 @@ import {
   pvssProofBytes,
 } from "../../secret/index.ts";
 import { recipientsShape } from "../threshold/share-keys-codec.ts";
-import type { UpdateRecord } from "../update/update.ts";
+import { releasedTreeName } from "../tree/path.ts";
+import { type UpdateRecord, updateOf } from "../update/update.ts";
 
 /** The part of an update that creates or reschedules the embargo on a sealed tree. */
 export interface EmbargoTerms {
@@ -200,10 +201,25 @@ export function rescheduleTerms(untilMs: number): Uint8Array {
   return encodeTerms({ untilMs });
 }
 
-/** The updates of an embargo, as encoded and not yet verified; none if the plaintext is malformed. */
-export function releasedUpdates(key: Uint8Array, body: Uint8Array): readonly Uint8Array[] {
+/** An embargo may release only updates of its own publisher, for its sealed tree or for the tree that this one targets. */
+export function mayRelease({ tree, publisher }: EmbargoOwner, record: UpdateRecord): boolean {
+  const isForTree = record.tree === tree || record.tree === releasedTreeName(tree);
+  return isForTree && record.publisher === publisher && isReleased(record);
+}
+
+type EmbargoOwner = Pick<UpdateRecord, "tree" | "publisher">;
+
+/** The encoded updates that an embargo may release. Their signatures are not verified yet. */
+export function releasedUpdates(
+  embargo: EmbargoOwner,
+  key: Uint8Array,
+  body: Uint8Array,
+): readonly Uint8Array[] {
   const updates = decryptUpdates(key, body);
-  return updates.ok ? updates.value : [];
+  return (updates.ok ? updates.value : []).filter((wire) => {
+    const record = updateOf(wire);
+    return record !== undefined && mayRelease(embargo, record);
+  });
 }
 
 /**

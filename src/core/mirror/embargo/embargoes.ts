@@ -322,7 +322,7 @@ export class Embargoes {
     this.#setSeal(id, { ...seal, key });
     if (!decryptUpdates(key, seal.body).ok) return this.#markVoid([id, embargo], seal);
     this.#set(id, { ...embargo, phase: "open" });
-    const updates = releasedUpdates(key, seal.body);
+    const updates = releasedUpdates(embargo, key, seal.body);
     const content = { tree: embargo.tree, trees: this.#ledger.state.trees, updates };
     this.#ledger.events.push({ type: "unsealed", ...content, key: deriveContentKey(key) });
   }
@@ -366,13 +366,16 @@ export class Embargoes {
 
 /** The content key and the encoded updates of a stored embargo; `undefined` while it is encrypted. */
 export function readOpenedEmbargo(
-  id: Digest,
+  [id, embargo]: readonly [Digest, Embargo],
   store: Pick<MirrorView, "get">,
 ): { readonly key: Uint8Array; readonly updates: readonly Uint8Array[] } | undefined {
   const stored = store.get(stateKeys.seal(id));
   const seal = stored && decodeSeal(stored);
   return (
-    seal?.key && { key: deriveContentKey(seal.key), updates: releasedUpdates(seal.key, seal.body) }
+    seal?.key && {
+      key: deriveContentKey(seal.key),
+      updates: releasedUpdates(embargo, seal.key, seal.body),
+    }
   );
 }
 
