@@ -43,7 +43,7 @@ export const embargoMutants = [
     says: "embargo: one writer alone can open it",
   },
   {
-    file: "core/mirror/embargo/embargo-release.js",
+    file: "core/mirror/embargo/embargo-terms.js",
     find: "return isForTree && record.publisher === publisher && isReleased(record);",
     put: "return isForTree;",
     says: "embargo: it releases updates of others",

@@ -140,7 +140,7 @@ export const gateMutants = [
   },
   {
     file: "app/host/retention/live-set.js",
-    find: 'phase === "open"',
+    find: 'embargo.phase === "open"',
     put: "false",
     says: "a collection removes what an open embargo has yet to release",
     test: "walk/secrets",
@@ -158,6 +158,13 @@ export const gateMutants = [
     put: ";",
     says: "a part overwrites a verified blob",
     test: "io/storage/blob-recovery",
+  },
+  {
+    file: "app/host/content/content-fetcher.js",
+    find: ".then(always, ignoreWrongSize)",
+    put: ".then(always)",
+    says: "one wrong size ends the fetch of the past",
+    test: "app/retention/backfill",
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",

@@ -89,6 +89,8 @@ const introducedIn = {
   stageOwnerPays: 5,
   /** A signature update that exceeds the budget of its commit has the outcome `busy`. */
   loggedSignatureUpdates: 5,
+  /** The outcome of an update says if it was refused before its acceptance. */
+  markedRefusals: 5,
   /** An embargo that is due cannot be postponed. */
   dueEmbargoIsFinal: 5,
 } as const;

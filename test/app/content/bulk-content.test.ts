@@ -86,7 +86,7 @@ for (const [behaviour, count] of [
 test("two fetches of the same files do not blame their source", async (t) => {
   const source = await serve(t, files, { behaviour: "current", requests: [] });
   const { fetcher, blobs, warnings } = await openFetcher(t, () => [source]);
-  await Promise.all([fetcher.fetchAll(sizes), fetcher.fetchAll(sizes)]);
+  await Promise.all([fetcher.fetchAvailable(sizes), fetcher.fetchAvailable(sizes)]);
   for (const [digest, bytes] of files) assert.ok(bytes.equals(await blobs.read(digest)));
   assert.deepEqual(warnings, []);
 });
@@ -98,7 +98,7 @@ test("wrong bytes in a bulk response are not stored, and another source is used"
   const { fetcher, blobs, warnings } = await openFetcher(t, () =>
     requests.length === 0 ? [liar] : [liar, honest],
   );
-  await fetcher.fetchAll(sizes);
+  await fetcher.fetchAvailable(sizes);
   for (const [digest, bytes] of files) assert.ok(bytes.equals(await blobs.read(digest)));
   assert.ok(warnings.length > 0);
 });

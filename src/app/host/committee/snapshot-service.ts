@@ -342,7 +342,7 @@ export class SnapshotService implements Service {
 
   /** Fetches the retained history. Returns false if an unresponsive source may have more of it. */
   async #fetchHistory(): Promise<boolean> {
-    const { archive, config, fetcher, network, store, verifier } = this.#deps;
+    const { archive, config, fetcher, network, store } = this.#deps;
     if (config.retain.history !== "all") {
       store.past.markComplete();
       return true;
@@ -350,7 +350,7 @@ export class SnapshotService implements Service {
     const isDone = await this.#past.run();
     // The transparency log had this size when the current epoch began.
     const options = { archive, fetcher, blobs: store.blobs };
-    await backfillChangeLists(options, network.parent?.at.size ?? 0, verifier);
+    await backfillChangeLists(options, network.parent?.at.size ?? 0);
     return isDone;
   }
 }

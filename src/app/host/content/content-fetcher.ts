@@ -17,10 +17,10 @@ import {
   bestEffort,
   type FetchHints,
   findBases,
+  ignoreWrongSize,
   type Need,
   needsByDigest,
   noBases,
-  WrongSizeError,
 } from "./fetch-options.ts";
 import { IncomingRelays } from "./incoming-relays.ts";
 import { missingBlobs } from "./missing-blobs.ts";
@@ -94,18 +94,21 @@ export class ContentFetcher {
     return this.#requiredLists.has(digest);
   }
 
+  /** Records that execution reads a blob as a change list. */
+  requireList(digest: Digest): void {
+    this.#requiredLists.add(digest);
+  }
+
   /** Returns a change list that a quorum has voted for. Retries until it has the list or is stopped. */
   changes(ref: ChangesRef): Promise<EncodedChanges> {
-    this.#requiredLists.add(ref.digest);
+    this.requireList(ref.digest);
     return this.#list(ref);
   }
 
   async #list(ref: ChangesRef, hint?: string): Promise<EncodedChanges> {
     if (this.lists.get(ref.digest) === undefined)
-      await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint }).catch((error: unknown) => {
-        // The blob is stored. Execution needs it to refuse the record that misstates its size.
-        if (!(error instanceof WrongSizeError)) throw error;
-      });
+      // Execution needs the blob to refuse a record that misstates its size.
+      await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint }).catch(ignoreWrongSize);
     return this.lists.read(ref.digest);
   }
 
@@ -115,7 +118,7 @@ export class ContentFetcher {
    */
   async complete(ref: ChangesRef, hints: FetchHints): Promise<boolean> {
     const { isWanted = always } = hints;
-    this.#requiredLists.add(ref.digest);
+    this.requireList(ref.digest);
     for (let runMs = copyPollMs; isWanted() && !this.isStopped; runMs *= 2) {
       const version = this.copies?.version;
       if (this.copies?.isEmpty === false)
@@ -243,15 +246,16 @@ export class ContentFetcher {
     throw error;
   }
 
-  /** Fetches those blobs that some source has. Returns how many are still missing. */
+  /** Fetches those blobs that some source has, also if a size is wrong. Returns how many are still missing. */
   async fetchAvailable(wanted: ReadonlyMap<Digest, number>): Promise<number> {
-    await this.#fetcher.fetch(wanted, { isNeeded: bestEffort });
-    return [...wanted.keys()].filter((digest) => !this.#blobs.has(digest)).length;
-  }
-
-  /** Fetches blobs until all are stored, or until it is stopped. */
-  async fetchAll(wanted: ReadonlyMap<Digest, number>): Promise<void> {
-    await this.#fetcher.fetch(wanted, {});
+    const missing = (): readonly (readonly [Digest, number])[] =>
+      [...wanted].filter(([digest]) => !this.#blobs.has(digest));
+    for (let isDone = false; !isDone; )
+      isDone =
+        (await this.#fetcher
+          .fetch(missing(), { isNeeded: bestEffort })
+          .then(always, ignoreWrongSize)) ?? false;
+    return missing().length;
   }
 
   /** See {@link BlobFetcher.bufferedBytes}. */

@@ -73,6 +73,11 @@ export class WrongSizeError extends Error {
   override readonly name = "WrongSizeError";
 }
 
+/** Rethrows every error but a {@link WrongSizeError}, whose blob is stored. */
+export function ignoreWrongSize(error: unknown): undefined {
+  if (!(error instanceof WrongSizeError)) throw error;
+}
+
 export function checkSize(digest: Digest, actual: number, claimed: number): void {
   if (actual === claimed) return;
   throw new WrongSizeError(`blob ${digest} has ${actual} bytes, but an update states ${claimed}`);

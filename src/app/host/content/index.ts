@@ -13,7 +13,13 @@ export { ChangeLists } from "./change-lists.ts";
 export { Completion } from "./completion.ts";
 export { ContentFetcher } from "./content-fetcher.ts";
 export type { CopySource, SizedFile } from "./copy-source.ts";
-export type { FetchHints, Need, PreviousDigest, PublishedFile } from "./fetch-options.ts";
+export {
+  type FetchHints,
+  ignoreWrongSize,
+  type Need,
+  type PreviousDigest,
+  type PublishedFile,
+} from "./fetch-options.ts";
 export type { IncomingRelays } from "./incoming-relays.ts";
 export { LargeContent } from "./large-content.ts";
 export { LargeIntake } from "./large-intake.ts";

@@ -2,7 +2,6 @@ import { Backoff } from "../../../core/base/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import type { Notifier } from "../../shared/async/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { WrongSizeError } from "./fetch-options.ts";
 
 /** Backoff before a task is retried, milliseconds. It doubles with each failure. */
 const retryMs = { firstMs: 500, maxMs: 30_000 };
@@ -26,9 +25,8 @@ export class RetryingTasks {
   }
 
   /**
-   * Retries `work` until it succeeds or the notifier is closed. A storage error shuts the host down instead. An update
-   * with wrong sizes is abandoned, since it can never be complete. Notifications do not shorten the backoff: a busy
-   * network has some in every round.
+   * Retries `work` until it succeeds or the notifier is closed. A storage error shuts the host down instead.
+   * Notifications do not shorten the backoff: a busy network has some in every round.
    */
   async run(description: string, work: () => Promise<void>): Promise<void> {
     const { notifier, log, fatal } = this.#deps;
@@ -40,7 +38,6 @@ export class RetryingTasks {
         if (notifier.isClosed) return;
         log.error({ reason: String(error) }, `cannot ${description}`);
         if (error instanceof StorageError) return fatal(error);
-        if (error instanceof WrongSizeError) return;
         await notifier.until(() => notifier.isClosed, { ms: backoff.next() });
       }
     }

@@ -12,13 +12,14 @@ import {
   voteIdOf,
 } from "../../../core/mirror/index.ts";
 import { FairQueue, fetchingBytesMax, runInSlices } from "../../shared/async/index.ts";
-import type {
-  ContentFetcher,
-  FetchHints,
-  Need,
-  PreviousDigest,
-  RetryingTasks,
-  TakedownFilter,
+import {
+  type ContentFetcher,
+  type FetchHints,
+  ignoreWrongSize,
+  type Need,
+  type PreviousDigest,
+  type RetryingTasks,
+  type TakedownFilter,
 } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
 import { findFile } from "./find-file.ts";
@@ -143,7 +144,9 @@ export class HeldUpdates {
     await tasks.run("hold an update", async () => {
       if (isOver()) return;
       const before = content.fileLookup(state().trees);
-      const changes = await this.#fetch(update, { hint, before, isWanted: () => !isOver() });
+      const hints = { hint, before, isWanted: () => !isOver() };
+      // An update with a wrong size can never be complete.
+      const changes = await this.#fetch(update, hints).catch(ignoreWrongSize);
       if (changes === undefined || (await fetcher.lists.decodeFor(record)) === undefined) return;
       // For an update that names a source, `held` also says that this host saw the content there.
       const isWitnessed =

@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { type Digest, limits } from "../../../core/base/index.ts";
-import { decodeLeaf, readUpdate } from "../../../core/mirror/index.ts";
+import { type ChangesRef, decodeLeaf, updateOf } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type { ContentFetcher } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
@@ -8,12 +8,10 @@ import type { Archive } from "../store/index.ts";
 /** Steps before a walk yields to the event loop. */
 const stepsPerYield = 2000;
 
-type Verifier = Parameters<typeof readUpdate>[2];
-
 interface BackfillDeps {
-  readonly archive: Archive;
+  readonly archive: Pick<Archive, "leaf" | "outcome">;
   readonly blobs: Pick<BlobStore, "has">;
-  readonly fetcher: Pick<ContentFetcher, "fetchAvailable" | "isStopped">;
+  readonly fetcher: Pick<ContentFetcher, "fetchAvailable" | "isStopped" | "requireList">;
 }
 
 /**
@@ -23,29 +21,38 @@ interface BackfillDeps {
 export async function backfillChangeLists(
   { archive, blobs, fetcher }: BackfillDeps,
   size: number,
-  verifier: Verifier,
 ): Promise<void> {
   let missing = new Map<Digest, number>();
   for (let index = 0; index < size && !fetcher.isStopped; index++) {
-    const list = changeListAt(archive, index, verifier);
-    if (list !== undefined && !blobs.has(list.digest)) missing.set(list.digest, list.bytes);
     if (index % stepsPerYield === stepsPerYield - 1) await setImmediate();
-    if (missing.size < limits.fetchRefsMax) continue;
-    await fetcher.fetchAvailable(missing);
-    missing = new Map();
+    const list = changeListAt(archive, index);
+    if (list === undefined || blobs.has(list.digest)) continue;
+    if (!fitsBatch(missing, list)) {
+      await fetcher.fetchAvailable(missing);
+      missing = new Map();
+    }
+    if (list.isVerified) fetcher.requireList(list.digest);
+    missing.set(list.digest, list.bytes);
   }
   await fetcher.fetchAvailable(missing);
 }
 
+/** The size in a refused record is only a claim, and must not replace another one. */
+function fitsBatch(batch: ReadonlyMap<Digest, number>, { digest, bytes }: ChangesRef): boolean {
+  return batch.size < limits.fetchRefsMax && (batch.get(digest) ?? bytes) === bytes;
+}
+
+/** The list that a leaf names, if execution may have read it. */
 function changeListAt(
-  archive: Archive,
+  archive: BackfillDeps["archive"],
   index: number,
-  verifier: Verifier,
-): { readonly digest: Digest; readonly bytes: number } | undefined {
+): (ChangesRef & { readonly isVerified: boolean }) | undefined {
   const stored = archive.leaf(index);
   const leaf = stored && decodeLeaf(stored);
   if (leaf?.ok !== true || leaf.value.kind !== "update") return undefined;
-  const outcome = archive.outcome(leaf.value.id);
-  const update = outcome && readUpdate(outcome.wire, undefined, verifier);
-  return update?.ok ? update.value.record.changes : undefined;
+  const record = archive.outcome(leaf.value.id);
+  if (record === undefined || record.wasNeverAccepted) return undefined;
+  const changes = updateOf(record.wire)?.changes;
+  const isVerified = record.outcome === "published" || record.outcome === "conflict";
+  return changes && { ...changes, isVerified };
 }

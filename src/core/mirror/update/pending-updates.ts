@@ -260,7 +260,7 @@ export class PendingUpdates {
         outcome,
         height: Height(0),
       });
-    this.#updates.delete(update.id);
+    const wasPending = this.#updates.delete(update.id);
     const leaf = ledger.append({
       kind: "update",
       id: update.id,
@@ -279,6 +279,8 @@ export class PendingUpdates {
       conflicts,
       wire: update.wire,
       ...(builders.length > 0 && { builders }),
+      ...(!wasPending &&
+        hasRule("markedRefusals", ledger.state) && { wasNeverAccepted: true as const }),
     };
     ledger.writes.set(stateKeys.update(update.id), encodeOutcome(record));
     if (isPublished && !sharesNextHeight)

@@ -13,7 +13,7 @@ import type { FollowedEpoch, OpinionRow } from "../../../shared/api/index.ts";
 import { FairQueue, fetchingBytesMax, type Service } from "../../../shared/async/index.ts";
 import { ServerError, type SsrfGuard } from "../../../shared/http/index.ts";
 import { fetchSplitGroups, SplitReachedError, storeHops } from "../../committee/index.ts";
-import type { Need } from "../../content/index.ts";
+import { ignoreWrongSize, type Need } from "../../content/index.ts";
 import type { Neighbours } from "../../discovery/index.ts";
 import { type DelegatedEffect, HostLoop, type ReaderRole } from "../../loop/index.ts";
 import {
@@ -198,7 +198,8 @@ export class Reader implements ReaderRole, Service {
         const { holding } = content.retainer;
         const need: Need = (file) =>
           holding.has(file.tree, file.path) && !takedowns.isWithheld(file);
-        if (isWanted()) await fetcher.prefetch(record.changes, { before, isWanted, need });
+        if (isWanted())
+          await fetcher.prefetch(record.changes, { before, isWanted, need }).catch(ignoreWrongSize);
       }),
     );
   }
