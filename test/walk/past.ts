@@ -620,6 +620,16 @@ const stories: readonly Story[] = [
       "a former writer lies",
     ],
   },
+  {
+    says: "a refounding certifies nothing, and another one follows",
+    consensus: "dag",
+    isSlow: true,
+    steps: [
+      "lose two writers, and refound at the second attempt",
+      "lose the state of writers",
+      "publish",
+    ],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

@@ -6,7 +6,7 @@ import type { EpochReport } from "../../../src/app/shared/api/index.ts";
 import { limits, type Prng, protocolVersions } from "../../../src/core/base/index.ts";
 import { loadKeyFile } from "../../../src/io/files/index.ts";
 import { until } from "../../support/until.ts";
-import { anyWriter, isCalm, mayLie } from "../model.ts";
+import { anyWriter, isCalm, type Model, mayLie } from "../model.ts";
 import type { Operation } from "../operation.ts";
 import { addFiles } from "../publishing.ts";
 import { statusOf, type World } from "../world.ts";
@@ -62,8 +62,11 @@ async function agreed({ servers }: World): Promise<void> {
   await until(areEqual, 20_000, "all hosts have the same");
 }
 
-/** Two writers are gone, with their disks. The others and two new machines continue. */
-async function refound(world: World, random: Prng): Promise<void> {
+const mayRefound = (model: Model): boolean =>
+  mayLie(model) && isCalm({ ...model, liars: new Set() }) && model.planned === undefined;
+
+/** Two writers are gone, with their disks. The others and two new machines continue, perhaps after two that never start. */
+async function refound(world: World, random: Prng, failsFirst = false): Promise<void> {
   const { model } = world;
   // Messages of the last second before the loss may be lost, updates are not.
   const tree = world.pool.tree("publish");
@@ -79,20 +82,26 @@ async function refound(world: World, random: Prng): Promise<void> {
     await world.host(name).kill();
     await rm(world.host(name).home, { recursive: true, force: true });
   }
-  const anew = [0, 1].map(() => `n${random.next()}`);
-  const requests: string[] = [];
-  for (const name of anew) {
-    requests.push(await world.joiner(name));
-    world.typed.push(`smalti start --home ./${name}`);
-    await world.host(name).start();
-  }
-  const out = ["--out", join(world.directory, `${random.next()}.refounding`)];
-  const by = [...world.signing(), "--keep", ...kept, ...out];
-  await world.run(
-    ["epoch", "refound", ...requests, ...by],
-    ["--genesis", world.net.genesisFile, "--from", ...world.servers],
-  );
-  model.epoch++;
+  const refoundWith = async (names: readonly string[], areStarted: boolean): Promise<void> => {
+    const requests: string[] = [];
+    for (const name of names) {
+      requests.push(await world.joiner(name));
+      if (!areStarted) continue;
+      world.typed.push(`smalti start --home ./${name}`);
+      await world.host(name).start();
+    }
+    const out = ["--out", join(world.directory, `${random.next()}.refounding`)];
+    const by = [...world.signing(), "--keep", ...kept, ...out];
+    await world.run(
+      ["epoch", "refound", ...requests, ...by],
+      ["--genesis", world.net.genesisFile, "--from", ...world.servers],
+    );
+    model.epoch++;
+  };
+  const drawNames = (): readonly string[] => [0, 1].map(() => `n${random.next()}`);
+  if (failsFirst) await refoundWith(drawNames(), false);
+  const anew = drawNames();
+  await refoundWith(anew, true);
   model.writers = [...kept, ...anew];
   model.holdsKey = false;
   // What only the lost ones had is gone.
@@ -279,8 +288,13 @@ export const members = {
   "lose two writers, and refound the network": {
     weight: 2,
     isSteady: true,
-    when: (model) =>
-      mayLie(model) && isCalm({ ...model, liars: new Set() }) && model.planned === undefined,
+    when: mayRefound,
     run: refound,
+  },
+  "lose two writers, and refound at the second attempt": {
+    weight: 1,
+    isSteady: true,
+    when: mayRefound,
+    run: (world, random) => refound(world, random, true),
   },
 } as const satisfies Record<string, Operation>;

@@ -58,7 +58,7 @@ async function mayEnter(
   if (self === undefined || !(await hasEnteredRival(home.keysDirectory, network))) return true;
   log.error(
     { epoch: network.epoch },
-    "this writer has signed in an abandoned epoch with this number, and only follows until the next one; run: smalti epoch end",
+    "this writer has signed in an abandoned epoch with this number, and only follows until the next one; run smalti epoch end, or if the others lack a quorum, refound with newly initialised hosts",
   );
   return false;
 }

@@ -1,9 +1,15 @@
 import { assert, defined, equalBytes } from "../../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../../core/committee/index.ts";
 import { inclusionProof, rootOf } from "../../../../core/crypto/index.ts";
-import { encodeState, keySpaces, padded, stateKeys } from "../../../../core/mirror/index.ts";
+import {
+  encodeState,
+  keySpaces,
+  type MirrorState,
+  padded,
+  stateKeys,
+} from "../../../../core/mirror/index.ts";
 import { encodeHop, type Trust, walkHops } from "../../../../core/proof/index.ts";
-import { successorState } from "../../../../core/replica/index.ts";
+import { refoundedState, successorState } from "../../../../core/replica/index.ts";
 import { type StateStore, StorageError } from "../../../../io/ports/index.ts";
 import { logKeys, logSpaces } from "../keys.ts";
 import { readMirrorState } from "../stored-state.ts";
@@ -69,6 +75,16 @@ export function hasReachedEpoch(store: StateStore, { parent, group }: Network): 
   const state = readMirrorState(store, isEpochChange ? stateKeys.mirror : stateKeys.certifiedState);
   if (state === undefined || (isEpochChange && state.membership.next === undefined)) return false;
   return state.log.size === at.size && equalBytes(rootOf(state.log), at.root);
+}
+
+/** Whether a refounded epoch ends at the checkpoint at which it began. It then ends with {@link stateAtRefounding}. */
+export function isVoidRefounding({ parent }: Network, end: { readonly size: number }): boolean {
+  return parent?.at.refounded !== undefined && parent.at.size === end.size;
+}
+
+/** The state at the checkpoint of a refounding, as its new committee sees it. The leaf that records the event follows. */
+export function stateAtRefounding(certified: MirrorState, network: Network): MirrorState {
+  return { ...refoundedState(certified, network).state, log: certified.log };
 }
 
 /**

@@ -16,6 +16,7 @@ import { stateAfterSplit } from "../../../../core/split/index.ts";
 import { type StateStore, StorageError } from "../../../../io/ports/index.ts";
 import { logKeys, logSpaces } from "../keys.ts";
 import { readMirrorState } from "../stored-state.ts";
+import { stateAtRefounding } from "./epoch-end.ts";
 
 type Writes = (readonly [string, Uint8Array | undefined])[];
 
@@ -43,6 +44,10 @@ export function splitWrites(store: StateStore, network: Network): Writes {
     ...[...keysToRemove(store, certified, isRefounded)].map((key) => [key, undefined] as const),
     ...writes,
     [stateKeys.mirror, encodeState(state)],
+    // If this committee never certifies anything, the network can be refounded again from the same checkpoint.
+    ...(isRefounded
+      ? [[stateKeys.certifiedState, encodeState(stateAtRefounding(certified, network))] as const]
+      : []),
     // Clients get this checkpoint until the new committee has certified another one.
     [stateKeys.checkpoint(at.size), Buffer.from(at.note)],
     [logKeys.newestCertificate, undefined],

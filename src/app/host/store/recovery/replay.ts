@@ -21,6 +21,7 @@ import {
   successorState,
 } from "../../../../core/replica/index.ts";
 import type { StateStore } from "../../../../io/ports/index.ts";
+import { isVoidRefounding, stateAtRefounding } from "../epochs/epoch-end.ts";
 import { splitWrites } from "../epochs/split-writes.ts";
 import { type EpochSnapshot, removeReplicated, restoreSnapshot } from "../epochs/state-transfer.ts";
 import type { HostStore } from "../host-store.ts";
@@ -107,7 +108,10 @@ export async function replayEpochs(
       ...(next === undefined ? [[logKeys.rewinding, undefined] as const] : []),
     ]);
     await state.flushed();
-    ended = await replayEpoch(store, { network, at: next ?? at, verifier });
+    ended =
+      ended !== undefined && isVoidRefounding(network, next ?? at)
+        ? stateAtRefounding(ended, network)
+        : await replayEpoch(store, { network, at: next ?? at, verifier });
   }
   assert(ended !== undefined, "a replay plan has an epoch");
   state.write([[stateKeys.certifiedState, encodeState(ended)]]);

@@ -2,7 +2,7 @@ import { defined } from "../../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import { StorageError } from "../../../../io/ports/index.ts";
-import { epochSpans, hasReachedEpoch } from "../epochs/epoch-end.ts";
+import { epochSpans, hasReachedEpoch, isVoidRefounding } from "../epochs/epoch-end.ts";
 import { isSameGroupEpoch, readGroupEpoch } from "../epochs/group-epoch.ts";
 import { readOfferedSnapshot, readUnconfirmedSnapshot } from "../epochs/state-transfer.ts";
 import type { HostStore } from "../host-store.ts";
@@ -53,8 +53,9 @@ export async function rewind(
  * longer, while batches without content only advance the clock.
  */
 function hasExecutedPast(store: HostStore, next: Network): boolean {
-  const at = defined(next.parent, "a refounded epoch has a parent").at;
+  const { at, network } = defined(next.parent, "a refounded epoch has a parent");
+  const size = at.size + Number(isVoidRefounding(network, at));
   const state = readMirrorState(store.state);
-  if (state === undefined || state.log.size > at.size) return state !== undefined;
+  if (state === undefined || state.log.size > size) return state !== undefined;
   return state.commit.index > at.commit.index && !hasReachedEpoch(store.state, next);
 }
