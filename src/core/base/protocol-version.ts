@@ -79,7 +79,7 @@ const introducedIn = {
   separateFormats: 5,
   /** A batch is committed only with the votes of writers that can vouch for its time. */
   attestedTime: 5,
-  /** An approval counts only while its key has all the publisher's rights. */
+  /** An approval counts only while its key has all the publisher's rights. A wait for signatures ends with those rights. */
   approverRights: 5,
   /** A notice voids the availability votes for its content, and a lift ends the stages in its scope. */
   voidedVotes: 5,

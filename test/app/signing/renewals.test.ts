@@ -309,3 +309,10 @@ test("a renewal that repeats a published one gets another nonce", async () => {
   await publisher.publish(publication);
   assert.equal(outcomes.size, 2);
 });
+
+test("the writers sign no update that execution would refuse as malformed", async () => {
+  const publisher = new ThresholdPublisher({} as never, {} as never);
+  const changes = [{ path: "a/../b", leaf: undefined, expect: "anything" }];
+  const publication = { tree: "files", baseHeight: 0, signed: { changes, blobs: [] } };
+  await assert.rejects(publisher.publish(publication as never), { code: "UNSIGNABLE" });
+});

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { defined } from "../../../src/core/base/index.ts";
+import { defined, type PublicKey } from "../../../src/core/base/index.ts";
 import { taggedDigest } from "../../../src/core/crypto/index.ts";
 import { stateKeys, updateBody } from "../../../src/core/mirror/index.ts";
+import { put } from "../../support/mirror/mirror-replica.ts";
 import { ThresholdWorld } from "../../support/mirror/threshold-world.ts";
 
 for (const protocol of [4, 5])
@@ -15,4 +16,19 @@ for (const protocol of [4, 5])
     world.talk([{ key: "k", payload: { kind: "update", body } }], 6);
     assert.equal(world.data.has(stateKeys.update(taggedDigest("update", body))), protocol === 5);
     assert.equal(world.state.pending.size, 0);
+  });
+
+for (const protocol of [4, 5])
+  test(`a wait for signatures ends with the publisher's rights from version 5 on: ${protocol}`, () => {
+    const world = new ThresholdWorld(1, 1, { protocol });
+    world.change({ kind: "joint-key", name: "k" });
+    world.talk();
+    const key = defined(world.state.thresholdKeys.get("k")?.publicKey, "a key");
+    const grant = (publisher: PublicKey, name: string, trees: readonly string[]): unknown =>
+      world.change({ kind: "grant", publishers: [publisher], needs: 1, name, trees });
+    grant(key, "k", ["sign:ssh:files/*"]);
+    world.publish(world.update("files", [put("a", "a")]));
+    assert.equal(world.state.pending.size, 1);
+    grant(world.publisher.publicKey, "p", ["other"]);
+    assert.equal(world.state.pending.size, protocol === 5 ? 0 : 1);
   });

@@ -140,16 +140,18 @@ export class SignedUpdates {
   async #start(update: PendingUpdate): Promise<void> {
     const { policy } = this.#deps.role.state;
     this.#inProgress.add(update.id);
-    let wasCancelled = false;
+    let isAbandoned = false;
     try {
-      await this.#signUpdate(update);
+      // Execution may refuse the signature update, and keep the original waiting.
+      isAbandoned =
+        (await this.#signUpdate(update)) && this.#deps.role.state.pending.has(update.id);
     } catch (error) {
-      wasCancelled = error instanceof CancelledError;
-      if (!wasCancelled) this.#recordFailure(update.id, error, policy);
+      isAbandoned = error instanceof CancelledError;
+      if (!isAbandoned) this.#recordFailure(update.id, error, policy);
     } finally {
       this.#inProgress.delete(update.id);
       // The update may restart at once, or another one may be scheduled.
-      if (wasCancelled) this.#onAbandoned(update);
+      if (isAbandoned) this.#onAbandoned(update);
     }
   }
 
@@ -182,7 +184,8 @@ export class SignedUpdates {
     );
   }
 
-  async #signUpdate(update: PendingUpdate): Promise<void> {
+  /** Returns false if no key of this host has a rule for the update. */
+  async #signUpdate(update: PendingUpdate): Promise<boolean> {
     const { id, wire, acceptedMs, publisher } = update;
     const { role, store, fetcher } = this.#deps;
     const record = defined(updateOf(wire), "a pending update can be read");
@@ -196,7 +199,7 @@ export class SignedUpdates {
     );
     const rules = await runInSlices(rulesForChanges(treeRules, changes));
     const [first] = rules;
-    if (first === undefined) return;
+    if (first === undefined) return false;
     const liveTree = new LiveTree(this.#deps, tree);
     const releases = await runInSlices(releasesIn(changes, rules));
     const lastSignedMs = new Map(
@@ -260,6 +263,7 @@ export class SignedUpdates {
       source: { kind: signedSource, url: id, observers: 0 },
       onStored: resetDeadline,
     });
+    return true;
   }
 }
 

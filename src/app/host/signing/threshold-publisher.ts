@@ -1,5 +1,12 @@
 import { setImmediate } from "node:timers/promises";
-import { type Digest, defined, limits, type PublicKey, utf8 } from "../../../core/base/index.ts";
+import {
+  CodedError,
+  type Digest,
+  defined,
+  limits,
+  type PublicKey,
+  utf8,
+} from "../../../core/base/index.ts";
 import { sha256, taggedDigest } from "../../../core/crypto/index.ts";
 import {
   decodeOutcome,
@@ -73,13 +80,15 @@ export class ThresholdPublisher {
       publication;
     const list = { tree, baseHeight, changes: signed.changes, stage: publication.stage };
     const bytes = await runInSlices(encodingChanges(list));
+    const encoded = new EncodedChanges(bytes);
+    await refuseUnreadable(encoded);
     const digest = sha256(bytes);
     const blobs = [...signed.blobs, { digest, bytes }];
     this.#reserve(blobs, 1);
     try {
       await storeBlobs(store.blobs, blobs);
       onStored?.();
-      fetcher.lists.add(digest, new EncodedChanges(bytes));
+      fetcher.lists.add(digest, encoded);
       const bodyWith = (nonce: string): Uint8Array =>
         updateBody({
           group: network.group,
@@ -126,6 +135,17 @@ export class ThresholdPublisher {
       else this.#reserved.delete(digest);
     }
   }
+}
+
+/** Throws UNSIGNABLE if execution would refuse a list as malformed, which no further attempt would change. */
+async function refuseUnreadable(list: EncodedChanges): Promise<void> {
+  const decoded = await runInSlices(list.read());
+  if (decoded.ok && list.bytes.length <= limits.changeListBytesMax) return;
+  const cause = decoded.ok ? "it is too long" : decoded.error.detail;
+  throw new CodedError(
+    "UNSIGNABLE",
+    `the update is invalid with its signatures (${cause}); publish fewer files at a time`,
+  );
 }
 
 /** Stores blobs. Small ones are written in batches, because each write costs a sync of the disk. */

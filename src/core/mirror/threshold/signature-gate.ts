@@ -1,13 +1,19 @@
 import { type Author, type Digest, defined, hasRule } from "../../base/index.ts";
 import { encode } from "../../codec/index.ts";
+import { isReleased } from "../embargo/embargo-terms.ts";
 import type { Executing, MirrorConfig, MirrorView, OrderedMessage } from "../execution.ts";
 import { stateKeys } from "../keys.ts";
 import type { Ledger } from "../ledger.ts";
 import type { PendingUpdate, SignatureWait } from "../state.ts";
 import type { ChangeList } from "../tree/changes.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
-import type { Policy } from "../update/policy.ts";
-import { type SignedUpdate, signedUpdateId, updateOf } from "../update/update.ts";
+import { mayWrite, type Policy } from "../update/policy.ts";
+import {
+  type SignedUpdate,
+  signedUpdateId,
+  type UpdateRecord,
+  updateOf,
+} from "../update/update.ts";
 import { decodeSigning } from "./key-state.ts";
 import {
   isOwnConflict,
@@ -163,11 +169,22 @@ export class SignatureGate {
   *#publishIfWaitEnded(update: PendingUpdate, wait: SignatureWait): Executing<void> {
     const { pending, publish } = this.#deps;
     const record = defined(updateOf(update.wire), "a pending update can be read");
+    if (this.#hasLostRights(record)) return pending.finish(pending.decode(update), "not-permitted");
     const remaining = yield* this.#remainingWait({ id: update.id, record }, wait);
     if (remaining === wait) return;
     pending.set({ ...update, signatureWait: remaining ?? { kind: "ended" } });
     if (remaining === undefined && pending.isReady({ record }, update))
       yield* publish(pending.decode(update));
+  }
+
+  /** The writers must not go on to sign its files. An update that an embargo released waits for a new grant instead. */
+  #hasLostRights(record: UpdateRecord): boolean {
+    const { state } = this.#deps.ledger;
+    return (
+      hasRule("approverRights", state) &&
+      !isReleased(record) &&
+      !mayWrite(state.policy, record, state.tsMs)
+    );
   }
 
   /** Applies the current time and signing rules. Returns `wait` itself if it is unchanged, and `undefined` if it is over. */
