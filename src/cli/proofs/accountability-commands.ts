@@ -384,7 +384,9 @@ async function verifyEvidence(wire: Uint8Array, options: CommonOptions): Promise
     throw coded("VERIFICATION_FAILED", text);
   }
   if (mayBeFramed(wire, trust))
-    printStderr("warning: a client could make an honest host of release 0.3.0 sign such a receipt");
+    printStderr(
+      "warning: this receipt has the old tag, under which an honest host can be framed; protocol version 5 convicts nobody for it",
+    );
   return verdict.value;
 }
 

@@ -84,14 +84,18 @@ function admit(
   return verdict.ok && isUntrustedReceipt(verdict.value, network)
     ? fail(
         "NOT_ORDERABLE",
-        `in an upgraded network, a receipt counts only with the tag ${receiptTagV2}`,
+        `in an upgraded or refounded network, a receipt counts only with the tag ${receiptTagV2}`,
       )
     : verdict;
 }
 
-/** With the help of a publisher, a client could make release 0.3.0 sign a wrong receipt for any path, and keep it. */
+/**
+ * With the help of a publisher, a client could make release 0.3.0 sign a wrong receipt for any path, and keep it. The old
+ * tag also names a refounding only by its epoch, which an abandoned one may have had too.
+ */
 function isUntrustedReceipt({ isLegacyReceipt }: Verdict, network: Network): boolean {
-  const wasOlder = ({ genesis }: Network): boolean =>
-    !hasRule("trustedReceipts", { protocol: genesis.protocol ?? 1 });
-  return isLegacyReceipt === true && lineageOf(network).some(wasOlder);
+  const isAmbiguous = ({ genesis, parent }: Network): boolean =>
+    !hasRule("trustedReceipts", { protocol: genesis.protocol ?? 1 }) ||
+    parent?.at.refounded !== undefined;
+  return isLegacyReceipt === true && lineageOf(network).some(isAmbiguous);
 }

@@ -2,6 +2,7 @@ import {
   assert,
   type Digest,
   fromHex,
+  isDigest,
   limits,
   type PublicKey,
   toBase64,
@@ -18,6 +19,7 @@ import {
   text,
   type Value,
 } from "../codec/index.ts";
+import type { RefoundingPoint } from "../committee/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
 import { parsePath } from "../mirror/index.ts";
 
@@ -48,6 +50,8 @@ export interface ServedClaim {
    * a wrong receipt. The verifier finds this field like `refounded`.
    */
   readonly isV2?: true;
+  /** With `isV2` and `refounded`, the digest of that refounding's document. */
+  readonly document?: Digest;
 }
 
 /** A claim with the signature of its host (RFC 9421). */
@@ -63,7 +67,7 @@ export interface ServedReceipt {
 const receiptTag = "smalti-receipt";
 /** The tag from protocol version 5 on, for clients that request it. */
 export const receiptTagV2: string = `${receiptTag}-v2`;
-const tagPattern = new RegExp(`^${receiptTag}(-v2)?(?:-([1-9][0-9]{0,9}))?$`);
+const tagPattern = new RegExp(`^${receiptTag}(-v2)?(?:-([1-9][0-9]{0,9})(?:-([0-9a-f]{64}))?)?$`);
 const nonceLengthMax = 128;
 const noncePattern = /^[\x20\x21\x23-\x5b\x5d-\x7e]{0,128}$/;
 
@@ -82,20 +86,31 @@ export function signatureParams(claim: ServedClaim): string {
   const covered = `("@method";req "@path";req "@status"${content} "smalti-height" "smalti-network")`;
   const nonce = claim.nonce === "" ? "" : `;nonce="${claim.nonce}"`;
   const name = claim.isV2 ? receiptTagV2 : receiptTag;
-  const tag = claim.refounded === undefined ? name : `${name}-${claim.refounded}`;
+  const tag = [name, claim.refounded, claim.document]
+    .filter((part) => part !== undefined)
+    .join("-");
   return `${covered};created=${claim.createdS};keyid="${claim.key}";alg="ed25519";tag="${tag}"${nonce}`;
 }
 
 /** What the `tag` of a receipt says. */
-export type TagFields = Pick<ServedClaim, "refounded" | "isV2">;
+export type TagFields = Pick<ServedClaim, "refounded" | "isV2" | "document">;
 
 /** Reads the `tag` of a receipt. */
 export function readTag(tag: string): TagFields {
-  const [, version, epoch] = tagPattern.exec(tag) ?? [];
+  const [, version, epoch, document] = tagPattern.exec(tag) ?? [];
   return {
     ...(version !== undefined && { isV2: true }),
     ...(epoch !== undefined && { refounded: Number(epoch) }),
+    ...(isDigest(document) && { document }),
   };
+}
+
+/** The tag of a host that knows of this refounding, or of none. */
+export function tagFor(refounding: RefoundingPoint | undefined, isV2: boolean): TagFields {
+  const named = refounding && { refounded: refounding.epoch };
+  return isV2
+    ? { isV2, ...named, ...(refounding && { document: refounding.document }) }
+    : { ...named };
 }
 
 /** The value of `Repr-Digest` (RFC 9530). */

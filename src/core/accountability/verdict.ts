@@ -50,6 +50,7 @@ import {
   receiptFilePath,
   type ServedReceipt,
   type TagFields,
+  tagFor,
 } from "./receipt.ts";
 import { splitIdentity } from "./split-point.ts";
 
@@ -72,7 +73,7 @@ export interface Verdict {
   /** One sentence for users. */
   readonly detail: string;
   readonly wire: Uint8Array;
-  /** Set for a receipt that a release up to 0.3.0 may have signed. */
+  /** Set for a receipt with the tag that releases up to 0.3.0 sign. */
   readonly isLegacyReceipt?: true;
 }
 
@@ -274,12 +275,9 @@ function signedTag(
   { claim, signature }: ServedReceipt,
   context: OffenceContext,
 ): TagFields | undefined {
-  const plain = [{}, ...namedRefoundings(context).map(({ epoch }) => ({ refounded: epoch }))];
-  const v2 = hasRule("trustedReceipts", context.ordered) ? plain : [];
-  const tags: readonly TagFields[] = [
-    ...v2.map((tag) => ({ ...tag, isV2: true }) as const),
-    ...plain,
-  ];
+  const versions = hasRule("trustedReceipts", context.ordered) ? [true, false] : [false];
+  const refoundings = [undefined, ...namedRefoundings(context)];
+  const tags = versions.flatMap((isV2) => refoundings.map((one) => tagFor(one, isV2)));
   return tags.find((tag) => isSigned({ claim: { ...claim, ...tag }, signature }, context.verifier));
 }
 

@@ -33,6 +33,7 @@ export {
   type Network,
   type NetworkParent,
   networkOf,
+  type RefoundingPoint,
   refoundingsOf,
   successorOf,
   supportsEmbargoes,

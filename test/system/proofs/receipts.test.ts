@@ -103,6 +103,19 @@ describe("readers that sign wrong answers", () => {
     assert.match(ran.stderr, /signed the right digest, but sent other bytes/);
   });
 
+  test("nor one whose status is neither that of a file nor 404", async (t) => {
+    const proxy = await serveFor(t, async ({ url: path, headers }, response) => {
+      const signed = await fetch(`${net.host("r2").http}${path}`, {
+        headers: { "accept-signature": String(headers["accept-signature"]) },
+      });
+      response.writeHead(200, Object.fromEntries(signed.headers)).end(await signed.text());
+    });
+    assert.match(
+      (await collect(`${proxy}/demo/none`)).stderr,
+      /neither a file with its digest nor a 404/,
+    );
+  });
+
   test("answers without a signature prove nothing", async () => {
     for (const path of ["", "sub/", "../.smalti/head"]) {
       const ran = await collect(url("r2", path));

@@ -4,6 +4,7 @@ import {
   type ServedReceipt,
   signPossession,
   signServed,
+  tagFor,
 } from "../../../core/accountability/index.ts";
 import {
   type Digest,
@@ -56,9 +57,8 @@ export class PossessionService {
     const namesRefounding = hasDatedRule("receiptsNameRefoundingMs", ruleContext);
     const last = namesRefounding ? refoundingsOf(network).at(-1) : undefined;
     const signer = { group: network.group, key: nodeKey.publicKey };
-    const refounding = last === undefined ? {} : { refounded: last.epoch };
-    const version = isV2 && hasRule("trustedReceipts", ruleContext) && { isV2 };
-    return signServed({ ...claim, ...signer, ...refounding, ...version }, nodeKey.signer);
+    const tag = tagFor(last, isV2 === true && hasRule("trustedReceipts", ruleContext));
+    return signServed({ ...claim, ...signer, ...tag }, nodeKey.signer);
   }
 
   /**

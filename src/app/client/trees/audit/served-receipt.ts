@@ -101,13 +101,16 @@ function parseClaim(
   if (!Number.isSafeInteger(context.height)) return "the response has no height";
   if (headers.get("smalti-network") !== context.trust.network.group)
     return "the response is from another network";
+  const content = contentDigest(headers, context.status);
+  if (context.status !== 404 && (content === undefined || ![200, 206].includes(context.status)))
+    return "the signed response is neither a file with its digest nor a 404";
   const claim: ServedClaim = {
     group: context.trust.network.group,
     key,
     method: "GET",
     path: new URL(context.url).pathname,
     status: context.status,
-    content: contentDigest(headers, context.status),
+    content,
     height: context.height,
     createdS: created,
     nonce: context.nonce,
