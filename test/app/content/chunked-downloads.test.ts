@@ -129,11 +129,7 @@ describe("a large blob fetched in parts", () => {
     given = other;
     assert.ok((await arriving.fetchPart(source, wrong, by)) > 0);
     given = content;
-    assert.equal(
-      await arriving.fetchPart(source, right, by),
-      limits.blobChunkBytes,
-      "what differs",
-    );
+    assert.equal(await arriving.fetchPart(source, right, by), right.end - right.start);
   });
 
   test("nor does a false size, or a list that no source has", async () => {

@@ -11,6 +11,7 @@ import {
 } from "../../shared/http/index.ts";
 import { hostPolicy, outcomeOf, SourceRanking } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import { AttemptLimit } from "./attempt-limit.ts";
 import { BulkContent, bulkItemBytesMax } from "./bulk-content.ts";
 import { ChunkedDownloads } from "./chunked-downloads.ts";
 import { ContentSwarm } from "./content-swarm.ts";
@@ -37,6 +38,11 @@ import { SlowSourceBudget } from "./slow-source-budget.ts";
 interface SourceFetch extends SourceTimeouts {
   readonly missing: Map<Digest, number>;
   readonly bases: Bases;
+}
+
+/** What the attempts of one fetch share. */
+interface Attempts extends Pick<SourceFetch, "missing" | "bases"> {
+  readonly limit: AttemptLimit;
 }
 
 /** Idle timeout of swarm downloads and early fetches, milliseconds. */
@@ -167,6 +173,7 @@ export class BlobFetcher {
     // Only a hinted source has content that the others are about to get, so only then is it worth polling them.
     const budget =
       hint === undefined ? undefined : new SlowSourceBudget(this.#blobs, this.#sources);
+    const limit = new AttemptLimit(this.#sources, isWanted);
     let missing = await this.#missing(wanted);
     if (update !== undefined) {
       await runInSlices(dropUnneeded(missing, isNeeded, "best-effort"));
@@ -184,6 +191,7 @@ export class BlobFetcher {
         isNeeded,
         failedRounds,
         budget,
+        limit,
       });
       lowProgressRounds = isLowProgress(before, missing.size) ? lowProgressRounds + 1 : 0;
       if (failedRounds === 0) backoff.reset();
@@ -203,35 +211,30 @@ export class BlobFetcher {
       isNeeded,
       failedRounds,
       budget,
+      limit,
     }: {
       readonly sources: readonly string[];
       readonly bases: Bases;
       readonly isNeeded: BlobNeed;
       readonly failedRounds: number;
       readonly budget: SlowSourceBudget | undefined;
+      readonly limit: AttemptLimit;
     },
   ): Promise<number> {
     await runInSlices(
       dropUnneeded(missing, isNeeded, failedRounds < failedRoundsMax ? "best-effort" : "required"),
     );
     const before = missing.size;
-    const usableBases = failedRounds < failedRoundsMax ? bases : noBases;
+    const attempts = { missing, limit, bases: failedRounds < failedRoundsMax ? bases : noBases };
     const coversAllSources = this.#sources().every((source) => sources.includes(source));
-    const { unresponsive, failed } = await this.#fetchWithShortTimeout(sources, {
-      missing,
-      bases: usableBases,
-    });
+    const { unresponsive, failed } = await this.#fetchWithShortTimeout(sources, attempts);
     if (coversAllSources && this.#fruitless.excuses(failed, this.#sources()))
       await this.#tryOnceMore(failed, missing, isNeeded);
     // Slow sources get the long timeout only when no other source is left.
     const isLastResort = coversAllSources && isLowProgress(before, missing.size);
     const slow = isLastResort ? unresponsive : [];
     const startedMs = performance.now();
-    const ranToEnd = await this.#fetchFromSlowSources(
-      slow,
-      { missing, bases: usableBases },
-      budget,
-    );
+    const ranToEnd = await this.#fetchFromSlowSources(slow, attempts, budget);
     if (missing.size < before) return 0;
     if (!ranToEnd) return failedRounds;
     if (!coversAllSources) return failedRounds + 1;
@@ -330,7 +333,7 @@ export class BlobFetcher {
   /** Tries the sources in order with a short timeout. Returns those that failed, and those of them in backoff. */
   async #fetchWithShortTimeout(
     sources: readonly string[],
-    { missing, bases }: Pick<SourceFetch, "missing" | "bases">,
+    { missing, bases, limit }: Attempts,
   ): Promise<{ readonly unresponsive: readonly string[]; readonly failed: readonly string[] }> {
     const unresponsive: string[] = [];
     const failed: string[] = [];
@@ -342,7 +345,8 @@ export class BlobFetcher {
         timeoutMs: hostPolicy.firstTry.timeoutMs,
         isStrict: this.#dropsSlowSources,
       };
-      if (!this.#ranking.isAvoided(source) && (await this.#fetchFrom(source, request))) continue;
+      if (!this.#ranking.isAvoided(source) && (await this.#attempt(source, request, limit)))
+        continue;
       failed.push(source);
       // Checked now, because a first backoff delay may expire before the round ends.
       if (this.#ranking.isAvoided(source)) unresponsive.push(source);
@@ -356,7 +360,7 @@ export class BlobFetcher {
    */
   async #fetchFromSlowSources(
     sources: readonly string[],
-    { missing, bases }: Pick<SourceFetch, "missing" | "bases">,
+    { missing, bases, limit }: Attempts,
     budget: SlowSourceBudget | undefined,
   ): Promise<boolean> {
     for (const source of budget?.order(sources) ?? sources) {
@@ -366,7 +370,7 @@ export class BlobFetcher {
       if (this.#dropsSlowSources)
         budget?.untilExhausted(source, missing, signal).then(abort, abort);
       try {
-        await this.#fetchFrom(source, { missing, bases, timeoutMs: defaultTimeoutMs, signal });
+        await this.#attempt(source, { missing, bases, timeoutMs: defaultTimeoutMs, signal }, limit);
         if (signal.aborted) return false;
       } finally {
         abort();
@@ -374,6 +378,19 @@ export class BlobFetcher {
       }
     }
     return true;
+  }
+
+  /** Like `#fetchFrom`, for as long as the limit allows. */
+  async #attempt(source: string, request: SourceFetch, limit: AttemptLimit): Promise<boolean> {
+    const { signal, abort, end } = linkedAbort(request.signal ?? this.#stop.signal);
+    setMaxListeners(0, signal);
+    limit.untilReached(source, request.missing, signal).then(abort, () => undefined);
+    try {
+      return await this.#fetchFrom(source, { ...request, signal });
+    } finally {
+      abort();
+      end();
+    }
   }
 
   async #missing(wanted: Iterable<readonly [Digest, number]>): Promise<Map<Digest, number>> {

@@ -1,6 +1,7 @@
+import { once } from "node:events";
 import { CodedError, type Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import type { SsrfGuard } from "../../shared/http/index.ts";
+import { linkedAbort, type SsrfGuard } from "../../shared/http/index.ts";
 import { downloadRange } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
 import { DeltaDownload } from "./delta-download.ts";
@@ -20,8 +21,28 @@ interface LargeBlob {
   readonly by?: string;
 }
 
-const transferKey = (source: string, { digest, size }: Omit<LargeBlob, "base">): string =>
-  `${digest} ${size} ${source}`;
+const claimKey = ({ digest, size }: Omit<LargeBlob, "base">): string => `${digest} ${size}`;
+const transferKey = (source: string, blob: Omit<LargeBlob, "base">): string =>
+  `${claimKey(blob)} ${source}`;
+
+const digestsOf = (keys: Iterable<string>): ReadonlySet<string | undefined> =>
+  new Set([...keys].map((key) => key.split(" ")[0]));
+
+/** Waits for another caller's transfer. Rejects as that does, and ends early when `signal` aborts. */
+async function join(
+  transfer: Promise<void> | undefined,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  if (transfer === undefined) return;
+  const { signal: linked, abort, end } = linkedAbort(signal);
+  try {
+    linked.throwIfAborted();
+    await Promise.race([transfer, once(linked, "abort")]);
+  } finally {
+    abort();
+    end();
+  }
+}
 
 /** Fetches large blobs, one request each. It resumes interrupted transfers, and fetches only the delta if it can. */
 export class LargeContent {
@@ -31,8 +52,11 @@ export class LargeContent {
   readonly #onBytes: (source: string, bytes: number) => void;
   readonly #signal: AbortSignal;
   readonly #ssrfGuard: SsrfGuard | undefined;
-  /** Transfers in progress. Bound: two per update that is being fetched; an entry is removed when its transfer ends. */
-  readonly #inFlight = new Map<Digest, Promise<void>>();
+  /**
+   * Digest and size → transfer in progress. A size is only a claim, and a false one must delay no other. Bound: two per
+   * update that is being fetched; an entry is removed when its transfer ends.
+   */
+  readonly #inFlight = new Map<string, Promise<void>>();
   /**
    * Blob and source → transfer for an update that is not ordered yet. Bound: the eight concurrent fetch requests that
    * `app/host/publishing` allows; an entry is removed when its transfer ends.
@@ -58,17 +82,19 @@ export class LargeContent {
 
   /** Returns the blobs among `digests` that are not in transit. */
   withoutRunning(digests: readonly Digest[]): readonly Digest[] {
-    const early = new Set([...this.#earlyTransfers.keys()].map((key) => key.split(" ")[0]));
-    return digests.filter((digest) => !this.#inFlight.has(digest) && !early.has(digest));
+    const running = digestsOf([...this.#inFlight.keys(), ...this.#earlyTransfers.keys()]);
+    return digests.filter((digest) => !running.has(digest));
   }
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
   async fetch(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
-    await this.#earlyTransfers.get(transferKey(source, blob))?.catch((error: unknown) => {
-      // A second attempt at a trickling source would take just as long.
-      if (error instanceof CodedError && error.code === "TOO_SLOW") throw error;
-    });
-    return this.#runExclusive(blob.digest, () => this.#download(source, blob, timeouts));
+    await join(this.#earlyTransfers.get(transferKey(source, blob)), timeouts.signal).catch(
+      (error: unknown) => {
+        // A second attempt at a trickling source would take just as long.
+        if (error instanceof CodedError && error.code === "TOO_SLOW") throw error;
+      },
+    );
+    return this.#runExclusive(blob, timeouts, (own) => this.#download(source, own, timeouts));
   }
 
   /**
@@ -83,7 +109,7 @@ export class LargeContent {
     const key = transferKey(source, blob);
     const running = this.#earlyTransfers.get(key);
     if (running !== undefined) return running;
-    if (this.#blobs.has(blob.digest) || this.#inFlight.has(blob.digest)) return;
+    if (this.#blobs.has(blob.digest) || this.#inFlight.has(claimKey(blob))) return;
     // No two transfers share a partial file: the first to end would remove the other's.
     const partial = { ...blob, base: undefined, by: `${blob.by}size${blob.size}` };
     const download = async (): Promise<void> => {
@@ -100,21 +126,30 @@ export class LargeContent {
 
   /** Fetches a blob as a delta, only if the source has all of it and it differs little from its base. */
   fetchIfSmallDelta(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
-    const { digest, base } = blob;
+    const { base } = blob;
     if (base === undefined) return Promise.resolve();
-    return this.#runExclusive(digest, async () => {
+    return this.#runExclusive(blob, timeouts, async (own) => {
       const options = { ...timeouts, base, changedMax: smallDeltaBytesMax };
-      await this.#deltas.fetch(source, blob, options).catch((error: unknown) => {
+      await this.#deltas.fetch(source, own, options).catch((error: unknown) => {
         if (!isAbsentAtSource(error)) throw error;
       });
     });
   }
 
-  async #runExclusive(digest: Digest, download: () => Promise<void>): Promise<void> {
-    await this.#inFlight.get(digest)?.catch(() => undefined);
-    if (this.#blobs.has(digest) || this.#inFlight.has(digest)) return;
-    const transfer = download().finally(() => this.#inFlight.delete(digest));
-    this.#inFlight.set(digest, transfer);
+  async #runExclusive(
+    blob: LargeBlob,
+    { signal }: SourceTimeouts,
+    download: (own: LargeBlob) => Promise<void>,
+  ): Promise<void> {
+    const key = claimKey(blob);
+    await join(this.#inFlight.get(key), signal).catch(() => undefined);
+    signal?.throwIfAborted();
+    if (this.#blobs.has(blob.digest) || this.#inFlight.has(key)) return;
+    // The transfer for another size has the usual partial file.
+    const isContested = digestsOf(this.#inFlight.keys()).has(blob.digest);
+    const own = isContested ? { ...blob, by: `size${blob.size}` } : blob;
+    const transfer = download(own).finally(() => this.#inFlight.delete(key));
+    this.#inFlight.set(key, transfer);
     await transfer;
   }
 

@@ -54,7 +54,8 @@ export class SlowSourceBudget {
   }
 }
 
-function anySourceHas(
+/** Whether any of the sources claims to have a blob. */
+export function anySourceHas(
   sources: readonly string[],
   digest: Digest,
   signal: AbortSignal,

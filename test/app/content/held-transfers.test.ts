@@ -1,0 +1,63 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { type TestContext, test } from "node:test";
+import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
+import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import { serveFor } from "../../support/http/local-server.ts";
+import { whenAll } from "../../support/scope.ts";
+import { until } from "../../support/until.ts";
+
+const content = randomBytes(4_500_000);
+const digest = sha256(content);
+const ignore = (): undefined => undefined;
+
+/** A fetcher with an honest source, and a hinted one that sends `bytes` at 100 kB/s. */
+async function setUp(t: TestContext, bytes: Uint8Array, size: number) {
+  const seen = { streams: 0, sent: 0 };
+  const slow = await serveFor(t, ({ method }, response) => {
+    if (method === "HEAD") return void response.end();
+    seen.streams++;
+    response.writeHead(200, { "content-length": size });
+    let offset = 0;
+    const timer = setInterval(() => {
+      response.write(bytes.subarray(offset, offset + 10_000));
+      offset += 10_000;
+      seen.sent = offset;
+    }, 100);
+    response.on("close", () => clearInterval(timer));
+  });
+  const honest = await serveFor(t, (_, response) => response.end(content));
+  const blobs = new SimBlobStore();
+  const log = { debug: ignore, warn: ignore };
+  const fetcher = new BlobFetcher({
+    blobs,
+    log,
+    onBytes: ignore,
+    sources: () => [slow, honest],
+  } as never);
+  t.after(() => fetcher.stop());
+  return { blobs, fetcher, slow, honest, seen };
+}
+
+test("a transfer for a false size delays no other fetch of that digest", {
+  timeout: 14_000,
+}, async (t) => {
+  const { blobs, fetcher, slow, honest, seen } = await setUp(t, Buffer.alloc(2 ** 23), 1e12);
+  fetcher.fetch([[digest, 1e12]], { hint: slow }).catch(ignore);
+  await until(async () => seen.streams > 0, 5000, "the endless transfer runs");
+  await fetcher.fetch([[digest, content.length]], { hint: honest });
+  assert.ok(blobs.has(digest));
+});
+
+test(
+  "a source just above the minimum rate gives way to another that has the blob",
+  whenAll,
+  async (t) => {
+    // It never sends the last byte, but stays fast enough for 45 s.
+    const { blobs, fetcher, slow, seen } = await setUp(t, content.subarray(0, -1), content.length);
+    await fetcher.fetch([[digest, content.length]], { hint: slow });
+    assert.deepEqual([blobs.has(digest), seen.streams], [true, 1]);
+    assert.ok(seen.sent < content.length - 1, "it was dropped while it was still sending");
+  },
+);
