@@ -89,7 +89,7 @@ const introducedIn = {
   stageOwnerPays: 5,
   /** A signature update that exceeds the budget of its commit has the outcome `busy`. */
   loggedSignatureUpdates: 5,
-  /** The outcome of an update says if it was refused before its acceptance. */
+  /** The outcome of an update says if execution has never read its change list. */
   markedRefusals: 5,
   /** An embargo that is due cannot be postponed. */
   dueEmbargoIsFinal: 5,

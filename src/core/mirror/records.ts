@@ -85,8 +85,8 @@ export interface OutcomeRecord {
   readonly wire: Uint8Array;
   /** The builders of a published update, if it needed several. The leaf before `leaf` certifies them. */
   readonly builders?: readonly PublicKey[];
-  /** Set from protocol version 5 on for an update that was never pending. Execution has not read its change list. */
-  readonly wasNeverAccepted?: true;
+  /** Set from protocol version 5 on for an update whose change list execution has never read. */
+  readonly isListUnread?: true;
 }
 
 /** Longest signed record, in bytes. */
@@ -96,7 +96,7 @@ assert(limits.messageBytesMax <= wireBytesMax, "every ordered message can be sto
 export function encodeOutcome(record: OutcomeRecord): Uint8Array {
   const isPublished = record.outcome === "published";
   assert(isPublished || record.height === 0, "only a published change creates a height");
-  assert(!isPublished || !record.wasNeverAccepted, "a published update was accepted");
+  assert(!isPublished || !record.isListUnread, "a published list was read");
   assert(record.conflicts.length <= limits.conflictPathsMax, "a record names few conflicts");
   assert(record.wire.length <= wireBytesMax, "the decoder accepts the signed record");
   return encode([
@@ -106,7 +106,7 @@ export function encodeOutcome(record: OutcomeRecord): Uint8Array {
     record.conflicts,
     record.wire,
     ...(record.builders === undefined ? [] : [record.builders.map(fromHex)]),
-    ...(record.wasNeverAccepted ? [null] : []),
+    ...(record.isListUnread ? [null] : []),
   ]);
 }
 
@@ -120,8 +120,8 @@ const outcomeShape: Shape<OutcomeRecord> = (value, what) => {
     leaf: natural()(leaf, `${what}.leaf`),
     conflicts: list(text(4096), 100)(conflicts, `${what}.conflicts`),
     wire: bytes(wireBytesMax)(wire, `${what}.wire`),
-    // An update that was never accepted has null in the place of its builders.
-    ...(builders === null && { wasNeverAccepted: true }),
+    // Only a published update has builders, so null in their place marks an unread list.
+    ...(builders === null && { isListUnread: true }),
     ...(builders !== undefined &&
       builders !== null && {
         builders: list(publicKey, limits.approversMax)(builders, `${what}.builders`),

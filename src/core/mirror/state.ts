@@ -63,6 +63,8 @@ export interface PendingUpdate {
   readonly voteId?: Digest;
   /** The height of the first notice since the writers began to vote, about any content. */
   readonly noticedSince?: number;
+  /** Set on acceptance from protocol version 5 on, until execution reads the change list. */
+  readonly isListUnread?: true;
 }
 
 /** What an availability vote for an update must name. */
@@ -271,6 +273,7 @@ export function encodeState(state: MirrorState): Uint8Array {
       signatureWait === undefined ? null : signatureWaitValue(signatureWait),
       update.voteId === undefined ? null : fromHex(update.voteId),
       update.noticedSince ?? null,
+      update.isListUnread ? 1 : null,
     ]);
     pending.push([fromHex(id), fromHex(publisher), wire, acceptedMs, holders, ...more]);
   }
@@ -319,8 +322,8 @@ function withoutEmptyEnd(values: Value[]): readonly Value[] {
 }
 
 const pendingShape: Shape<PendingUpdate> = (value, what) => {
-  const [id, publisherBytes, wire, acceptedMs, heldBy, ...later] = fields(5, 4)(value, what);
-  const [others = [], wait = null, voteId = null, noticedSince = null] = later;
+  const [id, publisherBytes, wire, acceptedMs, heldBy, ...later] = fields(5, 5)(value, what);
+  const [others = [], wait = null, voteId = null, noticedSince = null, unread] = later;
   const publisher = publicKey(publisherBytes, `${what}.publisher`);
   return {
     id: digest(id, `${what}.id`),
@@ -334,6 +337,7 @@ const pendingShape: Shape<PendingUpdate> = (value, what) => {
     ]),
     ...(wait !== null && { signatureWait: signatureWaitShape(wait, what) }),
     ...(voteId !== null && { voteId: digest(voteId, `${what}.voteId`) }),
+    ...(unread === 1 && { isListUnread: true }),
     ...(noticedSince !== null && { noticedSince: natural()(noticedSince, `${what}.noticedSince`) }),
   };
 };
@@ -432,7 +436,7 @@ const quotaUsageShape: Shape<MirrorState["quotaUsage"]> = (value, what) => {
  * The number of items in the largest state that the limits allow, with a margin. It is never used for untrusted bytes.
  */
 const stateItemsMax =
-  limits.pendingUpdatesMax * (10 + limits.committeeWritersMax) +
+  limits.pendingUpdatesMax * (11 + limits.committeeWritersMax) +
   limits.committeeWritersMax ** 2 * 64 +
   limits.publishersMax * 4 +
   100_000;

@@ -30,7 +30,10 @@ async function requests(protocol: number) {
       errors.push(...[...wanted.values()].map((size) => size - bytes)),
   };
   const archive = new Archive(world.data as never);
-  await backfillChangeLists({ archive, fetcher, blobs: new Set() }, world.state.log.size);
+  await backfillChangeLists(
+    { archive, fetcher, blobs: new Set(), takedowns: { isWithheldEverywhere: () => false } },
+    world.state.log.size,
+  );
   assert.deepEqual(required, [digest]);
   return errors;
 }

@@ -64,6 +64,7 @@ interface SnapshotDeps {
   readonly heads: Heads;
   readonly content: ContentManager;
   readonly fetcher: ContentFetcher;
+  readonly takedowns: { isWithheldEverywhere(content: Digest): boolean };
   readonly tasks: RetryingTasks;
   readonly writer: WriterRole | undefined;
   readonly reader: ReaderRole | undefined;
@@ -342,14 +343,14 @@ export class SnapshotService implements Service {
 
   /** Fetches the retained history. Returns false if an unresponsive source may have more of it. */
   async #fetchHistory(): Promise<boolean> {
-    const { archive, config, fetcher, network, store } = this.#deps;
+    const { archive, config, fetcher, network, store, takedowns } = this.#deps;
     if (config.retain.history !== "all") {
       store.past.markComplete();
       return true;
     }
     const isDone = await this.#past.run();
     // The transparency log had this size when the current epoch began.
-    const options = { archive, fetcher, blobs: store.blobs };
+    const options = { archive, fetcher, takedowns, blobs: store.blobs };
     await backfillChangeLists(options, network.parent?.at.size ?? 0);
     return isDone;
   }

@@ -12,29 +12,41 @@ interface BackfillDeps {
   readonly archive: Pick<Archive, "leaf" | "outcome">;
   readonly blobs: Pick<BlobStore, "has">;
   readonly fetcher: Pick<ContentFetcher, "fetchAvailable" | "isStopped" | "requireList">;
+  readonly takedowns: { isWithheldEverywhere(content: Digest): boolean };
+}
+
+interface LoggedList extends ChangesRef {
+  readonly isVerified: boolean;
 }
 
 /**
  * Fetches the missing change lists that the first `size` leaves of the transparency log reference, as far as other
  * hosts have them. Followers need them to execute past batches.
  */
-export async function backfillChangeLists(
-  { archive, blobs, fetcher }: BackfillDeps,
-  size: number,
-): Promise<void> {
+export async function backfillChangeLists(deps: BackfillDeps, size: number): Promise<void> {
+  const { archive, fetcher } = deps;
   let missing = new Map<Digest, number>();
   for (let index = 0; index < size && !fetcher.isStopped; index++) {
     if (index % stepsPerYield === stepsPerYield - 1) await setImmediate();
     const list = changeListAt(archive, index);
-    if (list === undefined || blobs.has(list.digest)) continue;
+    if (list === undefined || !isFetched(list, deps)) continue;
     if (!fitsBatch(missing, list)) {
       await fetcher.fetchAvailable(missing);
       missing = new Map();
     }
-    if (list.isVerified) fetcher.requireList(list.digest);
     missing.set(list.digest, list.bytes);
   }
   await fetcher.fetchAvailable(missing);
+}
+
+/** A blob that the store refuses would fail its whole batch. A list that execution has applied is never refused. */
+function isFetched(
+  { digest, isVerified }: LoggedList,
+  { blobs, fetcher, takedowns }: BackfillDeps,
+): boolean {
+  if (blobs.has(digest)) return false;
+  if (isVerified) fetcher.requireList(digest);
+  return isVerified || !takedowns.isWithheldEverywhere(digest);
 }
 
 /** The size in a refused record is only a claim, and must not replace another one. */
@@ -43,15 +55,12 @@ function fitsBatch(batch: ReadonlyMap<Digest, number>, { digest, bytes }: Change
 }
 
 /** The list that a leaf names, if execution may have read it. */
-function changeListAt(
-  archive: BackfillDeps["archive"],
-  index: number,
-): (ChangesRef & { readonly isVerified: boolean }) | undefined {
+function changeListAt(archive: BackfillDeps["archive"], index: number): LoggedList | undefined {
   const stored = archive.leaf(index);
   const leaf = stored && decodeLeaf(stored);
   if (leaf?.ok !== true || leaf.value.kind !== "update") return undefined;
   const record = archive.outcome(leaf.value.id);
-  if (record === undefined || record.wasNeverAccepted) return undefined;
+  if (record === undefined || record.isListUnread) return undefined;
   const changes = updateOf(record.wire)?.changes;
   const isVerified = record.outcome === "published" || record.outcome === "conflict";
   return changes && { ...changes, isVerified };

@@ -140,9 +140,17 @@ export class PendingUpdates {
   *loadChanges({ id, record }: Pick<SignedUpdate, "id" | "record">): Executing<EncodedChanges> {
     for (;;) {
       const list = this.#deps.view.changes(record.changes.digest);
-      if (list !== undefined) return list;
+      if (list !== undefined) {
+        const { isListUnread, ...pending } = defined(this.get(id), "a pending update");
+        if (isListUnread) this.set(pending);
+        return list;
+      }
       yield { changes: record.changes, update: id };
     }
+  }
+
+  get #marksUnread(): Pick<PendingUpdate, "isListUnread"> {
+    return hasRule("markedRefusals", this.#deps.ledger.state) ? { isListUnread: true } : {};
   }
 
   /** Runs work that may finish an update, as an execution unit. If the unit is skipped, refuses the update instead. */
@@ -186,6 +194,7 @@ export class PendingUpdates {
       acceptedMs: this.#deps.ledger.state.tsMs,
       heldBy: new Set(votes.heldBy),
       approvedBy: new Set(votes.approvedBy),
+      ...this.#marksUnread,
     };
     this.#updates.set(id, pending);
     return pending;
@@ -260,7 +269,10 @@ export class PendingUpdates {
         outcome,
         height: Height(0),
       });
-    const wasPending = this.#updates.delete(update.id);
+    const isListUnread = this.has(update.id)
+      ? this.get(update.id)?.isListUnread
+      : this.#marksUnread.isListUnread;
+    this.#updates.delete(update.id);
     const leaf = ledger.append({
       kind: "update",
       id: update.id,
@@ -279,8 +291,7 @@ export class PendingUpdates {
       conflicts,
       wire: update.wire,
       ...(builders.length > 0 && { builders }),
-      ...(!wasPending &&
-        hasRule("markedRefusals", ledger.state) && { wasNeverAccepted: true as const }),
+      ...(isListUnread && { isListUnread }),
     };
     ledger.writes.set(stateKeys.update(update.id), encodeOutcome(record));
     if (isPublished && !sharesNextHeight)
