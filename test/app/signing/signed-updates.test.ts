@@ -43,10 +43,13 @@ test("the updates of a publisher wait after 16 abandoned attempts", async () => 
   assert.equal(await attempts(new ThresholdWorld(4), [0, 1, 2]), 16);
 });
 
-test("an update is not signed while it lacks a vote or an approval", async () => {
+test("an update is not signed while it lacks a vote, an approval or a grant", async () => {
   const world = new ThresholdWorld(4);
   assert.equal(await attempts(world, [0, 1]), 0);
   const publishers = [world.publisher.publicKey, realSigner().publicKey];
   world.change({ kind: "grant", publishers, needs: 2, name: "builders", trees: ["files"] });
+  assert.equal(await attempts(world, [0, 1, 2]), 0);
+  const alone = [world.publisher.publicKey];
+  world.change({ kind: "grant", publishers: alone, needs: 1, name: "p", trees: ["other"] });
   assert.equal(await attempts(world, [0, 1, 2]), 0);
 });

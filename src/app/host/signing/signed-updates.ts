@@ -9,6 +9,7 @@ import {
 import {
   type Change,
   type KeyRule,
+  mayWrite,
   missingApprovals,
   type PendingUpdate,
   type Policy,
@@ -166,8 +167,11 @@ export class SignedUpdates {
     const { signatureWait, heldBy, wire } = update;
     if (signatureWait === undefined || signatureWait.kind === "ended") return false;
     const { network, role } = this.#deps;
+    const record = updateOf(wire);
+    // An update that an embargo has released stays pending without its grant.
+    if (record === undefined || !mayWrite(role.state.policy, record, role.state.tsMs)) return false;
     // After an epoch change, the writers must order `held` again.
-    const votes = Math.max(network.quorum, updateOf(wire)?.source?.observers ?? 0);
+    const votes = Math.max(network.quorum, record.source?.observers ?? 0);
     const isHeld = heldBy.size >= votes && [...heldBy].some((author) => author === this.#self);
     return isHeld && missingApprovals(role.state.policy, update, role.state) === 0;
   }
