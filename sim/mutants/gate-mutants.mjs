@@ -118,8 +118,8 @@ export const gateMutants = [
     test: "app/signing/renewals",
   },
   {
-    file: "core/accountability/orderable.js",
-    find: "isLegacyReceipt === true",
+    file: "core/accountability/verdict.js",
+    find: "!isV2 && lineageOf(context.newest).some(isAmbiguous)",
     put: "false",
     says: "a receipt of release 0.3.0 convicts in version 5",
     test: "core/accountability/old-receipts",
@@ -165,6 +165,20 @@ export const gateMutants = [
     put: ".then(always)",
     says: "one wrong size ends the fetch of the past",
     test: "app/retention/backfill",
+  },
+  {
+    file: "core/accountability/verdict.js",
+    find: "!isAnchored(proof, context)",
+    put: "false",
+    says: "former writers invent a state that convicts honest hosts",
+    test: "core/accountability/old-receipts",
+  },
+  {
+    file: "app/host/content/large-content.js",
+    find: "const key = claimKey(blob);",
+    put: "const key = blob.digest;",
+    says: "a transfer for a false size blocks the true one",
+    test: "app/content/held-transfers",
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",

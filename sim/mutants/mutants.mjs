@@ -1338,7 +1338,7 @@ export const mutants = [
   },
   {
     file: "app/host/content/large-content.js",
-    find: "if (this.#blobs.has(digest) || this.#inFlight.has(digest))",
+    find: "if (this.#blobs.has(blob.digest) || this.#inFlight.has(key))",
     put: "if (false)",
     says: "a large blob that comes already is fetched again",
   },

@@ -385,7 +385,7 @@ async function verifyEvidence(wire: Uint8Array, options: CommonOptions): Promise
   }
   if (mayBeFramed(wire, trust))
     printStderr(
-      "warning: this receipt has the old tag, under which an honest host can be framed; protocol version 5 convicts nobody for it",
+      "warning: this receipt has the old tag, or only former writers vouch for the state; either can frame an honest host, so rely on it only if it is listed by: smalti evidence ls",
     );
   return verdict.value;
 }
@@ -458,12 +458,14 @@ function printCorrect(
   { output }: CommonOptions,
 ): void {
   const { height, key, content } = response.receipt.claim;
-  const isCompared = (response.size ?? 0) <= comparedBytesMax;
+  const isCompared = response.content !== undefined || (response.size ?? 0) <= comparedBytesMax;
   if (content !== undefined && isCompared && response.content !== content)
     throw unprovable(url, "the host signed the right digest, but sent other bytes");
   if (output === "json") return printJson({ ok: true, height, key, isCompared });
   if (!isCompared)
-    printStderr("the file is too large to compare here; verify its bytes with: smalti get");
+    printStderr(
+      "the file is too large to compare here; verify its bytes with: smalti get TREE/PATH",
+    );
   const subject = isCompared ? url : `the signed digest of ${url}`;
   printLine(
     `${pc.green("correct")}: ${subject} is what the writers certified for height ${height}`,

@@ -1,7 +1,6 @@
 /** Which valid evidence may convict a host through the total order, under the rules of each protocol version. */
 
 import { fail, hasRule, limits, type Result, type RuleContext } from "../base/index.ts";
-import { lineageOf, type Network } from "../committee/index.ts";
 import { isAboutShare } from "../mirror/index.ts";
 import { decodeEvidence, misbehavioursOf } from "./evidence.ts";
 import type { EvidenceContext } from "./evidence-context.ts";
@@ -33,6 +32,8 @@ export function judgeForOrder(
   context: Required<EvidenceContext>,
 ): Result<Verdict> {
   const executed = admit(wire, context, judge);
+  // Hosts of an older version sign only the old tag, so it must do there.
+  if (executed.ok && executed.value.doubt === "past-committee") return unlessDoubted(executed);
   if (!executed.ok || !mayFrame(executed.value.kind) || !wrongVerdict(wire, context))
     return executed;
   return fail("NOT_ORDERABLE", "this protocol version would convict a host that may be honest");
@@ -61,7 +62,7 @@ export function wrongVerdict(
 export function mayBeFramed(wire: Uint8Array, { network, verifier }: EvidenceContext): boolean {
   const verdict = judge(wire, { network, verifier });
   return (
-    (verdict.ok && isUntrustedReceipt(verdict.value, network)) ||
+    (verdict.ok && verdict.value.doubt !== undefined) ||
     wrongVerdict(wire, { network, verifier }) !== undefined
   );
 }
@@ -80,22 +81,16 @@ function admit(
       "NOT_ORDERABLE",
       "a false share or part counts only if the writers find it in the total order",
     );
-  const verdict = check(wire, context);
-  return verdict.ok && isUntrustedReceipt(verdict.value, network)
-    ? fail(
-        "NOT_ORDERABLE",
-        `in an upgraded or refounded network, a receipt counts only with the tag ${receiptTagV2}`,
-      )
-    : verdict;
+  return unlessDoubted(check(wire, context));
 }
 
-/**
- * With the help of a publisher, a client could make release 0.3.0 sign a wrong receipt for any path, and keep it. The old
- * tag also names a refounding only by its epoch, which an abandoned one may have had too.
- */
-function isUntrustedReceipt({ isLegacyReceipt }: Verdict, network: Network): boolean {
-  const isAmbiguous = ({ genesis, parent }: Network): boolean =>
-    !hasRule("trustedReceipts", { protocol: genesis.protocol ?? 1 }) ||
-    parent?.at.refounded !== undefined;
-  return isLegacyReceipt === true && lineageOf(network).some(isAmbiguous);
+const doubts = {
+  "past-committee":
+    "the proof of the state must be by the current writers; collect the evidence again",
+  "old-tag": `in an upgraded or refounded network, a receipt counts only with the tag ${receiptTagV2}`,
+} as const;
+
+function unlessDoubted(verdict: Result<Verdict>): Result<Verdict> {
+  const doubt = verdict.ok ? verdict.value.doubt : undefined;
+  return doubt === undefined ? verdict : fail("NOT_ORDERABLE", doubts[doubt]);
 }

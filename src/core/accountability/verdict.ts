@@ -23,7 +23,13 @@ import {
   supportsEmbargoes,
   supportsThresholdKeys,
 } from "../committee/index.ts";
-import { areSignedTwins, sha256, signingBytes, verifyCosignature } from "../crypto/index.ts";
+import {
+  areSignedTwins,
+  readNote,
+  sha256,
+  signingBytes,
+  verifyCosignature,
+} from "../crypto/index.ts";
 import {
   findFaultyMessage,
   isShareMessageSigned,
@@ -33,7 +39,7 @@ import {
   type SignedThresholdMessage,
   signingKeysOf,
 } from "../mirror/index.ts";
-import { provenEntry } from "../proof/index.ts";
+import { provenEntry, type StateProof } from "../proof/index.ts";
 import { isLabelled } from "../secret/index.ts";
 import {
   type CosignedRoot,
@@ -73,8 +79,11 @@ export interface Verdict {
   /** One sentence for users. */
   readonly detail: string;
   readonly wire: Uint8Array;
-  /** Set for a receipt with the tag that releases up to 0.3.0 sign. */
-  readonly isLegacyReceipt?: true;
+  /**
+   * Why a wrong receipt may be that of an honest host. `past-committee`: only the keys of an ended epoch vouch for the
+   * state. `old-tag`: the network has had hosts or refoundings for which that tag is ambiguous.
+   */
+  readonly doubt?: "past-committee" | "old-tag";
 }
 
 /** The context in the epoch of the offence. */
@@ -86,7 +95,7 @@ interface OffenceContext extends EvidenceContext {
 
 const newestRules: RuleContext = newestRulesAt(0);
 
-type Finding = Pick<Verdict, "culprit" | "offence" | "detail" | "isLegacyReceipt">;
+type Finding = Pick<Verdict, "culprit" | "offence" | "detail" | "doubt">;
 
 /**
  * Verifies evidence from any source. Pure: every host gets the same result, offline. Error codes: those of
@@ -247,8 +256,35 @@ function verifyWrongResponse(
     culprit: claim.key,
     offence: `${claim.key} ${claim.height} ${path.join("/")}`,
     detail: `${name} signed that ${claim.path} had ${claimed === "nothing" ? claimed : `content ${claimed}`} at height ${claim.height}, where it has ${actual}`,
-    ...(!tag.value.isV2 && { isLegacyReceipt: true }),
+    ...doubtAbout(tag.value, proof, context),
   });
+}
+
+function doubtAbout(
+  { isV2 }: TagFields,
+  proof: StateProof,
+  context: OffenceContext,
+): Pick<Verdict, "doubt"> {
+  if (!isAnchored(proof, context)) return { doubt: "past-committee" };
+  // A client could make release 0.3.0 sign a wrong receipt. An abandoned refounding may have had a real one's epoch.
+  const isAmbiguous = ({ genesis, parent }: Network): boolean =>
+    !hasRule("trustedReceipts", { protocol: genesis.protocol ?? 1 }) ||
+    parent?.at.refounded !== undefined;
+  return !isV2 && lineageOf(context.newest).some(isAmbiguous) ? { doubt: "old-tag" } : {};
+}
+
+/**
+ * Whether the checkpoint of a verified proof is by the current committee, or is one with which an epoch ended. Former
+ * writers can cosign any other.
+ */
+function isAnchored({ note }: StateProof, { newest }: OffenceContext): boolean {
+  const parsed = readNote(note);
+  if (!parsed.ok) return false;
+  const { origin, epoch = 0, size, root } = parsed.value.checkpoint;
+  if (origin === newest.origin && epoch === newest.epoch) return true;
+  return lineageOf(newest).some(
+    ({ parent }) => parent?.at.size === size && equalBytes(parent.at.root, root),
+  );
 }
 
 /** The tag of a receipt, if its host can be held to it for this path and state leaf. Error codes: NOT_PROVEN, REFOUNDED. */

@@ -4,10 +4,12 @@ import {
   encodeEvidence,
   judge,
   judgeForOrder,
+  judgeOrdered,
   wrongVerdict,
 } from "../../../src/core/accountability/index.ts";
 import type { Result } from "../../../src/core/base/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
+import { readNote } from "../../../src/core/crypto/index.ts";
 import { misbehaviours } from "../../support/mirror/evidence-cases.ts";
 import { castOf, served } from "../../support/mirror/evidence-cast.ts";
 
@@ -41,4 +43,26 @@ test("an upgraded network orders only receipts with the new tag, which older ver
   assert.deepEqual(codes(4, 4), ["ok", "NOT_PROVEN"]);
   assert.deepEqual(codes(4, 5), ["NOT_ORDERABLE", "ok"]);
   assert.deepEqual(codes(5, 5), ["ok", "ok"]);
+});
+
+test("no version orders a receipt whose state only an ended committee vouches for", () => {
+  assert.ok(lie.kind === "wrong-answer");
+  const receipt = served(cast, { ...lie.receipt.claim, isV2: true });
+  const note = readNote(lie.proof.note);
+  assert.ok(note.ok);
+  const { size, root } = note.value.checkpoint;
+  const codes = (end: { size: number; root: Uint8Array }): readonly string[] => {
+    const later = {
+      ...network,
+      epoch: 1,
+      parent: { network, at: { ...end, note: "" } },
+    } as Network;
+    return [
+      judgeForOrder(encodeEvidence(network, lie), at(4, later)),
+      judgeOrdered(encodeEvidence(network, { ...lie, receipt }), at(5, later)),
+    ].map(codeOf);
+  };
+  assert.deepEqual(codes({ size, root }), ["ok", "ok"], "the last checkpoint of its epoch");
+  assert.deepEqual(codes({ size: size + 1, root }), ["NOT_ORDERABLE", "NOT_ORDERABLE"]);
+  assert.deepEqual(codes({ size, root: new Uint8Array(32) }), ["NOT_ORDERABLE", "NOT_ORDERABLE"]);
 });
