@@ -119,9 +119,23 @@ export const gateMutants = [
   },
   {
     file: "core/accountability/verdict.js",
-    find: "!isV2 && lineageOf(context.newest).some(isAmbiguous)",
+    find: "tag.value.trees === undefined &&",
+    put: "false &&",
+    says: "a receipt that names no state convicts in version 5",
+    test: "core/accountability/old-receipts",
+  },
+  {
+    file: "app/host/content/large-content.js",
+    find: "new AttemptLimit(this.#sources,",
+    put: "new AttemptLimit(() => [],",
+    says: "a decoy update holds the transfer of a published file",
+    test: "app/content/held-transfers",
+  },
+  {
+    file: "core/accountability/padding.js",
+    find: "used.size < nodes.length",
     put: "false",
-    says: "a receipt of release 0.3.0 convicts in version 5",
+    says: "evidence carries a file among its directory nodes",
     test: "core/accountability/old-receipts",
   },
   {
@@ -168,8 +182,8 @@ export const gateMutants = [
   },
   {
     file: "core/accountability/verdict.js",
-    find: "!isAnchored(proof, context)",
-    put: "false",
+    find: 'isAnchored(proof, context) ? "old-tag"',
+    put: 'true ? "old-tag"',
     says: "former writers invent a state that convicts honest hosts",
     test: "core/accountability/old-receipts",
   },

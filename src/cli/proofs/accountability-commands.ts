@@ -385,7 +385,7 @@ async function verifyEvidence(wire: Uint8Array, options: CommonOptions): Promise
   }
   if (mayBeFramed(wire, trust))
     printStderr(
-      "warning: this receipt has the old tag, or only former writers vouch for the state; either can frame an honest host, so rely on it only if it is listed by: smalti evidence ls",
+      "warning: this receipt has the old tag, with which an honest host can be framed, so rely on it only if it is listed by: smalti evidence ls",
     );
   return verdict.value;
 }

@@ -40,7 +40,7 @@ export {
   type ServedReceipt,
   signatureParams,
   signServed,
-  tagFor,
+  stateTag,
 } from "./receipt.ts";
 export { type SplitPoint, splitIdentity } from "./split-point.ts";
 export { judge, type Verdict } from "./verdict.ts";

@@ -4,6 +4,7 @@ import { fail, hasRule, limits, type Result, type RuleContext } from "../base/in
 import { isAboutShare } from "../mirror/index.ts";
 import { decodeEvidence, misbehavioursOf } from "./evidence.ts";
 import type { EvidenceContext } from "./evidence-context.ts";
+import { isPadded } from "./padding.ts";
 import { receiptTagV2 } from "./receipt.ts";
 import { judge, type Verdict, verify } from "./verdict.ts";
 
@@ -20,7 +21,9 @@ export function judgeOrdered(
   wire: Uint8Array,
   context: Required<EvidenceContext>,
 ): Result<Verdict> {
-  return admit(wire, context, verify);
+  return hasRule("trustedReceipts", context.ordered)
+    ? admit(wire, context, verify)
+    : verify(wire, context);
 }
 
 /**
@@ -31,9 +34,14 @@ export function judgeForOrder(
   wire: Uint8Array,
   context: Required<EvidenceContext>,
 ): Result<Verdict> {
-  const executed = admit(wire, context, judge);
+  if (hasRule("trustedReceipts", context.ordered)) return admit(wire, context, judge);
+  const executed = paddingFault(wire, context) ?? judge(wire, context);
   // Hosts of an older version sign only the old tag, so it must do there.
-  if (executed.ok && executed.value.doubt === "past-committee") return unlessDoubted(executed);
+  if (executed.ok && executed.value.doubt === "past-committee")
+    return fail(
+      "NOT_ORDERABLE",
+      "the proof of the state must be by the current writers; collect the evidence again",
+    );
   if (!executed.ok || !mayFrame(executed.value.kind) || !wrongVerdict(wire, context))
     return executed;
   return fail("NOT_ORDERABLE", "this protocol version would convict a host that may be honest");
@@ -67,30 +75,27 @@ export function mayBeFramed(wire: Uint8Array, { network, verifier }: EvidenceCon
   );
 }
 
-/** Verifies evidence with `check`, unless the rules of `context.ordered` let no evidence of its sort convict. */
+/** Verifies evidence with `check`, unless protocol version 5 lets no evidence of its sort convict. */
 function admit(
   wire: Uint8Array,
   context: Required<EvidenceContext>,
   check: typeof verify,
 ): Result<Verdict> {
-  const { network, ordered } = context;
-  if (!hasRule("containedShareFaults", ordered)) return check(wire, context);
-  const decoded = decodeEvidence(wire, misbehavioursOf(network));
+  const decoded = decodeEvidence(wire, misbehavioursOf(context.network));
   if (decoded.ok && isAboutShare(decoded.value.evidence.kind))
     return fail(
       "NOT_ORDERABLE",
       "a false share or part counts only if the writers find it in the total order",
     );
-  return unlessDoubted(check(wire, context));
+  const verdict = paddingFault(wire, context) ?? check(wire, context);
+  return verdict.ok && verdict.value.doubt !== undefined
+    ? fail("NOT_ORDERABLE", `from protocol version 5 on, a receipt needs the tag ${receiptTagV2}`)
+    : verdict;
 }
 
-const doubts = {
-  "past-committee":
-    "the proof of the state must be by the current writers; collect the evidence again",
-  "old-tag": `in an upgraded or refounded network, a receipt counts only with the tag ${receiptTagV2}`,
-} as const;
-
-function unlessDoubted(verdict: Result<Verdict>): Result<Verdict> {
-  const doubt = verdict.ok ? verdict.value.doubt : undefined;
-  return doubt === undefined ? verdict : fail("NOT_ORDERABLE", doubts[doubt]);
+function paddingFault(wire: Uint8Array, { network }: EvidenceContext): Result<never> | undefined {
+  const decoded = decodeEvidence(wire, misbehavioursOf(network));
+  return decoded.ok && isPadded(decoded.value.evidence, network)
+    ? fail("NOT_ORDERABLE", "the evidence contains more than its proof needs")
+    : undefined;
 }

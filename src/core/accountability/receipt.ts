@@ -1,6 +1,6 @@
 import {
   assert,
-  type Digest,
+  Digest,
   fromHex,
   isDigest,
   limits,
@@ -19,9 +19,8 @@ import {
   text,
   type Value,
 } from "../codec/index.ts";
-import type { RefoundingPoint } from "../committee/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
-import { parsePath } from "../mirror/index.ts";
+import { parsePath, type StateBody } from "../mirror/index.ts";
 
 /** What a host claims with one HTTP response: at this height, the path had this content, or did not exist. */
 export interface ServedClaim {
@@ -46,12 +45,10 @@ export interface ServedClaim {
    */
   readonly refounded?: number;
   /**
-   * Set if the tag is {@link receiptTagV2}, which no release up to 0.3.0 signs. A client could trick those into signing
-   * a wrong receipt. The verifier finds this field like `refounded`.
+   * The root of all trees in the host's state, if the tag is {@link receiptTagV2}. An honest host signs only what follows
+   * from that root, so no fork, refounding or former committee can frame it. The verifier takes it from the proof.
    */
-  readonly isV2?: true;
-  /** With `isV2` and `refounded`, the digest of that refounding's document. */
-  readonly document?: Digest;
+  readonly trees?: Digest;
 }
 
 /** A claim with the signature of its host (RFC 9421). */
@@ -65,9 +62,9 @@ export interface ServedReceipt {
  * follow.
  */
 const receiptTag = "smalti-receipt";
-/** The tag from protocol version 5 on, for clients that request it. */
+/** The tag from protocol version 5 on, for clients that request it. A hyphen and the root of all trees follow. */
 export const receiptTagV2: string = `${receiptTag}-v2`;
-const tagPattern = new RegExp(`^${receiptTag}(-v2)?(?:-([1-9][0-9]{0,9})(?:-([0-9a-f]{64}))?)?$`);
+const tagPattern = new RegExp(`^${receiptTag}-(?:([1-9][0-9]{0,9})|v2-([0-9a-f]{64}))$`);
 const nonceLengthMax = 128;
 const noncePattern = /^[\x20\x21\x23-\x5b\x5d-\x7e]{0,128}$/;
 
@@ -85,32 +82,24 @@ export function signatureParams(claim: ServedClaim): string {
   const content = claim.content === undefined ? "" : ' "repr-digest"';
   const covered = `("@method";req "@path";req "@status"${content} "smalti-height" "smalti-network")`;
   const nonce = claim.nonce === "" ? "" : `;nonce="${claim.nonce}"`;
-  const name = claim.isV2 ? receiptTagV2 : receiptTag;
-  const tag = [name, claim.refounded, claim.document]
-    .filter((part) => part !== undefined)
-    .join("-");
+  const epoch = claim.refounded === undefined ? "" : `-${claim.refounded}`;
+  const tag = claim.trees === undefined ? receiptTag + epoch : `${receiptTagV2}-${claim.trees}`;
   return `${covered};created=${claim.createdS};keyid="${claim.key}";alg="ed25519";tag="${tag}"${nonce}`;
 }
 
 /** What the `tag` of a receipt says. */
-export type TagFields = Pick<ServedClaim, "refounded" | "isV2" | "document">;
+export type TagFields = Pick<ServedClaim, "refounded" | "trees">;
 
 /** Reads the `tag` of a receipt. */
 export function readTag(tag: string): TagFields {
-  const [, version, epoch, document] = tagPattern.exec(tag) ?? [];
-  return {
-    ...(version !== undefined && { isV2: true }),
-    ...(epoch !== undefined && { refounded: Number(epoch) }),
-    ...(isDigest(document) && { document }),
-  };
+  const [, epoch, trees] = tagPattern.exec(tag) ?? [];
+  if (isDigest(trees)) return { trees };
+  return epoch === undefined ? {} : { refounded: Number(epoch) };
 }
 
-/** The tag of a host that knows of this refounding, or of none. */
-export function tagFor(refounding: RefoundingPoint | undefined, isV2: boolean): TagFields {
-  const named = refounding && { refounded: refounding.epoch };
-  return isV2
-    ? { isV2, ...named, ...(refounding && { document: refounding.document }) }
-    : { ...named };
+/** The tag that names a state. Zeros stand for a state without trees. */
+export function stateTag({ trees }: Pick<StateBody, "trees">): TagFields {
+  return { trees: trees ?? Digest("0".repeat(64)) };
 }
 
 /** The value of `Repr-Digest` (RFC 9530). */

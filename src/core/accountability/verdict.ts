@@ -31,6 +31,7 @@ import {
   verifyCosignature,
 } from "../crypto/index.ts";
 import {
+  decodeStateBody,
   findFaultyMessage,
   isShareMessageSigned,
   isShareProofValid,
@@ -55,8 +56,8 @@ import {
   isSigned,
   receiptFilePath,
   type ServedReceipt,
+  stateTag,
   type TagFields,
-  tagFor,
 } from "./receipt.ts";
 import { splitIdentity } from "./split-point.ts";
 
@@ -80,8 +81,8 @@ export interface Verdict {
   readonly detail: string;
   readonly wire: Uint8Array;
   /**
-   * Why a wrong receipt may be that of an honest host. `past-committee`: only the keys of an ended epoch vouch for the
-   * state. `old-tag`: the network has had hosts or refoundings for which that tag is ambiguous.
+   * Why a wrong receipt may be that of an honest host. `old-tag`: it names a height but no state, and release 0.3.0 could
+   * be tricked into signing one. `past-committee`: besides, only the keys of an ended epoch vouch for the state.
    */
   readonly doubt?: "past-committee" | "old-tag";
 }
@@ -232,7 +233,7 @@ function verifyWrongResponse(
   const path = receiptFilePath(claim.path);
   if (path === undefined || !isNonce(claim.nonce))
     return notProven("hosts sign no receipts for such requests");
-  const tag = bindingTag(receipt, { path, leaf: proof.leafIndex }, context);
+  const tag = bindingTag(receipt, { path, proof }, context);
   if (!tag.ok) return tag;
   // Earlier releases cannot read a node with a name that begins with U+FEFF, and all hosts must reach the same verdict.
   const isReadable = (node: Uint8Array): boolean => decode(node).ok;
@@ -256,21 +257,12 @@ function verifyWrongResponse(
     culprit: claim.key,
     offence: `${claim.key} ${claim.height} ${path.join("/")}`,
     detail: `${name} signed that ${claim.path} had ${claimed === "nothing" ? claimed : `content ${claimed}`} at height ${claim.height}, where it has ${actual}`,
-    ...doubtAbout(tag.value, proof, context),
+    ...(tag.value.trees === undefined && doubtAbout(proof, context)),
   });
 }
 
-function doubtAbout(
-  { isV2 }: TagFields,
-  proof: StateProof,
-  context: OffenceContext,
-): Pick<Verdict, "doubt"> {
-  if (!isAnchored(proof, context)) return { doubt: "past-committee" };
-  // A client could make release 0.3.0 sign a wrong receipt. An abandoned refounding may have had a real one's epoch.
-  const isAmbiguous = ({ genesis, parent }: Network): boolean =>
-    !hasRule("trustedReceipts", { protocol: genesis.protocol ?? 1 }) ||
-    parent?.at.refounded !== undefined;
-  return !isV2 && lineageOf(context.newest).some(isAmbiguous) ? { doubt: "old-tag" } : {};
+function doubtAbout(proof: StateProof, context: OffenceContext): Pick<Verdict, "doubt"> {
+  return { doubt: isAnchored(proof, context) ? "old-tag" : "past-committee" };
 }
 
 /**
@@ -287,18 +279,19 @@ function isAnchored({ note }: StateProof, { newest }: OffenceContext): boolean {
   );
 }
 
-/** The tag of a receipt, if its host can be held to it for this path and state leaf. Error codes: NOT_PROVEN, REFOUNDED. */
+/** The tag of a receipt, if its host can be held to it for this path and proof. Error codes: NOT_PROVEN, REFOUNDED. */
 function bindingTag(
   receipt: ServedReceipt,
-  { path, leaf }: { readonly path: readonly string[]; readonly leaf: number },
+  { path, proof }: { readonly path: readonly string[]; readonly proof: StateProof },
   context: OffenceContext,
 ): Result<TagFields> {
-  const tag = signedTag(receipt, context);
-  if (tag === undefined) return notProven("the response is not signed by its host");
-  if (!tag.isV2 && isAmbiguous(path, context))
+  const tag = signedTag(receipt, proof, context);
+  if (tag === undefined) return notProven("the host did not sign this response about this state");
+  if (tag.trees !== undefined) return ok(tag);
+  if (isAmbiguous(path, context))
     return notProven("releases up to 0.3.0 could be made to sign a wrong receipt for this path");
   const detail = "the response may be from before the network was refounded, and proves nothing";
-  return isVoid(tag, leaf, context) ? fail("REFOUNDED", detail) : ok(tag);
+  return isVoid(tag, proof.leafIndex, context) ? fail("REFOUNDED", detail) : ok(tag);
 }
 
 /** The refoundings that a receipt can name. */
@@ -309,11 +302,15 @@ function namedRefoundings({ newest, ordered }: OffenceContext): ReturnType<typeo
 /** The tag under which a receipt is signed; `undefined` if there is none. Evidence does not store it. */
 function signedTag(
   { claim, signature }: ServedReceipt,
+  proof: StateProof,
   context: OffenceContext,
 ): TagFields | undefined {
-  const versions = hasRule("trustedReceipts", context.ordered) ? [true, false] : [false];
-  const refoundings = [undefined, ...namedRefoundings(context)];
-  const tags = versions.flatMap((isV2) => refoundings.map((one) => tagFor(one, isV2)));
+  const state = decodeStateBody(proof.body);
+  const tags: readonly TagFields[] = [
+    ...(state.ok && hasRule("trustedReceipts", context.ordered) ? [stateTag(state.value)] : []),
+    {},
+    ...namedRefoundings(context).map(({ epoch }) => ({ refounded: epoch })),
+  ];
   return tags.find((tag) => isSigned({ claim: { ...claim, ...tag }, signature }, context.verifier));
 }
 

@@ -153,16 +153,13 @@ export interface RefoundingPoint {
   /** Size of the log, and the last batch, from which the network continued. Whatever had followed them is void. */
   readonly size: number;
   readonly commit: NetworkParent["at"]["commit"];
-  /** Digest of what the administrators signed. A refounding that was abandoned may have had the same epoch. */
-  readonly document: Digest;
 }
 
 /** All refoundings of a group, oldest first. */
 export function refoundingsOf(network: Network): readonly RefoundingPoint[] {
   return lineageOf(network).flatMap(({ group, epoch, parent }) => {
     if (group !== network.group || parent?.at.refounded === undefined) return [];
-    const { size, commit, refounded } = parent.at;
-    return [{ epoch, size, commit, document: refounded.document }];
+    return [{ epoch, size: parent.at.size, commit: parent.at.commit }];
   });
 }
 

@@ -33,13 +33,14 @@ import {
   ofDag,
   published,
   served,
+  withoutSurplus,
 } from "../../support/mirror/evidence-cast.ts";
 import { executeWhole } from "../../support/mirror/execute.ts";
 import { whenAll } from "../../support/scope.ts";
 
 const cast = castOf();
 const { network, verifier, signer } = cast;
-const proofOfCast = published(cast);
+const proofOfCast = withoutSurplus(published(cast), ["alpha", "a file"]);
 
 /** A replica of the mirror state machine, with the judge that real hosts have. */
 class Replica {

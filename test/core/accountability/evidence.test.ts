@@ -8,7 +8,6 @@ import {
   evidenceId,
   evidenceKinds,
   judge,
-  judgeOrdered,
   receiptFilePath,
 } from "../../../src/core/accountability/index.ts";
 import { signatureBase } from "../../../src/core/accountability/receipt.ts";
@@ -315,25 +314,6 @@ test("an answer from before a refounding convicts nobody, where the heights were
   const before = { orderedMs: orderedMs - 1 };
   assert.equal(verdictOn([8], before), "convicted", "older releases execute it so");
   assert.equal(verdictOn([8], { ...before, protocol: 2 }), "REFOUNDED", "version 2 has no date");
-  const tags = [{ document: refounded.document }, { document: digestOf("abandoned") }, {}];
-  const ordered = tags.map((tag) => {
-    const named = { height: 8, content: digestOf("a lie"), refounded: 1, ...tag };
-    const receipt = served(cast, "document" in tag ? { ...named, isV2: true } : named);
-    const of = {
-      ...after,
-      genesis: { ...after.genesis, protocol: 5 },
-      parent: { network: { ...network, genesis: { ...network.genesis, protocol: 5 } }, at },
-    };
-    const proof = published({ ...cast, network: after }, 8);
-    const wire = encodeEvidence(after, { kind: "wrong-answer", receipt, proof });
-    const said = judgeOrdered(wire, { network: of, verifier, ordered: { protocol: 5, tsMs: 0 } });
-    return said.ok ? "convicted" : said.error.code;
-  });
-  assert.deepEqual(
-    ordered,
-    ["convicted", "NOT_PROVEN", "NOT_ORDERABLE"],
-    "only the document counts",
-  );
 });
 
 describe("valid evidence with changed bytes", () => {

@@ -5,13 +5,16 @@ import {
   judge,
   judgeForOrder,
   judgeOrdered,
+  stateTag,
   wrongVerdict,
 } from "../../../src/core/accountability/index.ts";
-import type { Result } from "../../../src/core/base/index.ts";
+import type { Digest, Result } from "../../../src/core/base/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { readNote } from "../../../src/core/crypto/index.ts";
+import { decodeStateBody } from "../../../src/core/mirror/index.ts";
+import type { StateProof } from "../../../src/core/proof/index.ts";
 import { misbehaviours } from "../../support/mirror/evidence-cases.ts";
-import { castOf, served } from "../../support/mirror/evidence-cast.ts";
+import { castOf, digestOf, published, served } from "../../support/mirror/evidence-cast.ts";
 
 const cast = castOf();
 const { network, verifier } = cast;
@@ -32,37 +35,59 @@ test("a receipt for a path that could hit another one's cached response convicts
   assert.equal(wrongVerdict(wire, cast)?.culprit, receipt.claim.key);
 });
 
-test("an upgraded network orders only receipts with the new tag, which older versions refuse", () => {
+/** Evidence of the same lie by a host whose receipt names this state. */
+function naming(trees: Digest | undefined, change = (same: StateProof) => same): Uint8Array {
   assert.ok(lie.kind === "wrong-answer");
-  const receipt = served(cast, { ...lie.receipt.claim, isV2: true });
-  const wires = [lie, { ...lie, receipt }].map((one) => encodeEvidence(network, one));
-  const codes = (first: number, protocol: number): readonly string[] => {
-    const of = { ...network, genesis: { ...network.genesis, protocol: first } };
-    return wires.map((wire) => codeOf(judgeForOrder(wire, at(protocol, of as Network))));
-  };
-  assert.deepEqual(codes(4, 4), ["ok", "NOT_PROVEN"]);
-  assert.deepEqual(codes(4, 5), ["NOT_ORDERABLE", "ok"]);
-  assert.deepEqual(codes(5, 5), ["ok", "ok"]);
+  const receipt = served(cast, { ...lie.receipt.claim, ...stateTag({ trees }) });
+  return encodeEvidence(network, { ...lie, receipt, proof: change(lie.proof) });
+}
+const state = decodeStateBody(published(cast).body);
+assert.ok(state.ok);
+const { trees } = state.value;
+
+test("version 5 orders only receipts that name their state, which older versions refuse", () => {
+  const wires = [encodeEvidence(network, lie), naming(trees)];
+  const codes = (check: typeof judgeOrdered, protocol: number): readonly string[] =>
+    wires.map((wire) => codeOf(check(wire, at(protocol))));
+  for (const check of [judgeForOrder, judgeOrdered]) {
+    assert.deepEqual(codes(check, 4), ["ok", "NOT_PROVEN"]);
+    assert.deepEqual(codes(check, 5), ["NOT_ORDERABLE", "ok"]);
+  }
 });
 
-test("no version orders a receipt whose state only an ended committee vouches for", () => {
-  assert.ok(lie.kind === "wrong-answer");
-  const receipt = served(cast, { ...lie.receipt.claim, isV2: true });
-  const note = readNote(lie.proof.note);
+test("a host that was led to another history is not convicted by the certified one", () => {
+  for (const other of [digestOf("a fork"), undefined])
+    assert.equal(codeOf(judge(naming(other), cast)), "NOT_PROVEN");
+});
+
+test("no version orders an old receipt whose state only an ended committee vouches for", () => {
+  const note = readNote(published(cast).note);
   assert.ok(note.ok);
   const { size, root } = note.value.checkpoint;
-  const codes = (end: { size: number; root: Uint8Array }): readonly string[] => {
-    const later = {
-      ...network,
-      epoch: 1,
-      parent: { network, at: { ...end, note: "" } },
-    } as Network;
-    return [
-      judgeForOrder(encodeEvidence(network, lie), at(4, later)),
-      judgeOrdered(encodeEvidence(network, { ...lie, receipt }), at(5, later)),
-    ].map(codeOf);
+  const code = (end: { size: number; root: Uint8Array }): string => {
+    const parent = { network, at: { ...end, note: "" } };
+    const later = { ...network, epoch: 1, parent } as Network;
+    return codeOf(judgeForOrder(encodeEvidence(network, lie), at(4, later)));
   };
-  assert.deepEqual(codes({ size, root }), ["ok", "ok"], "the last checkpoint of its epoch");
-  assert.deepEqual(codes({ size: size + 1, root }), ["NOT_ORDERABLE", "NOT_ORDERABLE"]);
-  assert.deepEqual(codes({ size, root: new Uint8Array(32) }), ["NOT_ORDERABLE", "NOT_ORDERABLE"]);
+  assert.equal(code({ size, root }), "ok", "the last checkpoint of its epoch");
+  assert.equal(code({ size: size + 1, root }), "NOT_ORDERABLE");
+  assert.equal(code({ size, root: new Uint8Array(32) }), "NOT_ORDERABLE");
+});
+
+test("evidence has no room for other content, and padding costs no signature check", () => {
+  assert.ok(lie.kind === "wrong-answer");
+  const paddings: readonly ((proof: StateProof) => StateProof)[] = [
+    (proof) => ({ ...proof, nodes: [...proof.nodes, Buffer.from("a file")] }),
+    (proof) => ({ ...proof, nodes: [...proof.nodes, ...proof.nodes] }),
+    (proof) => ({ ...proof, note: `${proof.note}— somebody ${btoa("a file")}\n` }),
+    (proof) => ({ ...proof, note: `${proof.note}${proof.note.split("\n").at(-2)}\n` }),
+  ];
+  const verify = (): never => assert.fail("verified a signature");
+  const idle = { verifier: { ...verifier, verify } };
+  for (const pad of paddings) {
+    const old = encodeEvidence(network, { ...lie, proof: pad(lie.proof) });
+    assert.equal(codeOf(judgeOrdered(old, at(4))), "ok", "as release 0.3.0 executes it");
+    assert.equal(codeOf(judgeForOrder(old, { ...at(4), ...idle })), "NOT_ORDERABLE");
+    assert.equal(codeOf(judgeOrdered(naming(trees, pad), { ...at(5), ...idle })), "NOT_ORDERABLE");
+  }
 });

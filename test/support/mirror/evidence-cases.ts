@@ -36,6 +36,7 @@ import {
   published,
   rootOfText,
   served,
+  withoutSurplus,
 } from "./evidence-cast.ts";
 import { encoded } from "./forged-proofs.ts";
 
@@ -80,7 +81,7 @@ export const misbehaviours: Readonly<Record<Kind, (cast: Cast) => Evidence>> = {
   "wrong-answer": (cast) => ({
     kind: "wrong-answer",
     receipt: served(cast, { content: digestOf("something else") }),
-    proof: published(cast),
+    proof: withoutSurplus(published(cast), ["alpha", "a file"]),
   }),
   "false-possession": (cast) => ({
     kind: "false-possession",

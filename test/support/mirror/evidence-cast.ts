@@ -38,12 +38,14 @@ import {
 } from "../../../src/core/dag/index.ts";
 import {
   DirectoryStore,
+  decodeStateBody,
   type Entry,
   encodeLeaf,
   encodeStateBody,
+  nodeDigest,
   stateDigest,
 } from "../../../src/core/mirror/index.ts";
-import type { StateProof } from "../../../src/core/proof/index.ts";
+import { nodesAlongPath, type StateProof } from "../../../src/core/proof/index.ts";
 
 export const digestOf = (text: string): Digest => sha256(Buffer.from(text));
 export const rootOfText = (text: string): Uint8Array => sha256Bytes(Buffer.from(text));
@@ -238,6 +240,13 @@ export function published(
     hashes: inclusionProof(leafIndex, log.size, log.read),
     note: noteOf(by, checkpoint, by.network.quorum - (isForged ? 1 : 0)),
   };
+}
+
+/** A proof with only the nodes that one path needs. */
+export function withoutSurplus(proof: StateProof, path: readonly string[]): StateProof {
+  const state = decodeStateBody(proof.body);
+  const read = (root: string) => proof.nodes.find((node) => nodeDigest(node) === root);
+  return { ...proof, nodes: nodesAlongPath(read, state.ok ? state.value.trees : undefined, path) };
 }
 
 /** Like {@link published}, in a log of one leaf, with another name for the link. */

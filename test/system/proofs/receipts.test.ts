@@ -67,7 +67,8 @@ describe("readers that sign wrong answers", () => {
     for (const tag of ["smalti-receipt", "smalti-receipt-v2"]) {
       const headers = { "accept-signature": `sig1=();tag="${tag}"` };
       const response = await fetch(url("r2", "a.txt"), { headers });
-      assert.ok(response.headers.get("signature-input")?.endsWith(`;tag="${tag}"`), tag);
+      const state = tag.endsWith("v2") ? "-[0-9a-f]{64}" : "";
+      assert.match(response.headers.get("signature-input") ?? "", RegExp(`;tag="${tag}${state}"$`));
     }
   });
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { ByzantineRegisterClient, registerAttacks } from "../../../sim/index.ts";
 import { HttpRegisterTransport, registersOf } from "../../../src/app/client/registers/index.ts";
 import { checkReceipt, EpochTrust } from "../../../src/app/client/trees/index.ts";
-import { signServed } from "../../../src/core/accountability/index.ts";
+import { signServed, stateTag } from "../../../src/core/accountability/index.ts";
 import { type Digest, defined, type Prng } from "../../../src/core/base/index.ts";
 import { type Signer, sha256 } from "../../../src/core/crypto/index.ts";
 import { signChange } from "../../../src/core/mirror/index.ts";
@@ -57,7 +57,7 @@ async function cheatWithRegisters(world: World, random: Prng): Promise<void> {
 async function accuseInventions(world: World, random: Prng): Promise<void> {
   const { model, net } = world;
   const { tree, path } = world.pool.pick(readableFiles(model));
-  const { height } = await world.reader().newestHead();
+  const head = await world.reader().newestHead();
   const trust = new EpochTrust(net.trust);
   world.typed.push("# somebody reports hosts that he invented");
   for (let i = 0; i < 6; i++) {
@@ -66,7 +66,8 @@ async function accuseInventions(world: World, random: Prng): Promise<void> {
       {
         group: trust.network.group,
         key: signer.publicKey,
-        height,
+        height: head.height,
+        ...(i % 3 > 0 && stateTag(head)),
         status: 200,
         method: "GET",
         path: `/${tree}/${path}`,

@@ -41,8 +41,10 @@ export function accountabilityRoutes(
   server.get(opinionsEndpoint.route, async (_, reply) =>
     reply.header("cache-control", "no-store").send(await current().evidence.report()),
   );
-  server.get(evidenceListEndpoint.route, (_, reply) =>
-    reply.header("cache-control", "no-store").send({ evidence: current().evidence.evidence() }),
+  server.get(evidenceListEndpoint.route, async (_, reply) =>
+    reply
+      .header("cache-control", "no-store")
+      .send({ evidence: await current().evidence.evidence() }),
   );
   server.get(evidenceEndpoint.route, (request, reply) => {
     const { id } = request.params as { id: string };

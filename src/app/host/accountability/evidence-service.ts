@@ -1,3 +1,4 @@
+import { setImmediate } from "node:timers/promises";
 import {
   enclosedFile,
   isAvoided,
@@ -8,7 +9,6 @@ import {
 } from "../../../core/accountability/index.ts";
 import {
   type Author,
-  BoundedMap,
   type Digest,
   fail,
   limits,
@@ -48,9 +48,6 @@ import type { Archive } from "../store/index.ts";
 
 /** Time for which signed opinions are reused, milliseconds. */
 const signEveryMs = 1000;
-
-/** Verified proofs to cache. When the cache is full, it is cleared. */
-const cachedRowsMax = 4096;
 
 interface EvidenceDeps {
   readonly network: Network;
@@ -204,49 +201,63 @@ export class EvidenceService {
     return [...this.#deps.archive.convictions()].filter(([, { pardon }]) => pardon === "").length;
   }
 
-  /** Lists the first few convictions for which clients should avoid a host. `opinions.json` has all. */
+  /**
+   * Lists the first few convictions for which clients should avoid a host. `opinions.json` has all. Writers come first,
+   * since anybody can invent readers.
+   */
   avoided(): readonly { readonly key: PublicKey; readonly evidence: Digest }[] {
-    const rows: { key: PublicKey; evidence: Digest }[] = [];
-    for (const [key, record] of this.#deps.archive.convictions())
-      if (isAvoided(record) && rows.length < limits.committeeWritersMax)
-        rows.push({ key, evidence: record.evidence });
-    return rows;
+    const { archive, network } = this.#deps;
+    const rows = new Map<PublicKey, Digest>();
+    const add = (key: PublicKey, record: ConvictionRecord | undefined): void => {
+      if (record !== undefined && isAvoided(record)) rows.set(key, record.evidence);
+    };
+    for (const { nodeKey } of network.writers) add(nodeKey, archive.conviction(nodeKey));
+    for (const [key, record] of archive.convictions()) {
+      if (rows.size >= limits.committeeWritersMax) break;
+      add(key, record);
+    }
+    return [...rows].map(([key, evidence]) => ({ key, evidence }));
   }
 
-  /** Ordered proof → its row. */
-  readonly #rows = new BoundedMap<Digest, EvidenceRow>(cachedRowsMax, "all");
+  /** Ordered proof → its row; `undefined` if it does not verify. */
+  #rows = new Map<Digest, EvidenceRow | undefined>();
+  #listing: Promise<readonly EvidenceRow[]> | undefined;
+
+  /** Lists all proofs. Concurrent requests share one pass. */
+  evidence(): Promise<readonly EvidenceRow[]> {
+    this.#listing ??= this.#list().finally(() => {
+      this.#listing = undefined;
+    });
+    return this.#listing;
+  }
 
   #verificationContext(): Parameters<typeof judge>[1] {
     return { network: this.#deps.network, verifier: this.#deps.verifier };
   }
 
-  evidence(): readonly EvidenceRow[] {
-    const rows: EvidenceRow[] = [];
-    for (const [id, wire] of this.#deps.archive.evidence()) {
-      const row = this.#verifiedRow(id, wire);
-      if (row !== undefined) rows.push(row);
+  /** Verifies each ordered proof once, and lets other work run in between. */
+  async #list(): Promise<readonly EvidenceRow[]> {
+    const { archive, writer } = this.#deps;
+    const ids = archive.evidenceIds();
+    for (const id of ids) {
+      if (this.#rows.has(id)) continue;
+      await setImmediate();
+      const wire = archive.evidenceById(id);
+      const verdict = wire && judge(wire, this.#verificationContext());
+      this.#rows.set(id, verdict?.ok ? this.#evidenceRow(verdict.value, "ordered") : undefined);
     }
-    const ordered = new Set(rows.map(({ id }) => id));
-    for (const verdict of this.#deps.writer?.pendingEvidence ?? [])
-      if (!ordered.has(verdict.id)) rows.push(this.#evidenceRow(verdict, "found"));
-    return rows;
+    this.#rows = new Map(ids.map((id) => [id, this.#rows.get(id)]));
+    const pending = (writer?.pendingEvidence ?? []).filter(({ id }) => !this.#rows.has(id));
+    return [
+      ...[...this.#rows.values()].filter((row) => row !== undefined),
+      ...pending.map((verdict) => this.#evidenceRow(verdict, "found")),
+    ];
   }
 
   #evidenceRow(verdict: Verdict, state: EvidenceRow["state"]): EvidenceRow {
     const { id, kind, culprit, detail, wire } = verdict;
     const { host } = this.#describeHost(culprit);
     return { id, kind, host, key: culprit, detail, bytes: wire.length, state };
-  }
-
-  /** Verifies an ordered proof, and caches the result, which never changes. */
-  #verifiedRow(id: Digest, wire: Uint8Array): EvidenceRow | undefined {
-    const cached = this.#rows.get(id);
-    if (cached !== undefined) return cached;
-    const verdict = judge(wire, this.#verificationContext());
-    if (!verdict.ok) return undefined;
-    const row = this.#evidenceRow(verdict.value, "ordered");
-    this.#rows.set(id, row);
-    return row;
   }
 
   /** Returns a proof. Error codes: NOT_FOUND, TAKEN_DOWN. */

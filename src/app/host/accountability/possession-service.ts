@@ -4,7 +4,6 @@ import {
   type ServedReceipt,
   signPossession,
   signServed,
-  tagFor,
 } from "../../../core/accountability/index.ts";
 import {
   type Digest,
@@ -48,7 +47,7 @@ export class PossessionService {
 
   /** Signs the response to a request for a file. */
   receipt({
-    isV2,
+    trees,
     ...claim
   }: Omit<ServedClaim, "group" | "key">): ServedReceipt | Promise<ServedReceipt> {
     const { network, nodeKey, role } = this.#deps;
@@ -57,7 +56,8 @@ export class PossessionService {
     const namesRefounding = hasDatedRule("receiptsNameRefoundingMs", ruleContext);
     const last = namesRefounding ? refoundingsOf(network).at(-1) : undefined;
     const signer = { group: network.group, key: nodeKey.publicKey };
-    const tag = tagFor(last, isV2 === true && hasRule("trustedReceipts", ruleContext));
+    const namesState = trees !== undefined && hasRule("trustedReceipts", ruleContext);
+    const tag = namesState ? { trees } : last && { refounded: last.epoch };
     return signServed({ ...claim, ...signer, ...tag }, nodeKey.signer);
   }
 

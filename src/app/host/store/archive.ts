@@ -155,6 +155,10 @@ export class Archive {
       yield [key.slice(2) as Digest, value];
   }
 
+  evidenceIds(): readonly Digest[] {
+    return this.#state.keys({ start: "e/", end: "e0" }).map((key) => key.slice(2) as Digest);
+  }
+
   evidenceById(id: Digest): Uint8Array | undefined {
     return this.#state.get(stateKeys.evidence(id));
   }

@@ -2,16 +2,18 @@ import type { FastifyReply, FastifyRequest } from "fastify";
 import { type InnerList, type Item, parseDictionary } from "structured-headers";
 import {
   isNonce,
-  readTag,
   receiptFilePath,
+  receiptTagV2,
   type ServedClaim,
   type ServedReceipt,
   signatureParams,
+  stateTag,
 } from "../../../../core/accountability/index.ts";
 import { type Digest, toBase64 } from "../../../../core/base/index.ts";
 import type { TreeHost } from "./tree-host.ts";
 
-interface SignatureRequest extends Pick<ServedClaim, "isV2"> {
+interface SignatureRequest {
+  readonly isV2: boolean;
   readonly label: string;
   readonly nonce: string;
 }
@@ -32,24 +34,26 @@ function parseAcceptSignature(request: FastifyRequest): SignatureRequest | undef
   for (const [label, [, parameters]] of dictionary) {
     const nonce = parameters.get("nonce") ?? "";
     if (typeof nonce !== "string" || !isNonce(nonce)) return undefined;
-    const { isV2 } = readTag(String(parameters.get("tag")));
-    return { label, nonce, ...(isV2 && { isV2 }) };
+    return { label, nonce, isV2: parameters.get("tag") === receiptTagV2 };
   }
   return undefined;
 }
 
-/** Looks the path up as the judge of evidence would, so that no fault in routing or caching can convict this host. */
-function isProvable(
+/**
+ * The tag of the state from which a response follows; `undefined` if it does not. Looks the path up as the judge of
+ * evidence would, so that no fault in routing or caching can convict this host.
+ */
+function provingState(
   { archive }: Pick<TreeHost, "archive">,
   { path, height, content }: Pick<ServedClaim, "path" | "height" | "content">,
-): boolean {
+): Pick<ServedClaim, "trees"> | undefined {
   const [tree, ...names] = receiptFilePath(path) ?? [];
   const record = archive.height(height);
-  if (tree === undefined || record === undefined) return false;
+  if (tree === undefined || record === undefined) return undefined;
   const entry = archive.entry(record, tree, names);
-  return entry === undefined
-    ? content === undefined
-    : entry.kind === "file" && entry.digest === content;
+  const isProven =
+    entry === undefined ? content === undefined : entry.kind === "file" && entry.digest === content;
+  return isProven ? stateTag(record) : undefined;
 }
 
 /**
@@ -76,7 +80,8 @@ export async function signResponse(
   const requested = parseAcceptSignature(request);
   const [path = ""] = (request.raw.url ?? "").split("?");
   const { content, status, height } = response;
-  if (requested === undefined || !isProvable(host, { path, height, content })) return;
+  const state = requested && provingState(host, { path, height, content });
+  if (requested === undefined || state === undefined) return;
   const { claim, signature } = await signer.receipt({
     method: request.method === "HEAD" ? "HEAD" : "GET",
     path,
@@ -85,7 +90,7 @@ export async function signResponse(
     content,
     createdS: Math.floor(Date.now() / 1000),
     nonce: requested.nonce,
-    ...(requested.isV2 && { isV2: true }),
+    ...(requested.isV2 && state),
   });
   if (claim.content !== undefined)
     reply.header(
