@@ -61,3 +61,20 @@ test(
     assert.ok(seen.sent < content.length - 1, "it was dropped while it was still sending");
   },
 );
+
+test("a shared transfer has its own limit, whatever its first caller lacks", whenAll, async (t) => {
+  const { blobs, fetcher, slow, honest, seen } = await setUp(
+    t,
+    content.subarray(0, -1),
+    content.length,
+  );
+  const decoy = new Map([
+    [sha256(Buffer.from("nobody has it")), 1e12],
+    [digest, content.length],
+  ]);
+  fetcher.fetch(decoy, { hint: slow }).catch(ignore);
+  await until(async () => seen.streams > 1, 5000, "both transfers run");
+  await fetcher.fetch([[digest, content.length]], { hint: honest });
+  assert.ok(blobs.has(digest));
+  assert.ok(seen.sent < content.length - 1, "it was dropped while it was still sending");
+});

@@ -56,11 +56,13 @@ for (const [name, { bytesPerMs, stored, sizes, holder, isDropped }] of Object.en
     const timing = { firstMs: 5, lastMs: 10, probeMs: 1000 };
     const incoming = new IncomingRelays(blobs, () => [writer, hint], timing);
     const abort = t.mock.fn(() => incoming.end(changes));
-    const relay = incoming.begin(changes, { owner: "relay", abort });
+    const relay = incoming.begin(changes, { owner: "relay", abort, listBytes: 9 });
     relay.sizes = new Map(sizes);
     // Each look at the counter finds the bytes of the longest interval.
     let bytes = 0;
     Object.defineProperty(relay, "bytes", { get: () => (bytes += bytesPerMs * timing.lastMs) });
-    await incoming.drain(changes, hint);
+    await incoming.drain({ digest: changes, bytes: 8 }, hint);
+    assert.equal(relay.watching, undefined, "nobody waits for a relay of another size");
+    await incoming.drain({ digest: changes, bytes: 9 }, hint);
     assert.equal(abort.mock.callCount(), isDropped ? 1 : 0);
   });

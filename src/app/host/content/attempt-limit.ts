@@ -1,5 +1,7 @@
+import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Digest } from "../../../core/base/index.ts";
+import { linkedAbort } from "../../shared/http/index.ts";
 import { anySourceHas } from "./slow-source-budget.ts";
 
 /** Interval between the checks of a long attempt, milliseconds. */
@@ -7,8 +9,14 @@ const checkEveryMs = 15_000;
 /** An attempt that is slower than this, 4 MB/s, may be worth another source; bytes per millisecond. */
 const ampleBytesPerMs = 4000;
 
+interface Attempt {
+  readonly source: string;
+  readonly missing: ReadonlyMap<Digest, number>;
+  readonly signal: AbortSignal;
+}
+
 /**
- * Limits the attempts of one fetch. A faulty source could otherwise keep a large transfer for hours, at just the minimum
+ * Limits the attempts to get some content. A faulty source could otherwise keep a large transfer for hours, at just the minimum
  * rate. The limit doubles whenever it ends an attempt, so that a slow link changes its source only a few times.
  */
 export class AttemptLimit {
@@ -21,21 +29,34 @@ export class AttemptLimit {
     this.#isWanted = isWanted;
   }
 
+  /** Runs an attempt at `source`, and aborts it when the limit is reached. */
+  async run<T>(
+    { source, missing, signal: parent }: Attempt,
+    work: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    const { signal, abort, end } = linkedAbort(parent);
+    setMaxListeners(0, signal);
+    this.#untilReached({ source, missing, signal }).then(abort, () => undefined);
+    try {
+      return await work(signal);
+    } finally {
+      abort();
+      end();
+    }
+  }
+
   /**
    * Resolves once nobody wants the content, or once `source` is overdue and another one claims to have what is missing.
    * Rejects when `signal` aborts.
    */
-  async untilReached(
-    source: string,
-    missing: ReadonlyMap<Digest, number>,
-    signal: AbortSignal,
-  ): Promise<void> {
+  async #untilReached({ source, missing, signal }: Attempt): Promise<void> {
     let limitMs: number | undefined;
     for (let elapsedMs = checkEveryMs; ; elapsedMs += checkEveryMs) {
       await sleep(checkEveryMs, undefined, { signal, ref: false });
       if (!this.#isWanted()) return;
       limitMs ??= this.#factor * (checkEveryMs + totalOf(missing) / ampleBytesPerMs);
-      const [digest] = missing.keys();
+      // A publisher can choose the first blob, and name one that nobody has.
+      const digest = [...missing.keys()][Math.floor(Math.random() * missing.size)];
       const others = this.#sources().filter((other) => other !== source);
       if (
         elapsedMs >= limitMs &&

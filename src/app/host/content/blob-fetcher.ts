@@ -381,16 +381,9 @@ export class BlobFetcher {
   }
 
   /** Like `#fetchFrom`, for as long as the limit allows. */
-  async #attempt(source: string, request: SourceFetch, limit: AttemptLimit): Promise<boolean> {
-    const { signal, abort, end } = linkedAbort(request.signal ?? this.#stop.signal);
-    setMaxListeners(0, signal);
-    limit.untilReached(source, request.missing, signal).then(abort, () => undefined);
-    try {
-      return await this.#fetchFrom(source, { ...request, signal });
-    } finally {
-      abort();
-      end();
-    }
+  #attempt(source: string, request: SourceFetch, limit: AttemptLimit): Promise<boolean> {
+    const attempt = { source, signal: this.#stop.signal, ...request };
+    return limit.run(attempt, (signal) => this.#fetchFrom(source, { ...request, signal }));
   }
 
   async #missing(wanted: Iterable<readonly [Digest, number]>): Promise<Map<Digest, number>> {

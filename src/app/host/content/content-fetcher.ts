@@ -181,7 +181,7 @@ export class ContentFetcher {
     ref: ChangesRef,
     { hint, before, need, isWanted = always }: FetchHints,
   ): Promise<EncodedChanges | undefined> {
-    await this.incoming.drain(ref.digest, hint);
+    await this.incoming.drain(ref, hint);
     await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint, isWanted });
     if (!isWanted()) return undefined;
     const list = await this.#list(ref, hint).catch((error: unknown) =>
@@ -220,7 +220,7 @@ export class ContentFetcher {
     { isSwarmOnly = false }: Pick<BlobFetchOptions, "isSwarmOnly"> = {},
   ): Promise<EncodedChanges | undefined> {
     if (isSwarmOnly && ref.bytes > offeredListBytesMax) return undefined;
-    await this.incoming.drain(ref.digest, undefined);
+    await this.incoming.drain(ref, undefined);
     await this.#fetcher.fetch([[ref.digest, ref.bytes]], { isNeeded: bestEffort, isWanted });
     if (!this.#blobs.has(ref.digest)) return undefined;
     const list = await this.lists.read(ref.digest);

@@ -1,4 +1,5 @@
 import { BoundedSet, type Digest, limits, type Steps } from "../../../core/base/index.ts";
+import type { ChangesRef } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { blobRoute, bulkBlobsRoute, callStreaming } from "../../shared/api/index.ts";
 import { Notifier, runInSlices } from "../../shared/async/index.ts";
@@ -11,18 +12,23 @@ const defaultTiming = { firstMs: 4000, lastMs: 32_000, probeMs: 2000 };
 /** A relay is dropped if a direct download is this many times as fast. */
 const fasterFactor = 2;
 
+type RelayOptions = Pick<IncomingRelay, "owner" | "abort" | "listBytes">;
+
 /** A stream from the previous host of a chain. */
 export class IncomingRelay {
   /** Owner of its partial files. */
   readonly owner: string;
   readonly abort: () => void;
+  /** The size that its ticket states for the change list. */
+  readonly listBytes: number;
   /** Digest → size of the update's blobs, once its change list has arrived. Bound: the size of a change list. */
   sizes: ReadonlyMap<Digest, number> = new Map();
   /** Bytes received of blobs that were missing. */
   bytes = 0;
   watching: Promise<void> | undefined;
 
-  constructor({ owner, abort }: Pick<IncomingRelay, "owner" | "abort">) {
+  constructor({ owner, abort, listBytes }: RelayOptions) {
+    this.listBytes = listBytes;
     this.owner = owner;
     this.abort = abort;
   }
@@ -81,7 +87,7 @@ export class IncomingRelays {
   }
 
   /** Registers a stream. The caller must {@link end} it, also after `abort` was called. */
-  begin(changes: Digest, options: Pick<IncomingRelay, "owner" | "abort">): IncomingRelay {
+  begin(changes: Digest, options: RelayOptions): IncomingRelay {
     const relay = new IncomingRelay(options);
     this.#running.set(changes, relay);
     return relay;
@@ -98,10 +104,11 @@ export class IncomingRelays {
   }
 
   /** Closes an update to new relays, and resolves when none is running. `hint` is a host that has all its content. */
-  async drain(changes: Digest, hint: string | undefined): Promise<void> {
+  async drain({ digest: changes, bytes }: ChangesRef, hint: string | undefined): Promise<void> {
     this.close(changes);
     const relay = this.#running.get(changes);
-    if (relay === undefined) return;
+    // Any publisher can sign a ticket for this digest, with a false size that would make the relay last.
+    if (relay?.listBytes !== bytes) return;
     relay.watching ??= this.#watch(changes, relay, hint);
     await relay.watching;
   }

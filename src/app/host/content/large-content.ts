@@ -1,14 +1,18 @@
 import { once } from "node:events";
-import { CodedError, type Digest } from "../../../core/base/index.ts";
+import { BoundedMap, CodedError, type Digest } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { linkedAbort, type SsrfGuard } from "../../shared/http/index.ts";
 import { downloadRange } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import { AttemptLimit } from "./attempt-limit.ts";
 import { DeltaDownload } from "./delta-download.ts";
 import { isAbsentAtSource, minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
 
 /** A larger delta is worth fetching from several sources at once. */
 const smallDeltaBytesMax = 4 * 1024 * 1024;
+
+/** Blobs whose limits are remembered between attempts. */
+const limitsMax = 1024;
 
 /**
  * A blob that is fetched in a request of its own, and its base: a stored blob that probably shares most of its bytes.
@@ -62,8 +66,13 @@ export class LargeContent {
    * `app/host/publishing` allows; an entry is removed when its transfer ends.
    */
   readonly #earlyTransfers = new Map<string, Promise<void>>();
+  /** Digest and size → the limit of its transfers. Others wait for those, so it depends on no caller. */
+  readonly #limits = new BoundedMap<string, AttemptLimit>(limitsMax, "oldest");
+  readonly #sources: () => readonly string[];
 
   constructor(options: {
+    /** The sources to which a slow one must give way. */
+    readonly sources?: () => readonly string[];
     readonly blobs: BlobStore;
     /** If set, it stores whole blobs instead of `blobs`. */
     readonly intake?: Pick<BlobStore, "putLarge">;
@@ -72,6 +81,7 @@ export class LargeContent {
     readonly signal: AbortSignal;
     readonly ssrfGuard?: SsrfGuard | undefined;
   }) {
+    this.#sources = options.sources ?? (() => []);
     this.#ssrfGuard = options.ssrfGuard;
     this.#blobs = options.blobs;
     this.#intake = options.intake ?? options.blobs;
@@ -94,7 +104,9 @@ export class LargeContent {
         if (error instanceof CodedError && error.code === "TOO_SLOW") throw error;
       },
     );
-    return this.#runExclusive(blob, timeouts, (own) => this.#download(source, own, timeouts));
+    return this.#runExclusive(blob, { source, ...timeouts }, (own, signal) =>
+      this.#download(source, own, { ...timeouts, signal }),
+    );
   }
 
   /**
@@ -128,8 +140,8 @@ export class LargeContent {
   fetchIfSmallDelta(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
     const { base } = blob;
     if (base === undefined) return Promise.resolve();
-    return this.#runExclusive(blob, timeouts, async (own) => {
-      const options = { ...timeouts, base, changedMax: smallDeltaBytesMax };
+    return this.#runExclusive(blob, { source, ...timeouts }, async (own, signal) => {
+      const options = { ...timeouts, signal, base, changedMax: smallDeltaBytesMax };
       await this.#deltas.fetch(source, own, options).catch((error: unknown) => {
         if (!isAbsentAtSource(error)) throw error;
       });
@@ -138,17 +150,22 @@ export class LargeContent {
 
   async #runExclusive(
     blob: LargeBlob,
-    { signal }: SourceTimeouts,
-    download: (own: LargeBlob) => Promise<void>,
+    { source, signal = this.#signal }: SourceTimeouts & { readonly source: string },
+    download: (own: LargeBlob, signal: AbortSignal) => Promise<void>,
   ): Promise<void> {
     const key = claimKey(blob);
     await join(this.#inFlight.get(key), signal).catch(() => undefined);
-    signal?.throwIfAborted();
+    signal.throwIfAborted();
     if (this.#blobs.has(blob.digest) || this.#inFlight.has(key)) return;
     // The transfer for another size has the usual partial file.
     const isContested = digestsOf(this.#inFlight.keys()).has(blob.digest);
     const own = isContested ? { ...blob, by: `size${blob.size}` } : blob;
-    const transfer = download(own).finally(() => this.#inFlight.delete(key));
+    const limit = this.#limits.get(key) ?? new AttemptLimit(this.#sources, () => true);
+    this.#limits.set(key, limit);
+    const attempt = { source, signal, missing: new Map([[blob.digest, blob.size]]) };
+    const transfer = limit
+      .run(attempt, (limited) => download(own, limited))
+      .finally(() => this.#inFlight.delete(key));
     this.#inFlight.set(key, transfer);
     await transfer;
   }

@@ -200,7 +200,7 @@ export class RelayService implements Service {
   ): Promise<Result<object>> {
     const { blobs, intake, incoming, metrics } = this.#deps;
     const owner = `relay${ticket.digest.slice(0, 32)}`;
-    const relay = incoming.begin(ticket.digest, { owner, abort });
+    const relay = incoming.begin(ticket.digest, { owner, abort, listBytes: ticket.size });
     const arrivals = via.length === 0 ? undefined : this.#forward(ticket, { via, owner });
     try {
       const sizes = await this.#storeChanges(ticket, { stream, first, owner, relay });
