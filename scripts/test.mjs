@@ -410,4 +410,5 @@ if (what === "quick")
 for (const { file, name, reason } of failures)
   console.log(`\nFailed: ${file === undefined ? "" : `${file}: `}${name}\n${reason}`);
 console.log(`\n${totals.pass} passed, ${totals.fail} failed`);
-process.exit(totals.fail === 0 ? 0 : 1);
+// A pipe takes the output asynchronously, and exit would drop the rest.
+process.stdout.write("", () => process.exit(totals.fail === 0 ? 0 : 1));
