@@ -6,7 +6,7 @@ import {
   type GatewayContext,
   type HostPorts,
 } from "../../src/app/host/node/index.ts";
-import { possessionHash, signPossession } from "../../src/core/accountability/index.ts";
+import { possessionHash, signPossession, stateTag } from "../../src/core/accountability/index.ts";
 import { type Digest, Height, ok, toBase64 } from "../../src/core/base/index.ts";
 import { messagesOf, type Segment, segmentOf } from "../../src/core/consensus/index.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";
@@ -110,9 +110,13 @@ export function corruptContent(host: GatewayContext, signer: Pick<Signer, "sign"
         return read && ((buffer) => flipBit(read(buffer)));
       },
     }),
-    use: <T>(feature: Feature<T>) =>
-      Object.is(feature, accountabilityFeature) ? (dishonest as T) : host.use(feature),
+    use: withAccountability(host, dishonest),
   });
+}
+
+function withAccountability(host: GatewayContext, replacement: unknown): GatewayContext["use"] {
+  return <T>(feature: Feature<T>) =>
+    Object.is(feature, accountabilityFeature) ? (replacement as T) : host.use(feature);
 }
 
 /** Makes a host offer its neighbours every piece of an update that they request, whether it has it or not. */
@@ -121,11 +125,22 @@ export function offerAllPieces(host: GatewayContext): GatewayContext {
   return override(host, { neighbours: override(host.neighbours, { offers }) });
 }
 
-/** Makes a host serve the state before the newest one as the newest. */
+/** Makes a host serve the state before the newest one as the newest, and sign for that. */
 export function serveStale(host: GatewayContext): GatewayContext {
   const { archive } = host;
   const older = (height: number): number => Math.max(Math.min(1, height), height - 1);
+  const accountability = host.use(accountabilityFeature);
+  const { possession } = accountability;
+  const dishonest = override(accountability, {
+    possession: override(possession, {
+      receipt: (claim) => {
+        const newest = claim.trees && archive.height(claim.height);
+        return possession.receipt({ ...claim, ...(newest && stateTag(newest)) });
+      },
+    }),
+  });
   return override(host, {
+    use: withAccountability(host, dishonest),
     archive: override(archive, {
       height: (height) => {
         if (height !== host.servedHeight) return archive.height(height);
