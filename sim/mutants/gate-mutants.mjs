@@ -132,7 +132,7 @@ export const gateMutants = [
     test: "app/content/held-transfers",
   },
   {
-    file: "core/accountability/padding.js",
+    file: "core/accountability/receipt-proof.js",
     find: "used.size < nodes.length",
     put: "false",
     says: "evidence carries a file among its directory nodes",
@@ -181,9 +181,9 @@ export const gateMutants = [
     test: "app/retention/backfill",
   },
   {
-    file: "core/accountability/verdict.js",
-    find: 'isAnchored(proof, context) ? "old-tag"',
-    put: 'true ? "old-tag"',
+    file: "core/accountability/receipt-proof.js",
+    find: "!isAnchored(checkpoint, network)",
+    put: "false",
     says: "former writers invent a state that convicts honest hosts",
     test: "core/accountability/old-receipts",
   },

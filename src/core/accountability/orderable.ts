@@ -4,8 +4,8 @@ import { fail, hasRule, limits, type Result, type RuleContext } from "../base/in
 import { isAboutShare } from "../mirror/index.ts";
 import { decodeEvidence, misbehavioursOf } from "./evidence.ts";
 import type { EvidenceContext } from "./evidence-context.ts";
-import { isPadded } from "./padding.ts";
 import { receiptTagV2 } from "./receipt.ts";
+import { receiptProofFault } from "./receipt-proof.ts";
 import { judge, type Verdict, verify } from "./verdict.ts";
 
 /** Whether evidence is short enough to be ordered. */
@@ -35,13 +35,8 @@ export function judgeForOrder(
   context: Required<EvidenceContext>,
 ): Result<Verdict> {
   if (hasRule("trustedReceipts", context.ordered)) return admit(wire, context, judge);
-  const executed = paddingFault(wire, context) ?? judge(wire, context);
   // Hosts of an older version sign only the old tag, so it must do there.
-  if (executed.ok && executed.value.doubt === "past-committee")
-    return fail(
-      "NOT_ORDERABLE",
-      "the proof of the state must be by the current writers; collect the evidence again",
-    );
+  const executed = proofFault(wire, context) ?? judge(wire, context);
   if (!executed.ok || !mayFrame(executed.value.kind) || !wrongVerdict(wire, context))
     return executed;
   return fail("NOT_ORDERABLE", "this protocol version would convict a host that may be honest");
@@ -70,7 +65,7 @@ export function wrongVerdict(
 export function mayBeFramed(wire: Uint8Array, { network, verifier }: EvidenceContext): boolean {
   const verdict = judge(wire, { network, verifier });
   return (
-    (verdict.ok && verdict.value.doubt !== undefined) ||
+    (verdict.ok && verdict.value.hasOldTag === true) ||
     wrongVerdict(wire, { network, verifier }) !== undefined
   );
 }
@@ -87,15 +82,14 @@ function admit(
       "NOT_ORDERABLE",
       "a false share or part counts only if the writers find it in the total order",
     );
-  const verdict = paddingFault(wire, context) ?? check(wire, context);
-  return verdict.ok && verdict.value.doubt !== undefined
+  const verdict = proofFault(wire, context) ?? check(wire, context);
+  return verdict.ok && verdict.value.hasOldTag === true
     ? fail("NOT_ORDERABLE", `from protocol version 5 on, a receipt needs the tag ${receiptTagV2}`)
     : verdict;
 }
 
-function paddingFault(wire: Uint8Array, { network }: EvidenceContext): Result<never> | undefined {
+function proofFault(wire: Uint8Array, { network }: EvidenceContext): Result<never> | undefined {
   const decoded = decodeEvidence(wire, misbehavioursOf(network));
-  return decoded.ok && isPadded(decoded.value.evidence, network)
-    ? fail("NOT_ORDERABLE", "the evidence contains more than its proof needs")
-    : undefined;
+  const fault = decoded.ok ? receiptProofFault(decoded.value.evidence, network) : undefined;
+  return fault === undefined ? undefined : fail("NOT_ORDERABLE", fault);
 }

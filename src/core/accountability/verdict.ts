@@ -23,13 +23,7 @@ import {
   supportsEmbargoes,
   supportsThresholdKeys,
 } from "../committee/index.ts";
-import {
-  areSignedTwins,
-  readNote,
-  sha256,
-  signingBytes,
-  verifyCosignature,
-} from "../crypto/index.ts";
+import { areSignedTwins, sha256, signingBytes, verifyCosignature } from "../crypto/index.ts";
 import {
   decodeStateBody,
   findFaultyMessage,
@@ -80,11 +74,8 @@ export interface Verdict {
   /** One sentence for users. */
   readonly detail: string;
   readonly wire: Uint8Array;
-  /**
-   * Why a wrong receipt may be that of an honest host. `old-tag`: it names a height but no state, and release 0.3.0 could
-   * be tricked into signing one. `past-committee`: besides, only the keys of an ended epoch vouch for the state.
-   */
-  readonly doubt?: "past-committee" | "old-tag";
+  /** Set for a wrong receipt that names a height but no state. An honest host can be led to sign one. */
+  readonly hasOldTag?: true;
 }
 
 /** The context in the epoch of the offence. */
@@ -96,7 +87,7 @@ interface OffenceContext extends EvidenceContext {
 
 const newestRules: RuleContext = newestRulesAt(0);
 
-type Finding = Pick<Verdict, "culprit" | "offence" | "detail" | "doubt">;
+type Finding = Pick<Verdict, "culprit" | "offence" | "detail" | "hasOldTag">;
 
 /**
  * Verifies evidence from any source. Pure: every host gets the same result, offline. Error codes: those of
@@ -257,26 +248,8 @@ function verifyWrongResponse(
     culprit: claim.key,
     offence: `${claim.key} ${claim.height} ${path.join("/")}`,
     detail: `${name} signed that ${claim.path} had ${claimed === "nothing" ? claimed : `content ${claimed}`} at height ${claim.height}, where it has ${actual}`,
-    ...(tag.value.trees === undefined && doubtAbout(proof, context)),
+    ...(tag.value.trees === undefined && { hasOldTag: true }),
   });
-}
-
-function doubtAbout(proof: StateProof, context: OffenceContext): Pick<Verdict, "doubt"> {
-  return { doubt: isAnchored(proof, context) ? "old-tag" : "past-committee" };
-}
-
-/**
- * Whether the checkpoint of a verified proof is by the current committee, or is one with which an epoch ended. Former
- * writers can cosign any other.
- */
-function isAnchored({ note }: StateProof, { newest }: OffenceContext): boolean {
-  const parsed = readNote(note);
-  if (!parsed.ok) return false;
-  const { origin, epoch = 0, size, root } = parsed.value.checkpoint;
-  if (origin === newest.origin && epoch === newest.epoch) return true;
-  return lineageOf(newest).some(
-    ({ parent }) => parent?.at.size === size && equalBytes(parent.at.root, root),
-  );
 }
 
 /** The tag of a receipt, if its host can be held to it for this path and proof. Error codes: NOT_PROVEN, REFOUNDED. */

@@ -1,6 +1,6 @@
 import { assert, equalBytes, fail, ok, type Result } from "../base/index.ts";
 import { lineageOf, type Network, type NetworkParent } from "../committee/index.ts";
-import { type CertifiedCheckpoint, type Verifier, verifyNote } from "../crypto/index.ts";
+import { type CertifiedCheckpoint, readNote, type Verifier, verifyNote } from "../crypto/index.ts";
 
 /** What everything is verified against. */
 export interface Trust {
@@ -25,9 +25,9 @@ export function verifyCertified(
     "a quorum cosigned the checkpoint",
   );
   if (current.ok && isSinceStart(current.value, network.parent?.at)) return current;
-  for (const next of lineageOf(network)) {
+  const next = successorOf(note, network);
+  if (next?.parent !== undefined) {
     const { parent } = next;
-    if (parent === undefined) continue;
     const earlier = verifyNote(note, { ...parent.network, verifier });
     const isCertified = !earlier.ok || earlier.value.signers.length >= parent.network.quorum;
     assert(isCertified, "a quorum of the earlier committee cosigned the checkpoint");
@@ -37,6 +37,16 @@ export function verifyCertified(
   return current.ok
     ? fail("OTHER_EPOCH", "another committee certifies logs of this size")
     : current;
+}
+
+/** The epoch or group that followed the one which a note names. */
+function successorOf(note: string, network: Network): Network | undefined {
+  const parsed = readNote(note);
+  if (!parsed.ok) return undefined;
+  const { origin, epoch } = parsed.value.checkpoint;
+  return lineageOf(network).find(
+    ({ parent }) => parent?.network.origin === origin && parent.network.epoch === epoch,
+  );
 }
 
 /** Whether a checkpoint is from after the start of the epoch or group. At the start itself, the roots must be equal. */

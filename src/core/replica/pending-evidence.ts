@@ -195,11 +195,11 @@ export class PendingEvidence {
   due(atMs: number): Segment | undefined {
     let due: { readonly segment: Segment; readonly chosen: readonly PendingProof[] } | undefined;
     // Short ones first: one proof convicts, and an offender that signs long messages must not delay proofs against
-    // others.
-    const byLength = [...this.#pending].sort(
-      ([, a], [, b]) => a.verdict.wire.length - b.verdict.wire.length,
-    );
-    for (const [offence, pending] of byLength) {
+    // others. Anybody can make short proofs against non-writers, so those follow in the order of their arrival.
+    const rank = ({ verdict }: PendingProof): number =>
+      verdict.author === undefined ? Number.MAX_SAFE_INTEGER : verdict.wire.length;
+    const queue = [...this.#pending].sort(([, a], [, b]) => rank(a) - rank(b));
+    for (const [offence, pending] of queue) {
       if (atMs < this.#nextSubmitMs(pending) || this.#dropIfRedundant(offence, pending)) continue;
       const chosen = [...(due?.chosen ?? []), pending];
       const wires = chosen.map(({ verdict }) => verdict.wire);

@@ -7,6 +7,7 @@ import {
   evidenceId,
 } from "../../../src/core/accountability/index.ts";
 import { Author, type Digest, limits } from "../../../src/core/base/index.ts";
+import { messagesOf } from "../../../src/core/consensus/index.ts";
 import { rootOf, type Signer, sha256 } from "../../../src/core/crypto/index.ts";
 import {
   decodeConviction,
@@ -186,6 +187,21 @@ describe("ordered evidence", () => {
     assert.equal(proofs.due(60_000), undefined, "it would push out true proofs of this writer");
     assert.ok(proofs.add(wire, { isFromPeer: false, atMs: 60_000 }).ok);
     assert.ok(proofs.due(120_000) !== undefined);
+  });
+
+  test("shorter proofs against invented readers overtake no earlier one", () => {
+    const proofs = new PendingEvidence({
+      self: Author(0),
+      context: { network, verifier, ordered: { protocol: 1, tsMs: 0 } },
+      get: (key) => replica.data.get(key),
+    });
+    const wires = ["long nonce", "", "", "", "", ""].map((nonce, i) => {
+      const receipt = served(cast, { content: digestOf("something else"), nonce }, `reader ${i}`);
+      return wireOf({ kind: "wrong-answer", receipt, proof: proofOfCast });
+    });
+    for (const wire of wires) assert.ok(proofs.add(wire, { isFromPeer: false, atMs: 0 }).ok);
+    const [first] = messagesOf(proofs.due(60_000) ?? assert.fail());
+    assert.equal(evidenceId(first ?? assert.fail()), evidenceId(wires[0] ?? assert.fail()));
   });
 
   test("a proof that is longer than a plain message is ordered", () => {

@@ -60,14 +60,16 @@ test("a host that was led to another history is not convicted by the certified o
     assert.equal(codeOf(judge(naming(other), cast)), "NOT_PROVEN");
 });
 
-test("no version orders an old receipt whose state only an ended committee vouches for", () => {
+test("no version orders a receipt whose state only an ended committee vouches for", () => {
   const note = readNote(published(cast).note);
   assert.ok(note.ok);
   const { size, root } = note.value.checkpoint;
   const code = (end: { size: number; root: Uint8Array }): string => {
     const parent = { network, at: { ...end, note: "" } };
     const later = { ...network, epoch: 1, parent } as Network;
-    return codeOf(judgeForOrder(encodeEvidence(network, lie), at(4, later)));
+    const old = codeOf(judgeForOrder(encodeEvidence(network, lie), at(4, later)));
+    assert.equal(codeOf(judgeOrdered(naming(trees), at(5, later))), old);
+    return old;
   };
   assert.equal(code({ size, root }), "ok", "the last checkpoint of its epoch");
   assert.equal(code({ size: size + 1, root }), "NOT_ORDERABLE");

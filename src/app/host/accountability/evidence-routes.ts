@@ -21,7 +21,7 @@ import type { EvidenceService } from "./evidence-service.ts";
 import type { MirrorList } from "./mirror-list.ts";
 import type { PossessionService } from "./possession-service.ts";
 
-/** Possession proofs whose content is read and hashed at the same time. */
+/** Possession proofs that are computed at the same time, and likewise submitted proofs that are verified and stored. */
 const proofsAtOnce = 8;
 
 interface AccountabilityServices {
@@ -56,10 +56,14 @@ export function accountabilityRoutes(
       .type("application/cbor")
       .send(Buffer.from(wire.value));
   });
+  const submissions = new FairLimiter(proofsAtOnce);
   server.post(
     submitEvidenceEndpoint.route,
     { bodyLimit: limits.evidenceBytesMax },
-    async (request, reply) => sendResult(reply, await current().evidence.submit(bodyOf(request))),
+    async (request, reply) => {
+      const submit = () => current().evidence.submit(bodyOf(request));
+      return sendResult(reply, await runFairly(request, submissions, submit));
+    },
   );
   server.post(pardonEndpoint.route, async (request, reply) =>
     sendResult(reply, current().evidence.pardon(bodyOf(request))),

@@ -45,7 +45,7 @@ async function fetchStateProof(
   if (!head.ok) return undefined;
   const decode = (text: unknown): Uint8Array => fromBase64(String(text)) ?? new Uint8Array(0);
   const proof: StateProof = {
-    note: String(json["checkpoint"]),
+    note: head.value.note,
     leafIndex: Number(json["leafIndex"]),
     leaf: decode(json["leaf"]),
     hashes: (json["proof"] as unknown[]).map(decode),
