@@ -126,8 +126,8 @@ export const gateMutants = [
   },
   {
     file: "app/host/content/large-content.js",
-    find: "new AttemptLimit(this.#sources,",
-    put: "new AttemptLimit(() => [],",
+    find: "one.blob.changes === changes",
+    put: "true",
     says: "a decoy update holds the transfer of a published file",
     test: "app/content/held-transfers",
   },
@@ -189,8 +189,8 @@ export const gateMutants = [
   },
   {
     file: "app/host/content/large-content.js",
-    find: "const key = claimKey(blob);",
-    put: "const key = blob.digest;",
+    find: "claimKey(one.blob) === claimKey(blob)",
+    put: "one.blob.digest === blob.digest",
     says: "a transfer for a false size blocks the true one",
     test: "app/content/held-transfers",
   },

@@ -1338,7 +1338,7 @@ export const mutants = [
   },
   {
     file: "app/host/content/large-content.js",
-    find: "if (this.#blobs.has(blob.digest) || this.#inFlight.has(key))",
+    find: "if (this.#blobs.has(blob.digest) || ownTransfer() !== undefined)",
     put: "if (false)",
     says: "a large blob that comes already is fetched again",
   },

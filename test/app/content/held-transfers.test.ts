@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
+import { LargeContent } from "../../../src/app/host/content/large-content.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { serveFor } from "../../support/http/local-server.ts";
 import { whenAll } from "../../support/scope.ts";
@@ -62,19 +63,50 @@ test(
   },
 );
 
-test("a shared transfer has its own limit, whatever its first caller lacks", whenAll, async (t) => {
+const [decoy, update] = [sha256(Buffer.from("decoy")), sha256(Buffer.from("update"))];
+
+test("a transfer for another update delays a fetch only briefly, and cannot spoil it", {
+  timeout: 14_000,
+}, async (t) => {
+  const { blobs, fetcher, slow, honest, seen } = await setUp(
+    t,
+    Buffer.alloc(2 ** 23),
+    content.length,
+  );
+  fetcher.fetch([[digest, content.length]], { hint: slow, changes: decoy }).catch(ignore);
+  await until(async () => seen.sent > 0, 5000, "the decoy's transfer runs");
+  await fetcher.fetch([[digest, content.length]], { hint: honest, changes: update });
+  assert.ok(blobs.has(digest));
+});
+
+test("a source is not blamed for the wrong bytes of an earlier one", async (t) => {
+  const ranges: unknown[] = [];
+  const source = await serveFor(t, ({ headers: { range } }, response) => {
+    ranges.push(range);
+    if (range === undefined) return void response.end(content);
+    const headers = { "content-range": `bytes 1-${content.length - 1}/${content.length}` };
+    response.writeHead(206, headers).end(content.subarray(1));
+  });
+  const blobs = new SimBlobStore();
+  await blobs.putPart({ digest, offset: 0 }, [Buffer.from([(content[0] ?? 0) ^ 1])]);
+  const large = new LargeContent({ blobs, onBytes: ignore, signal: t.signal } as never);
+  await large.fetch(source, { digest, size: content.length, base: undefined }, { timeoutMs: 5000 });
+  assert.deepEqual([blobs.has(digest), ranges.map(Boolean)], [true, [true, false]]);
+});
+
+test("a fetch ends an overdue transfer of its update, whoever began it", whenAll, async (t) => {
   const { blobs, fetcher, slow, honest, seen } = await setUp(
     t,
     content.subarray(0, -1),
     content.length,
   );
-  const decoy = new Map([
-    [sha256(Buffer.from("nobody has it")), 1e12],
+  const patient = new Map([
+    [decoy, 1e12],
     [digest, content.length],
   ]);
-  fetcher.fetch(decoy, { hint: slow }).catch(ignore);
+  fetcher.fetch(patient, { hint: slow, changes: update }).catch(ignore);
   await until(async () => seen.streams > 1, 5000, "both transfers run");
-  await fetcher.fetch([[digest, content.length]], { hint: honest });
+  await fetcher.fetch([[digest, content.length]], { hint: honest, changes: update });
   assert.ok(blobs.has(digest));
   assert.ok(seen.sent < content.length - 1, "it was dropped while it was still sending");
 });

@@ -33,7 +33,7 @@ const cases: Record<string, Case> = {
   "the hinted writer is faster": { ...usual, holder: "hint" },
   "the hinted writer sends nothing, and another is faster": { ...usual, holder: "writer" },
   "it is still sending the change list": { ...usual, stored: [], sizes: [], holder: "hint" },
-  "an upload has brought the content": { ...usual, stored: [changes, file] },
+  "an upload has brought the content": { ...usual, stored: [changes, file], isDropped: false },
   "most missing files are empty": {
     ...usual,
     sizes: [...emptyFiles.slice(0, 4096), [file, 1e6], ...emptyFiles.slice(4096)],
@@ -56,13 +56,27 @@ for (const [name, { bytesPerMs, stored, sizes, holder, isDropped }] of Object.en
     const timing = { firstMs: 5, lastMs: 10, probeMs: 1000 };
     const incoming = new IncomingRelays(blobs, () => [writer, hint], timing);
     const abort = t.mock.fn(() => incoming.end(changes));
-    const relay = incoming.begin(changes, { owner: "relay", abort, listBytes: 9 });
-    relay.sizes = new Map(sizes);
+    const relay = incoming.begin(changes, { owner: "relay", abort, listBytes: 9, tree: "t" });
     // Each look at the counter finds the bytes of the longest interval.
     let bytes = 0;
     Object.defineProperty(relay, "bytes", { get: () => (bytes += bytesPerMs * timing.lastMs) });
-    await incoming.drain({ digest: changes, bytes: 8 }, hint);
-    assert.equal(relay.watching, undefined, "nobody waits for a relay of another size");
-    await incoming.drain({ digest: changes, bytes: 9 }, hint);
+    const awaited = { hint, blobs: () => [[changes, 9] as const, ...sizes], isAwaited: () => true };
+    await incoming.drain({ digest: changes, bytes: 8 }, awaited);
+    await incoming.drain({ digest: changes, bytes: 9 }, { ...awaited, isAwaited: () => false });
+    const seen = [probes, abort.mock.callCount()];
+    assert.deepEqual(seen, [0, 0], "nobody waits for another size, or for withheld files");
+    await incoming.drain({ digest: changes, bytes: 9 }, awaited);
     assert.equal(abort.mock.callCount(), isDropped ? 1 : 0);
   });
+
+test("a notice aborts the relays of its file, in the trees that it covers", () => {
+  const incoming = new IncomingRelays({ has: () => false }, () => []);
+  const aborted: string[] = [];
+  for (const tree of ["covered", "other"]) {
+    const options = { owner: tree, tree, listBytes: 9, abort: () => aborted.push(tree) };
+    incoming.begin(digestOf(tree), options).sizes = new Map([[file, 1e6]]);
+  }
+  incoming.abortWithheld([changes], () => true);
+  incoming.abortWithheld([file], (_, tree) => tree === "covered");
+  assert.deepEqual(aborted, ["covered"]);
+});

@@ -7,7 +7,14 @@ import { anySourceHas } from "./slow-source-budget.ts";
 /** Interval between the checks of a long attempt, milliseconds. */
 const checkEveryMs = 15_000;
 /** An attempt that is slower than this, 4 MB/s, may be worth another source; bytes per millisecond. */
-const ampleBytesPerMs = 4000;
+export const ampleBytesPerMs = 4000;
+
+interface LimitOptions {
+  readonly sources: () => readonly string[];
+  readonly isWanted: () => boolean;
+  /** Ends the transfers of other callers for which the attempt may be waiting. */
+  readonly onOverdue: () => void;
+}
 
 interface Attempt {
   readonly source: string;
@@ -16,17 +23,15 @@ interface Attempt {
 }
 
 /**
- * Limits the attempts to get some content. A faulty source could otherwise keep a large transfer for hours, at just the minimum
+ * Limits the attempts of one fetch. A faulty source could otherwise keep a large transfer for hours, at just the minimum
  * rate. The limit doubles whenever it ends an attempt, so that a slow link changes its source only a few times.
  */
 export class AttemptLimit {
-  readonly #sources: () => readonly string[];
-  readonly #isWanted: () => boolean;
+  readonly #options: LimitOptions;
   #factor = 1;
 
-  constructor(sources: () => readonly string[], isWanted: () => boolean) {
-    this.#sources = sources;
-    this.#isWanted = isWanted;
+  constructor(options: LimitOptions) {
+    this.#options = options;
   }
 
   /** Runs an attempt at `source`, and aborts it when the limit is reached. */
@@ -53,11 +58,10 @@ export class AttemptLimit {
     let limitMs: number | undefined;
     for (let elapsedMs = checkEveryMs; ; elapsedMs += checkEveryMs) {
       await sleep(checkEveryMs, undefined, { signal, ref: false });
-      if (!this.#isWanted()) return;
+      if (!this.#options.isWanted()) return;
       limitMs ??= this.#factor * (checkEveryMs + totalOf(missing) / ampleBytesPerMs);
-      // A publisher can choose the first blob, and name one that nobody has.
-      const digest = [...missing.keys()][Math.floor(Math.random() * missing.size)];
-      const others = this.#sources().filter((other) => other !== source);
+      const digest = sampleByBytes(missing);
+      const others = this.#options.sources().filter((other) => other !== source);
       if (
         elapsedMs >= limitMs &&
         digest !== undefined &&
@@ -66,6 +70,7 @@ export class AttemptLimit {
         break;
     }
     this.#factor *= 2;
+    this.#options.onOverdue();
   }
 }
 
@@ -73,4 +78,14 @@ function totalOf(sizes: ReadonlyMap<Digest, number>): number {
   let bytes = 0;
   for (const size of sizes.values()) bytes += size;
   return bytes;
+}
+
+/** The blob of a random missing byte. A publisher can choose the first blob, and name one that nobody has. */
+function sampleByBytes(sizes: ReadonlyMap<Digest, number>): Digest | undefined {
+  let rest = Math.random() * totalOf(sizes);
+  for (const [digest, size] of sizes) {
+    rest -= size;
+    if (rest <= 0) return digest;
+  }
+  return undefined;
 }

@@ -34,16 +34,16 @@ import { missingBlobs } from "./missing-blobs.ts";
 import type { ContentSources } from "./offer-requests.ts";
 import { SlowSourceBudget } from "./slow-source-budget.ts";
 
-/** What to fetch from a source. */
-interface SourceFetch extends SourceTimeouts {
+/** What the attempts of one fetch share. */
+interface Attempts {
   readonly missing: Map<Digest, number>;
   readonly bases: Bases;
-}
-
-/** What the attempts of one fetch share. */
-interface Attempts extends Pick<SourceFetch, "missing" | "bases"> {
+  readonly changes: Digest | undefined;
   readonly limit: AttemptLimit;
 }
+
+/** What to fetch from a source. */
+type SourceFetch = Attempts & SourceTimeouts;
 
 /** Idle timeout of swarm downloads and early fetches, milliseconds. */
 const swarmTimeoutMs = 3000;
@@ -158,6 +158,7 @@ export class BlobFetcher {
     wanted: Iterable<readonly [Digest, number]>,
     {
       hint,
+      changes,
       update,
       bases = noBases,
       isNeeded = () => true,
@@ -173,26 +174,30 @@ export class BlobFetcher {
     // Only a hinted source has content that the others are about to get, so only then is it worth polling them.
     const budget =
       hint === undefined ? undefined : new SlowSourceBudget(this.#blobs, this.#sources);
-    const limit = new AttemptLimit(this.#sources, isWanted);
+    const onOverdue = (): void => this.#large.abortTransfersOf(changes);
+    const limit = new AttemptLimit({ sources: this.#sources, isWanted, onOverdue });
+    const shared = { bases, changes, limit };
     let missing = await this.#missing(wanted);
-    if (update !== undefined) {
+    if (update !== undefined && missing.size > 0) {
       await runInSlices(dropUnneeded(missing, isNeeded, "best-effort"));
       // A prefetch waits for content that is yet to come.
       const mayBeDropped = async (): Promise<boolean> =>
         !isOptional && !(await runInSlices(isAnyRequired(missing, isNeeded)));
-      await this.#fetchFromSwarm(update, { missing, bases, isWanted, isOptional, mayBeDropped });
+      await this.#fetchFromSwarm(update, {
+        ...shared,
+        missing,
+        isWanted,
+        isOptional,
+        mayBeDropped,
+      });
     }
     while (missing.size > 0 && !isSwarmOnly && !this.isStopped && isWanted()) {
       const before = missing.size;
       const sources = this.#order(hint, lowProgressRounds);
-      failedRounds = await this.#runRound(missing, {
-        sources,
-        bases,
-        isNeeded,
-        failedRounds,
-        budget,
-        limit,
-      });
+      failedRounds = await this.#runRound(
+        { ...shared, missing },
+        { sources, isNeeded, failedRounds, budget },
+      );
       lowProgressRounds = isLowProgress(before, missing.size) ? lowProgressRounds + 1 : 0;
       if (failedRounds === 0) backoff.reset();
       if (missing.size === 0) return;
@@ -204,32 +209,29 @@ export class BlobFetcher {
 
   /** Tries each source once. Returns the number of consecutive rounds without progress. */
   async #runRound(
-    missing: Map<Digest, number>,
+    shared: Attempts,
     {
       sources,
-      bases,
       isNeeded,
       failedRounds,
       budget,
-      limit,
     }: {
       readonly sources: readonly string[];
-      readonly bases: Bases;
       readonly isNeeded: BlobNeed;
       readonly failedRounds: number;
       readonly budget: SlowSourceBudget | undefined;
-      readonly limit: AttemptLimit;
     },
   ): Promise<number> {
+    const { missing } = shared;
     await runInSlices(
       dropUnneeded(missing, isNeeded, failedRounds < failedRoundsMax ? "best-effort" : "required"),
     );
     const before = missing.size;
-    const attempts = { missing, limit, bases: failedRounds < failedRoundsMax ? bases : noBases };
+    const attempts = failedRounds < failedRoundsMax ? shared : { ...shared, bases: noBases };
     const coversAllSources = this.#sources().every((source) => sources.includes(source));
     const { unresponsive, failed } = await this.#fetchWithShortTimeout(sources, attempts);
     if (coversAllSources && this.#fruitless.excuses(failed, this.#sources()))
-      await this.#tryOnceMore(failed, missing, isNeeded);
+      await this.#tryOnceMore(failed, shared, isNeeded);
     // Slow sources get the long timeout only when no other source is left.
     const isLastResort = coversAllSources && isLowProgress(before, missing.size);
     const slow = isLastResort ? unresponsive : [];
@@ -249,16 +251,17 @@ export class BlobFetcher {
   /** Gives up best-effort content, unless one of these sources has recovered during its backoff and supplies a blob. */
   async #tryOnceMore(
     sources: readonly string[],
-    missing: Map<Digest, number>,
+    attempts: Attempts,
     isNeeded: BlobNeed,
   ): Promise<void> {
+    const { missing } = attempts;
     const before = missing.size;
     const required = new Map(missing);
     await runInSlices(dropUnneeded(required, isNeeded, "required"));
     if (required.size === before) return;
     for (const source of sources) {
-      await this.#fetchFrom(source, {
-        missing,
+      await this.#attempt(source, {
+        ...attempts,
         bases: noBases,
         timeoutMs: lastTryMs,
         isStrict: true,
@@ -271,15 +274,14 @@ export class BlobFetcher {
   /** Fetches as much as possible from the swarm of hosts that want the same update. */
   async #fetchFromSwarm(
     { changes, pieces }: NonNullable<BlobFetchOptions["update"]>,
-    options: {
-      readonly missing: Map<Digest, number>;
-      readonly bases: Bases;
+    options: Attempts & {
       readonly isWanted: () => boolean;
       readonly isOptional: boolean;
       readonly mayBeDropped: () => Promise<boolean>;
     },
   ): Promise<void> {
-    const { missing, bases, isWanted, isOptional, mayBeDropped } = options;
+    const { isWanted, isOptional, mayBeDropped, ...attempts } = options;
+    const { missing, bases, limit } = attempts;
     const deltaAttempts = new Map<Digest, Promise<void>>();
     // A source that has failed is used again only when the others offer little, so dropping it again would not help.
     const failed = new Set<string>();
@@ -297,8 +299,8 @@ export class BlobFetcher {
       signal: this.#stop.signal,
       fetch: async (source, batch, signal) => {
         const requested = [...batch.keys()];
-        const request = { missing: batch, bases, ...timeoutsFor(source, signal) };
-        const succeeded = await this.#fetchFrom(source, request);
+        const request = { ...attempts, missing: batch, ...timeoutsFor(source, signal) };
+        const succeeded = await this.#attempt(source, request);
         for (const digest of requested) if (!batch.has(digest)) missing.delete(digest);
         if (!succeeded) failed.add(source);
         return succeeded;
@@ -313,8 +315,14 @@ export class BlobFetcher {
         // Once per blob: if it differs little from its base, fetch and store only the delta.
         const deltaAttempt =
           deltaAttempts.get(digest) ??
-          this.#large
-            .fetchIfSmallDelta(source, { digest, size, base }, timeoutsFor(source, signal))
+          limit
+            .run({ source, signal, missing: new Map([[digest, size]]) }, (limited) =>
+              this.#large.fetchIfSmallDelta(
+                source,
+                { digest, size, base, changes },
+                timeoutsFor(source, limited),
+              ),
+            )
             .catch(onFailure);
         deltaAttempts.set(digest, deltaAttempt);
         await deltaAttempt;
@@ -333,20 +341,18 @@ export class BlobFetcher {
   /** Tries the sources in order with a short timeout. Returns those that failed, and those of them in backoff. */
   async #fetchWithShortTimeout(
     sources: readonly string[],
-    { missing, bases, limit }: Attempts,
+    attempts: Attempts,
   ): Promise<{ readonly unresponsive: readonly string[]; readonly failed: readonly string[] }> {
     const unresponsive: string[] = [];
     const failed: string[] = [];
     for (const source of sources) {
-      if (missing.size === 0 || this.isStopped) return { unresponsive, failed: sources };
+      if (attempts.missing.size === 0 || this.isStopped) return { unresponsive, failed: sources };
       const request = {
-        missing,
-        bases,
+        ...attempts,
         timeoutMs: hostPolicy.firstTry.timeoutMs,
         isStrict: this.#dropsSlowSources,
       };
-      if (!this.#ranking.isAvoided(source) && (await this.#attempt(source, request, limit)))
-        continue;
+      if (!this.#ranking.isAvoided(source) && (await this.#attempt(source, request))) continue;
       failed.push(source);
       // Checked now, because a first backoff delay may expire before the round ends.
       if (this.#ranking.isAvoided(source)) unresponsive.push(source);
@@ -360,9 +366,10 @@ export class BlobFetcher {
    */
   async #fetchFromSlowSources(
     sources: readonly string[],
-    { missing, bases, limit }: Attempts,
+    attempts: Attempts,
     budget: SlowSourceBudget | undefined,
   ): Promise<boolean> {
+    const { missing } = attempts;
     for (const source of budget?.order(sources) ?? sources) {
       if (missing.size === 0 || this.isStopped) break;
       const { signal, abort, end } = linkedAbort(this.#stop.signal);
@@ -370,7 +377,7 @@ export class BlobFetcher {
       if (this.#dropsSlowSources)
         budget?.untilExhausted(source, missing, signal).then(abort, abort);
       try {
-        await this.#attempt(source, { missing, bases, timeoutMs: defaultTimeoutMs, signal }, limit);
+        await this.#attempt(source, { ...attempts, timeoutMs: defaultTimeoutMs, signal });
         if (signal.aborted) return false;
       } finally {
         abort();
@@ -381,9 +388,9 @@ export class BlobFetcher {
   }
 
   /** Like `#fetchFrom`, for as long as the limit allows. */
-  #attempt(source: string, request: SourceFetch, limit: AttemptLimit): Promise<boolean> {
+  #attempt(source: string, request: SourceFetch): Promise<boolean> {
     const attempt = { source, signal: this.#stop.signal, ...request };
-    return limit.run(attempt, (signal) => this.#fetchFrom(source, { ...request, signal }));
+    return request.limit.run(attempt, (signal) => this.#fetchFrom(source, { ...request, signal }));
   }
 
   async #missing(wanted: Iterable<readonly [Digest, number]>): Promise<Map<Digest, number>> {
@@ -417,14 +424,14 @@ export class BlobFetcher {
    * rest.
    */
   async #fetchFrom(source: string, request: SourceFetch): Promise<boolean> {
-    const { missing, bases, ...timeouts } = request;
+    const { missing, bases, changes, limit: _, ...timeouts } = request;
     const before = missing.size;
     try {
       await this.#bulk.fetch(source, this.#bulkDigests(request), { missing, ...timeouts });
       // This includes the blobs that a host before 0.3.0 leaves out of a bulk response.
       const large = [...missing].filter(([, size]) => size > limits.packedBlobBytesMax);
       await forEachConcurrent(large, concurrentLargeBlobs, async ([digest, size]) => {
-        const blob = { digest, size, base: bases.get(digest) };
+        const blob = { digest, size, base: bases.get(digest), changes };
         const onBytes = (bytes: number): void => this.#onBytes(source, bytes);
         await this.chunked.complete(source, blob, {
           signal: this.#stop.signal,

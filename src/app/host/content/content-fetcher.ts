@@ -37,8 +37,6 @@ const copyPollMs = 1000;
 
 interface RunningFetch {
   readonly done: Promise<EncodedChanges | undefined>;
-  /** Whether it fetches every file of its update. */
-  readonly isWhole: boolean;
   readonly isWanted: () => boolean;
 }
 
@@ -108,8 +106,23 @@ export class ContentFetcher {
   async #list(ref: ChangesRef, hint?: string): Promise<EncodedChanges> {
     if (this.lists.get(ref.digest) === undefined)
       // Execution needs the blob to refuse a record that misstates its size.
-      await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint }).catch(ignoreWrongSize);
+      await this.#fetcher
+        .fetch([[ref.digest, ref.bytes]], { hint, changes: ref.digest })
+        .catch(ignoreWrongSize);
     return this.lists.read(ref.digest);
+  }
+
+  /** Fetches blobs of an update, once its relay has ended or brings nothing that the caller needs. */
+  async #fetchAfterRelay(
+    ref: ChangesRef,
+    blobs: () => Iterable<readonly [Digest, number]>,
+    options: BlobFetchOptions,
+  ): Promise<void> {
+    const { hint, isNeeded = always, isWanted = always, isOptional = false } = options;
+    const isAwaited = (digest: Digest): boolean =>
+      isWanted() && isNeeded(digest, isOptional ? "best-effort" : "required");
+    await this.incoming.drain(ref, { hint, blobs, isAwaited });
+    await this.#fetcher.fetch(blobs(), { ...options, changes: ref.digest });
   }
 
   /**
@@ -165,14 +178,14 @@ export class ContentFetcher {
     const running = this.#running.get(keyOf(ref));
     if (running === undefined) return this.#start(ref, hints).done;
     // Its result proves nothing: blobs that it found stored may have been removed before this caller needed them.
-    if (running.isWhole && hints.need === undefined) return void (await running.done);
-    // A fetch for another caller may leave out files, or wait forever for one that this caller can do without.
+    if (hints.need === undefined) return void (await running.done);
+    // A fetch for another caller may wait forever for a file that this caller can do without.
     return (await hasEnded(running)) ? undefined : this.#ensure(ref, hints);
   }
 
   #start(ref: ChangesRef, hints: FetchHints): RunningFetch {
     const done = this.#ensure(ref, hints).finally(() => this.#running.delete(keyOf(ref)));
-    const running = { done, isWhole: hints.need === undefined, isWanted: hints.isWanted ?? always };
+    const running = { done, isWanted: hints.isWanted ?? always };
     this.#running.set(keyOf(ref), running);
     return running;
   }
@@ -181,8 +194,7 @@ export class ContentFetcher {
     ref: ChangesRef,
     { hint, before, need, isWanted = always }: FetchHints,
   ): Promise<EncodedChanges | undefined> {
-    await this.incoming.drain(ref, hint);
-    await this.#fetcher.fetch([[ref.digest, ref.bytes]], { hint, isWanted });
+    await this.#fetchAfterRelay(ref, () => [[ref.digest, ref.bytes]], { hint, isWanted });
     if (!isWanted()) return undefined;
     const list = await this.#list(ref, hint).catch((error: unknown) =>
       this.#rethrowUnlessStopped(error),
@@ -195,7 +207,7 @@ export class ContentFetcher {
       const isNeeded =
         need === undefined ? undefined : await runInSlices(needsByDigest(changes.value, need));
       const options = { hint, bases, isNeeded, isWanted, update: swarmUpdate(ref, changes.value) };
-      await this.#fetcher.fetch(blobsOf(changes.value), options);
+      await this.#fetchAfterRelay(ref, () => blobsOf(changes.value), options);
       if (!isWanted()) return undefined;
     }
     return list;
@@ -220,8 +232,8 @@ export class ContentFetcher {
     { isSwarmOnly = false }: Pick<BlobFetchOptions, "isSwarmOnly"> = {},
   ): Promise<EncodedChanges | undefined> {
     if (isSwarmOnly && ref.bytes > offeredListBytesMax) return undefined;
-    await this.incoming.drain(ref, undefined);
-    await this.#fetcher.fetch([[ref.digest, ref.bytes]], { isNeeded: bestEffort, isWanted });
+    const optional = { isNeeded: bestEffort, isWanted, isOptional: true };
+    await this.#fetchAfterRelay(ref, () => [[ref.digest, ref.bytes]], optional);
     if (!this.#blobs.has(ref.digest)) return undefined;
     const list = await this.lists.read(ref.digest);
     const changes = await runInSlices(list.read());
@@ -237,7 +249,7 @@ export class ContentFetcher {
     };
     const update = swarmUpdate(ref, changes.value);
     const options = { bases, isNeeded, isWanted, update, isOptional: true, isSwarmOnly };
-    await this.#fetcher.fetch(blobsOf(changes.value), options);
+    await this.#fetchAfterRelay(ref, () => blobsOf(changes.value), options);
     return list;
   }
 

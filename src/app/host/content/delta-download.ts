@@ -1,6 +1,11 @@
 import { Readable } from "node:stream";
 import type { Digest } from "../../../core/base/index.ts";
-import { BlobError, type BlobStore, type Splice } from "../../../io/ports/index.ts";
+import {
+  BlobError,
+  type BlobStore,
+  type PartialBlob,
+  type Splice,
+} from "../../../io/ports/index.ts";
 import {
   claimedOverlap,
   fetchCuts,
@@ -58,14 +63,15 @@ export class DeltaDownload {
    */
   async fetch(
     source: string,
-    { digest, size }: { readonly digest: Digest; readonly size: number },
+    blob: Omit<PartialBlob, "offset">,
     {
       base,
-      changedMax = size - 1,
+      changedMax = blob.size - 1,
       ...timeouts
     }: { readonly base: Digest; readonly changedMax?: number } & SourceTimeouts,
   ): Promise<boolean> {
     const { blobs, signal, ssrfGuard } = this.#options;
+    const { digest, size } = blob;
     const options = { signal, ...timeouts, ssrfGuard };
     const sums = await call(source, sumsEndpoint, { digest }, options);
     const baseSize = blobs.size(base);
@@ -81,7 +87,7 @@ export class DeltaDownload {
     if (changed === size || changed > Math.max(changedMax, (size - overlapBytes) / 2)) return false;
     const { bytesPerMs, lagMs } = minimumRateFor(timeouts, "large");
     const rate = { bytesPerMs: bytesPerMs * Math.max(1, changed / changedMax), lagMs };
-    return this.#apply(source, { digest, size, splice, changed }, { rate, options }).catch(
+    return this.#apply(source, { ...blob, splice, changed }, { rate, options }).catch(
       (error: unknown) => {
         if (changed > changedMax && isTooSlow(error)) return false;
         throw error;
@@ -93,26 +99,23 @@ export class DeltaDownload {
   async #apply(
     source: string,
     {
-      digest,
-      size,
-      splice,
       changed,
-    }: {
-      readonly digest: Digest;
-      readonly size: number;
-      readonly splice: Splice;
-      readonly changed: number;
-    },
+      ...blob
+    }: Omit<PartialBlob, "offset"> & { readonly splice: Splice; readonly changed: number },
     { rate, options }: { readonly rate: MinimumRate; readonly options: RequestOptions },
   ): Promise<boolean> {
     const { blobs, log, onBytes } = this.#options;
+    const { digest, size, splice } = blob;
     const middle =
       changed > 0
         ? await requestRest(source, { digest, size, splice }, options)
         : Readable.from([]);
     try {
-      const blob = { digest, size, offset: 0, splice };
-      const isStored = await putSpliced(blobs, blob, enforceMinimumRate(middle, rate));
+      const isStored = await putSpliced(
+        blobs,
+        { ...blob, offset: 0 },
+        enforceMinimumRate(middle, rate),
+      );
       if (isStored) onBytes(source, changed);
       return isStored;
     } catch (error) {

@@ -49,6 +49,8 @@ export interface FetchHints {
 export interface BlobFetchOptions {
   readonly isWanted?: (() => boolean) | undefined;
   readonly hint?: string | undefined;
+  /** The change list of the update for which they are fetched, which may be the blob itself. */
+  readonly changes?: Digest;
   /** The change list that names all these blobs, and its pieces. If set, they are fetched from the swarm first. */
   readonly update?: { readonly changes: Digest; readonly pieces: readonly Piece[] } | undefined;
   /** If true, the swarm is used only while the link has room beside other fetches. */

@@ -12,7 +12,15 @@ const defaultTiming = { firstMs: 4000, lastMs: 32_000, probeMs: 2000 };
 /** A relay is dropped if a direct download is this many times as fast. */
 const fasterFactor = 2;
 
-type RelayOptions = Pick<IncomingRelay, "owner" | "abort" | "listBytes">;
+type RelayOptions = Pick<IncomingRelay, "owner" | "abort" | "listBytes" | "tree">;
+
+/** What a fetch would get from a relay. */
+interface AwaitedContent {
+  /** A host that has all the content. */
+  readonly hint: string | undefined;
+  readonly blobs: () => Iterable<readonly [Digest, number]>;
+  readonly isAwaited: (digest: Digest) => boolean;
+}
 
 /** A stream from the previous host of a chain. */
 export class IncomingRelay {
@@ -21,13 +29,14 @@ export class IncomingRelay {
   readonly abort: () => void;
   /** The size that its ticket states for the change list. */
   readonly listBytes: number;
+  readonly tree: string;
   /** Digest → size of the update's blobs, once its change list has arrived. Bound: the size of a change list. */
   sizes: ReadonlyMap<Digest, number> = new Map();
   /** Bytes received of blobs that were missing. */
   bytes = 0;
-  watching: Promise<void> | undefined;
 
-  constructor({ owner, abort, listBytes }: RelayOptions) {
+  constructor({ owner, abort, listBytes, tree }: RelayOptions) {
+    this.tree = tree;
     this.listBytes = listBytes;
     this.owner = owner;
     this.abort = abort;
@@ -103,34 +112,48 @@ export class IncomingRelays {
     for (const { abort } of this.#running.values()) abort();
   }
 
-  /** Closes an update to new relays, and resolves when none is running. `hint` is a host that has all its content. */
-  async drain({ digest: changes, bytes }: ChangesRef, hint: string | undefined): Promise<void> {
+  /** Aborts the relays that bring one of these blobs to a tree in which it is withheld. */
+  abortWithheld(
+    digests: readonly Digest[],
+    isWithheld: (digest: Digest, tree: string) => boolean,
+  ): void {
+    for (const { sizes, tree, abort } of this.#running.values())
+      if (digests.some((digest) => sizes.has(digest) && isWithheld(digest, tree))) abort();
+  }
+
+  /** Closes an update to new relays, and resolves when none is running or no awaited blob is missing. */
+  async drain({ digest: changes, bytes }: ChangesRef, awaited: AwaitedContent): Promise<void> {
     this.close(changes);
     const relay = this.#running.get(changes);
     // Any publisher can sign a ticket for this digest, with a false size that would make the relay last.
     if (relay?.listBytes !== bytes) return;
-    relay.watching ??= this.#watch(changes, relay, hint);
-    await relay.watching;
+    const hasEnded = (): boolean => !this.#running.has(changes);
+    if (!(await this.#isTooSlow(relay, awaited, hasEnded))) return;
+    relay.abort();
+    await this.#ended.until(hasEnded, { ms: this.#timing.firstMs });
   }
 
-  async #watch(changes: Digest, relay: IncomingRelay, hint: string | undefined): Promise<void> {
+  /** Watches a relay for as long as it is worth waiting for. */
+  async #isTooSlow(
+    relay: IncomingRelay,
+    awaited: AwaitedContent,
+    hasEnded: () => boolean,
+  ): Promise<boolean> {
     const { firstMs, lastMs, probeMs } = this.#timing;
-    const hasEnded = (): boolean => !this.#running.has(changes);
+    const takeSample = (): Promise<Sample> => runInSlices(sampleMissing(this.#blobs, awaited));
+    if ((await takeSample()).digests.length === 0) return false;
     for (let ms = firstMs, round = 0; ; ms = Math.min(2 * ms, lastMs), round++) {
       const bytesBefore = relay.bytes;
-      if (await this.#ended.until(hasEnded, { ms })) return;
-      if (relay.bytes - bytesBefore < minBytesPerMs * ms) break;
-      const sample = await runInSlices(sampleMissing(this.#blobs, changes, relay.sizes));
-      if (sample.digests.length === 0) break;
+      if (await this.#ended.until(hasEnded, { ms })) return false;
+      if (relay.bytes - bytesBefore < minBytesPerMs * ms) return true;
+      const sample = await takeSample();
+      if (sample.digests.length === 0) return false;
       // The hint may be the dishonest host itself, so the sources take turns.
-      const sources = [...new Set([hint ?? [], this.#writers()].flat())];
+      const sources = [...new Set([awaited.hint ?? [], this.#writers()].flat())];
       const directBytes = await probe(sources[round % sources.length], sample, probeMs);
-      if (hasEnded()) return;
       const relayRate = (relay.bytes - bytesBefore) / (ms + probeMs);
-      if (directBytes / probeMs > fasterFactor * relayRate) break;
+      if (directBytes / probeMs > fasterFactor * relayRate) return !hasEnded();
     }
-    relay.abort();
-    await this.#ended.until(hasEnded, { ms: firstMs });
   }
 }
 
@@ -140,17 +163,15 @@ interface Sample {
   readonly isBulk: boolean;
 }
 
-/** Returns the change list if it is missing, or else the largest missing blobs, so that a probe has enough to measure. */
+/** Returns the largest missing blobs, so that a probe has enough to measure. No honest source may have any others. */
 function* sampleMissing(
-  blobs: Pick<BlobStore, "has">,
-  changes: Digest,
-  sizes: ReadonlyMap<Digest, number>,
+  store: Pick<BlobStore, "has">,
+  { blobs, isAwaited }: AwaitedContent,
 ): Steps<Sample> {
-  if (!blobs.has(changes)) return { digests: [changes], isBulk: false };
   const bySizeClass: Digest[][] = [];
-  for (const [digest, size] of sizes) {
+  for (const [digest, size] of blobs()) {
     yield 1;
-    if (blobs.has(digest)) continue;
+    if (store.has(digest) || !isAwaited(digest)) continue;
     if (size > limits.bulkBytesMax / 8) return { digests: [digest], isBulk: false };
     const sameClass = bySizeClass[Math.clz32(size)] ?? [];
     if (sameClass.length < limits.bulkDigestsMax) sameClass.push(digest);

@@ -21,7 +21,7 @@ export {
   type PublishedFile,
 } from "./fetch-options.ts";
 export type { IncomingRelays } from "./incoming-relays.ts";
-export { LargeContent } from "./large-content.ts";
+export { fetchOwner, LargeContent } from "./large-content.ts";
 export { LargeIntake } from "./large-intake.ts";
 export { LostBlobs } from "./lost-blobs.ts";
 export { missingBlobs } from "./missing-blobs.ts";

@@ -1,18 +1,15 @@
 import { once } from "node:events";
-import { BoundedMap, CodedError, type Digest } from "../../../core/base/index.ts";
-import type { BlobStore } from "../../../io/ports/index.ts";
+import { CodedError, type Digest } from "../../../core/base/index.ts";
+import { BlobError, type BlobStore, type PartialBlob } from "../../../io/ports/index.ts";
 import { linkedAbort, type SsrfGuard } from "../../shared/http/index.ts";
 import { downloadRange } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { AttemptLimit } from "./attempt-limit.ts";
+import { ampleBytesPerMs } from "./attempt-limit.ts";
 import { DeltaDownload } from "./delta-download.ts";
 import { isAbsentAtSource, minimumRateFor, type SourceTimeouts } from "./fetch-options.ts";
 
 /** A larger delta is worth fetching from several sources at once. */
 const smallDeltaBytesMax = 4 * 1024 * 1024;
-
-/** Blobs whose limits are remembered between attempts. */
-const limitsMax = 1024;
 
 /**
  * A blob that is fetched in a request of its own, and its base: a stored blob that probably shares most of its bytes.
@@ -21,34 +18,50 @@ interface LargeBlob {
   readonly digest: Digest;
   readonly size: number;
   readonly base: Digest | undefined;
-  /** Owner name of its partial file, if that is not the default. */
-  readonly by?: string;
+  /** The change list of the update for which it is fetched. */
+  readonly changes?: Digest | undefined;
 }
 
+/** A blob with the owner name of its partial file. */
+type Download = Omit<LargeBlob, "changes"> & { readonly by?: string };
+
+interface Transfer {
+  readonly blob: LargeBlob;
+  readonly done: Promise<void>;
+  readonly abort: () => void;
+}
+
+/** The owner name of the partial file of a blob that is fetched for an update. */
+export const fetchOwner = (changes: Digest, size: number): string =>
+  `fetch${changes.slice(0, 32)}size${size}`;
+
 const claimKey = ({ digest, size }: Omit<LargeBlob, "base">): string => `${digest} ${size}`;
-const transferKey = (source: string, blob: Omit<LargeBlob, "base">): string =>
+const earlyKey = (source: string, blob: Omit<LargeBlob, "base">): string =>
   `${claimKey(blob)} ${source}`;
 
-const digestsOf = (keys: Iterable<string>): ReadonlySet<string | undefined> =>
-  new Set([...keys].map((key) => key.split(" ")[0]));
-
-/** Waits for another caller's transfer. Rejects as that does, and ends early when `signal` aborts. */
+/** Waits for another caller's transfer. Rejects as that does, and ends early when `signal` aborts, or after `ms`. */
 async function join(
   transfer: Promise<void> | undefined,
   signal: AbortSignal | undefined,
+  ms?: number,
 ): Promise<void> {
   if (transfer === undefined) return;
   const { signal: linked, abort, end } = linkedAbort(signal);
+  const timer = ms === undefined ? undefined : setTimeout(abort, Math.min(ms, 2 ** 31 - 1));
   try {
     linked.throwIfAborted();
     await Promise.race([transfer, once(linked, "abort")]);
   } finally {
+    clearTimeout(timer);
     abort();
     end();
   }
 }
 
-/** Fetches large blobs, one request each. It resumes interrupted transfers, and fetches only the delta if it can. */
+/**
+ * Fetches large blobs, one request each. It resumes interrupted transfers, and fetches only the delta if it can. Any
+ * publisher can name any digest, so each update has its own transfers and partial files, and can delay no other one.
+ */
 export class LargeContent {
   readonly #blobs: BlobStore;
   readonly #intake: Pick<BlobStore, "putLarge">;
@@ -56,23 +69,15 @@ export class LargeContent {
   readonly #onBytes: (source: string, bytes: number) => void;
   readonly #signal: AbortSignal;
   readonly #ssrfGuard: SsrfGuard | undefined;
-  /**
-   * Digest and size → transfer in progress. A size is only a claim, and a false one must delay no other. Bound: two per
-   * update that is being fetched; an entry is removed when its transfer ends.
-   */
-  readonly #inFlight = new Map<string, Promise<void>>();
+  /** Bound: two per fetch; an entry is removed when its transfer ends. */
+  readonly #transfers = new Set<Transfer>();
   /**
    * Blob and source → transfer for an update that is not ordered yet. Bound: the eight concurrent fetch requests that
    * `app/host/publishing` allows; an entry is removed when its transfer ends.
    */
   readonly #earlyTransfers = new Map<string, Promise<void>>();
-  /** Digest and size → the limit of its transfers. Others wait for those, so it depends on no caller. */
-  readonly #limits = new BoundedMap<string, AttemptLimit>(limitsMax, "oldest");
-  readonly #sources: () => readonly string[];
 
   constructor(options: {
-    /** The sources to which a slow one must give way. */
-    readonly sources?: () => readonly string[];
     readonly blobs: BlobStore;
     /** If set, it stores whole blobs instead of `blobs`. */
     readonly intake?: Pick<BlobStore, "putLarge">;
@@ -81,7 +86,6 @@ export class LargeContent {
     readonly signal: AbortSignal;
     readonly ssrfGuard?: SsrfGuard | undefined;
   }) {
-    this.#sources = options.sources ?? (() => []);
     this.#ssrfGuard = options.ssrfGuard;
     this.#blobs = options.blobs;
     this.#intake = options.intake ?? options.blobs;
@@ -92,19 +96,30 @@ export class LargeContent {
 
   /** Returns the blobs among `digests` that are not in transit. */
   withoutRunning(digests: readonly Digest[]): readonly Digest[] {
-    const running = digestsOf([...this.#inFlight.keys(), ...this.#earlyTransfers.keys()]);
+    const running = new Set([...this.#earlyTransfers.keys()].map((key) => key.split(" ")[0]));
+    for (const { blob } of this.#transfers) running.add(blob.digest);
     return digests.filter((digest) => !running.has(digest));
+  }
+
+  /** Aborts the transfers for an update, whichever caller began them. */
+  abortTransfersOf(changes: Digest | undefined): void {
+    for (const { blob, abort } of this.#transfers) if (blob.changes === changes) abort();
+  }
+
+  /** The running transfers of a blob with this size. */
+  #transfersOf(blob: Omit<LargeBlob, "base">): readonly Transfer[] {
+    return [...this.#transfers].filter((one) => claimKey(one.blob) === claimKey(blob));
   }
 
   /** Fetches a blob. If another call is fetching it already, waits for that one, and fetches only if it failed. */
   async fetch(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
-    await join(this.#earlyTransfers.get(transferKey(source, blob)), timeouts.signal).catch(
+    await join(this.#earlyTransfers.get(earlyKey(source, blob)), timeouts.signal).catch(
       (error: unknown) => {
         // A second attempt at a trickling source would take just as long.
         if (error instanceof CodedError && error.code === "TOO_SLOW") throw error;
       },
     );
-    return this.#runExclusive(blob, { source, ...timeouts }, (own, signal) =>
+    return this.#runExclusive(blob, timeouts, (own, signal) =>
       this.#download(source, own, { ...timeouts, signal }),
     );
   }
@@ -118,10 +133,10 @@ export class LargeContent {
     blob: Omit<LargeBlob, "base"> & { readonly by: string },
     timeoutMs: number,
   ): Promise<void> {
-    const key = transferKey(source, blob);
+    const key = earlyKey(source, blob);
     const running = this.#earlyTransfers.get(key);
     if (running !== undefined) return running;
-    if (this.#blobs.has(blob.digest) || this.#inFlight.has(claimKey(blob))) return;
+    if (this.#blobs.has(blob.digest) || this.#transfersOf(blob).length > 0) return;
     // No two transfers share a partial file: the first to end would remove the other's.
     const partial = { ...blob, base: undefined, by: `${blob.by}size${blob.size}` };
     const download = async (): Promise<void> => {
@@ -140,7 +155,7 @@ export class LargeContent {
   fetchIfSmallDelta(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
     const { base } = blob;
     if (base === undefined) return Promise.resolve();
-    return this.#runExclusive(blob, { source, ...timeouts }, async (own, signal) => {
+    return this.#runExclusive(blob, timeouts, async (own, signal) => {
       const options = { ...timeouts, signal, base, changedMax: smallDeltaBytesMax };
       await this.#deltas.fetch(source, own, options).catch((error: unknown) => {
         if (!isAbsentAtSource(error)) throw error;
@@ -150,43 +165,55 @@ export class LargeContent {
 
   async #runExclusive(
     blob: LargeBlob,
-    { source, signal = this.#signal }: SourceTimeouts & { readonly source: string },
-    download: (own: LargeBlob, signal: AbortSignal) => Promise<void>,
+    { signal = this.#signal }: SourceTimeouts,
+    download: (own: Download, signal: AbortSignal) => Promise<void>,
   ): Promise<void> {
-    const key = claimKey(blob);
-    await join(this.#inFlight.get(key), signal).catch(() => undefined);
+    const { changes, ...whole } = blob;
+    const ownTransfer = (): Transfer | undefined =>
+      this.#transfersOf(blob).find((one) => one.blob.changes === changes);
+    // A transfer for another update is worth waiting for only as long as a fast one takes.
+    const [other] = this.#transfersOf(blob);
+    if (ownTransfer() === undefined)
+      await join(other?.done, signal, blob.size / ampleBytesPerMs).catch(() => undefined);
+    await join(ownTransfer()?.done, signal).catch(() => undefined);
     signal.throwIfAborted();
-    if (this.#blobs.has(blob.digest) || this.#inFlight.has(key)) return;
-    // The transfer for another size has the usual partial file.
-    const isContested = digestsOf(this.#inFlight.keys()).has(blob.digest);
-    const own = isContested ? { ...blob, by: `size${blob.size}` } : blob;
-    const limit = this.#limits.get(key) ?? new AttemptLimit(this.#sources, () => true);
-    this.#limits.set(key, limit);
-    const attempt = { source, signal, missing: new Map([[blob.digest, blob.size]]) };
-    const transfer = limit
-      .run(attempt, (limited) => download(own, limited))
-      .finally(() => this.#inFlight.delete(key));
-    this.#inFlight.set(key, transfer);
-    await transfer;
+    if (this.#blobs.has(blob.digest) || ownTransfer() !== undefined) return;
+    const own = changes === undefined ? whole : { ...whole, by: fetchOwner(changes, blob.size) };
+    const { signal: linked, abort, end } = linkedAbort(signal);
+    const done = download(own, linked).finally(() => {
+      this.#transfers.delete(transfer);
+      end();
+    });
+    const transfer = { blob, done, abort };
+    this.#transfers.add(transfer);
+    await done;
   }
 
-  async #download(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
+  async #download(source: string, blob: Download, timeouts: SourceTimeouts): Promise<void> {
     const { base, ...whole } = blob;
-    const { digest, size, by } = whole;
-    const offset = await this.#blobs.partialSize(digest, by);
+    const offset = await this.#blobs.partialSize(blob.digest, blob.by);
     if (
       offset === 0 &&
       base !== undefined &&
-      (await this.#deltas.fetch(source, blob, { ...timeouts, base }))
+      (await this.#deltas.fetch(source, whole, { ...timeouts, base }))
     )
       return;
+    await this.#downloadFrom(source, { ...whole, offset }, timeouts).catch((error: unknown) => {
+      // The wrong bytes may be those of an earlier source.
+      if (offset === 0 || !(error instanceof BlobError) || error.code !== "BLOB_CORRUPT")
+        throw error;
+      return this.#downloadFrom(source, { ...whole, offset: 0 }, timeouts);
+    });
+  }
+
+  async #downloadFrom(source: string, blob: PartialBlob, timeouts: SourceTimeouts): Promise<void> {
     const { timeoutMs, signal = this.#signal } = timeouts;
     const minimumRate = minimumRateFor(timeouts, "large");
     const limits = { timeoutMs, minimumRate, signal, ssrfGuard: this.#ssrfGuard };
-    const range = { start: offset, end: size, isBorrowed: true };
+    const range = { start: blob.offset, end: blob.size, isBorrowed: true };
     // A source that is too slow is aborted, and the next one resumes at that offset.
     const { start, pieces, close } = await downloadRange(source, blob, range, limits);
-    await this.#intake.putLarge({ ...whole, offset: start }, pieces).finally(close);
-    this.#onBytes(source, size - start);
+    await this.#intake.putLarge({ ...blob, offset: start }, pieces).finally(close);
+    this.#onBytes(source, blob.size - start);
   }
 }

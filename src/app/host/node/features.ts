@@ -169,7 +169,11 @@ export const takedownFeature: Feature<{
       intake: new NoticeIntake(deps),
       enforcer: new TakedownEnforcer({
         ...deps,
-        closeUploads: (digests) => writer && uploads.closeTakenDown(digests),
+        closeUploads: (digests) => {
+          const { fetcher, takedowns } = storage;
+          fetcher.incoming.abortWithheld(digests, (one, tree) => takedowns.isWithheldIn(one, tree));
+          return writer && uploads.closeTakenDown(digests);
+        },
         isReserved: (digest) =>
           writer !== undefined && (signer.reserves(digest) || uploads.reserves(digest)),
         onMissing: () => use(retentionFeature).repair.reportMissing(),

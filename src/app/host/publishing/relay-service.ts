@@ -200,7 +200,12 @@ export class RelayService implements Service {
   ): Promise<Result<object>> {
     const { blobs, intake, incoming, metrics } = this.#deps;
     const owner = `relay${ticket.digest.slice(0, 32)}`;
-    const relay = incoming.begin(ticket.digest, { owner, abort, listBytes: ticket.size });
+    const relay = incoming.begin(ticket.digest, {
+      owner,
+      abort,
+      listBytes: ticket.size,
+      tree: ticket.tree,
+    });
     const arrivals = via.length === 0 ? undefined : this.#forward(ticket, { via, owner });
     try {
       const sizes = await this.#storeChanges(ticket, { stream, first, owner, relay });

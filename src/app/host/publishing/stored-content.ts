@@ -8,7 +8,12 @@ import {
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type { StoredContent } from "../../shared/api/index.ts";
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
-import type { ChangeLists, ContentFetcher, IncomingRelays } from "../content/index.ts";
+import {
+  type ChangeLists,
+  type ContentFetcher,
+  fetchOwner,
+  type IncomingRelays,
+} from "../content/index.ts";
 
 /** Missing large blobs whose partial files are counted. Writers fetch them in order, so these are the first ones. */
 const partialFilesMax = 64;
@@ -58,14 +63,17 @@ export class StoredContentReports {
     const { blobs, lists, incoming, fetcher } = this.#deps;
     if (!blobs.has(digest))
       return {
-        storedBytes: (await blobs.partialSize(digest)) + fetcher.bufferedBytes(digest),
+        storedBytes:
+          (await blobs.partialSize(digest, fetchOwner(digest, bytes))) +
+          fetcher.bufferedBytes(digest),
         isComplete: false,
       };
     const decoded = await runInSlices((await lists.read(digest)).read());
     const sizes = decoded.ok ? blobsOf(decoded.value) : [];
     const { storedBytes, isComplete, partial } = await runInSlices(countStored(this.#deps, sizes));
     let total = bytes + storedBytes;
-    for (const blob of partial) total += await blobs.partialSize(blob, incoming.ownerOf(digest));
+    for (const [blob, size] of partial)
+      total += await blobs.partialSize(blob, incoming.ownerOf(digest) ?? fetchOwner(digest, size));
     return { storedBytes: total, isComplete };
   }
 }
@@ -73,8 +81,8 @@ export class StoredContentReports {
 function* countStored(
   { blobs, fetcher }: StoredContentDeps,
   sizes: Iterable<readonly [Digest, number]>,
-): Steps<StoredContent & { readonly partial: readonly Digest[] }> {
-  const partial: Digest[] = [];
+): Steps<StoredContent & { readonly partial: ReadonlyMap<Digest, number> }> {
+  const partial = new Map<Digest, number>();
   let [storedBytes, isComplete] = [0, true];
   for (const [digest, size] of sizes) {
     yield 1;
@@ -83,8 +91,8 @@ function* countStored(
     // On a slow link, minutes pass before a bulk response is stored.
     storedBytes += fetcher.bufferedBytes(digest);
     if (isStored) storedBytes += size;
-    else if (size > limits.packedBlobBytesMax && partial.length < partialFilesMax)
-      partial.push(digest);
+    else if (size > limits.packedBlobBytesMax && partial.size < partialFilesMax)
+      partial.set(digest, size);
   }
   return { storedBytes, isComplete, partial };
 }

@@ -38,7 +38,7 @@ interface EnforcerDeps extends ContentUsesDeps {
   readonly store: Pick<HostStore, "state" | "blobs" | "recoveredUntil">;
   readonly notifier: Notifier;
   readonly log: Log;
-  /** Closes the uploads that would publish one of these blobs where it is taken down. */
+  /** Closes the uploads and relays that would publish one of these blobs where it is taken down. */
   readonly closeUploads: (digests: readonly Digest[]) => Promise<void> | undefined;
   /** Whether an update that is not ordered yet needs a blob. */
   readonly isReserved: (digest: Digest) => boolean;

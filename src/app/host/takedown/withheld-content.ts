@@ -3,6 +3,7 @@ import type { Digest } from "../../../core/base/index.ts";
 import {
   type DirectoryStore,
   isInForce,
+  MirroredSet,
   type Notice,
   noticeCovers,
   noticesTree,
@@ -93,6 +94,13 @@ export class WithheldContent implements TakedownFilter, ServedTakedowns {
       this.choices.local.has(content) ||
       this.followed(content).some(({ trees }) => trees.length === 0)
     );
+  }
+
+  /** Whether this host withholds some content at any path of a tree. */
+  isWithheldIn(content: Digest, tree: string): boolean {
+    const covers = ({ trees }: Notice): boolean =>
+      new MirroredSet(trees).coverage(tree, "") !== "none";
+    return this.choices.local.has(content) || this.followed(content).some(covers);
   }
 
   isWithheld(file: PublishedFile): boolean {
