@@ -630,6 +630,21 @@ const stories: readonly Story[] = [
       "publish",
     ],
   },
+  {
+    says: "a writer that keeps few heights is checked right after it has rebuilt its state",
+    consensus: "dag",
+    writers: 3,
+    seed: 300031,
+    steps: [
+      { name: "hosts limit their retention", seed: 1053286144 },
+      { name: "a running host repairs a damaged file", seed: 172057806 },
+      { name: "running hosts are checked while the state changes", seed: 737436125 },
+      { name: "all hosts collect garbage", seed: 269141370 },
+      { name: "lose the state of writers", seed: 521842078 },
+      { name: "check the data of a writer", seed: 230731692 },
+      { name: "running hosts are checked while the state changes", seed: 929516612 },
+    ],
+  },
 ];
 
 /** Lists of steps that once failed, or show a fault that was found otherwise. */

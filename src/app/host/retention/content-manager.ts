@@ -96,7 +96,11 @@ export class ContentManager {
       whenDecrypted: deps.decryptedContent,
       retainer: this.retainer,
       retry: (name, work) => tasks.run(name, work),
-      fetchTrees: (height) => this.#fetchContent({ newest: height, oldest: height }),
+      fetchTrees: (height) => {
+        // From the moment that it serves, this host must not claim heights that it will never fetch.
+        this.retainer.recordSkipped({ from: 1, to: this.retainer.firstRetained });
+        return this.#fetchContent({ newest: height, oldest: height });
+      },
       onComplete: deps.onComplete,
     });
     this.#lostBlobs = new LostBlobs((blob, isWanted) =>
