@@ -33,7 +33,6 @@ export {
   type Network,
   type NetworkParent,
   networkOf,
-  type RefoundingPoint,
   refoundingsOf,
   successorOf,
   supportsEmbargoes,

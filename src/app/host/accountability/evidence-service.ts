@@ -219,7 +219,7 @@ export class EvidenceService {
     return [...rows].map(([key, evidence]) => ({ key, evidence }));
   }
 
-  /** Ordered proof → its row; `undefined` if it does not verify. */
+  /** Ordered proof → its row; `undefined` if it does not verify. Bound: the proofs in the archive. */
   #rows = new Map<Digest, EvidenceRow | undefined>();
   #listing: Promise<readonly EvidenceRow[]> | undefined;
 
