@@ -77,7 +77,7 @@ function explain(
   if (wrong !== undefined && !isAboutShare(wrong.kind))
     return [
       {
-        why: `a receipt that any client could obtain from release 0.3.0 convicts a host: ${wrong.detail}`,
+        why: `a host is convicted for something that an honest host of release 0.3.0 can do: ${wrong.detail}`,
         next: `pardon it: ${appeal(wrong)}; then run: smalti epoch upgrade`,
       },
     ];

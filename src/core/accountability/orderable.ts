@@ -6,7 +6,7 @@ import { decodeEvidence, misbehavioursOf } from "./evidence.ts";
 import type { EvidenceContext } from "./evidence-context.ts";
 import { receiptTagV2 } from "./receipt.ts";
 import { receiptProofFault } from "./receipt-proof.ts";
-import { judge, type Verdict, verify } from "./verdict.ts";
+import { isHiddenBatch, judge, type Verdict, verify } from "./verdict.ts";
 
 /** Whether evidence is short enough to be ordered. */
 export function fitsOrder(wire: Uint8Array): boolean {
@@ -47,7 +47,7 @@ export const rulesBeforeV5: RuleContext = { protocol: 4, tsMs: 0 };
 
 /** Whether protocol versions up to 4 can convict an honest host by a kind of evidence. */
 export function mayFrame(kind: string): boolean {
-  return isAboutShare(kind) || kind === "wrong-answer";
+  return isAboutShare(kind) || isHiddenBatch(kind) || kind === "wrong-answer";
 }
 
 /** The verdict of protocol versions up to 4, if it convicts a host against which the evidence proves nothing. */
@@ -83,7 +83,12 @@ function admit(
       "a false share or part counts only if the writers find it in the total order",
     );
   const verdict = proofFault(wire, context) ?? check(wire, context);
-  return verdict.ok && verdict.value.hasOldTag === true
+  if (!verdict.ok) return verdict;
+  const { kind, author, hasOldTag } = verdict.value;
+  // Such a block harms nobody, and its author could put any content into the order with it.
+  if (kind === "invalid-block" && author === undefined)
+    return fail("NOT_ORDERABLE", "the author of the invalid block is no longer a writer");
+  return hasOldTag === true
     ? fail("NOT_ORDERABLE", `from protocol version 5 on, a receipt needs the tag ${receiptTagV2}`)
     : verdict;
 }

@@ -162,11 +162,17 @@ function verifyEvidence(evidence: Evidence, context: OffenceContext): Result<Fin
 
 type EvidenceOfKind<K extends Evidence["kind"]> = Extract<Evidence, { kind: K }>;
 
+/** Whether a kind of evidence is about a PBFT view change that omits a batch. */
+export function isHiddenBatch(kind: string): boolean {
+  return kind.endsWith("hidden-batch");
+}
+
 function verifyConsensusMisbehaviour(
   { proof }: EvidenceOfKind<"consensus">,
-  context: EvidenceContext,
+  { network, verifier, ordered }: OffenceContext,
 ): Result<Finding> {
-  const { network, verifier } = context;
+  if (isHiddenBatch(proof.kind) && hasRule("forgottenVotes", ordered))
+    return notProven("the writer may have lost its vote with its disk");
   // Proofs of every algorithm can be decoded, but a protocol can verify only its own.
   const { misbehaviours } = network.consensus.configured.algorithm;
   if (!misbehaviours.some(({ kind }) => kind === proof.kind))

@@ -73,6 +73,8 @@ const introducedIn = {
   keptOldestFallback: 5,
   /** Receipts can have a new tag, and none convicts that a release up to 0.3.0 may have been tricked into signing. */
   trustedReceipts: 5,
+  /** A view change that contradicts a vote convicts nobody: a writer that lost its disk can sign one. */
+  forgottenVotes: 5,
   /** A grant that needs approvals allows no stages, because the builders would approve only the last list. */
   noStagedBuilds: 5,
   /** A key gets no signing rule whose signatures would also be valid in another of its formats. */

@@ -166,9 +166,7 @@ export class Agreement {
   /** Processes a view-change message. Error codes: those of {@link ViewChanges.add}. */
   onViewChange(change: ProvenViewChange): Result<unknown> {
     if (change.view < this.#view.number) return ok(undefined);
-    const isNew = this.viewChanges.add(change);
-    if (isNew.ok && isNew.value && !change.isReturning) this.votes.compareChange(change);
-    return isNew;
+    return this.viewChanges.add(change);
   }
 
   /** Enters a view with a peer's new-view message, unless that is outdated. Error codes: NOT_JUSTIFIED, NO_QUORUM. */
@@ -376,7 +374,7 @@ export class Agreement {
     this.mayVote = true;
     if (this.#view.isActive || this.pendingViewChange !== undefined) return;
     // Peers may have lost the view change from before the restart.
-    const { certificate, ...change } = this.#signViewChange(this.#view.number, false);
+    const { certificate, ...change } = this.#signViewChange(this.#view.number);
     this.#output.viewChange(change, certificate);
   }
 
@@ -395,17 +393,16 @@ export class Agreement {
   /** Starts a view change to a later view. From then on, this host votes in no earlier one. */
   startViewChange(targetView: number): void {
     assert(targetView > this.#view.number, "a host leaves for later views only");
-    const isReturning = this.forgotten !== undefined;
     const view = Math.max(targetView, (this.forgotten?.view ?? -1) + 1);
     if (view <= this.#view.number || !this.mayChangeView) return;
     this.#view = new View({ view, isActive: false, newView: undefined, base: this.#view.base });
-    const { certificate, ...change } = this.#signViewChange(view, isReturning);
+    const { certificate, ...change } = this.#signViewChange(view);
     this.#logState();
     this.#output.viewChange(change, certificate);
   }
 
-  #signViewChange(view: number, isReturning: boolean): ProvenViewChange {
-    return this.viewChanges.sign({ view, tip: this.#tip, isReturning }, this.#deps);
+  #signViewChange(view: number): ProvenViewChange {
+    return this.viewChanges.sign({ view, tip: this.#tip, isReturning: true }, this.#deps);
   }
 
   /** Starts the new view, if this host is its primary and has view-change messages from a quorum. */

@@ -1,6 +1,6 @@
 import { type Author, assert } from "../base/index.ts";
 import { window } from "./config.ts";
-import type { Phase, Slot, Vote, VoteCertificate } from "./vote.ts";
+import type { Slot, Vote, VoteCertificate } from "./vote.ts";
 
 /** Votes kept per writer: both phases of all batches in flight, in a few views. */
 const votesPerWriter = 8 * window;
@@ -80,19 +80,5 @@ export class Ballots {
     });
     if (votes.length < this.#quorum) return undefined;
     return { ...slot, digest, votes: votes.slice(0, this.#quorum) };
-  }
-
-  /**
-   * Returns the author's vote of this phase for a batch above `tip`. A view change that names `tip` conceals that
-   * batch.
-   */
-  voteAbove(author: Author, phase: Phase, tip: { view: number; index: number }): Vote | undefined {
-    for (const vote of this.votesBy(author))
-      if (
-        vote.phase === phase &&
-        (vote.view > tip.view || (vote.view === tip.view && vote.index > tip.index))
-      )
-        return vote;
-    return undefined;
   }
 }

@@ -36,8 +36,11 @@ export interface DoubleVote extends SignedTwins {
   readonly slot: Slot;
 }
 
-/** A writer sent a commit vote for a batch, and then a view change to a later view with a tip below that batch. */
-export interface HiddenBatch {
+/**
+ * A writer sent a commit vote for a batch, and then a view change to a later view with a tip below that batch. An honest
+ * one that lost its disk does so too. Only releases up to 0.3.0 report it, and protocol versions up to 4 execute it.
+ */
+interface HiddenBatch {
   readonly kind: `${string}hidden-batch`;
   readonly vote: Vote;
   readonly change: ViewChange;
@@ -67,10 +70,6 @@ export function proveDoubleVote(config: PbftConfig, first: Vote, second: Vote): 
     first: signedBody(first),
     second: signedBody(second),
   };
-}
-
-export function proveHiddenBatch(config: PbftConfig, vote: Vote, change: ViewChange): HiddenBatch {
-  return { kind: `${names[config.votes].prefix}hidden-batch`, vote, change };
 }
 
 const readSlot = (values: readonly (Value | undefined)[], what: string): Slot => {

@@ -40,7 +40,8 @@ export interface ViewChange {
   readonly view: number;
   readonly tip: Pick<Tip, "view" | "index" | "digest">;
   /**
-   * The author lost its votes and names a tip that others reported. Having known a higher one is then no misbehaviour.
+   * Whether the author may have forgotten votes, which no host can rule out. Releases up to 0.3.0 set it only during a
+   * recovery, and without it they convict a writer whose tip is below one of its votes.
    */
   readonly isReturning: boolean;
   readonly author: Author;

@@ -4,9 +4,8 @@ import type { AgreementOutput } from "./agreement-output.ts";
 import { Ballots } from "./ballots.ts";
 import type { Batch } from "./batch.ts";
 import { type PbftConfig, window } from "./config.ts";
-import { proveDoubleVote, proveHiddenBatch } from "./misbehaviour.ts";
+import { proveDoubleVote } from "./misbehaviour.ts";
 import { primaryOf, type View } from "./view.ts";
-import type { ViewChange } from "./view-change.ts";
 import { isSigned, type Vote, type VoteCertificate, verifyCertificate } from "./vote.ts";
 
 /** State of the host when a vote arrives. */
@@ -103,14 +102,6 @@ export class VoteCounter {
       if (known !== undefined && known.digest !== point.digest)
         this.#output.misbehaviour(proveDoubleVote(this.#config, known, { ...vote, ...point }));
     }
-  }
-
-  /** Reports a writer that names a tip below a batch for which it cast a commit vote in an earlier view. */
-  compareChange(change: ViewChange): void {
-    assert(!change.isReturning, "a writer that lost its votes hides none");
-    const hidden = this.ballots.voteAbove(change.author, "commit", change.tip);
-    if (hidden !== undefined && hidden.view < change.view)
-      this.#output.misbehaviour(proveHiddenBatch(this.#config, hidden, change));
   }
 
   /** Counts the votes that arrived before their view started. */

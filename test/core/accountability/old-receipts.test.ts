@@ -93,3 +93,10 @@ test("evidence has no room for other content, and padding costs no signature che
     assert.equal(codeOf(judgeOrdered(naming(trees, pad), { ...at(5), ...idle })), "NOT_ORDERABLE");
   }
 });
+
+test("version 5 orders an invalid block only while its author is a writer", () => {
+  const wire = encodeEvidence(network, misbehaviours["invalid-block"](cast));
+  const later = { ...network, epoch: 1, writers: [], parent: { network, at: {} } } as never;
+  const results = [at(5), at(4, later), at(5, later)].map((context) => judgeOrdered(wire, context));
+  assert.deepEqual(results.map(codeOf), ["ok", "ok", "NOT_ORDERABLE"]);
+});

@@ -1,5 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import {
+  encodeEvidence,
+  judgeForOrder,
+  judgeOrdered,
+} from "../../../src/core/accountability/index.ts";
 import { defined } from "../../../src/core/base/index.ts";
 import {
   collector,
@@ -13,6 +18,7 @@ import {
   type Vote,
   voteBytes,
 } from "../../../src/core/pbft/index.ts";
+import { type ViewChange, viewChangeBytes } from "../../../src/core/pbft/view-change.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
 
 type Proposal = Extract<PbftMessage, { type: "propose" }>;
@@ -80,3 +86,59 @@ for (const algorithm of [pbft, collector])
     assert.deepEqual(net.failed, []);
     assert.equal(writer.host?.vitals.isSigning, true, "it votes again in the end");
   });
+
+test("a commit vote that a writer lost with its disk convicts it neither now nor in an old release", async () => {
+  const net = new ConformanceNet(
+    { algorithm: pbft, parameters: {}, faults: { n: 4, f: 1, c: 0, k: 0 } },
+    5,
+  );
+  const [author, carry] = [3, net.carry.bind(net)];
+  let [vote, change] = [] as [Vote?, ViewChange?];
+  await net.boot();
+  net.carry = (from, to, frame) => {
+    const read = decodePbftMessage(frame);
+    const said = read.ok ? read.value : undefined;
+    if (from === author && said?.type === "view-change" && said.change.view === 2)
+      change = said.change;
+    if (said?.type === "vote" && said.vote.view === 0) {
+      if (from === author && said.vote.phase === "commit") vote = said.vote;
+      // Only this writer learns that the batch is prepared.
+      if (said.vote.phase === "prepare" && (to !== author || vote !== undefined)) return;
+    }
+    if (said?.type !== "propose" || said.vote.view !== 1) carry(from, to, frame);
+  };
+  net.writers[1]?.submit(1, "m");
+  for (let i = 0; i < 400 && vote === undefined; i++) await net.run(5);
+  await net.run(100);
+  const writer = defined(net.writers[author], "the writer");
+  writer.crash("kill");
+  writer.disk.remove("/data");
+  writer.state.clear();
+  void writer.boot();
+  await net.run(60_000);
+  assert.ok(vote && change && change.tip.index < vote.index, "the view change omits the batch");
+
+  const { network } = net;
+  const { verifier } = net.signatures;
+  const codes = (said: ViewChange) => {
+    const proof = { kind: "hidden-batch", vote, change: said };
+    const wire = encodeEvidence(network, { kind: "consensus", proof });
+    return [4, 5].flatMap((protocol) =>
+      [judgeOrdered, judgeForOrder].map((judge) => {
+        const verdict = judge(wire, { network, verifier, ordered: { protocol, tsMs: 0 } });
+        return verdict.ok ? "ok" : verdict.error.code;
+      }),
+    );
+  };
+  assert.deepEqual(codes(change), Array(4).fill("NOT_PROVEN"));
+  const old = { ...change, isReturning: false };
+  const signature = net.signatures
+    .signer(`w${author} block`)
+    .sign(viewChangeBytes(pbftConfigOf(network), old));
+  assert.deepEqual(codes({ ...old, signature }), [
+    "ok",
+    "NOT_ORDERABLE",
+    "NOT_PROVEN",
+    "NOT_PROVEN",
+  ]);
+});

@@ -9,11 +9,7 @@ import { Author, type Digest } from "../../../src/core/base/index.ts";
 import { genesisBatch, nextBatch } from "../../../src/core/pbft/batch.ts";
 import type { PbftConfig } from "../../../src/core/pbft/config.ts";
 import { CrashRecovery } from "../../../src/core/pbft/crash-recovery.ts";
-import {
-  judgePbft,
-  proveDoubleVote,
-  proveHiddenBatch,
-} from "../../../src/core/pbft/misbehaviour.ts";
+import { judgePbft, proveDoubleVote } from "../../../src/core/pbft/misbehaviour.ts";
 import { NetworkTime, timeAfter } from "../../../src/core/pbft/network-time.ts";
 import {
   acceptedRecord,
@@ -147,6 +143,9 @@ describe("the start of a view", () => {
   });
 });
 
+const proveHiddenBatch = ({ votes }: PbftConfig, vote: Vote, change: ViewChange) =>
+  ({ kind: `${votes === "to-everybody" ? "" : "collector-"}hidden-batch`, vote, change }) as const;
+
 describe("what a writer can be convicted of", () => {
   const by = { config, verifier };
   test("a writer is convicted of two votes for one index in one view", () => {
@@ -158,7 +157,7 @@ describe("what a writer can be convicted of", () => {
     assert.ok(!judgePbft(proveDoubleVote(config, one, voteOf(2, "commit", 2, "c")), by).ok);
   });
 
-  test("a writer is convicted of hiding a batch that it voted for, unless it forgot it", () => {
+  test("old protocol versions convict a writer that hides a batch, unless it says that it forgot it", () => {
     const vote = voteOf(1, "commit", 2, "b", 7);
     assert.ok(judgePbft(proveHiddenBatch(config, vote, changeOf(1, 3)), by).ok);
     const lost = changeOf(1, 3, { isReturning: true });
