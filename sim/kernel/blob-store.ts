@@ -14,6 +14,7 @@ export class SimBlobStore implements BlobStore {
   readonly erasure: BlobStore["erasure"] = {
     // Simulated worlds have no takedowns.
     refuse: () => undefined,
+    removePartials: async () => undefined,
     hide: (digest) => move(digest, this.#blobs, this.#hidden),
     restore: (digest) => move(digest, this.#hidden, this.#blobs),
     erase: async (digests) => {

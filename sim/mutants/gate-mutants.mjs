@@ -222,4 +222,25 @@ export const gateMutants = [
     says: "a writer can backdate a message by the length of a pause",
     by: "walk",
   },
+  {
+    file: "core/pbft/agreement.js",
+    find: "isReturning: true",
+    put: "isReturning: false",
+    says: "old releases convict a writer for a vote that it lost with its disk",
+    test: "core/pbft/pbft-lost-disk",
+  },
+  {
+    file: "core/accountability/verdict.js",
+    find: 'hasRule("forgottenVotes", ordered)',
+    put: "false",
+    says: "version 5 convicts a writer for a vote that it lost with its disk",
+    test: "core/pbft/pbft-lost-disk",
+  },
+  {
+    file: "app/host/content/attempt-limit.js",
+    find: "!this.#options.isNeeded(digest)",
+    put: "false",
+    says: "a source holds a host with a file that was taken down",
+    test: "app/content/held-transfers",
+  },
 ];

@@ -1338,7 +1338,7 @@ export const mutants = [
   },
   {
     file: "app/host/content/large-content.js",
-    find: "if (this.#blobs.has(blob.digest) || ownTransfer() !== undefined)",
+    find: "if (this.#transfersOf(blob).some((one) => one.blob.changes === changes))",
     put: "if (false)",
     says: "a large blob that comes already is fetched again",
   },

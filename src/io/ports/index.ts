@@ -255,6 +255,8 @@ export interface BlobErasure {
    * Returns the blobs for which it must be repeated, because a running transfer may leave a copy.
    */
   erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>>;
+  /** Removes only the partial files of blobs, which is much cheaper than {@link erase}. */
+  removePartials(digests: ReadonlySet<Digest>): Promise<void>;
 }
 
 /**

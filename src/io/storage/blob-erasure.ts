@@ -94,13 +94,17 @@ export class FileBlobErasure implements BlobErasure {
       if (!store.has(digest)) cold?.scheduleErasure(largeName(digest));
     }
     await large.files.directory.sync([...erased]);
-    await large.removeStalePartials(Date.now(), (digest) => erased.has(digest));
+    await this.removePartials(erased);
     try {
       for await (const recipe of recipesBasedOn(large.files, erased)) await this.#detach(recipe);
     } finally {
       if (packable.size > 0) await compaction.erase(packable);
     }
     return new Set([...erased].filter(isBusy));
+  }
+
+  async removePartials(digests: ReadonlySet<Digest>): Promise<void> {
+    await this.#deps.large.removeStalePartials(Date.now(), (digest) => digests.has(digest));
   }
 
   /** Removes the link from a recipe (delta) to its base. */

@@ -4,6 +4,7 @@ import { type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
 import { LargeContent } from "../../../src/app/host/content/large-content.ts";
+import { limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { serveFor } from "../../support/http/local-server.ts";
 import { whenAll } from "../../support/scope.ts";
@@ -25,6 +26,7 @@ async function setUp(t: TestContext, bytes: Uint8Array, size: number) {
       response.write(bytes.subarray(offset, offset + 10_000));
       offset += 10_000;
       seen.sent = offset;
+      if (offset >= size) response.end();
     }, 100);
     response.on("close", () => clearInterval(timer));
   });
@@ -73,10 +75,11 @@ test("a transfer for another update delays a fetch only briefly, and cannot spoi
     Buffer.alloc(2 ** 23),
     content.length,
   );
-  fetcher.fetch([[digest, content.length]], { hint: slow, changes: decoy }).catch(ignore);
+  const decoyFetch = fetcher.fetch([[digest, content.length]], { hint: slow, changes: decoy });
   await until(async () => seen.sent > 0, 5000, "the decoy's transfer runs");
   await fetcher.fetch([[digest, content.length]], { hint: honest, changes: update });
   assert.ok(blobs.has(digest));
+  await decoyFetch;
 });
 
 test("a source is not blamed for the wrong bytes of an earlier one", async (t) => {
@@ -109,4 +112,25 @@ test("a fetch ends an overdue transfer of its update, whoever began it", whenAll
   await fetcher.fetch([[digest, content.length]], { hint: honest, changes: update });
   assert.ok(blobs.has(digest));
   assert.ok(seen.sent < content.length - 1, "it was dropped while it was still sending");
+});
+
+test(
+  "an attempt ends once its blob is no longer needed, though no other source has it",
+  whenAll,
+  async (t) => {
+    const { fetcher, slow, seen } = await setUp(t, Buffer.alloc(2 ** 23), 1e12);
+    const isNeeded = (): boolean => seen.streams === 0;
+    await fetcher.fetch([[decoy, 1e12]], { hint: slow, isNeeded });
+    assert.ok(seen.sent < 2 ** 22, "it was dropped at the first check");
+  },
+);
+
+test("updates that fetch a file from one source share the transfer", async (t) => {
+  const small = content.subarray(0, limits.packedBlobBytesMax + 1);
+  const { blobs, fetcher, slow, seen } = await setUp(t, small, small.length);
+  const wanted = [[sha256(small), small.length]] as const;
+  await Promise.all(
+    [decoy, update].map((changes) => fetcher.fetch(wanted, { hint: slow, changes })),
+  );
+  assert.deepEqual([blobs.has(sha256(small)), seen.streams], [true, 1]);
 });

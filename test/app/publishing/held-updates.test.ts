@@ -29,7 +29,7 @@ test("a writer votes only once it withholds no file of an update, and has checke
       lists: { decodeFor: async () => decoded },
       hasAll: async () => isStored,
       ensure: async (_: unknown, { need }: { need?: Need }) => {
-        events.push(need === undefined ? "fetch all" : "fetch some");
+        events.push(need?.({ tree: "t" } as never, "required") === false ? "skip" : "fetch");
         return list;
       },
     },
@@ -38,20 +38,20 @@ test("a writer votes only once it withholds no file of an update, and has checke
   const hold = () =>
     updates.hold({ id: "a", record: { tree: "t", changes: { bytes: 1 } } } as never, undefined);
   await hold();
-  assert.deepEqual(events.splice(0), ["fetch some"], "no vote without the record's list");
+  assert.deepEqual(events.splice(0), ["skip"], "no vote without the record's list");
   decoded = { tree: "t", changes: [put("f", "x")] };
   await assert.rejects(hold(), { code: "TAKEN_DOWN" });
-  assert.deepEqual(events.splice(0), ["fetch some"]);
+  assert.deepEqual(events.splice(0), ["skip"]);
   isWithheld = false;
   await assert.rejects(hold(), { code: "INCOMPLETE" });
-  assert.deepEqual(events.splice(0), ["fetch some", "fetch all"], "only the store is believed");
+  assert.deepEqual(events.splice(0), ["fetch"], "only the store is believed");
   isStored = true;
   await hold();
   await hold();
-  assert.deepEqual(events.splice(0), ["fetch some", "fetch all", "vote a"]);
+  assert.deepEqual(events.splice(0), ["fetch", "vote a"]);
   pending.set("a", { id: "a", voteId: "b" });
   await hold();
-  assert.deepEqual(events.splice(0), ["fetch some", "fetch all", "vote b"]);
+  assert.deepEqual(events.splice(0), ["fetch", "vote b"]);
   const part = { id: "c", record: { tree: "t~s0000000", changes: { bytes: 1 } } } as never;
   await updates.hold(part, undefined);
   assert.deepEqual(events.splice(0), [], "a part of a stage gets no vote before it is accepted");

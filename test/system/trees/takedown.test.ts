@@ -133,7 +133,17 @@ describe("takedowns in running hosts", () => {
     await net.must("rm", "a/small");
     const height = await takeDown("a/small");
     assert.equal(JSON.parse(await must(writer, "gc", "-o", "json")).erased, 2);
+    // As left by an upload that reached the file only after its erasure.
+    const partial = join(
+      writer.host.home,
+      "data",
+      "blobs",
+      "partial",
+      `${digestOfText(small)}.late`,
+    );
+    await writeFile(partial, small);
     assert.equal(JSON.parse(await must(writer, "gc", "-o", "json")).missing, 0);
+    await assert.rejects(readFile(partial), { code: "ENOENT" });
     await must(writer, "fsck", "--repair");
     await net.must("audit", writer.http);
     await net.must("check");

@@ -12,6 +12,8 @@ export const ampleBytesPerMs = 4000;
 interface LimitOptions {
   readonly sources: () => readonly string[];
   readonly isWanted: () => boolean;
+  /** Whether a blob is still worth fetching. A takedown may end that during an attempt. */
+  readonly isNeeded: (digest: Digest) => boolean;
   /** Ends the transfers of other callers for which the attempt may be waiting. */
   readonly onOverdue: () => void;
 }
@@ -51,16 +53,17 @@ export class AttemptLimit {
   }
 
   /**
-   * Resolves once nobody wants the content, or once `source` is overdue and another one claims to have what is missing.
+   * Resolves once nobody needs the content, or once `source` is overdue and another one claims to have what is missing.
    * Rejects when `signal` aborts.
    */
   async #untilReached({ source, missing, signal }: Attempt): Promise<void> {
     let limitMs: number | undefined;
     for (let elapsedMs = checkEveryMs; ; elapsedMs += checkEveryMs) {
       await sleep(checkEveryMs, undefined, { signal, ref: false });
-      if (!this.#options.isWanted()) return;
-      limitMs ??= this.#factor * (checkEveryMs + totalOf(missing) / ampleBytesPerMs);
       const digest = sampleByBytes(missing);
+      if (!this.#options.isWanted() || (digest !== undefined && !this.#options.isNeeded(digest)))
+        return;
+      limitMs ??= this.#factor * (checkEveryMs + totalOf(missing) / ampleBytesPerMs);
       const others = this.#options.sources().filter((other) => other !== source);
       if (
         elapsedMs >= limitMs &&

@@ -174,8 +174,12 @@ export class BlobFetcher {
     // Only a hinted source has content that the others are about to get, so only then is it worth polling them.
     const budget =
       hint === undefined ? undefined : new SlowSourceBudget(this.#blobs, this.#sources);
-    const onOverdue = (): void => this.#large.abortTransfersOf(changes);
-    const limit = new AttemptLimit({ sources: this.#sources, isWanted, onOverdue });
+    const limit = new AttemptLimit({
+      sources: this.#sources,
+      isWanted,
+      isNeeded: (digest) => isNeeded(digest, "best-effort"),
+      onOverdue: () => this.#large.abortTransfersOf(changes),
+    });
     const shared = { bases, changes, limit };
     let missing = await this.#missing(wanted);
     if (update !== undefined && missing.size > 0) {

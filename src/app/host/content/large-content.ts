@@ -27,6 +27,7 @@ type Download = Omit<LargeBlob, "changes"> & { readonly by?: string };
 
 interface Transfer {
   readonly blob: LargeBlob;
+  readonly source: string;
   readonly done: Promise<void>;
   readonly abort: () => void;
 }
@@ -35,6 +36,7 @@ interface Transfer {
 export const fetchOwner = (changes: Digest, size: number): string =>
   `fetch${changes.slice(0, 32)}size${size}`;
 
+const ignore = (): undefined => undefined;
 const claimKey = ({ digest, size }: Omit<LargeBlob, "base">): string => `${digest} ${size}`;
 const earlyKey = (source: string, blob: Omit<LargeBlob, "base">): string =>
   `${claimKey(blob)} ${source}`;
@@ -119,7 +121,7 @@ export class LargeContent {
         if (error instanceof CodedError && error.code === "TOO_SLOW") throw error;
       },
     );
-    return this.#runExclusive(blob, timeouts, (own, signal) =>
+    return this.#runExclusive({ source, blob }, timeouts, (own, signal) =>
       this.#download(source, own, { ...timeouts, signal }),
     );
   }
@@ -155,7 +157,7 @@ export class LargeContent {
   fetchIfSmallDelta(source: string, blob: LargeBlob, timeouts: SourceTimeouts): Promise<void> {
     const { base } = blob;
     if (base === undefined) return Promise.resolve();
-    return this.#runExclusive(blob, timeouts, async (own, signal) => {
+    return this.#runExclusive({ source, blob }, timeouts, async (own, signal) => {
       const options = { ...timeouts, signal, base, changedMax: smallDeltaBytesMax };
       await this.#deltas.fetch(source, own, options).catch((error: unknown) => {
         if (!isAbsentAtSource(error)) throw error;
@@ -164,29 +166,49 @@ export class LargeContent {
   }
 
   async #runExclusive(
-    blob: LargeBlob,
+    { source, blob }: Pick<Transfer, "source" | "blob">,
     { signal = this.#signal }: SourceTimeouts,
     download: (own: Download, signal: AbortSignal) => Promise<void>,
   ): Promise<void> {
     const { changes, ...whole } = blob;
-    const ownTransfer = (): Transfer | undefined =>
-      this.#transfersOf(blob).find((one) => one.blob.changes === changes);
-    // A transfer for another update is worth waiting for only as long as a fast one takes.
-    const [other] = this.#transfersOf(blob);
-    if (ownTransfer() === undefined)
-      await join(other?.done, signal, blob.size / ampleBytesPerMs).catch(() => undefined);
-    await join(ownTransfer()?.done, signal).catch(() => undefined);
-    signal.throwIfAborted();
-    if (this.#blobs.has(blob.digest) || ownTransfer() !== undefined) return;
     const own = changes === undefined ? whole : { ...whole, by: fetchOwner(changes, blob.size) };
+    const hasWaited = this.#transfersOf(blob).length > 0;
+    if (hasWaited) await this.#awaitOthers({ source, blob }, signal);
+    signal.throwIfAborted();
+    if (this.#blobs.has(blob.digest)) return hasWaited ? this.#blobs.removePartial(own) : undefined;
+    if (this.#transfersOf(blob).some((one) => one.blob.changes === changes)) return;
     const { signal: linked, abort, end } = linkedAbort(signal);
-    const done = download(own, linked).finally(() => {
-      this.#transfers.delete(transfer);
-      end();
-    });
-    const transfer = { blob, done, abort };
+    const done = download(own, linked)
+      .catch((error: unknown) => {
+        if (this.#blobs.size(blob.digest) !== blob.size) throw error;
+        return this.#blobs.removePartial(own);
+      })
+      .finally(() => {
+        this.#transfers.delete(transfer);
+        end();
+        if (this.#blobs.has(blob.digest))
+          for (const other of this.#transfersOf(blob)) other.abort();
+      });
+    const transfer = { source, blob, done, abort };
     this.#transfers.add(transfer);
     await done;
+  }
+
+  /**
+   * Waits for the running transfers of a blob. One for another update is worth only as long as a fast one takes, unless
+   * it is from the same source: a second request would not be faster.
+   */
+  async #awaitOthers(
+    { source, blob }: Pick<Transfer, "source" | "blob">,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const find = (test: (one: Transfer) => boolean): Promise<void> | undefined =>
+      this.#transfersOf(blob).find(test)?.done;
+    const isOwn = (one: Transfer): boolean => one.blob.changes === blob.changes;
+    const any = find(() => true);
+    if (find(isOwn) === undefined)
+      await join(any, signal, blob.size / ampleBytesPerMs).catch(ignore);
+    await join(find(isOwn) ?? find((one) => one.source === source), signal).catch(ignore);
   }
 
   async #download(source: string, blob: Download, timeouts: SourceTimeouts): Promise<void> {

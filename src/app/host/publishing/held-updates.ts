@@ -3,7 +3,6 @@ import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   type ChangeList,
-  type EncodedChanges,
   isStagingTreeName,
   type MirrorState,
   readUpdate,
@@ -14,7 +13,6 @@ import {
 import { FairQueue, fetchingBytesMax, runInSlices } from "../../shared/async/index.ts";
 import {
   type ContentFetcher,
-  type FetchHints,
   ignoreWrongSize,
   type Need,
   type PreviousDigest,
@@ -92,18 +90,6 @@ export class HeldUpdates {
     return voteIdOf(this.#deps.state().pending.get(id) ?? { id });
   }
 
-  /** Fetches the content of an update, except files that this host withholds. Then it rejects with TAKEN_DOWN. */
-  async #fetch({ record }: SignedUpdate, hints: FetchHints): Promise<EncodedChanges | undefined> {
-    const { takedowns, fetcher } = this.#deps;
-    if (!takedowns.isEmpty) {
-      const need: Need = (file) => file.tree === record.tree && !takedowns.isWithheld(file);
-      await fetcher.ensure(record.changes, { ...hints, need });
-      if ((await this.#checkedList(record)) === undefined) return undefined;
-    }
-    // A vote vouches for every file and its size, also for one whose notice was lifted just now.
-    return fetcher.ensure(record.changes, hints);
-  }
-
   /** The list of a record; `undefined` if the record misstates it. Rejects with TAKEN_DOWN if a file is withheld. */
   async #checkedList(record: UpdateRecord): Promise<ChangeList | undefined> {
     const { takedowns, fetcher } = this.#deps;
@@ -124,7 +110,7 @@ export class HeldUpdates {
     if (await this.#deps.fetcher.hasAll(list)) return true;
     throw new CodedError(
       "INCOMPLETE",
-      "a file of the update was removed while others were fetched",
+      "a file of the update was removed, or its takedown was lifted, during the fetch",
     );
   }
 
@@ -144,10 +130,12 @@ export class HeldUpdates {
     await tasks.run("hold an update", async () => {
       if (isOver()) return;
       const before = content.fileLookup(state().trees);
-      const hints = { hint, before, isWanted: () => !isOver() };
+      const need: Need = (file) =>
+        file.tree === record.tree && !this.#deps.takedowns.isWithheld(file);
+      const hints = { hint, before, need, isWanted: () => !isOver() };
       // An update with a wrong size can never be complete.
-      const changes = await this.#fetch(update, hints).catch(ignoreWrongSize);
-      if (changes === undefined || (await fetcher.lists.decodeFor(record)) === undefined) return;
+      const changes = await fetcher.ensure(record.changes, hints).catch(ignoreWrongSize);
+      if (changes === undefined || (await this.#checkedList(record)) === undefined) return;
       // For an update that names a source, `held` also says that this host saw the content there.
       const isWitnessed =
         record.source === undefined || (await witness.verify(update, changes, isOver));

@@ -87,7 +87,12 @@ export class TakedownEnforcer implements Service {
     this.#used.clear();
     await this.apply();
     const ever = Number.POSITIVE_INFINITY;
-    return isDry ? this.#hiddenBefore(ever).length : this.#erase(ever);
+    if (isDry) return this.#hiddenBefore(ever).length;
+    // A transfer that began before the notice may have reached a blob only after its erasure.
+    const unreserved = this.#recorded().filter((digest) => !this.#deps.isReserved(digest));
+    if (unreserved.length > 0)
+      await this.#deps.store.blobs.erasure.removePartials(new Set(unreserved));
+    return this.#erase(ever);
   }
 
   async #run(signal: AbortSignal): Promise<void> {
