@@ -243,4 +243,18 @@ export const gateMutants = [
     says: "a source holds a host with a file that was taken down",
     test: "app/content/held-transfers",
   },
+  {
+    file: "core/pbft/participant.js",
+    find: "this.#detectAmnesia(slot);",
+    put: ";",
+    says: "a restored primary overlooks its proposal in a peer's tip",
+    test: "core/pbft/pbft-lost-disk",
+  },
+  {
+    file: "core/pbft/participant.js",
+    find: 'if ("vote" in message)',
+    put: "if (false)",
+    says: "a replayed vote makes a restored primary believe that it remembers it",
+    test: "core/pbft/pbft-lost-disk",
+  },
 ];

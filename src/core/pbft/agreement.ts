@@ -23,6 +23,7 @@ import { type ProvenViewChange, ViewChanges } from "./view-changes.ts";
 import {
   isHigher,
   type Phase,
+  type Slot,
   type Tip,
   tipOf,
   type Vote,
@@ -62,6 +63,8 @@ export class Agreement {
   #tip: Tip;
   /** When the last batch was accepted, by the monotonic clock; infinity before the first. */
   #acceptedMs = Number.POSITIVE_INFINITY;
+  /** The last accepted batch in the log, until voting begins. Batches that peers send must not hide an older disk. */
+  #acceptedAtStart: number | undefined;
   /** Whether this host may vote: not while it has forgotten its votes, nor in a group that it has left. */
   mayVote: boolean;
   /** Last view with votes that this host may have forgotten; `undefined` if it forgot none, or cannot tell yet. */
@@ -80,6 +83,7 @@ export class Agreement {
     this.#log = new VoteLog(output, { guard: deps.guard, names: restored.names });
     this.viewChanges = new ViewChanges(config, deps.verifier);
     this.chain = restored.chain;
+    this.#acceptedAtStart = restored.chain.accepted.index;
     this.votes = new VoteCounter(deps, output);
     const createRequest = requestSigner(config, self, deps.sign);
     this.requests = new Requests({
@@ -116,12 +120,11 @@ export class Agreement {
     return this.#view.isActive ? undefined : this.viewChanges.get(this.#deps.self);
   }
 
-  /**
-   * Whether this host remembers a vote of its own, or need not, because its log shows that it has left that view since.
-   */
-  remembersVote(vote: Vote): boolean {
-    if (vote.view !== this.view) return vote.view < this.view;
-    return this.votes.knows(vote, this.chain.accepted.index);
+  /** Whether this host remembers its vote for a slot, or need not, because it has left that view or batch behind. */
+  remembersVote(slot: Slot): boolean {
+    if (slot.view !== this.view) return slot.view < this.view;
+    const accepted = this.#acceptedAtStart ?? this.chain.accepted.index;
+    return slot.index <= accepted || this.votes.ballots.get(this.#deps.self, slot) !== undefined;
   }
 
   /** This host's votes in the current view for batches in flight. */
@@ -372,6 +375,7 @@ export class Agreement {
   enableVoting(): void {
     assert(this.forgotten === undefined, "a host that forgot its votes casts none");
     this.mayVote = true;
+    this.#acceptedAtStart = undefined;
     if (this.#view.isActive || this.pendingViewChange !== undefined) return;
     // Peers may have lost the view change from before the restart.
     const { certificate, ...change } = this.#signViewChange(this.#view.number);

@@ -3,7 +3,8 @@ import type { Agreement } from "./agreement.ts";
 import type { PbftConfig } from "./config.ts";
 import type { VerifyContext } from "./intake.ts";
 import type { PbftMessage, SenderStatus } from "./messages.ts";
-import { isSigned, type Vote } from "./vote.ts";
+import { primaryOf } from "./view.ts";
+import { isSigned, type Slot, type Tip, type Vote } from "./vote.ts";
 
 /**
  * Returns the handshake, the first message to a peer: this host's view and tip, and the peer's latest vote that it has.
@@ -28,13 +29,23 @@ export function createHello(
   };
 }
 
-/** Returns the vote that a peer's `hello` reports as this host's newest, if it has a valid signature by `self`. */
-export function ownVoteIn(
-  { recipientNewest: vote }: Extract<PbftMessage, { type: "hello" }>,
+/** Returns a vote that a peer sent, if it has a valid signature by `self`. */
+export function ownVote(
+  vote: Vote | undefined,
   self: Author,
   { config, verifier }: VerifyContext,
 ): Vote | undefined {
   return vote?.author === self && isSigned(vote, config, verifier) ? vote : undefined;
+}
+
+/** The slots for which a verified tip proves a vote of `self`: as one of its quorum, or as the primary of its view. */
+export function ownSlotsOf({ certificate }: Tip, self: Author, writers: number): readonly Slot[] {
+  if (certificate === undefined) return [];
+  const { phase, view, index, votes } = certificate;
+  return [
+    ...(votes.some(({ author }) => author === self) ? [{ phase, view, index }] : []),
+    ...(primaryOf(view, writers) === self ? [{ phase: "prepare", view, index } as const] : []),
+  ];
 }
 
 /** Yields everything in flight that a peer may have missed while it had no link or lagged behind. */

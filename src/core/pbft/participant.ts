@@ -26,7 +26,7 @@ import { Agreement } from "./agreement.ts";
 import { type AgreementOutput, createAgreementOutput } from "./agreement-output.ts";
 import type { PbftConfig } from "./config.ts";
 import { CrashRecovery, votedAheadMax } from "./crash-recovery.ts";
-import { createHello, messagesToResend, ownVoteIn } from "./handshake.ts";
+import { createHello, messagesToResend, ownSlotsOf, ownVote } from "./handshake.ts";
 import { receiveData, receiveRange, type VerifyContext } from "./intake.ts";
 import {
   decodePbftMessage,
@@ -40,7 +40,7 @@ import { proposedRecord, requestRecord } from "./records.ts";
 import { verifyTip } from "./view-change.ts";
 import { ViewTimer } from "./view-timer.ts";
 import { vitalsOf } from "./vitals.ts";
-import type { Vote } from "./vote.ts";
+import type { Slot } from "./vote.ts";
 
 /** What is wrong with a message; `undefined` if nothing is. */
 type MessageFault = { readonly code: string; readonly detail?: string } | undefined;
@@ -300,6 +300,9 @@ export class PbftParticipant implements Consensus {
 
   #onMessage(peer: Author, message: PbftMessage, hasHandshake: boolean): MessageFault {
     const agreement = this.#agreement;
+    // Once a vote of this host is stored, it counts as remembered.
+    if ("vote" in message)
+      this.#detectAmnesia(ownVote(message.vote, this.#deps.author, this.#verifyContext));
     switch (message.type) {
       case "hello":
         return hasHandshake ? { code: "SECOND_HELLO" } : this.#onHello(peer, message);
@@ -351,11 +354,14 @@ export class PbftParticipant implements Consensus {
       this.#peers.set(peer, undefined);
       return void this.#step.effects.push({ type: "disconnect", peer, code });
     }
-    const ownVote = ownVoteIn(hello, this.#deps.author, this.#verifyContext);
-    if (ownVote !== undefined) this.#detectAmnesia(ownVote);
+    const { author } = this.#deps;
+    const mine = ownVote(hello.recipientNewest, author, this.#verifyContext);
+    this.#detectAmnesia(mine);
     const tip = verifyTip(hello.tip, hello.certificate, this.#verifyContext);
     if (tip.ok) {
-      this.#recovery.claim(peer, { view: hello.view, proven: tip.value, mine: ownVote });
+      for (const slot of ownSlotsOf(tip.value, author, this.#config.keys.length))
+        this.#detectAmnesia(slot);
+      this.#recovery.claim(peer, { view: hello.view, proven: tip.value, mine });
       this.#agreement.adoptTip(tip.value);
     }
     this.#handshakes.onHandshake(peer);
@@ -365,8 +371,9 @@ export class PbftParticipant implements Consensus {
   }
 
   /** Stops voting if a peer has a vote of this host that it does not remember: then its disk is an older copy. */
-  #detectAmnesia(vote: Vote): void {
-    if (this.#recovery.isRecovering || this.#agreement.remembersVote(vote)) return;
+  #detectAmnesia(slot: Slot | undefined): void {
+    if (slot === undefined || this.#recovery.isRecovering || this.#agreement.remembersVote(slot))
+      return;
     this.#recovery.restart();
     this.#agreement.mayVote = false;
   }

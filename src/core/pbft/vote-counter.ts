@@ -49,10 +49,6 @@ export class VoteCounter {
     );
   }
 
-  knows(vote: Vote, accepted: number): boolean {
-    return vote.index <= accepted || this.ballots.get(vote.author, vote) !== undefined;
-  }
-
   /** Processes the primary's vote for its own proposal. Error codes: BAD_SIGNATURE, NOT_PRIMARY. */
   onProposal(batch: Batch, vote: Vote, context: VoteContext): Result<undefined> {
     const matchesBatch =

@@ -142,3 +142,79 @@ test("a commit vote that a writer lost with its disk convicts it neither now nor
     "NOT_PROVEN",
   ]);
 });
+
+/** A network whose primary has lost its power, and whose disk is six batches old. Counts its repeated proposals. */
+async function withRestoredPrimary(
+  onFrame: (from: number, to: number, said: PbftMessage) => readonly PbftMessage[],
+) {
+  const net = new ConformanceNet(
+    { algorithm: pbft, parameters: {}, faults: { n: 4, f: 1, c: 0, k: 0 } },
+    1,
+  );
+  const [carry, primary] = [net.carry.bind(net), defined(net.writers[0], "the primary")];
+  const proposals = new Map<string, string>();
+  const repeated = new Set<string>();
+  net.carry = (from, to, frame) => {
+    const read = decodePbftMessage(frame);
+    if (!read.ok) return carry(from, to, frame);
+    if (read.value.type === "propose") {
+      const { view, index, digest } = read.value.vote;
+      const slot = `${view}/${index}`;
+      if ((proposals.get(slot) ?? digest) !== digest) repeated.add(slot);
+      proposals.set(slot, digest);
+    }
+    for (const said of onFrame(from, to, read.value)) carry(from, to, encodePbftMessage(said));
+  };
+  let ticket = 0;
+  const order = async (count: number): Promise<void> => {
+    for (let i = 0; i < count; i++) {
+      net.writers[1]?.submit(++ticket, `m${ticket}`);
+      await net.run(400);
+    }
+  };
+  await net.boot();
+  await order(3);
+  const [files, state] = [primary.disk.backup(), primary.state.backup()];
+  await order(6);
+  primary.crash("power");
+  primary.disk.restore(files);
+  primary.state.restore(state);
+  await net.run(100);
+  return { net, primary, repeated };
+}
+
+/** Makes the primary propose at once, and keeps it from catching up first. */
+const hurrying = (said: PbftMessage): readonly PbftMessage[] =>
+  said.type === "range" ? [] : [said, { type: "nudge", until: 9 }];
+
+test("a restored primary notices it by the tips of peers that have lost its votes", async () => {
+  let isBack = false;
+  const { net, primary, repeated } = await withRestoredPrimary((_, to, said) =>
+    isBack && to === 0
+      ? hurrying(said.type === "hello" ? { ...said, recipientNewest: undefined } : said)
+      : [said],
+  );
+  isBack = true;
+  void primary.boot();
+  await net.run(2000);
+  assert.deepEqual([...repeated], []);
+});
+
+test("a restored primary notices it although its own votes are replayed to it", async () => {
+  const votes: PbftMessage[] = [];
+  let oldHello: PbftMessage | undefined;
+  let isBack = false;
+  const { net, primary, repeated } = await withRestoredPrimary((from, to, said) => {
+    if (!isBack && from === 0 && "vote" in said)
+      votes.push({ type: "vote", vote: said.vote, accepted: 0, clockMs: said.clockMs });
+    if (to === 0 && said.type === "hello") oldHello ??= said;
+    if (!isBack || to !== 0) return [said];
+    return said.type === "hello" && oldHello ? [oldHello, ...votes.slice(-6)] : hurrying(said);
+  });
+  isBack = true;
+  void primary.boot();
+  await net.run(100);
+  primary.submit(1, "new");
+  await net.run(2000);
+  assert.deepEqual([...repeated], []);
+});

@@ -14,7 +14,6 @@ export { Completion } from "./completion.ts";
 export { ContentFetcher } from "./content-fetcher.ts";
 export type { CopySource, SizedFile } from "./copy-source.ts";
 export {
-  type FetchHints,
   ignoreWrongSize,
   type Need,
   type PreviousDigest,
