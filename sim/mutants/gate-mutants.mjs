@@ -257,4 +257,11 @@ export const gateMutants = [
     says: "a replayed vote makes a restored primary believe that it remembers it",
     test: "core/pbft/pbft-lost-disk",
   },
+  {
+    file: "app/host/content/blob-fetcher.js",
+    find: 'if (!isNeeded(digest, "best-effort"))',
+    put: "if (false)",
+    says: "a reader goes on fetching the parts of a file that was taken down",
+    test: "app/content/content-swarm",
+  },
 ];

@@ -145,6 +145,23 @@ describe("fetching an update from several sources", () => {
     return { seconds: (performance.now() - startedMs) / 1000, from: given.size };
   }
 
+  test("no further part is fetched of a file that is taken down", async (t) => {
+    const { url } = await sourceOf("honest");
+    const blobs = new SimBlobStore();
+    await blobs.putSmall([list, ...small].map((bytes) => ({ digest: digestOf(bytes), bytes })));
+    let received = 0;
+    const fetcher = new ContentFetcher({
+      blobs,
+      log: { warn: () => undefined, debug: () => undefined } as never,
+      sources: () => [url],
+      swarm: { neighbours: () => [url], writers: () => [url] },
+      onBytes: (_, bytes) => void (received += bytes),
+    });
+    t.after(() => fetcher.stop());
+    await fetcher.ensure(ref, { need: () => received === 0 });
+    assert.ok(received > 0 && received < large.length, `${received} bytes arrived`);
+  });
+
   test("a second attempt goes on with what arrived, and reads no byte of it again", async () => {
     const { url } = await sourceOf("honest");
     const blobs = new SimBlobStore();

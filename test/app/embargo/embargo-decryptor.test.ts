@@ -114,6 +114,12 @@ describe("an embargo that ended", () => {
     );
   });
 
+  test("that ends within a large file leaves no partial file", async (t) => {
+    const removals = t.mock.method(blobs, "removePartial");
+    await open([(await sealed()).subarray(0, 1_000_000)]);
+    assert.equal(removals.mock.calls.at(-1)?.arguments[0].digest, sha256(files[3] as Buffer));
+  });
+
   test("that ends too early, or names a file twice, gives what was right until there", async () => {
     const stream = await sealed();
     await open([stream.subarray(0, 1_000_000)]);

@@ -102,7 +102,7 @@ test(
     const fetcher = new ContentFetcher({ blobs, sources: () => [] } as never);
     t.after(() => fetcher.stop());
     void fetcher.ensure(ref);
-    assert.notEqual(await fetcher.ensure(ref, { need: () => false }), undefined);
+    assert.notEqual(await fetcher.ensure(ref, { need: () => false, isUrgent: true }), undefined);
   },
 );
 

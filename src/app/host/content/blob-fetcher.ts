@@ -190,6 +190,7 @@ export class BlobFetcher {
       await this.#fetchFromSwarm(update, {
         ...shared,
         missing,
+        isNeeded,
         isWanted,
         isOptional,
         mayBeDropped,
@@ -279,12 +280,13 @@ export class BlobFetcher {
   async #fetchFromSwarm(
     { changes, pieces }: NonNullable<BlobFetchOptions["update"]>,
     options: Attempts & {
+      readonly isNeeded: BlobNeed;
       readonly isWanted: () => boolean;
       readonly isOptional: boolean;
       readonly mayBeDropped: () => Promise<boolean>;
     },
   ): Promise<void> {
-    const { isWanted, isOptional, mayBeDropped, ...attempts } = options;
+    const { isNeeded, isWanted, isOptional, mayBeDropped, ...attempts } = options;
     const { missing, bases, limit } = attempts;
     const deltaAttempts = new Map<Digest, Promise<void>>();
     // A source that has failed is used again only when the others offer little, so dropping it again would not help.
@@ -311,6 +313,10 @@ export class BlobFetcher {
       },
       fetchPart: async (source, part, signal) => {
         const { digest, size } = part.blob;
+        if (!isNeeded(digest, "best-effort")) {
+          missing.delete(digest);
+          return true;
+        }
         const base = bases.get(digest);
         const onFailure = (error: unknown): undefined => {
           failed.add(source);

@@ -143,7 +143,7 @@ export class ContentFetcher {
       const isCurrent = (): boolean =>
         isWanted() && (this.copies?.version === version || performance.now() < untilMs);
       // A round with one source can last for hours. It skips the blobs that the copies supply meanwhile.
-      const fetching = this.ensure(ref, { ...hints, isWanted: isCurrent });
+      const fetching = this.ensure(ref, { ...hints, isWanted: isCurrent, isUrgent: true });
       if ((await waitWhile(fetching, isCurrent)) !== undefined) return true;
     }
     return false;
@@ -178,7 +178,7 @@ export class ContentFetcher {
     const running = this.#running.get(keyOf(ref));
     if (running === undefined) return this.#start(ref, hints).done;
     // Its result proves nothing: blobs that it found stored may have been removed before this caller needed them.
-    if (hints.need === undefined) return void (await running.done);
+    if (hints.isUrgent !== true) return void (await running.done);
     // A fetch for another caller may wait forever for a file that this caller can do without.
     return (await hasEnded(running)) ? undefined : this.#ensure(ref, hints);
   }

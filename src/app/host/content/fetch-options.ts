@@ -41,6 +41,8 @@ export interface FetchHints {
   readonly hint?: string | undefined;
   readonly before?: PreviousDigest | undefined;
   readonly need?: Need | undefined;
+  /** If true, the caller waits only briefly for another fetch of the same update. */
+  readonly isUrgent?: boolean;
   /** Returns false once the content is not needed any more. Fetching stops then. */
   readonly isWanted?: (() => boolean) | undefined;
 }

@@ -130,9 +130,11 @@ export class EmbargoDecryptor {
   async #storeLarge(reader: DecryptingReader, { digest, size }: EmbargoBlob): Promise<void> {
     const { blobs } = this.#deps;
     const content = reader.readStream(size);
+    const blob = { digest, size, offset: 0, by: "embargo" };
     await blobs
-      .putLarge({ digest, size, offset: 0, by: "embargo" }, content)
-      .catch(ignoreTakenDown);
+      .putLarge(blob, content)
+      .catch(ignoreTakenDown)
+      .finally(() => blobs.removePartial(blob));
     // If the store has the blob or refuses it, the reader must still advance past it.
     await discard(content);
   }
