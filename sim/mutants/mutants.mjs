@@ -1338,9 +1338,10 @@ export const mutants = [
   },
   {
     file: "app/host/content/large-content.js",
-    find: "if (this.#transfersOf(blob).some((one) => one.blob.changes === changes))",
-    put: "if (false)",
+    find: "this.#transfersOf(blob).length > 0;",
+    put: "false;",
     says: "a large blob that comes already is fetched again",
+    test: "app/content/held-transfers",
   },
   {
     file: "io/storage/record-log.js",

@@ -155,7 +155,9 @@ describe("fetching an update from several sources", () => {
       log: { warn: () => undefined, debug: () => undefined } as never,
       sources: () => [url],
       swarm: { neighbours: () => [url], writers: () => [url] },
-      onBytes: (_, bytes) => void (received += bytes),
+      onBytes: (_, bytes) => {
+        received += bytes;
+      },
     });
     t.after(() => fetcher.stop());
     await fetcher.ensure(ref, { need: () => received === 0 });
