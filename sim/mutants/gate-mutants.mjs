@@ -264,4 +264,25 @@ export const gateMutants = [
     says: "a reader goes on fetching the parts of a file that was taken down",
     test: "app/content/content-swarm",
   },
+  {
+    file: "core/pbft/agreement.js",
+    find: "batch.index >= this.#loggedIndex + window",
+    put: "false",
+    says: "a writer's view drops out of the log that a restart reads",
+    test: "core/pbft/left-view",
+  },
+  {
+    file: "core/pbft/crash-recovery.js",
+    find: "return view <= this.#highestView;",
+    put: "return false;",
+    says: "a writer that lost its disk votes in a view that it had left",
+    test: "core/pbft/left-view",
+  },
+  {
+    file: "core/mirror/threshold/dkg-v2.js",
+    find: "ledger.get(falseDealingKey(message)) !== undefined",
+    put: "false",
+    says: "a false dealing is replayed after its dealer's pardon",
+    test: "core/mirror/share-faults",
+  },
 ];

@@ -98,7 +98,7 @@ export const votingMutants = [
   },
   {
     file: "core/pbft/agreement.js",
-    find: "        this.#log.viewState(state, this.chain.accepted.index);",
+    find: "        this.#log.viewState(state, this.#loggedIndex);",
     put: "        void state;",
     says: "pbft: votes are not logged",
   },

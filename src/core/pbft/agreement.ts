@@ -12,7 +12,7 @@ import {
   requestSigner,
 } from "./batch.ts";
 import type { Chain } from "./chain.ts";
-import type { PbftConfig } from "./config.ts";
+import { type PbftConfig, window } from "./config.ts";
 import { isBackdated, isTimely, type TimeRange, timeAfter } from "./network-time.ts";
 import type { VerifiedChain } from "./range.ts";
 import { Requests } from "./requests.ts";
@@ -65,6 +65,8 @@ export class Agreement {
   #acceptedMs = Number.POSITIVE_INFINITY;
   /** The last accepted batch in the log, until voting begins. Batches that peers send must not hide an older disk. */
   #acceptedAtStart: number | undefined;
+  /** The last accepted batch when the state was last logged. */
+  #loggedIndex = Number.NEGATIVE_INFINITY;
   /** Whether this host may vote: not while it has forgotten its votes, nor in a group that it has left. */
   mayVote: boolean;
   /** Last view with votes that this host may have forgotten; `undefined` if it forgot none, or cannot tell yet. */
@@ -306,7 +308,8 @@ export class Agreement {
   #logState(): void {
     const { number: view, isActive, newView } = this.#view;
     const state = { view, isActive, newView, tip: this.#tip, votes: this.ownVotes };
-    this.#log.viewState(state, this.chain.accepted.index);
+    this.#loggedIndex = this.chain.accepted.index;
+    this.#log.viewState(state, this.#loggedIndex);
   }
 
   /** Casts the commit vote for a prepared batch, once it and its predecessors are complete. */
@@ -367,6 +370,8 @@ export class Agreement {
     this.chain.accept(batch);
     this.#acceptedMs = nowMs;
     this.#view.forget(batch.index);
+    // A restart reads only the end of the log, and a host that waits for a view casts no vote that would log its state.
+    if (batch.index >= this.#loggedIndex + window) this.#logState();
     this.#output.accept(acceptedBatch(batch, requests, tickets));
     for (const request of renumbered) this.#output.request(request);
   }

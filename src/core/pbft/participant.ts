@@ -411,7 +411,12 @@ export class PbftParticipant implements Consensus {
     this.#wake(this.#handshakes.wakeAtMs);
     const { view, isActive, chain } = agreement;
     const position = { view: isActive ? view : 0, index: chain.accepted.index };
+    const wasRecovering = this.#recovery.isRecovering;
     const isRecovered = this.#recovery.tryFinish(position);
+    if (wasRecovering && isRecovered && this.#recovery.mayHaveLeft(view)) {
+      agreement.forgotten = this.#recovery.floor;
+      agreement.startViewChange(view + 1);
+    }
     agreement.forgotten = this.#recovery.isRecovering ? this.#recovery.floor : undefined;
     if (hasHandshakes && isRecovered) agreement.enableVoting();
   }

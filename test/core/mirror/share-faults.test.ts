@@ -163,6 +163,33 @@ describe("a blame with another encoding of the ECDH secret", () => {
   });
 });
 
+it("a false dealing cannot be replayed after its dealer's pardon", () => {
+  const world = new ThresholdWorld(4, 1, { protocol: 5 });
+  const lie = lying(jointLies["deals a wrong share"], world);
+  let dealing: Uint8Array | undefined;
+  writerOf(world, 2).lie = (...args) => {
+    const wire = lie(...args);
+    dealing ??= wire;
+    return wire === dealing ? wire : undefined;
+  };
+  // Without this writer, the session stays open.
+  writerOf(world, 4).lie = () => undefined;
+  world.change({ kind: "joint-key", name: "k", allowsAbsent: true });
+  world.talk();
+  const { evidence } = defined(
+    world.events.find((event) => event.type === "share-fault"),
+    "an alert",
+  );
+  world.change({
+    kind: "pardon",
+    culprit: writerOf(world, 2).node.publicKey,
+    evidence,
+    reason: "repaired",
+  });
+  assert.deepEqual(excluded(world), []);
+  assert.deepEqual(codes(order(world, 2, defined(dealing, "the dealing"))), ["KNOWN_LIAR"]);
+});
+
 describe("a false signature share", () => {
   it("excludes its sender until a pardon, and again after it", whenAll, () => {
     const world = withKey();

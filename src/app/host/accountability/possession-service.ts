@@ -17,6 +17,7 @@ import {
   toBase64,
 } from "../../../core/base/index.ts";
 import { type Network, refoundingsOf } from "../../../core/committee/index.ts";
+import { sha256 } from "../../../core/crypto/index.ts";
 import { parseTreePath } from "../../../core/mirror/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
@@ -93,6 +94,8 @@ export class PossessionService {
     const { publicKey: key } = nodeKey;
     // Not signed: a wrong response for a range could not be proven to third parties.
     if (part !== undefined) return ok({ key, answer: hash });
+    // Reading verifies only checksums, and this signature would convict the host for whatever its bucket returns.
+    if (sha256(bytes) !== content) return fail("BUSY", "the stored content is damaged");
     const claim = { group: network.group, key, content, nonce, answer: hash };
     const { signature } = signPossession(claim, nodeKey.signer);
     return ok({ key, answer: hash, signature: toBase64(signature) });

@@ -1,6 +1,7 @@
 import { defined, hasRule, limits, type PublicKey, type Steps } from "../../base/index.ts";
 import { configurationDigest } from "../../committee/index.ts";
 import { quorumOf } from "../../consensus/index.ts";
+import { offenceKey } from "../governance/convictions.ts";
 import { stateKeys } from "../keys.ts";
 import { judgeComplaint } from "./key-evidence.ts";
 import { type Committee, excludedDealers, excludedWriters, onKeyFault } from "./key-offenders.ts";
@@ -29,6 +30,10 @@ import {
   thresholdMessageId,
   transcriptDigest,
 } from "./messages.ts";
+
+/** Marks a dealing as proven false. A pardon readmits its dealer, and anybody could then replay it. */
+const falseDealingKey = (dealing: SignedThresholdMessage): string =>
+  offenceKey(`false-dealing ${thresholdMessageId(dealing)}`);
 
 type NamedKey = readonly [name: string, key: ThresholdKey];
 
@@ -119,6 +124,7 @@ export class DkgV2 implements DkgRules {
     if (session === undefined) return "OTHER_SHARE";
     const needed = dealingsNeeded(session.source, session, config);
     if (session.dealings.size >= needed || session.dealings.has(index)) return "KNOWN_SHARE";
+    if (ledger.get(falseDealingKey(message)) !== undefined) return "KNOWN_LIAR";
     yield dealingWork * Math.ceil(configuration.members.length / 4);
     if (!isDealingSound(message, configuration))
       return void onKeyFault(ledger, config, {
@@ -187,6 +193,8 @@ export class DkgV2 implements DkgRules {
     if (!isImport)
       onKeyFault(ledger, config, { message, about: encodeThresholdMessage(dealing), offender });
     if (offender !== dealing) return "NOT_PROVEN";
+    if (hasRule("containedShareFaults", ledger.state))
+      ledger.writes.set(falseDealingKey(dealing), new Uint8Array(0));
     // Only its owner can deal an imported key. Once the key is in use, the holders of valid shares reshare it.
     if (isImport && key.round === 0) return void this.#records.forget(name);
     this.#removeDealing([name, key], shares, body.dealer);
