@@ -168,9 +168,8 @@ it("a false dealing cannot be replayed after its dealer's pardon", () => {
   const lie = lying(jointLies["deals a wrong share"], world);
   let dealing: Uint8Array | undefined;
   writerOf(world, 2).lie = (...args) => {
-    const wire = lie(...args);
-    dealing ??= wire;
-    return wire === dealing ? wire : undefined;
+    dealing ??= lie(...args);
+    return dealing;
   };
   // Without this writer, the session stays open.
   writerOf(world, 4).lie = () => undefined;
