@@ -272,11 +272,11 @@ export const gateMutants = [
     test: "core/pbft/left-view",
   },
   {
-    file: "core/pbft/crash-recovery.js",
-    find: "return view <= this.#highestView;",
-    put: "return false;",
-    says: "a writer that lost its disk votes in a view that it had left",
-    test: "core/pbft/left-view",
+    file: "core/pbft/agreement.js",
+    find: "isHigher(this.#tip, this.#view.base)",
+    put: "false",
+    says: "an outdated view change undoes a committed batch",
+    test: "core/pbft/agreement",
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",

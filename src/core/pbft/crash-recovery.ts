@@ -29,7 +29,7 @@ export const votedAheadMax: number = 2 * window + 2;
  * Decides when a host that forgot its votes may vote again. Until then it counts among the f faulty ones. It must not
  * vote where it may have voted before: it waits for a view after those that n−f−1 others report, or until the order has
  * passed every batch that may have been in flight. A Byzantine peer can report any view. Then only the second condition
- * can be met, which does not depend on that peer. The host then leaves its view, and votes in the next one.
+ * can be met, which does not depend on that peer.
  */
 export class CrashRecovery {
   readonly #writers: number;
@@ -87,14 +87,6 @@ export class CrashRecovery {
         mine?.view ?? 0,
       ]),
     );
-  }
-
-  /**
-   * Whether the host may have left a view before it forgot. That view change would still be valid, and would hide
-   * whatever the host went on to commit in the view.
-   */
-  mayHaveLeft(view: number): boolean {
-    return view <= this.#highestView;
   }
 
   /** Whether the host may vote again, now that the order is at `position`. If so, the recovery ends. */
