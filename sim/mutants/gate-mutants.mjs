@@ -272,13 +272,6 @@ export const gateMutants = [
     test: "core/pbft/left-view",
   },
   {
-    file: "core/pbft/agreement.js",
-    find: "isHigher(this.#tip, this.#view.base)",
-    put: "false",
-    says: "an outdated view change undoes a committed batch",
-    test: "core/pbft/agreement",
-  },
-  {
     file: "core/mirror/threshold/dkg-v2.js",
     find: "ledger.get(falseDealingKey(message)) !== undefined",
     put: "false",

@@ -59,7 +59,7 @@ export class Agreement {
   readonly viewChanges: ViewChanges;
   readonly #log: VoteLog;
   #view: View;
-  /** The highest prepared batch that this host knows. It is locked on it: see `#lastBatch`. */
+  /** The highest prepared batch that this host knows. */
   #tip: Tip;
   /** When the last batch was accepted, by the monotonic clock; infinity before the first. */
   #acceptedMs = Number.POSITIVE_INFINITY;
@@ -67,10 +67,6 @@ export class Agreement {
   #acceptedAtStart: number | undefined;
   /** The last accepted batch when the state was last logged. */
   #loggedIndex = Number.NEGATIVE_INFINITY;
-  /** This host's view when it last accepted a batch. */
-  #progressView: number;
-  /** As the next primary, this host waits for further view changes until this time of the monotonic clock. */
-  #opening: { readonly view: number; readonly atMs: number } | undefined;
   /** Whether this host may vote: not while it has forgotten its votes, nor in a group that it has left. */
   mayVote: boolean;
   /** Last view with votes that this host may have forgotten; `undefined` if it forgot none, or cannot tell yet. */
@@ -99,7 +95,6 @@ export class Agreement {
     });
     this.#tip = restored.state.tip;
     this.#view = View.restored(restored);
-    this.#progressView = this.#view.number;
     for (const vote of restored.state.votes) this.votes.ballots.add(vote);
   }
 
@@ -214,7 +209,7 @@ export class Agreement {
   }): void {
     const steps = [
       () => this.#sendRequest(clock.nowMs),
-      () => this.#startView(clock),
+      () => this.#startView(),
       () => this.#propose(clock),
       () => this.#prepare(clock),
       () => this.#commit(),
@@ -240,12 +235,7 @@ export class Agreement {
     return request !== undefined;
   }
 
-  /**
-   * The batch that the next proposal must follow. There is none in a view that would abandon this host's tip: the view
-   * changes that justify it may be older than votes of their authors, who have lost their disks in between.
-   */
   #lastBatch(): Batch | undefined {
-    if (this.#tip.view !== this.view && isHigher(this.#tip, this.#view.base)) return undefined;
     return this.#view.last(
       this.chain,
       (slot) => this.votes.ballots.get(this.#deps.self, slot) !== undefined,
@@ -343,10 +333,10 @@ export class Agreement {
     return false;
   }
 
-  /** Adopts a tip that a peer has proven, unless this host votes: a faulty peer could then lock it out of every view. */
+  /** Adopts a tip that a peer has proven. */
   adoptTip(tip: Tip): void {
     if (tip.certificate !== undefined) this.votes.compare(tip.certificate);
-    if (!this.mayVote) this.#raiseTip(tip);
+    if (isNear(tip.index, this.chain.accepted.index)) this.#raiseTip(tip);
   }
 
   #raiseTip(tip: Tip): void {
@@ -379,7 +369,6 @@ export class Agreement {
     const { tickets, renumbered } = this.requests.order(batch, requests, nowMs);
     this.chain.accept(batch);
     this.#acceptedMs = nowMs;
-    this.#progressView = this.#view.number;
     this.#view.forget(batch.index);
     // A restart reads only the end of the log, and a host that waits for a view casts no vote that would log its state.
     if (batch.index >= this.#loggedIndex + window) this.#logState();
@@ -425,27 +414,11 @@ export class Agreement {
     return this.viewChanges.sign({ view, tip: this.#tip, isReturning: true }, this.#deps);
   }
 
-  /** When to call {@link advance} again, by the monotonic clock. */
-  get wakeAtMs(): number | undefined {
-    return this.#opening?.view === this.view && !this.isActive ? this.#opening.atMs : undefined;
-  }
-
-  /**
-   * Starts the new view, if this host is its primary and has view changes from a quorum. After a view that ordered
-   * nothing, it first waits briefly for the rest, because an honest writer may be locked on a higher tip.
-   */
-  #startView({ nowMs, slackMs }: Parameters<Agreement["advance"]>[0]): boolean {
-    const { view, viewChanges } = this;
-    const { quorum, keys } = this.#deps.config;
-    const count = this.isActive || !this.#isPrimary ? 0 : viewChanges.of(view).length;
-    if (count < quorum) {
-      this.#opening = undefined;
-      return false;
-    }
-    if (this.#opening?.view !== view) this.#opening = { view, atMs: nowMs + slackMs / 8 };
-    if (view > this.#progressView + 1 && count < keys.length && nowMs < this.#opening.atMs)
-      return false;
-    const justified = viewChanges.newView(view);
+  /** Starts the new view, if this host is its primary and has view-change messages from a quorum. */
+  #startView(): boolean {
+    if (this.#view.isActive || !this.#isPrimary) return false;
+    const justified = this.viewChanges.newView(this.#view.number);
+    if (justified === undefined) return false;
     this.#enter(justified.newView, justified.base);
     this.#output.newView(justified.newView);
     return true;

@@ -26,10 +26,10 @@ const unprovenViews = 2;
 export const votedAheadMax: number = 2 * window + 2;
 
 /**
- * Decides when a host that forgot its votes may vote again. Until then it counts among the f faulty ones. It must not
- * vote where it may have voted before: it waits for a view after those that n−f−1 others report, or until the order has
- * passed every batch that may have been in flight. A Byzantine peer can report any view. Then only the second condition
- * can be met, which does not depend on that peer.
+ * Decides when a host that forgot its votes may vote again. It counts among the f faulty ones for the whole epoch,
+ * because what it signed stays valid. It must not vote where it may have voted before: it waits for a view after those
+ * that n−f−1 others report, or until the order has passed every batch that may have been in flight. A Byzantine peer can
+ * report any view. Then only the second condition can be met, which does not depend on that peer.
  */
 export class CrashRecovery {
   readonly #writers: number;

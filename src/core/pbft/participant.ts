@@ -183,7 +183,6 @@ export class PbftParticipant implements Consensus {
     const slackMs = 2 * this.#timer.timeoutMs;
     const time = this.#time.read(nowMs);
     this.#agreement.advance({ nowMs: this.#clock.latestMs, time, slackMs });
-    this.#wake(this.#agreement.wakeAtMs);
   }
 
   #dispatch(input: ConsensusInput, nowMs: number): void {
@@ -410,11 +409,8 @@ export class PbftParticipant implements Consensus {
     if (agreement.mayVote || this.#hasLeft) return;
     const hasHandshakes = this.#handshakes.isOver(monotonicMs);
     this.#wake(this.#handshakes.wakeAtMs);
-    const { view, isActive, chain, tip } = agreement;
-    const position = {
-      view: isActive ? view : 0,
-      index: Math.min(chain.accepted.index, tip.index),
-    };
+    const { view, isActive, chain } = agreement;
+    const position = { view: isActive ? view : 0, index: chain.accepted.index };
     const isRecovered = this.#recovery.tryFinish(position);
     agreement.forgotten = this.#recovery.isRecovering ? this.#recovery.floor : undefined;
     if (hasHandshakes && isRecovered) agreement.enableVoting();

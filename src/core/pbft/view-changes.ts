@@ -10,7 +10,7 @@ import {
   verifyTip,
   viewChangeBytes,
 } from "./view-change.ts";
-import { isHigher, type Tip, type VoteCertificate } from "./vote.ts";
+import type { Tip, VoteCertificate } from "./vote.ts";
 
 /** A view change with the certificate of its tip. */
 export type ProvenViewChange = ViewChange & { readonly certificate: VoteCertificate | undefined };
@@ -66,17 +66,15 @@ export class ViewChanges {
     return ok(true);
   }
 
-  /** The view changes for a view, highest tip first. */
-  of(view: number): readonly ProvenViewChange[] {
-    return [...this.#changes.values()]
-      .filter((change) => change.view === view)
-      .sort((a, b) => Number(isHigher(b.tip, a.tip)) - Number(isHigher(a.tip, b.tip)));
-  }
-
-  /** Returns the new-view message and the base of a view for which a quorum has sent view changes. */
-  newView(view: number): { readonly newView: NewView; readonly base: Tip } {
+  /**
+   * Returns the new-view message and the base of a view once a quorum has sent view changes for it; `undefined` before.
+   */
+  newView(view: number): { readonly newView: NewView; readonly base: Tip } | undefined {
+    const { quorum } = this.#config;
     assert(view > 0, "the first view has no new-view message");
-    const chosen = this.of(view).slice(0, this.#config.quorum);
+    const changes = [...this.#changes.values()].filter((change) => change.view === view);
+    if (changes.length < quorum) return undefined;
+    const chosen = changes.slice(0, quorum);
     const highest = highestTip(chosen);
     const newView = {
       view,

@@ -353,51 +353,6 @@ describe("what a host stores and signs", () => {
     assert.equal(host.newView, low);
   });
 
-  /** Makes the host cast a commit vote for the first batch. Returns the certificate on which it is locked. */
-  function lock(): VoteCertificate {
-    const request = requestOf(2, 1);
-    const batch = batchOf([request]);
-    const votes = [0, 2, 3].map((author) => voteFor(author, batch));
-    const prepared = { phase: "prepare", view: 0, index: 1, digest: batch.digest, votes } as const;
-    host.requests.add(request, 0);
-    assert.ok(host.onProposal(batch, voteFor(0, batch)).ok && host.onCertificate(prepared).ok);
-    advance(0);
-    assert.equal(host.tip.digest, batch.digest);
-    return prepared;
-  }
-  const advance = (nowMs: number) =>
-    host.advance({ nowMs, time: { low: startMs, high: startMs }, slackMs: 2000 });
-
-  test("a host prepares nothing in a view whose view changes omit its commit vote", () => {
-    lock();
-    assert.ok(host.onNewView(openingBy([0, 2, 3]), Author(2)).ok);
-    const other = batchOf([]);
-    const point = { phase: "prepare", view: 2, index: 1, digest: other.digest } as const;
-    const signature = sign(2)(voteBytes(config, point));
-    assert.ok(host.onProposal(other, { ...point, author: Author(2), signature }).ok);
-    advance(0);
-    assert.deepEqual([host.view, host.ownVotes], [2, []]);
-  });
-
-  test("after failed views, a primary waits briefly for a writer with a higher tip", () => {
-    const { index, digest } = batchOf([]);
-    const votes = [0, 2, 3].map((author) => voteFor(author, batchOf([])));
-    const prepared = { phase: "prepare", view: 0, index, digest, votes } as const;
-    const receive = ({ changes, certificate }: NewView): void => {
-      for (const change of changes) assert.ok(host.onViewChange({ ...change, certificate }).ok);
-      advance(0);
-    };
-    host.startViewChange(5);
-    receive(openingBy([0, 2], undefined, 5));
-    assert.deepEqual([host.isActive, host.wakeAtMs], [false, 250]);
-    receive(openingBy([3], prepared, 5));
-    assert.deepEqual([host.newView?.certificate, host.wakeAtMs], [prepared, undefined]);
-    host.startViewChange(9);
-    receive(openingBy([0, 2], undefined, 9));
-    advance(250);
-    assert.ok(host.isActive, "a silent writer is not awaited for long");
-  });
-
   test("a host that left its group signs no request and no view change", () => {
     host.forgotten = { view: 0 };
     host.leaveGroup();
