@@ -278,4 +278,11 @@ export const gateMutants = [
     says: "a false dealing is replayed after its dealer's pardon",
     test: "core/mirror/share-faults",
   },
+  {
+    file: "app/host/store/log/log-index.js",
+    find: "if (!records.has(recordKey(name)))",
+    put: "",
+    says: "a restart skips what was logged between a batch's proposal and its acceptance",
+    test: "app/store/log-index",
+  },
 ];

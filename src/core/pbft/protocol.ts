@@ -90,11 +90,7 @@ class PbftProtocol implements Protocol<BatchChain, PbftMisbehaviour> {
       record.kind === "standing"
         ? record.standing.votes.some(({ index }) => index >= guard)
         : record.kind === "accepted" && record.proposal.index >= guard;
-    const logged = records as readonly PbftRecord[];
-    // Releases up to 0.3.0 let the view drop out of the replayed part of the log.
-    const hasView = logged.some(({ kind }) => kind === "standing");
-    const needsView = logged.some(({ kind, name }) => kind === "accepted" && name.place > 1);
-    return (hasView || !needsView) && (guard === 0 || logged.some(isReached));
+    return guard === 0 || (records as readonly PbftRecord[]).some(isReached);
   }
 
   rangeOf(

@@ -218,7 +218,6 @@ test("a log that ends between a proposal and the vote for it lost what the host 
   assert.ok(!is(proposedRecord(batch)));
   assert.ok(is(proposedRecord(batch), viewStateRecord(standing, 0)));
   assert.ok(is(acceptedRecord(batch)));
-  assert.ok(!is(acceptedRecord({ ...batch, index: 60 })), "the view is missing");
 });
 
 test("who forgot its votes waits for a view after the last vote that anybody has of it", () => {

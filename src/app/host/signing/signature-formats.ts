@@ -3,6 +3,7 @@ import {
   bigEndian,
   concatBytes,
   fromBase64,
+  limits,
   type PublicKey,
   toBase64,
   toHex,
@@ -107,7 +108,7 @@ function nixKey({ name, publicKey }: Key): string {
 const nixField = (text: string, name: string): string =>
   new RegExp(`^${name}: *(.*)$`, "m").exec(text)?.[1]?.trim() ?? "";
 
-/** The message that Nix signs for a `.narinfo` file; `undefined` if the text is not one. */
+/** The message that Nix signs for a `.narinfo` file; `undefined` if the text is not one, or if it would be far too long. */
 function nixMessage(text: string, { isLegacy }: Key): Uint8Array | undefined {
   const [path = "", hash = "", size = ""] = ["StorePath", "NarHash", "NarSize"].map((name) =>
     nixField(text, name),
@@ -119,6 +120,7 @@ function nixMessage(text: string, { isLegacy }: Key): Uint8Array | undefined {
     .filter((name) => name !== "");
   // Nix reads the references into a sorted set.
   const ordered = isLegacy ? references : [...new Set(references)].sort();
+  if (ordered.length * store.length > limits.signedBytesMax) return undefined;
   const referenceList = ordered.map((name) => `${store}/${name}`).join(",");
   return utf8(`1;${path};${hash};${size};${referenceList}`);
 }
@@ -129,7 +131,7 @@ const nix: SignatureFormat = async function* (file, key) {
   if (message === undefined)
     throw new UnsignableError(
       file.path,
-      "it lacks StorePath, NarHash or NarSize in the format that nix writes",
+      "it lacks StorePath, NarHash or NarSize in the format that nix writes, or has too many references",
     );
   const signature = singleSignature(yield [message]);
   return new Map([[file.path, utf8(`${text}Sig: ${key.name}:${toBase64(signature)}\n`)]]);

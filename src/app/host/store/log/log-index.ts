@@ -46,7 +46,9 @@ export class LogIndex {
   add({ name, batch }: LogRecord, position: Position): void {
     if (name !== undefined) {
       const records = this.#rounds.get(name.place) ?? new Map<string, NamedPosition>();
-      this.#rounds.set(name.place, records.set(recordKey(name), { name, position }));
+      // PBFT logs a batch when it is proposed and when it is accepted. A restart needs what lies between.
+      if (!records.has(recordKey(name))) records.set(recordKey(name), { name, position });
+      this.#rounds.set(name.place, records);
     }
     if (batch !== undefined) this.#addBatch(batch, position);
   }
