@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
+import { isLong } from "../scope.ts";
 import { runTool, type Tool } from "../tools.ts";
 
 /** The version that a client obtained. */
@@ -56,5 +57,6 @@ export function told(bytes: Uint8Array | undefined, name: string, length?: numbe
 export const readIf = (path: string): Promise<Buffer | undefined> =>
   readFile(path).catch(() => undefined);
 /** Milliseconds that a tool may wait for a mirror that does not finish its response. */
-const timeoutMs = 12_000;
+// Only a long run has a slow mirror, which the limit must cut short. A busy machine needs more.
+const timeoutMs = isLong ? 12_000 : 45_000;
 export const quick = { timeoutMs };

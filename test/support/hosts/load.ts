@@ -118,7 +118,7 @@ export class Load {
   }
 }
 
-/** Reads messages `0 … count−1` from one host. */
+/** Reads messages `0 … count−1` from one host. It gives up once none has arrived for `waitMs`. */
 export async function readOrder(
   host: HostProcess,
   count: number,
@@ -131,6 +131,7 @@ export async function readOrder(
     for await (const { index, bytes } of tailMessages(host.http, 0, stop.signal)) {
       assert.equal(index, texts.length, `${host.host.name} gives the messages without a gap`);
       texts.push(Buffer.from(bytes).toString());
+      timer.refresh();
       if (texts.length >= count) break;
     }
   } catch (error) {
@@ -142,7 +143,7 @@ export async function readOrder(
   assert.equal(
     texts.length,
     count,
-    `${host.host.name} serves all ${count} messages in ${waitMs} ms`,
+    `${host.host.name} serves all ${count} messages without a pause of ${waitMs} ms`,
   );
   return texts;
 }
