@@ -285,4 +285,32 @@ export const gateMutants = [
     says: "a restart skips what was logged between a batch's proposal and its acceptance",
     test: "app/store/log-index",
   },
+  {
+    file: "app/host/accountability/possession-service.js",
+    find: "sha256(bytes) !== content",
+    put: "false",
+    says: "a host signs a response about damaged content",
+    test: "app/accountability/possession-service",
+  },
+  {
+    file: "app/host/signing/signature-formats.js",
+    find: "ordered.length * store.length > limits.signedBytesMax",
+    put: "false",
+    says: "a small narinfo makes a huge message",
+    test: "app/signing/narinfo",
+  },
+  {
+    file: "core/accountability/orderable.js",
+    find: 'kind === "invalid-block" && author === undefined',
+    put: "false",
+    says: "a former writer orders content as an invalid block",
+    test: "core/accountability/old-receipts",
+  },
+  {
+    file: "app/host/embargo/embargo-decryptor.js",
+    find: "blobs.removePartial(blob)",
+    put: "undefined",
+    says: "a failed decryption leaves its partial file",
+    test: "app/embargo/embargo-decryptor",
+  },
 ];

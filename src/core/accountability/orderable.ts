@@ -85,7 +85,7 @@ function admit(
   const verdict = proofFault(wire, context) ?? check(wire, context);
   if (!verdict.ok) return verdict;
   const { kind, author, hasOldTag } = verdict.value;
-  // Such a block harms nobody, and its author could put any content into the order with it.
+  // A former writer's invalid block harms nobody, but could carry any content into the order.
   if (kind === "invalid-block" && author === undefined)
     return fail("NOT_ORDERABLE", "the author of the invalid block is no longer a writer");
   return hasOldTag === true

@@ -300,7 +300,7 @@ export class PbftParticipant implements Consensus {
 
   #onMessage(peer: Author, message: PbftMessage, hasHandshake: boolean): MessageFault {
     const agreement = this.#agreement;
-    // Once a vote of this host is stored, it counts as remembered.
+    // Check before the vote is stored, because a stored vote of this host counts as remembered.
     if ("vote" in message)
       this.#detectAmnesia(ownVote(message.vote, this.#deps.author, this.#verifyContext));
     switch (message.type) {

@@ -95,7 +95,11 @@ export class PossessionService {
     // Not signed: a wrong response for a range could not be proven to third parties.
     if (part !== undefined) return ok({ key, answer: hash });
     // Reading verifies only checksums, and this signature would convict the host for whatever its bucket returns.
-    if (sha256(bytes) !== content) return fail("BUSY", "the stored content is damaged");
+    if (sha256(bytes) !== content)
+      return fail(
+        "BUSY",
+        "this host's copy is damaged; its operator must run: smalti fsck --repair",
+      );
     const claim = { group: network.group, key, content, nonce, answer: hash };
     const { signature } = signPossession(claim, nodeKey.signer);
     return ok({ key, answer: hash, signature: toBase64(signature) });

@@ -1,6 +1,11 @@
 import { once } from "node:events";
 import { CodedError, type Digest } from "../../../core/base/index.ts";
-import { BlobError, type BlobStore, type PartialBlob } from "../../../io/ports/index.ts";
+import {
+  BlobError,
+  type BlobStore,
+  type PartialBlob,
+  StorageError,
+} from "../../../io/ports/index.ts";
 import { linkedAbort, type SsrfGuard } from "../../shared/http/index.ts";
 import { downloadRange } from "../../shared/transfer/index.ts";
 import type { Log } from "../telemetry/index.ts";
@@ -180,7 +185,9 @@ export class LargeContent {
     const { signal: linked, abort, end } = linkedAbort(signal);
     const done = download(own, linked)
       .catch((error: unknown) => {
-        if (this.#blobs.size(blob.digest) !== blob.size) throw error;
+        // Only an abort because another transfer has stored the blob is no failure.
+        const isOvertaken = linked.aborted && this.#blobs.size(blob.digest) === blob.size;
+        if (!isOvertaken || error instanceof StorageError) throw error;
         return this.#blobs.removePartial(own);
       })
       .finally(() => {
