@@ -300,6 +300,13 @@ export const gateMutants = [
     test: "app/signing/narinfo",
   },
   {
+    file: "app/host/signing/openpgp-text.js",
+    find: "names.indexOf(name) === names.lastIndexOf(name)",
+    put: "true",
+    says: "a second Valid-Until outlasts the rule's days",
+    test: "app/signing/release-expiry",
+  },
+  {
     file: "core/accountability/orderable.js",
     find: 'kind === "invalid-block" && author === undefined',
     put: "false",

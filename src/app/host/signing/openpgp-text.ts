@@ -71,8 +71,31 @@ const daySeconds = 86_400;
 const dateOf = (timeS: number): string =>
   new Date(timeS * 1000).toUTCString().replace("GMT", "UTC");
 
-/** Sets `Date` and `Valid-Until` of a `Release` file, so that it is valid for `days` from `timeS`. */
-export function withValidity(text: string, days: number, timeS: number): string {
+/** The fields that apt reads: those of the first paragraph. To apt, a name ends at the next colon, even in a later line. */
+function fieldNames(text: string): string[] {
+  const paragraph = text.replace(/^[\r\n]+/, "").split(/\n[ \t\r]*\n/, 1)[0] ?? "";
+  const fields = paragraph.matchAll(/(?:^|\n)\r*([^\s][^:]*):?[^\n]*/g);
+  return Array.from(fields, ([, name = ""]) => name.trim().toLowerCase());
+}
+
+/**
+ * Sets `Date` and `Valid-Until` of a `Release` file, so that it is valid for `days` from `timeS`. Throws UNSIGNABLE if
+ * apt would read other values, or none.
+ */
+export function withValidity(
+  { path, text }: { readonly path: string; readonly text: string },
+  days: number,
+  timeS: number,
+): string {
   const until = dateOf(timeS + days * daySeconds);
-  return withField(withField(text, "Date", dateOf(timeS)), "Valid-Until", until);
+  const dated = withField(withField(text, "Date", dateOf(timeS)), "Valid-Until", until);
+  const names = fieldNames(dated);
+  const isOnce = (name: string): boolean =>
+    names.includes(name) && names.indexOf(name) === names.lastIndexOf(name);
+  if (!isOnce("date") || !isOnce("valid-until"))
+    throw new UnsignableError(
+      path,
+      "apt would not see its expiry; remove empty lines, lines without a field name, and repeated Date or Valid-Until fields",
+    );
+  return dated;
 }

@@ -62,7 +62,7 @@ export const signRelease: SignatureFormat = async function* (file, signatory) {
       "apt prefers InRelease, which would lack the signature that Release.gpg has; also create InRelease, with gpg --clearsign",
     );
   const first = cleartextSignature(
-    days === undefined ? text : withValidity(text, days, timeS),
+    days === undefined ? text : withValidity({ path: file.path, text }, days, timeS),
     inline,
     signatory,
   );
