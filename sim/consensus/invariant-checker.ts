@@ -17,7 +17,12 @@ import { isPbftMessage } from "../../src/core/pbft/index.ts";
 import type { HostRecovery } from "../../src/core/replica/index.ts";
 import { StorageError } from "../../src/io/ports/index.ts";
 import { decodeMessage, unwrapRelayed } from "./messages.ts";
-import { countSigners, lastSignedPosition, readSignedStatement } from "./signed-statements.ts";
+import {
+  countSigners,
+  lastSignedPosition,
+  readSignedStatement,
+  readViewChange,
+} from "./signed-statements.ts";
 import type {
   HostInfo,
   HostObserver,
@@ -74,6 +79,8 @@ export class InvariantChecker implements HostObserver {
   /** `author/slot` → digest signed for that slot. A slot is a round, a vote, or `c` and the size of a checkpoint. */
   readonly #signed = new Map<string, string>();
   readonly #sentRound = new Map<string, number>();
+  /** Host → the highest view for which it signed a view change. */
+  readonly #movedToView = new Map<string, number>();
   /** Certificates that were checked before. */
   readonly #certificates = new Set<string>();
   /** `host/incarnation` → size of its newest certified checkpoint. */
@@ -298,16 +305,23 @@ export class InvariantChecker implements HostObserver {
       this.fail("I15", `${host.id} banned the honest writer ${peer}: ${code}`);
   }
 
-  /** I4: no honest key signs two statements for one slot, even across restarts. */
+  /** I4: no honest key signs two statements for one slot, even across restarts. I5: nor a vote in a view that it left. */
   sent(host: WriterInfo, frame: Uint8Array): void {
     // A broadcast passes the same frame for each peer.
     if (frame === this.#lastFrame) return;
     this.#lastFrame = frame;
     const inner = unwrapRelayed(frame);
     if (!isPbftMessage(inner)) this.#checkCosignature(host, inner);
+    const movedTo = this.#movedToView.get(host.id) ?? 0;
+    const change = readViewChange(inner);
+    if (change?.author === host.author)
+      this.#movedToView.set(host.id, Math.max(movedTo, change.view));
     const signed = readSignedStatement(inner);
     if (signed?.author !== host.author) return;
-    const { slot, digest, position } = signed;
+    const { slot, digest, position, view = movedTo } = signed;
+    const isNew = !this.#signed.has(`${host.author}/${slot}`);
+    if (isNew && view < movedTo && !this.#world.hadDiskFault(host))
+      this.fail("I5", `${host.id} signed ${slot} after its view change to ${movedTo}`);
     if (!this.#recordOnce(this.#signed, `${host.author}/${slot}`, digest))
       this.fail("I4", `${host.id} signed two statements for ${slot}`);
     this.#sentRound.set(host.id, Math.max(this.#sentRound.get(host.id) ?? 0, position));

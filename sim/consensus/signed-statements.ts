@@ -26,6 +26,17 @@ export interface SignedStatement {
   readonly digest: string;
   /** Round, or index of a batch. It increases as the writer signs. */
   readonly position: number;
+  /** The view of a vote. */
+  readonly view?: number;
+}
+
+/** Returns the view change in a frame. */
+export function readViewChange(
+  frame: Uint8Array,
+): { readonly author: Author; readonly view: number } | undefined {
+  if (!isPbftMessage(frame)) return undefined;
+  const message = decodePbftMessage(frame);
+  return message.ok && message.value.type === "view-change" ? message.value.change : undefined;
 }
 
 /** Returns the signed statement in a frame, whatever the algorithm is. */
@@ -34,7 +45,7 @@ export function readSignedStatement(frame: Uint8Array): SignedStatement | undefi
     const message = decodePbftMessage(frame);
     if (!message.ok || !("vote" in message.value)) return undefined;
     const { author, phase, view, index, digest } = message.value.vote;
-    return { author, slot: `${phase} ${view} ${index}`, digest, position: index };
+    return { author, slot: `${phase} ${view} ${index}`, digest, position: index, view };
   }
   const message = decodeMessage(frame);
   if (!message.ok || message.value.type !== "block") return undefined;

@@ -1,6 +1,12 @@
 // Bugs to plant in PBFT and the collector: in the code that they share, and in that of the collector alone.
 export const votingMutants = [
   {
+    file: "core/pbft/restored.js",
+    find: 'record.kind === "standing" ?',
+    put: 'record.kind === "standing" && record.standing.isActive ?',
+    says: "pbft: a restart forgets a view change",
+  },
+  {
     file: "core/pbft/ballots.js",
     find: "if (votes.length < this.#quorum)",
     put: 'if (votes.length < this.#quorum - (phase === "prepare" ? 1 : 0))',
