@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
+import { generateKeyPairSync, sign } from "node:crypto";
 import { test } from "node:test";
-import { signatureFormats } from "../../../src/app/host/signing/signature-formats.ts";
+import { isSignedBy, signatureFormats } from "../../../src/app/host/signing/signature-formats.ts";
 
 test("a narinfo whose references multiply its store directory yields no message", async () => {
   const firstStep = (references: number) => {
@@ -11,4 +12,18 @@ test("a narinfo whose references multiply its store directory yields no message"
   };
   assert.equal((await firstStep(10)).done, false);
   await assert.rejects(firstStep(1000), /too many references/);
+});
+
+test("a signed narinfo with a name outside ASCII counts as signed", async () => {
+  const pair = generateKeyPairSync("ed25519");
+  const publicKey = pair.publicKey.export({ format: "der", type: "spki" }).subarray(-32);
+  const key = { name: "k", publicKey } as never;
+  const text = `StorePath: /nix/store/café\nNarHash: sha256:${"0".repeat(52)}\nNarSize: 1\n`;
+  const job = signatureFormats.nix(
+    { path: "a", text: async () => Buffer.from(text) } as never,
+    key,
+  );
+  const messages = (await job.next()).value as Uint8Array[];
+  const signed = await job.next(messages.map((message) => sign(null, message, pair.privateKey)));
+  assert.ok(isSignedBy("nix", (signed.value as Map<string, never>).get("a") as never, key));
 });

@@ -18,6 +18,7 @@ for (const text of [
   `Valid-Until: ${forever}\nValid-Until: ${forever}\n`,
   `Valid-Until: ${forever}\nvalid-until : ${forever}\n`,
   `Suite: a\n\nValid-Until: ${forever}\n`,
+  `Suite: a\rValid-Until: ${forever}\n`,
   `Date: ${forever}\nno colon\nValid-Until: ${forever}\n`,
 ])
   test(`a Release file that hides its expiry from apt is refused: ${JSON.stringify(text)}`, () => {

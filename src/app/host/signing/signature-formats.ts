@@ -104,6 +104,8 @@ function nixKey({ name, publicKey }: Key): string {
   return `${name}:${toBase64(publicKey)}\n`;
 }
 
+const decodeNarinfo = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
+
 /** The value of a field in a `.narinfo` file. */
 const nixField = (text: string, name: string): string =>
   new RegExp(`^${name}: *(.*)$`, "m").exec(text)?.[1]?.trim() ?? "";
@@ -126,7 +128,7 @@ function nixMessage(text: string, { isLegacy }: Key): Uint8Array | undefined {
 }
 
 const nix: SignatureFormat = async function* (file, key) {
-  const text = unsignedNarinfo(new TextDecoder().decode(await file.text()), key.name);
+  const text = unsignedNarinfo(decodeNarinfo(await file.text()), key.name);
   const message = nixMessage(text, key);
   if (message === undefined)
     throw new UnsignableError(
@@ -208,8 +210,8 @@ function isSignedForNix(text: string, key: Key): boolean {
  * for Nix.
  */
 export function isSignedBy(form: SignatureForm, content: Uint8Array, key: DatedKey): boolean {
+  if (form === "nix") return isSignedForNix(decodeNarinfo(content), key);
   const text = Buffer.from(content).toString("latin1");
-  if (form === "nix") return isSignedForNix(text, key);
   if (form === "pacman")
     return Buffer.from(content).includes(Buffer.from(keyIdentifiers[form](key)));
   const kind = { openpgp: "PGP", ssh: "SSH", minisign: "", signify: "", note: "" }[form];
