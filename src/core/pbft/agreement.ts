@@ -11,8 +11,8 @@ import {
   type RequestName,
   requestSigner,
 } from "./batch.ts";
-import type { Chain } from "./chain.ts";
-import { type PbftConfig, window } from "./config.ts";
+import type { Chain, Wanted } from "./chain.ts";
+import { isNear, type PbftConfig, window } from "./config.ts";
 import { isBackdated, isTimely, type TimeRange, timeAfter } from "./network-time.ts";
 import type { VerifiedChain } from "./range.ts";
 import { Requests } from "./requests.ts";
@@ -30,7 +30,7 @@ import {
   type VoteCertificate,
   voteBytes,
 } from "./vote.ts";
-import { isNear, type VoteContext, VoteCounter } from "./vote-counter.ts";
+import { type VoteContext, VoteCounter } from "./vote-counter.ts";
 import { VoteLog } from "./vote-log.ts";
 
 /** The dependencies and recovered state with which the agreement starts. */
@@ -190,10 +190,7 @@ export class Agreement {
   /** Accepts verified batches that a peer sent. */
   onChain({ batches, certificate }: VerifiedChain, nowMs: number): void {
     assert(batches.length > 0, "a response without batches is ignored");
-    for (const { proposal, requests } of batches) {
-      for (const request of requests) this.chain.addRequest(request);
-      this.#acceptOne(proposal, nowMs);
-    }
+    for (const { proposal, requests } of batches) this.#acceptOne(proposal, requests, nowMs);
     if (certificate === undefined) return;
     assert(certificate.index >= this.chain.accepted.index, "a certificate covers its batches");
     this.#raiseTip(tipOf(certificate));
@@ -212,10 +209,12 @@ export class Agreement {
       () => this.#startView(),
       () => this.#propose(clock),
       () => this.#prepare(clock),
+      () => this.#repeatBase(),
       () => this.#commit(),
       () => this.#accept(clock.nowMs),
     ];
     while (steps.some((step) => step()));
+    this.chain.retain([this.#tip, ...this.wanted.certified, ...this.#view.proposed.values()]);
     this.#assertInvariants();
   }
 
@@ -260,8 +259,7 @@ export class Agreement {
     const sinceMs = clock.nowMs - this.#acceptedMs;
     const tsMs = timeAfter(last, this.chain.accepted, { ...clock, sinceMs });
     const batch = nextBatch(last, requests, tsMs);
-    for (const request of requests) this.chain.addRequest(request);
-    this.#view.keepProposal(batch, this.chain);
+    this.#view.keepProposal(batch, this.chain, this.#find);
     this.#logBatch(batch);
     this.#output.propose(batch, this.#cast("prepare", batch));
     return true;
@@ -280,6 +278,29 @@ export class Agreement {
     if (!follows(batch, last) || !this.chain.isNext(batch, this.#find)) return false;
     this.#logBatch(batch);
     this.#output.vote(this.#cast("prepare", batch));
+    return true;
+  }
+
+  /**
+   * Proposes the base itself, or votes for that proposal. Each failed view may prepare one more batch; a primary does
+   * this once no further one is allowed.
+   */
+  #repeatBase(): boolean {
+    const { base, isActive, number: view } = this.#view;
+    const accepted = this.chain.accepted.index;
+    if (!isActive || !this.mayVote || !isNear(base.index, accepted)) return false;
+    const isDue = this.#isPrimary
+      ? !this.#view.isInWindow(base.index + 1, accepted)
+      : this.#view.proposed.get(base.index)?.digest === base.digest;
+    const slot = { phase: "prepare", view, index: base.index } as const;
+    if (!isDue || this.votes.ballots.get(this.#deps.self, slot) !== undefined) return false;
+    const batch = this.chain.batch(base.digest);
+    if (batch === undefined || this.chain.missingFor(base, this.#find).length > 0) return false;
+    this.#view.keepProposal(batch, this.chain);
+    this.#logBatch(batch);
+    const vote = this.#cast("prepare", batch);
+    if (this.#isPrimary) this.#output.propose(batch, vote);
+    else this.#output.vote(vote);
     return true;
   }
 
@@ -326,7 +347,7 @@ export class Agreement {
       assert(certificate.phase === "prepare", "a commit vote follows prepare votes");
       assert(certificate.view === this.#view.number, "a quorum prepared the batch in this view");
       this.#raiseTip(tipOf(certificate));
-      for (const batch of this.chain.pathTo(certificate) as readonly Batch[]) this.#logBatch(batch);
+      for (const batch of this.chain.pathTo(certificate)) this.#logBatch(batch);
       this.#output.vote(this.#cast("commit", certificate));
       return true;
     }
@@ -355,16 +376,15 @@ export class Agreement {
       this.chain.missingFor(certificate, this.#find).length > 0
     )
       return false;
-    for (const batch of this.chain.pathTo(certificate) as readonly Batch[])
-      this.#acceptOne(batch, nowMs);
+    for (const batch of this.chain.pathTo(certificate))
+      this.#acceptOne(batch, this.chain.requestsOf(batch), nowMs);
     assert(this.chain.accepted.digest === certificate.digest, "a certified batch is accepted");
     this.#raiseTip(tipOf(certificate));
     this.#output.certified(certificate);
     return true;
   }
 
-  #acceptOne(batch: Batch, nowMs: number): void {
-    const requests = this.chain.requestsOf(batch);
+  #acceptOne(batch: Batch, requests: readonly Request[], nowMs: number): void {
     this.#log.accepted(batch, requests);
     const { tickets, renumbered } = this.requests.order(batch, requests, nowMs);
     this.chain.accept(batch);
@@ -437,8 +457,12 @@ export class Agreement {
     this.votes.recount(this.#view);
   }
 
+  get wanted(): Wanted {
+    return this.#view.wanted(this.chain, this.votes.committed);
+  }
+
   /** Names of all records that this host lacks. */
   get missing(): readonly RecordName[] {
-    return this.#view.missing(this.chain, this.#find, this.votes.committed);
+    return this.chain.missing(this.wanted, this.#find);
   }
 }

@@ -1,6 +1,6 @@
 import { type Author, assert } from "../base/index.ts";
 import { window } from "./config.ts";
-import type { Slot, Vote, VoteCertificate } from "./vote.ts";
+import { isHigher, type Slot, type Vote, type VoteCertificate } from "./vote.ts";
 
 /** Votes kept per writer: both phases of all batches in flight, in a few views. */
 const votesPerWriter = 8 * window;
@@ -12,7 +12,7 @@ function slotKey({ phase, view, index }: Slot): string {
 /** The first vote of each writer for each slot. */
 export class Ballots {
   readonly #quorum: number;
-  /** Bound: `votesPerWriter` (64) per writer; the oldest is dropped. */
+  /** Bound: `votesPerWriter` (64) per writer; that of the earliest view and index is dropped. */
   readonly #votes: ReadonlyMap<Author, Map<string, Vote>>;
 
   constructor(authors: readonly Author[], quorum: number) {
@@ -61,13 +61,12 @@ export class Ballots {
     const votes = this.#votes.get(vote.author);
     if (votes === undefined) return;
     assert((votes.get(slotKey(vote)) ?? vote).digest === vote.digest, "a writer votes once a slot");
-    votes.set(slotKey(vote), vote);
-    if (votes.size <= votesPerWriter) return;
-    assert(votes.size === votesPerWriter + 1, "votes are added one by one");
-    for (const oldest of votes.keys()) {
-      votes.delete(oldest);
-      return;
+    if (votes.size === votesPerWriter && !votes.has(slotKey(vote))) {
+      // Anyone can replay a writer's votes of failed views. They must not displace its current ones.
+      const earliest = [...votes.values()].reduce((a, b) => (isHigher(a, b) ? b : a));
+      votes.delete(slotKey(earliest));
     }
+    votes.set(slotKey(vote), vote);
   }
 
   /** The certificate for the slot and batch of `vote`; `undefined` until a quorum has voted for it. */

@@ -140,8 +140,9 @@ export interface Batch extends BatchPoint {
 
 /** Maximum number of requests in one batch. */
 export const requestsPerBatch = 256;
-/** Requests of one batch, in bytes; a single longer one is a batch of its own. */
+/** Requests of one batch, in bytes. */
 export const batchBytesMax = 8_388_608;
+assert(limits.payloadBytesMax + 256 <= batchBytesMax, "every request fits into a batch");
 assert(batchBytesMax <= limits.commitBytesMax, "a response holds the payload of a batch");
 assert(requestsPerBatch <= limits.commitBlocksMax, "a response holds all requests of a batch");
 // The name of a request takes 37 bytes, the count of a writer at most 9, and the rest less than 64.
@@ -225,6 +226,16 @@ export function follows(batch: Batch, last: Batch): boolean {
     batch.ordered.length === ordered.length &&
     batch.ordered.every((count, author) => count === ordered[author])
   );
+}
+
+/** Whether the requests of a batch have the authors that it names, and the numbers that its counts imply. */
+export function isNextInOrder(batch: Batch, requests: readonly Request[]): boolean {
+  const ordered = [...batch.ordered];
+  for (const { author } of batch.requests) ordered[author] = (ordered[author] ?? Number.NaN) - 1;
+  return batch.requests.every(({ author }, i) => {
+    ordered[author] = (ordered[author] ?? Number.NaN) + 1;
+    return requests[i]?.author === author && requests[i].number === ordered[author];
+  });
 }
 
 /** Returns what a batch adds to the order. `tickets`: those of this host's own requests, by request digest. */

@@ -1,21 +1,43 @@
 import { assert, type Digest } from "../base/index.ts";
 import type { BatchPoint, RecordName } from "../consensus/index.ts";
-import { type Batch, batchBytesMax, type Request, type RequestName } from "./batch.ts";
-import { window } from "./config.ts";
+import {
+  type Batch,
+  batchBytesMax,
+  isNextInOrder,
+  type Request,
+  type RequestName,
+} from "./batch.ts";
+import { nearMax, window } from "./config.ts";
 
-/** Batches kept beyond the last accepted one: enough for a few views. */
-const batchesMax = 8 * window;
+/** Batches that are kept although nothing refers to them: the next view may build on those of the last one. */
+const spareMax = window;
 
 /** Looks up a request by its name. */
 export type FindRequest = (name: RequestName) => Request | undefined;
 
-/** The last accepted batch, the proposals beyond it that this host knows, and the requests that they name. */
+/** The batches that a host has to complete. */
+export interface Wanted {
+  /** Batches that a quorum voted for. Their predecessors are wanted too. */
+  readonly certified: readonly BatchPoint[];
+  /** Proposals that this host could vote for. */
+  readonly proposed: readonly Batch[];
+}
+
+interface Entry {
+  readonly batch: Batch;
+  /** Bound: `requestsPerBatch` (256), and one request beyond `batchBytesMax` unless the batch is certified. */
+  readonly requests: Map<Digest, Request>;
+  bytes: number;
+}
+
+/**
+ * The last accepted batch, and the batches beyond it with their requests. It is not a cache: a peer can neither add
+ * what this host does not want, nor displace what it needs.
+ */
 export class Chain {
   #accepted: Batch;
-  /** Bound: `batchesMax` (64); the oldest is dropped, and acceptance removes those up to it. */
-  readonly #batches = new Map<Digest, Batch>();
-  /** Bound: the requests in `#batches`, `requestsPerBatch` (256) each; removed with the last batch that names them. */
-  readonly #requests = new Map<Digest, Request>();
+  /** Bound: the view's proposals, the paths to its certified batches (`nearMax`, 32, each), and `spareMax` (8). */
+  readonly #entries = new Map<Digest, Entry>();
   /** Index → digest of the last accepted batches. Bound: the last 32 accepted batches. */
   readonly #recentDigests = new Map<number, Digest>();
 
@@ -29,11 +51,12 @@ export class Chain {
   }
 
   get size(): number {
-    return this.#batches.size;
+    return this.#entries.size;
   }
 
+  /** Proposals, and the paths to the tip, the base, and the prepared and committed batches. */
   get capacity(): number {
-    return batchesMax;
+    return 5 * nearMax + spareMax;
   }
 
   /** Digest of the batch accepted at an index; `undefined` for old and future ones. */
@@ -42,89 +65,111 @@ export class Chain {
   }
 
   batch(digest: Digest): Batch | undefined {
-    return digest === this.#accepted.digest ? this.#accepted : this.#batches.get(digest);
+    return digest === this.#accepted.digest ? this.#accepted : this.#entries.get(digest)?.batch;
   }
 
   request(digest: Digest): Request | undefined {
-    return this.#requests.get(digest);
-  }
-
-  /** Stores a batch beyond the accepted one. If there are too many, the oldest is evicted. */
-  add(batch: Batch): void {
-    if (batch.index <= this.#accepted.index) return;
-    this.#batches.set(batch.digest, batch);
-    if (this.#batches.size <= batchesMax) return;
-    assert(this.#batches.size === batchesMax + 1, "batches are added one by one");
-    for (const oldest of this.#batches.values()) {
-      this.#drop(oldest);
-      return;
+    for (const { requests } of this.#entries.values()) {
+      const request = requests.get(digest);
+      if (request !== undefined) return request;
     }
+    return undefined;
   }
 
-  addRequest(request: Request): void {
-    this.#requests.set(request.digest, request);
+  /** Stores a batch beyond the accepted one, with those of its requests that `find` returns. */
+  add(batch: Batch, find: FindRequest = () => undefined): void {
+    if (batch.index <= this.#accepted.index || this.#entries.has(batch.digest)) return;
+    this.#entries.set(batch.digest, { batch, requests: new Map(), bytes: 0 });
+    this.#complete(batch, find, batchBytesMax);
   }
 
-  /** Drops a batch, and the requests that no other one names. */
-  #drop(batch: Batch): void {
-    this.#batches.delete(batch.digest);
-    const referenced = new Set(
-      [...this.#batches.values()].flatMap(({ requests }) =>
-        requests.map((request) => request.digest),
-      ),
-    );
-    for (const { digest } of batch.requests)
-      if (!referenced.has(digest)) this.#requests.delete(digest);
+  /** Stores a batch from a peer, if it is the one that is missing on the path to a certified batch. */
+  addIfWanted(batch: Batch, { certified }: Wanted): void {
+    const isGap = (point: BatchPoint): boolean => {
+      const { gap } = this.#walk(point);
+      return gap?.place === batch.index && gap.digest === batch.digest;
+    };
+    if (certified.some(isGap)) this.add(batch);
   }
 
-  /** Returns the batches after the accepted one up to this one, in order, or the name of a missing one. */
-  pathTo({ index, digest }: BatchPoint): readonly Batch[] | RecordName {
+  /** Drops all batches but these, their predecessors and the newest few others. */
+  retain(needed: Iterable<BatchPoint>): void {
+    if (this.#entries.size <= spareMax) return;
+    const spare = new Set(this.#entries.keys());
+    for (const point of needed)
+      for (const { digest } of this.#walk(point).path) spare.delete(digest);
+    for (const digest of [...spare].slice(0, -spareMax)) this.#entries.delete(digest);
+  }
+
+  /** Follows the predecessors of a batch. `gap` names the missing one at which the path begins. */
+  #walk({ index, digest }: BatchPoint): { readonly path: Batch[]; readonly gap?: RecordName } {
     const path: Batch[] = [];
-    let name = { place: index, digest };
-    while (name.place > this.#accepted.index) {
-      const batch = this.#batches.get(name.digest as Digest);
-      if (batch === undefined || batch.index !== name.place) return name;
+    for (let name = { place: index, digest }; name.place > this.#accepted.index; ) {
+      const batch = this.#entries.get(name.digest)?.batch;
+      if (batch?.index !== name.place) return { path, gap: name };
       path.unshift(batch);
       name = { place: batch.index - 1, digest: batch.prev };
     }
-    assert(path.length === Math.max(0, index - this.#accepted.index), "a path has no gaps");
+    return { path };
+  }
+
+  /** Returns the batches after the accepted one up to this one, in order. None may be missing. */
+  pathTo(point: BatchPoint): readonly Batch[] {
+    const { path, gap } = this.#walk(point);
+    assert(gap === undefined, "a path is complete before it is voted for or accepted");
     return path;
   }
 
-  /** Names of everything missing for a batch and its predecessors. `find` looks up requests that authors broadcast. */
+  /** Names of everything that is wanted and missing. Stores the requests that `find` returns. */
+  missing({ certified, proposed }: Wanted, find: FindRequest): readonly RecordName[] {
+    return [
+      ...certified.flatMap((point) => this.missingFor(point, find)),
+      ...proposed.flatMap((batch) => this.#complete(batch, find, batchBytesMax)),
+    ];
+  }
+
+  /** Like {@link missing}, for one certified batch. */
   missingFor(point: BatchPoint, find: FindRequest): readonly RecordName[] {
-    const path = this.pathTo(point);
-    if (!("length" in path)) return [path];
-    return path.flatMap((batch) => this.missingRequests(batch, find));
+    const { path, gap } = this.#walk(point);
+    if (gap !== undefined) return [gap];
+    return path.flatMap((batch) => this.#complete(batch, find, Number.POSITIVE_INFINITY));
   }
 
-  /** Names of the requests of a batch that are missing. Stores those that `find` returns. */
-  missingRequests({ index, requests }: Batch, find: FindRequest): readonly RecordName[] {
-    return requests.flatMap((name) => {
-      const request = this.#requests.get(name.digest) ?? find(name);
-      if (request === undefined) return [{ place: index, digest: name.digest }];
-      this.addRequest(request);
-      return [];
-    });
+  /** Stores requests of a batch, and returns the names of the missing ones. Beyond `bytesMax` it does neither. */
+  #complete({ index, digest }: BatchPoint, find: FindRequest, bytesMax: number): RecordName[] {
+    const entry = this.#entryOf(digest);
+    const missing: RecordName[] = [];
+    for (const name of entry.batch.requests) {
+      if (entry.bytes > bytesMax) return [];
+      if (entry.requests.has(name.digest)) continue;
+      const request = find(name) ?? this.request(name.digest);
+      if (request === undefined) missing.push({ place: index, digest: name.digest });
+      else {
+        entry.requests.set(name.digest, request);
+        entry.bytes += request.wire.length;
+      }
+    }
+    return missing;
   }
 
-  /** Whether all requests of a batch are present, and each is the next one of its author. */
+  #entryOf(digest: Digest): Entry {
+    const entry = this.#entries.get(digest);
+    assert(entry !== undefined, "a batch stays while its view refers to it");
+    return entry;
+  }
+
+  /** Whether all requests of a proposal are present, and each is the next one of its author. */
   isNext(batch: Batch, find: FindRequest): boolean {
-    if (this.missingRequests(batch, find).length > 0) return false;
-    const bytes = this.requestsOf(batch).reduce((sum, { wire }) => sum + wire.length, 0);
+    if (this.#complete(batch, find, batchBytesMax).length > 0) return false;
     // No response could carry a longer batch to a lagging host.
-    if (batch.requests.length > 1 && bytes > batchBytesMax) return false;
-    const ordered = [...(this.batch(batch.prev)?.ordered ?? [])];
-    return batch.requests.every(({ author, digest }) => {
-      ordered[author] = (ordered[author] ?? 0) + 1;
-      const request = this.#requests.get(digest);
-      return request?.author === author && request.number === ordered[author];
-    });
+    if (this.#entryOf(batch.digest).bytes > batchBytesMax) return false;
+    return isNextInOrder(batch, this.requestsOf(batch));
   }
 
   requestsOf(batch: Batch): readonly Request[] {
+    const { requests } = this.#entryOf(batch.digest);
     return batch.requests.map(({ digest }) => {
-      const request = this.#requests.get(digest);
+      const request = requests.get(digest);
       assert(request !== undefined, "a batch is complete before it is voted for or accepted");
       return request;
     });
@@ -139,20 +184,7 @@ export class Chain {
     this.#recentDigests.set(batch.index, batch.digest);
     this.#recentDigests.delete(batch.index - 4 * window);
     assert(this.#recentDigests.size <= 4 * window, "only recent digests are kept");
-    // A batch that a peer sent in state transfer was never stored, but its requests were.
-    this.#drop(batch);
-    for (const other of [...this.#batches.values()])
-      if (other.index <= batch.index) this.#drop(other);
-    this.#assertInvariants();
-  }
-
-  #assertInvariants(): void {
-    const { index, digest } = this.#accepted;
-    assert(
-      this.#recentDigests.get(index) === digest,
-      "the last accepted batch is among the recent ones",
-    );
-    assert(!this.#batches.has(digest), "an accepted batch is no longer a proposal");
-    assert(this.#batches.size <= batchesMax, "few proposals are kept");
+    for (const [digest, other] of this.#entries)
+      if (other.batch.index <= batch.index) this.#entries.delete(digest);
   }
 }

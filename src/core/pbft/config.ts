@@ -21,3 +21,11 @@ export interface PbftConfig {
 
 /** Batches that may be in flight: a writer votes at most this far beyond the last accepted one. */
 export const window = 8;
+
+/** Batches beyond the last accepted one for which a host keeps votes, proposals and certificates. */
+export const nearMax: number = 4 * window;
+
+/** Whether a batch is not accepted yet, and at most {@link nearMax} ahead. */
+export function isNear(index: number, accepted: number): boolean {
+  return index > accepted && index <= accepted + nearMax;
+}

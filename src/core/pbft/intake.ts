@@ -1,4 +1,4 @@
-import { type Author, assert, ok, type Result } from "../base/index.ts";
+import { type Author, assert, type Digest, ok, type Result } from "../base/index.ts";
 import type { Verifier } from "../crypto/index.ts";
 import type { Agreement } from "./agreement.ts";
 import { type Batch, type Request, readBatch, verifyRequest } from "./batch.ts";
@@ -66,17 +66,18 @@ function receiveRecords(
   { config, verifier }: VerifyContext,
 ): Result<undefined> {
   const missing = new Set(agreement.missing.map(({ digest }) => digest));
+  const requests = new Map<Digest, Request>();
   for (const wire of wires) {
     const part = readPart(wire);
     if (!part.ok) return part;
-    if (!missing.has(part.value.digest)) continue;
-    if (isBatch(part.value)) agreement.chain.add(part.value);
-    else {
+    if (isBatch(part.value)) agreement.chain.addIfWanted(part.value, agreement.wanted);
+    else if (missing.delete(part.value.digest)) {
       const request = verifyRequest(part.value.wire, config, verifier);
       if (!request.ok) return request;
-      agreement.chain.addRequest(request.value);
+      requests.set(request.value.digest, request.value);
     }
   }
+  agreement.chain.missing(agreement.wanted, ({ digest }) => requests.get(digest));
   return ok(undefined);
 }
 

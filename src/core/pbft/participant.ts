@@ -461,16 +461,20 @@ export class PbftParticipant implements Consensus {
     const reachable = new Set(this.#peers.keys()).add(this.#deps.author);
     const context = { reachable, monotonicMs };
     const { view, wakeAtMs, isHalfOver } = this.#timer.poll(this.#agreement, context);
-    if (isHalfOver) this.#retransmit();
+    if (isHalfOver) this.#retransmit(monotonicMs - this.#timer.timeoutMs / 2);
     if (view !== undefined) this.#agreement.startViewChange(view);
     this.#wake(wakeAtMs);
   }
 
-  /** Before the view times out, resends the oldest request to the primary and, with a collector, its votes to all. */
-  #retransmit(): void {
-    const { requests, ownVotes } = this.#agreement;
-    const wire = requests.oldest?.request.wire;
-    if (wire !== undefined) this.#toPrimary({ type: "request", wire });
+  /**
+   * Before the view times out, forwards to the primary what this host waits for, since a Byzantine writer may have sent
+   * it only to the others. With a collector, also sends its votes to all.
+   */
+  #retransmit(overdueMs: number): void {
+    const { requests, ownVotes, wantedUntil, chain } = this.#agreement;
+    for (const [i, { request, sinceMs }] of requests.due.entries())
+      if (i === 0 || sinceMs <= overdueMs) this.#toPrimary({ type: "request", wire: request.wire });
+    if (wantedUntil > chain.accepted.index) this.#toPrimary({ type: "nudge", until: wantedUntil });
     if (this.#config.votes === "to-the-primary")
       for (const vote of ownVotes) this.#broadcast({ type: "vote", vote, ...this.#status });
   }

@@ -15,7 +15,7 @@ const batchingBytes = 65_536;
 
 interface PendingRequest {
   readonly request: Request;
-  /** When this host received it, milliseconds. */
+  /** Since when it waits, milliseconds. */
   readonly sinceMs: number;
 }
 
@@ -35,6 +35,10 @@ export class Requests {
    */
   readonly #pending: ReadonlyMap<Author, Map<Digest, PendingRequest>>;
   #ordered: readonly number[];
+  /** Author → when its last request was ordered, milliseconds. Bound: the writers. */
+  readonly #orderedMs = new Map<Author, number>();
+  /** The last number that this host may have used before its start. */
+  readonly #usedUntil: number;
   #isClosed = false;
 
   constructor(options: {
@@ -46,6 +50,7 @@ export class Requests {
     this.#self = options.self;
     this.#createRequest = options.make;
     this.#ordered = options.ordered;
+    this.#usedUntil = (options.ordered[options.self] ?? 0) + aheadMax;
     this.#pending = new Map(
       options.ordered.map((_, author) => [author as Author, new Map<Digest, PendingRequest>()]),
     );
@@ -86,7 +91,9 @@ export class Requests {
     if (this.#isClosed) return undefined;
     this.#assertInvariants();
     const isWorthSending = this.#sent.length === 0 || this.#queue.bytes >= batchingBytes;
-    if (this.#queue.isEmpty || this.#sent.length >= aheadMax || !isWorthSending) return undefined;
+    // A request that loses its number goes behind the others, so it is sent alone while that can happen.
+    const sentMax = (this.#ordered[this.#self] ?? 0) < this.#usedUntil ? 1 : aheadMax;
+    if (this.#queue.isEmpty || this.#sent.length >= sentMax || !isWorthSending) return undefined;
     return this.#send(this.#queue.take(), nowMs);
   }
 
@@ -152,20 +159,24 @@ export class Requests {
     return selected;
   }
 
-  /** The longest-pending request, among those that are next for their authors. */
-  get oldest(): PendingRequest | undefined {
-    let oldest: PendingRequest | undefined;
-    for (const author of this.#pending.keys()) {
+  /** The next request of each author, longest-pending first. Each waits from when its predecessor was ordered. */
+  get due(): readonly PendingRequest[] {
+    const due = [...this.#pending.keys()].flatMap((author) => {
       const next = this.#after(author, this.#ordered[author] ?? 0);
-      if (next !== undefined && next.sinceMs < (oldest?.sinceMs ?? Number.POSITIVE_INFINITY))
-        oldest = next;
-    }
-    return oldest;
+      if (next === undefined) return [];
+      return [{ ...next, sinceMs: Math.max(next.sinceMs, this.#orderedMs.get(author) ?? 0) }];
+    });
+    return due.sort((a, b) => a.sinceMs - b.sinceMs);
+  }
+
+  get oldest(): PendingRequest | undefined {
+    return this.due[0];
   }
 
   /**
    * Removes the requests of an accepted batch. Returns the tickets of this host's own ones. If a request from before a
-   * restart took a number, this host's pending requests get new numbers, and `renumbered` lists them for sending.
+   * restart took a number, the request that had it gets the next free one, and `renumbered` lists it for sending. No
+   * number is signed twice in one run, since the primary could go on ordering the outdated versions.
    */
   order(
     { ordered }: Batch,
@@ -175,22 +186,24 @@ export class Requests {
     readonly tickets: ReadonlyMap<Digest, readonly number[]>;
     readonly renumbered: readonly Request[];
   } {
-    const tickets = new Map<Digest, readonly number[]>();
-    const own = requests.filter(({ author }) => author === this.#self);
-    for (const { digest } of own) {
-      const position = this.#sent.findIndex(({ request }) => request.digest === digest);
-      const [sent] = position < 0 ? [] : this.#sent.splice(position, 1);
-      const ownTickets = sent?.submissions.map(({ ticket }) => ticket);
-      if (ownTickets !== undefined) tickets.set(digest, ownTickets);
-    }
-    const isNumberTaken = tickets.size < own.length;
     assert(
       ordered.every((number, author) => number >= (this.#ordered[author] ?? 0)),
       "the number of ordered requests never shrinks",
     );
+    const count = (ordered[this.#self] ?? 0) - (this.#ordered[this.#self] ?? 0);
+    const tickets = new Map<Digest, readonly number[]>();
+    const displaced: (readonly Submission[])[] = [];
+    for (const { request, submissions } of this.#sent.splice(0, count))
+      if (requests.some(({ digest }) => digest === request.digest))
+        tickets.set(
+          request.digest,
+          submissions.map(({ ticket }) => ticket),
+        );
+      else if (!this.#isClosed) displaced.push(submissions);
+    for (const { author } of requests) this.#orderedMs.set(author, nowMs);
     this.#ordered = ordered;
     this.#forget();
-    return { tickets, renumbered: isNumberTaken && !this.#isClosed ? this.#renumber(nowMs) : [] };
+    return { tickets, renumbered: displaced.map((submissions) => this.#send(submissions, nowMs)) };
   }
 
   #assertInvariants(): void {
@@ -211,13 +224,5 @@ export class Requests {
     for (const [author, pending] of this.#pending)
       for (const [digest, { request }] of pending)
         if (request.number <= (this.#ordered[author] ?? 0)) pending.delete(digest);
-  }
-
-  /** Signs this host's waiting requests again, with the next free numbers. */
-  #renumber(nowMs: number): readonly Request[] {
-    const sent = this.#sent;
-    this.#sent = [];
-    this.#pending.get(this.#self)?.clear();
-    return sent.map(({ submissions }) => this.#send(submissions, nowMs));
   }
 }

@@ -39,12 +39,13 @@ export function restoreState(logged: readonly LogRecord[], config: PbftConfig): 
   );
   const chain = new Chain(accepted);
   const proposals = new Map<Digest, Batch>();
+  const requests = new Map(
+    records.flatMap((one) => (one.kind === "request" ? [[one.request.digest, one.request]] : [])),
+  );
   for (const record of records) {
-    if (record.kind === "request" && record.name.place > accepted.index)
-      chain.addRequest(record.request);
     if (record.kind !== "proposed" || record.proposal.index <= accepted.index) continue;
     proposals.set(record.proposal.digest, record.proposal);
-    chain.add(record.proposal);
+    chain.add(record.proposal, ({ digest }) => requests.get(digest));
   }
   const { newView } = state;
   const highest = newView && highestTip(newView.changes);

@@ -43,7 +43,7 @@ export class ViewTimer {
   #view = 0;
   /** When the view started or, before that, when a quorum began to wait for it. */
   #sinceMs: number | undefined;
-  /** Since when batches are wanted without payload. */
+  /** Since when the next batch is wanted without payload. */
   #wantedSinceMs: number | undefined;
   #retransmittedMs = Number.NEGATIVE_INFINITY;
 
@@ -65,6 +65,7 @@ export class ViewTimer {
   /** Resets the timeout to its shortest value, because a batch was ordered. */
   onProgress(): void {
     this.#failedViews = 0;
+    this.#wantedSinceMs = undefined;
   }
 
   poll(

@@ -1,13 +1,16 @@
 import { type Author, assert } from "../base/index.ts";
-import type { BatchPoint, RecordName } from "../consensus/index.ts";
+import type { BatchPoint } from "../consensus/index.ts";
 import type { Ballots } from "./ballots.ts";
-import type { Batch } from "./batch.ts";
-import type { Chain, FindRequest } from "./chain.ts";
-import { window } from "./config.ts";
+import { type Batch, follows } from "./batch.ts";
+import type { Chain, FindRequest, Wanted } from "./chain.ts";
+import { isNear, window } from "./config.ts";
 import type { ViewState } from "./records.ts";
 import type { RestoredState } from "./restored.ts";
 import { highestTip, type NewView } from "./view-change.ts";
 import type { Slot, Tip, Vote, VoteCertificate } from "./vote.ts";
+
+/** Batches that failed views may prepare beyond the last accepted one. It leaves room for hosts that lag. */
+const unacceptedMax = 2 * window;
 
 /** The primary of a view: the role rotates among the `n` writers. */
 export function primaryOf(view: number, n: number): Author {
@@ -80,11 +83,11 @@ export class View {
   }
 
   /** Stores the first proposal for an index, here and in the chain. */
-  keepProposal(batch: Batch, chain: Chain): void {
+  keepProposal(batch: Batch, chain: Chain, find?: FindRequest): void {
     assert(this.isActive, "proposals are made in active views");
     if (this.proposed.has(batch.index)) return;
     this.proposed.set(batch.index, batch);
-    chain.add(batch);
+    chain.add(batch, find);
   }
 
   /** The primary's proposals, each with its vote. */
@@ -105,7 +108,7 @@ export class View {
    */
   last(chain: Chain, isVotedFor: (slot: Slot) => boolean): Batch | undefined {
     const { accepted } = chain;
-    let last = accepted.index >= this.base.index ? accepted : chain.batch(this.base.digest);
+    let last = this.#first(chain);
     for (let next = last; next !== undefined; ) {
       last = next;
       const slot = { phase: "prepare", view: this.number, index: last.index + 1 } as const;
@@ -118,28 +121,32 @@ export class View {
     return last;
   }
 
-  /** Names of everything missing for the last `committed` batch, the base, and what was prepared or proposed. */
-  missing(
-    chain: Chain,
-    find: FindRequest,
-    committed: BatchPoint | undefined,
-  ): readonly RecordName[] {
-    const points: (BatchPoint | undefined)[] = [committed, this.base, ...this.prepared.values()];
-    const certified = points.flatMap((point) =>
-      point !== undefined && point.index > chain.accepted.index
-        ? chain.missingFor(point, find)
-        : [],
-    );
-    const proposed = [...this.proposed.values()].flatMap((batch) =>
-      chain.missingRequests(batch, find),
-    );
-    return [...certified, ...proposed];
+  /** The batch that the first proposal in flight has to follow. */
+  #first(chain: Chain): Batch | undefined {
+    const { accepted } = chain;
+    return accepted.index >= this.base.index ? accepted : chain.batch(this.base.digest);
   }
 
-  /** Whether a batch may be voted for. If the base already fills the window, one more batch is needed to accept it. */
+  /** The batches to complete. State transfer brings those that are further ahead. */
+  wanted(chain: Chain, committed: BatchPoint | undefined): Wanted {
+    const accepted = chain.accepted.index;
+    const points = [...(committed ? [committed] : []), this.base, ...this.prepared.values()];
+    const proposed: Batch[] = [];
+    for (let last = this.#first(chain); last !== undefined; ) {
+      const next = this.proposed.get(last.index + 1);
+      if (!next || !follows(next, last) || !this.isInWindow(next.index, accepted)) break;
+      proposed.push(next);
+      last = next;
+    }
+    return { certified: points.filter(({ index }) => isNear(index, accepted)), proposed };
+  }
+
+  /** Whether a new batch may be voted for. If the base already fills the window, one more is allowed, to accept it. */
   isInWindow(index: number, accepted: number): boolean {
     assert(index > accepted, "no writer votes for an accepted batch");
-    return index <= Math.max(accepted + window, this.base.index + 1);
+    return (
+      index <= Math.max(accepted + window, this.base.index + 1) && index <= accepted + unacceptedMax
+    );
   }
 
   /** Drops proposals and certificates up to the last accepted batch. */

@@ -12,7 +12,6 @@ export function vitalsOf(
   },
 ): ConsensusVitals {
   assert(votes.ballots.size <= votes.ballots.capacity, "the number of votes is bounded");
-  assert(chain.size <= chain.capacity, "the number of proposals is bounded");
   assert(requests.size <= requests.capacity, "the number of requests is bounded");
   const { index } = chain.accepted;
   return {

@@ -3,7 +3,7 @@ import type { Verifier } from "../crypto/index.ts";
 import type { AgreementOutput } from "./agreement-output.ts";
 import { Ballots } from "./ballots.ts";
 import type { Batch } from "./batch.ts";
-import { type PbftConfig, window } from "./config.ts";
+import { isNear, nearMax, type PbftConfig } from "./config.ts";
 import { proveDoubleVote } from "./misbehaviour.ts";
 import { primaryOf, type View } from "./view.ts";
 import { isSigned, type Vote, type VoteCertificate, verifyCertificate } from "./vote.ts";
@@ -15,11 +15,6 @@ export interface VoteContext {
   readonly accepted: number;
   /** Votes of earlier views than this one are ignored. */
   readonly minView: number;
-}
-
-/** Whether votes and proposals for a batch are kept: it is not accepted yet, and at most four windows ahead. */
-export function isNear(index: number, accepted: number): boolean {
-  return index > accepted && index <= accepted + 4 * window;
 }
 
 /** Verifies and counts the votes that arrive, and reports writers that vote twice for a slot. */
@@ -44,7 +39,7 @@ export class VoteCounter {
     const authors = config.keys.map((_, author) => author as Author);
     this.ballots = new Ballots(authors, config.quorum);
     assert(
-      this.ballots.capacity >= authors.length * 2 * 4 * window,
+      this.ballots.capacity >= authors.length * 2 * nearMax,
       "both votes of every writer for every near batch are kept",
     );
   }

@@ -14,6 +14,7 @@ import {
   requestSigner,
 } from "../../../src/core/pbft/batch.ts";
 import type { PbftConfig } from "../../../src/core/pbft/config.ts";
+import { receiveData } from "../../../src/core/pbft/intake.ts";
 import { verifyChain } from "../../../src/core/pbft/range.ts";
 import { requestRecord } from "../../../src/core/pbft/records.ts";
 import { Requests } from "../../../src/core/pbft/requests.ts";
@@ -176,6 +177,65 @@ describe("proposals of the primary", () => {
     assert.ok(!votesFor(batchOf(long)));
   });
 
+  const sendRecords = (wires: readonly Uint8Array[]): void => {
+    const context = { config, verifier: signatures.verifier, nowMs: 0, from: Author(0) };
+    assert.ok(receiveData(backup, { type: "records", wires }, context).ok);
+  };
+
+  test("a backup stores no batch that a proposal names as a request", () => {
+    const other = batchOf([], { index: 1e9 });
+    votesFor(batchOf([{ ...first, digest: other.digest }]));
+    assert.equal(backup.missing[0]?.digest, other.digest);
+    sendRecords([other.wire]);
+    assert.equal(backup.chain.batch(other.digest), undefined);
+  });
+
+  test("a backup rejects a proposal that orders a request again", () => {
+    const one = batchOf([first]);
+    assert.ok(votesFor(one));
+    assert.ok(!votesFor(batchOf([first], { index: 2, prev: one.digest, ordered: [0, 0, 2, 0] })));
+  });
+
+  test("a backup fetches no request for a proposal that it could not vote for", () => {
+    votesFor(batchOf([requestOf(3, 1)], { index: 2 }));
+    assert.deepEqual(backup.missing, []);
+  });
+
+  test("a backup stops fetching for a proposal once it is too long", () => {
+    const segment = segmentOf(0, new Array<Uint8Array>(8).fill(new Uint8Array(60_000)));
+    const make = requestSigner(config, Author(0), sign(0));
+    const long = Array.from({ length: 24 }, (_, i) => make(i + 1, encodePayload([segment])));
+    votesFor(batchOf(long));
+    sendRecords(long.map((request) => requestRecord(request, 1).bytes));
+    assert.equal(long.filter(({ digest }) => backup.chain.request(digest)).length, 18);
+    assert.deepEqual(backup.missing, []);
+  });
+
+  test("the proposals of failed views are dropped, but never the prepared one", () => {
+    const prepared = batchOf([first]);
+    assert.ok(votesFor(prepared));
+    assert.ok(backup.onVote(voteFor(2, prepared)).ok);
+    for (let view = 4; view < 200; view += 4) {
+      const batch = batchOf([], { tsMs: startMs + view });
+      const point = { phase: "prepare", view, index: 1, digest: batch.digest } as const;
+      const signature = sign(0)(voteBytes(config, point));
+      backup.advance({ nowMs: 0, time: { low: startMs, high: startMs }, slackMs: 2000 });
+      backup.onNewView(openingBy([0, 2, 3], undefined, view), Author(0));
+      backup.onProposal(batch, { ...point, author: Author(0), signature });
+    }
+    assert.ok(backup.chain.request(first.digest));
+    assert.equal(backup.chain.size, 11);
+  });
+
+  test("a writer's replayed votes of failed views do not displace its current one", () => {
+    const voteIn = (view: number): Vote => {
+      const point = { phase: "prepare", view, index: 1, digest: genesis.digest } as const;
+      return { ...point, author: Author(3), signature: sign(3)(voteBytes(config, point)) };
+    };
+    for (let view = 100; view >= 0; view--) backup.onVote(voteIn(view));
+    assert.ok(backup.votes.ballots.get(Author(3), voteIn(100)));
+  });
+
   test("a backup votes for the first of two rival proposals only", () => {
     const one = batchOf([first]);
     assert.ok(votesFor(one));
@@ -225,27 +285,35 @@ test("a reader accepts a range with a commit certificate, not with a prepare cer
   assert.ok(!prepared.ok && prepared.error.code === "NO_QUORUM");
 });
 
-test("only the request whose number was taken is sent again, not those ordered after it", () => {
+describe("own requests after a restart", () => {
   const make = requestSigner(config, Author(1), sign(1));
-  const requests = new Requests({ self: Author(1), ordered: [0, 0, 0, 0], make });
-  const submission = (ticket: number, bytes: number): Submission => ({
-    ticket,
-    segment: segmentOf(0, [Buffer.alloc(bytes, ticket)]),
+  /** Submits enough for several requests, and returns those that the host sends at once. */
+  const fill = (requests: Requests): readonly Request[] =>
+    [1, 2, 3].flatMap((ticket) => {
+      for (const bytes of [65_536, 65_000])
+        requests.submit({ ticket, segment: segmentOf(0, [Buffer.alloc(bytes, ticket)]) });
+      return requests.next(0) ?? [];
+    });
+  const numbersOf = (list: readonly Request[]) => list.map(({ number }) => number);
+
+  test("they are sent one by one while an earlier one may take their number", () => {
+    const requests = new Requests({ self: Author(1), ordered: [0, 0, 0, 0], make });
+    assert.deepEqual(numbersOf(fill(requests)), [1]);
   });
-  requests.submit(submission(7, 1));
-  const first = requests.next(0);
-  requests.submit(submission(8, 65_536));
-  requests.submit(submission(9, 65_000));
-  const second = requests.next(0);
-  assert.ok(first?.number === 1 && second?.number === 2);
-  const old = requestOf(1, 1);
-  const batch = batchOf([old, second], { ordered: [0, 2, 0, 0] });
-  const { tickets, renumbered } = requests.order(batch, [old, second], 0);
-  assert.deepEqual([...tickets.keys()], [second.digest]);
-  assert.deepEqual(
-    renumbered.map(({ number, segments }) => [number, segments]),
-    [[3, first.segments]],
-  );
+
+  test("only the request whose number was taken is signed again", () => {
+    const requests = new Requests({ self: Author(1), ordered: [0, 0, 0, 0], make });
+    const order = (list: readonly Request[]) =>
+      requests.order(batchOf(list, { ordered: [0, list.at(-1)?.number ?? 0, 0, 0] }), list, 0);
+    order([1, 2, 3, 4].map((number) => requestOf(1, number)));
+    const [first, second, third] = fill(requests);
+    assert.ok(first && second && third);
+    const { renumbered } = order([requestOf(1, 5)]);
+    assert.deepEqual(numbersOf(renumbered), [8]);
+    assert.deepEqual(renumbered[0]?.segments, first.segments);
+    const rest = order([second, third, ...renumbered]);
+    assert.deepEqual([rest.tickets.size, rest.renumbered, requests.own], [3, [], []]);
+  });
 });
 
 describe("what a host stores and signs", () => {
@@ -361,4 +429,41 @@ describe("what a host stores and signs", () => {
     host.advance({ nowMs: 0, time: { low: startMs, high: startMs }, slackMs: 2000 });
     assert.deepEqual(said, []);
   });
+});
+
+test("after many views that prepared batches and accepted none, the next one accepts them", () => {
+  const queue: ((host: Agreement) => void)[] = [];
+  let isCommitLost = true;
+  const nothing = (): void => undefined;
+  const hosts = [0, 1, 2, 3].map((self) => {
+    const output: AgreementOutput = {
+      ...{ log: nothing, guard: nothing, certificate: nothing, forwardVote: nothing },
+      ...{ accept: nothing, certified: nothing, misbehaviour: nothing, violation: assert.fail },
+      request: (request) => queue.push((host) => host.requests.add(request, 0)),
+      propose: (batch, vote) => queue.push((host) => host.onProposal(batch, vote)),
+      vote: (vote) => {
+        if (vote.phase === "prepare" || !isCommitLost) queue.push((host) => host.onVote(vote));
+      },
+      viewChange: (change, certificate) =>
+        queue.push((host) => host.onViewChange({ ...change, certificate })),
+      newView: (newView) => queue.push((host) => host.onNewView(newView, Author(self))),
+    };
+    const keys = { self: Author(self), sign: sign(self), verifier: signatures.verifier };
+    return new Agreement({ config, ...keys, records: [], guard: 0, mayVote: true }, output);
+  });
+  const run = (input: (host: Agreement) => void): void => {
+    for (let next: typeof input | undefined = input; next !== undefined; next = queue.shift())
+      for (const host of hosts) {
+        next(host);
+        host.advance({ nowMs: 0, time: { low: startMs, high: startMs }, slackMs: 2000 });
+      }
+  };
+  run((host) => host.requests.add(requestOf(0, 1), 0));
+  for (let view = 1; view < 40; view++) run((host) => host.startViewChange(view));
+  isCommitLost = false;
+  run((host) => host.startViewChange(40));
+  assert.deepEqual(
+    hosts.map(({ chain }) => chain.accepted.index),
+    [17, 17, 17, 17],
+  );
 });

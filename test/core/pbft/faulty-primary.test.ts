@@ -1,8 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { messagesOf } from "../../../src/core/consensus/index.ts";
+import { Author } from "../../../src/core/base/index.ts";
+import { encodePayload, messagesOf, segmentOf } from "../../../src/core/consensus/index.ts";
 import { readRequest } from "../../../src/core/pbft/batch.ts";
-import { collector, decodePbftMessage, pbft } from "../../../src/core/pbft/index.ts";
+import {
+  collector,
+  decodePbftMessage,
+  encodePbftMessage,
+  type PbftMessage,
+  pbft,
+  pbftConfigOf,
+  requestSigner,
+} from "../../../src/core/pbft/index.ts";
 import { ConformanceNet, type ConformanceWriter } from "../../../testing/conformance/index.ts";
 
 const textsOf = ({ accepted }: Pick<ConformanceWriter, "accepted">): readonly string[] =>
@@ -102,3 +111,27 @@ test("a collector that withholds certificates delays the order without a view ch
     assert.deepEqual(textsOf(writer), ["the operation"], `at w${writer.author}`);
   assert.equal(left, 0);
 });
+
+for (const what of ["requests", "nudges"] as const)
+  test(`a writer that sends its ${what} only to the backups does not end the view`, async () => {
+    const faults = { n: 4, f: 1, c: 0, k: 0 };
+    const net = new ConformanceNet({ algorithm: pbft, parameters: {}, faults }, 6);
+    await net.boot();
+    await net.run(1500);
+    const sign = (bytes: Uint8Array) => net.signatures.signer("w3 block").sign(bytes);
+    const make = requestSigner(pbftConfigOf(net.network), Author(3), sign);
+    const messageOf = (number: number): PbftMessage =>
+      what === "nudges"
+        ? { type: "nudge", until: 1e9 }
+        : {
+            type: "request",
+            wire: make(number, encodePayload([segmentOf(0, [Buffer.of(1)])])).wire,
+          };
+    for (const number of [1, 2, 3, 4])
+      for (const to of [1, 2])
+        net.carry(Author(3), Author(to), encodePbftMessage(messageOf(number)));
+    await net.run(10_000);
+    assert.deepEqual(net.failed, []);
+    assert.ok((net.writers[1]?.accepted.length ?? 0) >= 4);
+    assert.deepEqual(net.writers[1]?.host?.vitals.own, { view: 0 });
+  });

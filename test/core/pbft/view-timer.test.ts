@@ -53,6 +53,16 @@ describe("a view", () => {
     assert.equal(lasts(4), first);
   });
 
+  test("each batch that is wanted without payload has a timeout of its own", () => {
+    const timer = new ViewTimer(config, pacing);
+    const nudged = { ...standing(0), wantedUntil: 18, requests: { oldest: undefined } };
+    const pollAt = (monotonicMs: number) =>
+      timer.poll(nudged, { reachable: all, monotonicMs }).view;
+    pollAt(0);
+    timer.onProgress();
+    assert.deepEqual([pollAt(300), pollAt(699), pollAt(700)], [undefined, undefined, 1]);
+  });
+
   test("a host follows f+1 writers to the lowest view that one of them needs, and never f", () => {
     const next = (left: readonly number[]): number | undefined =>
       new ViewTimer(config, pacing).poll(standing(2, left), { reachable: all, monotonicMs: 1 })
