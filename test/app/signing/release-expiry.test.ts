@@ -19,6 +19,9 @@ for (const text of [
   `Valid-Until: ${forever}\nvalid-until : ${forever}\n`,
   `Suite: a\n\nValid-Until: ${forever}\n`,
   `Suite: a\rValid-Until: ${forever}\n`,
+  `Origin: x\rValid-Until: decoy\nValid-Until: ${forever}\n`,
+  `Date: x\njunk\nValid-Until: decoy\nValid-Until: ${forever}\n`,
+  `Date: x\nValid-Until : ${forever}\n\nValid-Until: decoy\n`,
   `Date: ${forever}\nno colon\nValid-Until: ${forever}\n`,
 ])
   test(`a Release file that hides its expiry from apt is refused: ${JSON.stringify(text)}`, () => {

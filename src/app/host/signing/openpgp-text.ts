@@ -1,3 +1,4 @@
+import { trimEndChars } from "../../../core/base/index.ts";
 import { UnsignableError } from "./signature-format.ts";
 
 /** Decodes a file as Latin-1, which preserves every byte whatever the real encoding is. Throws UNSIGNABLE. */
@@ -71,11 +72,21 @@ const daySeconds = 86_400;
 const dateOf = (timeS: number): string =>
   new Date(timeS * 1000).toUTCString().replace("GMT", "UTC");
 
-/** The fields that apt reads: those of the first paragraph. To apt, a name ends at the next colon, even in a later line. */
-function fieldNames(text: string): string[] {
-  const paragraph = text.replace(/^[\r\n]+/, "").split(/\n[ \t\r]*\n/, 1)[0] ?? "";
-  const fields = paragraph.matchAll(/(?:^|\n)\r*([^\s][^:]*):?[^\n]*/g);
-  return Array.from(fields, ([, name = ""]) => name.trim().toLowerCase());
+/**
+ * Returns the lower-case names of the fields; `undefined` unless the text is one paragraph of fields. The grammar is so
+ * strict that every program reads the text alike.
+ */
+function fieldNames(text: string): string[] | undefined {
+  const names: string[] = [];
+  for (const line of trimEndChars(text, " \t\r\n")
+    .replace(/^[\r\n]+/, "")
+    .split(/\r?\n/)) {
+    const name = /^([!-9;-~]+):/.exec(line)?.[1];
+    const isContinued = names.length > 0 && /^[ \t]+\S/.test(line);
+    if (line.includes("\r") || (name === undefined && !isContinued)) return undefined;
+    if (name !== undefined) names.push(name.toLowerCase());
+  }
+  return names;
 }
 
 /**
@@ -89,13 +100,13 @@ export function withValidity(
 ): string {
   const until = dateOf(timeS + days * daySeconds);
   const dated = withField(withField(text, "Date", dateOf(timeS)), "Valid-Until", until);
-  const names = fieldNames(dated);
+  const names = fieldNames(dated) ?? [];
   const isOnce = (name: string): boolean =>
     names.includes(name) && names.indexOf(name) === names.lastIndexOf(name);
   if (!isOnce("date") || !isOnce("valid-until"))
     throw new UnsignableError(
       path,
-      "apt would not see its expiry; remove empty lines, lines without a field name, and repeated Date or Valid-Until fields",
+      "apt would not see its expiry; remove empty lines, stray carriage returns, lines that are not fields, and repeated Date or Valid-Until fields",
     );
   return dated;
 }
