@@ -1,6 +1,27 @@
 // Bugs to plant in PBFT and the collector: in the code that they share, and in that of the collector alone.
 export const votingMutants = [
   {
+    file: "core/pbft/agreement.js",
+    find: "this.votes.committed = restored.committed;",
+    put: "",
+    says: "pbft: a crash loses the certificate that a lagging writer needs",
+    test: "core/pbft/left-view",
+  },
+  {
+    file: "core/pbft/agreement.js",
+    find: "this.votes.storeCertificate(certificate, this.#view);\n        this.#certify",
+    put: "this.#certify",
+    says: "pbft: a truncated range leaves batches without proof",
+    test: "core/pbft/agreement",
+  },
+  {
+    file: "core/pbft/chain.js",
+    find: "if (!this.#entries.has(batch.digest))",
+    put: "if (this.#entries.has(batch.digest)) return;",
+    says: "pbft: a planted batch stops the next primary",
+    test: "core/pbft/agreement",
+  },
+  {
     file: "core/pbft/restored.js",
     find: 'record.kind === "standing" ?',
     put: 'record.kind === "standing" && record.standing.isActive ?',
@@ -116,7 +137,7 @@ export const votingMutants = [
     test: "core/pbft/agreement",
   },
   {
-    file: "core/pbft/view.js",
+    file: "core/pbft/agreement.js",
     find: "index <= accepted + unacceptedMax",
     put: "true",
     says: "pbft: failed views prepare batches beyond those that hosts keep",

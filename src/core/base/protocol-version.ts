@@ -75,6 +75,8 @@ const introducedIn = {
   trustedReceipts: 5,
   /** A view change that contradicts a vote convicts nobody: a writer that lost its disk can sign one. */
   forgottenVotes: 5,
+  /** PBFT writers keep commit certificates in the write-ahead log. Execution is not affected. */
+  loggedCertificates: 5,
   /** A grant that needs approvals allows no stages, because the builders would approve only the last list. */
   noStagedBuilds: 5,
   /** A key gets no signing rule whose signatures would also be valid in another of its formats. */

@@ -85,6 +85,8 @@ export interface ParticipantParts {
    * must agree on this. An algorithm whose votes always do that ignores it.
    */
   readonly attestsTime?: boolean;
+  /** Whether certificates may go into the write-ahead log. Release 0.3.0 cannot read such a log. */
+  readonly logsCertificates?: boolean;
   /** Default: no frames are relayed. */
   readonly onItsWayMs?: OnItsWay;
 }

@@ -33,6 +33,9 @@ import {
 import { type VoteContext, VoteCounter } from "./vote-counter.ts";
 import { VoteLog } from "./vote-log.ts";
 
+/** A primary proposes no new batch further beyond the accepted one. It leaves room for backups that lag. */
+const unacceptedMax = 2 * window;
+
 /** The dependencies and recovered state with which the agreement starts. */
 interface AgreementDeps {
   readonly config: PbftConfig;
@@ -42,6 +45,7 @@ interface AgreementDeps {
   readonly records: readonly LogRecord[];
   readonly guard: number;
   readonly mayVote: boolean;
+  readonly logsCertificates?: boolean;
 }
 
 /**
@@ -96,6 +100,7 @@ export class Agreement {
     this.#tip = restored.state.tip;
     this.#view = View.restored(restored);
     for (const vote of restored.state.votes) this.votes.ballots.add(vote);
+    this.votes.committed = restored.committed;
   }
 
   get view(): number {
@@ -195,7 +200,15 @@ export class Agreement {
     assert(certificate.index >= this.chain.accepted.index, "a certificate covers its batches");
     this.#raiseTip(tipOf(certificate));
     this.#logState();
-    if (certificate.index === this.chain.accepted.index) this.#output.certified(certificate);
+    // A peer may leave out the last batches. This host then fetches them, since it could not prove the others without.
+    this.votes.storeCertificate(certificate, this.#view);
+    this.#certify(certificate);
+  }
+
+  #certify(certificate: VoteCertificate): void {
+    if (this.#deps.logsCertificates === true)
+      this.#log.certified(certificate, this.chain.accepted.index);
+    this.#output.certified(certificate);
   }
 
   /** Does everything that is possible now. The time of a proposal may lie outside `time` by `slackMs`. */
@@ -244,8 +257,7 @@ export class Agreement {
   #propose(clock: Parameters<Agreement["advance"]>[0]): boolean {
     if (!this.#isPrimary || !this.#view.isActive || !this.mayVote) return false;
     const last = this.#lastBatch();
-    if (last === undefined || !this.#view.isInWindow(last.index + 1, this.chain.accepted.index))
-      return false;
+    if (last === undefined || !this.#mayPropose(last.index + 1)) return false;
     // A peer may show a vote that this host lost with the end of its log.
     const slot = { phase: "prepare", view: this.view, index: last.index + 1 } as const;
     if (this.votes.ballots.get(this.#deps.self, slot) !== undefined) return false;
@@ -263,6 +275,11 @@ export class Agreement {
     this.#logBatch(batch);
     this.#output.propose(batch, this.#cast("prepare", batch));
     return true;
+  }
+
+  #mayPropose(index: number): boolean {
+    const accepted = this.chain.accepted.index;
+    return index <= accepted + unacceptedMax && this.#view.isInWindow(index, accepted);
   }
 
   /** Votes for the next proposal, if it is valid and complete. */
@@ -290,7 +307,7 @@ export class Agreement {
     const accepted = this.chain.accepted.index;
     if (!isActive || !this.mayVote || !isNear(base.index, accepted)) return false;
     const isDue = this.#isPrimary
-      ? !this.#view.isInWindow(base.index + 1, accepted)
+      ? !this.#mayPropose(base.index + 1)
       : this.#view.proposed.get(base.index)?.digest === base.digest;
     const slot = { phase: "prepare", view, index: base.index } as const;
     if (!isDue || this.votes.ballots.get(this.#deps.self, slot) !== undefined) return false;
@@ -380,7 +397,7 @@ export class Agreement {
       this.#acceptOne(batch, this.chain.requestsOf(batch), nowMs);
     assert(this.chain.accepted.digest === certificate.digest, "a certified batch is accepted");
     this.#raiseTip(tipOf(certificate));
-    this.#output.certified(certificate);
+    this.#certify(certificate);
     return true;
   }
 

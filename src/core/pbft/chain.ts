@@ -78,8 +78,9 @@ export class Chain {
 
   /** Stores a batch beyond the accepted one, with those of its requests that `find` returns. */
   add(batch: Batch, find: FindRequest = () => undefined): void {
-    if (batch.index <= this.#accepted.index || this.#entries.has(batch.digest)) return;
-    this.#entries.set(batch.digest, { batch, requests: new Map(), bytes: 0 });
+    if (batch.index <= this.#accepted.index) return;
+    if (!this.#entries.has(batch.digest))
+      this.#entries.set(batch.digest, { batch, requests: new Map(), bytes: 0 });
     this.#complete(batch, find, batchBytesMax);
   }
 

@@ -24,6 +24,7 @@ import {
 } from "../consensus/index.ts";
 import { Agreement } from "./agreement.ts";
 import { type AgreementOutput, createAgreementOutput } from "./agreement-output.ts";
+import { PbftCertificate } from "./certificate.ts";
 import type { PbftConfig } from "./config.ts";
 import { CrashRecovery, votedAheadMax } from "./crash-recovery.ts";
 import { createHello, messagesToResend, ownSlotsOf, ownVote } from "./handshake.ts";
@@ -95,8 +96,8 @@ export class PbftParticipant implements Consensus {
     // A peer votes to commit before it has accepted the batch, so an honest one may have nothing to send yet.
     const policy = { timeoutMs: graceMs, responseTimeoutMs: retryMs, isForgiving: true };
     this.#stateTransfer = new StateTransfer(random, policy);
-    const { author: self, sign, verifier, records, guard } = deps;
-    const agreementDeps = { config, self, sign, verifier, records, guard };
+    const { author: self, sign, verifier, records, guard, logsCertificates = false } = deps;
+    const agreementDeps = { config, self, sign, verifier, records, guard, logsCertificates };
     this.#agreement = new Agreement({ ...agreementDeps, mayVote: false }, this.#createOutput());
     if (deps.hasLeft) this.#agreement.leaveGroup();
   }
@@ -209,7 +210,13 @@ export class PbftParticipant implements Consensus {
         this.#hasLeft = true;
         this.#agreement.leaveGroup();
         return;
-      case "start":
+      case "start": {
+        // A crash may have lost the newest certificate everywhere but in the log.
+        const { committed } = this.#agreement.votes;
+        if (committed === undefined) return;
+        const certificate = new PbftCertificate(committed);
+        return void this.#step.effects.push({ type: "certificate", certificate });
+      }
       case "reachable":
       case "tick":
         return;

@@ -19,12 +19,13 @@ import {
   certificateValue,
   type Tip,
   type Vote,
+  type VoteCertificate,
   voteShape,
   voteValue,
 } from "./vote.ts";
 
 /** Types of the records in the write-ahead log. The numbers never change. */
-const types = { request: 1, accepted: 2, proposed: 3, standing: 4 } as const;
+const types = { request: 1, accepted: 2, proposed: 3, standing: 4, certified: 5 } as const;
 
 /** A host's view, tip and votes. They are durable before any peer learns of them. */
 export interface ViewState {
@@ -43,6 +44,7 @@ export type PbftRecord = LogRecord & { readonly name: RecordName } & (
     | { readonly kind: "request"; readonly request: Request }
     | { readonly kind: "accepted" | "proposed"; readonly proposal: Batch }
     | { readonly kind: "standing"; readonly standing: ViewState }
+    | { readonly kind: "certified"; readonly certificate: VoteCertificate }
   );
 
 /** The record of a request. `batchIndex` is that of the batch that names it: both leave the log together. */
@@ -122,6 +124,21 @@ export function viewStateRecord(state: ViewState, batchIndex: number): PbftRecor
   return { type: types.standing, bytes, name, kind: "standing", standing: state };
 }
 
+/** The record of a commit certificate. `batchIndex` is that of the last accepted batch. */
+export function certifiedRecord(certificate: VoteCertificate, batchIndex: number): PbftRecord {
+  const bytes = encode([batchIndex, certificateValue(certificate)]);
+  const name = { place: batchIndex, digest: sha256(bytes) };
+  return { type: types.certified, bytes, name, kind: "certified", certificate };
+}
+
+const certifiedShape: Shape<PbftRecord> = (value, what) => {
+  const [batchIndex, certificate] = fields(2)(value, what);
+  return certifiedRecord(
+    certificateShape(certificate, `${what}.certificate`),
+    natural()(batchIndex, `${what}.batchIndex`),
+  );
+};
+
 /** Votes of both phases for every batch that is near: four windows. */
 const ownVotesMax = 2 * 4 * window;
 
@@ -151,6 +168,7 @@ const viewStateShape: Shape<{ readonly standing: ViewState; readonly place: numb
 /** Reads a record that this program logged. Error codes: MALFORMED_*, NOT_CANONICAL. */
 export function readPbftRecord(type: number, bytes: Uint8Array): Result<PbftRecord> {
   if (type === types.request) return readRequestRecord(bytes);
+  if (type === types.certified) return read(bytes, certifiedShape, "certified");
   if (type === types.standing) {
     const decoded = read(bytes, viewStateShape, "standing");
     return decoded.ok ? ok(viewStateRecord(decoded.value.standing, decoded.value.place)) : decoded;

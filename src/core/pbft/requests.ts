@@ -140,13 +140,15 @@ export class Requests {
   /**
    * Returns the requests for the batch after `last`: the next one of each author, round-robin, until the batch is full.
    */
-  following(last: Pick<Batch, "ordered">): readonly Request[] {
+  following(last: Pick<Batch, "index" | "ordered">): readonly Request[] {
     const ordered = [...last.ordered];
     const selected: Request[] = [];
+    // A full batch has room for few authors, so they take turns at being first.
+    const authors = ordered.map((_, i) => ((i + last.index) % ordered.length) as Author);
     let bytes = 0;
     for (let before = -1; before < selected.length; ) {
       before = selected.length;
-      for (const author of this.#pending.keys()) {
+      for (const author of authors) {
         const next = this.#after(author, ordered[author] ?? 0)?.request;
         if (next === undefined) continue;
         bytes += next.wire.length;

@@ -5,7 +5,7 @@ import { Chain } from "./chain.ts";
 import type { PbftConfig } from "./config.ts";
 import type { PbftRecord, ViewState } from "./records.ts";
 import { highestTip } from "./view-change.ts";
-import { genesisTip, type Tip } from "./vote.ts";
+import { genesisTip, type Tip, type VoteCertificate } from "./vote.ts";
 
 /** State of the agreement according to the host's write-ahead log. */
 export interface RestoredState {
@@ -13,6 +13,8 @@ export interface RestoredState {
   readonly state: ViewState;
   /** The batch on which its view builds. */
   readonly base: Tip;
+  /** The newest commit certificate in the log. */
+  readonly committed: VoteCertificate | undefined;
   /** Proposals beyond the last accepted batch, by digest. */
   readonly proposals: ReadonlyMap<Digest, Batch>;
   /** Records in the log that belong to batches in flight. */
@@ -53,6 +55,7 @@ export function restoreState(logged: readonly LogRecord[], config: PbftConfig): 
     chain,
     state,
     proposals,
+    committed: records.findLast((record) => record.kind === "certified")?.certificate,
     base: highest ? { ...highest, certificate: newView?.certificate } : genesisTip(config),
     names: records.flatMap(({ kind, name }) =>
       kind !== "accepted" && name.place > accepted.index ? [name] : [],

@@ -9,9 +9,6 @@ import type { RestoredState } from "./restored.ts";
 import { highestTip, type NewView } from "./view-change.ts";
 import type { Slot, Tip, Vote, VoteCertificate } from "./vote.ts";
 
-/** Batches that failed views may prepare beyond the last accepted one. It leaves room for hosts that lag. */
-const unacceptedMax = 2 * window;
-
 /** The primary of a view: the role rotates among the `n` writers. */
 export function primaryOf(view: number, n: number): Author {
   assert(n > 0, "a committee has writers");
@@ -144,9 +141,7 @@ export class View {
   /** Whether a new batch may be voted for. If the base already fills the window, one more is allowed, to accept it. */
   isInWindow(index: number, accepted: number): boolean {
     assert(index > accepted, "no writer votes for an accepted batch");
-    return (
-      index <= Math.max(accepted + window, this.base.index + 1) && index <= accepted + unacceptedMax
-    );
+    return index <= Math.max(accepted + window, this.base.index + 1);
   }
 
   /** Drops proposals and certificates up to the last accepted batch. */

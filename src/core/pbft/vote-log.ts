@@ -1,13 +1,16 @@
 import { assert } from "../base/index.ts";
 import type { BatchPoint, LogRecord, RecordName } from "../consensus/index.ts";
 import type { Batch, Request } from "./batch.ts";
+import { window } from "./config.ts";
 import {
   acceptedRecord,
+  certifiedRecord,
   proposedRecord,
   requestRecord,
   type ViewState,
   viewStateRecord,
 } from "./records.ts";
+import type { VoteCertificate } from "./vote.ts";
 
 /** Appends records to the write-ahead log. They are durable before any later message is sent. */
 export interface LogWriter {
@@ -24,6 +27,7 @@ export class VoteLog {
    */
   readonly #names = new Map<number, Set<string>>();
   #guard: number;
+  #certifiedIndex = Number.NEGATIVE_INFINITY;
 
   constructor(
     writer: LogWriter,
@@ -66,6 +70,13 @@ export class VoteLog {
     for (const request of requests) this.#logOnce(requestRecord(request, batch.index));
     this.#writer.log(acceptedRecord(batch));
     for (const index of this.#names.keys()) if (index <= batch.index) this.#names.delete(index);
+  }
+
+  /** Logs a commit certificate once per window, so that a restarted host can bring a lagging one close enough to vote. */
+  certified(certificate: VoteCertificate, accepted: number): void {
+    if (certificate.index < this.#certifiedIndex + window) return;
+    this.#certifiedIndex = certificate.index;
+    this.#writer.log(certifiedRecord(certificate, accepted));
   }
 
   /** Logs the host's state. `accepted` is the index of the last accepted batch. */

@@ -52,6 +52,7 @@ export function createConsensus(options: WriterOptions, spreading: FrameRelay): 
     hasLeft: guard.joined !== undefined,
     seed,
     attestsTime: hasRule("attestedTime", recovery.state),
+    logsCertificates: hasRule("loggedCertificates", recovery.state),
     onItsWayMs: (from) => spreading.inTransitMs(from),
   });
 }

@@ -14,7 +14,7 @@ import {
   requestSigner,
 } from "../../../src/core/pbft/batch.ts";
 import type { PbftConfig } from "../../../src/core/pbft/config.ts";
-import { receiveData } from "../../../src/core/pbft/intake.ts";
+import { receiveData, receiveRange } from "../../../src/core/pbft/intake.ts";
 import { verifyChain } from "../../../src/core/pbft/range.ts";
 import { requestRecord } from "../../../src/core/pbft/records.ts";
 import { Requests } from "../../../src/core/pbft/requests.ts";
@@ -360,6 +360,33 @@ describe("what a host stores and signs", () => {
     host.onChain(chain.value, 0);
     assert.equal(host.chain.accepted.index, 1);
     for (const { digest } of requests) assert.equal(host.chain.request(digest), undefined);
+  });
+
+  test("a host fetches the certified batch that a peer left out of a range", () => {
+    const [one, votersOf] = [batchOf([]), [0, 2, 3]];
+    const two = nextBatch(one, [], startMs);
+    const votes = votersOf.map((author) => voteFor(author, two, "commit"));
+    const certificate = { phase: "commit", view: 0, index: 2, digest: two.digest, votes } as const;
+    const batches = [
+      { wire: one.wire, parts: [] },
+      { wire: two.wire, parts: undefined },
+    ];
+    const context = { config, verifier: signatures.verifier, nowMs: 0 };
+    assert.ok(receiveRange(host, { batches, certificate }, context).ok);
+    assert.ok(said.includes("certified"));
+    assert.deepEqual(host.missing, [{ place: 2, digest: two.digest }]);
+  });
+
+  test("a primary can propose the very batch that the last one left incomplete", () => {
+    const request = requestOf(0, 1);
+    const planted = batchOf([request]);
+    assert.ok(host.onProposal(planted, voteFor(0, planted)).ok);
+    host.startViewChange(1);
+    host.requests.add(request, 0);
+    for (const change of openingBy([0, 2], undefined, 1).changes)
+      assert.ok(host.onViewChange({ ...change, certificate: undefined }).ok);
+    host.advance({ nowMs: 0, time: { low: startMs, high: startMs }, slackMs: 2000 });
+    assert.equal(host.proposals[0]?.batch.digest, planted.digest);
   });
 
   test("a proposal needs a verified vote of the primary, even while votes are ignored", () => {

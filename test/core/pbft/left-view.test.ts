@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { logKeys } from "../../../src/app/host/store/keys.ts";
 import { defined } from "../../../src/core/base/index.ts";
+import { networkOf } from "../../../src/core/committee/index.ts";
 import { collector, decodePbftMessage } from "../../../src/core/pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
 
@@ -47,4 +49,34 @@ test("a writer that left its view alone remembers that after a restart long afte
   await net.run(10_000);
   assert.ok(primary.accepted.length > before, "the three order without the fourth");
   assert.deepEqual([...views], [1]);
+});
+
+test("after a crash of all others, a writer that lags far behind catches up and votes", async () => {
+  const faults = { n: 4, f: 1, c: 0, k: 0 };
+  const net = new ConformanceNet({ algorithm: collector, parameters: {}, faults }, 1);
+  const network = networkOf({ ...net.network.genesis, protocol: 5 }, net.network.algorithms);
+  assert.ok(network.ok);
+  Object.assign(net, { network: network.value });
+  const [silent, first, second, lagging] = net.writers;
+  assert.ok(silent && first && second && lagging);
+  await net.boot();
+  lagging.crash("kill");
+  await net.run(3000);
+  for (let ticket = 1; first.accepted.length < 44; ticket++) {
+    first.submit(ticket, "early");
+    await net.run(300);
+  }
+  silent.crash("kill");
+  for (const writer of [first, second]) {
+    writer.store?.state.write([[logKeys.newestCertificate, undefined]]);
+    await net.during(writer.store?.state.flushed() ?? Promise.reject());
+    writer.crash("kill");
+  }
+  for (const writer of [first, second, lagging]) void writer.boot();
+  await net.run(3000);
+  const before = first.host?.vitals.lastCommit ?? Number.NaN;
+  first.submit(1000, "late");
+  await net.run(20_000);
+  assert.deepEqual(net.failed, []);
+  assert.ok((first.host?.vitals.lastCommit ?? 0) > before);
 });

@@ -88,13 +88,17 @@ export class BatchArchive {
   addCertificate(certificate: Certificate): void {
     const { index } = certificate;
     assert(index > 0, "a certificate covers at least one batch");
-    if (index > (this.#newest?.index ?? 0)) {
+    this.#lastStoredIndex ??= this.#newestStoredIndex();
+    // This one may be as far from the last stored one as a response reaches, and more.
+    const previous = this.#newest;
+    if (previous !== undefined && index > this.#lastStoredIndex + batchesPerResponseMax)
+      this.#state.write([[logKeys.certificate(previous.index), previous.bytes]]);
+    if (index > (previous?.index ?? 0)) {
       this.#newest = certificate;
       // After a restart the next certificate may take a long time, and followers need the batches that are already
       // stored.
       this.#state.write([[logKeys.newestCertificate, () => encode([index, certificate.bytes])]]);
     }
-    this.#lastStoredIndex ??= this.#newestStoredIndex();
     const batches = index - this.#lastStoredIndex;
     if (batches < certificateEvery.batches && this.#bytesSinceCertificate < certificateEvery.bytes)
       return;
