@@ -22,6 +22,7 @@ for (const text of [
   `Origin: x\rValid-Until: decoy\nValid-Until: ${forever}\n`,
   `Date: x\njunk\nValid-Until: decoy\nValid-Until: ${forever}\n`,
   `Date: x\nValid-Until : ${forever}\n\nValid-Until: decoy\n`,
+  "\rValid-Until: x\nDate: x\n",
   `Date: ${forever}\nno colon\nValid-Until: ${forever}\n`,
 ])
   test(`a Release file that hides its expiry from apt is refused: ${JSON.stringify(text)}`, () => {

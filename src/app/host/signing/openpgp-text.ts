@@ -78,9 +78,7 @@ const dateOf = (timeS: number): string =>
  */
 function fieldNames(text: string): string[] | undefined {
   const names: string[] = [];
-  for (const line of trimEndChars(text, " \t\r\n")
-    .replace(/^[\r\n]+/, "")
-    .split(/\r?\n/)) {
+  for (const line of trimEndChars(text, " \t\r\n").replace(/^\n+/, "").split(/\r?\n/)) {
     const name = /^([!-9;-~]+):/.exec(line)?.[1];
     const isContinued = names.length > 0 && /^[ \t]+\S/.test(line);
     if (line.includes("\r") || (name === undefined && !isContinued)) return undefined;
