@@ -77,6 +77,12 @@ const introducedIn = {
   forgottenVotes: 5,
   /** PBFT writers keep commit certificates in the write-ahead log. Execution is not affected. */
   loggedCertificates: 5,
+  /** A change to the sharing of a key or an embargo makes a checkpoint due, and is recorded: hosts erase only after it. */
+  certifiedResharing: 5,
+  /** A reader's conviction and its pardon outlast epochs and further proofs. A split removes all evidence. */
+  lastingVerdicts: 5,
+  /** No message counts for an import whose epoch has ended. */
+  endedImports: 5,
   /** A grant that needs approvals allows no stages, because the builders would approve only the last list. */
   noStagedBuilds: 5,
   /** A key gets no signing rule whose signatures would also be valid in another of its formats. */

@@ -123,6 +123,8 @@ export const stateKeys = {
   /** The session in which the holders of the fallback sharing in a slot reshare. */
   repairSession: (name: string, slot: number): string =>
     `${keySpaces.thresholdKey}/repair/${name}/${slot}`,
+  /** The last batch that changed a sharing or a seal. */
+  sharingsChanged: `${keySpaces.thresholdKey}/changed` as string,
   /** The {@link Signing} with this id. */
   signing: (id: Digest): string => `${keySpaces.thresholdKey}/signing/${id}`,
   /** The newest checkpoint that a threshold key signed. */

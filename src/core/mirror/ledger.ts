@@ -1,4 +1,14 @@
-import { type Author, assert, type Digest, fromHex, Height, KeySpaceMap } from "../base/index.ts";
+import {
+  type Author,
+  assert,
+  bigEndian,
+  type Digest,
+  equalBytes,
+  fromHex,
+  Height,
+  hasRule,
+  KeySpaceMap,
+} from "../base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../committee/index.ts";
 import { append, rootOf } from "../crypto/index.ts";
 import type { MirrorEvent, MirrorView } from "./execution.ts";
@@ -81,6 +91,17 @@ export class Ledger {
 
   get(key: string): Uint8Array | undefined {
     return this.writes.has(key) ? this.writes.get(key) : this.#view.get(key);
+  }
+
+  /** Writes a sharing or a seal. Hosts erase their old shares once a checkpoint covers the change. */
+  writeSharing(key: string, value: Uint8Array | undefined): void {
+    const none = new Uint8Array(0);
+    if (
+      hasRule("certifiedResharing", this.state) &&
+      !equalBytes(this.get(key) ?? none, value ?? none)
+    )
+      this.writes.set(stateKeys.sharingsChanged, bigEndian(this.state.commit.index, 6));
+    this.writes.set(key, value);
   }
 
   append(leaf: LogLeaf): number {
@@ -181,7 +202,10 @@ export class Ledger {
   checkpoint(): void {
     const { tsMs, checkpointMs, membership } = this.state;
     const end = membership.next === undefined ? undefined : this.#endEpoch(membership.next);
-    const isAwaited = end !== undefined || this.events.some(({ type }) => awaitedEvents.has(type));
+    const isAwaited =
+      end !== undefined ||
+      this.writes.has(stateKeys.sharingsChanged) ||
+      this.events.some(({ type }) => awaitedEvents.has(type));
     if (!isAwaited && tsMs < checkpointMs + checkpointEveryMs) return;
     // A certified log ends with the state, so a client notices when it is shown an older state as the newest.
     if (this.#lastLeaf !== "state") {

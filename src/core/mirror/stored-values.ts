@@ -1,4 +1,4 @@
-import { limits, type Result } from "../base/index.ts";
+import { limits, type Result, readBigEndian } from "../base/index.ts";
 import { decodeClientNumbers } from "./append.ts";
 import { decodeSeal } from "./embargo/embargo-state.ts";
 import { keySpaces, stateKeys } from "./keys.ts";
@@ -50,6 +50,7 @@ const thresholdKeyDecoders: Readonly<Record<string, (value: Uint8Array) => unkno
   repair: decodeSession,
   signing: decodeSigning,
   checkpoint: decodeSignedCheckpoint,
+  changed: readBigEndian,
 };
 
 const checkThresholdKey: ValueCheck = (value, key) => {

@@ -18,7 +18,9 @@ import { stateKeys } from "../../../src/core/mirror/keys.ts";
 import { decodeSession } from "../../../src/core/mirror/threshold/key-state.ts";
 import {
   dealingContext,
+  dealTo,
   isKind,
+  signThresholdMessage,
   thresholdMessageId,
 } from "../../../src/core/mirror/threshold/messages.ts";
 import { revealSharedSecret } from "../../../src/core/secret/feldman-vss.ts";
@@ -399,6 +401,35 @@ describe("an imported key", () => {
       ),
       "keys",
     );
+
+  it("is dropped with its epoch, whatever a writer deals in the next one", () => {
+    const world = new ThresholdWorld(4);
+    const target = () => ({
+      to: world.network.configuration,
+      recipients: announced(world),
+      random: randomBytes,
+    });
+    const dealt = dealImportedKey(name, newKey().seed, target());
+    world.change({ kind: "joint-key", name, brought: { createdS: 1, dealt } });
+    const { changeId } = defined(world.state.thresholdKeys.get(name), "the import");
+    world.follow(world.writers, []);
+    const { group, configuration } = world.network;
+    const keys = configuration.members.map(({ blockKey }, i) =>
+      defined(world.writers[i]?.keys.get(blockKey), "a block key"),
+    );
+    const recipients = keys.map((key) => deriveShareKey(key, "dkg").publicKey);
+    const dealer = { key: name, changeId, round: 0, epoch: 1, index: 1 };
+    const to = { to: configuration, recipients, random: randomBytes, labelsProofs: true };
+    const message = { ...dealer, body: dealTo(5n, dealer, to) };
+    const bytes = signThresholdMessage(message, defined(keys[0], "a key").signer, group);
+    const announcements = keys.map((key, i) => ({
+      author: Author(i),
+      kind: messageKinds.shareKeys,
+      bytes: announceShareKeys(key, group),
+    }));
+    world.order(...announcements, { author: Author(0), kind: messageKinds.joint, bytes });
+    assert.equal(world.state.thresholdKeys.has(name), false);
+  });
 
   it("is encrypted to the announced keys, and to no others", () => {
     const world = new ThresholdWorld(4);

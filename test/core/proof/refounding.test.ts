@@ -173,6 +173,25 @@ describe("only administrators can refound a network", () => {
     assert.deepEqual([gone.includes(early), gone.includes(late)], [false, true]);
   });
 
+  test("a split keeps no evidence, which its members may know to different extents", () => {
+    const { network, log, document } = lost();
+    const next = founded(network, signRefounding(document, [anna, ben]));
+    const at = { ...next.parent?.at, refounded: undefined };
+    const group = { ...next, epoch: 0, parent: { ...next.parent, at } } as never;
+    const keys = [stateKeys.evidence(network.group), stateKeys.offence(network.group)];
+    const goneAt = (protocol: number): boolean[] => {
+      const store = new SimStateStore((work) => queueMicrotask(work));
+      const state = encodeState({ ...initialState(network), log: log.frontier, protocol });
+      store.write(
+        [[stateKeys.certifiedState, state]],
+        keys.map((key) => [key, new Uint8Array(1)]),
+      );
+      const writes = new Map(splitWrites(store, group));
+      return keys.map((key) => writes.has(key));
+    };
+    assert.deepEqual([...goneAt(4), ...goneAt(5)], [false, false, true, true]);
+  });
+
   test("a committee that certified nothing can be replaced too, from where it began", () => {
     const { network, document } = lost();
     const next = founded(network, signRefounding(document, [anna, ben]));

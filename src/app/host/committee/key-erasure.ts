@@ -1,4 +1,4 @@
-import { hasRule, type PublicKey } from "../../../core/base/index.ts";
+import { hasRule, type PublicKey, readBigEndian } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import { readNote } from "../../../core/crypto/index.ts";
 import {
@@ -13,6 +13,7 @@ import {
 } from "../../../core/mirror/index.ts";
 import { groupsOf } from "../../../core/split/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
+import { readMirrorState } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import { eraseOldKeys, loadBlockKeys } from "./epoch-keys.ts";
 import { isKeyLost } from "./lost-key.ts";
@@ -39,7 +40,16 @@ export function hasCertified({ epoch }: Network, heads: Pick<Heads, "newest">): 
 /** Order time after which protocol version 1 no longer reverts to a fallback, with a margin; milliseconds. */
 const revertMs = 3_600_000;
 
-/** The sharings of all threshold keys. Only the store is read: the state may be a batch ahead of it. */
+/** Whether a checkpoint covers the stored sharings. A refounding undoes everything after the last one. */
+export function areSharingsCertified({ state }: KeyOwner["store"]): boolean {
+  const changed = state.get(stateKeys.sharingsChanged);
+  if (changed === undefined) return true;
+  return (
+    readBigEndian(changed) <= (readMirrorState(state, stateKeys.certifiedState)?.commit.index ?? 0)
+  );
+}
+
+/** The sharings of all threshold keys. */
 function allSharings({ role, store }: KeyOwner): readonly Sharings[] {
   const get = (key: string): Uint8Array | undefined => store.state.get(key);
   return [...role.state.thresholdKeys.keys()].map((name) => readSharings(name, { get }));
@@ -106,8 +116,14 @@ export function eraseUnneededKeys(
 ): Promise<{ readonly erased: number; readonly isKeeping: boolean }> {
   const { keysDirectory, network, nodeKey } = owner;
   const erase = async (): ReturnType<typeof eraseUnneededKeys> => {
-    const sharings = allSharings(owner);
-    const kept = neededKeys(owner, sharings);
+    if (!areSharingsCertified(owner.store)) return { erased: 0, isKeeping: true };
+    // The state in memory may be a batch ahead of the store.
+    const stored = {
+      ...owner,
+      role: { state: readMirrorState(owner.store.state) ?? owner.role.state },
+    };
+    const sharings = allSharings(stored);
+    const kept = neededKeys(stored, sharings);
     // The state that allows the erasure must survive a crash.
     await owner.store.state.flushed();
     await eraseLeftovers(keysDirectory);

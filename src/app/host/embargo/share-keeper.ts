@@ -22,6 +22,7 @@ import type { StateStore } from "../../../io/ports/index.ts";
 import type { Notifier } from "../../shared/async/index.ts";
 import { RecentActions, type Service } from "../../shared/async/index.ts";
 import {
+  areSharingsCertified,
   eraseUnneededKeys,
   findBlockKey,
   hasCertified,
@@ -157,6 +158,8 @@ export class ShareKeeper implements Service {
     // The previous committee is needed until this one has certified a checkpoint.
     if (isMember(network) && !hasCertified(network, this.#deps.heads)) return;
     if (!lineageOf(network).some(isMember)) return;
+    // No change of the state announces the checkpoint that an erasure waits for.
+    this.#hasPendingMessage ||= !areSharingsCertified(this.#deps.store);
     await eraseUnneededKeys(this.#deps);
   }
 

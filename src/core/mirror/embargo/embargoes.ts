@@ -174,7 +174,7 @@ export class Embargoes {
   }
 
   #setSeal(id: Digest, seal: Seal | undefined): void {
-    this.#ledger.writes.set(stateKeys.seal(id), seal && encodeSeal(seal));
+    this.#ledger.writeSharing(stateKeys.seal(id), seal && encodeSeal(seal));
   }
 
   #readSeal(id: Digest): Seal {

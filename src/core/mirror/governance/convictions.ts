@@ -156,6 +156,16 @@ export function readConviction(
   return record?.ok ? record.value : undefined;
 }
 
+function isProvenEnough(
+  { count, pardon }: ConvictionRecord,
+  author: Author | undefined,
+  state: MirrorState,
+): boolean {
+  // A further proof against a reader would let its reporter evict the conviction.
+  if (author === undefined && pardon === "" && hasRule("lastingVerdicts", state)) return true;
+  return count >= limits.evidencePerHostMax;
+}
+
 /**
  * Convicts a host. An offence counts once, however many writers report it, and a host is convicted up to
  * `limits.evidencePerHostMax` times. `reporter` is the writer whose block carried the proof.
@@ -172,7 +182,8 @@ export function onEvidence(wire: Uint8Array, reporter: Author, context: Context)
   const offence = offenceKey(conviction.offence);
   if (get(offence) !== undefined) return ignored("DUPLICATE_EVIDENCE");
   const before = readConviction(culprit, context);
-  if ((before?.count ?? 0) >= limits.evidencePerHostMax) return ignored("ENOUGH_EVIDENCE");
+  if (before !== undefined && isProvenEnough(before, author, state))
+    return ignored("ENOUGH_EVIDENCE");
   assert(id === verifier.idOf(wire), "a verdict names the proof that was judged");
   assert(
     misbehaviourCode >= 0 && misbehaviourCode <= 255,
@@ -225,13 +236,23 @@ function storeReaderProof(
   const stored = get(slot);
   const old = stored === undefined ? undefined : decodeReaderProof(stored);
   const writes: [string, Uint8Array | undefined][] = [[slot, encodeReaderProof(proof)]];
-  if (old?.ok) {
-    writes.push([stateKeys.evidence(old.value.id), undefined], [old.value.offence, undefined]);
-    // The conviction may rest on a later proof against the same host, which has a slot of its own.
-    if (readConviction(old.value.culprit, context)?.evidence === old.value.id)
-      writes.push([stateKeys.conviction(old.value.culprit), undefined]);
-  }
+  for (const key of old?.ok ? evictedKeys(old.value, context) : []) writes.push([key, undefined]);
   return { readerProofs: new Map([...state.readerProofs, [reporter, count + 1]]), writes };
+}
+
+/** The keys that leave the store with a proof against a reader. */
+function evictedKeys(
+  proof: { readonly culprit: PublicKey; readonly id: Digest; readonly offence: string },
+  context: Context,
+): readonly string[] {
+  const record = readConviction(proof.culprit, context);
+  // The conviction may rest on a later proof against the same host, which has a slot of its own.
+  const isLatest = record?.evidence === proof.id;
+  const isPardoned = record !== undefined && (!isLatest || record.pardon !== "");
+  // Only administrators pardon, so what stays is bounded.
+  if (isPardoned && hasRule("lastingVerdicts", context.state)) return [];
+  const conviction = isLatest ? [stateKeys.conviction(proof.culprit)] : [];
+  return [stateKeys.evidence(proof.id), proof.offence, ...conviction];
 }
 
 /** Executes a pardon that one administrator signed, in a network whose threshold is one administrator. */

@@ -124,7 +124,7 @@ export class KeyRecords {
   }
 
   setSharing(storeKey: string, sharing: Sharing | undefined): void {
-    this.ledger.writes.set(storeKey, sharing && encodeSharing(sharing));
+    this.ledger.writeSharing(storeKey, sharing && encodeSharing(sharing));
   }
 
   setSession(storeKey: string, session: SessionRecord | undefined): void {

@@ -225,6 +225,8 @@ export class ThresholdKeys {
     message: SignedThresholdMessage,
     key: ThresholdKey,
   ): Steps<string | ThresholdSignedUpdate | undefined> {
+    if (hasRule("endedImports", this.#ledger.state) && this.#isEndedImport(message.key, key))
+      return "NOT_PENDING";
     if (!isKind(message, "asks") && !isKind(message, "signs"))
       return yield* this.#dkg.execute(message, key);
     const current = this.#records.sharing(stateKeys.currentSharing(message.key));
@@ -248,15 +250,15 @@ export class ThresholdKeys {
   advance(): void {
     const { thresholdKeys, signings } = this.#ledger.state;
     for (const [name, key] of thresholdKeys) {
-      // The owner dealt the imported key to a committee whose epoch has ended.
-      const isLost = key.round === 0 && key.epoch !== this.#epoch && this.#isImport(name);
-      if (isLost) this.#records.forget(name);
+      if (this.#isEndedImport(name, key)) this.#records.forget(name);
       else this.#dkg.advance(name, key);
     }
     if (signings.size > 0) this.#signings.expire();
   }
 
-  #isImport(name: string): boolean {
+  /** Whether the owner dealt an imported key to a committee whose epoch has ended. */
+  #isEndedImport(name: string, key: ThresholdKey): boolean {
+    if (key.round !== 0 || key.epoch === this.#epoch) return false;
     const stored = this.#ledger.get(stateKeys.dkgSession(name));
     return stored !== undefined && decodeSession(stored).dealings.has(0);
   }

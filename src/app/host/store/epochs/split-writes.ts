@@ -1,4 +1,10 @@
-import { bigEndian, equalBytes, type Result, readBigEndian } from "../../../../core/base/index.ts";
+import {
+  bigEndian,
+  equalBytes,
+  hasRule,
+  type Result,
+  readBigEndian,
+} from "../../../../core/base/index.ts";
 import type { Network } from "../../../../core/committee/index.ts";
 import { rootOf } from "../../../../core/crypto/index.ts";
 import {
@@ -87,6 +93,7 @@ function* keysToRemove(
   ];
   for (const [space, from] of firstRemoved)
     yield* keysInRange(store, `${space}/${padded(from)}`, `${space}0`);
+  const dropsEvidence = !isSameGroup && hasRule("lastingVerdicts", state);
   const removalRules: readonly (readonly [string, (key: string, value: Uint8Array) => boolean])[] =
     [
       [keySpaces.update, (_, value) => leafIndexOf(decodeOutcome(value)) >= log.size],
@@ -96,6 +103,8 @@ function* keysToRemove(
         keySpaces.conviction,
         (_, value) => !isSameGroup || leafIndexOf(decodeConviction(value)) >= log.size,
       ],
+      [keySpaces.evidence, () => dropsEvidence],
+      [keySpaces.offence, () => dropsEvidence],
       [keySpaces.readerProof, () => true],
       // A new group counts its epochs from the beginning.
       [
