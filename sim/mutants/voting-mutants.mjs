@@ -2,6 +2,27 @@
 export const votingMutants = [
   {
     file: "core/pbft/agreement.js",
+    find: " || change.author === this.#deps.self",
+    put: "",
+    says: "pbft: a replayed own view change is never sent",
+    test: "core/pbft/agreement",
+  },
+  {
+    file: "core/pbft/agreement.js",
+    find: "isBaseFinal ||= from === primary",
+    put: "isBaseFinal ||= false",
+    says: "pbft: a primary opens its view any number of times",
+    test: "core/pbft/agreement",
+  },
+  {
+    file: "core/pbft/agreement.js",
+    find: "? unacceptedMax.backup : nearMax",
+    put: "? nearMax : nearMax",
+    says: "pbft: only honest primaries limit unaccepted batches",
+    test: "core/pbft/agreement",
+  },
+  {
+    file: "core/pbft/agreement.js",
     find: "this.votes.committed = restored.committed;",
     put: "",
     says: "pbft: a crash loses the certificate that a lagging writer needs",
@@ -138,7 +159,7 @@ export const votingMutants = [
   },
   {
     file: "core/pbft/agreement.js",
-    find: "index <= accepted + unacceptedMax",
+    find: "index <= accepted + most",
     put: "true",
     says: "pbft: failed views prepare batches beyond those that hosts keep",
     test: "core/pbft/agreement",

@@ -78,8 +78,8 @@ export const walkMutants = [
   },
   {
     file: "core/pbft/view.js",
-    find: "return isFromPrimary && !this.hasVoted",
-    put: "return false && !this.hasVoted",
+    find: "return isFromPrimary && !this.isBaseFinal",
+    put: "return false && !this.isBaseFinal",
     also: ["core/pbft/agreement.js", "if (primary === self && this.mayVote)", "if (false)"],
     says: "the first opening of a view counts, whoever sends it",
     by: "walk",

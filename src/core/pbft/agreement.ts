@@ -12,7 +12,7 @@ import {
   requestSigner,
 } from "./batch.ts";
 import type { Chain, Wanted } from "./chain.ts";
-import { isNear, type PbftConfig, window } from "./config.ts";
+import { isNear, nearMax, type PbftConfig, window } from "./config.ts";
 import { isBackdated, isTimely, type TimeRange, timeAfter } from "./network-time.ts";
 import type { VerifiedChain } from "./range.ts";
 import { Requests } from "./requests.ts";
@@ -33,8 +33,11 @@ import {
 import { type VoteContext, VoteCounter } from "./vote-counter.ts";
 import { VoteLog } from "./vote-log.ts";
 
-/** A primary proposes no new batch further beyond the accepted one. It leaves room for backups that lag. */
-const unacceptedMax = 2 * window;
+/**
+ * How far beyond the accepted batch a new one may be. A crash can leave a writer a window behind the others, and the
+ * batch must still be near for it.
+ */
+const unacceptedMax = { backup: nearMax - window, primary: nearMax - 2 * window };
 
 /** The dependencies and recovered state with which the agreement starts. */
 interface AgreementDeps {
@@ -175,7 +178,8 @@ export class Agreement {
   }
   /** Processes a view-change message. Error codes: those of {@link ViewChanges.add}. */
   onViewChange(change: ProvenViewChange): Result<unknown> {
-    if (change.view < this.#view.number) return ok(undefined);
+    // An own view change that a peer replays would count as sent.
+    if (change.view < this.#view.number || change.author === this.#deps.self) return ok(undefined);
     return this.viewChanges.add(change);
   }
 
@@ -189,6 +193,7 @@ export class Agreement {
     const base = verifyNewView(newView, config, verifier);
     if (!base.ok) return base;
     this.#enter(newView, base.value);
+    this.#view.isBaseFinal ||= from === primary;
     return ok(undefined);
   }
 
@@ -257,7 +262,7 @@ export class Agreement {
   #propose(clock: Parameters<Agreement["advance"]>[0]): boolean {
     if (!this.#isPrimary || !this.#view.isActive || !this.mayVote) return false;
     const last = this.#lastBatch();
-    if (last === undefined || !this.#mayPropose(last.index + 1)) return false;
+    if (last === undefined || !this.#mayPrepare(last.index + 1)) return false;
     // A peer may show a vote that this host lost with the end of its log.
     const slot = { phase: "prepare", view: this.view, index: last.index + 1 } as const;
     if (this.votes.ballots.get(this.#deps.self, slot) !== undefined) return false;
@@ -277,9 +282,13 @@ export class Agreement {
     return true;
   }
 
-  #mayPropose(index: number): boolean {
+  /** Whether this host may propose a new batch, or vote for one. */
+  #mayPrepare(index: number): boolean {
     const accepted = this.chain.accepted.index;
-    return index <= accepted + unacceptedMax && this.#view.isInWindow(index, accepted);
+    // A primary of release 0.3.0 never repeats its base, and may go up to `nearMax`.
+    const asBackup = this.#deps.logsCertificates === true ? unacceptedMax.backup : nearMax;
+    const most = this.#isPrimary ? unacceptedMax.primary : asBackup;
+    return index <= accepted + most && this.#view.isInWindow(index, accepted);
   }
 
   /** Votes for the next proposal, if it is valid and complete. */
@@ -288,7 +297,7 @@ export class Agreement {
     const last = this.#lastBatch();
     const batch = last && this.#view.proposed.get(last.index + 1);
     if (last === undefined || batch === undefined) return false;
-    if (!this.#view.isInWindow(batch.index, this.chain.accepted.index)) return false;
+    if (!this.#mayPrepare(batch.index)) return false;
     if (!isTimely(batch, last, { time, slackMs })) return false;
     if (this.#examined?.digest !== batch.digest) this.#examined = { digest: batch.digest, time };
     if (isBackdated(batch, this.#examined.time)) return false;
@@ -307,7 +316,7 @@ export class Agreement {
     const accepted = this.chain.accepted.index;
     if (!isActive || !this.mayVote || !isNear(base.index, accepted)) return false;
     const isDue = this.#isPrimary
-      ? !this.#mayPropose(base.index + 1)
+      ? !this.#mayPrepare(base.index + 1)
       : this.#view.proposed.get(base.index)?.digest === base.digest;
     const slot = { phase: "prepare", view, index: base.index } as const;
     if (!isDue || this.votes.ballots.get(this.#deps.self, slot) !== undefined) return false;
@@ -332,7 +341,7 @@ export class Agreement {
     assert(phase === "prepare" || !isHigher(point, this.#tip), "a commit vote locks its batch");
     const vote = { ...point, author: self, signature: sign(voteBytes(config, point)) };
     this.votes.ballots.add(vote);
-    this.#view.hasVoted = true;
+    this.#view.isBaseFinal = true;
     this.#logState();
     const certificate = this.votes.ballots.certificate(vote);
     if (certificate !== undefined) this.votes.storeCertificate(certificate, this.#view);
@@ -464,7 +473,7 @@ export class Agreement {
   #enter(newView: NewView, base: Tip): void {
     assert(newView.view >= this.#view.number, "a writer never goes back to an earlier view");
     const isCurrentView = newView.view === this.#view.number && this.#view.isActive;
-    assert(!isCurrentView || !this.#view.hasVoted, "no writer votes on two bases in one view");
+    assert(!isCurrentView || !this.#view.isBaseFinal, "no writer votes on two bases in one view");
     this.#view = new View({ view: newView.view, isActive: true, newView, base });
     this.#raiseTip(base);
     // What earlier views prepared is accepted with the first batch of this one.

@@ -25,10 +25,10 @@ export class View {
   /** The batch on which the view builds. */
   readonly base: Tip;
   /**
-   * Whether this host may have voted in the view. Then it never takes another base: on two of them, the votes of one
-   * quorum could accept two orders.
+   * Whether this host has the base from the primary itself, or may have voted in the view. Then it never takes another
+   * base: on two of them, the votes of one quorum could accept two orders.
    */
-  hasVoted = false;
+  isBaseFinal = false;
   /**
    * Index → the first proposal for it. Bound: 32 indexes beyond the last accepted batch; acceptance removes those up to
    * it, and a new view all.
@@ -59,7 +59,7 @@ export class View {
   /** Restores the view from the log, with the proposals that this host voted for in it. */
   static restored({ state, base, proposals }: RestoredState): View {
     const view = new View({ ...state, base });
-    view.hasVoted = true;
+    view.isBaseFinal = true;
     for (const vote of state.votes) {
       const batch = proposals.get(vote.digest);
       if (vote.view !== view.number || vote.phase !== "prepare" || batch === undefined) continue;
@@ -76,7 +76,7 @@ export class View {
    */
   acceptsNewView({ view, changes }: NewView, isFromPrimary: boolean): boolean {
     if (view !== this.number || !this.isActive) return view >= this.number;
-    return isFromPrimary && !this.hasVoted && highestTip(changes)?.digest !== this.base.digest;
+    return isFromPrimary && !this.isBaseFinal && highestTip(changes)?.digest !== this.base.digest;
   }
 
   /** Stores the first proposal for an index, here and in the chain. */

@@ -16,7 +16,7 @@ import {
 import type { PbftConfig } from "../../../src/core/pbft/config.ts";
 import { receiveData, receiveRange } from "../../../src/core/pbft/intake.ts";
 import { verifyChain } from "../../../src/core/pbft/range.ts";
-import { requestRecord } from "../../../src/core/pbft/records.ts";
+import { requestRecord, viewStateRecord } from "../../../src/core/pbft/records.ts";
 import { Requests } from "../../../src/core/pbft/requests.ts";
 import { type NewView, viewChangeBytes } from "../../../src/core/pbft/view-change.ts";
 import {
@@ -426,6 +426,8 @@ describe("what a host stores and signs", () => {
     assert.ok(host.onNewView(high, Author(2)).ok);
     assert.equal(host.newView, high, "its proposals build on its own base");
     assert.equal(host.tip.digest, digest);
+    assert.ok(host.onNewView(low, Author(2)).ok);
+    assert.equal(host.newView, high, "each opening is logged, so the primary has only one");
     assert.ok(host.onNewView(openingBy([0, 2, 3], prepared, 5), Author(0)).ok);
     assert.equal(host.newView, high, "this host opens its own view 5");
   });
@@ -446,6 +448,46 @@ describe("what a host stores and signs", () => {
     assert.equal(host.ownVotes.length, 1);
     assert.ok(host.onNewView(openingBy([0, 2, 3], prepared), Author(2)).ok);
     assert.equal(host.newView, low);
+  });
+
+  test("a restarted host sends its view change, even if a peer has replayed it", () => {
+    const state = {
+      view: 2,
+      isActive: false,
+      newView: undefined,
+      tip: genesisTip(config),
+      votes: [],
+    };
+    host = new Agreement(
+      { ...of, records: [viewStateRecord(state, 0)], guard: 0, mayVote: false },
+      say,
+    );
+    for (const change of openingBy([1]).changes)
+      host.onViewChange({ ...change, certificate: undefined });
+    host.enableVoting();
+    assert.deepEqual(said, ["leave"]);
+  });
+
+  test("a backup votes for no batch that a writer one window behind would ignore", () => {
+    const votesAfter = (index: number): boolean => {
+      const deps = { ...of, records: [], guard: 0, mayVote: true, logsCertificates: true };
+      const backup = new Agreement(deps, say);
+      const base = batchOf([], { index });
+      const votes = [0, 2, 3].map((author) => voteFor(author, base));
+      const prepared = { phase: "prepare", view: 0, index, digest: base.digest, votes } as const;
+      backup.onNewView(openingBy([0, 2, 3], prepared), Author(2));
+      backup.chain.add(base);
+      const next = nextBatch(base, [], startMs);
+      const point = { phase: "prepare", view: 2, index: next.index, digest: next.digest } as const;
+      backup.onProposal(next, {
+        ...point,
+        author: Author(2),
+        signature: sign(2)(voteBytes(config, point)),
+      });
+      backup.advance({ nowMs: 0, time: { low: startMs, high: startMs }, slackMs: 2000 });
+      return backup.ownVotes.length > 0;
+    };
+    assert.deepEqual([votesAfter(23), votesAfter(24)], [true, false]);
   });
 
   test("a host that left its group signs no request and no view change", () => {
