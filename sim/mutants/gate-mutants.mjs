@@ -308,7 +308,7 @@ export const gateMutants = [
   },
   {
     file: "app/host/committee/key-erasure.js",
-    find: "if (!areSharingsCertified(owner.store))",
+    find: "if (!areSharingsCertified(owner))",
     put: "if (false)",
     says: "a writer erases shares that a refounding would need again",
     test: "app/committee/key-erasure",
@@ -333,6 +333,20 @@ export const gateMutants = [
     put: "false && hasRule",
     says: "a second proof lets a writer evict a reader's conviction",
     test: "core/accountability/reader-proofs",
+  },
+  {
+    file: "core/accountability/verdict.js",
+    find: "dependsOnCommittee && network.epoch > 0",
+    put: "false",
+    says: "a block of an abandoned epoch convicts its author",
+    test: "core/accountability/old-receipts",
+  },
+  {
+    file: "core/replica/pending-evidence.js",
+    find: "isEnough && verdict.culprit === culprit",
+    put: "false",
+    says: "a second proof against a reader stays queued",
+    test: "core/accountability/evidence-order",
   },
   {
     file: "core/accountability/orderable.js",

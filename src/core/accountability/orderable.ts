@@ -47,7 +47,9 @@ export const rulesBeforeV5: RuleContext = { protocol: 4, tsMs: 0 };
 
 /** Whether protocol versions up to 4 can convict an honest host by a kind of evidence. */
 export function mayFrame(kind: string): boolean {
-  return isAboutShare(kind) || isHiddenBatch(kind) || kind === "wrong-answer";
+  return (
+    isAboutShare(kind) || isHiddenBatch(kind) || ["wrong-answer", "invalid-block"].includes(kind)
+  );
 }
 
 /** The verdict of protocol versions up to 4, if it convicts a host against which the evidence proves nothing. */

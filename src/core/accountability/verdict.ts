@@ -179,7 +179,10 @@ function verifyConsensusMisbehaviour(
     return notProven("the committee ran another algorithm");
   const finding = network.consensus.judge(proof, verifier);
   if (!finding.ok) return finding;
-  const { author, offence, deed: description } = finding.value;
+  const { author, offence, deed: description, dependsOnCommittee } = finding.value;
+  // The group identifies only the first committee. A refounding can give a later number to two.
+  if (dependsOnCommittee && network.epoch > 0 && hasRule("rivalEpochs", ordered))
+    return notProven("the message may be valid in an abandoned epoch with the same number");
   const writer = network.writers[author];
   if (writer === undefined) return notProven("no such writer");
   assert(writer.index === author, "writers are in the order of their indexes");

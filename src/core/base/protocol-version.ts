@@ -81,6 +81,8 @@ const introducedIn = {
   certifiedResharing: 5,
   /** A reader's conviction and its pardon outlast epochs and further proofs. A split removes all evidence. */
   lastingVerdicts: 5,
+  /** After the first epoch, an invalid header convicts nobody: it may be from an abandoned epoch with the same number. */
+  rivalEpochs: 5,
   /** No message counts for an import whose epoch has ended. */
   endedImports: 5,
   /** A grant that needs approvals allows no stages, because the builders would approve only the last list. */

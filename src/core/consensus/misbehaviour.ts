@@ -25,4 +25,6 @@ export interface Finding {
   readonly offence: string;
   /** Describes the misbehaviour, as the predicate of a sentence: "signed two blocks of round 7". */
   readonly deed: string;
+  /** Set if the signed message could be valid for another committee with the same epoch number. */
+  readonly dependsOnCommittee?: true;
 }

@@ -161,6 +161,7 @@ function judgeInvalid(
     // The round in an invalid header means nothing, so the signed bytes identify the offence.
     offence: `${error.author} ${sha256(signed.bytes)}`,
     deed: `signed an invalid block: ${error.detail}`,
+    ...(error.code === "INVALID_HEADER" && { dependsOnCommittee: true }),
   });
 }
 

@@ -63,6 +63,7 @@ export {
   type Conviction,
   isAboutShare,
   isPardonable,
+  isProvenEnough,
   offenceKey,
   readConviction,
   type ShareFault,

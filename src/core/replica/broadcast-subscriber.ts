@@ -7,6 +7,7 @@ import {
   fail,
   fromHex,
   Height,
+  hasRule,
   limits,
   ok,
   PublicKey,
@@ -329,7 +330,7 @@ export class BroadcastSubscriber {
     this.#merge();
     // The log of a subscriber lacks the leaves of trees. Only its size matters to what follows.
     const state = { ...this.#state, log: logOfSize(at.size) };
-    if (!isEpoch) this.#forgetClients();
+    if (!isEpoch) this.#forget({ isSplit: at.refounded === undefined });
     const begin = at.refounded === undefined ? stateAfterSplit : refoundedState;
     const initial = isEpoch ? successorState(state, network) : begin(state, network).state;
     this.#network = network;
@@ -339,12 +340,15 @@ export class BroadcastSubscriber {
     return ok(undefined);
   }
 
-  /** After a split or a refounding all hosts begin without clients, and without proofs against readers. */
-  #forgetClients(): void {
+  /** After a split or a refounding all hosts begin without clients, and without proofs against readers. A split also ends all convictions. */
+  #forget({ isSplit }: { readonly isSplit: boolean }): void {
+    const dropsEvidence = isSplit && hasRule("lastingVerdicts", this.#state);
     const dropped: ReadonlySet<string> = new Set([
       keySpaces.appender,
       keySpaces.appenderSlot,
       keySpaces.readerProof,
+      ...(isSplit ? [keySpaces.conviction] : []),
+      ...(dropsEvidence ? [keySpaces.evidence, keySpaces.offence] : []),
     ]);
     for (const key of this.#entries.keys())
       if (dropped.has(key.charAt(0))) this.#entries.delete(key);

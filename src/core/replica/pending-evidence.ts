@@ -20,6 +20,7 @@ import {
 import { fitsPayload, type Segment, segmentOf } from "../consensus/index.ts";
 import {
   type Conviction,
+  isProvenEnough,
   messageKinds,
   offenceKey,
   readConviction,
@@ -160,7 +161,7 @@ export class PendingEvidence {
     const pendingMax = fitsOrder(wire) ? limits.evidencePerHostMax : 1;
     if (author !== undefined && this.#pendingCount(culprit) >= pendingMax) return false;
     if (this.#pending.has(offence) || !this.#isFirst(verdict)) return false;
-    return this.#get(offenceKey(offence)) === undefined && !this.#hasEnough(culprit);
+    return this.#get(offenceKey(offence)) === undefined && !this.#hasEnough(verdict);
   }
 
   #pendingCount(culprit: PublicKey): number {
@@ -183,12 +184,19 @@ export class PendingEvidence {
     return rank;
   }
 
-  #hasEnough(culprit: PublicKey): boolean {
-    return (readConviction(culprit, { get: this.#get })?.count ?? 0) >= limits.evidencePerHostMax;
+  #hasEnough({ culprit, author }: Pick<Verdict, "culprit" | "author">): boolean {
+    const record = readConviction(culprit, { get: this.#get });
+    return record !== undefined && isProvenEnough(record, author, this.#context.ordered);
   }
 
-  onConvicted({ offence }: Conviction): void {
-    if (this.#pending.delete(offence)) this.#isDirty = true;
+  onConvicted({ offence, culprit, author }: Conviction): void {
+    // A proof that execution ignores now would convict the host again after its pardon.
+    const isEnough = isProvenEnough({ count: 1, pardon: "" }, author, this.#context.ordered);
+    for (const [other, { verdict }] of this.#pending) {
+      if (other !== offence && !(isEnough && verdict.culprit === culprit)) continue;
+      this.#pending.delete(other);
+      this.#isDirty = true;
+    }
   }
 
   /** Returns the proofs to submit now, as many as fit one payload. */
@@ -218,7 +226,7 @@ export class PendingEvidence {
 
   /** Drops a proof if enough proofs against its offender are ordered. Returns whether it did. */
   #dropIfRedundant(offence: string, { verdict }: PendingProof): boolean {
-    if (!this.#hasEnough(verdict.culprit)) return false;
+    if (!this.#hasEnough(verdict)) return false;
     this.#pending.delete(offence);
     this.#isDirty = true;
     return true;

@@ -1,4 +1,4 @@
-import { type Author, assert, type Digest, hasDatedRule, hasRule } from "../base/index.ts";
+import { type Author, assert, type Digest, hasDatedRule } from "../base/index.ts";
 import { emptyMembership, type Network, nextEpoch, type Proposal } from "../committee/index.ts";
 import { type MirrorState, nodeKeysOf, withLeaf } from "../mirror/index.ts";
 
@@ -55,8 +55,6 @@ export function successorState(state: MirrorState, network: Network): MirrorStat
   const proposals = new Map([...membership.proposals].filter(isByAdministrator));
   return {
     ...withNewIndices(state, network),
-    // The slots stay in the store, so a ring that began again would evict its newest proofs.
-    ...(hasRule("lastingVerdicts", state) ? { readerProofs: state.readerProofs } : {}),
     protocol: upgrade?.version ?? protocol,
     protocolRelease: upgrade?.release ?? state.protocolRelease,
     membership: { ...emptyMembership, planned, proposals },

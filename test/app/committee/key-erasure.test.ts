@@ -12,7 +12,6 @@ import {
 import { saveShare } from "../../../src/app/host/committee/saved-shares.ts";
 import { defined } from "../../../src/core/base/index.ts";
 import { sha256Text, writeNote } from "../../../src/core/crypto/index.ts";
-import { encodeState, stateKeys } from "../../../src/core/mirror/index.ts";
 import { ThresholdWorld, timeUp, Writer } from "../../support/mirror/threshold-world.ts";
 
 const yearMs = 365 * 86_400_000;
@@ -39,9 +38,16 @@ async function afterEpoch(t: TestContext, change = (world: ThresholdWorld) => wo
     await writeFile(join(keysDirectory, name), JSON.stringify(content), { mode: 0o600 });
   }
   const state = { get: (key: string) => world.get(key), flushed: async () => undefined };
-  const erase = async (network = world.network, certified = world.state) => {
-    world.data.set(stateKeys.certifiedState, encodeState(certified));
-    const owner = { network, role: world, store: { state }, nodeKey: writer.node, keysDirectory };
+  const erase = async (network = world.network, commit = world.state.commit.index) => {
+    const heads = { newest: { due: { commit } } };
+    const owner = {
+      network,
+      heads,
+      role: world,
+      store: { state },
+      nodeKey: writer.node,
+      keysDirectory,
+    };
     const { isKeeping } = await eraseUnneededKeys(owner as never);
     const hasOldKey = (await readdir(keysDirectory)).includes("block.json");
     const shares = [...(await loadSavedShares(keysDirectory)).values()].map((one) => one.share);
@@ -66,12 +72,11 @@ test("a writer keeps its old block key until the key is reshared, and its share 
 
 test("a resharing makes a checkpoint due, and a writer erases nothing until that is certified", async (t) => {
   const { world, erase } = await afterEpoch(t);
-  const before = world.state;
+  const before = world.state.commit.index;
   world.talk();
   const due = world.events.findLast((event) => event.type === "checkpoint-due")?.due.commit ?? 0;
   assert.equal((await erase(world.network, before)).hasOldKey, true);
-  const certified = { ...before, commit: { ...before.commit, index: due } };
-  assert.equal((await erase(world.network, certified)).hasOldKey, false);
+  assert.equal((await erase(world.network, due)).hasOldKey, false);
 });
 
 test("a key that a refounding has lost keeps no epoch open, and its share is saved", async (t) => {
@@ -108,7 +113,6 @@ test("a host that executes its history again keeps the shares of later epochs an
 test("an erasure that keeps failing is tried at every poll, and logged once", async (t) => {
   const { world, keysDirectory } = await afterEpoch(t);
   const { network, state } = world;
-  world.data.set(stateKeys.certifiedState, encodeState(state));
   const note = writeNote(
     { origin: "o", epoch: network.epoch, size: 1, root: new Uint8Array(32) },
     [],
@@ -120,7 +124,10 @@ test("an erasure that keeps failing is tried at every poll, and logged once", as
     network,
     keysDirectory,
     writer: { state },
-    heads: { newest: { note: `${note}— w ${"A".repeat(102)}==\n` }, isOver: () => false },
+    heads: {
+      newest: { due: { commit: state.commit.index }, note: `${note}— w ${"A".repeat(102)}==\n` },
+      isOver: () => false,
+    },
     store: { state: { get: (key: string) => world.get(key), flushed } },
     log: { error },
   } as never);

@@ -5,6 +5,7 @@ import {
   type Evidence,
   encodeEvidence,
   evidenceId,
+  stateTag,
 } from "../../../src/core/accountability/index.ts";
 import { Author, type Digest, limits } from "../../../src/core/base/index.ts";
 import { messagesOf } from "../../../src/core/consensus/index.ts";
@@ -13,6 +14,7 @@ import {
   decodeConviction,
   decodeLeaf,
   decodeState,
+  decodeStateBody,
   encodeState,
   type LogLeaf,
   type MirrorEvent,
@@ -187,6 +189,28 @@ describe("ordered evidence", () => {
     assert.equal(proofs.due(60_000), undefined, "it would push out true proofs of this writer");
     assert.ok(proofs.add(wire, { isFromPeer: false, atMs: 60_000 }).ok);
     assert.ok(proofs.due(120_000) !== undefined);
+  });
+
+  test("from version 5 on, a reader's conviction ends the other proofs against it", () => {
+    const proofs = new PendingEvidence({
+      self: Author(0),
+      context: { network, verifier, ordered: { protocol: 5, tsMs: 0 } },
+      get: (key) => replica.data.get(key),
+    });
+    const body = decodeStateBody(proofOfCast.body);
+    assert.ok(body.ok);
+    const claim = { content: digestOf("something else"), ...stateTag(body.value) };
+    const [first] = ["a file", "a lie"].map((name) => {
+      const path = `/alpha/${encodeURIComponent(name)}`;
+      const receipt = served(cast, { ...claim, path }, "reader 1");
+      const proof = withoutSurplus(published(cast), ["alpha", name]);
+      const wire = wireOf({ kind: "wrong-answer", receipt, proof });
+      const added = proofs.add(wire, { isFromPeer: false, atMs: 0 });
+      assert.ok(added.ok && added.value.isNew, added.ok ? "" : added.error.detail);
+      return added.value.verdict;
+    });
+    proofs.onConvicted({ ...(first ?? assert.fail()), misbehaviourCode: 0 });
+    assert.deepEqual(proofs.verdicts, []);
   });
 
   test("shorter proofs against invented readers overtake no earlier one", () => {

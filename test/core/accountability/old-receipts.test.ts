@@ -10,6 +10,7 @@ import {
 } from "../../../src/core/accountability/index.ts";
 import type { Digest, Result } from "../../../src/core/base/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
+import { successorOf } from "../../../src/core/committee/index.ts";
 import { readNote } from "../../../src/core/crypto/index.ts";
 import { decodeStateBody } from "../../../src/core/mirror/index.ts";
 import type { StateProof } from "../../../src/core/proof/index.ts";
@@ -99,4 +100,20 @@ test("version 5 orders an invalid block only while its author is a writer", () =
   const later = { ...network, epoch: 1, writers: [], parent: { network, at: {} } } as never;
   const results = [at(5), at(4, later), at(5, later)].map((context) => judgeOrdered(wire, context));
   assert.deepEqual(results.map(codeOf), ["ok", "ok", "NOT_ORDERABLE"]);
+});
+
+test("after the first epoch an invalid header convicts nobody, since a rival committee may accept it", () => {
+  const configuration = { ...network.configuration, epoch: 1 };
+  const commit = { index: 1, digest: network.group };
+  const end = { size: 1, root: new Uint8Array(32), note: "", commit };
+  const next = successorOf(network, { configuration, at: end, tsMs: network.startMs });
+  assert.ok(next.ok);
+  const evidence = misbehaviours["invalid-block"]({ ...cast, network: next.value });
+  const wire = encodeEvidence(next.value, evidence);
+  const results = [
+    judgeOrdered(wire, at(4, next.value)),
+    judgeForOrder(wire, at(4, next.value)),
+    judgeOrdered(wire, at(5, next.value)),
+  ];
+  assert.deepEqual(results.map(codeOf), ["ok", "NOT_ORDERABLE", "NOT_PROVEN"]);
 });

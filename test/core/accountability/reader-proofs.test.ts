@@ -39,6 +39,9 @@ function replica() {
     for (let i = 0; i < limits.readerProofsPerWriterMax; i++) report(`invented${i} a`, by);
   };
   return {
+    endEpoch: () => {
+      state = { ...state, readerProofs: new Map() };
+    },
     data,
     report,
     fillRing,
@@ -65,4 +68,12 @@ test("a pardoned proof stays pardoned when its slot is used again", () => {
   );
   fillRing(1);
   assert.deepEqual([report("reader a", 1), report("reader b", 1)], [false, true]);
+});
+
+test("a new epoch uses the free slots first", () => {
+  const { report, endEpoch, recordOf } = replica();
+  report("reader a", 1);
+  endEpoch();
+  assert.ok(report("invented a", 1));
+  assert.ok(recordOf("reader"));
 });

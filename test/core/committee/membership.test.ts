@@ -451,8 +451,4 @@ test("a new epoch keeps planned changes, and maps convictions to the writers' ne
   assert.equal(begun.membership.next, undefined);
   assert.equal(begun.membership.erased.size, 0);
   assert.equal(begun.commit.digest, network.value.consensus.genesisDigest);
-  const readerProofs = new Map([[Author(1), 7]]);
-  const ringsAt = (protocol: number) =>
-    successorState({ ...state, protocol, readerProofs }, network.value).readerProofs;
-  assert.deepEqual([ringsAt(4), ringsAt(5)], [new Map(), readerProofs]);
 });

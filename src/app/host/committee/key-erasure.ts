@@ -26,6 +26,7 @@ interface KeyOwner {
   readonly network: Network;
   readonly role: { readonly state: MirrorState };
   readonly store: { readonly state: StateStore };
+  readonly heads: Pick<Heads, "newest">;
   readonly nodeKey: { readonly publicKey: PublicKey };
   readonly keysDirectory: string;
 }
@@ -41,12 +42,9 @@ export function hasCertified({ epoch }: Network, heads: Pick<Heads, "newest">): 
 const revertMs = 3_600_000;
 
 /** Whether a checkpoint covers the stored sharings. A refounding undoes everything after the last one. */
-export function areSharingsCertified({ state }: KeyOwner["store"]): boolean {
-  const changed = state.get(stateKeys.sharingsChanged);
-  if (changed === undefined) return true;
-  return (
-    readBigEndian(changed) <= (readMirrorState(state, stateKeys.certifiedState)?.commit.index ?? 0)
-  );
+export function areSharingsCertified({ store, heads }: Pick<KeyOwner, "store" | "heads">): boolean {
+  const changed = store.state.get(stateKeys.sharingsChanged);
+  return changed === undefined || readBigEndian(changed) <= (heads.newest?.due.commit ?? 0);
 }
 
 /** The sharings of all threshold keys. */
@@ -116,7 +114,7 @@ export function eraseUnneededKeys(
 ): Promise<{ readonly erased: number; readonly isKeeping: boolean }> {
   const { keysDirectory, network, nodeKey } = owner;
   const erase = async (): ReturnType<typeof eraseUnneededKeys> => {
-    if (!areSharingsCertified(owner.store)) return { erased: 0, isKeeping: true };
+    if (!areSharingsCertified(owner)) return { erased: 0, isKeeping: true };
     // The state in memory may be a batch ahead of the store.
     const stored = {
       ...owner,

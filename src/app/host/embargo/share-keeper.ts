@@ -159,7 +159,7 @@ export class ShareKeeper implements Service {
     if (isMember(network) && !hasCertified(network, this.#deps.heads)) return;
     if (!lineageOf(network).some(isMember)) return;
     // No change of the state announces the checkpoint that an erasure waits for.
-    this.#hasPendingMessage ||= !areSharingsCertified(this.#deps.store);
+    this.#hasPendingMessage ||= !areSharingsCertified(this.#deps);
     await eraseUnneededKeys(this.#deps);
   }
 

@@ -129,7 +129,7 @@ export async function openEpoch(
   if (isStarting) await storage.skips.fetch();
   // This host has left the committee, or is not in it yet. Its earlier signing keys would only serve an attacker.
   if (position.self === undefined && config.role === "writer" && network === newest)
-    await eraseUnneededKeys({ network, nodeKey, keysDirectory, store, role: recovery });
+    await eraseUnneededKeys({ ...storage, nodeKey, keysDirectory, role: recovery });
   const { context, services, onPeerProgress }: OpenRole =
     self === undefined
       ? openReader({ host, storage }, { recovery, until, contested, broadcast: ports.broadcast })

@@ -156,10 +156,11 @@ export function readConviction(
   return record?.ok ? record.value : undefined;
 }
 
-function isProvenEnough(
-  { count, pardon }: ConvictionRecord,
+/** Whether execution ignores further proofs against a host. `author` is its index, if it is a writer. */
+export function isProvenEnough(
+  { count, pardon }: Pick<ConvictionRecord, "count" | "pardon">,
   author: Author | undefined,
-  state: MirrorState,
+  state: Pick<MirrorState, "protocol">,
 ): boolean {
   // A further proof against a reader would let its reporter evict the conviction.
   if (author === undefined && pardon === "" && hasRule("lastingVerdicts", state)) return true;
@@ -231,7 +232,14 @@ function storeReaderProof(
 } {
   const { state, get } = context;
   assert(reporter < limits.committeeWritersMax, "only writers report misbehaviour");
-  const count = state.readerProofs.get(reporter) ?? 0;
+  let count = state.readerProofs.get(reporter) ?? 0;
+  // Each epoch counts from zero again, but the slots stay in use.
+  while (
+    count < limits.readerProofsPerWriterMax &&
+    hasRule("lastingVerdicts", state) &&
+    get(stateKeys.readerProof(reporter, count)) !== undefined
+  )
+    count++;
   const slot = stateKeys.readerProof(reporter, count % limits.readerProofsPerWriterMax);
   const stored = get(slot);
   const old = stored === undefined ? undefined : decodeReaderProof(stored);
