@@ -1,6 +1,13 @@
 // Bugs to plant in PBFT and the collector: in the code that they share, and in that of the collector alone.
 export const votingMutants = [
   {
+    file: "core/pbft/participant.js",
+    find: "this.#repeatRequest(monotonicMs);",
+    put: "",
+    says: "pbft: a dropped request is never repeated",
+    test: "core/pbft/faulty-primary",
+  },
+  {
     file: "core/pbft/agreement.js",
     find: " || change.author === this.#deps.self",
     put: "",
@@ -30,8 +37,8 @@ export const votingMutants = [
   },
   {
     file: "core/pbft/agreement.js",
-    find: "this.votes.storeCertificate(certificate, this.#view);\n        this.#certify",
-    put: "this.#certify",
+    find: "this.votes.storeCertificate(certificate, this.#view);\n        this.#output",
+    put: "this.#output",
     says: "pbft: a truncated range leaves batches without proof",
     test: "core/pbft/agreement",
   },

@@ -200,6 +200,7 @@ export class Agreement {
   /** Accepts verified batches that a peer sent. */
   onChain({ batches, certificate }: VerifiedChain, nowMs: number): void {
     assert(batches.length > 0, "a response without batches is ignored");
+    if (certificate !== undefined) this.#logCertificate(certificate);
     for (const { proposal, requests } of batches) this.#acceptOne(proposal, requests, nowMs);
     if (certificate === undefined) return;
     assert(certificate.index >= this.chain.accepted.index, "a certificate covers its batches");
@@ -207,13 +208,13 @@ export class Agreement {
     this.#logState();
     // A peer may leave out the last batches. This host then fetches them, since it could not prove the others without.
     this.votes.storeCertificate(certificate, this.#view);
-    this.#certify(certificate);
+    this.#output.certified(certificate);
   }
 
-  #certify(certificate: VoteCertificate): void {
+  /** Call it before the batches are logged: a torn write must not leave them without their proof. */
+  #logCertificate(certificate: VoteCertificate): void {
     if (this.#deps.logsCertificates === true)
       this.#log.certified(certificate, this.chain.accepted.index);
-    this.#output.certified(certificate);
   }
 
   /** Does everything that is possible now. The time of a proposal may lie outside `time` by `slackMs`. */
@@ -402,11 +403,12 @@ export class Agreement {
       this.chain.missingFor(certificate, this.#find).length > 0
     )
       return false;
+    this.#logCertificate(certificate);
     for (const batch of this.chain.pathTo(certificate))
       this.#acceptOne(batch, this.chain.requestsOf(batch), nowMs);
     assert(this.chain.accepted.digest === certificate.digest, "a certified batch is accepted");
     this.#raiseTip(tipOf(certificate));
-    this.#certify(certificate);
+    this.#output.certified(certificate);
     return true;
   }
 

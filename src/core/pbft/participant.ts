@@ -38,6 +38,7 @@ import {
 } from "./messages.ts";
 import { NetworkTime } from "./network-time.ts";
 import { proposedRecord, requestRecord } from "./records.ts";
+import { RequestRepeater } from "./request-repeater.ts";
 import { verifyTip } from "./view-change.ts";
 import { ViewTimer } from "./view-timer.ts";
 import { vitalsOf } from "./vitals.ts";
@@ -67,6 +68,7 @@ export class PbftParticipant implements Consensus {
   readonly #recovery: CrashRecovery;
   readonly #handshakes: StartupHandshakes;
   readonly #timer: ViewTimer;
+  readonly #repeater: RequestRepeater;
   readonly #synchroniser: BlockSynchroniser<RecordName>;
   readonly #stateTransfer: StateTransfer;
   readonly #nudgeLimiter = new KeyedRateLimiter<Author>(nudgeRate);
@@ -85,6 +87,7 @@ export class PbftParticipant implements Consensus {
     this.#recovery = new CrashRecovery(config, !deps.maySign);
     this.#handshakes = new StartupHandshakes(config.keys.length, config.quorum);
     this.#timer = new ViewTimer(config, deps.pacing);
+    this.#repeater = new RequestRepeater(this.#timer.timeoutMs);
     this.#time = new NetworkTime(config.f);
     const random = new Prng(deps.seed);
     const { graceMs, retryMs } = fetchTiming;
@@ -163,6 +166,7 @@ export class PbftParticipant implements Consensus {
     this.#sendRequests(monotonicMs);
     this.#checkProgress(monotonicMs);
     this.#advance(nowMs);
+    this.#repeatRequest(monotonicMs);
     this.#assertInvariants();
     return this.#step;
   }
@@ -443,6 +447,15 @@ export class PbftParticipant implements Consensus {
     if (source !== undefined) this.#send(source, { type: "sync", after });
     for (const component of [this.#synchroniser, this.#stateTransfer])
       this.#wake(component.wakeAtMs(monotonicMs));
+  }
+
+  #repeatRequest(monotonicMs: number): void {
+    const oldest = this.#hasLeft ? undefined : this.#agreement.requests.own[0];
+    const wire = this.#repeater.poll(oldest, monotonicMs)?.wire;
+    // Not by broadcast: relays ignore a message that they have seen.
+    if (wire !== undefined)
+      for (const peer of this.#peers.keys()) this.#send(peer, { type: "request", wire });
+    this.#wake(this.#repeater.wakeAtMs);
   }
 
   #wake(atMs: number | undefined): void {

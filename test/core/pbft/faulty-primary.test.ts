@@ -135,3 +135,21 @@ for (const what of ["requests", "nudges"] as const)
     assert.ok((net.writers[1]?.accepted.length ?? 0) >= 4);
     assert.deepEqual(net.writers[1]?.host?.vitals.own, { view: 0 });
   });
+
+test("a request that the backups dropped and the primary ignores is ordered in the next view", async () => {
+  const faults = { n: 4, f: 1, c: 0, k: 0 };
+  const net = new ConformanceNet({ algorithm: pbft, parameters: {}, faults }, 7);
+  const [, author, other] = net.writers;
+  assert.ok(author && other);
+  await net.boot();
+  let isDropped = true;
+  net.isLost = (_, to, frame) => {
+    const message = decodePbftMessage(frame);
+    return message.ok && message.value.type === "request" && (isDropped || to === 0);
+  };
+  author.submit(1, "unwelcome");
+  await net.run(1500);
+  isDropped = false;
+  await net.run(10_000);
+  assert.deepEqual(textsOf(other), ["unwelcome"]);
+});

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { logKeys } from "../../../src/app/host/store/keys.ts";
-import { defined } from "../../../src/core/base/index.ts";
+import { Author, defined } from "../../../src/core/base/index.ts";
 import { networkOf } from "../../../src/core/committee/index.ts";
-import { collector, decodePbftMessage } from "../../../src/core/pbft/index.ts";
+import { collector, decodePbftMessage, encodePbftMessage } from "../../../src/core/pbft/index.ts";
 import { ConformanceNet } from "../../../testing/conformance/index.ts";
 
 test("a writer that left its view alone remembers that after a restart long afterwards", async () => {
@@ -79,4 +79,23 @@ test("after a crash of all others, a writer that lags far behind catches up and 
   await net.run(20_000);
   assert.deepEqual(net.failed, []);
   assert.ok((first.host?.vitals.lastCommit ?? 0) > before);
+});
+
+test("a writer serves the batches that it replays after a power cut, even empty ones", async () => {
+  const faults = { n: 4, f: 1, c: 0, k: 0 };
+  const net = new ConformanceNet({ algorithm: collector, parameters: {}, faults }, 1);
+  const writer = defined(net.writers[1], "a writer");
+  await net.boot();
+  writer.submit(1, "first");
+  await net.run(1500);
+  const state = writer.state.backup();
+  const last = writer.accepted.length + 1;
+  net.carry(writer.author, Author(0), encodePbftMessage({ type: "nudge", until: last }));
+  await net.run(300);
+  assert.equal(writer.accepted.length, last);
+  for (const one of net.writers) one.crash("kill");
+  writer.state.restore(state);
+  void writer.boot();
+  await net.run(500);
+  assert.ok(writer.store?.batches.has(last));
 });

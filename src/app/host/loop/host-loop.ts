@@ -203,12 +203,9 @@ export class HostLoop<
   }
 
   /** Writes the state of everything executed in one batch, after the sync of its records. */
-  #writeState({ records, effects }: Step<HostRecord, Effect>): void {
+  #writeState({ effects }: Step<HostRecord, Effect>): void {
     const writes = effects.flatMap((effect) => (effect.type === "state" ? [effect.writes] : []));
-    const hasBatches = records.some(
-      (record) => record.type === "log" && record.record.batch !== undefined,
-    );
-    if (writes.length === 0 && !hasBatches) return;
+    if (writes.length === 0 && !this.#store.hasUnindexedBatches) return;
     this.#store.writeState(writes, this.#host.state, this.#host.horizon);
     this.#host.stateWritten();
   }

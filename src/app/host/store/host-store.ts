@@ -215,6 +215,11 @@ export class HostStore {
 
   // ── after the sync ──
 
+  /** Whether batches were logged, or found in the log at the restart, that {@link writeState} has yet to index. */
+  get hasUnindexedBatches(): boolean {
+    return this.#index.hasEntries;
+  }
+
   /**
    * Writes the executed state, its `writes` in order, and the log position from which a restart reads, in one batch.
    */

@@ -89,9 +89,10 @@ export class BatchArchive {
     const { index } = certificate;
     assert(index > 0, "a certificate covers at least one batch");
     this.#lastStoredIndex ??= this.#newestStoredIndex();
-    // This one may be as far from the last stored one as a response reaches, and more.
     const previous = this.#newest;
-    if (previous !== undefined && index > this.#lastStoredIndex + batchesPerResponseMax)
+    // The previous one stays if this one is too far for a response, or cannot be served yet.
+    const isFar = index > this.#lastStoredIndex + batchesPerResponseMax;
+    if (previous !== undefined && (isFar || (!this.has(index) && this.#has(previous))))
       this.#state.write([[logKeys.certificate(previous.index), previous.bytes]]);
     if (index > (previous?.index ?? 0)) {
       this.#newest = certificate;

@@ -74,6 +74,11 @@ export class LogIndex {
     return this.#rounds.get(name.place)?.get(recordKey(name))?.position;
   }
 
+  /** Whether {@link take} has entries of batches. */
+  get hasEntries(): boolean {
+    return this.#entries.length > 0;
+  }
+
   /** Returns the log position of a record, however old it is. */
   positionOf(name: RecordName): Position | undefined {
     return this.#positionInMemory(name) ?? findStoredPosition(this.#scope, name);
