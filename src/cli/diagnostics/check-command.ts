@@ -12,6 +12,7 @@ import { type CommonOptions, openClient, withOutput, withTrust } from "../lib/co
 import { printJson, printLine } from "../lib/output.ts";
 import { natural } from "../trees/reading.ts";
 import { isDone } from "./causality.ts";
+import { checkpointFindings } from "./checkpoint-findings.ts";
 import { offenceFindings } from "./offence-findings.ts";
 import {
   clashingKeys,
@@ -82,6 +83,8 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
   });
   const notes = findings.filter(isNote).map(toReason);
   problems.push(...findings.filter((finding) => !isNote(finding)).map(toReason));
+  if (unreachable.length <= faults.f + faults.c)
+    problems.push(...(await checkpointFindings(trust.network)));
   problems.push(...(await offenceFindings(trust, servers)));
   problems.push(...(await clashingKeys(trust, servers)));
   const skipped = await skipFindings(trust, servers);

@@ -1,3 +1,4 @@
+import { existsSync } from "node:fs";
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -120,9 +121,7 @@ async function refound(files: readonly string[], options: RefoundOptions): Promi
   if (!parsed.ok) throw new CodedError(parsed.error.code, parsed.error.detail);
   const { threshold } = trust.network.configuration;
   const missing = Math.max(0, threshold - parsed.value.signers.length);
-  const file = resolve(
-    options.out ?? options.sign ?? `epoch-${trust.network.epoch + 1}.refounding`,
-  );
+  const file = documentFile(trust, options);
   await writeFile(file, wire);
   const { members } = parsed.value.refounding.configuration;
   const sources = { network: trust.network, servers: allServers(options, trust) };
@@ -227,11 +226,43 @@ async function signDocument(
   if (options.sign === undefined) {
     const make = await prepareDraft(files, trust, options);
     const { base } = await fetchNewestBase(trust, options);
-    return signRefounding(make(base, Date.now()), signers);
+    const draft = make(base, Date.now());
+    const earlier = await earlierDocument(draft, context);
+    return earlier === undefined
+      ? signRefounding(draft, signers)
+      : withSignatures(earlier, signers);
   }
-  const signed = addRefoundingSignatures(new Uint8Array(await readFile(options.sign)), signers);
+  return withSignatures(await readFile(options.sign), signers);
+}
+
+function withSignatures(wire: Uint8Array, signers: readonly LoadedKey["signer"][]): Uint8Array {
+  const signed = addRefoundingSignatures(new Uint8Array(wire), signers);
   if (signed.ok) return signed.value;
   throw new CodedError(signed.error.code, signed.error.detail);
+}
+
+function documentFile({ network }: EpochTrust, { out, sign }: RefoundOptions): string {
+  return resolve(out ?? sign ?? `epoch-${network.epoch + 1}.refounding`);
+}
+
+/** Returns the document of an earlier run, if it does what the draft would. Hosts that get two documents diverge. */
+async function earlierDocument(
+  draft: Refounding,
+  { trust, options }: SigningContext,
+): Promise<Uint8Array | undefined> {
+  const file = documentFile(trust, options);
+  if (!existsSync(file)) return undefined;
+  const wire = new Uint8Array(await readFile(file));
+  const earlier = readRefounding(trust, wire);
+  if (!earlier.ok) return undefined;
+  const { configuration, leafIndex } = earlier.value.refounding;
+  const isSame = configurationDigest(configuration) === configurationDigest(draft.configuration);
+  if (isSame && leafIndex >= draft.leafIndex) return wire;
+  if (earlier.value.network !== undefined)
+    printStderr(
+      `this replaces another refounding in ${file}: remove the data directory of every host that accepted that one`,
+    );
+  return undefined;
 }
 
 /** Signs the document in a ceremony with the other administrators. */

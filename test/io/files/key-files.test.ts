@@ -89,6 +89,15 @@ describe("key files", () => {
     await markEntered(keys, first, ["http://a.example"]);
     assert.equal(await hasEnteredRival(keys, first), false);
     assert.equal(await hasEnteredRival(keys, second), true);
+    const [one, other] = ["a", "b"].map(
+      (document) =>
+        ({ ...first, epoch: 2, parent: { at: { refounded: { document } } } }) as unknown as Network,
+    ) as [Network, Network];
+    await markEntered(keys, one);
+    assert.deepEqual(
+      [await hasEnteredRival(keys, one), await hasEnteredRival(keys, other)],
+      [false, true],
+    );
   });
 
   test("two callers erase a key at once", async () => {

@@ -127,7 +127,6 @@ describe("a network that lost two of four writers, and orders nothing", whenLong
     const from = ["--from", ...left.map(({ http }) => http)];
     for (const i of [0, 1])
       joined.push(await joinerOf(net, `n${i}`, { from: net.host("w0").http }));
-    await Promise.all(joined.map(({ host }) => host.start()));
     const requests = joined.map(({ request }) => request);
     const file = join(net.directory, "anew.refounding");
     const stranger = join(net.directory, "stranger.json");
@@ -136,7 +135,20 @@ describe("a network that lost two of four writers, and orders nothing", whenLong
     const alone = await net.run(...make, "--sign-with", stranger, ...from);
     assert.equal(alone.code, 1);
     assert.match(alone.stderr, /no administrator has signed it/);
-    await net.must(...make, "--sign-with", net.testnet.administratorKey, ...from);
+    // Each of two runs reaches one of the writers. Both must get the same document.
+    const documents: Buffer[] = [];
+    for (const [up, down] of [
+      ["w0", "w1"],
+      ["w1", "w0"],
+    ] as const) {
+      await net.host(down).end("SIGKILL");
+      if (documents.length > 0) await net.host(up).start();
+      await net.must(...make, "--sign-with", net.testnet.administratorKey, ...from);
+      documents.push(await readFile(file));
+    }
+    assert.deepEqual(documents[1], documents[0]);
+    await net.host("w0").start();
+    await Promise.all(joined.map(({ host }) => host.start()));
     const all = [...left, ...joined.map(({ host }) => host)];
     await inEpoch(all, 1);
     await until(

@@ -174,7 +174,10 @@ const markerFile = (directory: string, target: GroupEpoch): string =>
   join(directory, `${keyFilePrefix(target)}entered`);
 
 function historyLine({ parent, configurationDigest }: EnteredEpoch): string {
-  return `history ${toHex(parent?.at.root ?? new Uint8Array(0))} ${configurationDigest ?? ""}`;
+  const root = toHex(parent?.at.root ?? new Uint8Array(0));
+  // The log names the document of a refounding, so two with one checkpoint and committee are rivals too.
+  const document = parent?.at.refounded?.document;
+  return ["history", root, configurationDigest ?? "", ...(document ? [document] : [])].join(" ");
 }
 
 /** Whether this host has signed in another epoch with this number. Signing in both would convict it. */

@@ -126,10 +126,8 @@ export class RefoundingService implements Service {
     const { network, verifier } = this.#deps;
     const previous = epochOf(network, network.epoch - 1);
     const refounding = previous && readRefounding({ network: previous, verifier }, wire);
-    return (
-      refounding?.ok === true &&
-      refounding.value.network?.configurationDigest === network.configurationDigest
-    );
+    const document = refounding?.ok && refounding.value.network?.parent?.at.refounded?.document;
+    return typeof document === "string" && document === network.parent?.at.refounded?.document;
   }
 
   /**

@@ -5,6 +5,7 @@ import type { OpinionView } from "../../../core/replica/index.ts";
 import type { HostStatus } from "../../shared/api/index.ts";
 import { protocolStatus } from "../committee/index.ts";
 import { version } from "../config/index.ts";
+import { lastDue } from "../store/index.ts";
 import type { FeatureLookup } from "./feature.ts";
 import { epochsFeature, timeFeature } from "./features.ts";
 import type { EpochContext } from "./roles/roles.ts";
@@ -29,6 +30,7 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
     isBehind: state.height > heads.servedHeight || state.commit.index < store.recoveredUntil,
     root: heads.newest === undefined ? "" : toBase64(heads.newest.due.root),
     logSize: heads.newest?.due.size ?? 0,
+    dueSize: lastDue(store.state)?.size ?? 0,
     stateDigest: decoded?.ok && decoded.value.kind === "state" ? decoded.value.state : "",
     commit: state.commit.index,
     messages: state.messages,

@@ -63,4 +63,4 @@ export { readChangeList } from "./read-change-list.ts";
 export { hasMissedUpgrade } from "./recovery/missed-upgrade.ts";
 export { rebuildState } from "./recovery/rebuild.ts";
 export { rewind } from "./recovery/rewind.ts";
-export { readMirrorState } from "./stored-state.ts";
+export { lastDue, readMirrorState } from "./stored-state.ts";

@@ -50,6 +50,8 @@ export interface HostStatus {
   /** Root of the certified log, base64. */
   readonly root: string;
   readonly logSize: number;
+  /** Size of the newest checkpoint that awaits cosignatures, or `logSize`. Releases before 0.4.0 do not report this. */
+  readonly dueSize?: number;
   readonly stateDigest: string;
   readonly commit: number;
   readonly messages: number;
@@ -83,9 +85,15 @@ export interface ProtocolStatus {
 
 /** The identity and progress in a {@link HostStatus}. A field that is missing or invalid is `undefined`. */
 type StatusSummary = {
-  readonly [Name in "moniker" | "group" | "epoch" | "height" | "isBehind" | "isSigning"]:
-    | HostStatus[Name]
-    | undefined;
+  readonly [Name in
+    | "moniker"
+    | "group"
+    | "epoch"
+    | "height"
+    | "logSize"
+    | "dueSize"
+    | "isBehind"
+    | "isSigning"]: HostStatus[Name] | undefined;
 } & { readonly nodeKey: PublicKey | undefined };
 
 /** Returns the host's {@link HostStatus}. Clients get a summary, and no field is required. */
@@ -95,15 +103,20 @@ export const statusEndpoint: Endpoint<NoParams, StatusSummary> = {
   url: () => "/.smalti/status.json",
   replyBytesMax: jsonBytesMax,
   parse: (body) =>
-    mapObject(body, ({ moniker, nodeKey, group, epoch, height, isBehind, isSigning }) => ({
-      moniker: textIn(moniker),
-      nodeKey: isPublicKey(nodeKey) ? nodeKey : undefined,
-      group: textIn(group),
-      epoch: naturalIn(epoch),
-      height: naturalIn(height),
-      isBehind: isBehind === true,
-      isSigning: typeof isSigning === "boolean" ? isSigning : undefined,
-    })),
+    mapObject(
+      body,
+      ({ moniker, nodeKey, group, epoch, height, logSize, dueSize, isBehind, isSigning }) => ({
+        moniker: textIn(moniker),
+        nodeKey: isPublicKey(nodeKey) ? nodeKey : undefined,
+        group: textIn(group),
+        epoch: naturalIn(epoch),
+        height: naturalIn(height),
+        logSize: naturalIn(logSize),
+        dueSize: naturalIn(dueSize),
+        isBehind: isBehind === true,
+        isSigning: typeof isSigning === "boolean" ? isSigning : undefined,
+      }),
+    ),
 };
 
 const statusSchema = () =>

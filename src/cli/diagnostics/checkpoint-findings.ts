@@ -1,0 +1,31 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { call, statusEndpoint } from "../../app/shared/api/index.ts";
+import type { Network } from "../../core/committee/index.ts";
+import type { Reason } from "./waiting.ts";
+
+/** How long a due checkpoint may take to be certified, and the poll interval, milliseconds. */
+const certifiedMs = { longest: 10_000, pause: 250 };
+
+/** Whether a writer's due checkpoint stays without a quorum of cosignatures. */
+async function isUncertified(http: string): Promise<boolean> {
+  const endMs = performance.now() + certifiedMs.longest;
+  for (let dueSize: number | undefined; ; await sleep(certifiedMs.pause)) {
+    const status = await call(http, statusEndpoint, {}, { timeoutMs: 1500 }).catch(() => undefined);
+    dueSize ??= status?.dueSize ?? 0;
+    if (status === undefined || (status.logSize ?? 0) >= dueSize) return false;
+    if (performance.now() > endMs) return true;
+  }
+}
+
+/** Reports that writers execute updates, but do not agree on the result. Such updates are no longer pending. */
+export async function checkpointFindings({ writers, quorum }: Network): Promise<readonly Reason[]> {
+  const results = await Promise.all(writers.map(({ http }) => isUncertified(http)));
+  const names = writers.filter((_, i) => results[i]).map(({ name }) => name);
+  if (writers.length - names.length >= quorum) return [];
+  return [
+    {
+      why: `${names.join(", ")}: no quorum cosigns their newest checkpoint`,
+      next: "compare the writers with: smalti status; after a refounding, all must have got the same document",
+    },
+  ];
+}
