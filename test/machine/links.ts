@@ -109,6 +109,10 @@ class MemoryLinks implements Pick<Links, keyof Links> {
     link.way.send(() => to.#receive(this.#key, theirs, copy));
   }
 
+  whenSent(): Promise<void> {
+    return Promise.resolve();
+  }
+
   broadcast(to: readonly LinkId[], frame: Uint8Array): void {
     for (const link of to) this.send(link, frame);
   }

@@ -87,7 +87,7 @@ export class PbftParticipant implements Consensus {
     this.#recovery = new CrashRecovery(config, !deps.maySign);
     this.#handshakes = new StartupHandshakes(config.keys.length, config.quorum);
     this.#timer = new ViewTimer(config, deps.pacing);
-    this.#repeater = new RequestRepeater(this.#timer.timeoutMs);
+    this.#repeater = new RequestRepeater(this.#timer.timeoutMs, config.keys.length - 1);
     this.#time = new NetworkTime(config.f);
     const random = new Prng(deps.seed);
     const { graceMs, retryMs } = fetchTiming;

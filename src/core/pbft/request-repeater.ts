@@ -2,6 +2,8 @@ import { Backoff, type Digest } from "../base/index.ts";
 import type { Request } from "./batch.ts";
 
 const delayMaxMs = 60_000;
+/** The first copies may still wait for an uplink as slow as this: 1 Mbit/s. */
+const bytesPerMs = 125;
 
 /**
  * Decides when a writer sends its oldest unordered request again. A peer that lagged may have dropped it, and only
@@ -9,10 +11,12 @@ const delayMaxMs = 60_000;
  */
 export class RequestRepeater {
   readonly #firstMs: number;
+  readonly #peers: number;
   #waiting: { readonly digest: Digest; readonly backoff: Backoff; dueMs: number } | undefined;
 
-  /** `firstMs`: delay before the first repetition. */
-  constructor(firstMs: number) {
+  /** `firstMs`: delay before the first repetition of a small request. */
+  constructor(firstMs: number, peers: number) {
+    this.#peers = peers;
     this.#firstMs = firstMs;
   }
 
@@ -24,7 +28,7 @@ export class RequestRepeater {
   poll(oldest: Request | undefined, nowMs: number): Request | undefined {
     if (oldest === undefined) this.#waiting = undefined;
     else if (this.#waiting?.digest !== oldest.digest) {
-      const firstMs = this.#firstMs;
+      const firstMs = this.#firstMs + Math.floor((this.#peers * oldest.wire.length) / bytesPerMs);
       const backoff = new Backoff({ firstMs, maxMs: Math.max(firstMs, delayMaxMs) });
       this.#waiting = { digest: oldest.digest, backoff, dueMs: nowMs + backoff.next() };
     }

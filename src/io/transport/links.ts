@@ -167,6 +167,13 @@ export class Links {
     if (link?.session === session) this.#write(link, frame, framed(frame));
   }
 
+  /** Resolves once the system has taken all frames that were sent on a link, or the link is down. */
+  whenSent({ peer, session }: LinkId): Promise<void> {
+    const link = this.#links.get(peer);
+    if (link?.session !== session) return Promise.resolve();
+    return new Promise((resolve) => void link.socket.write(new Uint8Array(0), () => resolve()));
+  }
+
   broadcast(to: readonly LinkId[], frame: Uint8Array): void {
     const parts = framed(frame);
     for (const { peer, session } of to) {

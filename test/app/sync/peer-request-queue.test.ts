@@ -18,7 +18,7 @@ describe("requests answered from disk", () => {
     const ends: (() => void)[] = [];
     const answers = new PeerRequestQueue((asked) => {
       begun.push(`${asked.link.peer} ${asked.type === "serve-range" ? asked.after : ""}`);
-      return new Promise((resolve) => ends.push(resolve));
+      return new Promise((resolve) => ends.push(() => resolve(0)));
     });
     const taken = [1, 2, 3, 4, 5, 6, 7].map((after) => answers.enqueue(question(1, after)));
     assert.deepEqual(taken, [true, true, true, true, true, false, false]);
@@ -31,6 +31,21 @@ describe("requests answered from disk", () => {
     assert.deepEqual(begun, ["1 1", "2 1", "1 2", "1 3", "1 4", "1 5"]);
     assert.equal(answers.enqueue(question(1, 8)), true);
     assert.equal(begun.at(-1), "1 8");
+  });
+
+  test("a request is not served again while its response is in transit", async (t) => {
+    let nowMs = 0;
+    t.mock.method(performance, "now", () => nowMs);
+    const respond = t.mock.fn(async () => 1000);
+    const answers = new PeerRequestQueue(respond);
+    const servedAt = async (ms: number, ...afters: number[]): Promise<number> => {
+      nowMs = ms;
+      for (const after of afters) answers.enqueue(question(1, after));
+      await turn();
+      return respond.mock.callCount();
+    };
+    const counts = [await servedAt(0, 5, 5, 5), await servedAt(999, 5), await servedAt(1000, 5)];
+    assert.deepEqual([...counts, await servedAt(1001, 6)], [1, 1, 2, 3]);
   });
 });
 

@@ -1,4 +1,5 @@
 import type { Author } from "../../../core/base/index.ts";
+import { recordKey } from "../../../core/consensus/index.ts";
 import type { LogRequest } from "../store/index.ts";
 
 /**
@@ -6,14 +7,22 @@ import type { LogRequest } from "../store/index.ts";
  */
 const waitingMax = 4;
 
-/** Serves the requests of each peer one at a time, in order of arrival. */
+const keyOf = (request: LogRequest): string =>
+  `${request.link.session} ${request.type === "serve-range" ? request.after : request.names.map(recordKey)}`;
+
+/**
+ * Serves the requests of each peer one at a time, in order of arrival. A peer repeats its request until it has the
+ * response, so repetitions are ignored while that is on its way.
+ */
 export class PeerRequestQueue {
-  readonly #respond: (request: LogRequest) => Promise<void>;
+  readonly #respond: (request: LogRequest) => Promise<number>;
+  /** The last request that was served, and until when its response may be in transit. Bound: one per peer. */
+  readonly #served = new Map<Author, { readonly key: string; readonly untilMs: number }>();
   /** Bound: `waitingMax` (4) requests per peer; further ones are dropped, and the peer repeats them. */
   readonly #waiting = new Map<Author, LogRequest[]>();
 
-  /** `respond` never rejects. */
-  constructor(respond: (request: LogRequest) => Promise<void>) {
+  /** `respond` never rejects. It returns how many more milliseconds its response may need to arrive. */
+  constructor(respond: (request: LogRequest) => Promise<number>) {
     this.#respond = respond;
   }
 
@@ -34,7 +43,14 @@ export class PeerRequestQueue {
     const waiting: LogRequest[] = [];
     this.#waiting.set(peer, waiting);
     for (let next: LogRequest | undefined = first; next !== undefined; next = waiting.shift())
-      await this.#respond(next);
+      await this.#serve(next, peer);
     this.#waiting.delete(peer);
+  }
+
+  async #serve(request: LogRequest, peer: Author): Promise<void> {
+    const [key, last] = [keyOf(request), this.#served.get(peer)];
+    if (last?.key === key && performance.now() < last.untilMs) return;
+    const transitMs = await this.#respond(request);
+    this.#served.set(peer, { key, untilMs: performance.now() + transitMs });
   }
 }

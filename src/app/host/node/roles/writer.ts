@@ -40,6 +40,9 @@ import { Bans } from "./bans.ts";
 import { SharedEffects } from "./effects.ts";
 import { systemClock } from "./system-clock.ts";
 
+/** After a response of this size, the next one to the same peer waits until the link has taken it. */
+const largeResponseBytes = 256 * 1024;
+
 /** Delay before a peer in another epoch is dialled again, milliseconds. */
 const otherEpochMs = 200;
 
@@ -248,15 +251,21 @@ export class Writer implements WriterRole, UploadWriter, Service {
 
   /**
    * Responds to a peer from the write-ahead log. An unreadable record is no reason to stop: other writers can serve it.
+   * Returns how long a large response waited for the link, in milliseconds. Its end may need as long again to arrive.
    */
-  async #serve(effect: LogRequest): Promise<void> {
+  async #serve(effect: LogRequest): Promise<number> {
     const { store, metrics, log } = this.#storage;
     try {
       const response = await store.answer(effect, (name) => this.#machine.recent(name));
       this.#links?.send(effect.link, response);
+      if (response.length < largeResponseBytes) return 0;
+      const startMs = performance.now();
+      await this.#links?.whenSent(effect.link);
+      return performance.now() - startMs;
     } catch (error) {
       metrics.dropped.inc({ code: "STORAGE_LOG_CORRUPT" });
       log.error({ reason: String(error) }, "cannot read the records that a peer requested");
+      return 0;
     }
   }
 
