@@ -62,6 +62,7 @@ export class Pool {
   readonly #texts = new Map<string, Set<string>>();
   readonly #features = new Map(trees.map((tree) => [tree, new Set<Feature>()]));
   #random = new Prng(0);
+  hasOneTree = false;
 
   constructor(model: Model, [operator, ...publishers]: readonly [Publisher, ...Publisher[]]) {
     this.#model = model;
@@ -84,7 +85,7 @@ export class Pool {
   }
 
   tree(feature: Feature, among: readonly string[] = trees): string {
-    return this.use(feature, this.pick(among));
+    return this.use(feature, this.pick(this.hasOneTree ? among.slice(0, 1) : among));
   }
 
   use(feature: Feature, tree: string): string {

@@ -31,6 +31,22 @@ export function drawSwarmSteps(random: Prng, count: number): readonly WalkStep[]
   return [...opening, ...drawSteps(random, count, [...enabled])].slice(0, count);
 }
 
+/** The families whose steps concern one tree. */
+const { committee, accidents, applications, strangers, ...treeFamilies } = families;
+
+/** Draws each step about a tree at most once, so that rare features meet too. Stopped writers are started in between. */
+export function drawTourSteps(random: Prng, count: number): readonly WalkStep[] {
+  const names = Object.values(treeFamilies)
+    .flatMap(namesOf)
+    .filter((name) => operationOf({ name }).weight > 0);
+  const first = names.filter((name) => operationOf({ name }).isOpening && random.below(2) === 0);
+  const rest = random.shuffled(names.filter((name) => !first.includes(name)));
+  return [...first, ...rest]
+    .slice(0, count)
+    .flatMap((name): StepName[] => [name, "start it again"])
+    .flatMap((name) => drawSteps(random, 1, [name]));
+}
+
 /** The steps that use secrets, or move them. */
 const secretSteps: readonly StepName[] = [
   ...namesOf({ ...families.embargoes, ...families.signing }),

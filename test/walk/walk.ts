@@ -14,7 +14,7 @@ import { compareEmbargoes } from "./steps/embargoes.ts";
 import { compareRegisters } from "./steps/registers.ts";
 import { silence } from "./steps/share-lies.ts";
 import { operationOf, type WalkStep } from "./steps/steps.ts";
-import { drawSecretSteps, drawSwarmSteps } from "./swarm.ts";
+import { drawSecretSteps, drawSwarmSteps, drawTourSteps } from "./swarm.ts";
 import { type Ground, type Setting, World } from "./world.ts";
 
 const lies = ["corrupt", "stale", "withhold", "forget", "drip"] as const;
@@ -193,26 +193,28 @@ export interface Walk {
   readonly steps: readonly WalkStep[];
 }
 
-/** Draws a walk. Two seeds of 16 are about threshold keys and embargoes. */
+/** Draws a walk. Two seeds of 16 are about threshold keys and embargoes, and three take many steps on one tree. */
 export function walkOf(seed: number, steps: number): Walk {
   const random = new Prng(seed);
   const consensus = ["dag", "dag", "pbft", "collector"][random.below(4)] ?? "dag";
   const isAboutSecrets = seed % 16 === 3 || seed % 16 === 4;
   const others: readonly Lie[] =
     consensus === "dag" ? [...lies, "backdate", "backdate"] : [...lies, "reopen"];
-  const isHonest = random.below(isAboutSecrets ? 3 : 2) === 0;
+  const isTour = seed % 16 >= 13;
+  const isHonest = random.below(isAboutSecrets ? 3 : 2) === 0 || isTour;
   const lie = isHonest
     ? undefined
     : isAboutSecrets
       ? "shares"
       : others[random.below(others.length)];
-  const drawn = isAboutSecrets ? drawSecretSteps(random, steps) : drawSwarmSteps(random, steps);
+  const draw = isAboutSecrets ? drawSecretSteps : isTour ? drawTourSteps : drawSwarmSteps;
+  const drawn = draw(random, steps);
   const isSmall = consensus === "dag" && lie === undefined && random.below(3) === 0;
   const protocol = random.below(4) === 0 ? protocolVersions.oldest : protocolVersions.newest;
   // One of these two is the liar, if there is one.
   const preferred = `w${random.below(2)}`;
   const setting = { seed, consensus, lie, protocol, preferred, writers: isSmall ? 3 : 4 } as const;
-  return { says: `seed ${seed}`, setting, steps: drawn };
+  return { says: `seed ${seed}`, setting: { ...setting, hasOneTree: isTour }, steps: drawn };
 }
 
 interface ReportOptions {

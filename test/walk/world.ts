@@ -34,6 +34,8 @@ export interface Setting {
   readonly protocol?: number;
   /** The writer that commands try first while it is up. Default: the oldest. */
   readonly preferred?: string | undefined;
+  /** Whether all steps use the same tree where they can. */
+  readonly hasOneTree?: boolean;
 }
 
 /** A host that people start and stop. */
@@ -196,6 +198,7 @@ export class World {
       publishers.push(await publisherIn(join(directory, `${name}.json`)));
     }
     const world = new World({ net, bucket, publishers, preferred, ...lying }, directory, ground);
+    world.pool.hasOneTree = setting.hasOneTree === true;
     const rules = `--protocol ${protocol} --embargoes --joint-keys`;
     world.typed.push(`smalti testnet --writers ${writers} --readers 1 ${rules}`);
     if (isHostFault) world.typed.push(`# ${liar} lies: --byzantine ${lie}@${liar}`);
