@@ -1,12 +1,45 @@
 import assert from "node:assert/strict";
-import { readFile, rm } from "node:fs/promises";
+import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
+import { EpochTrust } from "../../../src/app/client/trees/index.ts";
+import { loadGenesis } from "../../../src/app/host/config/index.ts";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
+import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
+import { readRefounding, signRefounding } from "../../../src/core/proof/index.ts";
 import { createKeyFile, type LoadedKey } from "../../../src/io/files/index.ts";
 import { joinerOf } from "../../support/hosts/joiner.ts";
 import { startNet, until } from "../../support/hosts/net.ts";
 import { publishFiles } from "../../support/hosts/repute.ts";
+
+/** One administrator's drafts that change more than the writers get no second signature, and hosts refuse a future one. */
+async function refuseForgedDrafts(
+  net: Awaited<ReturnType<typeof startNet>>,
+  { files, keys, requests }: { files: string[]; keys: LoadedKey[]; requests: string[] },
+): Promise<void> {
+  const [file, signers] = [join(net.directory, "draft"), keys.map(({ signer }) => signer)];
+  const make = ["epoch", "refound", ...requests, "--keep", "w0", "w1", "--out", file];
+  await net.must(...make, "--sign-with", files[0] ?? "");
+  const genesis = await loadGenesis(net.testnet.genesisFile);
+  const trust = new EpochTrust({ network: genesis, verifier: new Ed25519Verifier() });
+  await trust.advance(net.host("w0").http);
+  const draft = readRefounding(trust, await readFile(file));
+  assert.ok(draft.ok);
+  const { refounding } = draft.value;
+  const future = { ...refounding, timeMs: Date.now() + 3_600_000 };
+  const alone = { ...refounding, configuration: { ...refounding.configuration, threshold: 1 } };
+  for (const [forged, reason] of [
+    [alone, /more than the writers/],
+    [future, /in the future/],
+  ] as const) {
+    await writeFile(file, signRefounding(forged, signers.slice(0, 1)));
+    const ran = await net.run("epoch", "refound", "--sign", file, "--sign-with", files[1] ?? "");
+    assert.match(ran.stderr, reason);
+  }
+  await writeFile(file, signRefounding(future, signers));
+  const ran = await net.run("epoch", "refound", "--sign", file, "--sign-with", files[1] ?? "");
+  assert.match(ran.stderr, /in the future.*REFUSED/s);
+}
 
 test("three administrators refound a network together, without a file from hand to hand", async () => {
   const net = await startNet({ writers: 4, readers: 1 });
@@ -27,6 +60,7 @@ test("three administrators refound a network together, without a file from hand 
     for (const name of ["n0", "n1"])
       joined.push(await joinerOf(net, name, { from: net.host("r0").http }));
     await Promise.all(joined.map(({ host }) => host.start()));
+    await refuseForgedDrafts(net, { files, keys, requests: joined.map(({ request }) => request) });
     const ports = await freePorts(3);
     const at = new Date(Date.now() + 8000).toISOString();
     const ran = await Promise.all(
@@ -54,6 +88,8 @@ test("three administrators refound a network together, without a file from hand 
     const headers = { "content-type": "application/octet-stream" };
     const url = `${net.host("w0").http}/.smalti/v1/refounding`;
     assert.equal((await fetch(url, { method: "POST", headers, body })).status, 200);
+    const again = ["--sign", join(net.directory, "0.refounding"), "--sign-with", files[0] ?? ""];
+    assert.match((await net.run("epoch", "refound", ...again)).stdout, /accepts it/);
     await publishFiles(net, "demo", { "a.txt": "after\n" });
   } finally {
     await Promise.all(joined.map(({ host }) => host.end("SIGKILL")));

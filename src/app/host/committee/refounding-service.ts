@@ -86,7 +86,7 @@ export class RefoundingService implements Service {
   /**
    * Accepts the administrators' declaration that the committee is lost, and advances to the refounded network. Refuses
    * if this host has a later checkpoint of that committee; if it also still signs, it stops. Error codes: those of {@link
-   * readRefounding}; TOO_FEW_SIGNATURES, REFOUNDED_EARLIER.
+   * readRefounding}; TOO_FEW_SIGNATURES, BAD_CHANGE, REFOUNDED_EARLIER.
    */
   async accept(wire: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
     const { network, verifier, heads, store, writer } = this.#deps;
@@ -97,6 +97,11 @@ export class RefoundingService implements Service {
       return fail(
         "TOO_FEW_SIGNATURES",
         `${refounding.value.signers.length} administrators have signed it`,
+      );
+    if (next.startMs > Date.now() + limits.clockAheadMs)
+      return fail(
+        "BAD_CHANGE",
+        "the document is dated in the future, which would end embargoes early; set the clock, remove the file, and refound again",
       );
     const note = heads.newest?.note;
     if (note !== undefined && isAliveAfter(next, note, verifier)) {

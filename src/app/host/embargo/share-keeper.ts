@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { type Digest, hasRule } from "../../../core/base/index.ts";
+import { type Digest, hasRule, limits } from "../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import {
   announcedRecipients,
@@ -187,7 +187,7 @@ export class ShareKeeper implements Service {
       hasShareKey,
       labelsProofs: hasRule("labelledProofs", this.#deps.role.state),
     };
-    if (phase === "due" && !seal.revealed.has(shareIndex))
+    if (hasEnded(embargo) && !seal.revealed.has(shareIndex))
       await this.#send(`show ${id} ${epoch}`, () => signReveal(ownShare, key, randomBytes), signal);
     const target = this.#resharingTarget(embargo);
     if (!target || resharingsTo(seal, network.epoch, target.recipients).has(shareIndex)) return;
@@ -245,4 +245,9 @@ export class ShareKeeper implements Service {
     this.#hasPendingMessage = true;
     if (this.#recent.begin(name) === "new") await this.#relay.submit(name, createMessage(), signal);
   }
+}
+
+/** The own clock must agree, because order time can jump at a refounding, which takes it from the administrators. */
+function hasEnded({ phase, untilMs }: Embargo): boolean {
+  return phase === "due" && untilMs <= Date.now() + limits.clockAheadMs;
 }
