@@ -65,7 +65,7 @@ export const limits = {
   commitVotesMax: 64,
   /** One proof of misbehaviour, in bytes. A larger one stays with the host that found it, and is not ordered. */
   evidenceBytesMax: 262_144,
-  /** Proofs against one host that the order accepts. Further ones prove nothing new and are ignored. */
+  /** Proofs against one host that the order accepts. Further ones prove nothing new and are ignored. From protocol version 5 on, one is enough against a reader. */
   evidencePerHostMax: 16,
   /** Proofs against readers that this host found and that are not ordered yet. Further ones are refused. */
   pendingReaderProofsMax: 64,

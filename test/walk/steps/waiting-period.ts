@@ -24,7 +24,8 @@ async function expedite(world: World, random: Prng): Promise<void> {
 export const waitingPeriod = {
   "expedite a fix": {
     weight: 2,
-    when: (model) => isCalm(model) && !model.mayCollect,
+    // The view needs heights that limited retention would drop.
+    when: (model) => isCalm(model) && model.retention.size === 0,
     run: expedite,
   },
 } as const satisfies Record<string, Operation>;
