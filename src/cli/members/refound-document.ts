@@ -75,7 +75,7 @@ export async function signDocument(
 async function reviewDraft(wire: Uint8Array, { trust, options }: SigningContext): Promise<void> {
   const draft = readRefounding(trust, wire);
   if (!draft.ok) throw new CodedError(draft.error.code, draft.error.detail);
-  const { configuration, timeMs } = draft.value.refounding;
+  const { configuration, timeMs, leafIndex } = draft.value.refounding;
   if (draft.value.network !== undefined) return;
   const expected = configurationFor(configuration.members, trust.network);
   if (configurationDigest(configuration) !== configurationDigest(expected))
@@ -88,9 +88,21 @@ async function reviewDraft(wire: Uint8Array, { trust, options }: SigningContext)
       "BAD_CHANGE",
       "this document is dated in the future, which would end embargoes early; check the clocks, and have it made again",
     );
-  if (options.althoughAlive !== true) await refuseAlive(trust.network);
-  for (const { name, http, nodeKey } of configuration.members)
-    printStderr(`signing for the writer ${name} at ${http}, with the key ${nodeKey}`);
+  if (options.althoughAlive !== true) {
+    await refuseAlive(trust.network);
+    const newest = await fetchNewestBase(trust, options).catch(() => undefined);
+    if (newest === undefined)
+      printStderr("no server responds, so the document's checkpoint may not be the newest");
+    else if (newest.base.leafIndex > leafIndex)
+      throw new CodedError(
+        "REFOUNDED_EARLIER",
+        "a server has a newer checkpoint than this document; have it made again from that server",
+      );
+  }
+  for (const { name, http, address, nodeKey } of configuration.members)
+    printStderr(
+      `signing for the writer ${name} at ${http} and ${address}, with the key ${nodeKey}`,
+    );
 }
 
 /** The configuration of a refounded epoch: only the writers change. */

@@ -32,6 +32,7 @@ import {
   type JoinRequest,
   joinRequestShape,
   joinRequestValue,
+  type Member,
   type Network,
   type NetworkParent,
   successorOf,
@@ -273,10 +274,12 @@ function buildRefounded(
   assert(leafIndex < size, "a proven leaf is in the log");
   if (configuration.epoch !== network.epoch + 1 || timeMs < commit.value.tsMs)
     return fail("WRONG_PROOF", "the hop skips an epoch, or leads into the past");
-  const old = new Set(network.writers.map(({ nodeKey }) => nodeKey));
+  const keysOf = ({ nodeKey, blockKey, cosignKey }: Member): string =>
+    nodeKey + blockKey + cosignKey;
+  const old = new Set(network.configuration.members.map(keysOf));
   const haveAllSigned = configuration.members.every(
     (member) =>
-      old.has(member.nodeKey) ||
+      old.has(keysOf(member)) ||
       joining.some(
         (join) =>
           join.member.nodeKey === member.nodeKey &&

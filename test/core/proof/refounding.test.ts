@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { SimStateStore } from "../../../sim/index.ts";
 import { createSignatures } from "../../../sim/kernel/crypto.ts";
-import { RefoundingService } from "../../../src/app/host/committee/index.ts";
+import { RefoundingService, storeHops } from "../../../src/app/host/committee/index.ts";
 import { splitWrites } from "../../../src/app/host/store/epochs/split-writes.ts";
 import { readContest, readHops, storeContest } from "../../../src/app/host/store/index.ts";
 import type { PublicKey } from "../../../src/core/base/index.ts";
@@ -118,6 +118,42 @@ describe("only administrators can refound a network", () => {
     const wire = signRefounding({ ...document, joining: document.joining.slice(1) }, [anna, ben]);
     const said = readRefounding({ network, verifier }, wire);
     assert.ok(!said.ok && said.error.code === "NOT_POSSESSED");
+  });
+
+  test("a refounding cannot change the keys of a writer that it keeps", () => {
+    const { network, document } = lost();
+    const [kept, other] = [member(0), member(9)];
+    const isValidWith = (member: Member): boolean => {
+      const members = document.configuration.members.with(0, member);
+      const changed = { ...document, configuration: { ...document.configuration, members } };
+      return readRefounding({ network, verifier }, signRefounding(changed, [anna, ben])).ok;
+    };
+    const forged = (["blockKey", "cosignKey"] as const).map((key) => ({
+      ...kept,
+      [key]: other[key],
+    }));
+    assert.deepEqual([kept, ...forged].map(isValidWith), [true, false, false]);
+  });
+
+  test("a host does not follow a refounding from the future", (t) => {
+    const { network, document } = lost();
+    const wire = signRefounding(document, [anna, ben]);
+    const hops = [{ from: network, to: founded(network, wire), wire }];
+    const clock = t.mock.method(Date, "now");
+    const isFollowedAt = (nowMs: number): boolean => {
+      clock.mock.mockImplementation(() => nowMs);
+      const store = { state: new SimStateStore((work) => queueMicrotask(work)) };
+      return storeHops(hops, {
+        store,
+        heads: {},
+        log: { warn: () => undefined },
+        verifier,
+      } as never);
+    };
+    assert.deepEqual([document.timeMs - 3_600_000, document.timeMs].map(isFollowedAt), [
+      false,
+      true,
+    ]);
   });
 
   test("a refounding from a commit that is not in the certified log is refused", () => {

@@ -62,7 +62,7 @@ test("three administrators refound a network together, without a file from hand 
     await Promise.all(joined.map(({ host }) => host.start()));
     await refuseForgedDrafts(net, { files, keys, requests: joined.map(({ request }) => request) });
     const ports = await freePorts(3);
-    const at = new Date(Date.now() + 8000).toISOString();
+    const at = new Date(Date.now() + 12_000).toISOString();
     const ran = await Promise.all(
       files.map((file, i) => {
         const others = keys.flatMap(({ publicKey }, other) =>

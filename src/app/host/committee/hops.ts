@@ -1,9 +1,16 @@
+import { limits } from "../../../core/base/index.ts";
+import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { VerifiedHop } from "../../client/trees/index.ts";
 import { isRefoundingRefused, storeHop } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
+
+/** Whether an epoch began with a refounding whose time is ahead of this host's clock. It would end embargoes early. */
+export function isRefoundedInFuture({ parent, startMs }: Network): boolean {
+  return parent?.at.refounded !== undefined && startMs > Date.now() + limits.clockAheadMs;
+}
 
 /**
  * Stores the hops (epoch-change proofs) that a server sent, up to the first one that this host refuses. Returns whether
@@ -25,6 +32,14 @@ export function storeHops(
       log.warn(
         { epoch: to.epoch },
         "not following the refounded network: its operator refused it, or it lacks what was certified here; to follow it, remove the data directory",
+      );
+      return hasStored;
+    }
+    // A later epoch shows that a quorum has accepted the time.
+    if (to === hops.at(-1)?.to && isRefoundedInFuture(to)) {
+      log.warn(
+        { epoch: to.epoch },
+        "not following a refounding that is dated in the future; check the clocks",
       );
       return hasStored;
     }

@@ -25,6 +25,7 @@ import {
 } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
+import { isRefoundedInFuture } from "./hops.ts";
 
 /** Interval at which hosts of a refounded network poll the committee that was declared lost, milliseconds. */
 const pollEveryMs = 10_000;
@@ -98,10 +99,10 @@ export class RefoundingService implements Service {
         "TOO_FEW_SIGNATURES",
         `${refounding.value.signers.length} administrators have signed it`,
       );
-    if (next.startMs > Date.now() + limits.clockAheadMs)
+    if (isRefoundedInFuture(next))
       return fail(
         "BAD_CHANGE",
-        "the document is dated in the future, which would end embargoes early; set the clock, remove the file, and refound again",
+        "the document is dated in the future, which would end embargoes early; set the clock, remove the file and the data of any host that accepted it, and refound again",
       );
     const note = heads.newest?.note;
     if (note !== undefined && isAliveAfter(next, note, verifier)) {
