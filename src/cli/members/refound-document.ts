@@ -83,6 +83,12 @@ async function reviewDraft(wire: Uint8Array, { trust, options }: SigningContext)
       "BAD_CHANGE",
       "this document changes more than the writers, such as the administrators or their threshold; do not sign it",
     );
+  const changed = configuration.members.find((member) => hasOtherKeys(member, trust.network));
+  if (changed !== undefined)
+    throw new CodedError(
+      "BAD_CHANGE",
+      `this document changes the keys of the kept writer ${changed.name}; do not sign it`,
+    );
   if (timeMs > Date.now() + limits.clockAheadMs)
     throw new CodedError(
       "BAD_CHANGE",
@@ -103,6 +109,14 @@ async function reviewDraft(wire: Uint8Array, { trust, options }: SigningContext)
     printStderr(
       `signing for the writer ${name} at ${http} and ${address}, with the key ${nodeKey}`,
     );
+}
+
+/** Whether a member has the node key of a writer, which spares it a join request, but not that writer's other keys. */
+function hasOtherKeys(member: JoinRequest["member"], { writers }: Network): boolean {
+  const old = writers.find(({ nodeKey }) => nodeKey === member.nodeKey);
+  return (
+    old !== undefined && (old.blockKey !== member.blockKey || old.cosignKey !== member.cosignKey)
+  );
 }
 
 /** The configuration of a refounded epoch: only the writers change. */

@@ -32,7 +32,6 @@ import {
   type JoinRequest,
   joinRequestShape,
   joinRequestValue,
-  type Member,
   type Network,
   type NetworkParent,
   successorOf,
@@ -274,12 +273,10 @@ function buildRefounded(
   assert(leafIndex < size, "a proven leaf is in the log");
   if (configuration.epoch !== network.epoch + 1 || timeMs < commit.value.tsMs)
     return fail("WRONG_PROOF", "the hop skips an epoch, or leads into the past");
-  const keysOf = ({ nodeKey, blockKey, cosignKey }: Member): string =>
-    nodeKey + blockKey + cosignKey;
-  const old = new Set(network.configuration.members.map(keysOf));
+  const old = new Set(network.writers.map(({ nodeKey }) => nodeKey));
   const haveAllSigned = configuration.members.every(
     (member) =>
-      old.has(keysOf(member)) ||
+      old.has(member.nodeKey) ||
       joining.some(
         (join) =>
           join.member.nodeKey === member.nodeKey &&

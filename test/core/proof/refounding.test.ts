@@ -120,21 +120,6 @@ describe("only administrators can refound a network", () => {
     assert.ok(!said.ok && said.error.code === "NOT_POSSESSED");
   });
 
-  test("a refounding cannot change the keys of a writer that it keeps", () => {
-    const { network, document } = lost();
-    const [kept, other] = [member(0), member(9)];
-    const isValidWith = (member: Member): boolean => {
-      const members = document.configuration.members.with(0, member);
-      const changed = { ...document, configuration: { ...document.configuration, members } };
-      return readRefounding({ network, verifier }, signRefounding(changed, [anna, ben])).ok;
-    };
-    const forged = (["blockKey", "cosignKey"] as const).map((key) => ({
-      ...kept,
-      [key]: other[key],
-    }));
-    assert.deepEqual([kept, ...forged].map(isValidWith), [true, false, false]);
-  });
-
   test("a host does not follow a refounding from the future", (t) => {
     const { network, document } = lost();
     const wire = signRefounding(document, [anna, ben]);

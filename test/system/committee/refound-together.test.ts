@@ -28,7 +28,13 @@ async function refuseForgedDrafts(
   const { refounding } = draft.value;
   const future = { ...refounding, timeMs: Date.now() + 3_600_000 };
   const alone = { ...refounding, configuration: { ...refounding.configuration, threshold: 1 } };
+  const cosignKey = keys[0]?.publicKey ?? assert.fail();
+  const members = refounding.configuration.members.map((one, i) =>
+    i === 0 ? { ...one, cosignKey } : one,
+  );
+  const rekeyed = { ...refounding, configuration: { ...refounding.configuration, members } };
   for (const [forged, reason] of [
+    [rekeyed, /keys of the kept writer w0/],
     [alone, /more than the writers/],
     [future, /in the future/],
   ] as const) {
