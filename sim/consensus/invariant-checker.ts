@@ -79,7 +79,7 @@ export class InvariantChecker implements HostObserver {
   /** `author/slot` → digest signed for that slot. A slot is a round, a vote, or `c` and the size of a checkpoint. */
   readonly #signed = new Map<string, string>();
   readonly #sentRound = new Map<string, number>();
-  /** Host → the highest view for which it signed a view change. */
+  /** Host → the highest view for which it signed a view change. Bound: one per writer. */
   readonly #movedToView = new Map<string, number>();
   /** Certificates that were checked before. */
   readonly #certificates = new Set<string>();

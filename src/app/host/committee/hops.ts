@@ -35,7 +35,7 @@ export function storeHops(
       );
       return hasStored;
     }
-    // A later epoch shows that a quorum has accepted the time.
+    // Only the last hop is checked: a later one shows that a quorum has accepted the time.
     if (to === hops.at(-1)?.to && isRefoundedInFuture(to)) {
       log.warn(
         { epoch: to.epoch },

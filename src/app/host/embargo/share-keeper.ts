@@ -158,7 +158,7 @@ export class ShareKeeper implements Service {
     // The previous committee is needed until this one has certified a checkpoint.
     if (isMember(network) && !hasCertified(network, this.#deps.heads)) return;
     if (!lineageOf(network).some(isMember)) return;
-    // No change of the state announces the checkpoint that an erasure waits for.
+    // Certifying a checkpoint does not change the state, so this loop must poll for it.
     this.#hasPendingMessage ||= !areSharingsCertified(this.#deps);
     await eraseUnneededKeys(this.#deps);
   }
@@ -247,7 +247,7 @@ export class ShareKeeper implements Service {
   }
 }
 
-/** The own clock must agree, because order time can jump at a refounding, which takes it from the administrators. */
+/** This host's clock must agree: a refounding sets order time to the administrators' clock, which may be wrong. */
 function hasEnded({ phase, untilMs }: Embargo): boolean {
   return phase === "due" && untilMs <= Date.now() + limits.clockAheadMs;
 }
