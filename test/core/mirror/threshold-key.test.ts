@@ -188,7 +188,7 @@ describe("a threshold key", () => {
     assert.equal(world.state.thresholdKeys.size, 0);
     assert.deepEqual(
       [...world.data.keys()].filter((key) => key.startsWith("J/")),
-      [],
+      [stateKeys.sharingsChanged],
     );
   });
 });
