@@ -66,4 +66,10 @@ export const embargoMutants = [
     put: "return sha512Half(canonicalBytes(groupGenerator));",
     says: "shares: every secret is the same",
   },
+  {
+    file: "app/host/embargo/share-keeper.js",
+    find: " && untilMs <= Date.now() + limits.clockAheadMs",
+    put: "",
+    says: "embargo: a writer reveals its share by order time alone",
+  },
 ];

@@ -33,7 +33,15 @@ function identityOf(): { readonly publicKey: PublicKey; readonly seed: Uint8Arra
   return { publicKey, seed: Buffer.from(d, "base64url") };
 }
 
-async function realPair(): Promise<Pair> {
+interface RealPair extends Pair {
+  /** Makes writer 1 stop or resume reading. */
+  setReading(isReading: boolean): void;
+  /** Resolves once the link has taken all that writer 0 sent. */
+  whenSent(): Promise<void>;
+}
+
+async function realPair(): Promise<RealPair> {
+  let queuedBytes = 0;
   const heard: [Heard, Heard] = [[], []];
   const sessions: [number, number] = [0, 0];
   const identities = [identityOf(), identityOf()] as const;
@@ -62,7 +70,7 @@ async function realPair(): Promise<Pair> {
         down: () => void heard[self].push("down"),
         frame: (_, frame) => {
           heard[self].push(textOf(frame));
-          return 0;
+          return queuedBytes;
         },
         refused: () => void heard[self].push("refused"),
       },
@@ -75,6 +83,11 @@ async function realPair(): Promise<Pair> {
       links[from].send({ peer: Author(from === 0 ? 1 : 0), session: sessions[from] }, frame),
     sendOld: (from, frame) =>
       links[from].send({ peer: Author(from === 0 ? 1 : 0), session: sessions[from] - 1 }, frame),
+    setReading: (isReading) => {
+      queuedBytes = isReading ? 0 : Number.POSITIVE_INFINITY;
+      if (isReading) links[1].drained(Author(0));
+    },
+    whenSent: () => links[0].whenSent({ peer: Author(1), session: sessions[0] }),
     ban: (ms) => links[0].ban(Author(1), ms, "a test"),
     until: async (isSo) => {
       for (let i = 0; i < 400 && !isSo(); i++) await sleep(25);
@@ -172,6 +185,32 @@ for (const [kind, make] of Object.entries({ real: realPair, simulated: simulated
     });
   });
 }
+
+for (const ending of ["reads again", "is banned"])
+  test(`a sender waits for a peer that does not read, until it ${ending}`, async () => {
+    const pair = await realPair();
+    try {
+      const [one, two] = pair.heard;
+      await pair.until(() => one.length > 0 && two.length > 0);
+      pair.setReading(false);
+      pair.send(0, Buffer.from("first"));
+      // More than the buffers of the system hold.
+      for (let i = 0; i < 8; i++) pair.send(0, Buffer.alloc(3_000_000));
+      let isSent = false;
+      const sent = pair.whenSent().then(() => {
+        isSent = true;
+      });
+      await pair.until(() => two.includes("first"));
+      pair.send(1, Buffer.from("reply"));
+      await pair.until(() => one.includes("reply"));
+      assert.equal(isSent, false);
+      if (ending === "is banned") pair.ban(60_000);
+      else pair.setReading(true);
+      await sent;
+    } finally {
+      await pair.close();
+    }
+  });
 
 test("a peer that keeps reconnecting is limited in rate, and not locked out", async () => {
   const pair = await realPair();
