@@ -70,6 +70,7 @@ export const embargoMutants = [
     file: "app/host/embargo/share-keeper.js",
     find: " && untilMs <= Date.now() + limits.clockAheadMs",
     put: "",
+    test: "app/embargo/share-keeper",
     says: "embargo: a writer reveals its share by order time alone",
   },
 ];

@@ -362,4 +362,25 @@ export const gateMutants = [
     says: "a failed decryption leaves its partial file",
     test: "app/embargo/embargo-decryptor",
   },
+  {
+    file: "app/client/trees/trust/newest-base.js",
+    find: "return equalBytes(rootOf(log), root);",
+    put: "return true;",
+    test: "cli/refound-document",
+    says: "refounding: a server hides the last commit",
+  },
+  {
+    file: "app/host/committee/hops.js",
+    find: "if (hasLaterCommit(state, parent))",
+    put: "if (false)",
+    test: "cli/refound-document",
+    says: "refounding: a host rewinds to another commit than the last",
+  },
+  {
+    file: "cli/members/refound-document.js",
+    find: "!isSameCommittee(configuration, named.configuration)",
+    put: "false",
+    test: "cli/refound-document",
+    says: "refounding: an administrator signs for other writers than it named",
+  },
 ];

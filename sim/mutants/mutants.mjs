@@ -1624,7 +1624,7 @@ export const mutants = [
   },
   {
     file: "core/proof/refounding.js",
-    find: "checkpoint.size > parent.at.size || ",
+    find: "checkpoint.size > size || ",
     put: "",
     says: "a committee that went on is taken for lost",
   },

@@ -264,7 +264,8 @@ function operators(): void {
     const page = new Page("docs/operating/disaster-recovery.md");
     for (const name of ["c", "new"]) await machines.turnOff(`${name}.example`);
     await each(["e", "f"], page.next("new"));
-    for (const name of ["e", "f"]) send(`${name}.join`, on(name), administrator);
+    for (const to of [administrator, second])
+      for (const name of ["e", "f"]) send(`${name}.join`, on(name), to);
     const said = await follow(administrator, page.next("administrator"));
     const [, FILE = ""] = /\/([^/]+) needs 1 more signature/.exec(said) ?? [];
     send(FILE, administrator, second);

@@ -4,22 +4,18 @@ import { valueBytesMax } from "../../core/agreement/index.ts";
 import { CodedError, compareText, type PublicKey, toHex } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import {
+  encodeBase,
+  newestBases,
   type Refounding,
   refoundingSignature,
   signRefounding,
   type Trust,
-  verifyLastCheckpoint,
+  type VerifiedBase,
   withRefoundingSignatures,
 } from "../../core/proof/index.ts";
 import type { LoadedKey } from "../../io/files/index.ts";
 import { type CeremonyFlags, ceremonySettings } from "../hosts/ceremony-flags.ts";
 import { printStderr } from "../lib/output.ts";
-
-/** The lost committee's last state according to one server, with the raw response. */
-export interface ReportedBase {
-  readonly response: Uint8Array;
-  readonly base: Pick<Refounding, "note" | "leafIndex" | "leaf" | "hashes">;
-}
 
 /**
  * The refounding ceremony: the administrators agree on the newest state that any of them can prove, and each signs the
@@ -27,18 +23,18 @@ export interface ReportedBase {
  */
 export async function refoundInCeremony(
   { trust, key, flags }: { readonly trust: Trust; readonly key: LoadedKey; flags: CeremonyFlags },
-  own: ReportedBase,
+  own: VerifiedBase,
   draft: {
     /** The parameters that all participants must have in common. */
     readonly plan: Readonly<Record<string, unknown>>;
-    readonly read: (response: Uint8Array) => ReportedBase["base"] | undefined;
-    readonly make: (base: ReportedBase["base"], timeMs: number) => Refounding;
+    readonly make: (base: VerifiedBase, timeMs: number) => Refounding;
   },
 ): Promise<Uint8Array> {
-  if (own.response.length > valueBytesMax)
+  const report = encodeBase(trust.network.epoch, own.base);
+  if (report.length > valueBytesMax)
     throw new CodedError(
       "TOO_LONG",
-      "a server's proof of the newest state is too large for the ceremony; leave that server out of --from, or omit --with and sign a file in turn",
+      "the proof of the newest state is too large for the ceremony; omit --with and sign a file in turn",
     );
   const { network, verifier } = trust;
   const settings = { ...ceremonySettings(flags, key.publicKey), signer: key.signer, verifier };
@@ -49,19 +45,18 @@ export async function refoundInCeremony(
     algorithms: algorithms.map(({ name }) => name),
     ...draft.plan,
   };
-  const { decisions } = await runCeremony({ ...settings, plan, value: () => own.response });
-  const candidates = [...decisions.values()].flatMap(({ value }) => {
-    const base = value && draft.read(value);
-    const certified = base && verifyLastCheckpoint(trust, base.note);
-    if (base === undefined || value === undefined || certified?.ok !== true) return [];
-    return [{ base, size: certified.value.checkpoint.size, name: toHex(value) }];
-  });
-  const [newest] = candidates.sort((a, b) => b.size - a.size || compareText(a.name, b.name));
+  const { decisions } = await runCeremony({ ...settings, plan, value: () => report });
+  const reports = [...decisions.values()]
+    .flatMap(({ value }) => (value === undefined ? [] : [{ wire: value }]))
+    .sort((a, b) => compareText(toHex(a.wire), toHex(b.wire)));
+  const [newest] = newestBases(trust, reports);
   if (newest === undefined)
     throw new CodedError("NO_AGREEMENT", "no administrator presented a certified state");
-  const wire = signRefounding(draft.make(newest.base, settings.startMs), [key.signer]);
-  const document = sha256(signRefounding(draft.make(newest.base, settings.startMs), []));
-  printStderr(`agreed on the state from which the network continues: leaf ${newest.size}`);
+  const wire = signRefounding(draft.make(newest, settings.startMs), [key.signer]);
+  const document = sha256(signRefounding(draft.make(newest, settings.startMs), []));
+  printStderr(
+    `agreed on the state from which the network continues: leaf ${newest.certified.checkpoint.size}`,
+  );
   // Every participant has finished the first phase after this many rounds.
   const rounds = Math.floor((settings.others.length + 1) / 3) + 5;
   const signed = await runCeremony({

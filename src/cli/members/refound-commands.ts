@@ -7,7 +7,8 @@ import { call, refoundEndpoint, resumeEpochEndpoint } from "../../app/shared/api
 import { ServerError } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Network } from "../../core/committee/index.ts";
-import { type Refounding, readRefounding, verifyLastCheckpoint } from "../../core/proof/index.ts";
+import type { CertifiedCheckpoint } from "../../core/crypto/index.ts";
+import { readRefounding } from "../../core/proof/index.ts";
 import { withCeremony } from "../hosts/ceremony-flags.ts";
 import {
   type CommonOptions,
@@ -46,7 +47,10 @@ export function refoundCommand(epoch: Command): void {
   )
     .option("--keep <writer...>", "writers of the lost committee to keep")
     .option("--out <file>", "file for the document that the other administrators sign")
-    .option("--sign <file>", "sign the document that another administrator wrote")
+    .option(
+      "--sign <file>",
+      "sign the document that another administrator wrote, if it has the writers that the requests and --keep name",
+    )
     .option(
       "--although-alive",
       "continue even if a quorum of the old committee responds; both committees will then halt",
@@ -100,10 +104,10 @@ async function refound(files: readonly string[], options: RefoundOptions): Promi
   const isOrdering =
     refounded !== undefined && options.althoughAlive !== true && (await awaitNewWriters(refounded));
   if (options.output === "json") return printJson({ file, missing, told: deliveries });
-  warnOfLostUpdates(parsed.value.refounding, lost.network);
+  warnOfLostUpdates(parsed.value.certified);
   if (missing > 0)
     return printLine(
-      `${file} needs ${missing} more signature${missing === 1 ? "" : "s"}: smalti epoch refound --sign FILE --sign-with KEY`,
+      `${file} needs ${missing} more signature${missing === 1 ? "" : "s"}: smalti epoch refound --sign FILE --sign-with KEY, with the same requests and --keep`,
     );
   for (const { server, says: result } of deliveries) printLine(`${server}: ${result}`);
   printLine(
@@ -130,23 +134,11 @@ async function awaitNewWriters(network: Network): Promise<boolean> {
 }
 
 /** Warns of updates that may be lost. */
-function warnOfLostUpdates({ note: checkpoint }: Refounding, network: Network): void {
-  const { size, leaseS } = readCheckpoint(checkpoint, network);
+function warnOfLostUpdates({ checkpoint: { size }, leaseS }: CertifiedCheckpoint): void {
   const at = new Date(leaseS * 1000).toISOString();
   printStderr(
     `the network continues from leaf ${size}, which the lost committee last confirmed at ${at}. Updates that it acknowledged later are lost unless one of the queried servers has them; their publishers have receipts, and can publish them again`,
   );
-}
-
-function readCheckpoint(
-  checkpoint: string,
-  network: Network,
-): { readonly size: number; readonly leaseS: number } {
-  const acceptAll = { verify: () => true };
-  const parsed = verifyLastCheckpoint({ network, verifier: acceptAll }, checkpoint);
-  return parsed.ok
-    ? { size: parsed.value.checkpoint.size, leaseS: parsed.value.leaseS }
-    : { size: 0, leaseS: 0 };
 }
 
 /** Sends the signed document to all these servers. Throws REFUSED if none accepts it. */

@@ -3,11 +3,10 @@
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
-import type { EpochTrust } from "../../app/client/trees/index.ts";
-import { call, refoundingBaseEndpoint, statusEndpoint } from "../../app/shared/api/index.ts";
+import { type EpochTrust, fetchNewestBase } from "../../app/client/trees/index.ts";
+import { call, type StatusSummary, statusEndpoint } from "../../app/shared/api/index.ts";
 import { algorithms, ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, limits } from "../../core/base/index.ts";
-import { bytes, exactBytes, fields, list, natural, read, text } from "../../core/codec/index.ts";
 import {
   configurationDigest,
   type JoinRequest,
@@ -16,10 +15,12 @@ import {
 } from "../../core/committee/index.ts";
 import {
   addRefoundingSignatures,
+  isLaterThan,
   type Refounding,
+  type RefoundingBase,
   readRefounding,
   signRefounding,
-  verifyLastCheckpoint,
+  type VerifiedBase,
 } from "../../core/proof/index.ts";
 import type { LoadedKey } from "../../io/files/index.ts";
 import type { CeremonyFlags } from "../hosts/ceremony-flags.ts";
@@ -27,7 +28,7 @@ import { selectServers } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
 import { findMember, type SignerOptions } from "./change.ts";
 import { readJoinRequestFile } from "./join-request.ts";
-import { type ReportedBase, refoundInCeremony } from "./refound-ceremony.ts";
+import { refoundInCeremony } from "./refound-ceremony.ts";
 
 export interface RefoundOptions extends SignerOptions, Partial<CeremonyFlags> {
   readonly keep?: readonly string[];
@@ -36,7 +37,9 @@ export interface RefoundOptions extends SignerOptions, Partial<CeremonyFlags> {
   readonly althoughAlive?: boolean;
 }
 
-type BaseState = ReportedBase["base"];
+type Configuration = Refounding["configuration"];
+type Committee = Omit<Refounding, keyof RefoundingBase | "timeMs">;
+type Draft = Pick<VerifiedBase, "certified"> & { readonly refounding: Refounding };
 
 interface SigningContext {
   readonly trust: EpochTrust;
@@ -58,57 +61,86 @@ export async function signDocument(
     );
   const signers = keys.map(({ signer }) => signer);
   if (options.sign === undefined) {
-    const make = await prepareDraft(files, trust, options);
-    const { base } = await fetchNewestBase(trust, options);
-    const draft = make(base, Date.now());
-    const earlier = await earlierDocument(draft, context);
+    const committee = await namedCommittee(files, trust.network, options);
+    const newest = await requireNewestBase(context);
+    const earlier = await earlierDocument(committee, newest, context);
     return earlier === undefined
-      ? signRefounding(draft, signers)
+      ? signRefounding(draftOf(committee, newest, Date.now()), signers)
       : withSignatures(earlier, signers);
   }
   const wire = new Uint8Array(await readFile(options.sign));
-  await reviewDraft(wire, context);
+  await reviewDraft(wire, files, context);
   return withSignatures(wire, signers);
 }
 
 /** Refuses another administrator's draft that this command would not have made, and prints the new writers. */
-async function reviewDraft(wire: Uint8Array, { trust, options }: SigningContext): Promise<void> {
+async function reviewDraft(
+  wire: Uint8Array,
+  files: readonly string[],
+  context: SigningContext,
+): Promise<void> {
+  const { trust, options } = context;
   const draft = readRefounding(trust, wire);
   if (!draft.ok) throw new CodedError(draft.error.code, draft.error.detail);
-  const { configuration, timeMs, leafIndex } = draft.value.refounding;
+  const { configuration, timeMs } = draft.value.refounding;
   if (draft.value.network !== undefined) return;
-  const expected = configurationFor(configuration.members, trust.network);
-  if (configurationDigest(configuration) !== configurationDigest(expected))
-    throw new CodedError(
-      "BAD_CHANGE",
-      "this document changes more than the writers, such as the administrators or their threshold; do not sign it",
-    );
-  const changed = configuration.members.find((member) => hasOtherKeys(member, trust.network));
-  if (changed !== undefined)
-    throw new CodedError(
-      "BAD_CHANGE",
-      `this document changes the keys of the kept writer ${changed.name}; do not sign it`,
+  const isNamed = files.length > 0 || options.keep !== undefined;
+  const named = isNamed ? await namedCommittee(files, trust.network, options) : undefined;
+  if (named === undefined) await reviewUnnamedWriters(configuration, trust.network);
+  else if (!isSameCommittee(configuration, named.configuration))
+    throw doNotSign(
+      "differs from your arguments in its writers, their order, their keys or the administrators",
     );
   if (timeMs > Date.now() + limits.clockAheadMs)
     throw new CodedError(
       "BAD_CHANGE",
       "this document is dated in the future, which would end embargoes early; check the clocks, and have it made again",
     );
-  if (options.althoughAlive !== true) {
-    await refuseAlive(trust.network);
-    const newest = await fetchNewestBase(trust, options).catch(() => undefined);
-    if (newest === undefined)
-      printStderr("no server responds, so the document's checkpoint may not be the newest");
-    else if (newest.base.leafIndex > leafIndex)
-      throw new CodedError(
-        "REFOUNDED_EARLIER",
-        "a server has a newer checkpoint than this document; have it made again from that server",
-      );
-  }
+  if (options.althoughAlive !== true) await refuseOutdated(draft.value, context);
   for (const { name, http, address, nodeKey } of configuration.members)
     printStderr(
       `signing for the writer ${name} at ${http} and ${address}, with the key ${nodeKey}`,
     );
+}
+
+const doNotSign = (reason: string): CodedError =>
+  new CodedError("BAD_CHANGE", `this document ${reason}; do not sign it`);
+
+/** Checks what it can of a draft's committee, for a signer who did not name the writers. */
+async function reviewUnnamedWriters(configuration: Configuration, network: Network): Promise<void> {
+  const { members } = configuration;
+  if (!isSameCommittee(configuration, configurationFor(members, network)))
+    throw doNotSign("changes more than the writers, such as the administrators or their threshold");
+  const statuses = await statusesOf(members);
+  const changed = members.find(
+    (member, i) =>
+      hasOtherKeys(member, network) || (statuses[i]?.nodeKey ?? member.nodeKey) !== member.nodeKey,
+  );
+  if (changed !== undefined) throw doNotSign(`changes the keys of the writer ${changed.name}`);
+  printStderr(
+    "warning: you trust the document's author to name the right writers; to check them, also pass their requests and --keep",
+  );
+}
+
+const isSameCommittee = (one: Configuration, other: Configuration): boolean =>
+  configurationDigest(one) === configurationDigest(other);
+
+async function refuseOutdated(draft: Draft, { trust, options }: SigningContext): Promise<void> {
+  await refuseAlive(trust.network);
+  const newest = await fetchNewestBase(trust, allServers(options, trust));
+  if (newest === undefined)
+    printStderr("no server responds, so the document's checkpoint may not be the newest");
+  else if (isOutdated(draft, newest))
+    throw new CodedError(
+      "REFOUNDED_EARLIER",
+      "a server has a newer checkpoint than this document; have it made again from that server",
+    );
+}
+
+/** Whether a host with the base `newest` would refuse a document. */
+function isOutdated({ refounding, certified }: Draft, newest: VerifiedBase): boolean {
+  const end = { size: certified.checkpoint.size, timeMs: refounding.timeMs };
+  return isLaterThan(newest.certified, end) || newest.base.leafIndex > refounding.leafIndex;
 }
 
 /** Whether a member has the node key of a writer, which spares it a join request, but not that writer's other keys. */
@@ -121,9 +153,9 @@ function hasOtherKeys(member: JoinRequest["member"], { writers }: Network): bool
 
 /** The configuration of a refounded epoch: only the writers change. */
 function configurationFor(
-  members: Refounding["configuration"]["members"],
+  members: Configuration["members"],
   { configuration, epoch }: Network,
-): Refounding["configuration"] {
+): Configuration {
   const size = resizeCommittee(configuration, members.length, algorithms);
   if (!size.ok) throw new CodedError(size.error.code, size.error.detail);
   const { administrators, threshold, lengthMs } = configuration;
@@ -171,9 +203,10 @@ export function documentFile(
   return resolve(out ?? sign ?? `epoch-${network.epoch + 1}.refounding`);
 }
 
-/** Returns the document of an earlier run, if it does what the draft would. Hosts that get two documents diverge. */
+/** Returns the document of an earlier run, if it does what a new one would. Hosts that get two documents diverge. */
 async function earlierDocument(
-  draft: Refounding,
+  { configuration }: Committee,
+  newest: VerifiedBase,
   { trust, keys, options }: SigningContext,
 ): Promise<Uint8Array | undefined> {
   const file = documentFile(trust, options);
@@ -186,9 +219,8 @@ async function earlierDocument(
     options.with === undefined &&
     keys.some(({ publicKey }) => earlier.value.signers.includes(publicKey));
   if (earlier.value.network === undefined && !isOwn) return undefined;
-  const { configuration, leafIndex } = earlier.value.refounding;
-  const isSame = configurationDigest(configuration) === configurationDigest(draft.configuration);
-  if (isSame && leafIndex >= draft.leafIndex) return wire;
+  const isSame = isSameCommittee(earlier.value.refounding.configuration, configuration);
+  if (isSame && !isOutdated(earlier.value, newest)) return wire;
   if (earlier.value.network !== undefined)
     printStderr(
       `this replaces another refounding in ${file}: remove the data directory of every host that accepted that one`,
@@ -208,88 +240,53 @@ async function signInCeremony(
     throw new ConfigError("USAGE", "--with needs --at and --listen");
   if (key === undefined || other !== undefined || options.sign !== undefined)
     throw new ConfigError("USAGE", "--with takes one key after --sign-with, and no --sign");
-  const make = await prepareDraft(files, trust, options);
-  const { configuration } = make(noBase, at);
-  const newest = await fetchNewestBase(trust, options);
-  const earlier = await earlierDocument(make(newest.base, at), context);
+  const committee = await namedCommittee(files, trust.network, options);
+  const newest = await requireNewestBase(context);
+  const earlier = await earlierDocument(committee, newest, context);
   if (earlier !== undefined) return earlier;
   return refoundInCeremony({ trust, key, flags: { with: others, at, listen, round } }, newest, {
-    plan: { committee: configurationDigest(configuration) },
-    read: (response) => readBase(response, trust.network),
-    make,
+    plan: { committee: configurationDigest(committee.configuration) },
+    make: (base, timeMs) => draftOf(committee, base, timeMs),
   });
 }
 
-const empty = new Uint8Array(0);
-const noBase: BaseState = { note: "", leafIndex: 0, leaf: empty, hashes: [] };
-
-/** Returns the newest certified checkpoint that any server has. Throws NO_HONEST_SERVER. */
-async function fetchNewestBase(trust: EpochTrust, options: RefoundOptions): Promise<ReportedBase> {
-  const { network, verifier } = trust;
-  const results = await Promise.allSettled(
-    allServers(options, trust).map((server) =>
-      call(server, refoundingBaseEndpoint, {}, { timeoutMs: 5000 }),
-    ),
-  );
-  let best: ({ readonly size: number } & ReportedBase) | undefined;
-  // Shortest first: a server may pad its response with needless lines, and the ceremony limits the size of a value.
-  const responses = results
-    .flatMap((result) => (result.status === "fulfilled" ? [result.value] : []))
-    .sort((a, b) => a.length - b.length);
-  for (const response of responses) {
-    const base = readBase(response, network);
-    const certified = base && verifyLastCheckpoint({ network, verifier }, base.note);
-    if (base === undefined || certified?.ok !== true) continue;
-    const { size } = certified.value.checkpoint;
-    if (size > (best?.size ?? -1)) best = { size, base, response };
-  }
-  if (best !== undefined) return best;
+/** Returns the newest state that a server proves. Throws NOT_LOST, NO_HONEST_SERVER. */
+async function requireNewestBase({ trust, options }: SigningContext): Promise<VerifiedBase> {
+  if (options.althoughAlive !== true) await refuseAlive(trust.network);
+  const newest = await fetchNewestBase(trust, allServers(options, trust));
+  if (newest !== undefined) return newest;
   throw new CodedError(
     "NO_HONEST_SERVER",
-    `no server has a checkpoint that a quorum of epoch ${network.epoch} cosigned; list the remaining readers and writers with --from URL...`,
+    `no server has a checkpoint that a quorum of epoch ${trust.network.epoch} cosigned; list the remaining readers and writers with --from URL...`,
   );
 }
 
-function readBase(response: Uint8Array, network: Network): BaseState | undefined {
-  const base = read(
-    response,
-    (value, what) => {
-      const [epoch, checkpoint, leafIndex, leaf, hashes] = fields(5)(value, what);
-      return {
-        epoch: natural()(epoch, what),
-        note: text(limits.noteBytesMax)(checkpoint, what),
-        leafIndex: natural()(leafIndex, what),
-        leaf: bytes(256)(leaf, what),
-        hashes: list(exactBytes(32), 64)(hashes, what),
-      };
-    },
-    "response",
-  );
-  return base.ok && base.value.epoch === network.epoch ? base.value : undefined;
-}
-
-/**
- * Validates the arguments. Returns a function that builds the document from the state at which the network continues.
- */
-async function prepareDraft(
+/** Returns the committee that the arguments name. */
+async function namedCommittee(
   files: readonly string[],
-  trust: EpochTrust,
-  options: RefoundOptions,
-): Promise<(base: BaseState, timeMs: number) => Refounding> {
-  const { network } = trust;
-  if (options.althoughAlive !== true) await refuseAlive(network);
+  network: Network,
+  { keep = [] }: RefoundOptions,
+): Promise<Committee> {
   const joining: JoinRequest[] = [];
   for (const file of files) joining.push(await readJoinRequestFile(file));
-  const kept = (options.keep ?? []).map((name) => findMember(network.configuration.members, name));
+  const kept = keep.map((name) => findMember(network.configuration.members, name));
   const members = [...kept, ...joining.map(({ member }) => member)];
   if (members.length === 0)
     throw new ConfigError(
       "USAGE",
       "the new committee is empty: pass the requests of new writers (smalti init --join URL), or --keep remaining ones",
     );
-  const configuration = configurationFor(members, network);
   const { group, epoch } = network;
-  return (base, timeMs) => ({ ...base, group, epoch, configuration, joining, timeMs });
+  return { group, epoch, configuration: configurationFor(members, network), joining };
+}
+
+/** A slow clock must not date the document before its checkpoint, which would then show that the committee is alive. */
+function draftOf(
+  committee: Committee,
+  { base, certified, commit }: VerifiedBase,
+  nowMs: number,
+): Refounding {
+  return { ...committee, ...base, timeMs: Math.max(nowMs, 1000 * certified.leaseS, commit.tsMs) };
 }
 
 /** Throws NOT_LOST if a quorum of the committee responds and signs. */
@@ -315,15 +312,21 @@ export async function pollWriters({
   writers,
   epoch,
 }: Network): Promise<{ readonly responding: number; readonly signing: readonly string[] }> {
-  const responses = await Promise.all(
-    writers.map(({ http }) =>
-      call(http, statusEndpoint, {}, { timeoutMs: 3000 }).catch(() => undefined),
-    ),
-  );
+  const responses = await statusesOf(writers);
   const signs = (i: number): boolean =>
     responses[i]?.epoch === epoch && responses[i].isSigning === true;
   return {
     responding: responses.filter((response) => response !== undefined).length,
     signing: writers.flatMap(({ name }, i) => (signs(i) ? [name] : [])),
   };
+}
+
+/** Queries the status of each host; `undefined` for one that does not respond. */
+function statusesOf(
+  hosts: readonly { readonly http: string }[],
+): Promise<readonly (StatusSummary | undefined)[]> {
+  const options = { timeoutMs: 3000 };
+  return Promise.all(
+    hosts.map(({ http }) => call(http, statusEndpoint, {}, options).catch(() => undefined)),
+  );
 }

@@ -53,6 +53,7 @@ export {
   consistencyProof,
   emptyFrontier,
   type Frontier,
+  frontierBefore,
   type HashReader,
   inclusionProof,
   leafHash,

@@ -114,6 +114,26 @@ export function inclusionProof(index: number, size: number, read: HashReader): U
   return path.reverse();
 }
 
+/** Returns the log before a leaf: the left siblings in its verified inclusion proof. */
+export function frontierBefore(
+  index: number,
+  size: number,
+  proof: readonly Uint8Array[],
+): Frontier {
+  const hashes: Uint8Array[] = [];
+  let [start, end] = [0, size];
+  for (const sibling of proof.toReversed()) {
+    const split = start + splitPoint(end - start);
+    if (index < split) end = split;
+    else {
+      hashes.push(sibling);
+      start = split;
+    }
+  }
+  assert(start === index && end === index + 1, "the proof leads to the leaf");
+  return { size: index, hashes };
+}
+
 /** Whether `proof` shows that the log contains the leaf at its index (RFC 9162 §2.1.3.2). */
 export function verifyInclusion(
   leaf: { readonly hash: Uint8Array; readonly index: number },

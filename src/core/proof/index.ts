@@ -27,13 +27,20 @@ export {
 export {
   addRefoundingSignatures,
   isAliveAfter,
+  isLaterThan,
   type Refounding,
   readRefounding,
   refoundingSignature,
   signRefounding,
-  verifyLastCheckpoint,
   withRefoundingSignatures,
 } from "./refounding.ts";
+export {
+  encodeBase,
+  newestBases,
+  type RefoundingBase,
+  type VerifiedBase,
+  verifyLastCheckpoint,
+} from "./refounding-base.ts";
 export { type ProvenSkip, skipsPerPage, verifySkips } from "./skip-proof.ts";
 export { encodeOffer, verifyOffer } from "./snapshot-offer.ts";
 export {

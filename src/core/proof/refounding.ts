@@ -1,7 +1,6 @@
 import {
   assert,
   type Digest,
-  equalBytes,
   fail,
   fromHex,
   limits,
@@ -38,32 +37,24 @@ import {
 } from "../committee/index.ts";
 import {
   type CertifiedCheckpoint,
-  leafHash,
   type Signer,
   signingBytes,
   taggedDigest,
   type Verifier,
-  verifyInclusion,
   verifyNote,
 } from "../crypto/index.ts";
-import { decodeLeaf } from "../mirror/index.ts";
 import type { Trust } from "./certified.ts";
+import { type RefoundingBase, type VerifiedBase, verifyBase } from "./refounding-base.ts";
 
 /**
  * Disaster recovery for an epoch whose committee is lost, so that no quorum can close the epoch. A threshold of that
  * epoch's administrators names the last certified checkpoint and the committee that continues from there. Whatever was
  * acknowledged later is lost if no survivor has it.
  */
-export interface Refounding {
+export interface Refounding extends RefoundingBase {
   readonly group: Digest;
   /** The epoch whose committee is lost. */
   readonly epoch: number;
-  /** The newest checkpoint that was found: cosigned by a quorum of that epoch, or its first one, see {@link verifyLastCheckpoint}. */
-  readonly note: string;
-  /** Log index of the last commit leaf under this checkpoint, the leaf, and its inclusion proof. */
-  readonly leafIndex: number;
-  readonly leaf: Uint8Array;
-  readonly hashes: readonly Uint8Array[];
   readonly configuration: EpochConfiguration;
   /** Requests of the new writers, which prove that each has its keys. */
   readonly joining: readonly JoinRequest[];
@@ -184,6 +175,8 @@ const bodyShape: Shape<Omit<Refounding, "configuration"> & { readonly next: Uint
 /** A verified refounding, and the administrators that signed it. */
 interface VerifiedRefounding {
   readonly refounding: Refounding;
+  /** The checkpoint from which it continues. */
+  readonly certified: CertifiedCheckpoint;
   readonly signers: readonly PublicKey[];
   /** The refounded network; `undefined` while signatures are missing. */
   readonly network: Network | undefined;
@@ -230,48 +223,26 @@ export function readRefounding(
   );
   if (signers.length === 0) return fail("NOT_ADMINISTRATOR", "no administrator has signed it");
   const refounded = { timeMs: content.timeMs, document: documentDigest(body), signers };
-  const founded = buildRefounded(refounding, { network, verifier }, refounded);
+  const base = verifyBase({ network, verifier }, refounding);
+  if (!base.ok) return base;
+  const founded = buildRefounded(
+    { ...refounding, ...base.value },
+    { network, verifier },
+    refounded,
+  );
   if (!founded.ok) return founded;
   const isDecided = signers.length >= network.configuration.threshold;
-  return ok({ refounding, signers, network: isDecided ? founded.value : undefined });
-}
-
-/**
- * Verifies a checkpoint from which an epoch can be refounded: one that its committee certified, or the one with which
- * the epoch began, if the committee never certified any. Error codes: of {@link verifyNote}.
- */
-export function verifyLastCheckpoint(
-  { network, verifier }: Trust,
-  note: string,
-): Result<CertifiedCheckpoint> {
-  const current = verifyNote(note, { ...network, verifier });
-  const { parent } = network;
-  if (current.ok || parent === undefined) return current;
-  // Hosts may have different cosignatures under the closing checkpoint, so size and root decide, not the note.
-  const end = verifyNote(note, { ...parent.network, verifier });
-  const { size, root } = end.ok ? end.value.checkpoint : { size: -1, root: new Uint8Array(0) };
-  return size === parent.at.size && equalBytes(root, parent.at.root) ? end : current;
+  const { certified } = base.value;
+  return ok({ refounding, certified, signers, network: isDecided ? founded.value : undefined });
 }
 
 function buildRefounded(
-  { note, leafIndex, leaf, hashes, configuration, joining, timeMs }: Refounding,
+  { configuration, joining, timeMs, certified, commit }: Refounding & VerifiedBase,
   { network, verifier }: Trust,
   refounded: NonNullable<NetworkParent["at"]["refounded"]>,
 ): Result<Network> {
   assert(refounded.signers.length > 0, "an administrator signed the refounding");
-  const certified = verifyLastCheckpoint({ network, verifier }, note);
-  if (!certified.ok) return certified;
-  const { size, root } = certified.value.checkpoint;
-  const commit = decodeLeaf(leaf);
-  const isIncluded = verifyInclusion(
-    { hash: leafHash(leaf), index: leafIndex },
-    { size, root },
-    hashes,
-  );
-  if (!isIncluded || !commit.ok || commit.value.kind !== "commit")
-    return fail("WRONG_PROOF", "the commit is not in the certified log");
-  assert(leafIndex < size, "a proven leaf is in the log");
-  if (configuration.epoch !== network.epoch + 1 || timeMs < commit.value.tsMs)
+  if (configuration.epoch !== network.epoch + 1 || timeMs < commit.tsMs)
     return fail("WRONG_PROOF", "the hop skips an epoch, or leads into the past");
   const old = new Set(network.writers.map(({ nodeKey }) => nodeKey));
   const haveAllSigned = configuration.members.every(
@@ -286,8 +257,13 @@ function buildRefounded(
   if (!haveAllSigned) return fail("NOT_POSSESSED", "a new writer has not signed with all its keys");
   const fault = configuration.members.map(addressFault).find((problem) => problem !== undefined);
   if (fault !== undefined) return fail("BAD_CHANGE", fault);
-  const { index, digest: commitDigest } = commit.value;
-  const at = { size, root, note: certified.value.note, commit: { index, digest: commitDigest } };
+  const { size, root } = certified.checkpoint;
+  const at = {
+    size,
+    root,
+    note: certified.note,
+    commit: { index: commit.index, digest: commit.digest },
+  };
   return successorOf(network, {
     configuration,
     at: { ...at, refounded },
@@ -311,9 +287,15 @@ export function isAliveAfter(
   if (parent === undefined || refounded === undefined) return false;
   assert(parent.network.group === group, "a refounded network keeps its identity");
   const certified = verifyNote(note, { ...parent.network, verifier });
-  if (!certified.ok) return false;
-  const { checkpoint, leaseS } = certified.value;
-  return checkpoint.size > parent.at.size || leaseS > refounded.timeMs / 1000 + clockSkewS;
+  return certified.ok && isLaterThan(certified.value, { ...parent.at, timeMs: refounded.timeMs });
+}
+
+/** Whether a checkpoint is longer than the log from which a refounding continues, or was confirmed after it. */
+export function isLaterThan(
+  { checkpoint, leaseS }: CertifiedCheckpoint,
+  { size, timeMs }: { readonly size: number; readonly timeMs: number },
+): boolean {
+  return checkpoint.size > size || leaseS > timeMs / 1000 + clockSkewS;
 }
 
 /** Verifies a refounding and returns the refounded network. Error codes: of {@link readRefounding}, TOO_FEW_SIGNATURES. */

@@ -1,15 +1,29 @@
-import { limits } from "../../../core/base/index.ts";
+import { type Fault, limits } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import type { VerifiedHop } from "../../client/trees/index.ts";
-import { isRefoundingRefused, storeHop } from "../store/index.ts";
+import { hasLaterCommit, isRefoundingRefused, storeHop } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
-/** Whether an epoch began with a refounding whose time is ahead of this host's clock. It would end embargoes early. */
-export function isRefoundedInFuture({ parent, startMs }: Network): boolean {
-  return parent?.at.refounded !== undefined && startMs > Date.now() + limits.clockAheadMs;
+/** Returns why this host must not follow a refounding that enough administrators signed, if there is a reason. */
+export function refoundingFault(next: Network, state: StateStore): Fault | undefined {
+  const { parent, startMs } = next;
+  if (parent?.at.refounded === undefined) return undefined;
+  if (startMs > Date.now() + limits.clockAheadMs)
+    return {
+      code: "BAD_CHANGE",
+      detail:
+        "the document is dated in the future, which would end embargoes early; set the clock, remove the file and the data of any host that accepted it, and refound again with an empty --state directory",
+    };
+  if (hasLaterCommit(state, parent))
+    return {
+      code: "WRONG_PROOF",
+      detail:
+        "the document does not name the last commit under its checkpoint; remove the file, and refound again from this host",
+    };
+  return undefined;
 }
 
 /**
@@ -35,12 +49,10 @@ export function storeHops(
       );
       return hasStored;
     }
-    // Only the last hop is checked: a later one shows that a quorum has accepted the time.
-    if (to === hops.at(-1)?.to && isRefoundedInFuture(to)) {
-      log.warn(
-        { epoch: to.epoch },
-        "not following a refounding that is dated in the future; check the clocks",
-      );
+    // Only the last hop is checked: the signers of a later one have accepted this one.
+    const fault = to === hops.at(-1)?.to ? refoundingFault(to, store.state) : undefined;
+    if (fault !== undefined) {
+      log.warn({ epoch: to.epoch }, `not following a refounding: ${fault.detail}`);
       return hasStored;
     }
     storeHop(store.state, from, wire);

@@ -9,7 +9,7 @@ import {
 import { bytes, encode, fields, read, type Shape, text } from "../../../core/codec/index.ts";
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
-import { isAliveAfter, readRefounding, verifyHop } from "../../../core/proof/index.ts";
+import { encodeBase, isAliveAfter, readRefounding, verifyHop } from "../../../core/proof/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import { call, checkpointEndpoint, contestEndpoint } from "../../shared/api/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
@@ -25,7 +25,7 @@ import {
 } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";
-import { isRefoundedInFuture } from "./hops.ts";
+import { refoundingFault } from "./hops.ts";
 
 /** Interval at which hosts of a refounded network poll the committee that was declared lost, milliseconds. */
 const pollEveryMs = 10_000;
@@ -79,9 +79,7 @@ export class RefoundingService implements Service {
   base(): Uint8Array | undefined {
     const { archive, heads, network } = this.#deps;
     const last = heads.newest && archive.lastCommit(heads.newest);
-    if (last === undefined) return undefined;
-    const { note, leafIndex, leaf, hashes } = last;
-    return encode([network.epoch, note, leafIndex, leaf, hashes]);
+    return last && encodeBase(network.epoch, last);
   }
 
   /**
@@ -99,11 +97,8 @@ export class RefoundingService implements Service {
         "TOO_FEW_SIGNATURES",
         `${refounding.value.signers.length} administrators have signed it`,
       );
-    if (isRefoundedInFuture(next))
-      return fail(
-        "BAD_CHANGE",
-        "the document is dated in the future, which would end embargoes early; set the clock, remove the file and the data of any host that accepted it, and refound again",
-      );
+    const fault = refoundingFault(next, store.state);
+    if (fault !== undefined) return { ok: false, error: fault };
     const note = heads.newest?.note;
     if (note !== undefined && isAliveAfter(next, note, verifier)) {
       if (writer?.vitals.isSigning === true) this.#contest(next, note);

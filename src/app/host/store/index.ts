@@ -19,6 +19,7 @@ export {
 export {
   type ContestedRefounding,
   decideContest,
+  hasLaterCommit,
   isContestDecided,
   isRefoundingRefused,
   readContest,

@@ -84,7 +84,7 @@ export interface ProtocolStatus {
 }
 
 /** The identity and progress in a {@link HostStatus}. A field that is missing or invalid is `undefined`. */
-type StatusSummary = {
+export type StatusSummary = {
   readonly [Name in
     | "moniker"
     | "group"
@@ -218,6 +218,12 @@ export const tileEndpoint: Endpoint<{ readonly path: string }, Uint8Array> = {
   url: ({ path }) => `/.smalti/tile/${encodePath(path)}`,
   replyBytesMax: () => 256 * 32,
   parse: ok,
+};
+
+/** Returns up to 256 leaves of the log, each after its length in two bytes. `path` is `entries/INDEX[.p/WIDTH]`. */
+export const entryBundleEndpoint: typeof tileEndpoint = {
+  ...tileEndpoint,
+  replyBytesMax: () => 256 * (2 + 65_535),
 };
 
 /** Returns the newest checkpoint that the log's own key signed, for standard transparency-log tools. */

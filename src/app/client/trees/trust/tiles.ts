@@ -1,5 +1,5 @@
 import { consistencyProof, type HashReader, nodeHash } from "../../../../core/crypto/index.ts";
-import { call, tileEndpoint, urlAt } from "../../../shared/api/index.ts";
+import { call, entryBundleEndpoint, tileEndpoint, urlAt } from "../../../shared/api/index.ts";
 import { type RequestOptions, ServerError } from "../../../shared/http/index.ts";
 
 /** Hashes in a full tile (C2SP tlog-tiles). */
@@ -22,7 +22,11 @@ class MissingTileError extends Error {
   }
 }
 
-function tilePath({ level, index, width }: Tile): string {
+function tilePath({
+  level,
+  index,
+  width,
+}: Omit<Tile, "level"> & { level: number | "entries" }): string {
   return `${level}/${indexPath(index)}${width === tileWidth ? "" : `.p/${width}`}`;
 }
 
@@ -41,6 +45,25 @@ export async function fetchTile(
     "MALFORMED",
     `the tile has ${hashes.length} bytes`,
   );
+}
+
+/** Yields unverified leaves of a host's log, from the index `from` up to `size`. A malformed response yields wrong ones. */
+export async function* fetchLeaves(
+  server: string,
+  { from, size }: { readonly from: number; readonly size: number },
+  options: RequestOptions,
+): AsyncGenerator<Uint8Array> {
+  for (let first = from - (from % tileWidth); first < size; first += tileWidth) {
+    const width = Math.min(tileWidth, size - first);
+    const path = tilePath({ level: "entries", index: first / tileWidth, width });
+    let rest = await call(server, entryBundleEndpoint, { path }, options);
+    for (let index = first; index < first + width; index++) {
+      const [high = 0, low = 0] = rest;
+      const end = 2 + 256 * high + low;
+      if (index >= from) yield rest.subarray(2, end);
+      rest = rest.subarray(end);
+    }
+  }
 }
 
 /** Path of a tile by its index: 1 234 067 is `x001/x234/067`. */

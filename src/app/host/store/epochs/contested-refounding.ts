@@ -8,11 +8,13 @@ import {
   read,
   text,
 } from "../../../../core/codec/index.ts";
-import type { Network } from "../../../../core/committee/index.ts";
+import type { Network, NetworkParent } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
-import { stateKeys } from "../../../../core/mirror/index.ts";
+import { decodeLeaf, stateKeys } from "../../../../core/mirror/index.ts";
 import { isAliveAfter } from "../../../../core/proof/index.ts";
 import type { StateStore } from "../../../../io/ports/index.ts";
+import { readMirrorState } from "../stored-state.ts";
+import { isSameGroupEpoch, readGroupEpoch } from "./group-epoch.ts";
 
 /**
  * Proof that administrators refounded a network while its committee was still alive, so that two networks share one
@@ -104,4 +106,18 @@ export function isRefoundingRefused(
   const document = to.parent?.at.refounded?.document;
   if (document === undefined) return false;
   return isContestDecided(state, document) || isAliveAfter(to, note ?? "", verifier);
+}
+
+/** Whether this host's own log has a later commit under the checkpoint of a refounding than the one that it names. */
+export function hasLaterCommit(state: StateStore, { network, at }: NetworkParent): boolean {
+  const stored = readGroupEpoch(state);
+  // In an earlier epoch, the end of this host's log may be one that a refounding has abandoned.
+  if (stored === undefined || !isSameGroupEpoch(stored, network)) return false;
+  const size = Math.min(at.size, readMirrorState(state)?.log.size ?? 0);
+  for (let index = size - 1; index >= 0; index--) {
+    const leaf = decodeLeaf(state.get(stateKeys.leaf(index)) ?? new Uint8Array(0));
+    if (!leaf.ok) return false;
+    if (leaf.value.kind === "commit") return leaf.value.index > at.commit.index;
+  }
+  return false;
 }
