@@ -195,10 +195,17 @@ export const gateMutants = [
     test: "app/content/held-transfers",
   },
   {
-    file: "core/mirror/threshold/dkg-v2.js",
-    find: 'hasRule("keptOldestFallback", this.#records.ledger.state)',
-    put: "false",
-    says: "faulty writers can evict the last good sharing of a key",
+    file: "core/mirror/threshold/fallbacks.js",
+    find: "i === 0 || one === unblamed",
+    put: "one === unblamed",
+    says: "faulty writers can evict the last confirmed sharing of a key",
+    test: "core/mirror/fallback-eviction",
+  },
+  {
+    file: "core/mirror/threshold/fallbacks.js",
+    find: "i === 0 || one === unblamed",
+    put: "i === 0",
+    says: "faulty writers can evict the last sharing that nobody blamed",
     test: "core/mirror/fallback-eviction",
   },
   {
@@ -368,6 +375,13 @@ export const gateMutants = [
     put: "return true;",
     test: "cli/refound-document",
     says: "refounding: a server hides the last commit",
+  },
+  {
+    file: "core/mirror/threshold/signings.js",
+    find: "body.next.length > attempt.messages.length",
+    put: "false",
+    says: "padded signature shares fill the record of a request",
+    test: "core/mirror/share-faults",
   },
   {
     file: "app/host/committee/hops.js",

@@ -57,9 +57,9 @@ export const shareMutants = [
     test: "core/mirror/dkg",
   },
   {
-    file: "core/mirror/threshold/dkg-v2.js",
-    find: "i === 0 || !confirmers(sharing)",
-    put: "i === fallbacks.length || false && confirmers(sharing)",
+    file: "core/mirror/threshold/fallbacks.js",
+    find: "i === 0 || good.has(sharing) || !confirmers(sharing)",
+    put: "i === candidates.length - 1 || false && confirmers(sharing)",
     says: "shares: an unconfirmed sharing replaces the fallback",
     test: "core/mirror/dkg",
   },

@@ -160,6 +160,12 @@ function keyShareFindings(
 ): readonly FindingBody[] {
   const { name, publicKey } = reports.rows[0];
   if (publicKey === undefined) return unfinishedFindings(reports, network);
+  if (isConfirmed(reports, ({ isBlamed }) => isBlamed === true)) {
+    const holders = ["the writers", ...formerHolders(reports, network)].join(", ");
+    const why = `a writer got a wrong share of key ${name}, which may not sign until it is reshared`;
+    const next = `keep ${holders} running until then; if it never is, ${keyRemedy(name, publicKey)}`;
+    return [{ kind: "not-received", why, next }];
+  }
   // Lagging hosts still report the previous shareholders.
   if (isConfirmed(reports, ({ epoch }) => epoch >= network.epoch))
     return unconfirmedFindings(reports, network);

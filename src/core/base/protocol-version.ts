@@ -66,11 +66,11 @@ const introducedIn = {
   labelledProofs: 5,
   /**
    * A signing request counts only in its sender's own block, and may evict an old one of that sender. A stalled attempt
-   * stays charged to its stallers.
+   * stays charged to its stallers. Signature shares come with no more commitments than the next attempt needs.
    */
   robustSigning: 5,
-  /** The last fully confirmed sharing of a key stays a fallback, however many there are. */
-  keptOldestFallback: 5,
+  /** The last confirmed sharing of a key stays a fallback, as does the last one that ended its epoch without blame. */
+  keptFallbacks: 5,
   /** Receipts can have a new tag, and none convicts that a release up to 0.3.0 may have been tricked into signing. */
   trustedReceipts: 5,
   /** A view change that contradicts a vote convicts nobody: a writer that lost its disk can sign one. */

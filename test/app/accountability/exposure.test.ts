@@ -208,6 +208,10 @@ test("a key that the writers have not received, or do not finish, is reported", 
   const next = after(first, 1);
   assert.deepEqual(await kindsFor(allBut({}, { epoch: 1 }), next), ["not-received"]);
   assert.deepEqual(await kindsFor(allBut({ epoch: 1 }, {}), next), []);
+  const unconfirmed = { unconfirmed: ["w1"], isBlamed: false };
+  const blamed = { ...unconfirmed, isBlamed: true };
+  assert.deepEqual(await kindsFor(allBut(blamed, {})), ["not-received"]);
+  assert.deepEqual(await kindsFor(allBut(unconfirmed, blamed)), ["unconfirmed"]);
   const making = (waitsFor: readonly string[], requestedMs = Date.now()): readonly object[] =>
     allBut({ publicKey: undefined, waitsFor, requestedMs }, {});
   assert.deepEqual(await kindsFor(making(["w3"])), []);

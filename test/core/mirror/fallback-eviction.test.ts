@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import fc from "fast-check";
 import { Author } from "../../../src/core/base/index.ts";
 import { messageKinds, readSharings } from "../../../src/core/mirror/index.ts";
+import { chooseFallbacks } from "../../../src/core/mirror/threshold/fallbacks.ts";
 import { withWrongShares } from "../../support/mirror/threshold-lies.ts";
 import { jointLies, lying, ThresholdWorld } from "../../support/mirror/threshold-world.ts";
 import { whenThorough } from "../../support/scope.ts";
@@ -53,3 +55,33 @@ test(
     );
   },
 );
+
+test("no confirmations evict the oldest sharing, or the last one that ended its epoch without blame", () => {
+  const configuration = { members: ["a", "b", "c", "d"].map((nodeKey) => ({ nodeKey })) };
+  const records = {
+    ledger: { state: { protocol: 5 } },
+    config: { configuration, configurationOf: () => configuration },
+  };
+  const resharing = fc.record({
+    isInNextEpoch: fc.boolean(),
+    silent: fc.integer({ min: 1, max: 4 }),
+    isBlamed: fc.boolean(),
+  });
+  const holds = fc.property(fc.array(resharing, { minLength: 12, maxLength: 12 }), (all) => {
+    const oldest = { epoch: 0, confirmed: new Set([1, 2, 3, 4]), faulty: new Set<number>() };
+    let [current, unblamed] = [oldest, oldest];
+    let fallbacks: readonly object[] = [];
+    for (const { isInNextEpoch, silent, isBlamed } of all) {
+      if (isInNextEpoch && current.faulty.size === 0) unblamed = current;
+      const finished = {
+        epoch: current.epoch + Number(isInNextEpoch),
+        confirmed: new Set([1, 2, 3, 4].filter((index) => index !== silent)),
+        faulty: new Set(isBlamed ? [4] : []),
+      };
+      fallbacks = chooseFallbacks([...fallbacks, current] as never, finished, records as never);
+      assert.ok(fallbacks.length <= 3 && fallbacks[0] === oldest && fallbacks.includes(unblamed));
+      current = finished;
+    }
+  });
+  fc.assert(holds, { numRuns: 1000 });
+});

@@ -21,8 +21,10 @@ import {
   stateKeys,
   type ThresholdMessageBody,
 } from "../../../src/core/mirror/index.ts";
+import { attemptId } from "../../../src/core/mirror/threshold/attempt.ts";
 import { excludedWriters } from "../../../src/core/mirror/threshold/key-offenders.ts";
 import { isKind, signingId } from "../../../src/core/mirror/threshold/messages.ts";
+import { buildAttempt } from "../../../src/core/mirror/threshold/signings.ts";
 import { mirrorConfigOf } from "../../../src/core/replica/index.ts";
 import { newNonces } from "../../../src/core/secret/index.ts";
 import { forgedBlame } from "../../support/mirror/forged-proofs.ts";
@@ -289,6 +291,29 @@ describe("a signing request", () => {
     world.nowMs += limits.signingAbandonedMs;
     assert.deepEqual(request(), []);
     assert.deepEqual(open().slice(0, -1), younger);
+  });
+
+  it("stores no signature shares that come with more commitments than an attempt needs", () => {
+    const world = withKey();
+    for (const index of [1, 2, 3]) order(world, index, ask(world, index));
+    const key = defined(world.state.thresholdKeys.get("k"), "the key");
+    const { coefficients } = defined(readSharings("k", world).current, "its sharing");
+    const { signers } = defined(stored(world)?.attempts[0], "an attempt");
+    const shares = {
+      kind: "signs",
+      signing: signingId(key, payload),
+      attempt: attemptId(buildAttempt(payload, signers, { key, coefficients } as never)),
+      signatureShares: [new Uint8Array(32)],
+    } as const;
+    const outcomes = [2, 1].map((count) => {
+      const next = Array(count).fill(newNonces(1n, randomBytes).commitment);
+      const events = order(world, 1, from(world, 1, { ...shares, next }));
+      return [codes(events), stored(world)?.attempts[0]?.responses.size];
+    });
+    assert.deepEqual(outcomes, [
+      [["MALFORMED_SHAPE"], 0],
+      [[], 1],
+    ]);
   });
 
   it("is signed although f writers take turns at stalling", whenAll, () => {

@@ -4,13 +4,11 @@ import { type EpochConfiguration, epochOf, type Network } from "../../../core/co
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   decodeLeaf,
-  decodeSharing,
   forwardingFault,
   messageKinds,
   openSessions,
   readSharings,
   readThresholdMessage,
-  stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
 import {
@@ -111,16 +109,15 @@ export class ThresholdKeyService {
     );
   }
 
-  #unconfirmed(name: string): Pick<ThresholdKeyRow, "unconfirmed" | "fallbackEpochs"> {
-    const stored = this.#get(stateKeys.currentSharing(name));
-    const current = stored && decodeSharing(stored);
+  #unconfirmed(name: string): Pick<ThresholdKeyRow, "unconfirmed" | "isBlamed" | "fallbackEpochs"> {
+    const { current, fallbacks } = readSharings(name, { get: (key) => this.#get(key) });
     const unconfirmed = this.#deps.network.writers.filter(
       (_, i) => current?.confirmed.has(i + 1) === false,
     );
     if (unconfirmed.length === 0) return {};
-    const { fallbacks } = readSharings(name, { get: (key) => this.#get(key) });
+    const isBlamed = current !== undefined && current.faulty.size > 0;
     const fallbackEpochs = fallbacks.map(({ epoch }) => epoch);
-    return { unconfirmed: unconfirmed.map((writer) => writer.name), fallbackEpochs };
+    return { unconfirmed: unconfirmed.map((writer) => writer.name), isBlamed, fallbackEpochs };
   }
 
   /**

@@ -332,6 +332,8 @@ export interface ThresholdKeyRow {
   readonly exposure: string;
   /** Once the current writers hold the key: those that have not confirmed their shares, if there are any. */
   readonly unconfirmed?: readonly string[];
+  /** With `unconfirmed`: whether one of them has proven its share wrong, so that the key must be reshared. */
+  readonly isBlamed?: boolean;
   /** With `unconfirmed`: the epochs whose writers keep their shares meanwhile. */
   readonly fallbackEpochs?: readonly number[];
 }
@@ -373,6 +375,7 @@ function keyHealthSchema() {
     epoch: field.natural(),
     waitsFor: writers,
     unconfirmed: writers,
+    isBlamed: v.optional(v.boolean()),
     fallbackEpochs: v.optional(epochs),
     requestedMs: v.optional(field.natural()),
     exposure: v.optional(v.string()),

@@ -1,8 +1,9 @@
-import { defined, hasRule, limits, type PublicKey, type Steps } from "../../base/index.ts";
+import { defined, hasRule, limits, type Steps } from "../../base/index.ts";
 import { configurationDigest } from "../../committee/index.ts";
 import { quorumOf } from "../../consensus/index.ts";
 import { offenceKey } from "../governance/convictions.ts";
 import { stateKeys } from "../keys.ts";
+import { chooseFallbacks } from "./fallbacks.ts";
 import { judgeComplaint } from "./key-evidence.ts";
 import { type Committee, excludedDealers, excludedWriters, onKeyFault } from "./key-offenders.ts";
 import {
@@ -226,53 +227,16 @@ export class DkgV2 implements DkgRules {
     );
     // Most batches end here, without decoding anything.
     if (!hasSession && !hasOffence) return;
-    const { sessions, ...sharings } = this.#read(name);
+    const { sessions, current, fallbacks } = this.#read(name);
     const finished = sessions.find(
       (session) => tsMs >= (finishesAtMs(key, session, this.#view) ?? Infinity),
     );
-    if (finished !== undefined)
-      return this.#records.install(
-        [name, key],
-        finished,
-        this.#chooseFallbacks(key, finished, sharings),
-      );
-    const { current, fallbacks } = sharings;
+    if (finished !== undefined) {
+      const isFinal = current === undefined || isConfirmed(key, finished, this.#view);
+      const kept = isFinal ? [] : chooseFallbacks([...fallbacks, current], finished, this.#records);
+      return this.#records.install([name, key], finished, kept);
+    }
     if (hasOffence && fallbacks.length > 0 && current?.epoch === this.#view.configuration.epoch)
       this.#updateCurrent([name, key], current);
-  }
-
-  /**
-   * Chooses the sharings from which resharing can be repeated if a share of the finished session turns out to be
-   * invalid. It is unknown which confirmations were false. So a sharing is dropped only if the same writers have
-   * confirmed a newer one, or if there are too many. In that case the one with the fewest confirmations by current
-   * writers is dropped.
-   */
-  #chooseFallbacks(
-    key: ThresholdKey,
-    finished: DkgSession,
-    { current, fallbacks }: Sharings,
-  ): readonly Sharing[] {
-    if (current === undefined || isConfirmed(key, finished, this.#view)) return [];
-    const { configuration, configurationOf } = this.#records.config;
-    const confirmers = ({
-      epoch,
-      confirmed,
-    }: Pick<Sharing, "epoch" | "confirmed">): readonly PublicKey[] =>
-      (configurationOf(epoch)?.members ?? []).flatMap(({ nodeKey }, i) =>
-        confirmed.has(i + 1) ? [nodeKey] : [],
-      );
-    const newest = confirmers(finished);
-    // The oldest sharing has no fallback: it is the last one that was fully confirmed, or the key's first one.
-    const retained = [...fallbacks, current].filter(
-      (sharing, i) => i === 0 || !confirmers(sharing).every((writer) => newest.includes(writer)),
-    );
-    if (retained.length <= fallbacksMax) return retained;
-    const writers = new Set(configuration.members.map(({ nodeKey }) => nodeKey));
-    const counts = retained.map(
-      (sharing) => confirmers(sharing).filter((writer) => writers.has(writer)).length,
-    );
-    // Faulty writers can make every later sharing look better than the only one that is known to be good.
-    const first = hasRule("keptOldestFallback", this.#records.ledger.state) ? 1 : 0;
-    return retained.toSpliced(counts.indexOf(Math.min(...counts.slice(first)), first), 1);
   }
 }

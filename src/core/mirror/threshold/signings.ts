@@ -271,6 +271,9 @@ export class Signings {
     if (found.responses.has(index)) return "KNOWN_SIGNATURE";
     const attempt = buildAttempt(payload, found.signers, signingKey);
     if (body.signatureShares.length !== attempt.messages.length) return "MALFORMED_SHAPE";
+    // The message is stored whole, so padding could fill the record.
+    const isPadded = body.next.length > attempt.messages.length;
+    if (isPadded && hasRule("robustSigning", this.#ledger.state)) return "MALFORMED_SHAPE";
     const responses = new Map([...found.responses, [index, message]]);
     const after = { ...signing, attempts: attempts.with(position, { ...found, responses }) };
     if (responses.size === found.signers.size) {
