@@ -159,7 +159,6 @@ export { findFaultyMessage } from "./threshold/key-evidence.ts";
 export { forwardingFault } from "./threshold/key-sender.ts";
 export { openSessions, readSharings, type Sharings, sharingId } from "./threshold/key-sessions.ts";
 export {
-  decodeSharing,
   decodeSignedCheckpoint,
   decodeSigning,
   keyOffences,
