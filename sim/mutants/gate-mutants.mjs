@@ -370,9 +370,9 @@ export const gateMutants = [
     test: "app/embargo/embargo-decryptor",
   },
   {
-    file: "app/client/trees/trust/newest-base.js",
-    find: "return equalBytes(rootOf(log), root);",
-    put: "return true;",
+    file: "core/proof/refounding-base.js",
+    find: "equalBytes(rootOf(log), root) && ",
+    put: "",
     test: "cli/refound-document",
     says: "refounding: a server hides the last commit",
   },
@@ -391,8 +391,8 @@ export const gateMutants = [
     says: "refounding: a host rewinds to another commit than the last",
   },
   {
-    file: "cli/members/refound-document.js",
-    find: "!isSameCommittee(configuration, named.configuration)",
+    file: "cli/members/refound-review.js",
+    find: "!equalBytes(signRefounding(refounding, []), signRefounding(expected, []))",
     put: "false",
     test: "cli/refound-document",
     says: "refounding: an administrator signs for other writers than it named",

@@ -6,7 +6,9 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { SimStateStore } from "../../sim/index.ts";
+import { advanceByAll } from "../../src/app/client/trees/index.ts";
 import { refoundingFault } from "../../src/app/host/committee/hops.ts";
 import { encodeGroupEpoch } from "../../src/app/host/store/epochs/group-epoch.ts";
 import { logKeys } from "../../src/app/host/store/keys.ts";
@@ -163,7 +165,8 @@ test("a slow clock does not date a refounding before its checkpoint", async (t) 
 });
 
 test("an administrator signs only the draft that it would have made", async (t) => {
-  const { network, baseAt, serverWith, honest, keep, draft, countersign } = await lostNetwork(t);
+  const { network, log, baseAt, serverWith, honest, keep, draft, countersign } =
+    await lostNetwork(t);
   const { refounding: good } = await draft([honest]);
   const [a, ...others] = network.configuration.members as [Member, ...Member[]];
   const withConfiguration = (change: object): Refounding => ({
@@ -176,6 +179,12 @@ test("an administrator signs only the draft that it would have made", async (t) 
     return { ...withConfiguration({ members: [member, ...others] }), joining };
   };
   const from = [await serverWith({ ...baseAt(250), leafIndex: 251 }), honest];
+  log.add(baseAt(0).leaf);
+  const unknownBase = {
+    ...baseAt(250),
+    note: log.note(),
+    hashes: inclusionProof(250, 301, log.read),
+  };
   for (const options of [{ from, keep }, { from }]) {
     for (const [code, bad] of [
       ["BAD_CHANGE", withConfiguration({ threshold: 1 })],
@@ -184,6 +193,12 @@ test("an administrator signs only the draft that it would have made", async (t) 
         withConfiguration({ members: [{ ...a, cosignKey: newKey().publicKey }, ...others] }),
       ],
       ["BAD_CHANGE", withWriterAt(a.http)],
+      ["BAD_CHANGE", { ...good, joining: withWriterAt(honest).joining }],
+      [
+        "BAD_CHANGE",
+        { ...good, note: `${good.note}— example.org/witness ${btoa("x".repeat(80))}\n` },
+      ],
+      ["WRONG_PROOF", { ...good, ...unknownBase }],
       ["BAD_CHANGE", { ...good, timeMs: Date.now() + 3_600_000 }],
       ["REFOUNDED_EARLIER", { ...good, timeMs: 10 }],
       ["REFOUNDED_EARLIER", { ...good, ...baseAt(0) }],
@@ -192,4 +207,22 @@ test("an administrator signs only the draft that it would have made", async (t) 
     assert.equal((await countersign(good, options)).network?.epoch, 1);
   }
   await assert.rejects(countersign(withWriterAt(honest), { from, keep }), { code: "BAD_CHANGE" });
+});
+
+test("a refounding waits for the slowest server's epoch, and then asks that epoch's writers", async () => {
+  const epochs = new Map([
+    ["slow", 1],
+    ["writer of 1", 2],
+  ]);
+  const networkIn = (epoch: number) => ({ epoch, writers: [{ http: `writer of ${epoch}` }] });
+  const trust = {
+    network: networkIn(0),
+    advance: async (server: string) => {
+      if (server === "down") throw new Error("no response");
+      if (server === "slow") await setImmediate();
+      trust.network = networkIn(Math.max(trust.network.epoch, epochs.get(server) ?? 0));
+    },
+  };
+  await advanceByAll(trust as never, ["down", "stale", "slow"]);
+  assert.equal(trust.network.epoch, 2);
 });

@@ -1,7 +1,7 @@
 import { rm, writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { type EpochTrust, MarkFile } from "../../app/client/trees/index.ts";
+import { advanceByAll, type EpochTrust, MarkFile } from "../../app/client/trees/index.ts";
 import { loadConfig } from "../../app/host/config/index.ts";
 import { call, refoundEndpoint, resumeEpochEndpoint } from "../../app/shared/api/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
@@ -13,20 +13,16 @@ import { withCeremony } from "../hosts/ceremony-flags.ts";
 import {
   type CommonOptions,
   homeDirectory,
+  loadTrust,
+  selectServers,
   stateDirectory,
   withHome,
   withTrust,
 } from "../lib/context.ts";
 import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { loadAdministratorKeys, loadNewestTrust, withSigners } from "./change.ts";
-import {
-  allServers,
-  appliedDocument,
-  documentFile,
-  pollWriters,
-  type RefoundOptions,
-  signDocument,
-} from "./refound-document.ts";
+import { appliedDocument, documentFile, signDocument } from "./refound-document.ts";
+import { allServers, pollWriters, type RefoundOptions } from "./refound-draft.ts";
 import { secretsLostWith } from "./refound-losses.ts";
 
 /** Commands for disaster recovery: the network has permanently lost more writers than it tolerates. */
@@ -85,7 +81,8 @@ async function resume(options: CommonOptions): Promise<void> {
 }
 
 async function refound(files: readonly string[], options: RefoundOptions): Promise<void> {
-  const trust = await loadNewestTrust(options);
+  const trust = await loadTrust(options);
+  await advanceByAll(trust, selectServers(options, trust));
   const keys = await loadAdministratorKeys(options);
   const applied = await appliedDocument(files, { trust, options });
   const wire = applied?.wire ?? (await signDocument(files, { trust, keys, options }));
@@ -104,7 +101,7 @@ async function refound(files: readonly string[], options: RefoundOptions): Promi
   const isOrdering =
     refounded !== undefined && options.althoughAlive !== true && (await awaitNewWriters(refounded));
   if (options.output === "json") return printJson({ file, missing, told: deliveries });
-  warnOfLostUpdates(parsed.value.certified);
+  warnOfLostUpdates(parsed.value.from.certified);
   if (missing > 0)
     return printLine(
       `${file} needs ${missing} more signature${missing === 1 ? "" : "s"}: smalti epoch refound --sign FILE --sign-with KEY, with the same requests and --keep`,

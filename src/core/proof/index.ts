@@ -36,6 +36,8 @@ export {
 } from "./refounding.ts";
 export {
   encodeBase,
+  isLastCommit,
+  mayFollowCommit,
   newestBases,
   type RefoundingBase,
   type VerifiedBase,

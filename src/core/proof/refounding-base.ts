@@ -11,8 +11,11 @@ import {
   text,
 } from "../codec/index.ts";
 import {
+  append,
   type CertifiedCheckpoint,
+  frontierBefore,
   leafHash,
+  rootOf,
   verifyInclusion,
   verifyNote,
 } from "../crypto/index.ts";
@@ -67,7 +70,27 @@ export function verifyLastCheckpoint(
   // Hosts may have different cosignatures under the closing checkpoint, so size and root decide, not the note.
   const end = verifyNote(note, { ...parent.network, verifier });
   const { size, root } = end.ok ? end.value.checkpoint : { size: -1, root: new Uint8Array(0) };
-  return size === parent.at.size && equalBytes(root, parent.at.root) ? end : current;
+  if (!end.ok || size !== parent.at.size || !equalBytes(root, parent.at.root)) return current;
+  // The former committee can still sign it with any time.
+  const leaseS = Math.min(end.value.leaseS, Math.floor(network.startMs / 1000));
+  return ok({ ...end.value, leaseS });
+}
+
+/** Whether these are all the leaves after a base's commit, and none of them is a commit. */
+export function isLastCommit(
+  { base, certified }: VerifiedBase,
+  later: readonly Uint8Array[],
+): boolean {
+  const { size, root } = certified.checkpoint;
+  let log = frontierBefore(base.leafIndex, size, base.hashes);
+  for (const leaf of [base.leaf, ...later]) log = append(log, leaf).frontier;
+  return log.size === size && equalBytes(rootOf(log), root) && later.every(mayFollowCommit);
+}
+
+/** Whether a leaf is well-formed, and no commit. */
+export function mayFollowCommit(leaf: Uint8Array): boolean {
+  const decoded = decodeLeaf(leaf);
+  return decoded.ok && decoded.value.kind !== "commit";
 }
 
 const reportShape: Shape<RefoundingBase & { readonly epoch: number }> = (value, what) => {

@@ -175,8 +175,7 @@ const bodyShape: Shape<Omit<Refounding, "configuration"> & { readonly next: Uint
 /** A verified refounding, and the administrators that signed it. */
 interface VerifiedRefounding {
   readonly refounding: Refounding;
-  /** The checkpoint from which it continues. */
-  readonly certified: CertifiedCheckpoint;
+  readonly from: VerifiedBase;
   readonly signers: readonly PublicKey[];
   /** The refounded network; `undefined` while signatures are missing. */
   readonly network: Network | undefined;
@@ -232,8 +231,12 @@ export function readRefounding(
   );
   if (!founded.ok) return founded;
   const isDecided = signers.length >= network.configuration.threshold;
-  const { certified } = base.value;
-  return ok({ refounding, certified, signers, network: isDecided ? founded.value : undefined });
+  return ok({
+    refounding,
+    from: base.value,
+    signers,
+    network: isDecided ? founded.value : undefined,
+  });
 }
 
 function buildRefounded(

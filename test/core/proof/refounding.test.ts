@@ -5,7 +5,7 @@ import { createSignatures } from "../../../sim/kernel/crypto.ts";
 import { RefoundingService, storeHops } from "../../../src/app/host/committee/index.ts";
 import { splitWrites } from "../../../src/app/host/store/epochs/split-writes.ts";
 import { readContest, readHops, storeContest } from "../../../src/app/host/store/index.ts";
-import type { PublicKey } from "../../../src/core/base/index.ts";
+import { limits, type PublicKey } from "../../../src/core/base/index.ts";
 import {
   type JoinRequest,
   type Member,
@@ -249,6 +249,11 @@ describe("what a host acknowledges about a refounding is durable", () => {
     assert.ok((await serviceOn(state).accept(wire)).ok);
     state.restore(state.backup());
     assert.deepEqual([...readHops(state, network, network.epoch)], [wire]);
+  });
+
+  test("a document that is too long for clients is refused before it is read", async () => {
+    const said = await serviceOn(idleStore()).accept(new Uint8Array(limits.hopBytesMax + 1));
+    assert.equal(!said.ok && said.error.code, "TOO_LONG");
   });
 
   test("the decision of the operator", async () => {

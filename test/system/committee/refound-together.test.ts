@@ -34,8 +34,8 @@ async function refuseForgedDrafts(
   );
   const rekeyed = { ...refounding, configuration: { ...refounding.configuration, members } };
   for (const [forged, reason] of [
-    [rekeyed, /keys of the kept writer w0/],
-    [alone, /more than the writers/],
+    [rekeyed, /keys of the writer w0/],
+    [alone, /differs from the one that your arguments make/],
     [future, /in the future/],
   ] as const) {
     await writeFile(file, signRefounding(forged, signers.slice(0, 1)));

@@ -149,6 +149,6 @@ export {
   type MarkStore,
   StaleError,
 } from "./trust/high-water.ts";
-export { fetchNewestBase } from "./trust/newest-base.ts";
+export { advanceByAll, fetchNewestBase, type ProvenBase, proveBase } from "./trust/newest-base.ts";
 export { fetchSkips } from "./trust/skips.ts";
 export { ClockFile, WritersClock } from "./trust/writers-clock.ts";

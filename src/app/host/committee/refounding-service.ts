@@ -85,10 +85,12 @@ export class RefoundingService implements Service {
   /**
    * Accepts the administrators' declaration that the committee is lost, and advances to the refounded network. Refuses
    * if this host has a later checkpoint of that committee; if it also still signs, it stops. Error codes: those of {@link
-   * readRefounding}; TOO_FEW_SIGNATURES, BAD_CHANGE, REFOUNDED_EARLIER.
+   * readRefounding}; TOO_LONG, TOO_FEW_SIGNATURES, BAD_CHANGE, REFOUNDED_EARLIER.
    */
   async accept(wire: Uint8Array): Promise<Result<{ readonly epoch: number }>> {
     const { network, verifier, heads, store, writer } = this.#deps;
+    if (wire.length > limits.hopBytesMax)
+      return fail("TOO_LONG", "clients could not read a document of this length");
     const refounding = readRefounding({ network, verifier }, wire);
     if (!refounding.ok) return this.#isApplied(wire) ? ok({ epoch: network.epoch }) : refounding;
     const next = refounding.value.network;

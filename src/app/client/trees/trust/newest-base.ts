@@ -1,41 +1,95 @@
-import { equalBytes } from "../../../../core/base/index.ts";
-import { append, frontierBefore, rootOf } from "../../../../core/crypto/index.ts";
-import { decodeLeaf } from "../../../../core/mirror/index.ts";
-import { newestBases, type Trust, type VerifiedBase } from "../../../../core/proof/index.ts";
+import {
+  isLastCommit,
+  mayFollowCommit,
+  newestBases,
+  type Trust,
+  type VerifiedBase,
+} from "../../../../core/proof/index.ts";
 import { call, refoundingBaseEndpoint } from "../../../shared/api/index.ts";
+import type { EpochTrust } from "./epoch-trust.ts";
 import { fetchLeaves } from "./tiles.ts";
 
-/** Time for a server to report its base, and to send the leaves after its commit; milliseconds. */
-const [reportMs, leavesMs] = [5000, 60_000];
+/** Time for a server to send its hops or its base, and to send the leaves after a commit; milliseconds. */
+const [reportMs, leavesMs] = [5000, 30_000];
+/** Bytes of the leaves after a commit that are accepted from one server. */
+const laterBytesMax = 16 * 2 ** 20;
 
-/** Returns the newest state from which a network can be refounded; `undefined` if no server proves one. */
+/** A base with the proof that its commit is the last one. */
+export interface ProvenBase extends VerifiedBase {
+  readonly laterLeaves: readonly Uint8Array[];
+}
+
+/**
+ * Advances to the newest epoch that any of these servers, or any writer of that epoch, proves. It waits for each, since
+ * a refounding loses what only the slowest one has.
+ */
+export async function advanceByAll(trust: EpochTrust, servers: readonly string[]): Promise<void> {
+  for (let epoch = -1; epoch < trust.network.epoch; ) {
+    epoch = trust.network.epoch;
+    const all = new Set([...servers, ...trust.network.writers.map(({ http }) => http)]);
+    await Promise.allSettled([...all].map((one) => trust.advance(one, { timeoutMs: reportMs })));
+  }
+}
+
+/**
+ * Returns the newest state from which a network can be refounded, if a server proves one, and the servers that reported
+ * no valid state of this epoch.
+ */
 export async function fetchNewestBase(
   trust: Trust,
   servers: readonly string[],
-): Promise<VerifiedBase | undefined> {
+): Promise<{ readonly newest: ProvenBase | undefined; readonly unused: readonly string[] }> {
   const results = await Promise.allSettled(
     servers.map(async (server) => ({
       server,
       wire: await call(server, refoundingBaseEndpoint, {}, { timeoutMs: reportMs }),
     })),
   );
-  const reports = results.flatMap((result) =>
-    result.status === "fulfilled" ? [result.value] : [],
+  const reports = newestBases(
+    trust,
+    results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : [])),
   );
-  for (const report of newestBases(trust, reports))
-    if (await isLastCommit(report, report.server).catch(() => false)) return report;
-  return undefined;
+  const unused = servers.filter((server) => !reports.some((report) => report.server === server));
+  for (const report of reports) {
+    const newest = await proveBase(report, servers);
+    if (newest !== undefined) return { newest, unused };
+    unused.push(report.server);
+  }
+  return { newest: undefined, unused };
 }
 
-/** Whether the leaves after a base's commit complete its checkpoint, and none of them is a commit. */
-async function isLastCommit({ base, certified }: VerifiedBase, server: string): Promise<boolean> {
-  const { size, root } = certified.checkpoint;
-  let log = append(frontierBefore(base.leafIndex, size, base.hashes), base.leaf).frontier;
-  const options = { signal: AbortSignal.timeout(leavesMs) };
-  for await (const leaf of fetchLeaves(server, { from: log.size, size }, options)) {
-    const decoded = decodeLeaf(leaf);
-    if (!decoded.ok || decoded.value.kind === "commit") return false;
-    log = append(log, leaf).frontier;
+/** Fetches the leaves after a base's commit. Returns `undefined` unless a server proves that commit to be the last. */
+export async function proveBase(
+  verified: VerifiedBase,
+  servers: readonly string[],
+): Promise<ProvenBase | undefined> {
+  const stop = new AbortController();
+  const timer = setTimeout(() => stop.abort(), leavesMs);
+  const proofs = servers.map(async (server) => {
+    const laterLeaves = await fetchLaterLeaves(server, verified, stop.signal);
+    if (isLastCommit(verified, laterLeaves)) return { ...verified, laterLeaves };
+    throw new Error(`${server} does not prove the last commit`);
+  });
+  const proven = await Promise.any(proofs).catch(() => undefined);
+  clearTimeout(timer);
+  stop.abort();
+  return proven;
+}
+
+/** Ends early if the leaves cannot be a proof. */
+async function fetchLaterLeaves(
+  server: string,
+  { base, certified }: VerifiedBase,
+  signal: AbortSignal,
+): Promise<readonly Uint8Array[]> {
+  const range = { from: base.leafIndex + 1, size: certified.checkpoint.size };
+  const leaves: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const leaf of fetchLeaves(server, range, { signal })) {
+    bytes += leaf.length;
+    if (bytes > laterBytesMax || !mayFollowCommit(leaf)) break;
+    // A view would retain the whole response.
+    leaves.push(Uint8Array.from(leaf));
   }
-  return equalBytes(rootOf(log), root);
+  return leaves;
 }
