@@ -36,9 +36,11 @@ const { committee, accidents, applications, strangers, ...treeFamilies } = famil
 
 /** Draws each step about a tree at most once, so that rare features meet too. Stopped writers are started in between. */
 export function drawTourSteps(random: Prng, count: number): readonly WalkStep[] {
+  // A waiting period needs all heights.
+  const omitted = random.below(2) === 0 ? "hosts limit their retention" : undefined;
   const names = Object.values(treeFamilies)
     .flatMap(namesOf)
-    .filter((name) => operationOf({ name }).weight > 0);
+    .filter((name) => operationOf({ name }).weight > 0 && name !== omitted);
   const first = names.filter((name) => operationOf({ name }).isOpening && random.below(2) === 0);
   const rest = random.shuffled(names.filter((name) => !first.includes(name)));
   return [...first, ...rest]
