@@ -196,16 +196,16 @@ export const gateMutants = [
   },
   {
     file: "core/mirror/threshold/fallbacks.js",
-    find: "i === 0 || one === unblamed",
-    put: "one === unblamed",
+    find: "retained.slice(1).filter(",
+    put: "retained.filter(",
     says: "faulty writers can evict the last confirmed sharing of a key",
     test: "core/mirror/fallback-eviction",
   },
   {
     file: "core/mirror/threshold/fallbacks.js",
-    find: "i === 0 || one === unblamed",
-    put: "i === 0",
-    says: "faulty writers can evict the last sharing that nobody blamed",
+    find: "!isRecent(one) || isCovered(one)",
+    put: "true",
+    says: "faulty writers can evict the only sharing that the honest ones confirmed",
     test: "core/mirror/fallback-eviction",
   },
   {
@@ -396,5 +396,26 @@ export const gateMutants = [
     put: "false",
     test: "cli/refound-document",
     says: "refounding: an administrator signs for other writers than it named",
+  },
+  {
+    file: "core/mirror/threshold/key-dealer.js",
+    find: "session.isHeldBack === true",
+    put: "false",
+    says: "writers keep ordering for a resharing that is held back",
+    test: "core/mirror/fallback-eviction",
+  },
+  {
+    file: "app/host/committee/epoch-keys.js",
+    find: "listKeyPairs(directory, role))",
+    put: "listKeyPairs(directory))",
+    says: "a cosign key without its block key is never erased",
+    test: "app/committee/key-erasure",
+  },
+  {
+    file: "app/host/signing/signed-updates.js",
+    find: "if (isAbandoned)\n                this.#countFailure(update);",
+    put: "",
+    says: "an update that is signed in vain keeps the slot for large updates",
+    test: "app/signing/signed-updates",
   },
 ];

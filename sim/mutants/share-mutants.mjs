@@ -44,7 +44,7 @@ export const shareMutants = [
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",
-    find: "current === undefined || isConfirmed(key, finished, this.#view)",
+    find: "current === undefined || isConfirmed(key, session, this.#view)",
     put: "true",
     says: "shares: silence is taken for consent: no fallback is kept",
     test: "core/mirror/dkg",
@@ -58,8 +58,8 @@ export const shareMutants = [
   },
   {
     file: "core/mirror/threshold/fallbacks.js",
-    find: "i === 0 || good.has(sharing) || !confirmers(sharing)",
-    put: "i === candidates.length - 1 || false && confirmers(sharing)",
+    find: "i === 0 || !(isCautious ? isCoveredBy : isWithin)(one, newest)",
+    put: "i === earlier.length - 1",
     says: "shares: an unconfirmed sharing replaces the fallback",
     test: "core/mirror/dkg",
   },

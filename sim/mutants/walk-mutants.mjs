@@ -214,7 +214,7 @@ export const walkMutants = [
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",
-    find: "current === undefined || isConfirmed(key, finished, this.#view)",
+    find: "current === undefined || isConfirmed(key, session, this.#view)",
     put: "true",
     says: "the silence of a cheated writer counts as consent, and no fallback stays",
     by: "walk",

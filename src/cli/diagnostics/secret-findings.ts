@@ -99,14 +99,21 @@ function exposureFindings<Row extends Pick<KeyHealth, "exposure">>(
   ];
 }
 
+function awaitedWriters(
+  reports: ServerReports<KeyHealth>,
+  { writers }: Network,
+): readonly string[] {
+  return writers
+    .map(({ name }) => name)
+    .filter((name) => isConfirmed(reports, ({ waitsFor }) => waitsFor?.includes(name) === true));
+}
+
 function unfinishedFindings(
   reports: ServerReports<KeyHealth>,
   network: Network,
 ): readonly FindingBody[] {
   const { writers, quorum } = network;
-  const missing = writers
-    .map(({ name }) => name)
-    .filter((name) => isConfirmed(reports, ({ waitsFor }) => waitsFor?.includes(name) === true));
+  const missing = awaitedWriters(reports, network);
   const isOverdue = isConfirmed(
     reports,
     ({ requestedMs }) => requestedMs !== undefined && requestedMs + generationMs < Date.now(),
@@ -160,10 +167,13 @@ function keyShareFindings(
 ): readonly FindingBody[] {
   const { name, publicKey } = reports.rows[0];
   if (publicKey === undefined) return unfinishedFindings(reports, network);
+  const awaited = awaitedWriters(reports, network).join(", ");
+  const waitText =
+    awaited === "" ? "" : `; if it keeps waiting for ${awaited}, start or replace these writers`;
   if (isConfirmed(reports, ({ isBlamed }) => isBlamed === true)) {
     const holders = ["the writers", ...formerHolders(reports, network)].join(", ");
     const why = `a writer got a wrong share of key ${name}, which may not sign until it is reshared`;
-    const next = `keep ${holders} running until then; if it never is, ${keyRemedy(name, publicKey)}`;
+    const next = `keep ${holders} running until then${waitText}; if nothing helps, ${keyRemedy(name, publicKey)}`;
     return [{ kind: "not-received", why, next }];
   }
   // Lagging hosts still report the previous shareholders.
@@ -177,7 +187,7 @@ function keyShareFindings(
     return [{ kind: "lost", why, next: remedy }];
   }
   const why = `the current writers have not received their shares of key ${name}, and cannot sign with it`;
-  const next = `start ${holders} until they have reshared it; if their logs report a false blame, run smalti epoch upgrade and smalti epoch end; if they are gone, ${remedy}`;
+  const next = `start ${holders} until they have reshared it${waitText}; if their logs report a false blame, run smalti epoch upgrade and smalti epoch end; if they are gone, ${remedy}`;
   return [{ kind: "not-received", why, next }];
 }
 

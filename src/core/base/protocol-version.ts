@@ -69,7 +69,7 @@ const introducedIn = {
    * stays charged to its stallers. Signature shares come with no more commitments than the next attempt needs.
    */
   robustSigning: 5,
-  /** The last confirmed sharing of a key stays a fallback, as does the last one that ended its epoch without blame. */
+  /** A resharing waits rather than evict a fallback that may be the only good one. Confirmation allows for crashes. */
   keptFallbacks: 5,
   /** Receipts can have a new tag, and none convicts that a release up to 0.3.0 may have been tricked into signing. */
   trustedReceipts: 5,

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { eraseOldKeys } from "../../../src/app/host/committee/epoch-keys.ts";
 import {
   EpochEnd,
   eraseUnneededKeys,
@@ -12,6 +13,7 @@ import {
 import { saveShare } from "../../../src/app/host/committee/saved-shares.ts";
 import { defined } from "../../../src/core/base/index.ts";
 import { sha256Text, writeNote } from "../../../src/core/crypto/index.ts";
+import { createKeyFile } from "../../../src/io/files/index.ts";
 import { ThresholdWorld, timeUp, Writer } from "../../support/mirror/threshold-world.ts";
 
 const yearMs = 365 * 86_400_000;
@@ -133,4 +135,16 @@ test("an erasure that keeps failing is tried at every poll, and logged once", as
   } as never);
   for (let i = 0; i < 3; i++, await setImmediate()) epochEnd.poll();
   assert.deepEqual([flushed.mock.callCount(), error.mock.callCount()], [3, 1]);
+});
+
+test("an old cosign key is erased although a crash has left it without its block key", async (t) => {
+  const keysDirectory = await mkdtemp(join(tmpdir(), "smalti-erasure-"));
+  t.after(() => rm(keysDirectory, { recursive: true }));
+  const { publicKey } = await createKeyFile(join(keysDirectory, "cosign.json"), "cosign");
+  const epochWith = (cosignKey: string) => ({
+    configuration: { members: [{ nodeKey: "w", cosignKey }] },
+  });
+  const network = { ...epochWith("new"), parent: { network: epochWith(publicKey) } };
+  assert.equal(await eraseOldKeys(keysDirectory, { network, nodeKey: "w" } as never), 1);
+  assert.deepEqual(await readdir(keysDirectory), []);
 });

@@ -3,7 +3,13 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { SignedUpdates } from "../../../src/app/host/signing/signed-updates.ts";
 import { CancelledError } from "../../../src/app/host/signing/signing.ts";
-import { Author } from "../../../src/core/base/index.ts";
+import { Author, defined } from "../../../src/core/base/index.ts";
+import {
+  EncodedChanges,
+  encodeChanges,
+  signUpdate,
+  writeRule,
+} from "../../../src/core/mirror/index.ts";
 import { realSigner } from "../../support/consensus/dag-world.ts";
 import { ThresholdWorld } from "../../support/mirror/threshold-world.ts";
 
@@ -52,4 +58,58 @@ test("an update is not signed while it lacks a vote, an approval or a grant", as
   const alone = [world.publisher.publicKey];
   world.change({ kind: "grant", publishers: alone, needs: 1, name: "p", trees: ["other"] });
   assert.equal(await attempts(world, [0, 1, 2]), 0);
+});
+
+test("a large update whose signatures do not publish it lets the next one go first", async () => {
+  const world = new ThresholdWorld(4);
+  world.change({ kind: "joint-key", name: "k" });
+  world.talk();
+  const publicKey = defined(world.state.thresholdKeys.get("k")?.publicKey, "the key");
+  const trees = [writeRule({ form: "minisign", tree: "files", path: ["*"] })];
+  world.change({ kind: "grant", publishers: [publicKey], needs: 1, name: "k", trees });
+  const changes = [{ path: "f", leaf: undefined, expect: "anything" }] as const;
+  const pending = [0, 1].map(() => {
+    const { record } = world.update("files", changes);
+    const large = { ...record, changes: { ...record.changes, bytes: 9_000_000 } };
+    const { id, wire } = signUpdate(large, world.publisher.signer);
+    const votes = { heldBy: new Set([0, 1, 2]), approvedBy: new Set() };
+    return {
+      id,
+      wire,
+      publisher: record.publisher,
+      ...votes,
+      signatureWait: { kind: "indefinite" },
+    };
+  });
+  const state = { ...world.state, pending: new Map(pending.map((one) => [one.id, one])) };
+  const list = new EncodedChanges(encodeChanges({ tree: "files", baseHeight: 0, changes }));
+  const signed: string[] = [];
+  let onPoll = (): void => undefined;
+  const updates = new SignedUpdates(
+    {
+      network: world.network,
+      nodeKey: world.writers[0]?.node,
+      role: { state },
+      store: {},
+      archive: {},
+      fetcher: { lists: { read: () => list } },
+      log: { warn: assert.fail },
+    } as never,
+    {
+      signing: {
+        keys: new Map([[publicKey, { publicKey, createdS: 1 }]]),
+        pollAgain: () => onPoll(),
+      },
+      publisher: { publish: ({ source }: { source: { url: string } }) => signed.push(source.url) },
+    } as never,
+  );
+  for (const _ of pending)
+    await new Promise<void>((resolve) => {
+      onPoll = resolve;
+      updates.poll();
+    });
+  assert.deepEqual(
+    signed,
+    pending.map(({ id }) => id),
+  );
 });

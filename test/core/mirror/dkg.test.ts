@@ -213,7 +213,7 @@ describe("a writer that is away", () => {
     liarFirst(world, liar);
     assert.deepEqual(
       [keyOf(world).epoch, ...sharings(world).fallbacks.map(({ epoch }) => epoch)],
-      [2, 0, 1],
+      [2, 0],
     );
     [away.lie, liar.lie] = [honest, silent];
     world.talk();

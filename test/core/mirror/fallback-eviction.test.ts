@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { Author } from "../../../src/core/base/index.ts";
+import { Author, defined } from "../../../src/core/base/index.ts";
 import { messageKinds, readSharings } from "../../../src/core/mirror/index.ts";
+import { holdersNeeded } from "../../../src/core/mirror/threshold/dkg-v2.ts";
 import { chooseFallbacks } from "../../../src/core/mirror/threshold/fallbacks.ts";
 import { withWrongShares } from "../../support/mirror/threshold-lies.ts";
-import { jointLies, lying, ThresholdWorld } from "../../support/mirror/threshold-world.ts";
+import { jointLies, lying, ThresholdWorld, Writer } from "../../support/mirror/threshold-world.ts";
 import { whenThorough } from "../../support/scope.ts";
 
 test(
@@ -51,37 +52,81 @@ test(
     }
     assert.deepEqual(
       readSharings("k", world).fallbacks.map(({ epoch }) => epoch),
-      [0, 2, 3],
+      [0, 1, 2],
     );
   },
 );
 
-test("no confirmations evict the oldest sharing, or the last one that ended its epoch without blame", () => {
-  const configuration = { members: ["a", "b", "c", "d"].map((nodeKey) => ({ nodeKey })) };
-  const records = {
-    ledger: { state: { protocol: 5 } },
-    config: { configuration, configurationOf: () => configuration },
-  };
+test("a key keeps a sharing that enough honest writers confirmed, until its committee has changed twice", () => {
   const resharing = fc.record({
-    isInNextEpoch: fc.boolean(),
-    silent: fc.integer({ min: 1, max: 4 }),
-    isBlamed: fc.boolean(),
+    // Mostly the same committee.
+    replaced: fc.integer({ min: 0, max: 30 }),
+    silent: fc.subarray([1, 2, 3, 4, 5, 6, 7], { minLength: 1, maxLength: 2 }),
   });
-  const holds = fc.property(fc.array(resharing, { minLength: 12, maxLength: 12 }), (all) => {
-    const oldest = { epoch: 0, confirmed: new Set([1, 2, 3, 4]), faulty: new Set<number>() };
-    let [current, unblamed] = [oldest, oldest];
-    let fallbacks: readonly object[] = [];
-    for (const { isInNextEpoch, silent, isBlamed } of all) {
-      if (isInNextEpoch && current.faulty.size === 0) unblamed = current;
-      const finished = {
-        epoch: current.epoch + Number(isInNextEpoch),
-        confirmed: new Set([1, 2, 3, 4].filter((index) => index !== silent)),
-        faulty: new Set(isBlamed ? [4] : []),
-      };
-      fallbacks = chooseFallbacks([...fallbacks, current] as never, finished, records as never);
-      assert.ok(fallbacks.length <= 3 && fallbacks[0] === oldest && fallbacks.includes(unblamed));
-      current = finished;
+  const holds = fc.property(fc.array(resharing, { minLength: 15, maxLength: 15 }), (all) => {
+    const faults = { n: 7, f: 2, c: 0, k: 0 };
+    const configurations = [
+      { epoch: 0, faults, members: [..."abcdeXY"].map((nodeKey) => ({ nodeKey })) },
+    ];
+    const sharingOf = (epoch: number, changes: number, silent: readonly number[]) => ({
+      epoch,
+      changes,
+      holders: { threshold: 5 },
+      confirmed: new Set([1, 2, 3, 4, 5, 6, 7].filter((index) => !silent.includes(index))),
+    });
+    const isGood = ({ confirmed }: ReturnType<typeof sharingOf>): boolean =>
+      [1, 2, 3, 4, 5].every((index) => confirmed.has(index));
+    let [stored, changes] = [[sharingOf(0, 0, [1, 2])], 0];
+    for (const [i, { replaced, silent }] of all.entries()) {
+      const members = defined(configurations[i], "an epoch").members.map((one, j) =>
+        j === replaced ? { nodeKey: `new ${i}` } : one,
+      );
+      changes += Number(replaced < 7);
+      const configuration = { epoch: i + 1, faults, members };
+      configurations.push(configuration);
+      const config = { configuration, configurationOf: (epoch: number) => configurations[epoch] };
+      const finished = sharingOf(i + 1, changes, silent);
+      const records = { ledger: { state: { protocol: 5 } }, config };
+      const kept = chooseFallbacks(stored as never, finished, records as never);
+      if (kept === undefined) continue;
+      assert.ok(kept.length <= 3 && kept[0]?.epoch === 0);
+      const good = stored.findLast(isGood);
+      stored = [...(kept as unknown as typeof stored), finished];
+      if (good !== undefined && good.changes + 2 > changes) assert.ok(stored.some(isGood));
     }
   });
   fc.assert(holds, { numRuns: 1000 });
+});
+
+test("a resharing that would evict a needed fallback waits quietly for more confirmations", () => {
+  const world = new ThresholdWorld(4);
+  world.isRestarting = false;
+  world.change({ kind: "joint-key", name: "k" });
+  world.talk();
+  const writers = world.writers.with(0, new Writer("new", () => world.network.group));
+  for (const away of writers) {
+    for (const writer of writers)
+      writer.lie = (wire, what) =>
+        writer === away && what.startsWith("verify") ? undefined : wire;
+    world.follow(writers);
+    world.talk();
+  }
+  const epochs = () => {
+    const { current, fallbacks } = readSharings("k", world);
+    return [...fallbacks, current].map((sharing) => sharing?.epoch);
+  };
+  assert.deepEqual(epochs(), [0, 1, 2, 3]);
+  const view = { state: world.state, get: world.get, configuration: world.network.configuration };
+  const { holder } = defined(writers[0], "a writer");
+  holder.poll(view, []);
+  assert.equal(holder.finishesAtMs, Number.POSITIVE_INFINITY);
+  for (const writer of writers) writer.lie = (wire) => wire;
+  world.talk();
+  assert.deepEqual(epochs(), [4]);
+});
+
+test("shares count as confirmed only if enough remain after f lies and c crashes", () => {
+  const needed = (protocol: number, [n, f, c]: readonly number[]): number =>
+    holdersNeeded({ configuration: { faults: { n, f, c, k: 0 } }, state: { protocol } } as never);
+  assert.deepEqual([needed(5, [6, 1, 1]), needed(4, [6, 1, 1]), needed(5, [3, 0, 1])], [6, 5, 2]);
 });

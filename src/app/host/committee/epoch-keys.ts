@@ -29,12 +29,10 @@ export function keyFilePrefix({ group, epoch }: GroupEpoch): string {
   return `epoch-${group.slice(0, 16)}-${epoch}-`;
 }
 
-/** Prefixes of the key pairs in a directory. */
-async function listKeyPairs(directory: string): Promise<readonly string[]> {
-  const names = await readdir(directory);
-  return names.flatMap(
-    (name) => /^((?:epoch-[0-9a-f]{16}-\d{1,9}-)?)block\.json$/.exec(name)?.[1] ?? [],
-  );
+/** Prefixes of the key pairs in a directory that have a file for a role. A crash during erasure leaves half a pair. */
+async function listKeyPairs(directory: string, role: Role = "block"): Promise<readonly string[]> {
+  const pattern = new RegExp(`^((?:epoch-[0-9a-f]{16}-\\d{1,9}-)?)${role}\\.json$`);
+  return (await readdir(directory)).flatMap((name) => pattern.exec(name)?.[1] ?? []);
 }
 
 const keyFile = (directory: string, pair: string, role: Role): string =>
@@ -147,8 +145,8 @@ export async function eraseOldKeys(
   const needed = new Set([...keysInEpoch(network), ...kept]);
   const old = new Set(lineageOf(network).flatMap(keysInEpoch));
   let erased = 0;
-  for (const pair of await listKeyPairs(directory)) {
-    for (const role of roles) {
+  for (const role of roles) {
+    for (const pair of await listKeyPairs(directory, role)) {
       const path = keyFile(directory, pair, role);
       const key = await loadKeyFile(path, role).catch(() => undefined);
       if (key === undefined || needed.has(key.publicKey) || !old.has(key.publicKey)) continue;

@@ -43,7 +43,7 @@ const timeoutMs = 180_000;
 const releasesMax = 200;
 const pathsPerStep = 1000;
 
-/** An update's weight while it is signed, and how often signing it timed out. */
+/** An update's weight while it is signed, and how often signing it failed. */
 type SchedulingInfo = Pick<
   Parameters<typeof scheduleSigning>[0][number],
   "publisher" | "size" | "failures"
@@ -133,7 +133,7 @@ export class SignedUpdates {
     return info;
   }
 
-  #countTimeout(update: PendingUpdate): void {
+  #countFailure(update: PendingUpdate): void {
     const known = this.#infoFor(update);
     this.#schedulingInfo.set(update.id, { ...known, failures: known.failures + 1 });
   }
@@ -146,6 +146,7 @@ export class SignedUpdates {
       // Execution may refuse the signature update, and keep the original waiting.
       isAbandoned =
         (await this.#signUpdate(update)) && this.#deps.role.state.pending.has(update.id);
+      if (isAbandoned) this.#countFailure(update);
     } catch (error) {
       isAbandoned = error instanceof CancelledError;
       if (!isAbandoned) this.#recordFailure(update.id, error, policy);
@@ -215,7 +216,7 @@ export class SignedUpdates {
     const isCancelled = (): boolean => {
       if (wasCancelled) return true;
       const isTimedOut = performance.now() > deadlineMs;
-      if (isTimedOut) this.#countTimeout(update);
+      if (isTimedOut) this.#countFailure(update);
       wasCancelled =
         isTimedOut ||
         !role.state.pending.has(id) ||

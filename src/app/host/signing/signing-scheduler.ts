@@ -6,7 +6,7 @@ interface UnsignedUpdate {
   readonly publisher: PublicKey;
   /** Its weight: a measure of the memory that it needs while it is signed. */
   readonly size: number;
-  /** How often signing it timed out. */
+  /** How often signing it timed out, or did not publish it. */
   readonly failures: number;
 }
 
@@ -16,8 +16,8 @@ const weightMax = { all: 32, perPublisher: 8 };
 /**
  * Chooses which of the waiting updates, given in the order of the state, are signed now. Every writer makes the same
  * choice, also after a restart: if each signed a different update first, none would reach a quorum. Publishers are
- * served round-robin, and an update that timed out lets others go first. A large update is never signed beside another
- * one of its publisher, nor beside another large one. So no publisher can block the rest.
+ * served round-robin, and an update that failed lets others go first. A large update is never signed beside another
+ * one of its publisher, nor beside another large one. So no publisher can block the rest, though large updates wait for all earlier ones.
  */
 export function scheduleSigning(waiting: readonly UnsignedUpdate[]): ReadonlySet<Digest> {
   const counts = new Map<PublicKey, number>();

@@ -109,7 +109,9 @@ export class ThresholdKeyService {
     );
   }
 
-  #unconfirmed(name: string): Pick<ThresholdKeyRow, "unconfirmed" | "isBlamed" | "fallbackEpochs"> {
+  #unconfirmed(
+    name: string,
+  ): Pick<ThresholdKeyRow, "unconfirmed" | "waitsFor" | "isBlamed" | "fallbackEpochs"> {
     const { current, fallbacks } = readSharings(name, { get: (key) => this.#get(key) });
     const unconfirmed = this.#deps.network.writers.filter(
       (_, i) => current?.confirmed.has(i + 1) === false,
@@ -117,7 +119,12 @@ export class ThresholdKeyService {
     if (unconfirmed.length === 0) return {};
     const isBlamed = current !== undefined && current.faulty.size > 0;
     const fallbackEpochs = fallbacks.map(({ epoch }) => epoch);
-    return { unconfirmed: unconfirmed.map((writer) => writer.name), isBlamed, fallbackEpochs };
+    return {
+      unconfirmed: unconfirmed.map((writer) => writer.name),
+      isBlamed,
+      fallbackEpochs,
+      ...(isBlamed ? { waitsFor: this.#awaitedWriters(name) } : {}),
+    };
   }
 
   /**

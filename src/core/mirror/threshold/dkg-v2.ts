@@ -10,6 +10,7 @@ import {
   type DkgRules,
   dealingsNeeded,
   dealingWork,
+  emptySession,
   fallbacksMax,
   type KeyRecords,
 } from "./key-records.ts";
@@ -50,16 +51,22 @@ function countSettled(
   return new Set([...confirmed, ...excludedWriters(key, committee)]).size;
 }
 
+/** The writers that must have shares so that t remain, although f of them lie and c crash. */
+export function holdersNeeded({ configuration: { faults }, state }: Committee): number {
+  // Without faulty writers, no share is wrong.
+  const crashes = faults.f > 0 && hasRule("keptFallbacks", state) ? faults.c : 0;
+  return quorumOf(faults) + faults.f + crashes;
+}
+
 /** Whether the honest writers alone can sign with these shares, even if f of the confirmations are false. */
 export function isConfirmed(
   key: ThresholdKey,
   shares: Pick<Sharing, "confirmed">,
   committee: Committee,
 ): boolean {
-  const { faults } = committee.configuration;
-  const quorum = quorumOf(faults);
   return (
-    shares.confirmed.size >= quorum && countSettled(key, shares, committee) >= quorum + faults.f
+    shares.confirmed.size >= quorumOf(committee.configuration.faults) &&
+    countSettled(key, shares, committee) >= holdersNeeded(committee)
   );
 }
 
@@ -208,8 +215,7 @@ export class DkgV2 implements DkgRules {
     if (!("storeKey" in shares))
       return this.#updateCurrent(key, { ...shares, faulty: new Set([...shares.faulty, dealer]) });
     const dealings = new Map([...shares.dealings].filter(([index]) => index !== dealer));
-    const session = { ...shares, dealings, confirmed: new Set<number>(), completeSinceMs: 0 };
-    this.#records.setSession(shares.storeKey, session);
+    this.#records.setSession(shares.storeKey, { ...emptySession(shares.epoch), dealings });
   }
 
   advance(name: string, key: ThresholdKey): void {
@@ -228,15 +234,22 @@ export class DkgV2 implements DkgRules {
     // Most batches end here, without decoding anything.
     if (!hasSession && !hasOffence) return;
     const { sessions, current, fallbacks } = this.#read(name);
-    const finished = sessions.find(
-      (session) => tsMs >= (finishesAtMs(key, session, this.#view) ?? Infinity),
-    );
-    if (finished !== undefined) {
-      const isFinal = current === undefined || isConfirmed(key, finished, this.#view);
-      const kept = isFinal ? [] : chooseFallbacks([...fallbacks, current], finished, this.#records);
-      return this.#records.install([name, key], finished, kept);
-    }
+    const due = sessions.filter((one) => tsMs >= (finishesAtMs(key, one, this.#view) ?? Infinity));
+    if (due.some((session) => this.#finish([name, key], session, { current, fallbacks }))) return;
     if (hasOffence && fallbacks.length > 0 && current?.epoch === this.#view.configuration.epoch)
       this.#updateCurrent([name, key], current);
+  }
+
+  /** Installs the shares of a session that is due. Returns false if the key has no room for another fallback. */
+  #finish([name, key]: NamedKey, session: DkgSession, { current, fallbacks }: Sharings): boolean {
+    const isFinal = current === undefined || isConfirmed(key, session, this.#view);
+    const kept = isFinal ? [] : chooseFallbacks([...fallbacks, current], session, this.#records);
+    if (kept !== undefined) this.#records.install([name, key], session, kept);
+    else if (session.isHeldBack !== true) {
+      // Only more confirmations can finish it, so the writers must stop advancing order time.
+      this.#records.setSession(session.storeKey, { ...session, isHeldBack: true });
+      this.#records.setKey(name, key);
+    }
+    return kept !== undefined;
   }
 }

@@ -259,6 +259,7 @@ export class KeyDealer {
 }
 
 function finishTimeMs({ key, view }: KeyContext, session: DkgSession): number | undefined {
+  if (session.isHeldBack === true) return undefined;
   if (hasRule("shareKeys", view.state)) return finishesAtMs(key, session, view);
   const hasQuorum = session.confirmed.size >= thresholdKeyHolders(view.configuration).threshold;
   return hasQuorum ? quorumSufficesAtMs(key, session) : undefined;

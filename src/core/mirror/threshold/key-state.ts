@@ -228,6 +228,8 @@ export interface SessionRecord {
   readonly confirmed: ReadonlySet<number>;
   /** The order time since which the session has enough dealings; 0 until then. */
   readonly completeSinceMs: number;
+  /** Whether it is due, but lacks confirmations because the key has no room for another fallback. */
+  readonly isHeldBack?: boolean;
 }
 
 const writersMax = limits.committeeWritersMax;
@@ -287,20 +289,23 @@ export function encodeSession({
   faulty,
   confirmed,
   completeSinceMs,
+  isHeldBack,
 }: SessionRecord): Uint8Array {
-  return encode([epoch, messagesValue(dealings), [...faulty], [...confirmed], completeSinceMs]);
+  const always = [epoch, messagesValue(dealings), [...faulty], [...confirmed], completeSinceMs];
+  return encode(isHeldBack === true ? [...always, 1] : always);
 }
 
 /** Reads a DKG session from the store. */
 export function decodeSession(stored: Uint8Array): SessionRecord {
   return fromStore(stored, (value, what) => {
-    const [epoch, dealings, faulty, confirmed, completeSinceMs] = fields(5)(value, what);
+    const [epoch, dealings, faulty, confirmed, completeSinceMs, held] = fields(5, 1)(value, what);
     return {
       epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
       dealings: messagesShape(dealings, `${what}.dealings`),
       faulty: indexSetShape(faulty, `${what}.faulty`),
       confirmed: indexSetShape(confirmed, `${what}.confirmed`),
       completeSinceMs: natural()(completeSinceMs, `${what}.completeSinceMs`),
+      ...(held === undefined ? {} : { isHeldBack: natural(1)(held, `${what}.isHeldBack`) === 1 }),
     };
   });
 }

@@ -11,7 +11,6 @@ import {
   toHex,
 } from "../../base/index.ts";
 import { type CommitteeChange, configurationDigest } from "../../committee/index.ts";
-import { quorumOf } from "../../consensus/index.ts";
 import { sentBytes } from "../../crypto/index.ts";
 import { noRecipient } from "../../secret/index.ts";
 import type { MirrorConfig, OrderedMessage } from "../execution.ts";
@@ -19,7 +18,7 @@ import { stateKeys } from "../keys.ts";
 import type { Ledger } from "../ledger.ts";
 import { isPlainTreeName } from "../tree/path.ts";
 import { DkgV1 } from "./dkg-v1.ts";
-import { DkgV2 } from "./dkg-v2.ts";
+import { DkgV2, holdersNeeded } from "./dkg-v2.ts";
 import { type DkgRules, dealtKey, emptySession, KeyRecords } from "./key-records.ts";
 import { senderFault } from "./key-sender.ts";
 import { decodeSession, type ThresholdKey } from "./key-state.ts";
@@ -114,10 +113,12 @@ export class ThresholdKeys {
 
   /** Whether enough writers can decrypt their shares of an imported key for the honest ones alone to sign. */
   #hasEnoughRecipients({ body }: SignedThresholdMessage): boolean {
-    const { faults } = this.#config.configuration;
+    const { configuration } = this.#config;
     const recipients = body.kind === "deals" ? body.encryption?.recipients : undefined;
     const absent = recipients?.filter((key) => key === noRecipient).length ?? 0;
-    return faults.n - absent >= quorumOf(faults) + faults.f;
+    return (
+      configuration.faults.n - absent >= holdersNeeded({ configuration, state: this.#ledger.state })
+    );
   }
 
   /** Lets a key that still waits for absent writers finish without them. */
