@@ -418,4 +418,11 @@ export const gateMutants = [
     says: "an update that is signed in vain keeps the slot for large updates",
     test: "app/signing/signed-updates",
   },
+  {
+    file: "cli/members/refound-reports.js",
+    find: "report.certified.checkpoint.size < own.certified.checkpoint.size",
+    put: "false",
+    says: "refounding: a ceremony signs an older state than the participant has proven",
+    test: "cli/refound-document",
+  },
 ];

@@ -8,11 +8,12 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { SimStateStore } from "../../sim/index.ts";
-import { advanceByAll } from "../../src/app/client/trees/index.ts";
+import { advanceByAll, fetchNewestBase } from "../../src/app/client/trees/index.ts";
 import { refoundingFault } from "../../src/app/host/committee/hops.ts";
 import { encodeGroupEpoch } from "../../src/app/host/store/epochs/group-epoch.ts";
 import { logKeys } from "../../src/app/host/store/keys.ts";
 import { signDocument } from "../../src/cli/members/refound-document.ts";
+import { chooseBase, encodeReport } from "../../src/cli/members/refound-reports.ts";
 import { bigEndian, defined } from "../../src/core/base/index.ts";
 import { type Member, networkOf, signJoinRequest } from "../../src/core/committee/index.ts";
 import { Ed25519Verifier, inclusionProof, sha256 } from "../../src/core/crypto/index.ts";
@@ -225,4 +226,34 @@ test("a refounding waits for the slowest server's epoch, and then asks that epoc
   };
   await advanceByAll(trust as never, ["down", "stale", "slow"]);
   assert.equal(trust.network.epoch, 2);
+});
+
+test("a participant of a ceremony accepts only a proven state that is as new as its own", async (t) => {
+  const { network, log, leaves, baseAt, honest } = await lostNetwork(t);
+  const trust = { network, verifier };
+  const own = defined((await fetchNewestBase(trust, [honest])).newest, "a base");
+  const reportOf = (base: RefoundingBase, laterLeaves: readonly Uint8Array[]): Uint8Array =>
+    encodeReport(trust, { ...own, base, laterLeaves });
+  const sizeOf = async (values: readonly Uint8Array[], mine = own, servers = [honest]) =>
+    (await chooseBase(values, { trust, own: mine, servers })).certified.checkpoint.size;
+  // Its own leaves do not fit into a report.
+  const tooMany = reportOf(own.base, leaves);
+  assert.equal(await sizeOf([tooMany]), 300);
+  await assert.rejects(sizeOf([tooMany], own, []), { code: "NO_AGREEMENT" });
+
+  const { leaf } = baseAt(0);
+  log.add(leaf);
+  const later = (leafIndex: number): RefoundingBase => ({
+    note: log.note(),
+    leafIndex,
+    leaf: leaves[leafIndex] ?? leaf,
+    hashes: inclusionProof(leafIndex, 301, log.read),
+  });
+  const [right, wrong] = [
+    reportOf(later(300), []),
+    reportOf(later(250), [...leaves.slice(251), leaf]),
+  ];
+  assert.deepEqual([await sizeOf([tooMany, right]), await sizeOf([tooMany, wrong])], [301, 300]);
+  const newer = await chooseBase([right], { trust, own, servers: [] });
+  await assert.rejects(sizeOf([tooMany], { ...newer, laterLeaves: [] }), { code: "NO_AGREEMENT" });
 });

@@ -1,14 +1,9 @@
 import type { ProvenBase } from "../../app/client/trees/index.ts";
 import { runCeremony } from "../../app/host/setup/index.ts";
 import { algorithms } from "../../app/shared/genesis/index.ts";
-import { valueBytesMax } from "../../core/agreement/index.ts";
-import { CodedError, compareText, type PublicKey, toHex } from "../../core/base/index.ts";
-import { bytes, encode, fields, list, read, type Shape } from "../../core/codec/index.ts";
+import type { PublicKey } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
 import {
-  encodeBase,
-  isLastCommit,
-  newestBases,
   type Refounding,
   refoundingSignature,
   signRefounding,
@@ -19,18 +14,7 @@ import {
 import type { LoadedKey } from "../../io/files/index.ts";
 import { type CeremonyFlags, ceremonySettings } from "../hosts/ceremony-flags.ts";
 import { printStderr } from "../lib/output.ts";
-
-/** What a participant presents: a base, and the leaves after its commit, which the others' servers may lack. */
-const reportShape: Shape<Pick<ProvenBase, "laterLeaves"> & { readonly wire: Uint8Array }> = (
-  value,
-  what,
-) => {
-  const [wire, laterLeaves] = fields(2)(value, what);
-  return {
-    wire: bytes(valueBytesMax)(wire, `${what}.base`),
-    laterLeaves: list(bytes(valueBytesMax), valueBytesMax)(laterLeaves, `${what}.leaves`),
-  };
-};
+import { chooseBase, encodeReport } from "./refound-reports.ts";
 
 /**
  * The refounding ceremony: the administrators agree on the newest state that any of them can prove, and each signs the
@@ -42,15 +26,12 @@ export async function refoundInCeremony(
   draft: {
     /** The parameters that all participants must have in common. */
     readonly plan: Readonly<Record<string, unknown>>;
+    /** They supply the leaves that do not fit into a report. */
+    readonly servers: readonly string[];
     readonly make: (base: VerifiedBase, timeMs: number) => Refounding;
   },
 ): Promise<Uint8Array> {
-  const report = encode([encodeBase(trust.network.epoch, own.base), own.laterLeaves]);
-  if (report.length > valueBytesMax)
-    throw new CodedError(
-      "TOO_LONG",
-      "the proof of the newest state is too large for the ceremony; omit --with and sign a file in turn",
-    );
+  const report = encodeReport(trust, own);
   const { network, verifier } = trust;
   const settings = { ...ceremonySettings(flags, key.publicKey), signer: key.signer, verifier };
   const { group, epoch } = network;
@@ -63,15 +44,13 @@ export async function refoundInCeremony(
     ...draft.plan,
   };
   const { decisions } = await runCeremony({ ...settings, plan, value: () => report });
-  const reports = [...decisions.values()]
-    .map(({ value }) => value && read(value, reportShape, "report"))
-    .flatMap((one) => (one?.ok === true ? [one.value] : []))
-    .sort((a, b) => compareText(toHex(a.wire), toHex(b.wire)));
-  const newest = newestBases(trust, reports).find((one) => isLastCommit(one, one.laterLeaves));
-  if (newest === undefined)
-    throw new CodedError("NO_AGREEMENT", "no administrator presented a certified state");
-  const wire = signRefounding(draft.make(newest, settings.startMs), [key.signer]);
-  const document = sha256(signRefounding(draft.make(newest, settings.startMs), []));
+  const values = [...decisions.values()].flatMap(({ value }) =>
+    value === undefined ? [] : [value],
+  );
+  const newest = await chooseBase(values, { trust, own, servers: draft.servers });
+  const refounding = draft.make(newest, settings.startMs);
+  const wire = signRefounding(refounding, [key.signer]);
+  const document = sha256(signRefounding(refounding, []));
   printStderr(
     `agreed on the state from which the network continues: leaf ${newest.certified.checkpoint.size}`,
   );

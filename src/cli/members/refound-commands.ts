@@ -49,7 +49,7 @@ export function refoundCommand(epoch: Command): void {
     )
     .option(
       "--although-alive",
-      "continue even if a quorum of the old committee responds; both committees will then halt",
+      "continue even if a quorum of the old committee responds; both committees may then halt",
     )
     .action(refound);
   withHome(
@@ -123,10 +123,15 @@ const newWritersMs = { longest: 20_000, pause: 300 };
  */
 async function awaitNewWriters(network: Network): Promise<boolean> {
   for (const startedMs = performance.now(); ; await sleep(newWritersMs.pause)) {
-    const { responding, signing } = await pollWriters(network);
+    const { responding, signing, behind } = await pollWriters(network);
     const isOver = performance.now() > startedMs + newWritersMs.longest;
-    if (isOver || responding < network.quorum || signing.length === responding)
-      return signing.length >= network.quorum;
+    const isReady = signing.length === responding && behind.length === 0;
+    if (!isOver && !isReady && responding >= network.quorum) continue;
+    if (behind.length > 0)
+      printStderr(
+        `warning: ${behind.join(", ")} lack content of the newest state, and serve no later update until they have it. Keep all remaining hosts running. If their heights do not rise (smalti status), add the host with the greatest height to [sync] from, and restart them`,
+      );
+    return signing.length >= network.quorum;
   }
 }
 

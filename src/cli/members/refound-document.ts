@@ -18,6 +18,7 @@ import { printStderr } from "../lib/output.ts";
 import { readJoinRequestFile } from "./join-request.ts";
 import { refoundInCeremony } from "./refound-ceremony.ts";
 import {
+  allServers,
   type Committee,
   draftOf,
   isOutdated,
@@ -141,6 +142,7 @@ async function signInCeremony(
   if (earlier !== undefined) return earlier;
   return refoundInCeremony({ trust, key, flags: { with: others, at, listen, round } }, newest, {
     plan: { committee: configurationDigest(committee.configuration) },
+    servers: allServers(options, trust),
     make: (base, timeMs) => draftOf(committee, base, timeMs),
   });
 }

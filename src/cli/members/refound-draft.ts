@@ -89,19 +89,26 @@ export function allServers(options: RefoundOptions, trust: EpochTrust): readonly
   return [...new Set([...selectServers(options, trust), ...writers])];
 }
 
-/**
- * Queries the status of an epoch's writers. Returns how many respond, and the names of those that sign in this epoch.
- */
-export async function pollWriters({
-  writers,
-  epoch,
-}: Network): Promise<{ readonly responding: number; readonly signing: readonly string[] }> {
+interface WriterPoll {
+  readonly responding: number;
+  /** Names of those that sign in this epoch. */
+  readonly signing: readonly string[];
+  /** Names of those that lack content of their newest state. */
+  readonly behind: readonly string[];
+}
+
+/** Queries the status of an epoch's writers. */
+export async function pollWriters({ writers, epoch }: Network): Promise<WriterPoll> {
   const responses = await statusesOf(writers);
-  const signs = (i: number): boolean =>
-    responses[i]?.epoch === epoch && responses[i].isSigning === true;
+  const namesOf = (holds: (status: StatusSummary) => boolean | undefined): readonly string[] =>
+    writers.flatMap(({ name }, i) => {
+      const status = responses[i];
+      return status?.epoch === epoch && holds(status) === true ? [name] : [];
+    });
   return {
     responding: responses.filter((response) => response !== undefined).length,
-    signing: writers.flatMap(({ name }, i) => (signs(i) ? [name] : [])),
+    signing: namesOf(({ isSigning }) => isSigning),
+    behind: namesOf(({ isBehind }) => isBehind),
   };
 }
 

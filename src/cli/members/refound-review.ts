@@ -45,6 +45,7 @@ export async function reviewDraft(
     throw doNotSign(
       "differs from the one that your arguments make: in the writers, their order or keys, the administrators, or additional content",
     );
+  printStderr(`signing a refounding dated ${new Date(refounding.timeMs).toISOString()}`);
   for (const { name, http, address, nodeKey } of committee.configuration.members)
     printStderr(
       `signing for the writer ${name} at ${http} and ${address}, with the key ${nodeKey}`,

@@ -1,3 +1,4 @@
+import { CodedError } from "../../../../core/base/index.ts";
 import {
   isLastCommit,
   mayFollowCommit,
@@ -68,7 +69,7 @@ export async function proveBase(
   const proofs = servers.map(async (server) => {
     const laterLeaves = await fetchLaterLeaves(server, verified, stop.signal);
     if (isLastCommit(verified, laterLeaves)) return { ...verified, laterLeaves };
-    throw new Error(`${server} does not prove the last commit`);
+    throw new CodedError("WRONG_PROOF", `${server} does not prove the last commit`);
   });
   const proven = await Promise.any(proofs).catch(() => undefined);
   clearTimeout(timer);
