@@ -127,9 +127,9 @@ async function awaitNewWriters(network: Network): Promise<boolean> {
     const isOver = performance.now() > startedMs + newWritersMs.longest;
     const isReady = signing.length === responding && behind.length === 0;
     if (!isOver && !isReady && responding >= network.quorum) continue;
-    if (behind.length > 0)
+    if (isOver && !isReady)
       printStderr(
-        `warning: ${behind.join(", ")} lack content of the newest state, and serve no later update until they have it. Keep all remaining hosts running. If their heights do not rise (smalti status), add the host with the greatest height to [sync] from, and restart them`,
+        "warning: not all new writers have the newest state yet, and they serve no later update until they do. Keep all remaining hosts running. If their heights do not rise (smalti status), add the host with the greatest height to [sync] from, and restart them",
       );
     return signing.length >= network.quorum;
   }
