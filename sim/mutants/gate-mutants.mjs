@@ -425,4 +425,11 @@ export const gateMutants = [
     says: "refounding: a ceremony signs an older state than the participant has proven",
     test: "cli/refound-document",
   },
+  {
+    file: "core/mirror/threshold/dkg-v2.js",
+    find: 'hasRule("keptFallbacks", ledger.state) ? undefined : 1',
+    put: "1",
+    says: "a dealing enters only the first session that it fits",
+    test: "core/mirror/fallback-eviction",
+  },
 ];

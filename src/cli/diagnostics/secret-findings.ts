@@ -187,7 +187,10 @@ function keyShareFindings(
     return [{ kind: "lost", why, next: remedy }];
   }
   const why = `the current writers have not received their shares of key ${name}, and cannot sign with it`;
-  const next = `start ${holders} until they have reshared it${waitText}; if their logs report a false blame, run smalti epoch upgrade and smalti epoch end; if they are gone, ${remedy}`;
+  const former = formerHolders(reports, network).join(", ");
+  const keepText =
+    former === "" ? "" : `; also keep ${former} running, whose earlier shares may be needed`;
+  const next = `start ${holders} until they have reshared it${keepText}${waitText}; if their logs report a false blame, run smalti epoch upgrade and smalti epoch end; if they are gone, ${remedy}`;
   return [{ kind: "not-received", why, next }];
 }
 

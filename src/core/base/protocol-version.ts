@@ -69,7 +69,7 @@ const introducedIn = {
    * stays charged to its stallers. Signature shares come with no more commitments than the next attempt needs.
    */
   robustSigning: 5,
-  /** A resharing waits rather than evict a fallback that may be the only good one. Confirmation allows for crashes. */
+  /** A resharing waits rather than evict a fallback that may be the only good one. Confirmation allows for crashes, and a dealing enters every session that it fits. */
   keptFallbacks: 5,
   /** Receipts can have a new tag, and none convicts that a release up to 0.3.0 may have been tricked into signing. */
   trustedReceipts: 5,

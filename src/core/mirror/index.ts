@@ -157,7 +157,13 @@ export { takedownHistoryFault, takedownSignersFault } from "./takedown/takedown-
 export { decryptShare, findHolder, type KeyShare } from "./threshold/key-dealer.ts";
 export { findFaultyMessage } from "./threshold/key-evidence.ts";
 export { forwardingFault } from "./threshold/key-sender.ts";
-export { openSessions, readSharings, type Sharings, sharingId } from "./threshold/key-sessions.ts";
+export {
+  type DkgSession,
+  openSessions,
+  readSharings,
+  type Sharings,
+  sharingId,
+} from "./threshold/key-sessions.ts";
 export {
   decodeSignedCheckpoint,
   decodeSigning,

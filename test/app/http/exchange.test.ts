@@ -46,18 +46,21 @@ describe("one HTTP exchange", () => {
     await once(server, "close");
   });
 
+  /** The headers must arrive in time, even if other tests block this process. */
+  const patient = { timeoutMs: 3000 };
+
   test("an error whose text never ends is an error with its status", { timeout: 20_000 }, () => {
     answer = (_, response) => {
       response.writeHead(500);
       const dripping = setInterval(() => response.write("x"), 20);
       response.once("close", () => clearInterval(dripping));
     };
-    return assert.rejects(sendRequest(url(), { timeoutMs }), { name: "ServerError", status: 500 });
+    return assert.rejects(sendRequest(url(), patient), { name: "ServerError", status: 500 });
   });
 
   test("an error whose text stalls is an error with its status", () => {
     answer = (_, response) => response.writeHead(500).flushHeaders();
-    return assert.rejects(sendRequest(url(), { timeoutMs }), { name: "ServerError", status: 500 });
+    return assert.rejects(sendRequest(url(), patient), { name: "ServerError", status: 500 });
   });
 
   test("a stream may send each piece from the same memory, and a borrowed buffer is freed", async () => {

@@ -2,7 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { Author, defined } from "../../../src/core/base/index.ts";
-import { messageKinds, readSharings } from "../../../src/core/mirror/index.ts";
+import {
+  messageKinds,
+  openSessions,
+  readSharings,
+  stateKeys,
+} from "../../../src/core/mirror/index.ts";
 import { holdersNeeded } from "../../../src/core/mirror/threshold/dkg-v2.ts";
 import { chooseFallbacks } from "../../../src/core/mirror/threshold/fallbacks.ts";
 import { withWrongShares } from "../../support/mirror/threshold-lies.ts";
@@ -129,4 +134,26 @@ test("shares count as confirmed only if enough remain after f lies and c crashes
   const needed = (protocol: number, [n, f, c]: readonly number[]): number =>
     holdersNeeded({ configuration: { faults: { n, f, c, k: 0 } }, state: { protocol } } as never);
   assert.deepEqual([needed(5, [6, 1, 1]), needed(4, [6, 1, 1]), needed(5, [3, 0, 1])], [6, 5, 2]);
+});
+
+test("a dealing enters every session whose sharing gives its dealer that share", () => {
+  const world = new ThresholdWorld(4);
+  world.change({ kind: "joint-key", name: "k" });
+  world.talk();
+  // A faulty dealer can make the shares of one writer equal. Here those of all are.
+  const sharing = defined(world.get(stateKeys.currentSharing("k")), "a sharing");
+  world.data.set(stateKeys.fallbackSharing("k"), sharing);
+  world.follow(world.writers);
+  const view = () => ({
+    state: world.state,
+    get: world.get,
+    configuration: world.network.configuration,
+  });
+  const [bytes] = defined(world.writers[0], "a writer").holder.poll(view(), []).values();
+  world.order({ author: Author(0), kind: messageKinds.joint, bytes: defined(bytes, "a dealing") });
+  const sessions = openSessions("k", readSharings("k", world), view());
+  assert.deepEqual(
+    sessions.map(({ dealings }) => [...dealings.keys()]),
+    [[1], [1]],
+  );
 });

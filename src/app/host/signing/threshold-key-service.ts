@@ -3,6 +3,7 @@ import { type Digest, fail, limits, type Result, toBase64 } from "../../../core/
 import { type EpochConfiguration, epochOf, type Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
+  type DkgSession,
   decodeLeaf,
   forwardingFault,
   messageKinds,
@@ -56,7 +57,6 @@ export class ThresholdKeyService {
 
   rows(): readonly ThresholdKeyRow[] {
     const { thresholdKeys, signings } = this.#deps.role.state;
-    const currentEpoch = this.#deps.network.epoch;
     return [...thresholdKeys].map(
       ([name, { changeId, publicKey, createdS, epoch, certificate, keyNumber }]) => ({
         name,
@@ -67,9 +67,7 @@ export class ThresholdKeyService {
         ...(certificate === undefined ? {} : { certificate: toBase64(certificate) }),
         ...(keyNumber === undefined ? {} : { number: toBase64(keyNumber) }),
         open: [...signings.values()].filter(({ key, isDone }) => key === name && !isDone).length,
-        ...(publicKey !== undefined && epoch === currentEpoch
-          ? this.#unconfirmed(name)
-          : { waitsFor: this.#awaitedWriters(name) }),
+        ...this.#sharingState(name),
       }),
     );
   }
@@ -93,38 +91,46 @@ export class ThresholdKeyService {
     return this.#deps.store.state.get(key);
   }
 
-  /**
-   * The writers that a DKG or resharing waits for: to announce share keys, to deal while dealings are missing, or to
-   * confirm their shares.
-   */
-  #awaitedWriters(name: string): readonly string[] {
-    const { configuration } = this.#deps.network;
-    const { state } = this.#deps.role;
-    const view = { state, configuration, get: (key: string) => this.#get(key) };
-    const [session] = openSessions(name, readSharings(name, view), view);
-    const responded =
-      session && (session.completeSinceMs > 0 ? session.confirmed : session.dealings);
-    return configuration.members.flatMap((member, i) =>
-      (responded?.has(i + 1) ?? state.shareKeys.has(member.blockKey)) ? [] : [member.name],
-    );
-  }
-
-  #unconfirmed(
+  #sharingState(
     name: string,
-  ): Pick<ThresholdKeyRow, "unconfirmed" | "waitsFor" | "isBlamed" | "fallbackEpochs"> {
-    const { current, fallbacks } = readSharings(name, { get: (key) => this.#get(key) });
-    const unconfirmed = this.#deps.network.writers.filter(
-      (_, i) => current?.confirmed.has(i + 1) === false,
+  ): Pick<ThresholdKeyRow, "waitsFor" | "unconfirmed" | "isBlamed" | "fallbackEpochs"> {
+    const { network, role } = this.#deps;
+    const view = {
+      state: role.state,
+      configuration: network.configuration,
+      get: (key: string) => this.#get(key),
+    };
+    const sharings = readSharings(name, view);
+    const { current, fallbacks } = sharings;
+    const fallbackEpochs = fallbacks.map(({ epoch }) => epoch);
+    const waitsFor = this.#awaitedWriters(openSessions(name, sharings, view));
+    if (current?.epoch !== network.epoch) return { waitsFor, fallbackEpochs };
+    const unconfirmed = network.writers.flatMap((writer, i) =>
+      current.confirmed.has(i + 1) ? [] : [writer.name],
     );
     if (unconfirmed.length === 0) return {};
-    const isBlamed = current !== undefined && current.faulty.size > 0;
-    const fallbackEpochs = fallbacks.map(({ epoch }) => epoch);
-    return {
-      unconfirmed: unconfirmed.map((writer) => writer.name),
-      isBlamed,
-      fallbackEpochs,
-      ...(isBlamed ? { waitsFor: this.#awaitedWriters(name) } : {}),
-    };
+    const isBlamed = current.faulty.size > 0;
+    return { unconfirmed, isBlamed, fallbackEpochs, ...(isBlamed ? { waitsFor } : {}) };
+  }
+
+  /**
+   * The writers that the most advanced session waits for: to announce share keys, to deal while dealings are missing, or
+   * to confirm their shares.
+   */
+  #awaitedWriters(sessions: readonly DkgSession[]): readonly string[] {
+    const { network, role } = this.#deps;
+    const [session] = sessions.toSorted(
+      (a, b) =>
+        Math.sign(b.completeSinceMs) - Math.sign(a.completeSinceMs) ||
+        b.confirmed.size - a.confirmed.size,
+    );
+    const isDealing = session?.completeSinceMs === 0;
+    const responded = isDealing ? session.dealings : session?.confirmed;
+    const dealers =
+      isDealing && session.source ? epochOf(network, session.source.epoch) : undefined;
+    return (dealers ?? network).configuration.members.flatMap((member, i) =>
+      (responded?.has(i + 1) ?? role.state.shareKeys.has(member.blockKey)) ? [] : [member.name],
+    );
   }
 
   /**

@@ -334,7 +334,7 @@ export interface ThresholdKeyRow {
   readonly unconfirmed?: readonly string[];
   /** With `unconfirmed`: whether one of them has proven its share wrong, so that the key must be reshared. */
   readonly isBlamed?: boolean;
-  /** With `unconfirmed`: the epochs whose writers keep their shares meanwhile. */
+  /** With `unconfirmed` or `waitsFor`: the epochs whose writers keep their shares meanwhile. */
   readonly fallbackEpochs?: readonly number[];
 }
 

@@ -126,12 +126,16 @@ export class DkgV2 implements DkgRules {
     if (body.to !== configurationDigest(configuration)) return "OTHER_EPOCH";
     const dealers = defined(config.configurationOf(message.epoch), "the sender was verified");
     if (excludedDealers(key, dealers, this.#view).includes(index)) return "KNOWN_LIAR";
-    const session = this.#read(name).sessions.find((candidate) =>
-      isForSession(message, candidate, ledger.state),
+    // A faulty dealer can give a writer the same share in two sharings. That writer's dealing then serves both sessions.
+    const matching = this.#read(name)
+      .sessions.filter((session) => isForSession(message, session, ledger.state))
+      .slice(0, hasRule("keptFallbacks", ledger.state) ? undefined : 1);
+    if (matching.length === 0) return "OTHER_SHARE";
+    const needed = (session: DkgSession): number => dealingsNeeded(session.source, session, config);
+    const sessions = matching.filter(
+      (one) => one.dealings.size < needed(one) && !one.dealings.has(index),
     );
-    if (session === undefined) return "OTHER_SHARE";
-    const needed = dealingsNeeded(session.source, session, config);
-    if (session.dealings.size >= needed || session.dealings.has(index)) return "KNOWN_SHARE";
+    if (sessions.length === 0) return "KNOWN_SHARE";
     if (ledger.get(falseDealingKey(message)) !== undefined) return "KNOWN_LIAR";
     yield dealingWork * Math.ceil(configuration.members.length / 4);
     if (!isDealingSound(message, configuration))
@@ -140,9 +144,12 @@ export class DkgV2 implements DkgRules {
         about: new Uint8Array(0),
         offender: message,
       });
-    const dealings = new Map([...session.dealings, [index, message]]);
-    const completeSinceMs = dealings.size === needed ? Math.max(1, ledger.state.tsMs) : 0;
-    this.#records.setSession(session.storeKey, { ...session, dealings, completeSinceMs });
+    for (const session of sessions) {
+      const dealings = new Map([...session.dealings, [index, message]]);
+      const completeSinceMs =
+        dealings.size === needed(session) ? Math.max(1, ledger.state.tsMs) : 0;
+      this.#records.setSession(session.storeKey, { ...session, dealings, completeSinceMs });
+    }
     this.#records.setKey(name, key);
     return undefined;
   }
