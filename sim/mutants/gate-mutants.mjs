@@ -432,4 +432,25 @@ export const gateMutants = [
     says: "a dealing enters only the first session that it fits",
     test: "core/mirror/fallback-eviction",
   },
+  {
+    file: "core/mirror/threshold/dkg-v2.js",
+    find: "for (const one of affected)",
+    put: "for (const one of [shares])",
+    says: "a blame removes a false dealing from one session only",
+    test: "core/mirror/fallback-eviction",
+  },
+  {
+    file: "app/host/signing/renewals.js",
+    find: "backoffMs - (nowMs % backoffMs)",
+    put: "backoffMs",
+    says: "renewals: each writer retries on its own clock",
+    test: "app/signing/renewals",
+  },
+  {
+    file: "app/host/signing/renewals.js",
+    find: 'hasRule("robustSigning", this.#deps.role.state)',
+    put: "false",
+    says: "renewals: an unrelated key dates the signatures",
+    test: "app/signing/renewals",
+  },
 ];

@@ -178,6 +178,11 @@ async function importKey(name: string, file: string, options: NewKeyOptions): Pr
   );
   if (other !== undefined)
     throw new ConfigError("USAGE", `this key is already a publisher, named ${other.name}`);
+  if (1000 * (privateKey.createdS ?? 0) > Date.now() + limits.clockAheadMs)
+    throw new ConfigError(
+      "USAGE",
+      "this key is dated in the future, so verifiers would refuse its signatures; check the clocks",
+    );
   const warning = expiryWarning(privateKey, name);
   if (warning !== undefined) printStderr(warning);
   const recipients = await shareRecipients(trust, selectServers(options, trust), "dkg");

@@ -66,7 +66,7 @@ const introducedIn = {
   labelledProofs: 5,
   /**
    * A signing request counts only in its sender's own block, and may evict an old one of that sender. A stalled attempt
-   * stays charged to its stallers. Signature shares come with no more commitments than the next attempt needs.
+   * stays charged to its stallers. Signature shares come with no more commitments than the next attempt needs. Only the keys of its own tree date a renewal.
    */
   robustSigning: 5,
   /** A resharing waits rather than evict a fallback that may be the only good one. Confirmation allows for crashes, and a dealing enters every session that it fits. */

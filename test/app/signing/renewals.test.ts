@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ContentHashes } from "../../../src/app/host/signing/content-hashes.ts";
 import { Renewals } from "../../../src/app/host/signing/renewals.ts";
+import { CancelledError } from "../../../src/app/host/signing/signing.ts";
 import {
   type Publication,
   ThresholdPublisher,
@@ -76,7 +77,10 @@ class Before {
     const publicKey = defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key");
     const named = { name: "archive", publicKey, createdS: 0, number: undefined };
     const signing = {
-      keys: new Map([[publicKey, named]]),
+      keys: new Map([
+        [publicKey, named],
+        [world.publisher.publicKey, { ...named, name: "unrelated", createdS: 9_999_999_999 }],
+      ]),
       get nowMs() {
         return world.state.tsMs;
       },
@@ -222,6 +226,38 @@ test("a writer gives up an update of links that no other writer requests", async
   const laterMs = performance.now() + 121_000;
   t.mock.method(performance, "now", () => laterMs);
   assert.equal(unanswered[0]?.isCancelled(), true);
+});
+
+test("a key without a rule for the tree does not date its signatures", async () => {
+  const before = new Before();
+  before.publish(before.change("a", "a"));
+  await signed(before, [{ ...all, form: "minisign" }], () => "a.minisig" in before.files);
+  const [, timeS] = /timestamp:(\d+)/.exec(before.files["a.minisig"] ?? "") ?? [];
+  assert.ok(Number(timeS) <= before.world.state.tsMs / 1000, timeS);
+});
+
+test("after a timeout, a writer retries at a multiple of its backoff in order time", async (t) => {
+  const before = new Before();
+  const { world } = before;
+  before.publish(before.change("a", "a"));
+  const publishers = [defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key")];
+  const trees = [writeRule({ ...all, form: "ssh" })];
+  world.nowMs += 105_000 - (world.state.tsMs % 60_000);
+  world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees });
+  let [nowMs, attempts] = [0, 0];
+  t.mock.method(performance, "now", () => nowMs);
+  before.meanwhile = () => {
+    [nowMs, attempts] = [nowMs + 121_000, attempts + 1];
+    throw new CancelledError();
+  };
+  const renewals = before.look();
+  await until(async () => before.complaints.length > 0, 1e6, "the first attempt times out");
+  const remainingMs = 60_000 - (world.state.tsMs % 60_000);
+  assert.ok(remainingMs < 20_000);
+  nowMs += remainingMs;
+  renewals.poll();
+  for (let i = 0; i < 100; i++) await new Promise((done) => setImmediate(done));
+  assert.equal(attempts, 2);
 });
 
 test("a second form is added to files of which some are signed already", async () => {

@@ -130,6 +130,37 @@ test("a resharing that would evict a needed fallback waits quietly for more conf
   assert.deepEqual(epochs(), [4]);
 });
 
+test("a blame removes a false dealing from every session that has it", () => {
+  const world = new ThresholdWorld(4);
+  world.change({ kind: "joint-key", name: "k" });
+  world.talk();
+  const sharing = defined(world.get(stateKeys.currentSharing("k")), "a sharing");
+  world.data.set(stateKeys.fallbackSharing("k"), sharing);
+  world.follow(world.writers);
+  const view = () => ({
+    state: world.state,
+    get: world.get,
+    configuration: world.network.configuration,
+  });
+  defined(world.writers[0], "a writer").lie = lying(
+    (body, { word }) => (body.kind === "deals" ? withWrongShares(word, [4]) : body),
+    world,
+  );
+  for (const [author, writer] of world.writers.entries()) {
+    const [[what, word] = []] = writer.holder.poll(view(), []);
+    const bytes = writer.lie(defined(word, "a dealing or a blame"), what ?? "", writer);
+    world.order({ author: Author(author), kind: messageKinds.joint, bytes: defined(bytes, "it") });
+  }
+  const sessions = openSessions("k", readSharings("k", world), view());
+  assert.deepEqual(
+    sessions.map(({ dealings }) => [...dealings.keys()]),
+    [
+      [2, 3],
+      [2, 3],
+    ],
+  );
+});
+
 test("shares count as confirmed only if enough remain after f lies and c crashes", () => {
   const needed = (protocol: number, [n, f, c]: readonly number[]): number =>
     holdersNeeded({ configuration: { faults: { n, f, c, k: 0 } }, state: { protocol } } as never);

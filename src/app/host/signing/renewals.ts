@@ -24,7 +24,7 @@ import { linksToSignedFile } from "./update-view.ts";
 
 const dayMs = 86_400_000;
 /** First and longest delay before unsigned files are retried, and the timeout for signing one group; milliseconds. */
-const [retryMs, retryMaxMs, timeoutMs] = [60_000, 3_600_000, 120_000];
+const [retryMs, retryMaxMs, timeoutMs] = [60_000, 32 * 60_000, 120_000];
 /** Updates that are signed concurrently, and the passes over a tree until all its files must be signed. */
 const [updatesAtOnce, passesMax] = [8, 5];
 /** Files that are examined in one batch, and unsigned files that one pass collects. */
@@ -65,6 +65,12 @@ interface TreeScan {
   readonly retryAtMs: number;
   /** Consecutive attempts that left files unsigned. */
   readonly failures: number;
+}
+
+/** A quorum must retry at once, so each retry begins at a multiple of its backoff in order time. */
+function retryDelayMs(failures: number, nowMs: number): number {
+  const backoffMs = Math.min(retryMaxMs, retryMs * 2 ** failures);
+  return backoffMs - (nowMs % backoffMs);
 }
 
 /** Whether signatures expire under a rule, or its files may be published unsigned. */
@@ -153,7 +159,7 @@ export class Renewals {
       // Updates that were signed under the previous rules may have been published meanwhile.
       .then(() => scheduleRetry(isNew ? performance.now() + retryMs : Number.POSITIVE_INFINITY))
       .catch((error: unknown) => {
-        scheduleRetry(performance.now() + Math.min(retryMaxMs, retryMs * 2 ** failures), 1);
+        scheduleRetry(performance.now() + retryDelayMs(failures, this.#signing.nowMs), 1);
         this.#deps.log.warn(
           { tree, reason: String(error) },
           "cannot sign all published files of the tree; retrying later",
@@ -365,7 +371,7 @@ export class Renewals {
         protocol: this.#deps.role.state.protocol,
         signatureTimeS: (path) => {
           const isDated = files.get(path)?.some(({ keyRule }) => keyRule.rule.days !== undefined);
-          return this.#signatureTimeS(liveTree.changedMs(path), isDated ? day : 0);
+          return this.#signatureTimeS(tree, liveTree.changedMs(path), isDated ? day : 0);
         },
         leafAt: (path) => liveTree.leafAt(path),
         isCancelled,
@@ -416,10 +422,14 @@ export class Renewals {
 
   /**
    * The signature time, equal on every writer: the latest of the start of the day, the file's change and the creation
-   * of the keys.
+   * of the tree's keys. Before protocol version 5, all keys count.
    */
-  #signatureTimeS(changedMs: number, day: number): number {
-    const createdTimes = [...this.#signing.keys.values()].map(({ createdS }) => createdS);
+  #signatureTimeS(tree: string, changedMs: number, day: number): number {
+    const { keys } = this.#signing;
+    const counted = hasRule("robustSigning", this.#deps.role.state)
+      ? this.#rulesOf(tree).map(({ key }) => key)
+      : [...keys.keys()];
+    const createdTimes = counted.flatMap((key) => keys.get(key)?.createdS ?? []);
     return Math.max((day * dayMs) / 1000, Math.ceil(changedMs / 1000), ...createdTimes);
   }
 }

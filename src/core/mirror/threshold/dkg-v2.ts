@@ -186,17 +186,8 @@ export class DkgV2 implements DkgRules {
     const { key: name, index, body } = message;
     // Signing does not rely on the share of an excluded writer.
     if (excludedWriters(key, this.#view).includes(index)) return "KNOWN_LIAR";
-    const { current, sessions } = this.#read(name);
-    const candidates =
-      current?.epoch === config.configuration.epoch ? [...sessions, current] : sessions;
-    const shares = candidates.find(({ dealings }) => {
-      const dealing = dealings.get(body.dealer);
-      return (
-        dealing !== undefined &&
-        isV2Message(dealing) &&
-        thresholdMessageId(dealing) === body.dealing
-      );
-    });
+    const affected = this.#accusedIn(message);
+    const [shares] = affected;
     const dealing = shares?.dealings.get(body.dealer);
     if (shares === undefined || dealing === undefined) return "NOT_PENDING";
     if (shares.confirmed.has(index) || shares.faulty.has(body.dealer)) return "KNOWN_SHARE";
@@ -212,9 +203,24 @@ export class DkgV2 implements DkgRules {
       ledger.writes.set(falseDealingKey(dealing), new Uint8Array(0));
     // Only its owner can deal an imported key. Once the key is in use, the holders of valid shares reshare it.
     if (isImport && key.round === 0) return void this.#records.forget(name);
-    this.#removeDealing([name, key], shares, body.dealer);
+    for (const one of affected) this.#removeDealing([name, key], one, body.dealer);
     if (isImport) this.#records.setKey(name, key);
     return undefined;
+  }
+
+  /** The open sessions and the current shares that contain the dealing which a blame accuses. */
+  #accusedIn({ key, body }: KeyMessage<"blames">): readonly (DkgSession | Sharing)[] {
+    const { current, sessions } = this.#read(key);
+    const candidates =
+      current?.epoch === this.#view.configuration.epoch ? [...sessions, current] : sessions;
+    return candidates.filter(({ dealings }) => {
+      const dealing = dealings.get(body.dealer);
+      return (
+        dealing !== undefined &&
+        isV2Message(dealing) &&
+        thresholdMessageId(dealing) === body.dealing
+      );
+    });
   }
 
   /** A session continues without the invalid dealing. Installed shares keep signing until a resharing replaces them. */
