@@ -453,4 +453,11 @@ export const gateMutants = [
     says: "renewals: an unrelated key dates the signatures",
     test: "app/signing/renewals",
   },
+  {
+    file: "app/client/trees/publish/share-keys.js",
+    find: "await requireCurrentCommittee(trust, servers);",
+    put: "",
+    says: "a secret is shared with a committee that ended long ago",
+    test: "app/trees/current-committee",
+  },
 ];

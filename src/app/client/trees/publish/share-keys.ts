@@ -10,6 +10,7 @@ import type { Trust } from "../../../../core/proof/index.ts";
 import { call, shareKeysEndpoint } from "../../../shared/api/index.ts";
 import { ServerError } from "../../../shared/http/index.ts";
 import { requestQuorum } from "../read/any-server.ts";
+import { requireCurrentCommittee } from "../trust/current-committee.ts";
 import { EpochTrust } from "../trust/epoch-trust.ts";
 
 /** Milliseconds to wait for the announcements of all writers, for those of a quorum, and between two requests. */
@@ -20,7 +21,7 @@ type Purpose = Parameters<typeof announcedRecipients>[1];
 /**
  * Returns the keys to which a client encrypts the writers' shares; `undefined` in protocol version 1, which uses the block
  * keys. Each key is signed by its writer. Writers announce them at the start of an epoch, so this may wait briefly.
- * Throws NO_QUORUM.
+ * Throws NO_QUORUM, OTHER_EPOCH.
  */
 export async function shareRecipients(
   trust: Trust,
@@ -29,6 +30,7 @@ export async function shareRecipients(
 ): Promise<readonly PublicKey[] | undefined> {
   const startedMs = performance.now();
   for (;;) {
+    await requireCurrentCommittee(trust, servers);
     const registry = await fetchRegistry(trust, servers);
     if (registry === undefined) return undefined;
     const recipients = announcedRecipients(registry, purpose);
