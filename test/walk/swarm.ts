@@ -34,7 +34,10 @@ export function drawSwarmSteps(random: Prng, count: number): readonly WalkStep[]
 /** The families whose steps concern one tree. */
 const { committee, accidents, applications, strangers, ...treeFamilies } = families;
 
-/** Draws each step about a tree at most once, so that rare features meet too. Stopped writers are started in between. */
+/**
+ * Draws each step about a tree at most once, so that rare features meet too. Stopped writers are started in between. A
+ * tour has up to twice `count` such steps, so that one of a campaign takes them all.
+ */
 export function drawTourSteps(random: Prng, count: number): readonly WalkStep[] {
   // A waiting period needs all heights.
   const omitted = random.below(2) === 0 ? "hosts limit their retention" : undefined;
@@ -44,7 +47,7 @@ export function drawTourSteps(random: Prng, count: number): readonly WalkStep[] 
   const first = names.filter((name) => operationOf({ name }).isOpening && random.below(2) === 0);
   const rest = random.shuffled(names.filter((name) => !first.includes(name)));
   return [...first, ...rest]
-    .slice(0, count)
+    .slice(0, 2 * count)
     .flatMap((name): StepName[] => [name, "start it again"])
     .flatMap((name) => drawSteps(random, 1, [name]));
 }
