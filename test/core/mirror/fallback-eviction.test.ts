@@ -124,7 +124,7 @@ test("a resharing that would evict a needed fallback waits quietly for more conf
   const view = { state: world.state, get: world.get, configuration: world.network.configuration };
   const { holder } = defined(writers[0], "a writer");
   holder.poll(view, []);
-  assert.equal(holder.finishesAtMs, Number.POSITIVE_INFINITY);
+  assert.deepEqual([holder.finishesAtMs, holder.overdue], [Number.POSITIVE_INFINITY, []]);
   for (const writer of writers) writer.lie = (wire) => wire;
   world.talk();
   assert.deepEqual(epochs(), [4]);
