@@ -427,7 +427,7 @@ export const gateMutants = [
   },
   {
     file: "core/mirror/threshold/dkg-v2.js",
-    find: 'hasRule("keptFallbacks", ledger.state) ? undefined : 1',
+    find: 'hasRule("sharedDealings", ledger.state) ? undefined : 1',
     put: "1",
     says: "a dealing enters only the first session that it fits",
     test: "core/mirror/fallback-eviction",
@@ -448,7 +448,7 @@ export const gateMutants = [
   },
   {
     file: "app/host/signing/renewals.js",
-    find: 'hasRule("robustSigning", this.#deps.role.state)',
+    find: 'hasRule("renewalDates", this.#deps.role.state)',
     put: "false",
     says: "renewals: an unrelated key dates the signatures",
     test: "app/signing/renewals",

@@ -66,11 +66,15 @@ const introducedIn = {
   labelledProofs: 5,
   /**
    * A signing request counts only in its sender's own block, and may evict an old one of that sender. A stalled attempt
-   * stays charged to its stallers. Signature shares come with no more commitments than the next attempt needs. Only the keys of its own tree date a renewal.
+   * stays charged to its stallers. Signature shares come with no more commitments than the next attempt needs.
    */
   robustSigning: 5,
-  /** A resharing waits rather than evict a fallback that may be the only good one. Confirmation allows for crashes, and a dealing enters every session that it fits. */
+  /** A resharing waits rather than evict a fallback that may be the only good one. Confirmation allows for crashes. */
   keptFallbacks: 5,
+  /** A dealing enters every session whose sharing gives its dealer that share. */
+  sharedDealings: 5,
+  /** The time of a renewed signature depends only on the keys that sign its tree. */
+  renewalDates: 5,
   /** Receipts can have a new tag, and none convicts that a release up to 0.3.0 may have been tricked into signing. */
   trustedReceipts: 5,
   /** A view change that contradicts a vote convicts nobody: a writer that lost its disk can sign one. */

@@ -67,7 +67,7 @@ interface TreeScan {
   readonly failures: number;
 }
 
-/** A quorum must retry at once, so each retry begins at a multiple of its backoff in order time. */
+/** A quorum must retry at the same time, so each retry begins at a multiple of its backoff in order time. */
 function retryDelayMs(failures: number, nowMs: number): number {
   const backoffMs = Math.min(retryMaxMs, retryMs * 2 ** failures);
   return backoffMs - (nowMs % backoffMs);
@@ -426,7 +426,7 @@ export class Renewals {
    */
   #signatureTimeS(tree: string, changedMs: number, day: number): number {
     const { keys } = this.#signing;
-    const counted = hasRule("robustSigning", this.#deps.role.state)
+    const counted = hasRule("renewalDates", this.#deps.role.state)
       ? this.#rulesOf(tree).map(({ key }) => key)
       : [...keys.keys()];
     const createdTimes = counted.flatMap((key) => keys.get(key)?.createdS ?? []);

@@ -17,7 +17,8 @@ const weightMax = { all: 32, perPublisher: 8 };
  * Chooses which of the waiting updates, given in the order of the state, are signed now. Every writer makes the same
  * choice, also after a restart: if each signed a different update first, none would reach a quorum. Publishers are
  * served round-robin, and an update that failed lets others go first. A large update is never signed beside another
- * one of its publisher, nor beside another large one. So no publisher can block the rest, though large updates wait for all earlier ones.
+ * one of its publisher, nor beside another large one. So no publisher can block the rest, though a large update waits
+ * for all earlier large ones.
  */
 export function scheduleSigning(waiting: readonly UnsignedUpdate[]): ReadonlySet<Digest> {
   const counts = new Map<PublicKey, number>();

@@ -129,7 +129,7 @@ export class DkgV2 implements DkgRules {
     // A faulty dealer can give a writer the same share in two sharings. That writer's dealing then serves both sessions.
     const matching = this.#read(name)
       .sessions.filter((session) => isForSession(message, session, ledger.state))
-      .slice(0, hasRule("keptFallbacks", ledger.state) ? undefined : 1);
+      .slice(0, hasRule("sharedDealings", ledger.state) ? undefined : 1);
     if (matching.length === 0) return "OTHER_SHARE";
     const needed = (session: DkgSession): number => dealingsNeeded(session.source, session, config);
     const sessions = matching.filter(
