@@ -166,6 +166,14 @@ describe("archives that the writers sign", () => {
     assert.doesNotMatch(stderr, /destroy/);
   });
 
+  test("key import refuses a key that is dated in the future", async () => {
+    const future = ["--faked-system-time", "20900101T000000"];
+    await gpg.run(...future, "--quick-gen-key", "early", "ed25519", "sign", "never");
+    const secret = await gpg.run(...future, "--armor", "--export-secret-keys", "early");
+    await put(local("early.key"), secret);
+    await assertRefused(["key", "import", "early", local("early.key")], /dated in the future/);
+  });
+
   test("a refused change names its cause", async () => {
     const grant = [
       "publisher",
