@@ -6,9 +6,13 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
-import { encodeEvidence, wrongVerdict } from "../../src/core/accountability/index.ts";
-import { Author, type Digest, defined } from "../../src/core/base/index.ts";
-import { readNote } from "../../src/core/crypto/index.ts";
+import {
+  encodeEvidence,
+  signPossession,
+  wrongVerdict,
+} from "../../src/core/accountability/index.ts";
+import { Author, type Digest, defined, limits } from "../../src/core/base/index.ts";
+import { readNote, sha256 } from "../../src/core/crypto/index.ts";
 import {
   encodeThresholdMessage,
   messageKinds,
@@ -19,7 +23,7 @@ import { isKind, signThresholdMessage } from "../../src/core/mirror/threshold/me
 import { signStatement } from "../../src/core/opinion/index.ts";
 import { scalarProofBytes } from "../../src/core/secret/index.ts";
 import { encodePlan, readPlan } from "../../src/core/split/index.ts";
-import { loadKeyFile } from "../../src/io/files/index.ts";
+import { loadKeyFile, newKey } from "../../src/io/files/index.ts";
 import type { Ran } from "../support/hosts/net.ts";
 import { encoded, forgedBlame } from "../support/mirror/forged-proofs.ts";
 import { until } from "../support/until.ts";
@@ -369,7 +373,66 @@ async function collectedRelease(world: World): Promise<void> {
   assert.equal(await world.type("cat", "t/f"), "no newline");
 }
 
-const stories = { collectedRelease, unsignableRelease, refounding, complaint, growth, framed };
+/** A release loses its approver, and another one its publisher. */
+async function revokedRights(world: World): Promise<void> {
+  const administrator = ["--key", world.net.administratorKey];
+  const [ann, ben] = [await world.newKey("publisher"), await world.newKey("publisher")];
+  const grant = (): Promise<string> => {
+    const group = ["--with", ben.signer.publicKey, "--needs", "2", ...administrator];
+    return world.type("publisher", "grant", ann.signer.publicKey, "t", ...group);
+  };
+  const revoke = ({ signer }: typeof ann): Promise<string> =>
+    world.type("publisher", "revoke", signer.publicKey, ...administrator);
+  await grant();
+  const embargo = ["--embargo", new Date(Date.now() + 20_000).toISOString(), "--key", ann.file];
+  const directory = await world.tree(new Map([["f", "secret"]]));
+  const { stderr } = await run(world, "publish", directory, "t", ...embargo);
+  const id = defined(/approve (\w{16})/.exec(stderr)?.[1], stderr);
+  await world.type("publisher", "approve", id, "--key", ben.file);
+  await revoke(ann);
+  await problems(world, /embargo \w+ of t cannot appear: its publisher may no longer write/);
+  await grant();
+  await revoke(ben);
+  await sleep(25_000);
+  await problems(world, /is stuck: a publisher who approved it has lost the right/);
+  await grant();
+  await until(async () => (await run(world, "cat", "t/f")).code === 0, 30_000, "it appears");
+}
+
+/** Anybody can make up hosts, and proofs against them. */
+async function evidenceFlood(world: World): Promise<void> {
+  const content = Buffer.from("text");
+  await publish(world, ["t", "text"]);
+  const { network } = world.net.trust;
+  const statuses = new Set<number>();
+  for (let i = 0; i < limits.pendingReaderProofsMax + 16; i++) {
+    const { publicKey: key, signer } = newKey();
+    const { group } = network;
+    const lie = { group, key, content: sha256(content), nonce: group, answer: group };
+    const claim = signPossession(lie, signer);
+    const body = Buffer.from(encodeEvidence(network, { kind: "false-possession", claim, content }));
+    const request = {
+      method: "POST",
+      headers: { "content-type": "application/octet-stream" },
+      body,
+    };
+    const response = await fetch(`${world.host("w0").url}/.smalti/v1/evidence`, request);
+    await response.arrayBuffer();
+    statuses.add(response.status);
+  }
+  assert.deepEqual([...statuses], [200, 503]);
+}
+
+const stories = {
+  revokedRights,
+  evidenceFlood,
+  collectedRelease,
+  unsignableRelease,
+  refounding,
+  complaint,
+  growth,
+  framed,
+};
 const name = process.argv[2] as keyof typeof stories;
 
 // Loading a module takes real time, in which the simulated one would go on.

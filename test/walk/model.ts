@@ -123,6 +123,8 @@ export interface Model {
   hasKey: boolean;
   /** Whether the writers can sign with their joint key: a refounding loses the shares of half of them. */
   holdsKey: boolean;
+  /** A writer was away, perhaps when an epoch began. It may have no share of an embargo until the next one. */
+  mayLackShares?: boolean;
   /** The network has split: its halves have different futures. */
   isOver: boolean;
   /** Keys of others who may be convicted: hosts that somebody invented, and a former writer that lied. */

@@ -62,6 +62,9 @@ function possibleProblems({ model, observer }: World): readonly string[] {
   return [
     ...mayLackContent.map(({ tree }) => `an update of ${tree} needs content`),
     ...delayed.map(([id]) => releaseProblem(id)),
+    ...[...model.embargoes]
+      .filter(([, release]) => mustWait(model, release))
+      .map(([id, { tree }]) => `embargo ${id.slice(0, 16)} of ${tree} cannot appear`),
     ...offenders.map((name) => `${name} signed a false message about its share`),
   ];
 }

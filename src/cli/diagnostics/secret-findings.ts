@@ -22,7 +22,14 @@ export interface SecretFinding {
    * With `uncertain`, an exposure can be neither confirmed nor ruled out. With `unconfirmed`, the key signs, but some
    * writers have not confirmed their shares.
    */
-  readonly kind: "lost" | "not-received" | "unfinished" | "exposed" | "uncertain" | "unconfirmed";
+  readonly kind:
+    | "lost"
+    | "blocked"
+    | "not-received"
+    | "unfinished"
+    | "exposed"
+    | "uncertain"
+    | "unconfirmed";
   readonly why: string;
   readonly next: string;
 }
@@ -245,6 +252,14 @@ function embargoShareFindings(
   return [{ kind: "not-received", why, next }];
 }
 
+function blockedFindings(reports: ServerReports<EmbargoHealth>): readonly FindingBody[] {
+  if (!isConfirmed(reports, ({ mayAppear }) => !mayAppear)) return [];
+  const [row] = reports.rows;
+  const why = `${embargoText(row)} cannot appear: its publisher may no longer write the tree`;
+  const next = `${embargoRemedy(row.id)}; or grant the right again: smalti publisher grant KEY TREE... --key FILE`;
+  return [{ kind: "blocked", why, next }];
+}
+
 /** Finds the problems with embargoes that are not decrypted yet. */
 export async function embargoFindings(sources: ReportSources): Promise<readonly SecretFinding[]> {
   const encrypted = (await fetchEmbargoReports(sources)).filter((candidate) =>
@@ -255,6 +270,7 @@ export async function embargoFindings(sources: ReportSources): Promise<readonly 
     const next = `treat the release as disclosed, and publish it now (smalti embargo lift ${row.id.slice(0, 16)} --key FILE), or encrypt it again: ${embargoRemedy(row.id)}`;
     return [
       ...embargoShareFindings(reports, sources.network),
+      ...blockedFindings(reports),
       ...exposureFindings(reports, { what: embargoText(row), next }),
     ].map((finding) => ({ subject: row.id, ...finding }));
   });

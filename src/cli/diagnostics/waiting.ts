@@ -268,8 +268,8 @@ export function isStuck(update: ReportedUpdate, waiting: PendingReports): boolea
   return !hasTimeout(update) && findObstacles(update, waiting).length > 0;
 }
 
-const hasTimeout = ({ forbidden, unsigned }: ReportedUpdate): boolean =>
-  forbidden === undefined && unsigned?.untilMs !== undefined;
+const hasTimeout = ({ forbidden, missingApprovals, unsigned }: ReportedUpdate): boolean =>
+  forbidden === undefined && missingApprovals === 0 && unsigned?.untilMs !== undefined;
 
 /** The obstacles that keep an update from being published although the writers store it. Each needs manual action. */
 export function findObstacles(
@@ -283,6 +283,12 @@ export function findObstacles(
     obstacles.push({
       why: `its publisher may no longer write ${forbidden}`,
       next: `${withdraw}grant the right again: smalti publisher grant ${publisher} TREE... --key FILE`,
+    });
+  // Other updates wait for their approvals as a matter of course. This one had them when it was sealed.
+  if (embargo !== undefined && update.missingApprovals > 0)
+    obstacles.push({
+      why: "a publisher who approved it has lost the right to do so",
+      next: `have another one approve it: smalti publisher approve ${update.id.slice(0, 16)} --key FILE; or grant the right again: smalti publisher grant ${publisher} TREE... --with KEY... --key FILE`,
     });
   if (unsigned?.problem !== undefined)
     obstacles.push({

@@ -1,5 +1,10 @@
 import type { Command } from "commander";
-import { changeEmbargo, fetchReceipt, listEmbargoes } from "../../app/client/trees/index.ts";
+import {
+  fetchReceipt,
+  liftEmbargo,
+  listEmbargoes,
+  withdrawEmbargo,
+} from "../../app/client/trees/index.ts";
 import type { ListedEmbargo } from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { releasedTreeName } from "../../core/mirror/index.ts";
@@ -85,11 +90,15 @@ async function liftOrWithdraw(
   const { trust, client } = await openClient(options);
   const head = await client.newestHead();
   const writers = selectServers(options, trust);
-  const { id, phase, mayAppear } = findByIdPrefix(await listEmbargoes(trust, writers), text, {
-    idOf: (row) => row.id,
-    what: "embargo",
-    next: "see: smalti embargo ls",
-  });
+  const { id, phase, mayAppear, untilMs } = findByIdPrefix(
+    await listEmbargoes(trust, writers),
+    text,
+    {
+      idOf: (row) => row.id,
+      what: "embargo",
+      next: "see: smalti embargo ls",
+    },
+  );
   if (action === "lift" && !mayAppear)
     throw new CodedError(
       "NOT_PERMITTED",
@@ -98,24 +107,22 @@ async function liftOrWithdraw(
   const { signer } = await loadRoleKey(options, "publisher");
   // The servers' list is not verified, so take the tree to sign for from the receipt.
   const { tree: sealedTree } = await fetchReceipt(trust, writers, id);
-  const { verified } = await changeEmbargo({
-    trust,
-    writers,
-    signer,
-    sealedTree,
-    baseHeight: head.height,
-    leaves: await client.leaves(head, sealedTree),
-    // Time 0 has always passed.
-    untilMs: action === "lift" ? 0 : undefined,
-  });
+  const leaves = await client.leaves(head, sealedTree);
+  const change = { trust, writers, signer, sealedTree, baseHeight: head.height, leaves };
   const tree = releasedTreeName(sealedTree);
-  printLine(
-    action === "lift"
-      ? `embargo lifted: the writers are decrypting the release; see: smalti log ${tree}`
-      : `withdrawn at height ${verified.height}: the release will not be published in ${tree}`,
-  );
-  if (action === "withdraw" && phase !== "sealed")
-    printStderr(
-      "warning: the writers had started to decrypt the release, so others may have read it",
+  if (action === "lift") {
+    await liftEmbargo(change);
+    return printLine(
+      `embargo lifted: the writers are decrypting the release; see: smalti log ${tree}`,
     );
+  }
+  const { verified, isChecked } = await withdrawEmbargo(change);
+  const wasSealed = phase === "sealed" && (verified.state?.tsMs ?? Date.now()) < untilMs;
+  const outcome =
+    isChecked || wasSealed
+      ? `the release will not be published in ${tree}`
+      : `the release will not be published in ${tree}, unless it was already; see: smalti log ${tree}`;
+  printLine(`withdrawn at height ${verified.height}: ${outcome}`);
+  if (!wasSealed)
+    printStderr("warning: the embargo had ended, so others may have read the release");
 }

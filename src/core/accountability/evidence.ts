@@ -26,10 +26,8 @@ import type { Network } from "../committee/index.ts";
 import type { Misbehaviour, MisbehaviourKind } from "../consensus/index.ts";
 import { type SignedBody, signedBodyShape, taggedDigest, twinValues } from "../crypto/index.ts";
 import {
-  type ConvictionRecord,
   encodeShareMessage,
   encodeThresholdMessage,
-  isAboutShare,
   readShareMessage,
   readThresholdMessage,
   type ShareFault,
@@ -96,11 +94,6 @@ assert(
   new Set(Object.values(codes)).size === hostEvidenceKinds.length,
   "every kind has its own code",
 );
-
-/** Whether a conviction makes other hosts avoid the convicted one. */
-export function isAvoided(conviction: ConvictionRecord | undefined): boolean {
-  return conviction?.pardon === "" && !isAboutShare(conviction.misbehaviourCode);
-}
 
 /** Kinds of misbehaviour of the algorithms that a group may run. */
 export type ConsensusKinds = readonly MisbehaviourKind[];

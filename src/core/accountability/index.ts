@@ -7,7 +7,7 @@
  * their side of a split (`split-point.ts`).
  */
 
-export { isAboutShare } from "../mirror/index.ts";
+export { isAboutShare, isAvoided } from "../mirror/index.ts";
 export {
   decodeEvidence,
   type Evidence,
@@ -15,7 +15,6 @@ export {
   encodeEvidence,
   evidenceId,
   evidenceKinds,
-  isAvoided,
   kindName,
   misbehavioursOf,
 } from "./evidence.ts";

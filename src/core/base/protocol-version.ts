@@ -67,6 +67,7 @@ const introducedIn = {
   /**
    * A signing request counts only in its sender's own block, and may evict an old one of that sender. A stalled attempt
    * stays charged to its stallers. Signature shares come with no more commitments than the next attempt needs.
+   * Commitments are checked when an attempt begins.
    */
   robustSigning: 5,
   /** A resharing waits rather than evict a fallback that may be the only good one. Confirmation allows for crashes. */
@@ -109,6 +110,8 @@ const introducedIn = {
   markedRefusals: 5,
   /** An embargo that is due cannot be postponed. */
   dueEmbargoIsFinal: 5,
+  /** An embargo can be withdrawn on condition that its release has no outcome yet. */
+  checkedWithdrawal: 5,
 } as const;
 
 /** Whether a protocol version has a rule. */

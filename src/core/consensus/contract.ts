@@ -36,6 +36,8 @@ export type ConsensusInput =
       readonly shunned: readonly Author[];
       readonly corrupt: ReadonlySet<Author>;
     }
+  /** Back-pressure: execution lags far behind the order. Meanwhile the algorithm should order slowly, but not stop. */
+  | { readonly type: "throttle"; readonly isThrottled: boolean }
   /** This host joined a group that splits off. It never signs anything for the current group again. */
   | { readonly type: "leave" }
   | { readonly type: "tick" };

@@ -30,6 +30,8 @@ export type DagInput =
       readonly shunned: readonly Author[];
       readonly corrupt: ReadonlySet<Author>;
     }
+  /** Back-pressure: execution lags far behind the order. */
+  | { readonly type: "throttle"; readonly isThrottled: boolean }
   /** Signing is safe from this round on (`dag.md` §12). */
   | { readonly type: "resume"; readonly minRound: number }
   /** This host must not sign: it left the group, or a peer has a block of it that it forgot (`dag.md` §12). */

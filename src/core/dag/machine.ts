@@ -193,6 +193,8 @@ export class DagMachine {
         // The unordered payload of a pardoned writer justifies a round again.
         this.#ordering.reopen(this.#proposer?.setConvicted(input.corrupt) ?? new Set());
         return this.#leaderWait.suspect(input.shunned);
+      case "throttle":
+        return this.#proposer?.throttle(input.isThrottled);
       case "resume":
         return this.#proposer?.resume(input.minRound);
       case "suspend":

@@ -190,6 +190,7 @@ export class DagParticipant implements Consensus {
       case "reachable":
       case "submit":
       case "standing":
+      case "throttle":
       case "tick":
         return this.#stepDag(input, nowMs);
       default:

@@ -50,6 +50,9 @@ const stalledWait = { timeoutsPerDoubling: 3, maxMs: 16_000 };
 /** Each round of a stall lasts this much longer than the one before, milliseconds. Undecided rounds stay in memory. */
 const stalledSlowdownMs = 10;
 
+/** Minimum gap between own blocks under back-pressure, milliseconds. A full block takes less time to execute. */
+const throttledGapMs = 1000;
+
 /** Time without an own block after which the clocks of its parents may be old, milliseconds. */
 const pauseMs = 60_000;
 
@@ -94,6 +97,7 @@ export class Proposer {
   #minRound: number;
   #reachable = 0;
   #isNudged = false;
+  #isThrottled = false;
   /** The round in which the last pause ended. */
   #resumedIn = Number.NEGATIVE_INFINITY;
   /** The last round in which a wanted block waited for missing leaders. */
@@ -137,6 +141,10 @@ export class Proposer {
   /** Joins the current round at the request of a recovering writer, within the join budget. */
   nudge(): void {
     this.#isNudged = true;
+  }
+
+  throttle(isThrottled: boolean): void {
+    this.#isThrottled = isThrottled;
   }
 
   /** Adds credit to the join budget, because payload was ordered. */
@@ -261,7 +269,7 @@ export class Proposer {
   #pauseUntilMs(round: number, isWanted: boolean, monotonicMs: number): number | undefined {
     const { clock, pacing } = this.#deps;
     const slowdownMs = Math.min(stalledWait.maxMs, this.#stalledFor * stalledSlowdownMs);
-    const gapMs = Math.max(pacing.minRoundMs, slowdownMs);
+    const gapMs = Math.max(pacing.minRoundMs, slowdownMs, this.#isThrottled ? throttledGapMs : 0);
     const earliest = (this.#lastOwn?.atMs ?? Number.NEGATIVE_INFINITY) + gapMs;
     if (monotonicMs < earliest) return earliest;
     const deadlineMs = clock.advancedAtMs + this.#leaderTimeoutMs;

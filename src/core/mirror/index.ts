@@ -27,6 +27,7 @@ export {
 export { decodeSeal, type Embargo, hasShare } from "./embargo/embargo-state.ts";
 export {
   isReleased,
+  neverMs,
   newEmbargo,
   releasedMark,
   rescheduleTerms,
@@ -62,6 +63,7 @@ export { endsAt } from "./governance/administration.ts";
 export {
   type Conviction,
   isAboutShare,
+  isAvoided,
   isPardonable,
   isProvenEnough,
   offenceKey,

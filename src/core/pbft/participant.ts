@@ -210,6 +210,9 @@ export class PbftParticipant implements Consensus {
       case "standing":
         this.#timer.suspected = new Set([...input.shunned, ...input.corrupt]);
         return;
+      // A primary that proposed slowly would be replaced.
+      case "throttle":
+        return;
       case "leave":
         this.#hasLeft = true;
         this.#agreement.leaveGroup();

@@ -134,6 +134,11 @@ export class PendingEvidence {
     return { ok: true, value: { verdict, isNew: true } };
   }
 
+  /** Whether a proof against a non-writer is needed, and not kept. After {@link add}, that means that it was refused. */
+  lacks(verdict: Verdict): boolean {
+    return verdict.author === undefined && this.#isNew(verdict);
+  }
+
   #judge(wire: Uint8Array): Result<Verdict> {
     const id = evidenceId(wire);
     const cached = this.#verdicts.get(id);
@@ -189,9 +194,10 @@ export class PendingEvidence {
     return record !== undefined && isProvenEnough(record, author, this.#context.ordered);
   }
 
-  onConvicted({ offence, culprit, author }: Conviction): void {
+  onConvicted({ offence, culprit, author, misbehaviourCode }: Conviction): void {
     // A proof that execution ignores now would convict the host again after its pardon.
-    const isEnough = isProvenEnough({ count: 1, pardon: "" }, author, this.#context.ordered);
+    const record = { count: 1, pardon: "", misbehaviourCode };
+    const isEnough = isProvenEnough(record, author, this.#context.ordered);
     for (const [other, { verdict }] of this.#pending) {
       if (other !== offence && !(isEnough && verdict.culprit === culprit)) continue;
       this.#pending.delete(other);

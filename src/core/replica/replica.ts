@@ -10,6 +10,7 @@ import { certifiedWrites, Executor, type ExecutorEffect } from "./executor.ts";
 import { mirrorConfigOf } from "./network-config.ts";
 import { batchesToReplay, type HostRecovery } from "./recovery.ts";
 import { type CertifiedPoint, certifiedPointOf } from "./splitting.ts";
+import { UncertifiedWork } from "./uncertified-work.ts";
 
 /** An effect for the host, a record for the guard, or a cosignature or contradiction to send to the other writers. */
 export type ReplicaEffect =
@@ -20,6 +21,7 @@ export type ReplicaEffect =
 /** A writer's copy of the replicated state machine. It executes batches in order and cosigns the checkpoints due. */
 export class Replica {
   readonly #executor: Executor;
+  readonly #uncertified = new UncertifiedWork();
   readonly #cosigning: Cosigning;
   readonly #divergence: DivergenceDetector;
   readonly #recovery: HostRecovery;
@@ -53,6 +55,11 @@ export class Replica {
 
   get backlog(): number {
     return this.#executor.backlog;
+  }
+
+  /** Whether ordering is so far ahead of a quorum's execution that it must slow down. */
+  get isOverloaded(): boolean {
+    return this.#uncertified.isExcessive;
   }
 
   /** Bytes of the batches that wait in memory for a change list. */
@@ -109,6 +116,8 @@ export class Replica {
   }
 
   accept(batch: AcceptedBatch, nowMs: number): ReplicaEffect[] {
+    const isNew = batch.index > this.state.commit.index + this.backlog;
+    if (isNew && !this.#executor.isOver) this.#uncertified.onAccepted(batch);
     return this.#fromExecutor(this.#executor.accept(batch), nowMs);
   }
 
@@ -138,8 +147,10 @@ export class Replica {
     for (const effect of executed) {
       effects.push(effect);
       if (effect.type !== "mirror" || effect.event.type !== "checkpoint-due") continue;
+      this.#uncertified.onExecuted(effect.event.due.commit, { isDue: true });
       effects.push(...this.#fromCosigning(this.#cosigning.onDue(effect.event.due, nowMs)));
     }
+    this.#uncertified.onExecuted(this.state.commit.index, { isDue: false });
     this.#divergence.onExecuted();
     return this.#unlessDiverged(effects);
   }
@@ -149,6 +160,7 @@ export class Replica {
     for (const effect of cosigned) {
       if (effect.type === "certified") {
         this.#divergence.onCertified(effect.due.size);
+        this.#uncertified.onCertified(effect.due.commit);
         const state = this.#executor.takeDueState(effect.due.size);
         if (state !== undefined) {
           assert(state.log.size >= (this.#certified?.size ?? 0), "certified logs only grow");

@@ -52,6 +52,7 @@ export class WriterHost {
   /** Created by the first step, since it needs the time. */
   #accountability: Accountability | undefined;
   #isStarted = false;
+  #isThrottled = false;
   /** The time of the step in progress. */
   #nowMs = 0;
   #step = new StepBuilder<HostRecord, WriterEffect>();
@@ -396,6 +397,10 @@ export class WriterHost {
   // ── after every input ──
 
   #afterInput(nowMs: number): void {
+    if (this.#isThrottled !== this.#replica.isOverloaded) {
+      this.#isThrottled = !this.#isThrottled;
+      this.#stepConsensus({ type: "throttle", isThrottled: this.#isThrottled }, nowMs);
+    }
     this.#onConsensusStep(this.#consensus.look(nowMs), nowMs);
     this.#requestMissingFrames(this.#time.read(nowMs));
     this.#pollAccountability(nowMs);

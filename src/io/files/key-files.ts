@@ -133,6 +133,7 @@ async function readPrivateFile(path: string): Promise<Uint8Array> {
     throw new StorageError(
       "KEY_MISSING",
       `cannot open the key ${describeSecretPath(path)} (${String(code)}); to create one, run: smalti keys gen ROLE`,
+      { cause: error },
     );
   }
   try {

@@ -4,7 +4,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { eraseOldKeys } from "../../../src/app/host/committee/epoch-keys.ts";
+import {
+  eraseOldKeys,
+  freshKeys,
+  loadBlockKeys,
+  loadRoleKeys,
+} from "../../../src/app/host/committee/epoch-keys.ts";
 import {
   EpochEnd,
   eraseUnneededKeys,
@@ -147,4 +152,17 @@ test("an old cosign key is erased although a crash has left it without its block
   const network = { ...epochWith("new"), parent: { network: epochWith(publicKey) } };
   assert.equal(await eraseOldKeys(keysDirectory, { network, nodeKey: "w" } as never), 1);
   assert.deepEqual(await readdir(keysDirectory), []);
+});
+
+test("a key file that a crash left overwritten hides no other key", async (t) => {
+  const keysDirectory = await mkdtemp(join(tmpdir(), "smalti-erasure-"));
+  t.after(() => rm(keysDirectory, { recursive: true }));
+  await writeFile(join(keysDirectory, "block.json"), Buffer.alloc(200), { mode: 0o600 });
+  const { block, cosign } = await freshKeys(keysDirectory, {
+    group: "a".repeat(64),
+    epoch: 1,
+  } as never);
+  const member = { name: "w", blockKey: block.publicKey, cosignKey: cosign.publicKey };
+  assert.equal((await loadRoleKeys(member, keysDirectory)).block.publicKey, block.publicKey);
+  assert.deepEqual([...(await loadBlockKeys(keysDirectory)).keys()], [block.publicKey]);
 });

@@ -73,6 +73,12 @@ test("writers that began with different sizes go on with the first one in the or
   );
   new SignedLog(parts as never, signing as never).poll();
   assert.deepEqual([sizes, gone[1]?.()], [[9, 9], false]);
+  data.set(
+    stateKeys.signedCheckpoint("log"),
+    encodeSignedCheckpoint({ size: 11, message: payload.message }, new Uint8Array(64)),
+  );
+  assert.equal(gone[1]?.(), true, "the others have signed a later checkpoint");
+  data.delete(stateKeys.signedCheckpoint("log"));
   parts.network.epoch++;
   new SignedLog(parts as never, signing as never).poll();
   assert.deepEqual(sizes, [9, 9], "no request before the key is reshared");

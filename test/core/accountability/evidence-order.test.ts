@@ -16,6 +16,7 @@ import {
   decodeState,
   decodeStateBody,
   encodeState,
+  isProvenEnough,
   type LogLeaf,
   type MirrorEvent,
   type MirrorState,
@@ -252,6 +253,12 @@ describe("ordered evidence", () => {
       "FALSE_EVIDENCE",
     ]);
     assert.equal(replica.state.convicted.size, 0);
+  });
+
+  test("a conviction for a share does not shield a former writer from further proofs", () => {
+    const isEnough = (misbehaviourCode: number): boolean =>
+      isProvenEnough({ count: 1, pardon: "", misbehaviourCode }, undefined, { protocol: 5 });
+    assert.deepEqual([3, 6, 7].map(isEnough), [true, false, false]);
   });
 
   test("the number of proofs against one host is limited, without effect on other hosts", () => {

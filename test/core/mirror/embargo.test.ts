@@ -10,6 +10,7 @@ import {
   encodeHeld,
   type MirrorEvent,
   messageKinds,
+  neverMs,
   readShareMessage,
   releasedMark,
   rescheduleTerms,
@@ -196,6 +197,26 @@ describe("an embargo", () => {
     );
     return { ...made, mirror, held };
   }
+
+  it("is withdrawn only while its release has no outcome", () => {
+    const withdraw = (mirror: Mirror, protocol = 5, change = deletion) => {
+      mirror.state = { ...mirror.state, protocol };
+      return mirror.publish(
+        hourMs + 2,
+        mirror.update(sealedTree, change, rescheduleTerms(neverMs)),
+      );
+    };
+    const early = opened();
+    assert.equal(withdraw(early.mirror, 4), "malformed");
+    assert.equal(withdraw(early.mirror, 5, link("0")), "refused");
+    assert.equal(withdraw(early.mirror), "published");
+    assert.equal(early.mirror.outcomeOf(early.release.id), "refused");
+    assert.equal(withdraw(early.mirror), "refused");
+    const late = opened();
+    late.mirror.order(hourMs + 1, ...late.held);
+    assert.ok(late.mirror.has("alpha") && late.mirror.has(sealedTree));
+    assert.equal(withdraw(late.mirror), "refused");
+  });
 
   it("releases what nobody else can have ordered before", () => {
     const mirror = new Mirror();

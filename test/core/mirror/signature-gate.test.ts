@@ -18,8 +18,13 @@ for (const protocol of [4, 5])
     assert.equal(world.state.pending.size, 0);
   });
 
-for (const protocol of [4, 5])
-  test(`a wait for signatures ends with the publisher's rights from version 5 on: ${protocol}`, () => {
+for (const [protocol, pattern, pending] of [
+  [4, "other", 1],
+  [5, "other", 0],
+  [5, "files/b", 0],
+  [5, "files/a", 1],
+] as const)
+  test(`a wait for signatures ends with the publisher's rights from version 5 on: ${protocol}, ${pattern}`, () => {
     const world = new ThresholdWorld(1, 1, { protocol });
     world.change({ kind: "joint-key", name: "k" });
     world.talk();
@@ -29,6 +34,6 @@ for (const protocol of [4, 5])
     grant(key, "k", ["sign:ssh:files/*"]);
     world.publish(world.update("files", [put("a", "a")]));
     assert.equal(world.state.pending.size, 1);
-    grant(world.publisher.publicKey, "p", ["other"]);
-    assert.equal(world.state.pending.size, protocol === 5 ? 0 : 1);
+    grant(world.publisher.publicKey, "p", [pattern]);
+    assert.equal(world.state.pending.size, pending);
   });

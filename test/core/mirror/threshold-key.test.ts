@@ -84,7 +84,7 @@ describe("a threshold key", () => {
   }))
     it(
       `is made, used and handed over while a writer ${name}`,
-      sampled(name === "gives a wrong part"),
+      sampled(name === "gives a wrong part" || name.endsWith("no points")),
       () => {
         for (let seed = 1; seed <= (isThorough ? 3 : 1); seed++) {
           const world = new ThresholdWorld(4, seed);

@@ -145,6 +145,10 @@ export const jointLies = {
       ? { kind: "complains", ...accusation }
       : { kind: "blames", ...accusation };
   },
+  "asks with commitments that are no points": (says) =>
+    says.kind === "asks"
+      ? { ...says, commitments: says.commitments.map(() => new Uint8Array(64).fill(2)) }
+      : says,
   "asks, and never signs": (says) => (says.kind === "signs" ? undefined : says),
   "gives a wrong part": (says) =>
     says.kind === "signs"

@@ -14,6 +14,7 @@ const signsAgainMs = 30_000;
 export async function stop(world: World, name: string): Promise<void> {
   await world.host(name).kill();
   world.model.stopped.add(name);
+  world.model.mayLackShares = true;
 }
 
 export async function start(world: World, name: string): Promise<void> {
@@ -48,6 +49,7 @@ export function disturb(world: World, random: Prng): Promise<void> | undefined {
   if (lot > 1 || name === undefined || !isCalm(world.model)) return undefined;
   const { cutOff } = world.ground;
   if (lot === 1 && cutOff !== undefined) {
+    world.model.mayLackShares = true;
     world.typed.push(`# ${name} is cut off for a while, ${ms} ms later`);
     return sleep(ms).then(async () => {
       const connect = cutOff([name]);

@@ -94,7 +94,7 @@ async function withdraw(world: World): Promise<void> {
   const [id = ""] = model.embargoes.keys();
   await world.type("embargo", "withdraw", id, "--key", net.publisherKey).catch((error: unknown) => {
     // It has appeared meanwhile.
-    if (!model.delayed.has(id) || !String(error).includes("NOT_FOUND")) throw error;
+    if (!model.delayed.has(id) || !/NOT_FOUND|NOT_PENDING/.test(String(error))) throw error;
   });
   forget(model, id);
 }

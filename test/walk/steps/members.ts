@@ -9,6 +9,7 @@ import { until } from "../../support/until.ts";
 import { anyWriter, isCalm, type Model, mayLie } from "../model.ts";
 import type { Operation } from "../operation.ts";
 import { addFiles } from "../publishing.ts";
+import { assertEpochsClosed } from "../settled.ts";
 import { statusOf, type World } from "../world.ts";
 import { copyKeysOf } from "./former-writer.ts";
 
@@ -68,6 +69,12 @@ const mayRefound = (model: Model): boolean =>
 /** Two writers are gone, with their disks. The others and two new machines continue, perhaps after two that never start. */
 async function refound(world: World, random: Prng, failsFirst = false): Promise<void> {
   const { model } = world;
+  // An embargo survives only if both remaining writers have a share.
+  if (model.mayLackShares === true && model.embargoes.size > 0) {
+    await endEpoch(world);
+    await assertEpochsClosed(world);
+  }
+  model.mayLackShares = false;
   // Messages of the last second before the loss may be lost, updates are not.
   const tree = world.pool.tree("publish");
   await addFiles(world, { tree, files: new Map([["f", world.pool.text(tree)]]) });

@@ -33,10 +33,11 @@ export {
   joinTreePath,
 } from "./publish/destination.ts";
 export {
-  changeEmbargo,
+  liftEmbargo,
   listEmbargoes,
   type PublishedEmbargo,
   publishEmbargoed,
+  withdrawEmbargo,
 } from "./publish/embargo.ts";
 export { fetchCuts, findCopies, totalLength } from "./publish/find-copies.ts";
 export { indexDirectory } from "./publish/index-directory.ts";

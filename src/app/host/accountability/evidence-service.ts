@@ -293,6 +293,8 @@ export class EvidenceService {
       return fail("NOT_ORDERABLE", "the proof contains a file that this writer does not serve");
     const stored = await writer.pushDurably({ type: "evidence", wire: Uint8Array.from(wire) });
     if (!stored.ok) return stored;
+    if (writer.lacksEvidence(verdict.value))
+      return fail("BUSY", "too many proofs against non-writers wait to be ordered; retry later");
     return ok({ id: verdict.value.id, detail: verdict.value.detail });
   }
 

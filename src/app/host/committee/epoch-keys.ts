@@ -9,7 +9,6 @@ import {
   loadKeyFile,
   replaceFile,
 } from "../../../io/files/index.ts";
-import { StorageError } from "../../../io/ports/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 
 /** Keys with which a writer signs in one epoch. */
@@ -70,14 +69,16 @@ export async function checkRoleKeys(directory: string): Promise<void> {
   throw fault;
 }
 
+/** A crash leaves zeros, or too few bytes, in a key file that was being created or erased. */
 function isTorn(error: unknown): boolean {
-  return error instanceof StorageError && error.code === "KEY_MALFORMED";
+  return ["KEY_MALFORMED", "BAD_ENCODING"].includes(String((error as { code?: unknown }).code));
 }
 
-/** Loads a key; `undefined` if a crash left its file half written. Such a key was never announced. */
+/** Loads a listed key; `undefined` if it is torn, and so was never announced or is obsolete, or was erased just now. */
 function loadIfIntact(path: string, role: Role): Promise<LoadedKey | undefined> {
-  return loadKeyFile(path, role).catch((error: unknown) => {
-    if (isTorn(error)) return undefined;
+  return loadKeyFile(path, role).catch((error: Error) => {
+    if (isTorn(error) || (error.cause as NodeJS.ErrnoException)?.code === "ENOENT")
+      return undefined;
     throw error;
   });
 }
@@ -148,7 +149,7 @@ export async function eraseOldKeys(
   for (const role of roles) {
     for (const pair of await listKeyPairs(directory, role)) {
       const path = keyFile(directory, pair, role);
-      const key = await loadKeyFile(path, role).catch(() => undefined);
+      const key = await loadIfIntact(path, role);
       if (key === undefined || needed.has(key.publicKey) || !old.has(key.publicKey)) continue;
       await eraseKeyFile(path);
       erased++;

@@ -20,6 +20,8 @@ export interface WriterRole extends Role {
   readonly vitals: WriterHost["vitals"];
   /** Proofs of misbehaviour that are not ordered yet. */
   readonly pendingEvidence: readonly Verdict[];
+  /** Whether a proof against a non-writer would be useful, and is neither pending nor ordered. */
+  lacksEvidence(verdict: Verdict): boolean;
   readonly plans: readonly PlanView[];
   /**
    * Whether this host has signed to join a group that is splitting off. If so, it signs nothing more for this group.

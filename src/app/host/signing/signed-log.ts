@@ -46,11 +46,10 @@ export class SignedLog {
   }
 
   #sign(name: string): void {
-    const { role, network, store } = this.#deps;
+    const { role, network } = this.#deps;
     // Until the key is reshared, a request would be cancelled and repeated without ever yielding to the event loop.
     if (role.state.thresholdKeys.get(name)?.epoch !== network.epoch) return;
-    const stored = store.state.get(stateKeys.signedCheckpoint(name));
-    const signedSize = stored === undefined ? 0 : decodeSignedCheckpoint(stored).size;
+    const signedSize = this.#signedSize(name);
     const due = this.#startedCheckpoint(name, signedSize) ?? this.#newestCheckpoint();
     if (due === undefined || signedSize >= due.size) return;
     const { size, root } = due;
@@ -62,11 +61,17 @@ export class SignedLog {
     // If writers started with different sizes, all continue with the one that was ordered first.
     const isCancelled = (): boolean =>
       role.state.thresholdKeys.get(name)?.epoch !== epoch ||
+      this.#signedSize(name) > size ||
       (this.#startedCheckpoint(name, signedSize)?.size ?? size) !== size;
     this.#signing
       .sign({ key: name, payload }, isCancelled)
       .catch(() => undefined)
       .finally(() => this.#inProgress.delete(name));
+  }
+
+  #signedSize(name: string): number {
+    const stored = this.#deps.store.state.get(stateKeys.signedCheckpoint(name));
+    return stored === undefined ? 0 : decodeSignedCheckpoint(stored).size;
   }
 
   /** The first useful checkpoint whose signing other writers have started. All finish it before they start the next. */

@@ -117,6 +117,9 @@ export function createMetrics() {
     ...httpMetrics({ counter }, registers),
     logSize: gauge("log_size", "Leaves of the certified transparency log"),
     dropped: counter("dropped_total", "Inputs that were dropped, by error code", ["code"]),
+    ignored: counter("execution_ignored_total", "Ordered messages that had no effect, by writer", [
+      "writer",
+    ]),
     skipped: counter(
       "execution_skips_total",
       "Parts of batches that execution skipped because of a bug",

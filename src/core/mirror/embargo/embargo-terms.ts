@@ -120,7 +120,7 @@ export function readTerms(encoded: Uint8Array): Result<EmbargoTerms> {
     (value, what) => {
       const [untilMs, sealed] = fields(2)(value, what);
       return {
-        untilMs: natural(2 ** 48 - 1)(untilMs, `${what}.untilMs`),
+        untilMs: natural(neverMs)(untilMs, `${what}.untilMs`),
         sealed: optional(sealedShape)(sealed, `${what}.sealed`) ?? undefined,
       };
     },
@@ -200,6 +200,9 @@ export function newEmbargo(random: (count: number) => Uint8Array): NewEmbargo {
 export function rescheduleTerms(untilMs: number): Uint8Array {
   return encodeTerms({ untilMs });
 }
+
+/** The end time of a withdrawal. Unlike a plain deletion of the sealed tree, that is refused once it is too late. */
+export const neverMs: number = 2 ** 48 - 1;
 
 /** An embargo may release only updates of its own publisher, for its sealed tree or for the tree that this one targets. */
 export function mayRelease({ tree, publisher }: EmbargoOwner, record: UpdateRecord): boolean {

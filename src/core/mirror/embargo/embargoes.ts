@@ -30,7 +30,7 @@ import { announcedRecipients, areAnnounced, areSameRecipients } from "../thresho
 import type { Change } from "../tree/changes.ts";
 import { isSealedTreeName } from "../tree/path.ts";
 import { mayWrite } from "../update/policy.ts";
-import type { SignedUpdate, UpdateRecord } from "../update/update.ts";
+import { type SignedUpdate, type UpdateRecord, updateOf } from "../update/update.ts";
 import { decodeSeal, type Embargo, encodeSeal, type Seal } from "./embargo-state.ts";
 import {
   decryptUpdates,
@@ -39,6 +39,7 @@ import {
   embargoContext,
   embargoHolders,
   isReleased,
+  neverMs,
   readTerms,
   releasedUpdates,
 } from "./embargo-terms.ts";
@@ -82,7 +83,7 @@ export function embargoTerms({ embargo }: UpdateRecord): EmbargoTerms | undefine
  */
 export function embargoRefusal(
   record: UpdateRecord,
-  state: Pick<MirrorState, "embargoes" | "tsMs" | "protocol" | "shareKeys">,
+  state: Pick<MirrorState, "embargoes" | "tsMs" | "protocol" | "shareKeys" | "pending">,
   { configuration }: Pick<MirrorConfig, "configuration">,
 ): OutcomeCode | undefined {
   if (record.embargo === undefined) return undefined;
@@ -91,7 +92,7 @@ export function embargoRefusal(
   if (terms === undefined || !isSealedTree || !areTermsValid(terms, state)) return "malformed";
   const existing = findEmbargo(state, record.tree)?.[1];
   if (terms.sealed === undefined)
-    return existing && mayReschedule(existing, terms, state) ? undefined : "refused";
+    return existing && mayChange(existing, state, terms) ? undefined : "refused";
   if (existing !== undefined) return "refused";
   // The epoch has changed since the shares were dealt, so the current writers have none.
   if (terms.sealed.epoch !== configuration.epoch) return "expired";
@@ -102,13 +103,33 @@ export function embargoRefusal(
 }
 
 /** Once an embargo is due, the writers reveal their shares, and no later time can stop that. */
-function mayReschedule(embargo: Embargo, { untilMs }: EmbargoTerms, at: RuleContext): boolean {
+function mayChange(
+  embargo: Embargo,
+  at: RuleContext & Pick<MirrorState, "pending">,
+  terms: EmbargoTerms,
+): boolean {
+  if (isWithdrawal(terms)) return mayWithdraw(embargo, at);
+  const { untilMs } = terms;
   const isTooLate =
     embargo.phase === "due" && untilMs > at.tsMs && hasRule("dueEmbargoIsFinal", at);
   return isEncrypted(embargo) && !isTooLate;
 }
 
+const isWithdrawal = ({ untilMs, sealed }: EmbargoTerms): boolean =>
+  untilMs === neverMs && sealed === undefined;
+
+/** Whether the release of an embargo has no outcome yet. Only the removal of the sealed tree follows the release. */
+function mayWithdraw(
+  { phase, tree, releasedUpdate }: Embargo,
+  { pending }: Pick<MirrorState, "pending">,
+): boolean {
+  if (phase !== "open" || releasedUpdate === undefined) return phase !== "over";
+  const released = pending.get(releasedUpdate);
+  return released !== undefined && updateOf(released.wire)?.tree !== tree;
+}
+
 function areTermsValid({ untilMs, sealed }: EmbargoTerms, context: RuleContext): boolean {
+  if (isWithdrawal({ untilMs, sealed })) return hasRule("checkedWithdrawal", context);
   // Hosts of protocol version 1 cannot decode terms with recipients.
   const isKnown = sealed?.recipients === undefined || hasRule("shareKeys", context);
   return isKnown && untilMs <= context.tsMs + limits.embargoMs;
@@ -148,6 +169,7 @@ export function isEditAllowed(record: UpdateRecord, { changes, before, after }: 
   if (!isSealedTreeName(record.tree)) return true;
   const terms = embargoTerms(record);
   if (terms === undefined) return changes.every(({ leaf }) => leaf === undefined);
+  if (isWithdrawal(terms)) return after === undefined;
   return terms.sealed === undefined ? before === after : before === undefined;
 }
 

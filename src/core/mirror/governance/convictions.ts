@@ -156,15 +156,22 @@ export function readConviction(
   return record?.ok ? record.value : undefined;
 }
 
+/** Whether a conviction makes other hosts avoid the convicted one. */
+export function isAvoided(
+  conviction: Pick<ConvictionRecord, "pardon" | "misbehaviourCode"> | undefined,
+): boolean {
+  return conviction?.pardon === "" && !isAboutShare(conviction.misbehaviourCode);
+}
+
 /** Whether execution ignores further proofs against a host. `author` is its index, if it is a writer. */
 export function isProvenEnough(
-  { count, pardon }: Pick<ConvictionRecord, "count" | "pardon">,
+  record: Pick<ConvictionRecord, "count" | "pardon" | "misbehaviourCode">,
   author: Author | undefined,
   state: Pick<MirrorState, "protocol">,
 ): boolean {
   // A further proof against a reader would let its reporter evict the conviction.
-  if (author === undefined && pardon === "" && hasRule("lastingVerdicts", state)) return true;
-  return count >= limits.evidencePerHostMax;
+  if (author === undefined && isAvoided(record) && hasRule("lastingVerdicts", state)) return true;
+  return record.count >= limits.evidencePerHostMax;
 }
 
 /**

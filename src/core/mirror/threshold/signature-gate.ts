@@ -7,13 +7,8 @@ import type { Ledger } from "../ledger.ts";
 import type { PendingUpdate, SignatureWait } from "../state.ts";
 import type { ChangeList } from "../tree/changes.ts";
 import type { PendingUpdates } from "../update/pending-updates.ts";
-import { mayWrite, type Policy } from "../update/policy.ts";
-import {
-  type SignedUpdate,
-  signedUpdateId,
-  type UpdateRecord,
-  updateOf,
-} from "../update/update.ts";
+import { forbiddenPath, mayWrite, type Policy } from "../update/policy.ts";
+import { type SignedUpdate, signedUpdateId, updateOf } from "../update/update.ts";
 import { decodeSigning } from "./key-state.ts";
 import {
   isOwnConflict,
@@ -169,7 +164,8 @@ export class SignatureGate {
   *#publishIfWaitEnded(update: PendingUpdate, wait: SignatureWait): Executing<void> {
     const { pending, publish } = this.#deps;
     const record = defined(updateOf(update.wire), "a pending update can be read");
-    if (this.#hasLostRights(record)) return pending.finish(pending.decode(update), "not-permitted");
+    if (yield* this.#hasLostRights({ id: update.id, record }))
+      return pending.finish(pending.decode(update), "not-permitted");
     const remaining = yield* this.#remainingWait({ id: update.id, record }, wait);
     if (remaining === wait) return;
     pending.set({ ...update, signatureWait: remaining ?? { kind: "ended" } });
@@ -178,13 +174,16 @@ export class SignatureGate {
   }
 
   /** The writers must not go on to sign its files. An update that an embargo released waits for a new grant instead. */
-  #hasLostRights(record: UpdateRecord): boolean {
-    const { state } = this.#deps.ledger;
-    return (
-      hasRule("approverRights", state) &&
-      !isReleased(record) &&
-      !mayWrite(state.policy, record, state.tsMs)
-    );
+  *#hasLostRights(update: Pick<SignedUpdate, "id" | "record">): Executing<boolean> {
+    const { ledger, pending } = this.#deps;
+    const { policy, tsMs } = ledger.state;
+    const { record } = update;
+    if (!hasRule("approverRights", ledger.state) || isReleased(record)) return false;
+    if (!mayWrite(policy, record, tsMs)) return true;
+    if (policy === this.#policyBeforeBatch) return false;
+    const list = yield* (yield* pending.loadChanges(update)).read();
+    const paths = list.ok ? list.value.changes.map(({ path }) => path) : [];
+    return forbiddenPath(policy, record, { tsMs, paths }) !== undefined;
   }
 
   /** Applies the current time and signing rules. Returns `wait` itself if it is unchanged, and `undefined` if it is over. */

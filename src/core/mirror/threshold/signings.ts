@@ -214,7 +214,8 @@ export class Signings {
     const abandonCount = (signing.abandonCounts.get(index) ?? 0) + abandoned;
     if (signing.faulty.has(index) || abandonCount > abandonsMax) return "KNOWN_LIAR";
     yield messageWork * commitments.length;
-    if (!commitments.every(isCommitment)) return "MALFORMED_SHAPE";
+    if (!hasRule("robustSigning", this.#ledger.state) && !commitments.every(isCommitment))
+      return "MALFORMED_SHAPE";
     const waiting = new Map([...signing.waiting, [index, commitments]]);
     const commitmentCounts = new Map([
       ...signing.commitmentCounts,
@@ -246,6 +247,9 @@ export class Signings {
     const attempts = [...signing.attempts, { signers, responses: new Map() }];
     if (!hasRule("robustSigning", this.#ledger.state))
       return { ...signing, waiting, attempts: attempts.slice(-attemptsBeforeV5Max) };
+    // Points are costly to decode. Only now has an honest writer asked too, so a faulty one cannot repeat this at will.
+    const [invalid] = [...signers].find(([, own]) => !own.every(isCommitment)) ?? [];
+    if (invalid !== undefined) return this.#withAttempt(withoutSigner(signing, invalid), threshold);
     const abandonCounts = new Map(signing.abandonCounts);
     for (const dropped of attempts.slice(0, -attemptsMax))
       for (const index of dropped.signers.keys())
@@ -363,6 +367,12 @@ export class Signings {
       this.#withAttempt({ ...signing, faulty, waiting, attempts }, signingKey.threshold),
     );
   }
+}
+
+/** Bars a waiting writer from a request. */
+function withoutSigner(signing: Signing, index: number): Signing {
+  const waiting = new Map([...signing.waiting].filter(([other]) => other !== index));
+  return { ...signing, waiting, faulty: new Set([...signing.faulty, index]) };
 }
 
 /** Whether a request is within the size limits and has one commitment for each message. */

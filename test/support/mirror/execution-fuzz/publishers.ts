@@ -6,6 +6,7 @@ import {
   changesDigest,
   EncodedChanges,
   encodeChanges,
+  neverMs,
   newEmbargo,
   type OrderedMessage,
   releasedMark,
@@ -129,7 +130,8 @@ export class Publishers {
         ...this.#record(publisher, tree, content),
         embargo: rescheduleTerms(untilMs),
       };
-      const record = dice.oneOf(moved, this.#record(publisher, tree, deletion));
+      const deleted = this.#record(publisher, tree, deletion);
+      const record = dice.oneOf(moved, deleted, { ...deleted, embargo: rescheduleTerms(neverMs) });
       return messageOf(this.#world, ["update", this.#sign(record)]);
     }
     const [publisher, tree] = [this.#publisher, dice.oneOf(...trees)];

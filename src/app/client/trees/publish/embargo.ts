@@ -11,8 +11,10 @@ import {
   encodeChanges,
   fingerprint,
   type Leaf,
+  neverMs,
   newEmbargo,
   releasedMark,
+  releasedTreeName,
   rescheduleTerms,
   type SignedUpdate,
   sealedTreeName,
@@ -234,8 +236,7 @@ function mostFrequent(rows: readonly ListedEmbargo[]): ListedEmbargo {
   return defined(rows[votes.indexOf(Math.max(...votes))], "at least one server listed the embargo");
 }
 
-/** Changes the release time of an embargo. If `untilMs` is undefined, withdraws it and deletes its ciphertext. */
-export async function changeEmbargo(options: {
+interface EmbargoChangeOptions {
   readonly trust: Trust;
   readonly writers: readonly string[];
   readonly signer: Signer;
@@ -243,23 +244,50 @@ export async function changeEmbargo(options: {
   readonly baseHeight: number;
   /** The files of the tree that holds the ciphertext. */
   readonly leaves: ReadonlyMap<string, Leaf>;
-  readonly untilMs: number | undefined;
-}): Promise<Published> {
-  const { sealedTree: tree, baseHeight, leaves, untilMs, ...rest } = options;
-  const [first] = leaves;
-  if (first === undefined)
+}
+
+/** Publishes changes to a sealed tree. With `untilMs`, they set the end of its embargo. */
+function changeSealedTree(
+  { sealedTree: tree, baseHeight, leaves, ...rest }: EmbargoChangeOptions,
+  changes: readonly Change[],
+  untilMs?: number,
+): Promise<Published> {
+  if (leaves.size === 0)
     throw new CodedError("NOT_FOUND", `${tree} no longer contains encrypted content`);
-  const [path, leaf] = first;
-  const changes =
-    untilMs === undefined
-      ? [...leaves.keys()].map(deletion)
-      : // An update needs at least one change, so rewrite a file with its current content.
-        [{ path, leaf, expect: fingerprint(leaf) }];
   const embargo = untilMs === undefined ? {} : { embargo: rescheduleTerms(untilMs) };
-  return publishChanges({
-    ...rest,
-    plan: { tree, baseHeight, changes },
-    local: new Map(),
-    ...embargo,
-  });
+  const plan = { tree, baseHeight, changes };
+  return publishChanges({ ...rest, plan, local: new Map(), ...embargo });
+}
+
+/** Ends an embargo now. */
+export function liftEmbargo(options: EmbargoChangeOptions): Promise<Published> {
+  // An update needs at least one change, so rewrite a file with its current content. Time 0 has always passed.
+  const rewrite = [...options.leaves]
+    .slice(0, 1)
+    .map(([path, leaf]) => ({ path, leaf, expect: fingerprint(leaf) }));
+  return changeSealedTree(options, rewrite, 0);
+}
+
+/**
+ * Withdraws an embargo, and deletes its ciphertext. Throws NOT_PENDING if the release has an outcome already. Before
+ * protocol version 5, the writers do not check that, and `isChecked` is false.
+ */
+export async function withdrawEmbargo(
+  options: EmbargoChangeOptions,
+): Promise<Published & { readonly isChecked: boolean }> {
+  const changes = [...options.leaves.keys()].map(deletion);
+  try {
+    return { ...(await changeSealedTree(options, changes, neverMs)), isChecked: true };
+  } catch (error) {
+    const { code } = error as ErrorWithCode;
+    if (code === "MALFORMED_EMBARGO" || code === "MALFORMED")
+      return { ...(await changeSealedTree(options, changes)), isChecked: false };
+    if (code !== "NOT_PENDING" && code !== "REFUSED") throw error;
+  }
+  // Normally the embargo itself removes the ciphertext. If it cannot, that would block the tree's next embargo.
+  await changeSealedTree(options, changes).catch(() => undefined);
+  throw new CodedError(
+    "NOT_PENDING",
+    `too late to withdraw: the release was published or refused already; see: smalti log ${releasedTreeName(options.sealedTree)}`,
+  );
 }

@@ -151,6 +151,7 @@ export class SharedEffects {
       case "unsealed":
         return this.#storage.decryptor.decrypt(event);
       case "ignored":
+        metrics.ignored.inc({ writer: network.writers[event.author]?.name ?? "" });
         return metrics.dropped.inc({ code: event.code });
       case "skipped":
         return this.#onSkipped(event);

@@ -160,6 +160,10 @@ export class Writer implements WriterRole, UploadWriter, Service {
     return this.#machine.accountability?.proofs.verdicts ?? [];
   }
 
+  lacksEvidence(verdict: Verdict): boolean {
+    return this.#machine.accountability?.proofs.lacks(verdict) ?? true;
+  }
+
   get hasLeft(): boolean {
     return this.#machine.accountability?.splitting.hasLeft === true;
   }

@@ -1,0 +1,78 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { planOf, World } from "../../../sim/index.ts";
+import { Author, limits } from "../../../src/core/base/index.ts";
+import { segmentOf } from "../../../src/core/consensus/index.ts";
+import { messageKinds } from "../../../src/core/mirror/index.ts";
+import { type HostInput, initialState, WriterHost } from "../../../src/core/replica/index.ts";
+
+const { network, signatures } = new World(planOf(1, { n: 1 }));
+
+/** A sole writer whose execution advances only when the test lets it. */
+class SlowHost {
+  readonly #data = new Map<string, Uint8Array | undefined>();
+  readonly #host = new WriterHost({
+    network,
+    author: Author(0),
+    blockSigner: signatures.signer("w0 block"),
+    cosignSigner: signatures.signer("w0 cosign"),
+    hostSigner: signatures.signer("w0 node"),
+    verifier: signatures.verifier,
+    view: { get: (key) => this.#data.get(key), changes: () => undefined },
+    pacing: { leaderTimeoutMs: 250, minRoundMs: 0 },
+    recovery: {
+      records: [],
+      state: initialState(network),
+      due: undefined,
+      guard: { place: 0, checkpoint: { size: 0, root: new Uint8Array(32) } },
+      maySign: true,
+    },
+    seed: 1,
+  });
+  #nowMs = network.startMs;
+  #isPaused = false;
+
+  #step(input: HostInput): number {
+    const { effects } = this.#host.step(input, this.#nowMs);
+    for (const effect of effects) {
+      if (effect.type === "execution-paused") this.#isPaused = true;
+      if (effect.type === "state")
+        for (const [key, value] of effect.writes) this.#data.set(key, value);
+    }
+    this.#host.stateWritten();
+    return effects.filter((one) => one.type === "accepted" && one.batch.payloads.length > 0).length;
+  }
+
+  /** Submits a full block of messages every 100 ms. Returns the number of batches with payload. */
+  flood(blocks: number, kind: number = messageKinds.update): number {
+    const messages = Array.from({ length: limits.protocolMessagesMax }, () => new Uint8Array(1));
+    let ordered = 0;
+    for (let i = 0; i < blocks; i++, this.#nowMs += 100)
+      ordered += this.#step({ type: "submit", ticket: 0, segment: segmentOf(kind, messages) });
+    return ordered;
+  }
+
+  /** Orders and executes all that was submitted. */
+  settle(): void {
+    for (let i = 0; i < 200; i++, this.#nowMs += 1000) {
+      this.#step({ type: "tick" });
+      while (this.#isPaused) {
+        this.#isPaused = false;
+        this.#step({ type: "changes-stored" });
+      }
+    }
+  }
+}
+
+test("a writer orders one block a second while execution lags far behind, and then recovers", () => {
+  const host = new SlowHost();
+  assert.equal(host.flood(10), 10);
+  const slowed = host.flood(50);
+  assert.ok(slowed > 7 && slowed <= 7 + 5, `${slowed} blocks in five seconds`);
+  host.settle();
+  assert.equal(host.flood(10), 10);
+});
+
+test("application messages cost execution nothing, and cause no back-pressure", () => {
+  assert.equal(new SlowHost().flood(60, messageKinds.application), 60);
+});
