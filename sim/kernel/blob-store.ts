@@ -23,6 +23,14 @@ export class SimBlobStore implements BlobStore {
     },
   };
 
+  readonly space: BlobStore["space"] = {
+    availableBytes: Number.POSITIVE_INFINITY,
+    problem: undefined,
+    check: async () => undefined,
+    prioritise: () => undefined,
+    report: () => undefined,
+  };
+
   has(digest: Digest): boolean {
     return this.#blobs.has(digest);
   }
@@ -66,7 +74,7 @@ export class SimBlobStore implements BlobStore {
   }
 
   async putPart(
-    { digest, offset, by = "" }: Omit<PartialBlob, "size">,
+    { digest, offset, by = "" }: PartialBlob,
     pieces: readonly Uint8Array[],
   ): Promise<void> {
     const bytes = Buffer.concat(pieces);

@@ -41,7 +41,7 @@ export const gateMutants = [
   },
   {
     file: "app/host/publishing/receive-changes.js",
-    find: "await takedownRefusal(decoded.value, takedowns);",
+    find: "await takedownRefusal(list, takedowns);",
     put: "undefined;",
     also: storeAdmitsAll,
     says: "a relay stores content that is taken down",

@@ -1079,15 +1079,15 @@ export const mutants = [
     says: "a paused execution is forgotten",
   },
   {
-    file: "io/storage/large-blobs.js",
+    file: "io/storage/partial-files.js",
     find: "client === undefined ? digest : `${digest}.${client}`",
     put: "digest",
     says: "unfinished uploads are shared by all",
   },
   {
-    file: "io/storage/large-blobs.js",
-    find: "stats.mtimeMs > nowMs - partialExpiryMs",
-    put: "true",
+    file: "io/storage/partial-files.js",
+    find: "mtimeMs <= expiredMs",
+    put: "false",
     says: "unfinished uploads stay for ever",
   },
   {

@@ -81,7 +81,11 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
     servers,
     enough: faults.f + 1,
   });
-  const notes = findings.filter(isNote).map(toReason);
+  const notes: Reason[] = findings.filter(isNote).map(toReason);
+  // Each writer vouches only for its own disk, so one alone is no reason to fail.
+  const full = heights.flatMap(({ name, isDiskFull }) => (isDiskFull ? [name] : []));
+  const canPublish = writers.length - unreachable.length - full.length >= quorum;
+  (canPublish ? notes : problems).push(...full.map(fullDisk));
   problems.push(...findings.filter((finding) => !isNote(finding)).map(toReason));
   if (unreachable.length <= faults.f + faults.c)
     problems.push(...(await checkpointFindings(trust.network)));
@@ -101,16 +105,25 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
     throw new CodedError("INCOMPLETE", "the check found problems in the network");
 }
 
-/** The height that each writer serves; `undefined` for one that does not respond. */
-function fetchServedHeights({
-  network,
-}: EpochTrust): Promise<readonly { readonly name: string; readonly height: number | undefined }[]> {
+const fullDisk = (name: string): Reason => ({
+  why: `the disk of ${name} is full, so it cannot store new content`,
+  next: "on that host, add space, or free some: smalti gc; it then continues by itself",
+});
+
+interface WriterStatus {
+  readonly name: string;
+  /** The height that it serves; `undefined` if it does not respond. */
+  readonly height: number | undefined;
+  readonly isDiskFull: boolean;
+}
+
+function fetchServedHeights({ network }: EpochTrust): Promise<readonly WriterStatus[]> {
   return Promise.all(
     network.writers.map(async ({ name, http }) => {
       const status = await call(http, statusEndpoint, {}, { timeoutMs: 1500 }).catch(
         () => undefined,
       );
-      return { name, height: status?.height };
+      return { name, height: status?.height, isDiskFull: status?.isDiskFull === true };
     }),
   );
 }

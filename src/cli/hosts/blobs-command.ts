@@ -7,8 +7,9 @@ import {
   call,
   migrateBlobsEndpoint,
 } from "../../app/shared/api/index.ts";
+import { bytesText } from "../../core/base/index.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
-import { bytesText, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
+import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 import { runSeed } from "./seed-command.ts";
 

@@ -24,11 +24,11 @@ import {
   urlAt,
 } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { CodedError, limits } from "../../core/base/index.ts";
+import { bytesText, CodedError, limits } from "../../core/base/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import { loadKeyFile } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
-import { bytesText, printLine, printTable } from "../lib/output.ts";
+import { printLine, printTable } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 
 /** Path of the running program, which also runs the hosts. */

@@ -3,11 +3,11 @@ import { homeOf, loadConfig, loadGenesis } from "../../app/host/config/index.ts"
 import { fsck } from "../../app/host/fsck/index.ts";
 import { blobStoreOptions, defaultPorts } from "../../app/host/node/index.ts";
 import type { FsckReport } from "../../app/shared/api/index.ts";
-import { CodedError } from "../../core/base/index.ts";
+import { bytesText, CodedError } from "../../core/base/index.ts";
 import { rebuildWarning } from "../../io/ports/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
-import { bytesText, printJson, printLine } from "../lib/output.ts";
+import { printJson, printLine } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 
 interface FsckFlags extends CommonOptions {

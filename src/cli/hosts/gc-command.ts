@@ -1,9 +1,10 @@
 import type { Command } from "commander";
 import { loadConfig } from "../../app/host/config/index.ts";
 import { call, collectGarbageEndpoint } from "../../app/shared/api/index.ts";
+import { bytesText } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
-import { bytesText, printJson, printLine, printTable } from "../lib/output.ts";
+import { printJson, printLine, printTable } from "../lib/output.ts";
 
 /** Request timeout, milliseconds. Garbage collection of millions of files is slow. */
 const timeoutMs = 3_600_000;

@@ -1,7 +1,8 @@
 import { homeOf, loadConfig } from "../../app/host/config/index.ts";
 import { seedDirectory } from "../../app/host/copies/index.ts";
+import { bytesText } from "../../core/base/index.ts";
 import { type CommonOptions, homeDirectory } from "../lib/context.ts";
-import { bytesText, printJson, printLine, printStderr } from "../lib/output.ts";
+import { printJson, printLine, printStderr } from "../lib/output.ts";
 
 const progressEveryMs = 10_000;
 

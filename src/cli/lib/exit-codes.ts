@@ -42,6 +42,7 @@ const byCode: Readonly<Record<string, number>> = {
   NO_QUORUM: exitCodes.noQuorum,
   NO_SERVER: exitCodes.noQuorum,
   BUCKET_FAILED: exitCodes.storage,
+  DISK_FULL: exitCodes.storage,
   ENOSPC: exitCodes.storage,
   EDQUOT: exitCodes.storage,
   BUSY: exitCodes.noQuorum,

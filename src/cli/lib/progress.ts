@@ -1,5 +1,6 @@
 import { SingleBar } from "cli-progress";
-import { bytesText, printable } from "./output.ts";
+import { bytesText } from "../../core/base/index.ts";
+import { printable } from "./output.ts";
 
 /** The unit in which progress is counted. */
 export type Unit = "bytes" | "files" | "hosts";

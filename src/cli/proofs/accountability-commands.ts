@@ -37,6 +37,7 @@ import {
   wrongVerdict,
 } from "../../core/accountability/index.ts";
 import {
+  bytesText,
   CodedError,
   type Digest,
   isDigest,
@@ -56,14 +57,7 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import {
-  bytesText,
-  exitCodes,
-  printJson,
-  printLine,
-  printStderr,
-  printTable,
-} from "../lib/output.ts";
+import { exitCodes, printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { loadNewestTrust, proposeWithKeys } from "../members/change.ts";
 
 /** `smalti opinion`: the hosts' opinions of one another, which are the output of their failure detectors. */

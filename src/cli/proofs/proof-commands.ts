@@ -3,7 +3,7 @@ import { createReadStream } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { CodedError, utf8 } from "../../core/base/index.ts";
+import { bytesText, CodedError, utf8 } from "../../core/base/index.ts";
 import {
   checkConsistency,
   checkPathProof,
@@ -21,7 +21,7 @@ import {
   withOutput,
   withTrust,
 } from "../lib/context.ts";
-import { bytesText, printJson, printLine, printTable } from "../lib/output.ts";
+import { printJson, printLine, printTable } from "../lib/output.ts";
 import {
   fetchRequestedHead,
   natural,

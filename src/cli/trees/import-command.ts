@@ -16,11 +16,11 @@ import {
   sourceKinds,
   withoutLogin,
 } from "../../app/shared/import/index.ts";
-import { limits } from "../../core/base/index.ts";
+import { bytesText, limits } from "../../core/base/index.ts";
 import type { UpdateSource } from "../../core/mirror/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { checkTree, loadTrust, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
-import { bytesText, printStderr } from "../lib/output.ts";
+import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { progressBar } from "../lib/progress.ts";
 import { addTimeoutOption } from "../lib/timeout-flag.ts";

@@ -4,10 +4,11 @@ import type {
   PublishProgress,
   WitnessStatus,
 } from "../../app/client/trees/index.ts";
+import { bytesText } from "../../core/base/index.ts";
 import { printBuilders } from "../builders/builder-names.ts";
 import { pc } from "../lib/colours.ts";
 import type { CommonOptions } from "../lib/context.ts";
-import { bytesText, printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";
+import { printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 import { repeatedFlags } from "../lib/repeated-flags.ts";
 import type { ChangeKind, StreamedPlan } from "./publish-plan.ts";

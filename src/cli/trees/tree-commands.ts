@@ -13,10 +13,10 @@ import {
   streamDifferences,
 } from "../../app/client/trees/index.ts";
 import { call, type HeightRow, heightsEndpoint } from "../../app/shared/api/index.ts";
-import { limits } from "../../core/base/index.ts";
+import { bytesText, limits } from "../../core/base/index.ts";
 import { type Difference, type Leaf, noticesTree } from "../../core/mirror/index.ts";
 import { type CommonOptions, openClient, withOutput, withTrust } from "../lib/context.ts";
-import { bytesText, printJson, printJsonStream, printLines, printTable } from "../lib/output.ts";
+import { printJson, printJsonStream, printLines, printTable } from "../lib/output.ts";
 import { logCommands } from "../messages/log-commands.ts";
 import { getCommand } from "./get-command.ts";
 import { openTarget } from "./open-target.ts";

@@ -13,7 +13,7 @@ import {
 } from "../../app/client/trees/index.ts";
 import { call, type HeightRow, updateStatusEndpoint } from "../../app/shared/api/index.ts";
 import { forEachConcurrent } from "../../app/shared/async/index.ts";
-import { CodedError, type Digest, isDigest } from "../../core/base/index.ts";
+import { bytesText, CodedError, type Digest, isDigest } from "../../core/base/index.ts";
 import {
   type Difference,
   noticesTree,
@@ -21,7 +21,6 @@ import {
   signedSource,
 } from "../../core/mirror/index.ts";
 import { buildersText, withBuilders } from "../builders/builder-names.ts";
-import { bytesText } from "../lib/output.ts";
 
 /** Counting stops after about this many changes of one height. */
 const countedChangesMax = 50_000;

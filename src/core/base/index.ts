@@ -34,6 +34,7 @@ export {
   trimEndChars,
   utf8,
 } from "./bytes.ts";
+export { bytesText } from "./bytes-text.ts";
 export { CodedError } from "./coded-error.ts";
 export { flagDays } from "./flag-days.ts";
 export { invisibleCharacter } from "./invisible-character.ts";

@@ -5,7 +5,8 @@
  * (`identity-lock.ts`). `node-file.ts` syncs small writes on the main thread while the disk is fast.
  */
 
-export { nodeFiles, replaceFile, syncDirectory, writeFully } from "./durable.ts";
+export { diskSpace, isOutOfSpace } from "./disk-space.ts";
+export { ignoreAbsent, nodeFiles, replaceFile, syncDirectory, writeFully } from "./durable.ts";
 export {
   createGuard,
   type GuardFile,

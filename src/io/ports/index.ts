@@ -74,7 +74,7 @@ export interface RecordLog {
   readonly end: Position;
   /** Appends a record. Returns its position. Throws the error of an earlier {@link sync} that failed. */
   append(type: number, bytes: Uint8Array): Position;
-  /** Makes everything appended so far durable. Once it rejects with STORAGE_*, it always does. */
+  /** Makes everything appended so far durable. Once it rejects with STORAGE_*, it always does; not so with DISK_FULL. */
   sync(): Promise<void>;
   /** Reads the record at a position. Rejects with STORAGE_LOG_CORRUPT if its checksum is wrong. */
   read(position: Position): Promise<LogRecord>;
@@ -141,12 +141,13 @@ export interface PartialBlob {
 
 /**
  * Content-addressed storage of blobs by SHA-256. Bytes are verified before they are stored, and again when they are
- * read.
+ * read. Every method that stores content rejects with {@link DiskFullError} if it does not fit.
  */
 export interface BlobStore {
   /** The files that are also in a bucket, if the host has one. */
   readonly cold?: { report(): BlobsReport; target: BlobsReport["in"] } | undefined;
   readonly erasure: BlobErasure;
+  readonly space: BlobSpace;
   has(digest: Digest): boolean;
   /** Size in bytes, or `undefined` if the blob is not stored. */
   size(digest: Digest): number | undefined;
@@ -177,7 +178,7 @@ export interface BlobStore {
    * Writes one part of a large blob. Parts may arrive in any order. Once all are written, {@link putLarge} with the
    * size as `offset` verifies and stores the blob. Meanwhile, further parts are rejected with BLOB_MISSING.
    */
-  putPart(blob: Omit<PartialBlob, "size">, pieces: readonly Uint8Array[]): Promise<void>;
+  putPart(blob: PartialBlob, pieces: readonly Uint8Array[]): Promise<void>;
   /** Removes one client's partial file of a large blob. */
   removePartial(blob: Pick<PartialBlob, "digest" | "by">): Promise<void>;
   /**
@@ -236,6 +237,20 @@ export interface BlobStore {
   /** Frees the disk space of removed small blobs and of abandoned partial ones. Returns the number of bytes. */
   compact(): Promise<number>;
   close(): Promise<void>;
+}
+
+/** The disk space of a {@link BlobStore}. Content leaves a reserve for the write-ahead log, the state and collections. */
+export interface BlobSpace {
+  /** Bytes of content that fit now, without deleting anything. */
+  readonly availableBytes: number;
+  /** Why this host cannot store what it needs; `undefined` if it can. */
+  readonly problem: string | undefined;
+  /** Rejects with {@link DiskFullError} if this much content cannot fit, even in place of the partial files. */
+  check(bytes: number): Promise<void>;
+  /** Lets a blob use the reserve. Without change lists, a full host could neither vote nor learn what to delete. */
+  prioritise(digest: Digest): void;
+  /** Records that the host lacks content because of this error. */
+  report(error: DiskFullError): void;
 }
 
 /** Takes blobs out of a {@link BlobStore} in two steps, of which the first can be undone. */
@@ -331,5 +346,12 @@ export class StorageError extends Error {
   constructor(code: string, message: string, options?: { cause?: unknown }) {
     super(message, options);
     this.code = code;
+  }
+}
+
+/** Content does not fit on the disk. Nothing is damaged, and the host goes on. */
+export class DiskFullError extends StorageError {
+  constructor(message: string, options?: { cause?: unknown }) {
+    super("DISK_FULL", message, options);
   }
 }

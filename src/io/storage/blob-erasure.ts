@@ -104,7 +104,7 @@ export class FileBlobErasure implements BlobErasure {
   }
 
   async removePartials(digests: ReadonlySet<Digest>): Promise<void> {
-    await this.#deps.large.removeStalePartials(Date.now(), (digest) => digests.has(digest));
+    await this.#deps.large.partials.removeStale((digest) => digests.has(digest));
   }
 
   /** Removes the link from a recipe (delta) to its base. */

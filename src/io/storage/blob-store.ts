@@ -2,6 +2,7 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { type Digest, limits, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
+import { diskSpace } from "../files/index.ts";
 import {
   BlobError,
   type BlobStore,
@@ -25,6 +26,7 @@ import type { BlobStoreOptions } from "./blob-options.ts";
 import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
+import type { DiskBudget } from "./disk-budget.ts";
 import { ImmutableBlobFiles, packEndMark, packedUntil } from "./immutable-blob-files.ts";
 import { type IndexEntry, type LargeBlobs, openLargeBlobs } from "./large-blobs.ts";
 import { LargeDirectory } from "./large-directory.ts";
@@ -88,7 +90,9 @@ export async function openBlobStore(
     directory: join(directory, "packs"),
     durable,
     scanRecords: packedRecords,
-    ...(segmentBytes === undefined ? {} : { segmentBytes }),
+    // The reserve must suffice to compact a pack.
+    segmentBytes:
+      segmentBytes ?? Math.min(limits.segmentBytesMax, diskSpace(directory).reserveBytes),
   });
   const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes });
   try {
@@ -130,6 +134,7 @@ export class FileBlobStore implements BlobStore {
   /** The files that are also in the bucket; `undefined` without a bucket. */
   readonly cold: ColdFiles | undefined;
   readonly erasure: FileBlobErasure;
+  readonly space: DiskBudget;
 
   constructor(deps: {
     readonly state: StateStore;
@@ -145,6 +150,7 @@ export class FileBlobStore implements BlobStore {
     this.#packs = deps.packs;
     this.#large = deps.large;
     this.cold = deps.cold;
+    this.space = deps.large.budget;
     const parts = { ...deps, store: this, index: this.#index, recent: this.#recent };
     this.#compaction = new PackCompaction(parts);
     this.erasure = new FileBlobErasure({ ...parts, compaction: this.#compaction });
@@ -189,10 +195,17 @@ export class FileBlobStore implements BlobStore {
   async putSmall(
     blobs: readonly { readonly digest: Digest; readonly bytes: Uint8Array }[],
   ): Promise<void> {
-    const refusals = blobs.map(({ digest }) => this.erasure.refusal(digest));
-    await this.#pack(blobs.filter((_, i) => refusals[i] === undefined));
-    const refusal = refusals.find((error) => error !== undefined);
-    if (refusal !== undefined) throw refusal;
+    const added = blobs.filter(({ digest }) => !this.has(digest));
+    const need = {
+      bytes: added.reduce((sum, { bytes }) => sum + headBytes + bytes.length, 0),
+      hasPriority: added.every(({ digest }) => this.space.hasPriority(digest)),
+    };
+    await this.space.reserve(need, async () => {
+      const refusals = blobs.map(({ digest }) => this.erasure.refusal(digest));
+      await this.#pack(blobs.filter((_, i) => refusals[i] === undefined));
+      const refusal = refusals.find((error) => error !== undefined);
+      if (refusal !== undefined) throw refusal;
+    });
   }
 
   async #pack(blobs: Parameters<BlobStore["putSmall"]>[0]): Promise<void> {
@@ -219,7 +232,7 @@ export class FileBlobStore implements BlobStore {
   }
 
   partialSize(digest: Digest, client?: string): Promise<number> {
-    return this.#large.partialSize({ digest, by: client });
+    return this.#large.partials.size({ digest, by: client });
   }
 
   async putLarge(blob: PartialBlob, content: AsyncIterable<Uint8Array>): Promise<boolean> {
@@ -235,7 +248,7 @@ export class FileBlobStore implements BlobStore {
     const after = this.erasure.refusal(blob.digest);
     if (after === undefined) return result;
     await this.remove([blob.digest]);
-    await this.#large.removePartial(blob);
+    await this.#large.partials.remove(blob);
     throw after;
   }
 
@@ -270,12 +283,12 @@ export class FileBlobStore implements BlobStore {
       });
   }
 
-  putPart(blob: Omit<PartialBlob, "size">, pieces: readonly Uint8Array[]): Promise<void> {
+  putPart(blob: PartialBlob, pieces: readonly Uint8Array[]): Promise<void> {
     return this.#admit(blob, () => this.#large.putPart(blob, pieces));
   }
 
   removePartial(blob: Pick<PartialBlob, "digest" | "by">): Promise<void> {
-    return this.#large.removePartial(blob);
+    return this.#large.partials.remove(blob);
   }
 
   readPart(
@@ -441,7 +454,7 @@ export class FileBlobStore implements BlobStore {
   }
 
   removeStalePartials(): Promise<number> {
-    return this.#large.removeStalePartials(Date.now(), (digest) => this.has(digest));
+    return this.#large.partials.removeStale((digest) => this.has(digest));
   }
 
   async compact(): Promise<number> {

@@ -70,6 +70,11 @@ export class DraftRecipe {
     }
   }
 
+  /** The bytes that are not in the base. */
+  get literalBytes(): number {
+    return totalExtentLength(this.#extents.filter(({ baseAt }) => baseAt === undefined));
+  }
+
   /**
    * Writes the recipe. Returns the hashes of the blob as it reads back, which detects any change to the base in the
    * meantime; `undefined` if `middle` ends early. Throws BLOB_CORRUPT if `middle` is too long.
@@ -84,8 +89,7 @@ export class DraftRecipe {
     };
     try {
       await append(encodeExtents(this.#extents));
-      const literals = this.#extents.filter(({ baseAt }) => baseAt === undefined);
-      const end = offset + totalExtentLength(literals);
+      const end = offset + this.literalBytes;
       const copy = (from: number, to: number) => this.#previousLiteralBytes(from, to);
       for await (const piece of fillExtents(this.#delta, middle, copy)) {
         if (offset + piece.length <= end) await append(piece);

@@ -1,28 +1,25 @@
 import { constants } from "node:fs";
-import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from "node:fs/promises";
+import { type FileHandle, mkdir, open, rename, rm, stat } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { LRUCache } from "lru-cache";
-import { type Digest, isDigest } from "../../core/base/index.ts";
-import { writeFully } from "../files/index.ts";
+import type { Digest } from "../../core/base/index.ts";
+import { ignoreAbsent, writeFully } from "../files/index.ts";
 import {
   BlobError,
+  DiskFullError,
   type PartialBlob,
   type Splice,
   type StateStore,
-  StorageError,
 } from "../ports/index.ts";
 import { type BlobHasher, hashPrefix, writeChecksumFile } from "./checksums.ts";
 import type { ColdFiles } from "./cold-files.ts";
+import { DiskBudget, type Meter } from "./disk-budget.ts";
 import { DraftRecipe, removeRecipe } from "./draft-recipe.ts";
 import { ignoreDataLoss, LargeFiles, largeName } from "./large-files.ts";
 import { LargeJournal } from "./large-journal.ts";
+import { type ClientBlob, PartialFiles } from "./partial-files.ts";
 import { tagSourceErrors, toWriteError, writeReceived } from "./receiving.ts";
-import { Uploads } from "./uploads.ts";
 
-/** Disk space in bytes that seeding or expanding a recipe (delta) must leave free for the write-ahead log and the state. */
-export const spareBytes: number = 256 * 1024 * 1024;
-/** Time after which an untouched partial file is abandoned, milliseconds. */
-const partialExpiryMs = 7 * 86_400_000;
 /** Number of new recipes whose splices are remembered. Other hosts request them within seconds. */
 const splicesMax = 1024;
 
@@ -40,13 +37,6 @@ interface ReceivedBlob {
   readonly commit: () => Promise<void>;
   /** Removes the content instead. */
   readonly discard: () => Promise<void>;
-}
-
-type ClientBlob = Pick<PartialBlob, "digest"> & { readonly by?: string | undefined };
-
-/** Returns the path of a client's partial file in the store at `directory`. */
-export function partialPath(directory: string, { digest, by: client }: ClientBlob): string {
-  return join(directory, "partial", client === undefined ? digest : `${digest}.${client}`);
 }
 
 const writtenAlready = (digest: Digest): BlobError =>
@@ -87,12 +77,12 @@ export async function openLargeBlobs(
 export class LargeBlobs {
   readonly files: LargeFiles;
   readonly journal: LargeJournal;
+  readonly partials: PartialFiles;
+  readonly budget: DiskBudget;
   /** Maps the digest of each new recipe to the splice from which it was made. The least recently used is dropped. */
   readonly splices: LRUCache<Digest, Splice> = new LRUCache({ max: splicesMax });
   readonly #directory: string;
   readonly #cold: ColdFiles | undefined;
-  /** Partial files that {@link put} is writing. */
-  readonly #uploads = new Uploads();
   /** Bound: the parts that this host is fetching. */
   readonly #partWrites = new Set<{ readonly path: string; readonly done: Promise<void> }>();
   /** Blobs that are being moved to their final names. Bound: one per upload or fetch that is being completed. */
@@ -103,46 +93,30 @@ export class LargeBlobs {
     this.#directory = directory;
     this.#cold = cold;
     this.files = new LargeFiles(directory, cold?.cache);
-  }
-
-  #partialPath(blob: ClientBlob): string {
-    return partialPath(this.#directory, blob);
-  }
-
-  async partialSize(blob: ClientBlob): Promise<number> {
-    try {
-      return (await stat(this.#partialPath(blob))).size;
-    } catch {
-      return 0;
-    }
-  }
-
-  /** Removes a client's partial file, unless it is being written. */
-  async removePartial(blob: ClientBlob): Promise<void> {
-    const path = this.#partialPath(blob);
-    if (!this.#uploads.has(path)) await rm(path, { force: true });
-  }
-
-  /** Removes partial files that were abandoned, or whose blob is stored. Returns the bytes freed. */
-  async removeStalePartials(nowMs: number, isStored: (digest: Digest) => boolean): Promise<number> {
-    let bytes = 0;
-    for (const name of await readdir(join(this.#directory, "partial"))) {
-      const path = join(this.#directory, "partial", name);
-      const stats = await stat(path).catch(() => undefined);
-      if (stats === undefined || this.#uploads.has(path)) continue;
-      const digest = name.slice(0, 64);
-      if (!isDigest(digest)) continue;
-      // The blob may have been completed by another client. A file that is not in the index is damaged.
-      if (!isStored(digest) && stats.mtimeMs > nowMs - partialExpiryMs) continue;
-      await rm(path, { force: true });
-      bytes += stats.size;
-    }
-    return bytes;
+    this.partials = new PartialFiles(directory);
+    this.budget = new DiskBudget(directory, this.partials);
   }
 
   /** See `BlobStore.putLarge`. */
   put(blob: PartialBlob, content: AsyncIterable<Uint8Array>, index: IndexEntry): Promise<boolean> {
-    return this.#exclusively(blob, content, (incoming) => this.#receive(blob, incoming, index));
+    return this.#exclusively(blob, content, (incoming) =>
+      this.#withRoom(blob, (meter) => this.#receive(blob, meter(incoming), index)),
+    );
+  }
+
+  /** Reserves what a partial file lacks. One that cannot be completed is removed, to make room for others. */
+  async #withRoom<T>(blob: PartialBlob, write: (meter: Meter) => Promise<T>): Promise<T> {
+    try {
+      const lacking = Math.max(0, blob.size - (await this.partials.allocatedBytes(blob)));
+      // A file system may compress, or allocate later.
+      const bytes = Math.min(lacking, blob.size - blob.offset);
+      const need = { bytes, hasPriority: this.budget.hasPriority(blob.digest) };
+      return await this.budget.reserve(need, write);
+    } catch (cause) {
+      const error = toWriteError(blob.digest, cause);
+      if (error instanceof DiskFullError) await rm(this.partials.path(blob), { force: true });
+      throw cause;
+    }
   }
 
   /** Runs an upload while nothing else writes the same client's partial file. */
@@ -152,8 +126,8 @@ export class LargeBlobs {
     receive: (incoming: AsyncIterable<Uint8Array>) => Promise<T>,
   ): Promise<T> {
     const { digest } = blob;
-    const path = this.#partialPath(blob);
-    const incoming = await this.#uploads.begin(path, content);
+    const path = this.partials.path(blob);
+    const incoming = await this.partials.uploads.begin(path, content);
     if (incoming === undefined) throw writtenAlready(digest);
     try {
       // A part that is written after the file was hashed would change the stored blob.
@@ -163,7 +137,7 @@ export class LargeBlobs {
     } catch (error) {
       throw toWriteError(digest, error);
     } finally {
-      this.#uploads.end(path);
+      this.partials.uploads.end(path);
     }
   }
 
@@ -181,7 +155,7 @@ export class LargeBlobs {
       const before = { path: this.files.path(blob.splice.digest), file };
       let draft: DraftRecipe | undefined;
       try {
-        const path = join(drafts, basename(this.#partialPath(blob)));
+        const path = join(drafts, basename(this.partials.path(blob)));
         draft = await DraftRecipe.begin({ ...blob, before, path });
         return draft && (await this.#receiveRecipe(blob, { draft, index }, incoming));
       } finally {
@@ -196,7 +170,10 @@ export class LargeBlobs {
     { draft, index }: { readonly draft: DraftRecipe; readonly index: IndexEntry },
     middle: AsyncIterable<Uint8Array>,
   ): Promise<boolean> {
-    const sums = await draft.write(tagSourceErrors(middle));
+    const need = { bytes: draft.literalBytes, hasPriority: false };
+    const sums = await this.budget.reserve(need, (meter) =>
+      draft.write(tagSourceErrors(meter(middle))),
+    );
     if (sums === undefined) return false;
     const commit = async (): Promise<void> => {
       // A damaged whole file of this blob would take precedence over the recipe.
@@ -210,7 +187,7 @@ export class LargeBlobs {
     return true;
   }
 
-  /** Expands a recipe into a whole file. Throws like `LargeFiles.stream`, and STORAGE_WRITE_FAILED. */
+  /** Expands a recipe into a whole file. Throws like `LargeFiles.stream`, and DISK_FULL, STORAGE_WRITE_FAILED. */
   async expandRecipe(
     blob: { readonly digest: Digest; readonly size: number },
     isRemoved: () => boolean,
@@ -219,27 +196,23 @@ export class LargeBlobs {
     const recipe = await this.files.recipe(blob.digest);
     if (recipe === undefined) return;
     await recipe.close();
-    const { bavail, bsize } = await statfs(this.#directory);
-    if (bavail * bsize < blob.size + spareBytes)
-      throw new StorageError(
-        "STORAGE_WRITE_FAILED",
-        `${this.#directory} has ${bavail * bsize} bytes free, and needs ${blob.size + spareBytes} to expand the recipe (delta) of blob ${blob.digest}; free some disk space`,
-      );
     const content = this.files.stream(blob, { start: 0, end: blob.size });
     const index = { isStored: isRemoved, markStored: () => undefined };
     const expanded = { ...blob, offset: 0, by: "recipe" };
     try {
       await this.put(expanded, content, index);
     } finally {
-      await this.removePartial(expanded);
+      await this.partials.remove(expanded);
     }
   }
 
   /** See `BlobStore.putPart`. */
-  async putPart(blob: Omit<PartialBlob, "size">, pieces: readonly Uint8Array[]): Promise<void> {
-    const path = this.#partialPath(blob);
-    if (this.#uploads.has(path)) throw writtenAlready(blob.digest);
-    const write = { path, done: writePart(path, blob.offset, pieces) };
+  async putPart(blob: PartialBlob, pieces: readonly Uint8Array[]): Promise<void> {
+    const path = this.partials.path(blob);
+    if (this.partials.uploads.has(path)) throw writtenAlready(blob.digest);
+    this.partials.onPart(blob);
+    const done = this.#withRoom({ ...blob, offset: 0 }, () => writePart(path, blob.offset, pieces));
+    const write = { path, done };
     this.#partWrites.add(write);
     try {
       await write.done;
@@ -257,7 +230,7 @@ export class LargeBlobs {
     buffer: Uint8Array,
   ): Promise<Uint8Array | undefined> {
     const flags = constants.O_RDONLY | constants.O_NOFOLLOW;
-    const handle = await open(this.#partialPath(blob), flags).catch(() => undefined);
+    const handle = await open(this.partials.path(blob), flags).catch(ignoreAbsent);
     if (handle === undefined) return undefined;
     try {
       const { bytesRead } = await handle.read(buffer, 0, buffer.length, start);
@@ -273,7 +246,7 @@ export class LargeBlobs {
     index: IndexEntry,
   ): Promise<boolean> {
     const { digest, size, offset } = blob;
-    const path = this.#partialPath(blob);
+    const path = this.partials.path(blob);
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW;
     const handle = await open(path, flags, 0o600);
     try {
@@ -331,7 +304,7 @@ export class LargeBlobs {
   async #commitFile(blob: PartialBlob, handle: FileHandle): Promise<void> {
     const path = this.files.path(blob.digest);
     await handle.sync();
-    await rename(this.#partialPath(blob), path);
+    await rename(this.partials.path(blob), path);
     await this.files.directory.sync([blob.digest]);
     await removeRecipe(path);
   }

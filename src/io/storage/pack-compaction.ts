@@ -4,6 +4,7 @@ import type { BlobStore, Position, StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { type BlobLocation, type PackedBlob, packedType, packName } from "./blob-location.ts";
 import type { ColdFiles } from "./cold-files.ts";
+import type { DiskBudget } from "./disk-budget.ts";
 import { packEndMark, packedUntil } from "./immutable-blob-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
@@ -28,6 +29,7 @@ interface SparseSegment {
 
 type Store = Pick<BlobStore, "has" | "size" | "readMany"> & {
   readonly cold: ColdFiles | undefined;
+  readonly space: DiskBudget;
 };
 
 /** Compacts the mostly unused packs of a blob store: copies their live blobs to the newest pack, then frees them. */
@@ -113,7 +115,12 @@ export class PackCompaction {
     );
     // A sealed segment may hold blobs whose callers still wait for a sync. They are in the index once this one ends.
     if (sparse.length > 0) await this.#packs.sync();
-    return this.#compactAll(sparse, usage);
+    // On a full disk, each pack makes room for the next.
+    const liveBytes = ({ segment }: SparseSegment): number => usage.get(segment)?.bytes ?? 0;
+    return this.#compactAll(
+      sparse.toSorted((a, b) => liveBytes(a) - liveBytes(b)),
+      usage,
+    );
   }
 
   async #compactAll(
@@ -136,8 +143,11 @@ export class PackCompaction {
     live: readonly Digest[],
     restorations: number,
   ): Promise<number> {
-    await this.#move(live);
-    for (const blob of this.#index.hiddenIn(segment)) await this.#moveHidden(blob);
+    const liveBytes = live.reduce((sum, digest) => sum + (this.#store.size(digest) ?? 0), 0);
+    await this.#store.space.reserve({ bytes: liveBytes, hasPriority: true }, async () => {
+      await this.#move(live);
+      for (const blob of this.#index.hiddenIn(segment)) await this.#moveHidden(blob);
+    });
     await this.#state.flushed();
     const mark = this.#state.get(packedUntil);
     const isBeforeMark = mark !== undefined && readBigEndian(mark.subarray(0, 4)) > segment;
@@ -147,7 +157,7 @@ export class PackCompaction {
     if (this.#index.restorations !== restorations) return 0;
     this.#store.cold?.scheduleDeletion(packName(segment));
     await this.#packs.empty(segment);
-    return bytes - live.reduce((sum, digest) => sum + (this.#store.size(digest) ?? 0), 0);
+    return bytes - liveBytes;
   }
 
   #segmentOf(digest: Digest): number | undefined {

@@ -1,7 +1,7 @@
 import type { FileHandle } from "node:fs/promises";
 import type { Digest } from "../../core/base/index.ts";
-import { writeFully } from "../files/index.ts";
-import { BlobError, type PartialBlob, StorageError } from "../ports/index.ts";
+import { isOutOfSpace, writeFully } from "../files/index.ts";
+import { BlobError, DiskFullError, type PartialBlob, StorageError } from "../ports/index.ts";
 import { type BlobHasher, ioBytes } from "./checksums.ts";
 
 /** On a slow link, a block is written after this many milliseconds, full or not: others read the file as it grows. */
@@ -66,10 +66,12 @@ export async function* tagSourceErrors(
   }
 }
 
-/** Turns a disk error into STORAGE_WRITE_FAILED. Returns an error of the source unwrapped. */
+/** Turns a disk error into DISK_FULL or STORAGE_WRITE_FAILED. Returns an error of the source unwrapped. */
 export function toWriteError(digest: Digest, error: unknown): unknown {
   if (error instanceof SourceError) return error.cause;
   if (error instanceof BlobError || !isDiskError(error)) return error;
+  if (isOutOfSpace(error))
+    return new DiskFullError(`the disk is full: cannot write blob ${digest}`, { cause: error });
   const message = `cannot write blob ${digest}: ${String(error)}`;
   return new StorageError("STORAGE_WRITE_FAILED", message, { cause: error });
 }

@@ -1,8 +1,9 @@
 import { constants } from "node:fs";
 import { join } from "node:path";
 import { assert, limits } from "../../core/base/index.ts";
-import { nodeFiles, writeFully } from "../files/index.ts";
+import { isOutOfSpace, nodeFiles, writeFully } from "../files/index.ts";
 import {
+  DiskFullError,
   type FileSystem,
   type LogRecord,
   type Position,
@@ -164,7 +165,7 @@ export class FileRecordLog implements RecordLog {
 
   /**
    * Writes and syncs everything appended so far. It never retries a failed sync, since the system may have dropped the
-   * pages (pitfall 14).
+   * pages (pitfall 14). A write that finds the disk full throws DISK_FULL, and the next sync repeats it.
    */
   sync(): Promise<void> {
     // Syncs are serialised, so that none overlaps with a rotation.
@@ -175,17 +176,12 @@ export class FileRecordLog implements RecordLog {
   async #syncNow(): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
     const last = this.#last();
-    const buffer = this.#buffer;
-    const [offset, length] = [this.#bufferedFrom, this.#buffered];
-    this.#buffer = [];
-    this.#buffered = 0;
-    this.#bufferedFrom = offset + length;
     try {
-      const end = await writeFully(last.handle, buffer, offset);
-      assert(end === offset + length, "the log buffer does not change while it is written");
+      await this.#writeBuffer(last);
       await last.handle.datasync();
-      if (this.#isFull) await this.#rotate();
+      if (this.#isFull) await this.#rotate().catch(ignoreOutOfSpace);
     } catch (error) {
+      if (error instanceof DiskFullError) throw error;
       this.#failure = new StorageError(
         "STORAGE_WRITE_FAILED",
         `cannot write ${last.path}: ${errorMessage(error)}`,
@@ -194,6 +190,20 @@ export class FileRecordLog implements RecordLog {
         },
       );
       throw this.#failure;
+    }
+  }
+
+  async #writeBuffer({ handle, path }: LogSegment): Promise<void> {
+    const [buffer, offset, length] = [this.#buffer, this.#bufferedFrom, this.#buffered];
+    [this.#buffer, this.#bufferedFrom, this.#buffered] = [[], offset + length, 0];
+    try {
+      const end = await writeFully(handle, buffer, offset);
+      assert(end === offset + length, "the log buffer does not change while it is written");
+    } catch (cause) {
+      if (!isOutOfSpace(cause)) throw cause;
+      this.#buffer = buffer.concat(this.#buffer);
+      [this.#bufferedFrom, this.#buffered] = [offset, length + this.#buffered];
+      throw new DiskFullError(`the disk is full: cannot write ${path}`, { cause });
     }
   }
 
@@ -353,6 +363,10 @@ async function* scanSegment(
     yield verifyRecord(segment, { head, bytes: Buffer.from(bytes), offset });
     offset += headBytes + length;
   }
+}
+
+function ignoreOutOfSpace(error: unknown): void {
+  if (!isOutOfSpace(error)) throw error;
 }
 
 function errorMessage(error: unknown): string {

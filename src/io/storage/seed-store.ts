@@ -1,15 +1,15 @@
 import { randomBytes } from "node:crypto";
 import { constants, existsSync, readFileSync } from "node:fs";
-import { chmod, copyFile, mkdir, open, readFile, rename, rm, stat, statfs } from "node:fs/promises";
+import { chmod, copyFile, mkdir, open, readFile, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { Readable } from "node:stream";
 import { type Digest, limits } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
-import { replaceFile } from "../files/index.ts";
+import { diskSpace, replaceFile } from "../files/index.ts";
 import { BlobError, type BlobStore, StorageError } from "../ports/index.ts";
 import { hashPrefix } from "./checksums.ts";
-import { partialPath, spareBytes } from "./large-blobs.ts";
 import { LargeFiles } from "./large-files.ts";
+import { PartialFiles } from "./partial-files.ts";
 
 interface SizedBlob {
   readonly digest: Digest;
@@ -83,11 +83,11 @@ export class SeedStore {
   }
 
   async #copy(file: string, to: string, size: number): Promise<"copied"> {
-    const { bavail, bsize } = await statfs(this.#directory);
-    if (bavail * bsize < size + spareBytes)
+    const { freeBytes, reserveBytes } = diskSpace(this.#directory);
+    if (freeBytes < size + reserveBytes)
       throw new StorageError(
         "STORAGE_WRITE_FAILED",
-        `${this.#directory} has ${bavail * bsize} bytes free, too few to copy ${file} and leave ${spareBytes} for the host; free some disk space, and run the command again`,
+        `${this.#directory} has ${freeBytes} bytes free, too few to copy ${file} and leave ${reserveBytes} for the host; free some disk space, and run the command again`,
       );
     await copyFile(file, to, constants.COPYFILE_FICLONE);
     return "copied";
@@ -110,7 +110,7 @@ export class SeedStore {
   async #moveLarge(store: BlobStore, blob: SizedBlob): Promise<void> {
     const partial = { ...blob, offset: blob.size, by: "seed" };
     try {
-      await rename(this.#path(blob.digest), partialPath(this.#blobsDirectory, partial));
+      await rename(this.#path(blob.digest), new PartialFiles(this.#blobsDirectory).path(partial));
     } catch {
       // Another task has taken it.
       return;

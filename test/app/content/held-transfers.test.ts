@@ -91,7 +91,9 @@ test("a source is not blamed for the wrong bytes of an earlier one", async (t) =
     response.writeHead(206, headers).end(content.subarray(1));
   });
   const blobs = new SimBlobStore();
-  await blobs.putPart({ digest, offset: 0 }, [Buffer.from([(content[0] ?? 0) ^ 1])]);
+  await blobs.putPart({ digest, size: content.length, offset: 0 }, [
+    Buffer.from([(content[0] ?? 0) ^ 1]),
+  ]);
   const large = new LargeContent({ blobs, onBytes: ignore, signal: t.signal } as never);
   await large.fetch(source, { digest, size: content.length, base: undefined }, { timeoutMs: 5000 });
   assert.deepEqual([blobs.has(digest), ranges.map(Boolean)], [true, [true, false]]);

@@ -13,6 +13,7 @@ import {
   type Leaf,
   signUpdate,
 } from "../../../src/core/mirror/index.ts";
+import { DiskFullError } from "../../../src/io/ports/index.ts";
 import { SodiumVerifier } from "../../../src/io/signatures/index.ts";
 import { realSigner } from "../../support/consensus/dag-world.ts";
 
@@ -56,6 +57,7 @@ async function sealed(): Promise<Buffer> {
 describe("an embargo that ended", () => {
   let blobs: SimBlobStore;
   let warnings: string[];
+  let retried: Promise<void>;
   beforeEach(() => {
     blobs = new SimBlobStore();
     warnings = [];
@@ -88,7 +90,9 @@ describe("an embargo that ended", () => {
       },
       archive: { directories },
       state: { get: () => undefined },
-      tasks: { run: (_: string, work: () => Promise<void>) => work() },
+      tasks: { run: (_: string, work: () => Promise<void>) => (retried = work().catch(work)) },
+      isOpen: () => true,
+      isStopped: () => false,
       log: {
         info: () => undefined,
         warn: ({ reason }: { reason: string }) => warnings.push(reason),
@@ -116,8 +120,24 @@ describe("an embargo that ended", () => {
 
   test("that ends within a large file leaves no partial file", async (t) => {
     const removals = t.mock.method(blobs, "removePartial");
-    await open([(await sealed()).subarray(0, 1_000_000)]);
+    const stream = await sealed();
+    await open([stream.subarray(0, stream.length - 70_000 - 2)]);
     assert.equal(removals.mock.calls.at(-1)?.arguments[0].digest, sha256(files[3] as Buffer));
+  });
+
+  test("that announces more than its ciphertext holds reserves no space for it", async (t) => {
+    const puts = t.mock.method(blobs, "putLarge");
+    await open([(await sealed()).subarray(0, 1000)]);
+    assert.match(warnings.join(), /is truncated/);
+    assert.equal(puts.mock.callCount(), 0);
+  });
+
+  test("that finds the disk full is decrypted later", async (t) => {
+    const full = (): Promise<never> => Promise.reject(new DiskFullError("the disk is full"));
+    t.mock.method(blobs, "putLarge", full, { times: 1 });
+    await open([await sealed()]);
+    await retried;
+    assert.ok(contents.every((bytes) => blobs.has(sha256(bytes))));
   });
 
   test("that ends too early, or names a file twice, gives what was right until there", async () => {

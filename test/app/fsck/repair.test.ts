@@ -23,7 +23,7 @@ test("a repair continues an interrupted one, with or without range requests", as
     for (const present of [100_000, size]) {
       const bytes = randomBytes(size);
       const digest = sha256(bytes);
-      await blobs.putPart({ digest, offset: 0 }, [bytes.subarray(0, present)]);
+      await blobs.putPart({ digest, size, offset: 0 }, [bytes.subarray(0, present)]);
       const server = await serveFor(t, ({ headers: { range } }, response) => {
         const start = Number(/^bytes=(\d+)-/.exec(range ?? "")?.[1] ?? 0);
         if (!knowsRanges || range === undefined) return void response.end(bytes);

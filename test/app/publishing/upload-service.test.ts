@@ -40,6 +40,7 @@ test("an update submitted while the epoch ends is refused; later it is ordered o
   const blobs = {
     has: () => true,
     read: async () => bytes,
+    space: { availableBytes: 1000 },
     // The epoch ends while the service looks for the content.
     size: (digest: string) => {
       if (digest === content && isEnding)
@@ -55,6 +56,7 @@ test("an update submitted while the epoch ends is refused; later it is ordered o
     lists: new ChangeLists(blobs),
     takedowns: noTakedowns,
     renewLease: () => undefined,
+    currentFiles: () => () => undefined,
   };
   const service = new UploadService(verifier, () => parts);
   const opened = await service.open(update.wire);
@@ -85,6 +87,7 @@ test("the content of an update in the order is taken, although a new update woul
     lists: new ChangeLists(blobs),
     takedowns: noTakedowns,
     renewLease: () => undefined,
+    currentFiles: () => () => undefined,
   };
   const service = new UploadService(verifier, () => parts);
   assert.equal((await service.open(update.wire)).ok, false);

@@ -114,7 +114,7 @@ test("a source that was too slow for an early fetch gets no second turn", async 
 test("a source cannot skip bytes by a range that nobody asked for", async (t) => {
   const { url } = await sourceOf(t, (_, response) => void response.writeHead(206).end(bytes));
   const { blobs, content } = host();
-  await blobs.putPart({ digest: blob.digest, offset: 0 }, [Buffer.alloc(blob.size + 1)]);
+  await blobs.putPart({ ...blob, offset: 0 }, [Buffer.alloc(blob.size + 1)]);
   await content.fetch(url, blob, { timeoutMs: 5000 });
   assert.ok(blobs.has(blob.digest));
 });

@@ -130,7 +130,7 @@ describe("recovery of the blob store from disk damage", () => {
 
   test("no part is written between the verification of a blob and its storage", async () => {
     await during(async (store) => {
-      const part = { digest: whole.digest, by: "parts", offset: 0 };
+      const part = { ...whole, by: "parts", offset: 0 };
       const finish = () =>
         store.putLarge({ ...whole, by: "parts", offset: large.length }, inPieces(Buffer.alloc(0)));
       await store.putPart(part, [large]);
@@ -150,7 +150,7 @@ describe("recovery of the blob store from disk damage", () => {
       await store.putLarge(whole, inPieces(large));
       await flipByte(largePath(directory, whole.digest), 5, 1);
       await assert.rejects(store.read(whole.digest), BlobError);
-      await store.putPart({ digest: whole.digest, by: "parts", offset: 0 }, [large]);
+      await store.putPart({ ...whole, by: "parts", offset: 0 }, [large]);
       await store.compact();
       assert.equal(await store.partialSize(whole.digest, "parts"), large.length);
     });

@@ -259,7 +259,22 @@ describe("record log", () => {
     for (let i = 0; i < end.segment; i++) assert.ok((await stat(file(i))).size < 4000);
   });
 
-  for (const kind of failures) {
+  test("a write that finds the disk full is repeated by the next sync", async () => {
+    await (await reopen()).close();
+    const handle = new FailingHandle(await open(file(0), "r+"), { kind: "short-writev", n: 1 });
+    const segment = { number: 0, path: file(0), handle: handle.asFileHandle() };
+    const log = new FileRecordLog({ directory, durable: start }, [segment]);
+    log.append(1, Buffer.from("the first"));
+    await assert.rejects(log.sync(), { code: "DISK_FULL" });
+    log.append(1, Buffer.from("the second"));
+    await log.sync();
+    await log.close();
+    const again = await reopen(log.end);
+    assert.deepEqual(await texts(again), ["the first", "the second"]);
+    await again.close();
+  });
+
+  for (const kind of failures.filter((one) => one !== "short-writev")) {
     test(`a failed ${kind} loses no synced record, and no write or sync is retried`, async () => {
       for (let n = 1; n <= 8; n++) await failAt(kind, n);
     });

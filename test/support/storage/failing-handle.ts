@@ -30,7 +30,7 @@ export class FailingHandle {
 
   async #writev(parts: readonly Uint8Array[], position: number): Promise<{ bytesWritten: number }> {
     if (!this.#isDue("writev")) return this.#handle.writev([...parts], position);
-    if (this.#kind === "writev") throw new Error("ENOSPC: no space left on device, write");
+    if (this.#kind === "writev") throw new Error("EIO: i/o error, write");
     const whole = Buffer.concat(parts);
     return this.#handle.write(whole, 0, whole.length - 5, position);
   }

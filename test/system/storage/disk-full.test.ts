@@ -90,12 +90,18 @@ describe("a full disk", () => {
     assert.equal(isSigning, true, note);
   });
 
-  test("when content fills the disk, the writer exits: it can hold no more updates", async () => {
+  test("a writer without room for an update says so, keeps serving, and catches up by itself", async () => {
     const used = Number(execFileSync("du", ["-sm", data]).toString().split("\t")[0]);
-    remount(`${used + 3}m`);
+    remount(`${used + 6}m`);
     const content = Buffer.alloc(8_000_000, "content");
     await publishText(net, { tree: "t", name: "big", text: content, from: net.host("w0") });
-    await until(() => !host.isRunning, 15_000, "the writer that cannot store content stops");
-    assert.equal(await host.exited(), 8, host.log.slice(-2000));
+    const isFull = async (): Promise<boolean> => (await host.status()).isDiskFull === true;
+    await until(isFull, 15_000, "the writer reports its full disk");
+    assert.match((await host.status()).note ?? "", /needs 7\.6 MiB/);
+    assert.match(await net.must("check"), /note: the disk of w3 is full/);
+    remount("64m");
+    const isServed = async (): Promise<boolean> =>
+      (await fetch(`${host.http}/t/big`, { method: "HEAD" })).ok;
+    await until(isServed, 60_000, "the writer has the file");
   });
 });

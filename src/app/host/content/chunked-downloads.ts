@@ -2,7 +2,7 @@ import { Readable } from "node:stream";
 import { LRUCache } from "lru-cache";
 import { BoundedMap, type Digest, equalBytes, limits } from "../../../core/base/index.ts";
 import { chunksDigest } from "../../../core/mirror/index.ts";
-import { BlobError, type BlobStore } from "../../../io/ports/index.ts";
+import { BlobError, type BlobStore, DiskFullError } from "../../../io/ports/index.ts";
 import { call, chunksEndpoint, partRoute, urlAt } from "../../shared/api/index.ts";
 import { ChunkSums } from "../../shared/chunk-sums/index.ts";
 import {
@@ -221,11 +221,21 @@ export class ChunkedDownloads {
         `${source} sent corrupt chunks of blob ${digest}`,
       );
     // Another source may have sent the same part meanwhile.
-    if (download.missingRange(from, to) !== undefined)
-      await this.#blobs.putPart({ digest, by: ownerOf(blob), offset: from }, pieces);
+    if (download.missingRange(from, to) !== undefined) await this.#putPart(blob, from, pieces);
     for (const piece of pieces) freeBuffer(piece);
     download.markArrived(from, bytes);
     return bytes;
+  }
+
+  async #putPart(blob: ChunkedBlob, offset: number, pieces: readonly Uint8Array[]): Promise<void> {
+    const { digest, size } = blob;
+    await this.#blobs
+      .putPart({ digest, size, by: ownerOf(blob), offset }, pieces)
+      .catch((error: unknown) => {
+        // The store has removed the partial file.
+        if (error instanceof DiskFullError) this.#downloads.delete(digest);
+        throw error;
+      });
   }
 
   /**
@@ -328,7 +338,7 @@ export class ChunkedDownloads {
     const { digest, size } = blob;
     const download = new Download(list, blob);
     await this.#recoverPartial(digest, size, download);
-    if (base !== undefined) await this.#copyFromBase(base, { digest, size }, download);
+    if (base !== undefined) await this.#copyFromBase(base, blob, download);
     this.#downloads.set(digest, download);
     return download;
   }
@@ -352,7 +362,7 @@ export class ChunkedDownloads {
   /** Copies equal chunks from the earlier version of the file, aligned with its beginning or with its end. */
   async #copyFromBase(
     base: Digest,
-    { digest, size }: { readonly digest: Digest; readonly size: number },
+    { size }: { readonly size: number },
     download: Download,
   ): Promise<void> {
     const baseSize = this.#blobs.size(base);
@@ -368,7 +378,7 @@ export class ChunkedDownloads {
           continue;
         const bytes = await concatPieces(this.#blobs.stream(base, offset + shift, end + shift));
         if (!download.matches(offset, bytes)) continue;
-        await this.#blobs.putPart({ digest, by: ownerOf(download.blob), offset }, [bytes]);
+        await this.#putPart(download.blob, offset, [bytes]);
         download.markArrived(offset, bytes.length);
       }
   }

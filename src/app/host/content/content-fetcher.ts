@@ -26,6 +26,7 @@ import { IncomingRelays } from "./incoming-relays.ts";
 import { missingBlobs } from "./missing-blobs.ts";
 import { offeredListBytesMax } from "./offers.ts";
 import { piecesOf } from "./pieces.ts";
+import { requireRoom } from "./room.ts";
 
 const always = (): boolean => true;
 
@@ -95,6 +96,7 @@ export class ContentFetcher {
   /** Records that execution reads a blob as a change list. */
   requireList(digest: Digest): void {
     this.#requiredLists.add(digest);
+    this.#blobs.space.prioritise(digest);
   }
 
   /** Returns a change list that a quorum has voted for. Retries until it has the list or is stopped. */
@@ -194,6 +196,7 @@ export class ContentFetcher {
     ref: ChangesRef,
     { hint, before, need, isWanted = always }: FetchHints,
   ): Promise<EncodedChanges | undefined> {
+    this.#blobs.space.prioritise(ref.digest);
     await this.#fetchAfterRelay(ref, () => [[ref.digest, ref.bytes]], { hint, isWanted });
     if (!isWanted()) return undefined;
     const list = await this.#list(ref, hint).catch((error: unknown) =>
@@ -207,6 +210,9 @@ export class ContentFetcher {
       const isNeeded =
         need === undefined ? undefined : await runInSlices(needsByDigest(changes.value, need));
       const options = { hint, bases, isNeeded, isWanted, update: swarmUpdate(ref, changes.value) };
+      const isExempt = (digest: Digest): boolean =>
+        bases.has(digest) || isNeeded?.(digest, "required") === false;
+      await requireRoom(this.#blobs, blobsOf(changes.value), () => isExempt);
       await this.#fetchAfterRelay(ref, () => blobsOf(changes.value), options);
       if (!isWanted()) return undefined;
     }

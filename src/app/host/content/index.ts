@@ -14,6 +14,7 @@ export { Completion } from "./completion.ts";
 export { ContentFetcher } from "./content-fetcher.ts";
 export type { CopySource, SizedFile } from "./copy-source.ts";
 export {
+  findBases,
   ignoreWrongSize,
   type Need,
   type PreviousDigest,
@@ -27,6 +28,7 @@ export { missingBlobs } from "./missing-blobs.ts";
 export { Offers } from "./offers.ts";
 export { setBit } from "./pieces.ts";
 export { RetryingTasks } from "./retrying-tasks.ts";
+export { requireRoom } from "./room.ts";
 export { putSpliced } from "./splice-blob.ts";
 export { fileAt, type TakedownFilter } from "./takedown-filter.ts";
 export { UpcomingLists } from "./upcoming-lists.ts";

@@ -1,5 +1,5 @@
 import { Backoff } from "../../../core/base/index.ts";
-import { StorageError } from "../../../io/ports/index.ts";
+import { type BlobSpace, DiskFullError, StorageError } from "../../../io/ports/index.ts";
 import type { Notifier } from "../../shared/async/index.ts";
 import type { Log } from "../telemetry/index.ts";
 
@@ -9,6 +9,7 @@ const retryMs = { firstMs: 500, maxMs: 30_000 };
 interface RetryingTasksDeps {
   readonly notifier: Notifier;
   readonly log: Log;
+  readonly space: Pick<BlobSpace, "report">;
   /** Shuts the host down. */
   readonly fatal: (error: unknown) => void;
 }
@@ -25,7 +26,7 @@ export class RetryingTasks {
   }
 
   /**
-   * Retries `work` until it succeeds or the notifier is closed. A storage error shuts the host down instead.
+   * Retries `work` until it succeeds or the notifier is closed. A storage error other than a full disk shuts the host down instead.
    * Notifications do not shorten the backoff: a busy network has some in every round.
    */
   async run(description: string, work: () => Promise<void>): Promise<void> {
@@ -37,7 +38,8 @@ export class RetryingTasks {
       } catch (error) {
         if (notifier.isClosed) return;
         log.error({ reason: String(error) }, `cannot ${description}`);
-        if (error instanceof StorageError) return fatal(error);
+        if (error instanceof DiskFullError) this.#deps.space.report(error);
+        else if (error instanceof StorageError) return fatal(error);
         await notifier.until(() => notifier.isClosed, { ms: backoff.next() });
       }
     }

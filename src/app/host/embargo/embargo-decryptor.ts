@@ -1,5 +1,5 @@
 import { setImmediate } from "node:timers/promises";
-import { CodedError, type Digest, limits } from "../../../core/base/index.ts";
+import { CodedError, type Digest, limits, type PublicKey } from "../../../core/base/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   leavesOf,
@@ -21,6 +21,9 @@ type EndedEmbargo = Omit<Extract<MirrorEvent, { type: "unsealed" }>, "type">;
 /** Limits on a batch of small blobs that is stored with one write. */
 const batchMax = { contents: 1024, bytes: 4 * 1024 * 1024 };
 
+/** Files of one ciphertext, enough for 4 TiB. */
+const partsMax = 65_536;
+
 interface DecryptorDeps extends ReleasedContentDeps {
   readonly takedowns: Pick<TakedownFilter, "isWithheld" | "isWithheldAnywhere">;
   readonly verifier: Verifier;
@@ -28,6 +31,9 @@ interface DecryptorDeps extends ReleasedContentDeps {
   readonly state: Pick<StateStore, "get">;
   readonly archive: Pick<Archive, "directories">;
   readonly tasks: RetryingTasks;
+  /** Whether the embargo of a sealed tree is decrypted, and has yet to release something. */
+  readonly isOpen: (tree: string) => boolean;
+  readonly isStopped: () => boolean;
   readonly log: Log;
 }
 
@@ -39,7 +45,8 @@ export class EmbargoDecryptor {
    * ends.
    */
   readonly #running = new Map<Digest, Promise<void>>();
-  #queue: Promise<void> = Promise.resolve();
+  /** Publisher → its last queued decryption, so that none delays another's release. Bound: `embargoesMax`. */
+  readonly #queues = new Map<PublicKey | undefined, Promise<unknown>>();
 
   constructor(deps: DecryptorDeps) {
     this.#deps = deps;
@@ -82,24 +89,51 @@ export class EmbargoDecryptor {
         log.warn({ tree, reason: String(error) }, "cannot decrypt an embargo");
       }
     };
-    this.#queue = this.#queue
-      .then(() => tasks.run("decrypt an embargo", decrypt))
+    const attempt = (): Promise<void> => this.#enqueue(records[0]?.publisher, decrypt);
+    // After a failure, other hosts may supply the content sooner than a retry does.
+    const first = attempt();
+    const ended = first
+      .catch(() => undefined)
       .finally(() => {
         for (const { id } of updates) this.#running.delete(id);
       });
-    for (const { id } of updates) this.#running.set(id, this.#queue);
+    for (const { id } of updates) this.#running.set(id, ended);
+    let attempts = 0;
+    void tasks.run("decrypt an embargo", async () => {
+      if (attempts++ === 0) await first;
+      else if (this.#deps.isOpen(tree)) await attempt();
+    });
+  }
+
+  #enqueue(publisher: PublicKey | undefined, work: () => Promise<void>): Promise<void> {
+    const done = (this.#queues.get(publisher) ?? Promise.resolve()).then(work);
+    const last = done
+      .catch(() => undefined)
+      .finally(() => this.#queues.get(publisher) === last && this.#queues.delete(publisher));
+    this.#queues.set(publisher, last);
+    return done;
   }
 
   async #decrypt({ tree, trees, key }: EndedEmbargo, released: ReleasedContent): Promise<number> {
-    const reader = new DecryptingReader(key, this.#ciphertext(tree, trees));
+    if (this.#deps.isStopped()) return 0;
+    const parts = this.#parts(tree, trees);
+    const reader = new DecryptingReader(key, this.#ciphertext(parts));
     try {
-      return await this.#storeBlobs(reader, released);
+      const bytesMax = [...parts.values()].reduce((sum, size) => sum + size, 0);
+      const listed = reader.blobs({ countMax: limits.changesMax + 2, bytesMax });
+      return await this.#storeBlobs({ reader, listed }, released);
     } finally {
       await reader.close();
     }
   }
 
-  async #storeBlobs(reader: DecryptingReader, released: ReleasedContent): Promise<number> {
+  async #storeBlobs(
+    {
+      reader,
+      listed,
+    }: { readonly reader: DecryptingReader; readonly listed: AsyncIterable<EmbargoBlob> },
+    released: ReleasedContent,
+  ): Promise<number> {
     const { blobs, takedowns } = this.#deps;
     let batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
     let [batchBytes, totalBytes] = [0, 0];
@@ -109,7 +143,7 @@ export class EmbargoDecryptor {
       // Blobs that are empty and stored already cause no I/O.
       await setImmediate();
     };
-    for await (const { digest, size } of reader.blobs(limits.changesMax + 2)) {
+    for await (const { digest, size } of listed) {
       totalBytes += size;
       const hasNotice = takedowns.isWithheldAnywhere(digest);
       const isLarge = size > limits.packedBlobBytesMax;
@@ -139,19 +173,25 @@ export class EmbargoDecryptor {
     await discard(content);
   }
 
-  async *#ciphertext(tree: string, trees: Digest | undefined): AsyncGenerator<Uint8Array> {
+  /** Digest → size of the files of a sealed tree, in order. */
+  #parts(tree: string, trees: Digest | undefined): ReadonlyMap<Digest, number> {
     const { directories } = this.#deps.archive;
     const root = lookup(directories, trees, [tree]);
-    if (root?.kind !== "directory") return;
-    const seen = new Set<Digest>();
-    for (const { leaf } of leavesOf(directories, root.root)) {
+    const parts = new Map<Digest, number>();
+    for (const { leaf } of root?.kind === "directory" ? leavesOf(directories, root.root) : []) {
       if (leaf.kind !== "file") continue;
       // Ciphertext never repeats. A file that is listed a million times would keep this host busy for days.
-      if (seen.has(leaf.digest))
+      if (parts.has(leaf.digest))
         throw new CodedError("MALFORMED_EMBARGO", "the ciphertext lists the same file twice");
-      seen.add(leaf.digest);
-      yield* this.#deps.blobs.lend(leaf.digest, { start: 0, end: leaf.size });
+      // Each file but the last has 64 MiB.
+      if (parts.set(leaf.digest, leaf.size).size > partsMax)
+        throw new CodedError("MALFORMED_EMBARGO", "the ciphertext has too many files");
     }
+    return parts;
+  }
+
+  async *#ciphertext(parts: ReadonlyMap<Digest, number>): AsyncGenerator<Uint8Array> {
+    for (const [digest, end] of parts) yield* this.#deps.blobs.lend(digest, { start: 0, end });
   }
 }
 

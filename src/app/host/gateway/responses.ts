@@ -27,6 +27,7 @@ const statusByCode: Readonly<Record<string, number>> = {
   INCOMPLETE: 409,
   TOO_LATE: 409,
   TAKEN_DOWN: 451,
+  DISK_FULL: 507,
 };
 
 /** Sends an error response with a stable code, from which the status follows. */

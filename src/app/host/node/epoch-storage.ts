@@ -109,7 +109,7 @@ export function openEpochStorage(
     },
   });
   const notifier = new Notifier();
-  const tasks = new RetryingTasks({ notifier, log, fatal });
+  const tasks = new RetryingTasks({ notifier, log, fatal, space: store.blobs.space });
   const takedowns = new WithheldContent(archive, takedownChoices, () => currentRole().state.height);
   const decryptor = new EmbargoDecryptor({
     blobs: store.blobs,
@@ -120,6 +120,11 @@ export function openEpochStorage(
     takedowns,
     verifier,
     lists: fetcher.lists,
+    isOpen: (sealed) =>
+      [...currentRole().state.embargoes.values()].some(
+        ({ tree, phase }) => tree === sealed && phase === "open",
+      ),
+    isStopped: () => notifier.isClosed,
   });
   store.blobs.erasure.refuse(
     (digest) => takedowns.isWithheldEverywhere(digest) && !fetcher.isRequiredList(digest),

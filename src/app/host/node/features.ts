@@ -29,6 +29,7 @@ import {
   PrefetchService,
   type PublishingServices,
   publishRoutes,
+  type RelayDeps,
   RelayService,
   StoredContentReports,
   TimelineService,
@@ -260,7 +261,8 @@ const publishingFeature: Feature<PublishingServices> = {
     const { lists, incoming } = fetcher;
     const mirrors = (tree: string): boolean =>
       writer !== undefined || content.retainer.holding.has(tree, "");
-    const deps = { ...storage, role, blobs, lists, incoming };
+    const currentFiles: RelayDeps["currentFiles"] = () => content.fileLookup(role.state.trees);
+    const deps = { ...storage, role, blobs, lists, incoming, currentFiles };
     const { signer } = use(signingFeature);
     return {
       uploads: writer && uploads,

@@ -79,7 +79,7 @@ class Host {
     this.#context = context;
     this.#ports = ports;
     this.#uploads = new UploadService(context.verifier, () => {
-      const { storage, writer } = this.#current;
+      const { storage, role, writer } = this.#current;
       const { network, store, fetcher, intake } = storage;
       const { lists } = fetcher;
       return {
@@ -88,6 +88,7 @@ class Host {
         intake,
         lists,
         takedowns: storage.takedowns,
+        currentFiles: () => storage.content.fileLookup(role.state.trees),
         renewLease: (update) =>
           new UploadLeases(store.state, storage.archive).renew(update, Date.now()),
         writer: defined(writer, "only a writer accepts uploads"),

@@ -17,6 +17,7 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
   const { network, archive, heads, store } = epoch.storage;
   const vitals = writer?.vitals;
   const { state } = role;
+  const diskProblem = store.blobs.space.problem;
   const leaf = archive.height(heads.servedHeight)?.leaf;
   const decoded =
     leaf === undefined ? undefined : decodeLeaf(archive.leaf(leaf) ?? new Uint8Array(0));
@@ -42,7 +43,8 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
     opinions:
       vitals &&
       opinionsByName(vitals.opinions, state.convicted, { network, self: nodeKey.publicKey }),
-    note: statusNote(epoch, use),
+    note: diskProblem ?? statusNote(epoch, use),
+    isDiskFull: diskProblem !== undefined,
     upstream: reader?.upstream,
     version,
     faults: network.faults,

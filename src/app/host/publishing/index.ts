@@ -14,7 +14,7 @@ export { ApprovalService } from "./approval-service.ts";
 export { HeldUpdates } from "./held-updates.ts";
 export { PrefetchService } from "./prefetch-service.ts";
 export { type PublishingServices, publishRoutes } from "./publish-routes.ts";
-export { RelayService } from "./relay-service.ts";
+export { type RelayDeps, RelayService } from "./relay-service.ts";
 export { StoredContentReports } from "./stored-content.ts";
 export { TimelineService } from "./timeline-service.ts";
 export { UploadService, type UploadWriter } from "./upload-service.ts";

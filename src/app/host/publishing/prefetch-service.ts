@@ -5,6 +5,7 @@ import { readFetchRequest } from "../../../core/mirror/index.ts";
 import { Quota } from "../../shared/async/index.ts";
 import type { ContentFetcher, TakedownFilter } from "../content/index.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
+import { catchUploadErrors } from "./receive-changes.ts";
 
 /** Files that are fetched concurrently: per publisher, and in all. */
 const fetchesMax = { own: 2, all: 8 };
@@ -55,7 +56,9 @@ export class PrefetchService {
       return fail("BUSY", "this writer is fetching too many files; retry later");
     try {
       const by = `${publisher.slice(0, 32)}from${source.nodeKey.slice(0, 16)}`;
-      return ok({ complete: await fetcher.fetchEarly(source.http, { digest, size, by }) });
+      return await catchUploadErrors(async () =>
+        ok({ complete: await fetcher.fetchEarly(source.http, { digest, size, by }) }),
+      );
     } finally {
       this.#quota.release(publisher, 1);
     }

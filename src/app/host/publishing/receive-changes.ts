@@ -13,20 +13,26 @@ import {
   type ChangesRef,
   EncodedChanges,
 } from "../../../core/mirror/index.ts";
-import { BlobError, type BlobStore, StorageError } from "../../../io/ports/index.ts";
+import { BlobError, type BlobStore, DiskFullError, StorageError } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import { readAll, ServerError } from "../../shared/http/index.ts";
-import type { ChangeLists, TakedownFilter } from "../content/index.ts";
+import {
+  type ChangeLists,
+  findBases,
+  type PreviousDigest,
+  requireRoom,
+  type TakedownFilter,
+} from "../content/index.ts";
 import { findFile } from "./find-file.ts";
 
-/** Turns errors in a publisher's bytes into faults. Rethrows storage errors, which are not the publisher's fault. */
+/** Turns errors in a publisher's bytes into faults. Rethrows storage errors, except for a full disk. */
 export async function catchUploadErrors<T>(work: () => Promise<Result<T>>): Promise<Result<T>> {
   try {
     return await work();
   } catch (error) {
+    const isCoded = [BlobError, ServerError, DiskFullError].some((kind) => error instanceof kind);
+    if (isCoded) return fail((error as CodedError).code, (error as CodedError).message);
     if (error instanceof StorageError) throw error;
-    if (error instanceof BlobError || error instanceof ServerError)
-      return fail(error.code, error.message);
     if (error instanceof CodedError && error.code !== "MALFORMED")
       return fail(error.code, error.message);
     // All other errors come from a body that is cut short or malformed.
@@ -42,15 +48,7 @@ export async function receiveChanges(
     owner,
   }: { readonly changes: ChangesRef; readonly tree: string; readonly owner: string },
   content: AsyncIterable<Uint8Array>,
-  {
-    blobs,
-    lists,
-    takedowns,
-  }: {
-    readonly blobs: BlobStore;
-    readonly lists: Pick<ChangeLists, "add">;
-    readonly takedowns: TakedownFilter;
-  },
+  deps: AdmissionDeps & { readonly lists: Pick<ChangeLists, "add"> },
 ): Promise<Result<ReadonlyMap<Digest, number>>> {
   const max = Math.min(changes.bytes, limits.changeListBytesMax);
   const body = await catchUploadErrors(async () => ok(await readAll(content, max, "change list")));
@@ -64,13 +62,39 @@ export async function receiveChanges(
   if (!decoded.ok) return decoded;
   if (decoded.value.tree !== tree)
     return fail("BAD_TREE", "record and change list name different trees");
-  const refusal = await takedownRefusal(decoded.value, takedowns);
+  const refusal = await contentRefusal(decoded.value, deps);
   if (refusal !== undefined) return refusal;
   return catchUploadErrors(async () => {
-    await storeBlob(blobs, { digest: changes.digest, bytes, by: owner });
-    lists.add(changes.digest, list);
+    deps.blobs.space.prioritise(changes.digest);
+    await storeBlob(deps.blobs, { digest: changes.digest, bytes, by: owner });
+    deps.lists.add(changes.digest, list);
     return ok(blobsOf(decoded.value));
   });
+}
+
+/** What decides whether a host takes the content of an update. */
+export interface AdmissionDeps {
+  readonly blobs: BlobStore;
+  readonly takedowns: TakedownFilter;
+  /** Finds files in the newest trees. */
+  readonly currentFiles: () => PreviousDigest;
+}
+
+/** Why this host does not take the content of a list. Error codes: TAKEN_DOWN, DISK_FULL. */
+export async function contentRefusal(
+  list: ChangeList,
+  { blobs, takedowns, currentFiles }: AdmissionDeps,
+): Promise<Result<never> | undefined> {
+  const takenDown = await takedownRefusal(list, takedowns);
+  if (takenDown !== undefined) return takenDown;
+  const mayBeDelta = (): ((digest: Digest) => boolean) => {
+    const bases = findBases(list, currentFiles());
+    return (digest) => bases.has(digest);
+  };
+  const fits = await catchUploadErrors(async () =>
+    ok(await requireRoom(blobs, blobsOf(list), mayBeDelta)),
+  );
+  return fits.ok ? undefined : fits;
 }
 
 /** The fault TAKEN_DOWN, if a list adds a file where it is taken down. */

@@ -24,11 +24,11 @@ import {
   type SsrfGuard,
   withBandwidth,
 } from "../../shared/http/index.ts";
-import type { ChangeLists, IncomingRelays, TakedownFilter } from "../content/index.ts";
+import type { ChangeLists, IncomingRelays } from "../content/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { Arrivals } from "./arrivals.ts";
 import { publisherRefusal } from "./publisher-refusal.ts";
-import { catchUploadErrors, receiveChanges } from "./receive-changes.ts";
+import { type AdmissionDeps, catchUploadErrors, receiveChanges } from "./receive-changes.ts";
 import { receiveContent } from "./receive-content.ts";
 import { chainTag, type Forwarding, forward, pushToAll } from "./relay-sender.ts";
 
@@ -54,15 +54,13 @@ interface Ticket extends EarlyFetchRequest {
 }
 
 /** What relaying needs from its host. */
-export interface RelayDeps {
+export interface RelayDeps extends AdmissionDeps {
   readonly network: Network;
   readonly verifier: Verifier;
   readonly nodeKey: { readonly publicKey: PublicKey };
   readonly role: { readonly state: MirrorState };
-  readonly blobs: BlobStore;
   readonly intake: Pick<BlobStore, "putLarge">;
   readonly lists: Pick<ChangeLists, "add">;
-  readonly takedowns: TakedownFilter;
   readonly incoming: IncomingRelays;
   /** Whether this host mirrors all of a tree. */
   readonly mirrors: (tree: string) => boolean;

@@ -23,14 +23,15 @@ import { groupsOf } from "../../../core/split/index.ts";
 import type { BlobStore, Splice } from "../../../io/ports/index.ts";
 import { Quota, runInSlices } from "../../shared/async/index.ts";
 import { readBulk } from "../../shared/http/index.ts";
-import {
-  type ChangeLists,
-  missingBlobs,
-  putSpliced,
-  type TakedownFilter,
-} from "../content/index.ts";
+import { type ChangeLists, missingBlobs, putSpliced } from "../content/index.ts";
 import { publisherRefusal, type RefusingWriter } from "./publisher-refusal.ts";
-import { catchUploadErrors, receiveChanges, takedownRefusal } from "./receive-changes.ts";
+import {
+  type AdmissionDeps,
+  catchUploadErrors,
+  contentRefusal,
+  receiveChanges,
+  takedownRefusal,
+} from "./receive-changes.ts";
 import { freeUploadSlot, type OpenUpload } from "./upload-quota.ts";
 
 /** Bytes of change lists that are being received concurrently: per publisher, and in all. */
@@ -50,14 +51,12 @@ export interface UploadWriter extends RefusingWriter {
 }
 
 /** The dependencies of the upload service. They may change with the epoch; the service outlives it. */
-export interface UploadDeps {
+export interface UploadDeps extends AdmissionDeps {
   readonly network: Network;
-  readonly blobs: BlobStore;
   /** Stores large blobs that are uploaded whole. */
   readonly intake: Pick<BlobStore, "putLarge">;
   readonly writer: UploadWriter;
   readonly lists: ChangeLists;
-  readonly takedowns: TakedownFilter;
   /** Called for each request of an upload, so that garbage collection keeps its content after a restart too. */
   readonly renewLease: (update: SignedUpdate) => void;
 }
@@ -129,8 +128,10 @@ export class UploadService {
     };
     this.#open.set(id, upload);
     // An upload reserves its blobs, so it learns them only after this check.
-    const takenDown = await this.#refuseTakenDown(upload);
-    if (takenDown !== undefined) return takenDown;
+    const unwanted = await (upload.blobs
+      ? this.#refuseTakenDown(upload)
+      : this.#refuseContent(upload));
+    if (unwanted !== undefined) return unwanted;
     upload.blobs ??= this.#sharedBlobs(record) ?? (await this.#blobsOfStoredList(record));
     freeUploadSlot(this.#open, this.#submitted);
     return ok({ id, state: upload.blobs === undefined ? "needs-changes" : "open" });
@@ -148,6 +149,14 @@ export class UploadService {
     if (takedowns.isEmpty) return undefined;
     const list = await this.#lists.decodeFor(update.record);
     const refusal = list && (await takedownRefusal(list, takedowns));
+    if (refusal !== undefined) this.#open.delete(update.id);
+    return refusal;
+  }
+
+  /** Closes a new upload whose list is stored already, if this writer does not take its content. */
+  async #refuseContent({ update }: OpenUpload): Promise<Result<never> | undefined> {
+    const list = await this.#lists.decodeFor(update.record);
+    const refusal = list && (await contentRefusal(list, this.#currentDeps()));
     if (refusal !== undefined) this.#open.delete(update.id);
     return refusal;
   }

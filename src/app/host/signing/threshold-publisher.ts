@@ -152,6 +152,8 @@ async function refuseUnreadable(list: EncodedChanges): Promise<void> {
 async function storeBlobs(store: BlobStore, blobs: SignedChanges["blobs"]): Promise<void> {
   const isSmall = ({ bytes }: { readonly bytes: Uint8Array }): boolean =>
     bytes.length <= limits.packedBlobBytesMax;
+  // An update that frees space may need signatures too.
+  for (const { digest } of blobs) store.space.prioritise(digest);
   const small = blobs.filter(isSmall);
   for (let i = 0; i < small.length; i += smallAtOnce) {
     await store.putSmall(small.slice(i, i + smallAtOnce));

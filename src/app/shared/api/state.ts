@@ -65,6 +65,8 @@ export interface HostStatus {
   readonly opinions: Readonly<Record<string, string>> | undefined;
   /** Why a writer does not sign, or what a reader waits for. */
   readonly note: string | undefined;
+  /** Set while the host lacks disk space. Releases before 0.4.0 do not report this. */
+  readonly isDiskFull?: boolean;
   readonly upstream: string | undefined;
   readonly version: string;
   /** What the committee of the epoch tolerates: of `n` writers, `f` may be Byzantine, and `c` more may crash. */
@@ -93,6 +95,7 @@ export type StatusSummary = {
     | "logSize"
     | "dueSize"
     | "isBehind"
+    | "isDiskFull"
     | "isSigning"]: HostStatus[Name] | undefined;
 } & { readonly nodeKey: PublicKey | undefined };
 
@@ -105,7 +108,18 @@ export const statusEndpoint: Endpoint<NoParams, StatusSummary> = {
   parse: (body) =>
     mapObject(
       body,
-      ({ moniker, nodeKey, group, epoch, height, logSize, dueSize, isBehind, isSigning }) => ({
+      ({
+        moniker,
+        nodeKey,
+        group,
+        epoch,
+        height,
+        logSize,
+        dueSize,
+        isBehind,
+        isDiskFull,
+        isSigning,
+      }) => ({
         moniker: textIn(moniker),
         nodeKey: isPublicKey(nodeKey) ? nodeKey : undefined,
         group: textIn(group),
@@ -114,6 +128,7 @@ export const statusEndpoint: Endpoint<NoParams, StatusSummary> = {
         logSize: naturalIn(logSize),
         dueSize: naturalIn(dueSize),
         isBehind: isBehind === true,
+        isDiskFull: isDiskFull === true,
         isSigning: typeof isSigning === "boolean" ? isSigning : undefined,
       }),
     ),

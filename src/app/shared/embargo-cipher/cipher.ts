@@ -59,19 +59,22 @@ export class DecryptingReader {
   }
 
   /**
-   * Yields the digest and size of each blob, at most `countMax`. The caller must read each blob with {@link readBytes}
+   * Yields the digest and size of each blob: at most `countMax`, and `bytesMax` bytes together. The caller must read each blob with {@link readBytes}
    * or {@link readStream} before it takes the next. Throws MALFORMED_EMBARGO.
    */
-  async *blobs(countMax: number): AsyncGenerator<EmbargoBlob> {
+  async *blobs({
+    countMax,
+    bytesMax,
+  }: Readonly<Record<"countMax" | "bytesMax", number>>): AsyncGenerator<EmbargoBlob> {
     const count = readBigEndian(await this.readBytes(countBytes));
     if (count > countMax) throw malformed(`it lists too many blobs (${count})`);
     const header = await this.readBytes(count * entryBytes);
-    for (let offset = 0; offset < header.length; offset += entryBytes) {
+    for (let [offset, total] = [0, 0]; offset < header.length; offset += entryBytes) {
       const digest = toHex(header.subarray(offset, offset + digestBytes)) as Digest;
-      yield {
-        digest,
-        size: readBigEndian(header.subarray(offset + digestBytes, offset + entryBytes)),
-      };
+      const size = readBigEndian(header.subarray(offset + digestBytes, offset + entryBytes));
+      total += size;
+      if (total > bytesMax) throw malformed("it is truncated");
+      yield { digest, size };
     }
   }
 

@@ -59,9 +59,10 @@ export function agreedRefusal(
   );
 }
 
-/** Whether a server refused the request with a 4xx status. */
+/** Whether a server refused the request with a 4xx status, or for lack of space. */
 function isRefusal(error: unknown): error is ServerError {
-  return error instanceof ServerError && error.status >= 400 && error.status < 500;
+  if (!(error instanceof ServerError)) return false;
+  return (error.status >= 400 && error.status < 500) || error.status === 507;
 }
 
 /**

@@ -1,0 +1,137 @@
+import { BoundedSet, bytesText, type Digest, limits } from "../../core/base/index.ts";
+import { diskSpace } from "../files/index.ts";
+import { type BlobSpace, DiskFullError } from "../ports/index.ts";
+import { ioBytes } from "./checksums.ts";
+
+/** The part of the reserve that change lists and compaction may use. The log and the state keep the rest. */
+const priorityShare = 3 / 4;
+/** How long a reported shortage counts, milliseconds. A host retries more often than that. */
+const shortageMs = 45_000;
+
+/** Files that are deleted when space is short. */
+export interface Disposables {
+  /** Bytes of all of them, also of those in use. */
+  bytes(): Promise<number>;
+  /** Deletes those that are not in use. */
+  dispose(): Promise<unknown>;
+}
+
+/** What a write needs. */
+export interface Need {
+  /** Bytes that are yet to be written. */
+  readonly bytes: number;
+  /** Whether it may use the reserve. */
+  readonly hasPriority: boolean;
+}
+
+/** Passes on the content of a write, and throws DISK_FULL once the rest no longer fits. */
+export type Meter = (content: AsyncIterable<Uint8Array>) => AsyncIterable<Uint8Array>;
+
+interface Reservation {
+  bytes: number;
+  readonly hasPriority: boolean;
+}
+
+/**
+ * The gate for all writes of content. Each reserves what it has yet to write, and runs only while that fits beside
+ * the smaller reservations. So a stalled upload blocks no smaller one, and of two that do not both fit, one finishes.
+ */
+export class DiskBudget implements BlobSpace {
+  readonly #directory: string;
+  readonly #disposables: Disposables;
+  /** Bound: one per write in progress. */
+  readonly #reservations = new Set<Reservation>();
+  readonly #prioritised = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
+  #shortage: { readonly message: string; readonly atMs: number } | undefined;
+
+  constructor(directory: string, disposables: Disposables) {
+    this.#directory = directory;
+    this.#disposables = disposables;
+  }
+
+  get availableBytes(): number {
+    return this.#roomFor({ bytes: 0, hasPriority: false });
+  }
+
+  get problem(): string | undefined {
+    if (this.#shortage !== undefined && performance.now() < this.#shortage.atMs + shortageMs)
+      return this.#shortage.message;
+    const smallest = limits.packedBlobBytesMax;
+    const room = this.availableBytes;
+    return room < smallest ? this.#error(smallest, room).message : undefined;
+  }
+
+  report({ message }: DiskFullError): void {
+    this.#shortage = { message, atMs: performance.now() };
+  }
+
+  prioritise(digest: Digest): void {
+    this.#prioritised.add(digest);
+  }
+
+  hasPriority(digest: Digest): boolean {
+    return this.#prioritised.has(digest);
+  }
+
+  async check(bytes: number): Promise<void> {
+    if (bytes === 0 || bytes <= this.availableBytes) return;
+    const room = (await this.#disposables.bytes()) + this.availableBytes;
+    if (bytes > room) throw this.#error(bytes, room);
+  }
+
+  /** Runs a write under a reservation. Throws DISK_FULL. */
+  async reserve<T>(need: Need, write: (meter: Meter) => Promise<T>): Promise<T> {
+    const reservation = { ...need };
+    try {
+      await this.#admit(reservation);
+      return await write((content) => this.#meter(reservation, content));
+    } finally {
+      this.#reservations.delete(reservation);
+    }
+  }
+
+  async *#meter(
+    reservation: Reservation,
+    content: AsyncIterable<Uint8Array>,
+  ): AsyncGenerator<Uint8Array> {
+    let uncheckedBytes = 0;
+    for await (const piece of content) {
+      if (uncheckedBytes >= ioBytes) {
+        reservation.bytes = Math.max(0, reservation.bytes - uncheckedBytes);
+        uncheckedBytes = 0;
+        await this.#admit(reservation);
+      }
+      uncheckedBytes += piece.length;
+      yield piece;
+    }
+  }
+
+  async #admit(reservation: Reservation): Promise<void> {
+    const { bytes } = reservation;
+    if (bytes > 0 && bytes > this.#roomFor(reservation)) {
+      // A write that cannot fit anyway must not cost others their progress.
+      const room = (await this.#disposables.bytes()) + this.#roomFor(reservation);
+      if (bytes > room) throw this.#error(bytes, room);
+      await this.#disposables.dispose();
+      const left = this.#roomFor(reservation);
+      if (bytes > left) throw this.#error(bytes, left);
+    }
+    this.#reservations.add(reservation);
+  }
+
+  #roomFor(own: Reservation): number {
+    const { freeBytes, reserveBytes } = diskSpace(this.#directory);
+    if (own.hasPriority) return freeBytes - (1 - priorityShare) * reserveBytes;
+    let room = freeBytes - reserveBytes;
+    for (const other of this.#reservations)
+      if (other !== own && other.bytes <= own.bytes) room -= other.bytes;
+    return room;
+  }
+
+  #error(neededBytes: number, room: number): DiskFullError {
+    const [needed, left] = [neededBytes, Math.max(0, Math.floor(room))].map(bytesText);
+    return new DiskFullError(
+      `the disk is full: the content needs ${needed}, and the host has room for ${left}; its operator must add space, or free some: smalti gc`,
+    );
+  }
+}
