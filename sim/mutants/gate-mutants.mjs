@@ -462,7 +462,7 @@ export const gateMutants = [
   },
   {
     file: "core/dag/proposer.js",
-    find: "this.#isThrottled ? throttledGapMs : 0",
+    find: 'this.#pace === "slow" ? throttledGapMs : 0',
     put: "0",
     says: "back-pressure: a writer orders at full speed however far execution lags",
     test: "core/replica/back-pressure",
@@ -494,5 +494,26 @@ export const gateMutants = [
     put: '["KEY_MALFORMED"]',
     says: "a half-erased key file keeps a writer from starting",
     test: "app/committee/key-erasure",
+  },
+  {
+    file: "core/dag/proposer.js",
+    find: 'this.#pace !== "paused" &&',
+    put: "",
+    says: "back-pressure: a writer orders faster than it executes",
+    test: "core/replica/back-pressure",
+  },
+  {
+    file: "core/mirror/waste-budget.js",
+    find: "wasted >= waste.max",
+    put: "false",
+    says: "a writer has any number of useless shares verified in one batch",
+    test: "core/mirror/threshold-key",
+  },
+  {
+    file: "core/mirror/threshold/signings.js",
+    find: "assert(liars.length > 0,",
+    put: "assert(liars.some((index) => !signing.faulty.has(index)),",
+    says: "a barred signer reaches an assertion",
+    test: "core/mirror/threshold-key",
   },
 ];

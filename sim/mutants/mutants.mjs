@@ -193,8 +193,8 @@ export const mutants = [
   // ── signing and its guard ──
   {
     file: "core/dag/proposer.js",
-    find: "if (round <= this.#signedRound || !this.#hasQuorumLinks)",
-    put: "if (!this.#hasQuorumLinks)",
+    find: "if (round <= this.#signedRound || !this.#mayPropose)",
+    put: "if (!this.#mayPropose)",
     says: "a round may be signed again",
   },
   {
@@ -211,8 +211,8 @@ export const mutants = [
   },
   {
     file: "core/dag/proposer.js",
-    find: "return this.#reachable >= this.#deps.config.rule.parentQuorum - 1;",
-    put: "return true;",
+    find: "this.#reachable >= this.#deps.config.rule.parentQuorum - 1",
+    put: "true",
     says: "it signs though nobody listens",
   },
   {

@@ -112,6 +112,8 @@ const introducedIn = {
   dueEmbargoIsFinal: 5,
   /** An embargo can be withdrawn on condition that its release has no outcome yet. */
   checkedWithdrawal: 5,
+  /** Once a batch has ignored many of a writer's messages about shares, it ignores that writer's further ones too. */
+  wasteBudget: 5,
 } as const;
 
 /** Whether a protocol version has a rule. */

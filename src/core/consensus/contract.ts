@@ -4,6 +4,12 @@ import type { AcceptedBatch, Submission } from "./batch.ts";
 import type { Misbehaviour } from "./misbehaviour.ts";
 import type { Certificate, LogRecord, RecordName } from "./record.ts";
 
+/**
+ * Back-pressure from execution that lags far behind the order. With `slow`, it waits for other hosts, so ordering must
+ * not stop. With `paused`, this host is busy executing, which ends by itself.
+ */
+export type Pace = "full" | "slow" | "paused";
+
 /** Inputs of a consensus algorithm, from its host. */
 export type ConsensusInput =
   /** Once, after construction: the algorithm decides what the recovered records allow. */
@@ -36,8 +42,7 @@ export type ConsensusInput =
       readonly shunned: readonly Author[];
       readonly corrupt: ReadonlySet<Author>;
     }
-  /** Back-pressure: execution lags far behind the order. Meanwhile the algorithm should order slowly, but not stop. */
-  | { readonly type: "throttle"; readonly isThrottled: boolean }
+  | { readonly type: "throttle"; readonly pace: Pace }
   /** This host joined a group that splits off. It never signs anything for the current group again. */
   | { readonly type: "leave" }
   | { readonly type: "tick" };

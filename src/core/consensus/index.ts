@@ -22,6 +22,7 @@ export type {
   ConsensusRecord,
   ConsensusStep,
   ConsensusVitals,
+  Pace,
 } from "./contract.ts";
 export { type FaultBudget, faultsTolerated, quorumOf } from "./faults.ts";
 export type { Finding, Misbehaviour, MisbehaviourKind } from "./misbehaviour.ts";

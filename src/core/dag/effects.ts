@@ -1,5 +1,5 @@
 import type { Author, Digest, Round } from "../base/index.ts";
-import type { AcceptedBatch, Submission } from "../consensus/index.ts";
+import type { AcceptedBatch, Pace, Submission } from "../consensus/index.ts";
 import type { Ref, SignedHeader, VerifiedBlock } from "./block.ts";
 import type { Commit } from "./commit.ts";
 import type { CertifiedRange } from "./commit-range.ts";
@@ -30,8 +30,7 @@ export type DagInput =
       readonly shunned: readonly Author[];
       readonly corrupt: ReadonlySet<Author>;
     }
-  /** Back-pressure: execution lags far behind the order. */
-  | { readonly type: "throttle"; readonly isThrottled: boolean }
+  | { readonly type: "throttle"; readonly pace: Pace }
   /** Signing is safe from this round on (`dag.md` §12). */
   | { readonly type: "resume"; readonly minRound: number }
   /** This host must not sign: it left the group, or a peer has a block of it that it forgot (`dag.md` §12). */

@@ -194,7 +194,7 @@ export class DagMachine {
         this.#ordering.reopen(this.#proposer?.setConvicted(input.corrupt) ?? new Set());
         return this.#leaderWait.suspect(input.shunned);
       case "throttle":
-        return this.#proposer?.throttle(input.isThrottled);
+        return this.#proposer?.throttle(input.pace);
       case "resume":
         return this.#proposer?.resume(input.minRound);
       case "suspend":

@@ -1,5 +1,5 @@
 import { Author, assert, limits, Round } from "../base/index.ts";
-import type { PayloadQueue } from "../consensus/index.ts";
+import type { Pace, PayloadQueue } from "../consensus/index.ts";
 import { encodePayload, type Pacing, type Submission } from "../consensus/index.ts";
 import { sha256 } from "../crypto/index.ts";
 import { abstainingRounds, blockTime } from "./abstention.ts";
@@ -50,7 +50,7 @@ const stalledWait = { timeoutsPerDoubling: 3, maxMs: 16_000 };
 /** Each round of a stall lasts this much longer than the one before, milliseconds. Undecided rounds stay in memory. */
 const stalledSlowdownMs = 10;
 
-/** Minimum gap between own blocks under back-pressure, milliseconds. A full block takes less time to execute. */
+/** Minimum gap between own blocks under back-pressure, milliseconds. */
 const throttledGapMs = 1000;
 
 /** Time without an own block after which the clocks of its parents may be old, milliseconds. */
@@ -97,7 +97,7 @@ export class Proposer {
   #minRound: number;
   #reachable = 0;
   #isNudged = false;
-  #isThrottled = false;
+  #pace: Pace = "full";
   /** The round in which the last pause ended. */
   #resumedIn = Number.NEGATIVE_INFINITY;
   /** The last round in which a wanted block waited for missing leaders. */
@@ -143,8 +143,8 @@ export class Proposer {
     this.#isNudged = true;
   }
 
-  throttle(isThrottled: boolean): void {
-    this.#isThrottled = isThrottled;
+  throttle(pace: Pace): void {
+    this.#pace = pace;
   }
 
   /** Adds credit to the join budget, because payload was ordered. */
@@ -225,7 +225,7 @@ export class Proposer {
     const round = state.isWanted ? this.#nextRound(state.decidedRound) : clock.round;
     // Others may need this writer for their next quorum, so it does not wait for payload.
     if (round < this.#minRound) return this.isSigning ? { kind: "stuck" } : undefined;
-    if (round <= this.#signedRound || !this.#hasQuorumLinks) return undefined;
+    if (round <= this.#signedRound || !this.#mayPropose) return undefined;
     // No leader is awaited for a round that is over.
     if (round < clock.round) return this.#sign(Round(round), state.votes(), now);
     const wait = this.#waitReason(state, now.monotonicMs);
@@ -269,7 +269,11 @@ export class Proposer {
   #pauseUntilMs(round: number, isWanted: boolean, monotonicMs: number): number | undefined {
     const { clock, pacing } = this.#deps;
     const slowdownMs = Math.min(stalledWait.maxMs, this.#stalledFor * stalledSlowdownMs);
-    const gapMs = Math.max(pacing.minRoundMs, slowdownMs, this.#isThrottled ? throttledGapMs : 0);
+    const gapMs = Math.max(
+      pacing.minRoundMs,
+      slowdownMs,
+      this.#pace === "slow" ? throttledGapMs : 0,
+    );
     const earliest = (this.#lastOwn?.atMs ?? Number.NEGATIVE_INFINITY) + gapMs;
     if (monotonicMs < earliest) return earliest;
     const deadlineMs = clock.advancedAtMs + this.#leaderTimeoutMs;
@@ -315,9 +319,9 @@ export class Proposer {
       this.#deps.leaderWait.missed(author, round, { areLinksFull });
   }
 
-  /** Whether a parent quorum is linked, so that others will build on the next block. */
-  get #hasQuorumLinks(): boolean {
-    return this.#reachable >= this.#deps.config.rule.parentQuorum - 1;
+  /** Others build on the next block only if a parent quorum is linked. */
+  get #mayPropose(): boolean {
+    return this.#pace !== "paused" && this.#reachable >= this.#deps.config.rule.parentQuorum - 1;
   }
 
   /**

@@ -52,6 +52,7 @@ import {
   type SignedUpdate,
   type UpdateRecord,
 } from "./update/update.ts";
+import { WasteBudget } from "./waste-budget.ts";
 import type { WriteCheck } from "./write-check.ts";
 
 /** Work charged for every message, in the units of `Steps`: the verification of one signature. */
@@ -86,6 +87,7 @@ export class Execution {
   /** Bound: one entry per client record of the commit (`commitBytesMax`). */
   readonly #appends: (Appended | undefined)[] = [];
   readonly #budget = new PublishingBudget();
+  readonly #waste: WasteBudget;
 
   constructor(
     state: MirrorState,
@@ -98,6 +100,7 @@ export class Execution {
     this.#batch = batch;
     this.#config = config;
     this.#ledger = ledger;
+    this.#waste = new WasteBudget(ledger);
     const read: NodeReader = (root) => ledger.get(stateKeys.node(root));
     this.#store = new DirectoryStore(read, (root, node) =>
       ledger.writes.set(stateKeys.node(root), node),
@@ -229,9 +232,9 @@ export class Execution {
       case messageKinds.approval:
         return yield* this.#onApproval(message);
       case messageKinds.share:
-        return yield* this.#embargoes.onShare(message);
+        return yield* this.#waste.run(message, this.#embargoes.onShare(message));
       case messageKinds.joint:
-        return yield* this.#gate.onMessage(message);
+        return yield* this.#waste.run(message, this.#gate.onMessage(message));
       case messageKinds.takedown:
         return yield* onTakedown(message, {
           ledger: this.#ledger,

@@ -91,6 +91,7 @@ export class Executor {
   readonly #tickets = new Map<number, ReadonlyMap<number, readonly number[]>>();
   /** Whether a `batches-needed` effect is outstanding. */
   #isReadingBack = false;
+  #isBusy = false;
   #state: MirrorState;
   readonly #sliceWork: number;
   /** Execution of the first queued batch, in progress. None of its effects are visible until it completes. */
@@ -170,6 +171,11 @@ export class Executor {
   /** Number of accepted batches that are not executed yet, in memory and in the log. */
   get backlog(): number {
     return Math.max(this.#lastQueued, this.#deferredTo) - this.#state.commit.index;
+  }
+
+  /** Whether execution needs nothing but more time slices. */
+  get isBusy(): boolean {
+    return this.#isBusy;
   }
 
   /** Bytes of the batches that wait in memory. */
@@ -291,10 +297,12 @@ export class Executor {
   #run(): readonly ExecutorEffect[] {
     const effects: ExecutorEffect[] = [];
     let work = this.#sliceWork;
+    this.#isBusy = false;
     for (let first = this.#queue[0]; first !== undefined; first = this.#queue[0]) {
       const { done, missing, left } = this.#advance(first.batch, work);
       work = left;
       if (missing !== undefined) return [...effects, { type: "changes-needed", ...missing }];
+      this.#isBusy = done === undefined;
       if (done === undefined) return [...effects, { type: "execution-paused" }];
       this.#queue.shift();
       this.#queuedBytes -= first.bytes;

@@ -1,6 +1,6 @@
 import { type Author, assert, unreachable } from "../base/index.ts";
 import type { Network } from "../committee/index.ts";
-import type { AcceptedBatch, Protocol } from "../consensus/index.ts";
+import type { AcceptedBatch, Pace, Protocol } from "../consensus/index.ts";
 import type { Signer, Verifier } from "../crypto/index.ts";
 import type { MirrorState, MirrorView } from "../mirror/index.ts";
 import { type CosignEffect, Cosigning, type SizedCosignature } from "./cosigning.ts";
@@ -57,9 +57,10 @@ export class Replica {
     return this.#executor.backlog;
   }
 
-  /** Whether ordering is so far ahead of a quorum's execution that it must slow down. */
-  get isOverloaded(): boolean {
-    return this.#uncertified.isExcessive;
+  /** How fast ordering may go, so that a quorum's execution keeps up. */
+  get pace(): Pace {
+    if (!this.#uncertified.isExcessive) return "full";
+    return this.#executor.isBusy ? "paused" : "slow";
   }
 
   /** Bytes of the batches that wait in memory for a change list. */

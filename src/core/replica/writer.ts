@@ -15,6 +15,7 @@ import {
   type ConsensusEffect,
   type ConsensusInput,
   type ConsensusStep,
+  type Pace,
   type RecordName,
   type Submission,
   segmentOf,
@@ -52,7 +53,7 @@ export class WriterHost {
   /** Created by the first step, since it needs the time. */
   #accountability: Accountability | undefined;
   #isStarted = false;
-  #isThrottled = false;
+  #pace: Pace = "full";
   /** The time of the step in progress. */
   #nowMs = 0;
   #step = new StepBuilder<HostRecord, WriterEffect>();
@@ -397,9 +398,10 @@ export class WriterHost {
   // ── after every input ──
 
   #afterInput(nowMs: number): void {
-    if (this.#isThrottled !== this.#replica.isOverloaded) {
-      this.#isThrottled = !this.#isThrottled;
-      this.#stepConsensus({ type: "throttle", isThrottled: this.#isThrottled }, nowMs);
+    const { pace } = this.#replica;
+    if (pace !== this.#pace) {
+      this.#pace = pace;
+      this.#stepConsensus({ type: "throttle", pace }, nowMs);
     }
     this.#onConsensusStep(this.#consensus.look(nowMs), nowMs);
     this.#requestMissingFrames(this.#time.read(nowMs));

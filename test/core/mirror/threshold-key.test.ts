@@ -84,7 +84,7 @@ describe("a threshold key", () => {
   }))
     it(
       `is made, used and handed over while a writer ${name}`,
-      sampled(name === "gives a wrong part" || name.endsWith("no points")),
+      sampled(name === "gives a wrong part" || name.startsWith("asks with")),
       () => {
         for (let seed = 1; seed <= (isThorough ? 3 : 1); seed++) {
           const world = new ThresholdWorld(4, seed);
@@ -115,6 +115,30 @@ describe("a threshold key", () => {
       for (let i = 0; i < 4; i++) world.sign("archive", `${i}`);
       assert.deepEqual(world.culprits, [liar.name], name);
     }
+  });
+
+  it("goes on signing if a signer's share and its next commitments are both invalid", () => {
+    const world = new ThresholdWorld(4);
+    world.change({ kind: "joint-key", name: "archive" });
+    world.talk();
+    const liar = defined(world.writers[0], "writer");
+    liar.lie = lying(jointLies["gives a wrong part, and commitments that are no points"], world);
+    for (let i = 0; i < 4; i++) assert.ok(world.sign("archive", `${i}`));
+    assert.deepEqual(world.culprits, [liar.name]);
+  });
+
+  it("stops reading a writer's messages in a batch that has ignored many of them", () => {
+    const junk = (author: number) => ({
+      author: Author(author),
+      kind: messageKinds.joint,
+      bytes: new Uint8Array(1),
+    });
+    const flood = Array.from({ length: 258 }, () => junk(1));
+    const refused = (protocol: number): number[] =>
+      new ThresholdWorld(4, 1, { protocol })
+        .order(...flood, junk(2))
+        .flatMap((one) => (one.type === "ignored" && one.code === "TOO_OFTEN" ? [one.author] : []));
+    assert.deepEqual([refused(4), refused(5)], [[], [1, 1]]);
   });
 
   it("takes nothing more from a dealer that lied", () => {

@@ -3,10 +3,11 @@ import { test } from "node:test";
 import { planOf, World } from "../../../sim/index.ts";
 import { Author, limits } from "../../../src/core/base/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
-import { messageKinds } from "../../../src/core/mirror/index.ts";
+import { messageKinds, signUpdate } from "../../../src/core/mirror/index.ts";
 import { type HostInput, initialState, WriterHost } from "../../../src/core/replica/index.ts";
 
 const { network, signatures } = new World(planOf(1, { n: 1 }));
+const changes = { digest: network.group, bytes: 1 };
 
 /** A sole writer whose execution advances only when the test lets it. */
 class SlowHost {
@@ -52,6 +53,16 @@ class SlowHost {
     return ordered;
   }
 
+  /** Makes execution wait for a change list. */
+  awaitChanges(): void {
+    const publisher = signatures.signer("publisher");
+    const [tree = ""] = network.genesis.publishers[0]?.trees ?? [];
+    const record = { group: network.group, publisher: publisher.publicKey, tree, changes };
+    const { id, wire } = signUpdate({ ...record, nonce: "00".repeat(16) }, publisher);
+    this.#step({ type: "submit", ticket: 0, segment: segmentOf(messageKinds.update, [wire]) });
+    this.#step({ type: "held", updates: [id] });
+  }
+
   /** Orders and executes all that was submitted. */
   settle(): void {
     for (let i = 0; i < 200; i++, this.#nowMs += 1000) {
@@ -64,13 +75,20 @@ class SlowHost {
   }
 }
 
-test("a writer orders one block a second while execution lags far behind, and then recovers", () => {
+test("a writer stops ordering while its own execution lags far behind, and then recovers", () => {
   const host = new SlowHost();
+  assert.equal(host.flood(10), 10);
+  assert.ok(host.flood(50) <= 8);
+  host.settle();
+  assert.equal(host.flood(10), 10);
+});
+
+test("a writer orders one block a second while a long backlog waits for other hosts", () => {
+  const host = new SlowHost();
+  host.awaitChanges();
   assert.equal(host.flood(10), 10);
   const slowed = host.flood(50);
   assert.ok(slowed > 7 && slowed <= 7 + 5, `${slowed} blocks in five seconds`);
-  host.settle();
-  assert.equal(host.flood(10), 10);
 });
 
 test("application messages cost execution nothing, and cause no back-pressure", () => {

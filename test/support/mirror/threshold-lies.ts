@@ -149,6 +149,14 @@ export const jointLies = {
     says.kind === "asks"
       ? { ...says, commitments: says.commitments.map(() => new Uint8Array(64).fill(2)) }
       : says,
+  "gives a wrong part, and commitments that are no points": (says) =>
+    says.kind === "signs"
+      ? {
+          ...says,
+          signatureShares: says.signatureShares.map(() => new Uint8Array(32).fill(1)),
+          next: says.next.map(() => new Uint8Array(64)),
+        }
+      : says,
   "asks, and never signs": (says) => (says.kind === "signs" ? undefined : says),
   "gives a wrong part": (says) =>
     says.kind === "signs"

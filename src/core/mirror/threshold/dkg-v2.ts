@@ -116,7 +116,7 @@ export class DkgV2 implements DkgRules {
     yield dealingWork;
     if (isKind(message, "deals")) return yield* this.#onDealing(message, key);
     if (isKind(message, "confirms")) return this.#onConfirmation(message, key);
-    return isKind(message, "blames") ? this.#onBlame(message, key) : "UNKNOWN_MESSAGE";
+    return isKind(message, "blames") ? yield* this.#onBlame(message, key) : "UNKNOWN_MESSAGE";
   }
 
   *#onDealing(message: KeyMessage<"deals">, key: ThresholdKey): Steps<string | undefined> {
@@ -138,12 +138,11 @@ export class DkgV2 implements DkgRules {
     if (sessions.length === 0) return "KNOWN_SHARE";
     if (ledger.get(falseDealingKey(message)) !== undefined) return "KNOWN_LIAR";
     yield dealingWork * Math.ceil(configuration.members.length / 4);
-    if (!isDealingSound(message, configuration))
-      return void onKeyFault(ledger, config, {
-        message,
-        about: new Uint8Array(0),
-        offender: message,
-      });
+    if (!isDealingSound(message, configuration)) {
+      this.#rememberFalse(message);
+      const about = new Uint8Array(0);
+      return void onKeyFault(ledger, config, { message, about, offender: message });
+    }
     for (const session of sessions) {
       const dealings = new Map([...session.dealings, [index, message]]);
       const completeSinceMs =
@@ -181,7 +180,7 @@ export class DkgV2 implements DkgRules {
       this.#records.setFallbacks(name, []);
   }
 
-  #onBlame(message: KeyMessage<"blames">, key: ThresholdKey): string | undefined {
+  *#onBlame(message: KeyMessage<"blames">, key: ThresholdKey): Steps<string | undefined> {
     const { ledger, config } = this.#records;
     const { key: name, index, body } = message;
     // Signing does not rely on the share of an excluded writer.
@@ -191,6 +190,7 @@ export class DkgV2 implements DkgRules {
     const dealing = shares?.dealings.get(body.dealer);
     if (shares === undefined || dealing === undefined) return "NOT_PENDING";
     if (shares.confirmed.has(index) || shares.faulty.has(body.dealer)) return "KNOWN_SHARE";
+    yield 3 * dealingWork;
     const offender = judgeComplaint(message, dealing, {
       to: config.configuration,
       ordered: ledger.state,
@@ -199,13 +199,19 @@ export class DkgV2 implements DkgRules {
     if (!isImport)
       onKeyFault(ledger, config, { message, about: encodeThresholdMessage(dealing), offender });
     if (offender !== dealing) return "NOT_PROVEN";
-    if (hasRule("containedShareFaults", ledger.state))
-      ledger.writes.set(falseDealingKey(dealing), new Uint8Array(0));
+    this.#rememberFalse(dealing);
     // Only its owner can deal an imported key. Once the key is in use, the holders of valid shares reshare it.
     if (isImport && key.round === 0) return void this.#records.forget(name);
     for (const one of affected) this.#removeDealing([name, key], one, body.dealer);
     if (isImport) this.#records.setKey(name, key);
     return undefined;
+  }
+
+  /** A false dealing is not judged again, even if it is replayed after a pardon. */
+  #rememberFalse(dealing: SignedThresholdMessage): void {
+    const { ledger } = this.#records;
+    if (hasRule("containedShareFaults", ledger.state))
+      ledger.writes.set(falseDealingKey(dealing), new Uint8Array(0));
   }
 
   /** The open sessions and the current shares that contain the dealing which a blame accuses. */

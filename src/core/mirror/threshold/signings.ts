@@ -348,15 +348,15 @@ export class Signings {
     },
   ): void {
     const { attempt, responses, signingKey } = options;
-    const faulty = new Set(signing.faulty);
-    for (const [index, message] of responses) {
+    const liars = [...responses].flatMap(([index, message]) => {
       const invalidAt = findInvalidShare(attempt, message);
-      if (invalidAt < 0) continue;
-      faulty.add(index);
+      if (invalidAt < 0) return [];
       const about = encodeInvalidShareEvidence(attempt, invalidAt);
       onKeyFault(this.#ledger, this.#config, { message, about, offender: message });
-    }
-    assert(faulty.size > signing.faulty.size, "valid signature shares make a valid signature");
+      return [index];
+    });
+    assert(liars.length > 0, "valid signature shares make a valid signature");
+    const faulty = new Set([...signing.faulty, ...liars]);
     const waiting = new Map([...signing.waiting].filter(([index]) => !faulty.has(index)));
     const attempts = signing.attempts.filter(({ signers }) =>
       [...signers.keys()].every((index) => !faulty.has(index)),
