@@ -1,7 +1,8 @@
 // Plays one story about stuck, lost or exposed secrets in simulated time, as a process of its own: secret-stories.js NAME
 import "./install.ts";
 import assert from "node:assert/strict";
-import { rm } from "node:fs/promises";
+import { randomBytes } from "node:crypto";
+import { appendFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
@@ -28,7 +29,7 @@ import type { Ran } from "../support/hosts/net.ts";
 import { encoded, forgedBlame } from "../support/mirror/forged-proofs.ts";
 import { until } from "../support/until.ts";
 import { compareFiles } from "../walk/files.ts";
-import { endEpoch, joined } from "../walk/steps/members.ts";
+import { endEpoch, entered, joined } from "../walk/steps/members.ts";
 import { signFile } from "../walk/steps/threshold-keys.ts";
 import { World } from "../walk/world.ts";
 import { simulated } from "./ground.ts";
@@ -399,6 +400,34 @@ async function revokedRights(world: World): Promise<void> {
   await until(async () => (await run(world, "cat", "t/f")).code === 0, 30_000, "it appears");
 }
 
+/** All writers are replaced by slow ones, and the host that those joined through crashes. */
+async function slowSuccessors(world: World): Promise<void> {
+  const successors = ["a", "b", "c", "d"];
+  for (const [i, name] of successors.entries()) {
+    const request = await world.joiner(name);
+    const config = join(world.host(name).home, "config", "config.toml");
+    await appendFile(config, '\n[replication]\nbwlimit_in = "50K"\n');
+    await world.host(name).start();
+    await world.type("member", "replace", `w${i}`, request, ...world.signing());
+  }
+  await sleep(5000);
+  const text = randomBytes(750_000).toString("hex");
+  await publish(world, ["t", text]);
+  await world.type("epoch", "end", ...world.signing());
+  world.model.writers = successors;
+  await entered(world);
+  await world.host("w0").kill();
+  await sleep(5000);
+  assert.match(await world.type("epoch", "show"), /still open: 0 of the 3 .* have all its data/);
+  const isClosed = async (): Promise<boolean> => {
+    await sleep(5000);
+    return /is closed/.test(await world.type("epoch", "show"));
+  };
+  await until(isClosed, 300_000, "the new writers have the content");
+  for (const name of ["w1", "w2", "w3"]) await world.host(name).kill();
+  assert.equal((await run(world, "cat", "t/f")).stdout, text);
+}
+
 /** Anybody can make up hosts, and proofs against them. */
 async function evidenceFlood(world: World): Promise<void> {
   const content = Buffer.from("text");
@@ -425,6 +454,7 @@ async function evidenceFlood(world: World): Promise<void> {
 
 const stories = {
   revokedRights,
+  slowSuccessors,
   evidenceFlood,
   collectedRelease,
   unsignableRelease,

@@ -4,6 +4,7 @@ import * as v from "valibot";
 import type { EpochReport } from "../../app/shared/api/index.ts";
 import { algorithms, ConfigError, consensusOf } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
+import type { Network } from "../../core/committee/index.ts";
 import {
   type EpochConfiguration,
   isFaultIntolerant,
@@ -390,7 +391,7 @@ async function showEpoch(options: CommonOptions): Promise<void> {
     printLine(
       `it is ending: ${announced.length} of ${members.length} writers have announced their next keys`,
     );
-  printLine(windowText(report, quorum));
+  printLine(windowText(report, trust.network));
   for (const line of lines) printLine(line);
   // This tells operators whether they may stop a writer that they replaced.
   const sources = { network: trust.network, servers: selectServers(options, trust) };
@@ -400,13 +401,18 @@ async function showEpoch(options: CommonOptions): Promise<void> {
 
 /** Describes the current window of vulnerability (docs/concepts/epochs.md). */
 function windowText(
-  { configuration, sinceMs, nowMs, erased }: EpochReport,
-  quorum: number,
+  { configuration, sinceMs, nowMs, erased, transferred }: EpochReport,
+  { parent }: Network,
 ): string {
+  const quorum = quorumOf(configuration.faults);
   const hours = ((Math.max(nowMs, sinceMs) - sinceMs) / 3_600_000).toFixed(1);
   const { epoch, members, faults } = configuration;
   const currentText = `at most ${faults.f} of these ${members.length} writers may be compromised before the next epoch begins; this window is ${hours} h old`;
   if (epoch === 0) return currentText;
+  // A refounding has no earlier writers to wait for.
+  const complete = parent?.at.refounded === undefined ? (transferred?.length ?? quorum) : quorum;
+  if (erased.length >= quorum && complete < quorum)
+    return `${currentText}\nepoch ${epoch - 1} is still open: ${complete} of the ${quorum} writers needed report that they have all its data; keep replaced writers running`;
   const isClosed = erased.length >= quorum;
   const previousText = isClosed
     ? `epoch ${epoch - 1} is closed: ${erased.length} writers report that they erased its keys`

@@ -67,13 +67,16 @@ describe("an embargo that ended", () => {
   async function open(
     parts: readonly Uint8Array[],
     withheld: readonly string[] = [],
+    isLate = false,
   ): Promise<void> {
     const nodes = new Map<Digest, Uint8Array>();
     const directories = new DirectoryStore(
       (root) => nodes.get(root),
       (root, node) => nodes.set(root, node),
     );
-    await blobs.putSmall(parts.map((bytes) => ({ digest: sha256(bytes), bytes })));
+    const storeParts = () =>
+      blobs.putSmall(parts.map((bytes) => ({ digest: sha256(bytes), bytes })));
+    if (!isLate) await storeParts();
     const leaves = parts.map((bytes, i): readonly [string, Leaf] => [String(i), fileLeaf(bytes)]);
     const root = directories.edit(undefined, new Map(leaves))?.root ?? update.id;
     const trees = directories.edit(
@@ -92,7 +95,7 @@ describe("an embargo that ended", () => {
       state: { get: () => undefined },
       tasks: { run: (_: string, work: () => Promise<void>) => (retried = work().catch(work)) },
       isOpen: () => true,
-      isStopped: () => false,
+      notifier: { isClosed: false, until: () => storeParts() },
       log: {
         info: () => undefined,
         warn: ({ reason }: { reason: string }) => warnings.push(reason),
@@ -130,6 +133,12 @@ describe("an embargo that ended", () => {
     await open([(await sealed()).subarray(0, 1000)]);
     assert.match(warnings.join(), /is truncated/);
     assert.equal(puts.mock.callCount(), 0);
+  });
+
+  test("before its ciphertext arrived is decrypted once that is there", async () => {
+    await open([await sealed()], [], true);
+    await retried;
+    assert.ok(contents.every((bytes) => blobs.has(sha256(bytes))));
   });
 
   test("that finds the disk full is decrypted later", async (t) => {

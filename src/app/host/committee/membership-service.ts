@@ -107,6 +107,9 @@ export class MembershipService {
       protocol: protocolStatus(role.state),
       announced: [...membership.keys.keys()],
       erased: [...membership.erased].flatMap((author) => network.writers[author]?.nodeKey ?? []),
+      transferred: [...membership.transferred.keys()].flatMap(
+        (author) => network.writers[author]?.nodeKey ?? [],
+      ),
       warnings: independenceFaults(next.ok ? next.value.configuration : configuration),
     };
   }

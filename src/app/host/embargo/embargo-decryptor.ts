@@ -8,8 +8,10 @@ import {
   type MirrorState,
   readOpenedEmbargo,
   readUpdate,
+  type UpdateRecord,
 } from "../../../core/mirror/index.ts";
 import { BlobError, type BlobStore, type StateStore } from "../../../io/ports/index.ts";
+import type { Notifier } from "../../shared/async/index.ts";
 import { DecryptingReader, type EmbargoBlob } from "../../shared/embargo-cipher/index.ts";
 import type { RetryingTasks, TakedownFilter } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
@@ -23,6 +25,10 @@ const batchMax = { contents: 1024, bytes: 4 * 1024 * 1024 };
 
 /** Files of one ciphertext, enough for 4 TiB. */
 const partsMax = 65_536;
+/** How often a host looks whether the ciphertext of an open embargo has arrived, milliseconds. */
+const pollMs = 2000;
+
+const ignore = (): undefined => undefined;
 
 interface DecryptorDeps extends ReleasedContentDeps {
   readonly takedowns: Pick<TakedownFilter, "isWithheld" | "isWithheldAnywhere">;
@@ -33,7 +39,7 @@ interface DecryptorDeps extends ReleasedContentDeps {
   readonly tasks: RetryingTasks;
   /** Whether the embargo of a sealed tree is decrypted, and has yet to release something. */
   readonly isOpen: (tree: string) => boolean;
-  readonly isStopped: () => boolean;
+  readonly notifier: Pick<Notifier, "until" | "isClosed">;
   readonly log: Log;
 }
 
@@ -67,45 +73,59 @@ export class EmbargoDecryptor {
     }
   }
 
-  /**
-   * Decrypts a sealed tree if all its ciphertext is stored locally. Otherwise the plaintext is fetched from other
-   * hosts.
-   */
+  /** Decrypts a sealed tree. If its ciphertext has yet to arrive, other hosts may supply the plaintext meanwhile. */
   decrypt(embargo: EndedEmbargo): void {
-    const { tasks, log, verifier } = this.#deps;
-    const { tree } = embargo;
     const updates = embargo.updates.flatMap((wire) => {
-      const update = readUpdate(wire, undefined, verifier);
+      const update = readUpdate(wire, undefined, this.#deps.verifier);
       return update.ok ? [update.value] : [];
     });
     const records = updates.map(({ record }) => record);
-    const decrypt = async (): Promise<void> => {
-      try {
-        const bytes = await this.#decrypt(embargo, new ReleasedContent(this.#deps, records));
-        log.info({ tree, bytes }, "an embargo has ended; its content is decrypted");
-      } catch (error) {
-        // Only errors in the embargo's content are handled here; a storage error propagates.
-        if (!isContentError(error)) throw error;
-        log.warn({ tree, reason: String(error) }, "cannot decrypt an embargo");
-      }
-    };
-    const attempt = (): Promise<void> => this.#enqueue(records[0]?.publisher, decrypt);
-    // After a failure, other hosts may supply the content sooner than a retry does.
+    const attempt = (): Promise<boolean> =>
+      this.#enqueue(records[0]?.publisher, () => this.#attempt(embargo, records));
     const first = attempt();
-    const ended = first
-      .catch(() => undefined)
-      .finally(() => {
-        for (const { id } of updates) this.#running.delete(id);
-      });
+    const ended = first.then(ignore, ignore).finally(() => {
+      for (const { id } of updates) this.#running.delete(id);
+    });
     for (const { id } of updates) this.#running.set(id, ended);
-    let attempts = 0;
-    void tasks.run("decrypt an embargo", async () => {
-      if (attempts++ === 0) await first;
-      else if (this.#deps.isOpen(tree)) await attempt();
+    void this.#repeatWhileOpen(embargo.tree, { first, attempt });
+  }
+
+  #repeatWhileOpen(
+    tree: string,
+    {
+      first,
+      attempt,
+    }: { readonly first: Promise<boolean>; readonly attempt: () => Promise<boolean> },
+  ): Promise<void> {
+    const { tasks, notifier, isOpen } = this.#deps;
+    const started = [first];
+    const next = (): Promise<boolean> | true => started.pop() ?? (!isOpen(tree) || attempt());
+    return tasks.run("decrypt an embargo", async () => {
+      while (!(await next())) await notifier.until(() => notifier.isClosed, { ms: pollMs });
     });
   }
 
-  #enqueue(publisher: PublicKey | undefined, work: () => Promise<void>): Promise<void> {
+  /** Returns false if some ciphertext is missing, and true if no further attempt can do more. Throws storage errors. */
+  async #attempt(embargo: EndedEmbargo, records: readonly UpdateRecord[]): Promise<boolean> {
+    const { blobs, log, notifier } = this.#deps;
+    const { tree, trees, key } = embargo;
+    if (notifier.isClosed) return true;
+    let parts: ReadonlyMap<Digest, number> = new Map();
+    const isStored = (): boolean => [...parts.keys()].every((digest) => blobs.has(digest));
+    try {
+      parts = this.#parts(tree, trees);
+      if (!isStored()) return false;
+      const bytes = await this.#decrypt(key, parts, new ReleasedContent(this.#deps, records));
+      log.info({ tree, bytes }, "an embargo has ended; its content is decrypted");
+    } catch (error) {
+      if (!isContentError(error)) throw error;
+      log.warn({ tree, reason: String(error) }, "cannot decrypt an embargo");
+    }
+    // The store drops a damaged part.
+    return isStored();
+  }
+
+  #enqueue<T>(publisher: PublicKey | undefined, work: () => Promise<T>): Promise<T> {
     const done = (this.#queues.get(publisher) ?? Promise.resolve()).then(work);
     const last = done
       .catch(() => undefined)
@@ -114,9 +134,11 @@ export class EmbargoDecryptor {
     return done;
   }
 
-  async #decrypt({ tree, trees, key }: EndedEmbargo, released: ReleasedContent): Promise<number> {
-    if (this.#deps.isStopped()) return 0;
-    const parts = this.#parts(tree, trees);
+  async #decrypt(
+    key: Uint8Array,
+    parts: ReadonlyMap<Digest, number>,
+    released: ReleasedContent,
+  ): Promise<number> {
     const reader = new DecryptingReader(key, this.#ciphertext(parts));
     try {
       const bytesMax = [...parts.values()].reduce((sum, size) => sum + size, 0);

@@ -74,6 +74,8 @@ export function openEpochStorage(
     readonly sources: readonly string[];
     /** Whether this host also fetches content from other hosts that are fetching the same (a swarm). */
     readonly usesSwarm: boolean;
+    /** Whether it may ask hosts other than `sources` for the content that they voted for. */
+    readonly usesFormerWriters: boolean;
     readonly currentRole: () => RoleView;
     readonly fatal: (error: unknown) => void;
   },
@@ -88,7 +90,12 @@ export function openEpochStorage(
     const key = keys.keyOf(source);
     return key === undefined || !archive.isAvoided(key);
   };
-  const writers = (): readonly string[] => options.sources.filter(isTrusted);
+  const former = (): readonly string[] =>
+    options.usesFormerWriters
+      ? formerWriters(options.newest, archive.height(content.height + 1)?.leaf)
+      : [];
+  const writers = (): readonly string[] =>
+    [...new Set([...options.sources, ...former()])].filter(isTrusted);
   const intake = new LargeIntake(store.blobs, () => neighbours.followerSlots.taken > 0);
   const onBytes = (peer: string, bytes: number): void =>
     metrics.syncBytes.inc({ peer: metrics.sources.labelFor(peer) }, bytes);
@@ -124,12 +131,12 @@ export function openEpochStorage(
       [...currentRole().state.embargoes.values()].some(
         ({ tree, phase }) => tree === sealed && phase === "open",
       ),
-    isStopped: () => notifier.isClosed,
+    notifier,
   });
   store.blobs.erasure.refuse(
     (digest) => takedowns.isWithheldEverywhere(digest) && !fetcher.isRequiredList(digest),
   );
-  const content = new ContentManager({
+  const content: ContentManager = new ContentManager({
     takedowns,
     decryptedContent: (update) => decryptor.whenDecrypted(update),
     settings: config,
@@ -193,6 +200,24 @@ export function openEpochStorage(
     isTrusted,
     terminate,
   };
+}
+
+/** Earlier epochs whose writers a host asks for content. */
+const formerEpochsMax = 4;
+
+/**
+ * URLs of the writers that may have left the committee since the height with this leaf of the log. Their votes are the
+ * only guarantee that its content exists.
+ */
+function formerWriters(network: Network, leaf: number | undefined): readonly string[] {
+  const urls: string[] = [];
+  let { parent } = network;
+  for (let i = 0; i < formerEpochsMax && parent && (leaf ?? Infinity) < parent.at.size; i++) {
+    for (const { http, nodeKey } of parent.network.writers)
+      if (!network.writers.some((writer) => writer.nodeKey === nodeKey)) urls.push(http);
+    ({ parent } = parent.network);
+  }
+  return urls;
 }
 
 async function terminateHost(

@@ -123,6 +123,7 @@ export async function openEpoch(
     messages: recovery.state.messages,
     // Readers fetch content from one another as a swarm. Writers need it first, before they can order `held`.
     usesSwarm: self === undefined && config.sync.from.length === 0,
+    usesFormerWriters: config.role === "writer" || config.sync.from.length === 0,
     currentRole: () => context.role,
   });
   // While this host was down, the network may have skipped something that no longer throws in this release.

@@ -104,6 +104,8 @@ export interface EpochReport {
   /** Writers that announced keys for the next epoch, and writers that erased their keys of the last one. */
   readonly announced: readonly PublicKey[];
   readonly erased: readonly PublicKey[];
+  /** Writers that have all data of earlier epochs. Releases before 0.4.0 do not report this. */
+  readonly transferred?: readonly PublicKey[];
   /** Risks of correlated failure, one sentence each. */
   readonly warnings: readonly string[];
 }
@@ -142,6 +144,7 @@ function epochSchema() {
     protocol: v.optional(protocolSchema()),
     announced: keys,
     erased: keys,
+    transferred: v.optional(keys),
     warnings: v.array(text),
   });
 }
