@@ -516,4 +516,18 @@ export const gateMutants = [
     says: "a barred signer reaches an assertion",
     test: "core/mirror/threshold-key",
   },
+  {
+    file: "core/mirror/threshold/signings.js",
+    find: "!this.#read(id).abandonCounts.get(index)",
+    put: "true",
+    says: "a signer resets its abandon count by evicting the request",
+    test: "core/mirror/share-faults",
+  },
+  {
+    file: "app/host/signing/renewals.js",
+    find: "isFirst && hasRule",
+    put: "false && hasRule",
+    says: "renewals: a late first signature revives a deleted file",
+    test: "app/signing/renewals",
+  },
 ];

@@ -428,6 +428,19 @@ async function slowSuccessors(world: World): Promise<void> {
   assert.equal((await run(world, "cat", "t/f")).stdout, text);
 }
 
+/** Two writers order and store, but take no part in signing. */
+async function stalledSigning(world: World): Promise<void> {
+  await createKey(world);
+  await sleep(5000);
+  world.ground.tap?.listen({
+    onEvent: () => undefined,
+    onSubmit: ({ kind, host }) => kind === messageKinds.joint && ["w2", "w3"].includes(host),
+  });
+  void publish(world, ["t", "text\n"]);
+  await sleep(200_000);
+  await problems(world, /is stuck: the writers cannot sign its files: signing made no progress/);
+}
+
 /** Anybody can make up hosts, and proofs against them. */
 async function evidenceFlood(world: World): Promise<void> {
   const content = Buffer.from("text");
@@ -454,6 +467,7 @@ async function evidenceFlood(world: World): Promise<void> {
 
 const stories = {
   revokedRights,
+  stalledSigning,
   slowSuccessors,
   evidenceFlood,
   collectedRelease,

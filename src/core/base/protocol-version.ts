@@ -114,6 +114,8 @@ const introducedIn = {
   checkedWithdrawal: 5,
   /** Once a batch has ignored many of a writer's messages about shares, it ignores that writer's further ones too. */
   wasteBudget: 5,
+  /** The first signature of an existing file is published only if that file is unchanged. */
+  guardedRenewals: 5,
 } as const;
 
 /** Whether a protocol version has a rule. */

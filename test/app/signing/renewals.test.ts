@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
 import { ContentHashes } from "../../../src/app/host/signing/content-hashes.ts";
 import { Renewals } from "../../../src/app/host/signing/renewals.ts";
 import { CancelledError } from "../../../src/app/host/signing/signing.ts";
@@ -12,6 +13,7 @@ import { sha256, taggedDigest } from "../../../src/core/crypto/index.ts";
 import {
   type Change,
   DirectoryStore,
+  fingerprint,
   type Leaf,
   leavesOf,
   lookup,
@@ -96,8 +98,13 @@ class Before {
         if (this.unanswered?.push(publication)) await new Promise(() => undefined);
         this.nonces.push(nonce);
         for (const { digest, bytes } of signed.blobs) this.#contents.set(digest, bytes);
-        // The writers would publish it without waiting for themselves.
-        world.publish(world.update("files", signed.changes));
+        // The writers would publish it without waiting for themselves, so this leaves out the unchanged files.
+        const changes = signed.changes.filter(({ path, expect, leaf: next }) => {
+          const leaf = lookup(this.#directories, world.state.trees, ["files", ...path.split("/")]);
+          const isSame = leaf?.kind === "file" && fingerprint(leaf) === expect;
+          return !isSame || (next && fingerprint(next)) !== expect;
+        });
+        world.publish(world.update("files", changes));
         world.nowMs += 2000;
         world.order(timeUp);
       },
@@ -159,6 +166,21 @@ test("a file that a publisher replaces while the writers sign the old one stays 
   const isDone = async (): Promise<boolean> => "b.minisig" in before.files && isReplaced;
   await until(isDone, 10_000, "the files are signed");
   assert.deepEqual([before.files["a"], before.files["b"]], ["new", "old"]);
+});
+
+test("the update with a file's first signature requires that file, since it may be published late", async () => {
+  const before = new Before();
+  const { world } = before;
+  before.publish(before.change("a", "text"));
+  const rule = writeRule({ form: "ssh", tree: "files", path: ["*"] });
+  const publishers = [defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key")];
+  world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [rule] });
+  const unanswered: Publication[] = [];
+  before.unanswered = unanswered;
+  before.look();
+  await until(async () => unanswered.length > 0, 10_000, "the update is requested");
+  const source = unanswered[0]?.signed.changes.find(({ path }) => path === "a");
+  assert.equal(source?.expect, fingerprint(defined(before.change("a", "text").leaf, "a leaf")));
 });
 
 test("a file that cannot be signed is tried once, and the others are signed", async () => {
@@ -328,7 +350,7 @@ test("a renewal that repeats a published one gets another nonce", async () => {
     const id = taggedDigest("update", payload.body);
     outcomes.set(stateKeys.update(id), encodeOutcome({ ...record, outcome: "published" }));
   };
-  const store = { state: outcomes, blobs: { putSmall: async () => undefined } };
+  const store = { state: outcomes, blobs: new SimBlobStore() };
   const publisher = new ThresholdPublisher(
     { network, store, fetcher: { lists: { add: () => undefined } } } as never,
     { keys: new Map([[key.publicKey, { name: "archive" }]]), sign } as never,

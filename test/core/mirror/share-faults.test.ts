@@ -293,6 +293,23 @@ describe("a signing request", () => {
     assert.deepEqual(open().slice(0, -1), younger);
   });
 
+  it("is not evicted by a sender that has abandoned an attempt of it", () => {
+    const world = withKey();
+    world.isRestarting = false;
+    const commitments = [newNonces(1n, randomBytes).commitment];
+    const request = (wanted: typeof payload, sequence: number) => {
+      const body = { payload: wanted, commitments, sequence, atMs: world.state.tsMs };
+      return codes(order(world, 1, from(world, 1, { kind: "asks", ...body })));
+    };
+    for (const index of [1, 2, 3]) order(world, index, ask(world, index));
+    assert.deepEqual(request(payload, 1), []);
+    const another = () => request({ ...payload, messages: [randomBytes(8)] } as never, 0);
+    while (another().length === 0);
+    world.nowMs += limits.signingAbandonedMs;
+    assert.deepEqual(another(), []);
+    assert.equal(stored(world)?.abandonCounts.get(1), 1);
+  });
+
   it("stores no signature shares that come with more commitments than an attempt needs", () => {
     const world = withKey();
     for (const index of [1, 2, 3]) order(world, index, ask(world, index));

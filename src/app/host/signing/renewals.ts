@@ -346,6 +346,16 @@ export class Renewals {
     this.#deps.log.warn({ tree, path: first?.path, reason: String(error) }, "cannot sign a file");
   }
 
+  /**
+   * Whether a file can change while its signatures stay as they are. The update must then name the file, since a faulty
+   * writer can send the last signature share much later.
+   */
+  #mayChangeUnnoticed({ keyRule, signatureFiles }: UnsignedFile): boolean {
+    if (keyRule.rule.timeoutS !== undefined) return true;
+    const isFirst = [...signatureFiles].every(([, existing]) => existing === undefined);
+    return isFirst && hasRule("guardedRenewals", this.#deps.role.state);
+  }
+
   async #publish(
     tree: string,
     due: readonly UnsignedFile[],
@@ -388,11 +398,10 @@ export class Renewals {
     const changes = signed.changes.flatMap((change): readonly Change[] => {
       const fileEntries = files.get(change.path);
       const [source] = fileEntries ?? [];
-      // A file can change without its signature only under a rule that lets updates be published unsigned.
       if (source !== undefined && change.leaf === source.leaf)
-        return fileEntries?.every(({ keyRule }) => keyRule.rule.timeoutS === undefined)
-          ? []
-          : [{ ...change, expect: fingerprint(source.leaf) }];
+        return fileEntries?.some((file) => this.#mayChangeUnnoticed(file))
+          ? [{ ...change, expect: fingerprint(source.leaf) }]
+          : [];
       const existing = before.get(change.path);
       if (existing === undefined && change.leaf === undefined) return [];
       return [{ ...change, expect: existing === undefined ? "absent" : fingerprint(existing) }];

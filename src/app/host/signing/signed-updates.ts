@@ -138,6 +138,12 @@ export class SignedUpdates {
     this.#schedulingInfo.set(update.id, { ...known, failures: known.failures + 1 });
   }
 
+  #onTimeout(update: PendingUpdate, policy: Policy): void {
+    this.#countFailure(update);
+    const why = `signing made no progress for ${timeoutMs / 1000} s (if smalti status shows all writers as ok, restart them, so that they choose the same updates)`;
+    this.#recordFailure(update.id, why, policy);
+  }
+
   async #start(update: PendingUpdate): Promise<void> {
     const { policy } = this.#deps.role.state;
     this.#inProgress.add(update.id);
@@ -216,7 +222,7 @@ export class SignedUpdates {
     const isCancelled = (): boolean => {
       if (wasCancelled) return true;
       const isTimedOut = performance.now() > deadlineMs;
-      if (isTimedOut) this.#countFailure(update);
+      if (isTimedOut) this.#onTimeout(update, policy);
       wasCancelled =
         isTimedOut ||
         !role.state.pending.has(id) ||

@@ -14,8 +14,8 @@ interface UnsignedUpdate {
 const weightMax = { all: 32, perPublisher: 8 };
 
 /**
- * Chooses which of the waiting updates, given in the order of the state, are signed now. Every writer makes the same
- * choice, also after a restart: if each signed a different update first, none would reach a quorum. Publishers are
+ * Chooses which of the waiting updates, given in the order of the state, are signed now. Writers that have seen the same
+ * failures make the same choice: if each signed a different update first, none would reach a quorum. Publishers are
  * served round-robin, and an update that failed lets others go first. A large update is never signed beside another
  * one of its publisher, nor beside another large one. So no publisher can block the rest, though a large update waits
  * for all earlier large ones.

@@ -150,21 +150,25 @@ export class Signings {
     );
     const shares = this.#config.configuration.members.length * (isPerKey ? thresholdKeys.size : 1);
     const ownMax = Math.min(limits.signingsPerWriterMax, Math.floor(limits.signingsMax / shares));
-    if (own.length >= ownMax) return this.#evictAbandoned(own);
+    if (own.length >= ownMax) return this.#evictAbandoned(own, index);
     if (signings.size < limits.signingsMax) return true;
     const [oldest] = [...signings].find(([, { isDone }]) => isDone) ?? [];
     if (oldest !== undefined) this.forgetOne(oldest);
     return oldest !== undefined;
   }
 
-  /** Nobody withdraws a request that is no longer wanted. One that is still wanted is made again. */
-  #evictAbandoned([oldest]: readonly (readonly [Digest, OpenSigning])[]): boolean {
+  /**
+   * Nobody withdraws a request that is no longer wanted. One that is still wanted is made again. A writer cannot evict a
+   * request whose attempts it has abandoned: that would reset its count.
+   */
+  #evictAbandoned(own: readonly (readonly [Digest, OpenSigning])[], index: number): boolean {
     const { state } = this.#ledger;
-    if (oldest === undefined || !hasRule("robustSigning", state)) return false;
-    const [id, { sinceMs }] = oldest;
-    if (sinceMs > state.tsMs - limits.signingAbandonedMs) return false;
-    this.forgetOne(id);
-    return true;
+    if (!hasRule("robustSigning", state)) return false;
+    const isEvictable = ([id, { sinceMs }]: readonly [Digest, OpenSigning]): boolean =>
+      sinceMs <= state.tsMs - limits.signingAbandonedMs && !this.#read(id).abandonCounts.get(index);
+    const [oldest] = own.find(isEvictable) ?? [];
+    if (oldest !== undefined) this.forgetOne(oldest);
+    return oldest !== undefined;
   }
 
   #isExcluded({ key }: SigningKey, index: number): boolean {
