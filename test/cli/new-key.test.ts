@@ -5,6 +5,8 @@ import {
   refuseRepeat,
   waitingText,
 } from "../../src/cli/threshold-keys/new-key.ts";
+import { parsePrivateKey } from "../../src/cli/threshold-keys/private-key-formats.ts";
+import { newKey } from "../../src/io/files/index.ts";
 
 const create: KeyRequest = { name: "k", command: "create", allowsAbsent: false };
 const repeat: KeyRequest = { ...create, allowsAbsent: true };
@@ -25,4 +27,12 @@ test("only key create --allow-absent may name an unfinished key", () => {
       () => refuseRepeat(request, false),
       /still generating key k; see: smalti key ls$/,
     );
+});
+
+test("a key file whose halves do not belong together is refused before anything is sent", () => {
+  const [own, other] = [newKey(), newKey()];
+  const nixKey = (publicKey: string): Buffer =>
+    Buffer.from(`k:${Buffer.concat([own.seed, Buffer.from(publicKey, "hex")]).toString("base64")}`);
+  assert.equal(parsePrivateKey(nixKey(own.publicKey)).name, "k");
+  assert.throws(() => parsePrivateKey(nixKey(other.publicKey)), /does not match/);
 });

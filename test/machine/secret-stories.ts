@@ -400,6 +400,28 @@ async function revokedRights(world: World): Promise<void> {
   await until(async () => (await run(world, "cat", "t/f")).code === 0, 30_000, "it appears");
 }
 
+/** The shares of an embargo are for one epoch, and its approval comes in the next. */
+async function lateApproval(world: World): Promise<void> {
+  const [ann, ben] = [await world.newKey("publisher"), await world.newKey("publisher")];
+  const group = [
+    "--with",
+    ben.signer.publicKey,
+    "--needs",
+    "2",
+    "--key",
+    world.net.administratorKey,
+  ];
+  await world.type("publisher", "grant", ann.signer.publicKey, "t", ...group);
+  const embargo = ["--embargo", new Date(Date.now() + 60_000).toISOString(), "--key", ann.file];
+  const directory = await world.tree(new Map([["f", "secret"]]));
+  const sealed = await run(world, "publish", directory, "t", ...embargo);
+  await endEpoch(world);
+  const id = defined(/approve (\w{16})/.exec(sealed.stderr)?.[1], sealed.stderr);
+  const { code, stderr } = await run(world, "publisher", "approve", id, "--key", ben.file);
+  assert.match(stderr, /refused: expired .*publish it again/);
+  assert.notEqual(code, 0);
+}
+
 /** All writers are replaced by slow ones, and the host that those joined through crashes. */
 async function slowSuccessors(world: World): Promise<void> {
   const successors = ["a", "b", "c", "d"];
@@ -467,6 +489,7 @@ async function evidenceFlood(world: World): Promise<void> {
 
 const stories = {
   revokedRights,
+  lateApproval,
   stalledSigning,
   slowSuccessors,
   evidenceFlood,

@@ -1,7 +1,10 @@
 import type { Command } from "commander";
 import {
+  awaitOutcome,
+  ConflictError,
   changePublisher,
   findRefusal,
+  RefusedError,
   requestAny,
   type Trust,
 } from "../../app/client/trees/index.ts";
@@ -16,6 +19,7 @@ import { fromBase64, limits, type PublicKey, shellQuote } from "../../core/base/
 import {
   embargoTerms,
   isTreePattern,
+  neverMs,
   type Policy,
   readUpdate,
   releasedTreeName,
@@ -263,6 +267,8 @@ function printEmbargoTerms(record: UpdateRecord): void {
   const terms = embargoTerms(record);
   if (terms === undefined) return;
   const tree = releasedTreeName(record.tree);
+  if (terms.untilMs === neverMs)
+    return printStderr(`this withdraws the embargoed release for ${tree}`);
   const time = new Date(terms.untilMs).toISOString();
   printStderr(
     terms.sealed === undefined
@@ -270,6 +276,9 @@ function printEmbargoTerms(record: UpdateRecord): void {
       : `this embargoes a release for ${tree} until ${time}. Its content is encrypted, and your signature approves that content too`,
   );
 }
+
+/** How long the last approval waits for the outcome of its update, milliseconds. */
+const outcomeWaitMs = 30_000;
 
 async function approve(text: string, options: CommonOptions): Promise<void> {
   const trust = await loadNewestTrust(options);
@@ -294,10 +303,25 @@ async function approve(text: string, options: CommonOptions): Promise<void> {
       throw findRefusal(error, trust.network.faults.f + 1) ?? error;
     },
   );
+  const receipt =
+    missing > 1 ? undefined : await awaitOutcome(trust, servers, { id, ms: outcomeWaitMs });
+  if (receipt !== undefined && receipt.outcome !== "published")
+    throw receipt.outcome === "conflict"
+      ? new ConflictError(record.tree, receipt.conflicts)
+      : new RefusedError(receipt.outcome, embargoRefusalCause(record));
   if (options.output === "json") return printJson({ id, missing: missing - 1 });
+  if (missing > 1) return printLine(`signed; signatures still missing: ${missing - 1}`);
   printLine(
-    missing > 1
-      ? `signed; signatures still missing: ${missing - 1}`
-      : `signed; ${record.tree} changes once the signature is committed`,
+    receipt === undefined
+      ? `signed, but ${record.tree} has not changed yet; see: smalti why ${id.slice(0, 16)}`
+      : `signed; ${record.tree} has changed at height ${receipt.height}`,
   );
+}
+
+function embargoRefusalCause(record: UpdateRecord): string | undefined {
+  const terms = embargoTerms(record);
+  if (terms === undefined) return undefined;
+  return terms.sealed === undefined
+    ? `the embargo has ended meanwhile; see: smalti log ${releasedTreeName(record.tree)}`
+    : "an embargo must be approved in the epoch in which it was sealed; publish it again";
 }

@@ -200,11 +200,10 @@ async function importKey(name: string, file: string, options: NewKeyOptions): Pr
     ))
   )
     return printStderr(`keep ${file} until smalti key ls shows the key as ready`);
-  const publicKey = await awaitKey(request, options);
-  if (publicKey !== toHex(privateKey.publicKey))
+  if ((await awaitKey(request, options)) !== toHex(privateKey.publicKey))
     throw new CodedError(
-      "KEY_MALFORMED",
-      `${file} contains a public key that does not match its private key`,
+      "REFUSED",
+      `another key named ${name} was created meanwhile; keep ${file}`,
     );
   printStderr(disposalAdvice(privateKey, file));
 }

@@ -1,5 +1,6 @@
 import { dearmour, FieldReader } from "../../app/host/signing/index.ts";
-import { CodedError, fromBase64 } from "../../core/base/index.ts";
+import { CodedError, fromBase64, PublicKey, toHex } from "../../core/base/index.ts";
+import { ed25519Signer } from "../../core/crypto/index.ts";
 import type { ImportedPrivateKey } from "./imported-key.ts";
 import { fromOpenpgp } from "./openpgp-private-key.ts";
 
@@ -14,11 +15,20 @@ export function parsePrivateKey(file: Uint8Array): ImportedPrivateKey {
     fromSignify(text) ??
     fromOpenpgp(file) ??
     fromOpenpgp(dearmour(text, "PRIVATE KEY BLOCK"));
-  if (key !== undefined) return key;
+  if (key !== undefined) return checkedPair(key);
   throw new CodedError(
     "KEY_MALFORMED",
     "the file is not an Ed25519 private signing key of gpg, ssh-keygen, minisign, signify or nix, or it has a passphrase; export it without one, and destroy that copy afterwards",
   );
+}
+
+function checkedPair(key: ImportedPrivateKey): ImportedPrivateKey {
+  try {
+    ed25519Signer(key.seed, PublicKey(toHex(key.publicKey)));
+    return key;
+  } catch {
+    throw new CodedError("KEY_MALFORMED", "the file's public key does not match its private key");
+  }
 }
 
 function fromNix(text: string): ImportedPrivateKey | undefined {

@@ -169,15 +169,20 @@ export class EmbargoDecryptor {
       totalBytes += size;
       const hasNotice = takedowns.isWithheldAnywhere(digest);
       const isLarge = size > limits.packedBlobBytesMax;
-      // The change lists come first. Only once they are stored do the files count as used.
-      if (hasNotice || isLarge) await flush();
+      if (isLarge) await flush();
       if (hasNotice && !(await released.needs(digest))) await discard(reader.readStream(size));
       else if (isLarge) await this.#storeLarge(reader, { digest, size });
       else {
         batch.push({ digest, bytes: await reader.readBytes(size) });
         batchBytes += size;
       }
-      if (batchBytes >= batchMax.bytes || batch.length >= batchMax.contents) await flush();
+      // A collection keeps the files only once their list is stored.
+      if (
+        released.isList(digest) ||
+        batchBytes >= batchMax.bytes ||
+        batch.length >= batchMax.contents
+      )
+        await flush();
     }
     await flush();
     return totalBytes;

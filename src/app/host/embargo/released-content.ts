@@ -24,9 +24,13 @@ export class ReleasedContent {
     this.#records = records;
   }
 
-  /** The blobs before this one in the stream must be stored already. */
+  isList(digest: Digest): boolean {
+    return this.#records.some(({ changes }) => changes.digest === digest);
+  }
+
+  /** The change lists must be stored already. */
   async needs(digest: Digest): Promise<boolean> {
-    if (this.#records.some(({ changes }) => changes.digest === digest)) return true;
+    if (this.isList(digest)) return true;
     this.#files ??= this.#readFiles();
     return (await this.#files).has(digest);
   }
