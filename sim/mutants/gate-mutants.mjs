@@ -530,4 +530,11 @@ export const gateMutants = [
     says: "renewals: a late first signature revives a deleted file",
     test: "app/signing/renewals",
   },
+  {
+    file: "app/host/signing/renewals.js",
+    find: "!file && liveTree.isDirectory(one)",
+    put: "false",
+    says: "renewals: one blocked signature stops its whole group",
+    test: "app/signing/renewals",
+  },
 ];

@@ -25,6 +25,7 @@ export {
   judgeOrdered,
   mayBeFramed,
   mayFrame,
+  restsOnFormerWriters,
   rulesBeforeV5,
   wrongVerdict,
 } from "./orderable.ts";

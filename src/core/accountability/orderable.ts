@@ -1,6 +1,7 @@
 /** Which valid evidence may convict a host through the total order, under the rules of each protocol version. */
 
 import { fail, hasRule, limits, type Result, type RuleContext } from "../base/index.ts";
+import type { Network } from "../committee/index.ts";
 import { isAboutShare } from "../mirror/index.ts";
 import { decodeEvidence, misbehavioursOf } from "./evidence.ts";
 import type { EvidenceContext } from "./evidence-context.ts";
@@ -72,6 +73,11 @@ export function mayBeFramed(wire: Uint8Array, { network, verifier }: EvidenceCon
   );
 }
 
+/** Whether former writers could have made a correct receipt look wrong: the old tag does not name the state. */
+export function restsOnFormerWriters({ wire, hasOldTag }: Verdict, network: Network): boolean {
+  return hasOldTag === true && proofFault(wire, { network }) !== undefined;
+}
+
 /** Verifies evidence with `check`, unless protocol version 5 lets no evidence of its sort convict. */
 function admit(
   wire: Uint8Array,
@@ -95,7 +101,10 @@ function admit(
     : verdict;
 }
 
-function proofFault(wire: Uint8Array, { network }: EvidenceContext): Result<never> | undefined {
+function proofFault(
+  wire: Uint8Array,
+  { network }: Pick<EvidenceContext, "network">,
+): Result<never> | undefined {
   const decoded = decodeEvidence(wire, misbehavioursOf(network));
   const fault = decoded.ok ? receiptProofFault(decoded.value.evidence, network) : undefined;
   return fault === undefined ? undefined : fail("NOT_ORDERABLE", fault);

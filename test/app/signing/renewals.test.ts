@@ -183,6 +183,18 @@ test("the update with a file's first signature requires that file, since it may 
   assert.equal(source?.expect, fingerprint(defined(before.change("a", "text").leaf, "a leaf")));
 });
 
+test("a directory in the place of a signature keeps only that file from being signed", async () => {
+  const before = new Before();
+  before.publish(...["a", "a.sshsig/x", "b"].map((path) => before.change(path, "text")));
+  const { world } = before;
+  const rule = writeRule({ form: "ssh", tree: "files", path: ["*"], timeoutS: 1 });
+  const publishers = [defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key")];
+  world.change({ kind: "grant", publishers, needs: 1, name: "archive", trees: [rule] });
+  before.look();
+  await until(async () => "b.sshsig" in before.files, 10_000, "the other file is signed");
+  assert.deepEqual(before.complaints, ["a"]);
+});
+
 test("a file that cannot be signed is tried once, and the others are signed", async () => {
   const before = new Before();
   const { world } = before;

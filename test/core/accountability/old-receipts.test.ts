@@ -5,6 +5,7 @@ import {
   judge,
   judgeForOrder,
   judgeOrdered,
+  restsOnFormerWriters,
   stateTag,
   wrongVerdict,
 } from "../../../src/core/accountability/index.ts";
@@ -116,4 +117,16 @@ test("after the first epoch an invalid header convicts nobody, since a rival com
     judgeOrdered(wire, at(5, next.value)),
   ];
   assert.deepEqual(results.map(codeOf), ["ok", "NOT_ORDERABLE", "NOT_PROVEN"]);
+});
+
+test("clients ignore a receipt with the old tag if only former writers vouch for the state", () => {
+  const later = { ...network, epoch: 1, parent: { network, at: { size: 99 } } } as never;
+  const isIgnored = (wire: Uint8Array, known: Network): boolean => {
+    const verdict = judge(wire, cast);
+    assert.ok(verdict.ok);
+    return restsOnFormerWriters(verdict.value, known);
+  };
+  const old = encodeEvidence(network, lie);
+  const ignored = [isIgnored(old, network), isIgnored(old, later), isIgnored(naming(trees), later)];
+  assert.deepEqual(ignored, [false, true, false]);
 });

@@ -1,5 +1,11 @@
 import type { Digest } from "../../../core/base/index.ts";
-import { fingerprint, type Leaf, lookup, PathHistory } from "../../../core/mirror/index.ts";
+import {
+  type Entry,
+  fingerprint,
+  type Leaf,
+  lookup,
+  PathHistory,
+} from "../../../core/mirror/index.ts";
 import type { SignerDeps } from "./signing.ts";
 
 /** Paths that are watched for one update. Each costs a lookup whenever the trees change. */
@@ -22,10 +28,18 @@ export class LiveTree {
     this.#name = name;
   }
 
-  leafAt(path: string): Leaf | undefined {
+  #entryAt(path: string): Entry | undefined {
     const { archive, role } = this.#deps;
-    const entry = lookup(archive.directories, role.state.trees, [this.#name, ...path.split("/")]);
-    return entry === undefined || entry.kind === "directory" ? undefined : entry;
+    return lookup(archive.directories, role.state.trees, [this.#name, ...path.split("/")]);
+  }
+
+  leafAt(path: string): Leaf | undefined {
+    const entry = this.#entryAt(path);
+    return entry?.kind === "directory" ? undefined : entry;
+  }
+
+  isDirectory(path: string): boolean {
+    return this.#entryAt(path)?.kind === "directory";
   }
 
   /**

@@ -222,7 +222,16 @@ export class Renewals {
           liveTree.leafAt(signaturePath),
         ]),
       );
-      return [{ path, leaf, keyRule, signatureFiles }];
+      // The update would conflict, and with it the signatures of all other files of its group.
+      const [blocked] =
+        [...signatureFiles].find(([one, file]) => !file && liveTree.isDirectory(one)) ?? [];
+      if (blocked === undefined) return [{ path, leaf, keyRule, signatureFiles }];
+      attempt.skipped.add(skipKey({ path, leaf, keyRule }));
+      this.#deps.log.warn(
+        { tree, path, reason: `${blocked} is a directory` },
+        "cannot sign a file",
+      );
+      return [];
     });
     if (leaf.kind === "link")
       return all.filter((link) => this.#lacksLinks(liveTree, link, leaf.target));

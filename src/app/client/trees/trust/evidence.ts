@@ -3,6 +3,7 @@ import {
   isAboutShare,
   judge,
   receiptFilePath,
+  restsOnFormerWriters,
   type ServedReceipt,
 } from "../../../../core/accountability/index.ts";
 import {
@@ -226,5 +227,6 @@ function provenOffence(
 ): string | undefined {
   const verdict = judge(new Uint8Array(wire), { network, verifier });
   if (!verdict.ok || isAboutShare(verdict.value.kind)) return undefined;
+  if (restsOnFormerWriters(verdict.value, network)) return undefined;
   return verdict.value.culprit === key ? verdict.value.detail : undefined;
 }
