@@ -422,6 +422,44 @@ async function lateApproval(world: World): Promise<void> {
   assert.notEqual(code, 0);
 }
 
+/** The first writer accepts approvals and drops them. */
+async function droppedApproval(world: World): Promise<void> {
+  const [ann, ben] = [await world.newKey("publisher"), await world.newKey("publisher")];
+  const group = [
+    "--with",
+    ben.signer.publicKey,
+    "--needs",
+    "2",
+    "--key",
+    world.net.administratorKey,
+  ];
+  await world.type("publisher", "grant", ann.signer.publicKey, "t", ...group);
+  world.ground.tap?.listen({
+    onEvent: () => undefined,
+    onSubmit: ({ kind, host }) => kind === messageKinds.approval && host === "w0",
+  });
+  const approve = async ({ stderr }: Ran): Promise<string> => {
+    const id = defined(/approve (\w{16})/.exec(stderr)?.[1], stderr);
+    assert.match(
+      await world.type("publisher", "approve", id, "--key", ben.file),
+      /changed at height/,
+    );
+    return id;
+  };
+  const embargo = ["--embargo", new Date(Date.now() + 60_000).toISOString(), "--key", ann.file];
+  const sealed = await run(
+    world,
+    "publish",
+    await world.tree(new Map([["f", "secret"]])),
+    "t",
+    ...embargo,
+  );
+  assert.match(sealed.stderr, /without publishing the files/);
+  await approve(await run(world, "embargo", "withdraw", await approve(sealed), "--key", ann.file));
+  await sleep(90_000);
+  assert.notEqual((await run(world, "cat", "t/f")).code, 0);
+}
+
 /** All writers are replaced by slow ones, and the host that those joined through crashes. */
 async function slowSuccessors(world: World): Promise<void> {
   const successors = ["a", "b", "c", "d"];
@@ -490,6 +528,7 @@ async function evidenceFlood(world: World): Promise<void> {
 const stories = {
   revokedRights,
   lateApproval,
+  droppedApproval,
   stalledSigning,
   slowSuccessors,
   evidenceFlood,

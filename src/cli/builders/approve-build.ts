@@ -32,13 +32,17 @@ export interface Terms {
 }
 
 /** Signs a pending update, and returns its receipt. Throws {@link ApprovalNeededError} if it needs further builders. */
-export async function approveBuild(id: Digest, builder: Builder, terms: Terms): Promise<Published> {
+export async function approveBuild(
+  id: Digest,
+  builder: Builder,
+  terms: Terms | undefined,
+): Promise<Published> {
   const { signer } = builder;
   for (const endMs = performance.now() + timeoutMs; performance.now() < endMs; ) {
     await sendApproval(id, builder);
     await sleep(pollMs);
     const build = (await fetchPendingBuilds(builder)).find((other) => other.id === id);
-    if (build?.isSignedBy(signer.publicKey) === true)
+    if (build?.approvedBy.has(signer.publicKey) === true)
       throw new ApprovalNeededError(id, countMissing(build, terms));
     const published = build === undefined ? await awaitOutcome(id, builder) : undefined;
     if (published !== undefined) return published;
@@ -64,12 +68,11 @@ async function sendApproval(id: Digest, { trust, writers, signer }: Builder): Pr
   if (accepted.length === 0 && refusal !== undefined && refusal.code !== "NOT_FOUND") throw refusal;
 }
 
-function countMissing(
-  { record: { publisher }, isSignedBy }: PendingBuild,
-  { policy, rules }: Terms,
-): number {
-  const approvedBy = new Set(policy.publishers.map(({ key }) => key).filter(isSignedBy));
-  return Math.max(1, missingApprovals(policy, { publisher, approvedBy }, rules));
+/** A network without a certified state has no `terms` yet. */
+function countMissing(build: PendingBuild, terms: Terms | undefined): number {
+  const signatures = { publisher: build.record.publisher, approvedBy: build.approvedBy };
+  const missing = terms && missingApprovals(terms.policy, signatures, terms.rules);
+  return Math.max(1, missing ?? build.missingApprovals);
 }
 
 /** Returns `undefined` if some writers have yet to see the approval. */

@@ -2,21 +2,33 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { agreementThreshold, requestQuorum, type Trust } from "../../app/client/trees/index.ts";
-import { call, pendingInTreeEndpoint } from "../../app/shared/api/index.ts";
-import { fromBase64, limits, type PublicKey } from "../../core/base/index.ts";
+import { call, pendingEndpoint, pendingInTreeEndpoint } from "../../app/shared/api/index.ts";
+import {
+  CodedError,
+  fromBase64,
+  isPublicKey,
+  limits,
+  type PublicKey,
+} from "../../core/base/index.ts";
 import { readUpdate, type SignedUpdate } from "../../core/mirror/index.ts";
 import { groupsOf } from "../../core/split/index.ts";
 
-/** A tree, and the writers to ask about it. */
-export interface BuildTarget {
+/** The writers to ask, and the tree to ask about, unless all trees are meant. */
+interface Query {
   readonly trust: Trust;
   readonly writers: readonly string[];
+  readonly tree?: string;
+}
+
+export interface BuildTarget extends Query {
   readonly tree: string;
 }
 
 /** A pending update whose signature is verified. */
 export interface PendingBuild extends SignedUpdate {
-  readonly isSignedBy: (key: PublicKey) => boolean;
+  readonly approvedBy: ReadonlySet<PublicKey>;
+  /** The median of the writers' claims. */
+  readonly missingApprovals: number;
   /** The number of updates before it in the order of acceptance. */
   readonly position: number;
 }
@@ -25,6 +37,7 @@ export interface PendingBuild extends SignedUpdate {
 interface Claim {
   readonly record: string;
   readonly approvedBy: readonly string[];
+  readonly missingApprovals: number;
   readonly position: number;
 }
 
@@ -34,51 +47,87 @@ const timeoutMs = 3000;
 /** How long an empty list stays valid, milliseconds. */
 const emptyValidMs = 5000;
 
-/** Returns the claims about each encoded record, at most one per writer. */
-async function fetchClaims(
-  { writers, tree }: BuildTarget,
-  options?: { readonly signal: AbortSignal; readonly remainingMs: number },
-): Promise<ReadonlyMap<string, readonly Claim[]>> {
-  const request = async (writer: string, signal: AbortSignal): Promise<readonly Claim[]> => {
-    const { pending } = await call(writer, pendingInTreeEndpoint, { tree }, { signal, timeoutMs });
-    const claims = new Map<string, Claim>();
-    for (const { record, approvedBy } of pending.slice(0, limits.pendingUpdatesMax))
-      claims.set(record, { record, approvedBy, position: claims.size });
-    return [...claims.values()];
-  };
-  const byRecord = new Map<string, readonly Claim[]>();
-  for (const claim of (await requestQuorum(writers, request, options)).flat())
-    byRecord.set(claim.record, [...(byRecord.get(claim.record) ?? []), claim]);
-  return byRecord;
+/** The claims about each encoded record, at most one per writer, and the number of writers that responded. */
+interface Claims {
+  readonly byRecord: readonly (readonly Claim[])[];
+  readonly responses: number;
 }
 
-/** Returns the pending updates of a tree, oldest first. */
-export async function fetchPendingBuilds(target: BuildTarget): Promise<readonly PendingBuild[]> {
-  const threshold = agreementThreshold(target.trust, target.writers);
+async function fetchClaims(
+  { writers, tree }: Query,
+  options?: { readonly signal: AbortSignal; readonly remainingMs: number },
+): Promise<Claims> {
+  const request = async (writer: string, signal: AbortSignal): Promise<readonly Claim[]> => {
+    const { pending } = await (tree === undefined
+      ? call(writer, pendingEndpoint, {}, { signal })
+      : call(writer, pendingInTreeEndpoint, { tree }, { signal, timeoutMs }));
+    const claims = new Map<string, Claim>();
+    for (const row of pending.slice(0, limits.pendingUpdatesMax))
+      claims.set(row.record, { ...row, position: claims.size });
+    return [...claims.values()];
+  };
+  const lists = await requestQuorum(writers, request, options);
+  const byRecord = new Map<string, readonly Claim[]>();
+  for (const claim of lists.flat())
+    byRecord.set(claim.record, [...(byRecord.get(claim.record) ?? []), claim]);
+  return { byRecord: [...byRecord.values()], responses: lists.length };
+}
+
+async function fetchAgreed(
+  query: Query,
+): Promise<{ readonly builds: readonly PendingBuild[]; readonly isKnown: boolean }> {
+  const threshold = agreementThreshold(query.trust, query.writers);
   for (let attempt = 1; ; attempt++) {
-    const byRecord = [...(await fetchClaims(target)).values()];
-    if (byRecord.every(({ length }) => length >= threshold) || attempt === retry.attemptsMax)
-      return byRecord
-        .flatMap((claims) => agreedBuild(claims, threshold, target) ?? [])
-        .sort((a, b) => a.position - b.position);
+    const { byRecord, responses } = await fetchClaims(query);
+    if (byRecord.every(({ length }) => length >= threshold) || attempt === retry.attemptsMax) {
+      const builds = byRecord.flatMap((claims) => agreedBuild(claims, threshold, query) ?? []);
+      return {
+        builds: builds.sort((a, b) => a.position - b.position),
+        isKnown: responses >= threshold,
+      };
+    }
     await sleep(retry.pauseMs);
   }
+}
+
+/** Returns the pending updates of a tree, oldest first; none if too few writers respond. */
+export async function fetchPendingBuilds(target: BuildTarget): Promise<readonly PendingBuild[]> {
+  return (await fetchAgreed(target)).builds;
+}
+
+/** Returns the pending updates of all trees, oldest first. Throws NO_SERVER if too few writers respond. */
+export async function listPendingUpdates(query: Query): Promise<readonly PendingBuild[]> {
+  const { builds, isKnown } = await fetchAgreed(query);
+  if (isKnown) return builds;
+  throw new CodedError(
+    "NO_SERVER",
+    "too few writers responded to tell which updates are pending; see: smalti status",
+  );
 }
 
 /** Counts before it verifies, so that f writers cannot make a client verify thousands of signatures. */
 function agreedBuild(
   claims: readonly Claim[],
   threshold: number,
-  { trust, tree }: BuildTarget,
+  { trust, tree }: Query,
 ): PendingBuild | undefined {
   const agreed = claims.toSorted((a, b) => a.position - b.position)[threshold - 1];
   if (agreed === undefined) return undefined;
   const wire = fromBase64(agreed.record) ?? new Uint8Array(0);
   const update = readUpdate(wire, groupsOf(trust.network), trust.verifier);
-  if (!update.ok || update.value.record.tree !== tree) return undefined;
-  const isSignedBy = (key: PublicKey): boolean =>
-    claims.filter(({ approvedBy }) => approvedBy.includes(key)).length >= threshold;
-  return { ...update.value, isSignedBy, position: agreed.position };
+  if (!update.ok || update.value.record.tree !== (tree ?? update.value.record.tree))
+    return undefined;
+  const votes = new Map<string, number>();
+  for (const key of claims.flatMap(({ approvedBy }) => [...new Set(approvedBy)]))
+    votes.set(key, (votes.get(key) ?? 0) + 1);
+  const approvers = [...votes].flatMap(([key, count]) => (count >= threshold ? [key] : []));
+  const counts = claims.map((claim) => claim.missingApprovals).sort((a, b) => a - b);
+  return {
+    ...update.value,
+    approvedBy: new Set(approvers.filter(isPublicKey)),
+    missingApprovals: counts[counts.length >> 1] ?? 1,
+    position: agreed.position,
+  };
 }
 
 /**
@@ -90,7 +139,7 @@ export function probePendingBuilds(target: BuildTarget, stop: AbortSignal): () =
   const threshold = agreementThreshold(target.trust, target.writers);
   const probe = (): Promise<boolean> =>
     fetchClaims(target, { signal: stop, remainingMs: 0 }).then(
-      (claims) => [...claims.values()].some(({ length }) => length >= threshold),
+      ({ byRecord }) => byRecord.some(({ length }) => length >= threshold),
       () => false,
     );
   const [startedMs, first] = [performance.now(), probe()];

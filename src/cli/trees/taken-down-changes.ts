@@ -36,11 +36,10 @@ export async function refuseTakenDownRelease(
   changes: AsyncIterable<Change>,
   { client, head, tree }: Remote,
 ): Promise<void> {
-  const takedowns = await (await NoticeBoard.open(client, await head)).lookupBelow(tree);
-  if (takedowns === undefined) return;
+  const findNotice = await (await NoticeBoard.open(client, await head)).privateLookupBelow(tree);
+  if (findNotice === undefined) return;
   for await (const { path, leaf } of changes) {
-    await takedowns.load([leaf]);
-    if (takedowns.find(path, leaf) !== undefined)
+    if (findNotice(path, leaf) !== undefined)
       throw new CodedError(
         "TAKEN_DOWN",
         `the content of ${JSON.stringify(path)} was taken down; leave the file out, or see: smalti takedown ls`,

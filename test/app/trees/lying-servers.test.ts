@@ -24,7 +24,7 @@ import {
 } from "../../../src/core/mirror/index.ts";
 import { signStatement } from "../../../src/core/opinion/index.ts";
 import { encodeGroup, encodePlan, readGroup, signJoin } from "../../../src/core/split/index.ts";
-import { createKeyFile } from "../../../src/io/files/index.ts";
+import { createKeyFile, loadKeyFile } from "../../../src/io/files/index.ts";
 import { ScriptedServer } from "../../support/http/scripted-server.ts";
 import { misbehaviours } from "../../support/mirror/evidence-cases.ts";
 import { castOf, digestOf, logOf, noteOf } from "../../support/mirror/evidence-cast.ts";
@@ -107,6 +107,9 @@ describe("commands that query lying servers", () => {
 
   test("a publisher signs the update whose changes were shown", async () => {
     serveUpdate(rowOf(harmless, harmless.id), harmless.record.changes, "old.txt");
+    const { signer: own } = await loadKeyFile(join(directory, "keys", "publisher.json"));
+    const row = { ...rowOf(harmless, harmless.id), approvedBy: [own.publicKey] };
+    liar.answers.set("/.smalti/v1/pending", { pending: [row] });
     const { stderr, error } = await approve(harmless);
     assert.equal(error, undefined);
     assert.match(stderr, /^D shared\/old\.txt$/m);

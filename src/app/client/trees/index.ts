@@ -79,7 +79,6 @@ export { ApprovalNeededError, ConflictError, RefusedError } from "./publish/publ
 export { publishFile } from "./publish/publish-file.ts";
 export {
   agreementThreshold,
-  awaitOutcome,
   fetchNewestReceipt,
   fetchReceipt,
   type Published,

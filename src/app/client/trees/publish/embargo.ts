@@ -33,6 +33,7 @@ import { type LocalLeaf, scanDirectory } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
 import { publishChanges } from "./publish.ts";
+import { ApprovalNeededError } from "./publish-errors.ts";
 import type { Published } from "./receipts.ts";
 import { shareRecipients } from "./share-keys.ts";
 import type { PublishProgress } from "./upload-progress.ts";
@@ -192,6 +193,8 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
     const sealedPlan = { tree: sealedTree, baseHeight: plan.baseHeight, changes };
     const publishOptions = { ...options, plan: sealedPlan, local, embargo: terms };
     const published = await publishChanges(publishOptions).catch((error: unknown) => {
+      if (error instanceof ApprovalNeededError)
+        throw new ApprovalNeededError(error.id, error.missing, { isEmbargo: true });
       // The committee has changed in the meantime.
       const hasCommitteeChanged = ["EXPIRED", "OTHER_EPOCH"].includes(
         String((error as ErrorWithCode).code),

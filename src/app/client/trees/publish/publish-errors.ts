@@ -36,9 +36,12 @@ export class ApprovalNeededError extends Error {
   readonly id: Digest;
   /** Number of signatures still needed. */
   readonly missing: number;
-  constructor(id: Digest, missing: number) {
+  constructor(id: Digest, missing: number, { isEmbargo = false } = {}) {
+    const way = isEmbargo
+      ? "without publishing the files, which would disclose them, but"
+      : "by publishing the same files or";
     super(
-      `${missing} more publisher${missing === 1 ? "" : "s"} must sign the update, by publishing the same files or with: smalti publisher approve ${id.slice(0, 16)}`,
+      `${missing} more publisher${missing === 1 ? "" : "s"} must sign the update, ${way} with: smalti publisher approve ${id.slice(0, 16)}`,
     );
     this.id = id;
     this.missing = missing;

@@ -1,4 +1,3 @@
-import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError, type Digest, toBase64 } from "../../../../core/base/index.ts";
 import { type Trust, type VerifiedReceipt, verifyReceipt } from "../../../../core/proof/index.ts";
@@ -114,28 +113,6 @@ async function pollReceipt(
   if (trust instanceof EpochTrust && verified.value.state !== undefined)
     await trust.onReceipt?.(verified.value.state);
   return { receipt: withHops(receipt, trust), verified: verified.value };
-}
-
-/** Waits for the outcome of an update, from any server. Returns `undefined` if it has none within `ms` milliseconds. */
-export async function awaitOutcome(
-  trust: Trust,
-  servers: readonly string[],
-  { id, ms }: { readonly id: Digest; readonly ms: number },
-): Promise<VerifiedReceipt | undefined> {
-  const stop = new AbortController();
-  const { signal } = stop;
-  const timer = setTimeout(() => stop.abort(), ms);
-  const poll = async (server: string): Promise<VerifiedReceipt> => {
-    for (; ; await sleep(receiptPollMs, undefined, { signal })) {
-      const settled = await pollReceipt(trust, server, { id, signal });
-      if (typeof settled !== "number") return settled.verified;
-    }
-  };
-  setMaxListeners(0, signal);
-  const outcome = await Promise.any(servers.map(poll)).catch(() => undefined);
-  clearTimeout(timer);
-  stop.abort();
-  return outcome;
 }
 
 /** Returns the verified receipt of an update. Any server can supply it. Throws NO_SERVER if none has one. */

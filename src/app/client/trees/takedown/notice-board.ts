@@ -25,6 +25,16 @@ function locationOf(treePath: string): { readonly tree: string; readonly path: s
   return { tree, path: names.join("/") };
 }
 
+function finderOf(
+  inForce: ReadonlyMap<Digest, readonly Notice[]>,
+  treePath: string,
+): TakedownLookup["find"] {
+  return (path, entry) => {
+    const notices = entry?.kind === "file" ? inForce.get(entry.digest) : undefined;
+    return notices?.find((one) => noticeCovers(one, locationOf(`${treePath}/${path}`)));
+  };
+}
+
 /** The takedown notices of a verified state. No server can add one or leave one out. */
 export class NoticeBoard {
   /** The root of their tree; `undefined` if there is no notice. */
@@ -64,11 +74,16 @@ export class NoticeBoard {
           if (entry?.kind === "file" && unread.delete(entry.digest))
             inForce.set(entry.digest, (await this.about(entry.digest)).filter(isInForce));
       },
-      find: (path, entry) => {
-        const notices = entry?.kind === "file" ? inForce.get(entry.digest) : undefined;
-        return notices?.find((one) => noticeCovers(one, locationOf(`${treePath}/${path}`)));
-      },
+      find: finderOf(inForce, treePath),
     };
+  }
+
+  /** As {@link lookupBelow}, but fetches all notices at once, so that no request reveals which content is looked up. */
+  async privateLookupBelow(treePath: string): Promise<TakedownLookup["find"] | undefined> {
+    const inForce = new Map<Digest, readonly Notice[]>();
+    for (const notice of (await this.all()).filter(isInForce))
+      inForce.set(notice.content, [...(inForce.get(notice.content) ?? []), notice]);
+    return inForce.size === 0 ? undefined : finderOf(inForce, treePath);
   }
 
   /** Returns the first path of a change list whose new content is taken down. */
