@@ -537,4 +537,11 @@ export const gateMutants = [
     says: "renewals: one blocked signature stops its whole group",
     test: "app/signing/renewals",
   },
+  {
+    file: "cli/builders/approve-build.js",
+    find: "await requestQuorum(writers, (writer, signal) =>",
+    put: "await requestQuorum(writers.slice(0, 1), (writer, signal) =>",
+    says: "an approval goes to one writer only",
+    test: "walk/secrets",
+  },
 ];
