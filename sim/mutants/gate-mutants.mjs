@@ -440,7 +440,7 @@ export const gateMutants = [
     test: "core/mirror/fallback-eviction",
   },
   {
-    file: "app/host/signing/renewals.js",
+    file: "app/host/signing/renewal-schedule.js",
     find: "backoffMs - (nowMs % backoffMs)",
     put: "backoffMs",
     says: "renewals: each writer retries on its own clock",
@@ -542,6 +542,27 @@ export const gateMutants = [
     find: "await requestQuorum(writers, (writer, signal) =>",
     put: "await requestQuorum(writers.slice(0, 1), (writer, signal) =>",
     says: "an approval goes to one writer only",
+    test: "walk/secrets",
+  },
+  {
+    file: "app/host/signing/renewals.js",
+    find: 'const isPerKey = hasRule("guardedRenewals", state);',
+    put: "const isPerKey = false;",
+    says: "renewals: the files of all keys share their groups",
+    test: "app/signing/renewals",
+  },
+  {
+    file: "app/host/signing/renewals.js",
+    find: "if (liveTree.isTakenDown(path)) {",
+    put: "if (false) {",
+    says: "renewals: hosts disagree on a file under a notice",
+    test: "walk/secrets",
+  },
+  {
+    file: "app/host/signing/renewal-schedule.js",
+    find: "this.#retryIfUnblocked(now.trees);",
+    put: "",
+    says: "renewals: a lifted notice starts no scan",
     test: "walk/secrets",
   },
 ];

@@ -6,6 +6,7 @@ import { appendFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
+import { DueGroups } from "../../src/app/host/signing/due-groups.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import {
   encodeEvidence,
@@ -460,6 +461,38 @@ async function droppedApproval(world: World): Promise<void> {
   assert.notEqual((await run(world, "cat", "t/f")).code, 0);
 }
 
+/** A file is taken down before its key has a rule. Two writers keep it, and it shares a group with another file. */
+async function takenDownRelease(world: World): Promise<void> {
+  const groupOf = (suite: number): string => DueGroups.groupOf(`${suite}/Release`);
+  let other = 1;
+  while (groupOf(other) !== groupOf(0)) other++;
+  for (const [i, host] of world.hosts.entries()) {
+    const setting = i < 2 ? 'notices = "review"' : "erase_after_s = 604800";
+    await host.kill();
+    await appendFile(join(host.home, "config", "config.toml"), `\n[takedowns]\n${setting}\n`);
+    await host.start();
+  }
+  const key = ["--key", world.net.publisherKey];
+  const files = new Map([0, other].map((suite) => [`${suite}/Release`, `Suite: s${suite}\n`]));
+  await world.type("publish", await world.tree(files), "t", ...key);
+  const notice = await world.type("takedown", "t/0/Release", "--reason", "mistake", ...key);
+  await world.type("key", "create", "k", ...world.signing());
+  await world.type("key", "sign", "k", "t/*/Release", "--days", "2", ...world.signing());
+  const isSigned = async (suite: number): Promise<boolean> =>
+    (await run(world, "cat", `t/${suite}/InRelease`)).code === 0;
+  await sleep(70_000);
+  assert.deepEqual([await isSigned(0), await isSigned(other)], [false, true]);
+  await problems(
+    world,
+    /signatures in t are missing or not renewed: "0\/Release": it was taken down/,
+  );
+  const number = defined(/notice (\d+)/.exec(notice)?.[1], notice);
+  await world.type("takedown", "lift", number, "--reason", "mistake", ...key);
+  await sleep(70_000);
+  assert.ok(await isSigned(0));
+  await problems(world);
+}
+
 /** All writers are replaced by slow ones, and the host that those joined through crashes. */
 async function slowSuccessors(world: World): Promise<void> {
   const successors = ["a", "b", "c", "d"];
@@ -529,6 +562,7 @@ const stories = {
   revokedRights,
   lateApproval,
   droppedApproval,
+  takenDownRelease,
   stalledSigning,
   slowSuccessors,
   evidenceFlood,

@@ -23,6 +23,7 @@ import {
 } from "./secret-findings.ts";
 import type { ReportSources } from "./secret-reports.ts";
 import { skipFindings } from "./skip-findings.ts";
+import { unsignedFiles } from "./unsigned-files.ts";
 import {
   fetchStableReports,
   findObstacles,
@@ -98,6 +99,7 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
   if (unreachable.length <= faults.f + faults.c)
     problems.push(...(await deadlockedUpdates(waiting, trust)));
   problems.push(...(await blockedUpdates(waiting, trust, findings)));
+  problems.push(...unsignedFiles(waiting, faults.f + 1));
   if (options.output === "json")
     printJson({ ok: problems.length === 0, height, silent: unreachable, problems, notes });
   else printResult({ height, silent: unreachable, problems, notes });

@@ -4,6 +4,7 @@ import {
   call,
   opinionReasonsEndpoint,
   statusEndpoint,
+  type UnsignedReport,
   waitingEndpoint,
 } from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
@@ -29,7 +30,10 @@ export interface Explanation {
 }
 
 type Update = ClaimedWaitingUpdate;
-type Report = { readonly updates: readonly Update[] };
+type Report = {
+  readonly updates: readonly Update[];
+  readonly unsignedFiles?: readonly UnsignedReport[] | undefined;
+};
 
 /** The writers' reports of pending updates. A writer that sent no valid report maps to `undefined`. */
 export interface PendingReports {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
 import { ContentHashes } from "../../../src/app/host/signing/content-hashes.ts";
+import { DueGroups } from "../../../src/app/host/signing/due-groups.ts";
 import { Renewals } from "../../../src/app/host/signing/renewals.ts";
 import { CancelledError } from "../../../src/app/host/signing/signing.ts";
 import {
@@ -76,11 +77,12 @@ class Before {
   /** Has all files signed that lack a signature. The signatures are false, which nobody checks here. */
   look(): Renewals {
     const { world } = this;
-    const publicKey = defined(world.state.thresholdKeys.get("archive")?.publicKey, "a key");
-    const named = { name: "archive", publicKey, createdS: 0, number: undefined };
+    const [named = assert.fail(), ...others] = [...world.state.thresholdKeys].map(([name, key]) => {
+      return { name, publicKey: defined(key.publicKey, "a key"), createdS: 0, number: undefined };
+    });
     const signing = {
       keys: new Map([
-        [publicKey, named],
+        ...[named, ...others].map((key) => [key.publicKey, key] as const),
         [world.publisher.publicKey, { ...named, name: "unrelated", createdS: 9_999_999_999 }],
       ]),
       get nowMs() {
@@ -193,6 +195,25 @@ test("a directory in the place of a signature keeps only that file from being si
   before.look();
   await until(async () => "b.sshsig" in before.files, 10_000, "the other file is signed");
   assert.deepEqual(before.complaints, ["a"]);
+});
+
+test("files of different keys share no update, even if their paths fall into one group", async () => {
+  const before = new Before();
+  const { world } = before;
+  world.change({ kind: "joint-key", name: "other" });
+  world.talk();
+  let path = 0;
+  while (DueGroups.groupOf(`${path}`) !== DueGroups.groupOf("a")) path++;
+  before.publish(before.change("a", "text"), before.change(`${path}`, "text"));
+  for (const [name, file] of Object.entries({ archive: "a", other: `${path}` })) {
+    const rule = writeRule({ form: "ssh", tree: "files", path: [file], timeoutS: 1 });
+    const publishers = [defined(world.state.thresholdKeys.get(name)?.publicKey, "a key")];
+    world.change({ kind: "grant", publishers, needs: 1, name, trees: [rule] });
+  }
+  before.unanswered = [];
+  before.look();
+  await until(async () => before.unanswered?.length === 2, 10_000, "each key has its own update");
+  assert.notEqual(before.unanswered[0]?.publisherKey, before.unanswered[1]?.publisherKey);
 });
 
 test("a file that cannot be signed is tried once, and the others are signed", async () => {

@@ -288,6 +288,7 @@ const publishingFeature: Feature<PublishingServices> = {
         self: network.writers.find((member) => member.nodeKey === nodeKey.publicKey)?.index,
         witnessReport: (id) => writer?.witnessReport(id),
         whyUnsigned: (id) => signer.signingProblem(id),
+        unsignedFiles: () => signer.unsignedFiles,
       }),
     };
   },

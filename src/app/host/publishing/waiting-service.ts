@@ -14,6 +14,7 @@ import {
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type {
   MissingBlob,
+  UnsignedReport,
   WaitingReport,
   WaitingUpdate,
   WitnessReport,
@@ -36,6 +37,7 @@ interface WaitingDeps {
   readonly self: Author | undefined;
   readonly witnessReport: (id: Digest) => WitnessReport | undefined;
   readonly whyUnsigned: (id: Digest) => string | undefined;
+  readonly unsignedFiles: () => readonly UnsignedReport[];
 }
 
 /** Reports why pending updates are not published yet. */
@@ -83,7 +85,12 @@ export class WaitingService {
       if (remaining >= 0) budgets.set(update.publisher, remaining);
       updates.push(await this.#describe(update, record, remaining >= 0));
     }
-    return { commit: commit.index, needed: network.quorum, updates };
+    return {
+      commit: commit.index,
+      needed: network.quorum,
+      updates,
+      unsignedFiles: this.#deps.unsignedFiles().slice(0, rowsMax),
+    };
   }
 
   async #describe(

@@ -2,8 +2,11 @@ import type { Digest } from "../../../core/base/index.ts";
 import {
   type Entry,
   fingerprint,
+  isInForce,
   type Leaf,
   lookup,
+  noticeCovers,
+  noticesAbout,
   PathHistory,
 } from "../../../core/mirror/index.ts";
 import type { SignerDeps } from "./signing.ts";
@@ -40,6 +43,16 @@ export class LiveTree {
 
   isDirectory(path: string): boolean {
     return this.#entryAt(path)?.kind === "directory";
+  }
+
+  /** Whether an ordered notice covers the file at a path, whether or not this host follows it. */
+  isTakenDown(path: string): boolean {
+    const { archive, role } = this.#deps;
+    const leaf = this.leafAt(path);
+    if (leaf?.kind !== "file") return false;
+    return noticesAbout(archive.directories, role.state.trees, leaf.digest).some(
+      (notice) => isInForce(notice) && noticeCovers(notice, { tree: this.#name, path }),
+    );
   }
 
   /**

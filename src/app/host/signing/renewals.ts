@@ -12,19 +12,21 @@ import {
   signingRules,
   writeRule,
 } from "../../../core/mirror/index.ts";
+import type { UnsignedReport } from "../../shared/api/index.ts";
 import { FairQueue, Limiter, runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
 import { DueGroups } from "./due-groups.ts";
 import { LiveTree } from "./live-tree.ts";
+import { type Attempt, type Obstacle, RenewalSchedule } from "./renewal-schedule.ts";
 import { isSignedBy } from "./signature-formats.ts";
 import { signFiles } from "./signed-files.ts";
-import { CancelledError, type SignerDeps, type Signing } from "./signing.ts";
+import { CancelledError, isUnsignable, type SignerDeps, type Signing } from "./signing.ts";
 import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.ts";
 import { linksToSignedFile } from "./update-view.ts";
 
 const dayMs = 86_400_000;
-/** First and longest delay before unsigned files are retried, and the timeout for signing one group; milliseconds. */
-const [retryMs, retryMaxMs, timeoutMs] = [60_000, 32 * 60_000, 120_000];
+/** The timeout for signing one group, milliseconds. */
+const timeoutMs = 120_000;
 /** Updates that are signed concurrently, and the passes over a tree until all its files must be signed. */
 const [updatesAtOnce, passesMax] = [8, 5];
 /** Files that are examined in one batch, and unsigned files that one pass collects. */
@@ -49,28 +51,12 @@ interface UnsignedFile extends Pick<CoveredFile, "path" | "leaf"> {
   readonly signatureFiles: ReadonlyMap<string, Leaf | undefined>;
 }
 
-/** One attempt to sign the files of a tree. */
-interface Attempt {
-  /** The day in order time, counted from the Unix epoch. */
-  readonly day: number;
-  /** Whether the day or the rules have changed, or the attempt has failed. */
-  readonly isObsolete: () => boolean;
-  /** Files that cannot be signed, each with the format. */
-  readonly skipped: Set<string>;
-}
-
-/** The rules and the day for which a tree was scanned (`inputs`), and when to scan it again. */
-interface TreeScan {
-  readonly inputs: string;
-  readonly retryAtMs: number;
-  /** Consecutive attempts that left files unsigned. */
-  readonly failures: number;
-}
-
-/** A quorum must retry at the same time, so each retry begins at a multiple of its backoff in order time. */
-function retryDelayMs(failures: number, nowMs: number): number {
-  const backoffMs = Math.min(retryMaxMs, retryMs * 2 ** failures);
-  return backoffMs - (nowMs % backoffMs);
+/** The files of a tree whose first rule names `key`; all its files if there is no key. */
+interface Job {
+  readonly tree: string;
+  readonly key: PublicKey | undefined;
+  /** All rules of the tree. */
+  readonly rules: readonly KeyRule[];
 }
 
 /** Whether signatures expire under a rule, or its files may be published unsigned. */
@@ -81,15 +67,16 @@ const isDaily = ({ days, timeoutS }: KeyRule["rule"]): boolean => (days ?? timeo
  * Expiry makes apt reject a mirror that serves an old state. A day begins at midnight UTC in order time.
  *
  * All writers must request the same signatures, although each sees the tree at a different moment. So files are signed
- * in groups derived from their paths, and a file that changes disturbs only its own group.
+ * in groups derived from their paths, and a file that changes disturbs only its own group. Each key has its own groups
+ * and retries, since the publishers under different keys need not trust each other.
  */
 export class Renewals {
   readonly #deps: SignerDeps;
   readonly #signing: Signing;
   readonly #publisher: ThresholdPublisher;
   readonly #hashes: ContentHashes;
-  /** Bound: one per tree with signing rules. */
-  readonly #scans = new Map<string, TreeScan>();
+  /** Bound: one per signing rule. */
+  readonly #jobs = new Map<string, { readonly tree: string; readonly schedule: RenewalSchedule }>();
   /** The trees of one key are signed one after the other. A tree that waits for other writers delays no other key. */
   readonly #trees = new FairQueue<PublicKey | undefined>(1);
 
@@ -120,56 +107,73 @@ export class Renewals {
     // Signatures that expire come first.
     const isUrgent = ({ rule }: KeyRule): number => Number(rule.days !== undefined);
     const sorted = rules.toSorted((a, b) => isUrgent(b) - isUrgent(a));
-    const trees = new Set(sorted.map(({ rule }) => rule.tree));
-    for (const tree of this.#scans.keys()) if (!trees.has(tree)) this.#scans.delete(tree);
-    for (const tree of trees) {
-      const treeRules = this.#rulesOf(tree);
-      const inputs = treeRules.map(({ key, rule }) =>
-        [key, writeRule(rule), ...(isDaily(rule) ? [day] : [])].join(" "),
+    const { state } = this.#deps.role;
+    const isPerKey = hasRule("guardedRenewals", state);
+    const names = new Set<string>();
+    for (const {
+      key,
+      rule: { tree },
+    } of sorted) {
+      const name = isPerKey ? `${tree} ${key}` : tree;
+      if (names.has(name)) continue;
+      names.add(name);
+      const job = { tree, key: isPerKey ? key : undefined, rules: this.#rulesOf(tree) };
+      const inputs = job.rules.map((one) =>
+        [one.key, writeRule(one.rule), ...(isDaily(one.rule) ? [day] : [])].join(" "),
       );
-      this.#pollTree(tree, treeRules, { day, now: inputs.join("\n") });
+      const schedule = this.#jobs.get(name)?.schedule ?? new RenewalSchedule(this.#signing);
+      this.#jobs.set(name, { tree, schedule });
+      schedule.poll({ inputs: inputs.join("\n"), day, trees: state.trees }, (attempt) =>
+        this.#run(job, attempt),
+      );
+    }
+    for (const [name, { schedule }] of this.#jobs)
+      if (!names.has(name) && this.#jobs.delete(name)) schedule.cancel();
+  }
+
+  /** For each tree and key, a published file that this host could not get signed. */
+  get unsigned(): readonly UnsignedReport[] {
+    return [...this.#jobs.values()].flatMap(({ tree, schedule: { obstacle } }) =>
+      obstacle === undefined ? [] : [{ tree, path: obstacle.path, reason: obstacle.reason }],
+    );
+  }
+
+  async #run(job: Job, attempt: Attempt): Promise<boolean> {
+    try {
+      await this.#trees.run(job.key ?? job.rules[0]?.key, 1, () => this.#signTree(job, attempt));
+      return true;
+    } catch (error) {
+      const reason = reasonOf(error);
+      if (!attempt.obstacles.some(({ kind }) => kind === "transient"))
+        attempt.note({ path: "", reason, kind: "transient", isCurrent: () => true });
+      this.#deps.log.warn(
+        { tree: job.tree, reason },
+        "cannot sign all published files of the tree; retrying later",
+      );
+      return false;
     }
   }
 
-  #pollTree(
-    tree: string,
-    rules: readonly KeyRule[],
-    { day, now: inputs }: { readonly day: number; readonly now: string },
+  /** Leaves a file out of this attempt. The obstacle lasts while the file and its signature are unchanged. */
+  #skip(
+    file: UnsignedFile,
+    attempt: Attempt,
+    { reason, kind, isCurrent = () => true }: Pick<Obstacle, "reason" | "kind"> & Partial<Obstacle>,
   ): void {
-    const previous = this.#scans.get(tree);
-    const isNew = previous?.inputs !== inputs;
-    if (!isNew && performance.now() < previous.retryAtMs) return;
-    const failures = isNew ? 0 : previous.failures;
-    const scheduleRetry = (retryAtMs: number, newFailures = 0): void => {
-      if (this.#scans.get(tree)?.inputs === inputs)
-        this.#scans.set(tree, { inputs, retryAtMs, failures: failures + newFailures });
-    };
-    this.#scans.set(tree, { inputs, retryAtMs: Number.POSITIVE_INFINITY, failures });
-    const attempt = {
-      day,
-      skipped: new Set<string>(),
-      // The next attempt takes over the remaining work of a failed one.
-      isObsolete: () => {
-        const scan = this.#scans.get(tree);
-        return scan?.inputs !== inputs || scan.failures !== failures;
-      },
-    };
-    this.#trees
-      .run(rules[0]?.key, 1, () => this.#signTree(tree, rules, attempt))
-      // Updates that were signed under the previous rules may have been published meanwhile.
-      .then(() => scheduleRetry(isNew ? performance.now() + retryMs : Number.POSITIVE_INFINITY))
-      .catch((error: unknown) => {
-        scheduleRetry(performance.now() + retryDelayMs(failures, this.#signing.nowMs), 1);
-        this.#deps.log.warn(
-          { tree, reason: String(error) },
-          "cannot sign all published files of the tree; retrying later",
-        );
-      });
+    const { path, keyRule, signatureFiles } = file;
+    const { tree } = keyRule.rule;
+    const liveTree = new LiveTree(this.#deps, tree);
+    for (const [watched, leaf] of [...signatureFiles, [path, file.leaf] as const])
+      liveTree.expect(watched, leaf);
+    attempt.skipped.add(skipKey(file));
+    attempt.note({ path, reason, kind, isCurrent: () => liveTree.isUnchanged && isCurrent() });
+    if (kind !== "intended") this.#deps.log.warn({ tree, path, reason }, "cannot sign a file");
   }
 
-  async #signTree(tree: string, rules: readonly KeyRule[], attempt: Attempt): Promise<void> {
+  async #signTree(job: Job, attempt: Attempt): Promise<void> {
+    const { tree } = job;
     for (let [pass, lastSignedGroup] = [0, ""]; pass < passesMax && !attempt.isObsolete(); ) {
-      const { groups, lastGroup } = await this.#findUnsigned(tree, rules, attempt);
+      const { groups, lastGroup } = await this.#findUnsigned(job, attempt);
       const names = [...groups.keys()].sort();
       const [first] = names;
       if (first === undefined || attempt.isObsolete()) return;
@@ -190,8 +194,7 @@ export class Renewals {
    * Finds the files of a tree that lack a signature: all of them, or those of the first groups if there are very many.
    */
   async #findUnsigned(
-    tree: string,
-    rules: readonly KeyRule[],
+    { tree, key, rules }: Job,
     attempt: Attempt,
   ): Promise<DueGroups<UnsignedFile>> {
     const { archive, role } = this.#deps;
@@ -203,7 +206,7 @@ export class Renewals {
       const covered = await runInSlices(nextCovered(leaves, rules));
       if (covered.length === 0 || attempt.isObsolete()) return due;
       for (const file of covered)
-        if (due.accepts(file.path))
+        if ((key === undefined || key === file.rules[0]?.key) && due.accepts(file.path))
           due.add(file.path, await this.#missingSignatures(tree, file, attempt));
     }
   }
@@ -222,15 +225,10 @@ export class Renewals {
           liveTree.leafAt(signaturePath),
         ]),
       );
-      // The update would conflict, and with it the signatures of all other files of its group.
-      const [blocked] =
-        [...signatureFiles].find(([one, file]) => !file && liveTree.isDirectory(one)) ?? [];
-      if (blocked === undefined) return [{ path, leaf, keyRule, signatureFiles }];
-      attempt.skipped.add(skipKey({ path, leaf, keyRule }));
-      this.#deps.log.warn(
-        { tree, path, reason: `${blocked} is a directory` },
-        "cannot sign a file",
-      );
+      const file = { path, leaf, keyRule, signatureFiles };
+      const obstacle = this.#findObstacle(liveTree, file);
+      if (obstacle === undefined) return [file];
+      this.#skip(file, attempt, obstacle);
       return [];
     });
     if (leaf.kind === "link")
@@ -240,10 +238,28 @@ export class Renewals {
       try {
         if (!(await this.#isSigned(liveTree, file, attempt.day))) due.push(file);
       } catch (error) {
-        this.#deps.log.warn({ tree, path, reason: String(error) }, "cannot read a signature");
+        const reason = `its signature is unreadable: ${reasonOf(error)}`;
+        this.#skip(file, attempt, { reason, kind: "transient" });
       }
     // Under a rule with a timeout, the file itself is republished, so all its signatures must be renewed.
     return due.some(({ keyRule }) => keyRule.rule.timeoutS !== undefined) ? all : due;
+  }
+
+  /** Finds an obstacle in the replicated state, so that all writers leave the same files out of a group. */
+  #findObstacle(
+    liveTree: LiveTree,
+    { path, keyRule, signatureFiles }: UnsignedFile,
+  ): Omit<Obstacle, "path"> | undefined {
+    if (liveTree.isTakenDown(path)) {
+      const kind = keyRule.rule.days === undefined ? "intended" : "final";
+      return { reason: "it was taken down", kind, isCurrent: () => liveTree.isTakenDown(path) };
+    }
+    // The update would conflict, and with it the signatures of all other files of its group.
+    const [blocked] =
+      [...signatureFiles].find(([one, file]) => !file && liveTree.isDirectory(one)) ?? [];
+    if (blocked === undefined) return undefined;
+    const isCurrent = (): boolean => liveTree.isDirectory(blocked);
+    return { reason: `${blocked} is a directory`, kind: "final", isCurrent };
   }
 
   /** Whether a link to a signed file lacks the links to that file's signatures. */
@@ -281,6 +297,7 @@ export class Renewals {
     const changedMs = liveTree.changedMs(signaturePath);
     if (changedMs < liveTree.changedMs(path)) return false;
     if (rule.days !== undefined && changedMs < day * dayMs) return false;
+    if (liveTree.isTakenDown(signaturePath)) return true;
     // The signature may be by another key.
     const content = await this.#readSignature(signaturePath, leaf, rule.form);
     if (content === undefined) return signaturePath === path;
@@ -331,8 +348,11 @@ export class Renewals {
       (error: unknown) => {
         if (!(error instanceof CancelledError))
           return this.#signSeparately(error, { tree, due, run: attempt });
-        if (isTimedOut()) throw error;
-        return undefined;
+        if (!isTimedOut()) return undefined;
+        const reason = "too few writers requested its signature in time";
+        for (const file of due.slice(0, 1))
+          this.#skip(file, attempt, { reason, kind: "transient" });
+        throw error;
       },
     );
   }
@@ -351,8 +371,8 @@ export class Renewals {
       for (const file of due) await this.#sign(tree, [file], attempt);
       return;
     }
-    if (first !== undefined) attempt.skipped.add(skipKey(first));
-    this.#deps.log.warn({ tree, path: first?.path, reason: String(error) }, "cannot sign a file");
+    const kind = isUnsignable(error) ? "final" : "transient";
+    if (first !== undefined) this.#skip(first, attempt, { reason: reasonOf(error), kind });
   }
 
   /**
@@ -451,6 +471,9 @@ export class Renewals {
     return Math.max((day * dayMs) / 1000, Math.ceil(changedMs / 1000), ...createdTimes);
   }
 }
+
+const reasonOf = (error: unknown): string =>
+  error instanceof Error ? error.message : String(error);
 
 const skipKey = ({ path, leaf, keyRule }: Omit<UnsignedFile, "signatureFiles">): string =>
   `${keyRule.rule.form} ${fingerprint(leaf)} ${path}`;

@@ -10,6 +10,7 @@ import {
   signaturesFor,
   thresholdKeyHolders,
 } from "../../../core/mirror/index.ts";
+import type { UnsignedReport } from "../../shared/api/index.ts";
 import { Limiter, RecentActions, type Service } from "../../shared/async/index.ts";
 import { loadBlockKeys, loadSavedShares, MessageRelay, OrderClock } from "../committee/index.ts";
 import { ContentHashes } from "./content-hashes.ts";
@@ -83,6 +84,11 @@ export class ThresholdSigner implements Service, Signing {
   /** Why the files of an update cannot be signed, as far as this host knows. */
   signingProblem(id: Digest): string | undefined {
     return this.#updates.signingProblem(id);
+  }
+
+  /** Published files that this host could not get signed. */
+  get unsignedFiles(): readonly UnsignedReport[] {
+    return this.#renewals.unsigned;
   }
 
   /** Whether a blob belongs to an update that is being signed. Garbage collection must keep it. */

@@ -278,6 +278,14 @@ export interface WaitingReport {
   /** How many writers must hold an update. */
   readonly needed: number;
   readonly updates: readonly WaitingUpdate[];
+  readonly unsignedFiles: readonly UnsignedReport[];
+}
+
+/** A published file whose signature a writer could not make or renew. `path` is empty if it cannot name one. */
+export interface UnsignedReport {
+  readonly tree: string;
+  readonly path: string;
+  readonly reason: string;
 }
 
 const waitingUpdateSchema = () =>
@@ -307,7 +315,10 @@ export type ClaimedWaitingUpdate = Parsed<typeof waitingUpdateSchema>;
  */
 export const waitingEndpoint: Endpoint<
   NoParams,
-  { readonly updates: readonly ClaimedWaitingUpdate[] }
+  {
+    readonly updates: readonly ClaimedWaitingUpdate[];
+    readonly unsignedFiles?: readonly UnsignedReport[] | undefined;
+  }
 > = {
   method: "GET",
   route: "/.smalti/v1/waiting",
@@ -316,7 +327,12 @@ export const waitingEndpoint: Endpoint<
   parse: (body) =>
     parseFields(
       body,
-      v.object({ updates: v.array(waitingUpdateSchema()) }),
+      v.object({
+        updates: v.array(waitingUpdateSchema()),
+        unsignedFiles: v.optional(
+          v.array(v.object({ tree: v.string(), path: v.string(), reason: v.string() })),
+        ),
+      }),
       "a list of waiting updates",
     ),
 };
