@@ -565,4 +565,25 @@ export const gateMutants = [
     says: "renewals: a lifted notice starts no scan",
     test: "walk/secrets",
   },
+  {
+    file: "app/host/publishing/waiting-service.js",
+    find: "await withheldPath(list, takedowns);",
+    put: "undefined;",
+    says: "a writer does not report the notice that keeps it from voting",
+    test: "walk/secrets",
+  },
+  {
+    file: "app/client/trees/publish/embargo.js",
+    find: "listed.length > 0 || responses.length >= threshold",
+    put: "true",
+    says: "an outage looks like an empty list of embargoes",
+    test: "walk/secrets",
+  },
+  {
+    file: "app/host/embargo/embargo-decryptor.js",
+    find: "sha256(Buffer.from(tree)).slice(0, 32)",
+    put: '""',
+    says: "two decryptions write one partial file",
+    test: "app/embargo/embargo-decryptor",
+  },
 ];

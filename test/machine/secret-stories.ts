@@ -386,7 +386,7 @@ async function revokedRights(world: World): Promise<void> {
   const revoke = ({ signer }: typeof ann): Promise<string> =>
     world.type("publisher", "revoke", signer.publicKey, ...administrator);
   await grant();
-  const embargo = ["--embargo", new Date(Date.now() + 20_000).toISOString(), "--key", ann.file];
+  const embargo = ["--embargo", new Date(Date.now() + 40_000).toISOString(), "--key", ann.file];
   const directory = await world.tree(new Map([["f", "secret"]]));
   const { stderr } = await run(world, "publish", directory, "t", ...embargo);
   const id = defined(/approve (\w{16})/.exec(stderr)?.[1], stderr);
@@ -395,7 +395,9 @@ async function revokedRights(world: World): Promise<void> {
   await problems(world, /embargo \w+ of t cannot appear: its publisher may no longer write/);
   await grant();
   await revoke(ben);
-  await sleep(25_000);
+  await sleep(5000);
+  await problems(world, /cannot appear: a publisher who approved it may no longer write/);
+  await sleep(45_000);
   await problems(world, /is stuck: a publisher who approved it has lost the right/);
   await grant();
   await until(async () => (await run(world, "cat", "t/f")).code === 0, 30_000, "it appears");
@@ -493,6 +495,28 @@ async function takenDownRelease(world: World): Promise<void> {
   await problems(world);
 }
 
+/** A notice covers a file of a release in its tree only, so the writers have the content. Then all hosts go down. */
+async function withheldRelease(world: World): Promise<void> {
+  const owner = await world.newKey("publisher");
+  await world.type(
+    "publisher",
+    "grant",
+    owner.signer.publicKey,
+    "t",
+    "--key",
+    world.net.administratorKey,
+  );
+  await publish(world, ["other", "text"]);
+  await publish(world, ["t", "text"], 20_000);
+  await world.type("takedown", sha256(Buffer.from("text")), "--reason", "x", "--key", owner.file);
+  await sleep(40_000);
+  await problems(world, /the release of embargo \w+ of t is stuck: "t\/f" is taken down/);
+  for (const host of world.hosts) await host.kill();
+  const list = ["embargo", "ls", "--genesis", world.net.genesisFile];
+  const { stderr } = await world.ground.run(list, { home: join(world.directory, "nobody") });
+  assert.match(stderr, /too few servers responded/);
+}
+
 /** All writers are replaced by slow ones, and the host that those joined through crashes. */
 async function slowSuccessors(world: World): Promise<void> {
   const successors = ["a", "b", "c", "d"];
@@ -562,6 +586,7 @@ const stories = {
   revokedRights,
   lateApproval,
   droppedApproval,
+  withheldRelease,
   takenDownRelease,
   stalledSigning,
   slowSuccessors,

@@ -14,6 +14,8 @@ for (const [story, title] of Object.entries({
   lateApproval: "an approval fails if its update is then refused",
   droppedApproval: "a writer that drops approvals cannot undo the withdrawal of an embargo",
   takenDownRelease: "a takedown stops only its own renewal, check says so, and a lift resumes it",
+  withheldRelease:
+    "check reports a release that a notice holds back, and an outage is no empty list",
   evidenceFlood: "a writer that cannot keep a proof says so",
   collectedRelease: "a collection keeps what an open embargo has yet to release",
   refounding: "commands name the key and the embargo that a refounding lost, and the cure works",

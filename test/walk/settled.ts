@@ -69,6 +69,15 @@ function possibleProblems({ model, observer }: World): readonly string[] {
   ];
 }
 
+/** Whether a problem names a file that is taken down, in a tree for which such content was offered. */
+function mayBeWithheld(model: Model, problem: string): boolean {
+  const [, named] = /is stuck: "([^/"]+)\/.*" is taken down$/.exec(problem) ?? [];
+  return [...model.offers, ...model.embargoes.values()].some(
+    ({ tree, files }) =>
+      tree === named && [...files.values()].some((text) => wasTakenDown(model, tree, text)),
+  );
+}
+
 /** `smalti check` reports the problems of the model and no others, and succeeds exactly if there are none. */
 export function assertVerdict(world: World): Promise<void> {
   const to = ["--genesis", world.net.genesisFile, "--from", ...world.writers];
@@ -80,6 +89,7 @@ export function assertVerdict(world: World): Promise<void> {
     const mayBeExposed = world.observer?.liar?.hasComplained === true;
     const isCertain = (text: string): boolean =>
       !possible.some((one) => text.startsWith(one)) &&
+      !mayBeWithheld(world.model, text) &&
       !(mayBeExposed && text.includes("may be exposed: a complaint"));
     const expected = expectedProblems(world.model).filter(isCertain);
     const problems = [...stdout.matchAll(/^problem: (.*)/gm)].map(([, text = ""]) => text);

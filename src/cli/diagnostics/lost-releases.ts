@@ -25,7 +25,9 @@ export async function warnOfWaitingRelease(
   // The list of trees is usually fetched already, so most updates need no request for this.
   const trees = await client.list(head.trees);
   if (!trees.some(({ name }) => isSealedTreeName(name) && releasedTreeName(name) === tree)) return;
-  for (const { id, tree: sealedTree, phase } of await listEmbargoes(trust, client.servers))
+  // The publisher may have named servers that are down, which must not stop the update.
+  const embargoes = await listEmbargoes(trust, client.servers).catch(() => []);
+  for (const { id, tree: sealedTree, phase } of embargoes)
     if (releasedTreeName(sealedTree) === tree && phase !== "void" && phase !== "over")
       printStderr(
         `warning: ${tree} has an embargoed release. If it changes any file that this update changes, the whole release will be refused. In that case, publish it again after: smalti embargo withdraw ${id.slice(0, 16)}`,

@@ -253,9 +253,12 @@ function embargoShareFindings(
 }
 
 function blockedFindings(reports: ServerReports<EmbargoHealth>): readonly FindingBody[] {
-  if (!isConfirmed(reports, ({ mayAppear }) => !mayAppear)) return [];
+  const isForbidden = isConfirmed(reports, ({ mayAppear }) => !mayAppear);
+  if (!isForbidden && !isConfirmed(reports, ({ missingApprovals = 0 }) => missingApprovals > 0))
+    return [];
   const [row] = reports.rows;
-  const why = `${embargoText(row)} cannot appear: its publisher may no longer write the tree`;
+  const who = isForbidden ? "its publisher" : "a publisher who approved it";
+  const why = `${embargoText(row)} cannot appear: ${who} may no longer write the tree`;
   const next = `${embargoRemedy(row.id)}; or grant the right again: smalti publisher grant KEY TREE... --key FILE`;
   return [{ kind: "blocked", why, next }];
 }

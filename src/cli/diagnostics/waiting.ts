@@ -64,6 +64,7 @@ export type ReportedUpdate = Pick<
   | "unsigned"
   | "embargo"
   | "forbidden"
+  | "takenDown"
 >;
 
 /** Timeouts of the requests for a writer's status and for its pending updates, milliseconds. */
@@ -128,7 +129,13 @@ export function confirmedUpdates(
       rows.filter((row) => row.heldBy.includes(name)).length;
     const heldBy = [...names].filter((name) => countHolding(name) >= enough).sort();
     const missing = rows.map((row) => row.missingApprovals).sort((a, b) => a - b);
-    const { unsigned: _, embargo: _embargo, forbidden: _forbidden, ...rest } = first;
+    const {
+      unsigned: _,
+      embargo: _embargo,
+      forbidden: _forbidden,
+      takenDown: _takenDown,
+      ...rest
+    } = first;
     const missingApprovals = missing[enough - 1] ?? 0;
     return [{ ...rest, heldBy, missingApprovals, ...confirmedFacts(rows, enough) }];
   });
@@ -138,7 +145,7 @@ export function confirmedUpdates(
 function confirmedFacts(
   rows: readonly Update[],
   enough: number,
-): Pick<Update, "unsigned" | "embargo" | "forbidden"> {
+): Pick<Update, "unsigned" | "embargo" | "forbidden" | "takenDown"> {
   const confirmed = <T>(factOf: (row: Update) => T | undefined): T | undefined => {
     const values = rows.flatMap((row) => factOf(row) ?? []);
     return values.find((value) => values.filter((other) => other === value).length >= enough);
@@ -147,11 +154,13 @@ function confirmedFacts(
   const problem = confirmed(({ unsigned }) => unsigned?.problem);
   const embargo = confirmed((row) => row.embargo);
   const forbidden = confirmed((row) => row.forbidden);
+  const takenDown = confirmed((row) => row.takenDown);
   const isUnsigned = rows.filter(({ unsigned }) => unsigned !== undefined).length >= enough;
   return {
     ...(isUnsigned ? { unsigned: { untilMs, problem } } : {}),
     ...(embargo === undefined ? {} : { embargo }),
     ...(forbidden === undefined ? {} : { forbidden }),
+    ...(takenDown === undefined ? {} : { takenDown }),
   };
 }
 
@@ -278,7 +287,7 @@ const hasTimeout = ({ forbidden, missingApprovals, unsigned }: ReportedUpdate): 
 /** The obstacles that keep an update from being published although the writers store it. Each needs manual action. */
 export function findObstacles(
   update: ReportedUpdate,
-  { unusableKeys: keys = [] }: PendingReports,
+  { unusableKeys: keys = [], needed }: PendingReports,
 ): readonly Reason[] {
   const { tree, publisher, unsigned, embargo, forbidden } = update;
   const obstacles: Required<Reason>[] = [];
@@ -287,6 +296,11 @@ export function findObstacles(
     obstacles.push({
       why: `its publisher may no longer write ${forbidden}`,
       next: `${withdraw}grant the right again: smalti publisher grant ${publisher} TREE... --key FILE`,
+    });
+  if (update.takenDown !== undefined && update.heldBy.length < needed)
+    obstacles.push({
+      why: `${JSON.stringify(update.takenDown)} is taken down`,
+      next: `${withdraw}lift the notice: smalti takedown ls`,
     });
   // Other updates wait for their approvals as a matter of course. This one had them when it was sealed.
   if (embargo !== undefined && update.missingApprovals > 0)
@@ -364,7 +378,8 @@ function explainWriter(
   if (report === undefined) return explainUnreachable(name, waiting.opinions.get(name));
   const own = findRow(update, report);
   if (own === undefined) return { why: `${name} is lagging, and has not received the update yet` };
-  const { lacks, witness } = own;
+  const { lacks, witness, takenDown } = own;
+  if (takenDown !== undefined) return { why: `${name} withholds ${JSON.stringify(takenDown)}` };
   if (lacks !== undefined) {
     const what = lacks.path ?? "the change list";
     const sources = writersWithBlob(update, lacks.digest, waiting);

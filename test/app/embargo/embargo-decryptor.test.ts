@@ -67,7 +67,7 @@ describe("an embargo that ended", () => {
   async function open(
     parts: readonly Uint8Array[],
     withheld: readonly string[] = [],
-    isLate = false,
+    { isLate = false, tree = "t~1" } = {},
   ): Promise<void> {
     const nodes = new Map<Digest, Uint8Array>();
     const directories = new DirectoryStore(
@@ -81,7 +81,7 @@ describe("an embargo that ended", () => {
     const root = directories.edit(undefined, new Map(leaves))?.root ?? update.id;
     const trees = directories.edit(
       undefined,
-      new Map([["t~1", { kind: "directory", root, count: parts.length }]]),
+      new Map([[tree, { kind: "directory", root, count: parts.length }]]),
     );
     const unsealer = new EmbargoDecryptor({
       blobs,
@@ -101,7 +101,7 @@ describe("an embargo that ended", () => {
         warn: ({ reason }: { reason: string }) => warnings.push(reason),
       },
     } as unknown as ConstructorParameters<typeof EmbargoDecryptor>[0]);
-    unsealer.decrypt({ tree: "t~1", trees: trees?.root, key, updates: [update.wire] });
+    unsealer.decrypt({ tree, trees: trees?.root, key, updates: [update.wire] });
     await unsealer.whenDecrypted(update.id);
   }
 
@@ -128,6 +128,12 @@ describe("an embargo that ended", () => {
     assert.equal(removals.mock.calls.at(-1)?.arguments[0].digest, sha256(files[3] as Buffer));
   });
 
+  test("shares no partial file with another one that has the same large file", async (t) => {
+    const puts = t.mock.method(blobs, "putLarge");
+    for (const tree of ["t~1", "t~2"]) await open([await sealed()], [], { tree });
+    assert.equal(new Set(puts.mock.calls.map(({ arguments: [blob] }) => blob.by)).size, 2);
+  });
+
   test("that announces more than its ciphertext holds reserves no space for it", async (t) => {
     const puts = t.mock.method(blobs, "putLarge");
     await open([(await sealed()).subarray(0, 1000)]);
@@ -136,7 +142,7 @@ describe("an embargo that ended", () => {
   });
 
   test("before its ciphertext arrived is decrypted once that is there", async () => {
-    await open([await sealed()], [], true);
+    await open([await sealed()], [], { isLate: true });
     await retried;
     assert.ok(contents.every((bytes) => blobs.has(sha256(bytes))));
   });

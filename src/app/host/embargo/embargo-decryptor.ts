@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { CodedError, type Digest, limits, type PublicKey } from "../../../core/base/index.ts";
-import type { Verifier } from "../../../core/crypto/index.ts";
+import { sha256, type Verifier } from "../../../core/crypto/index.ts";
 import {
   leavesOf,
   lookup,
@@ -108,14 +108,14 @@ export class EmbargoDecryptor {
   /** Returns false if some ciphertext is missing, and true if no further attempt can do more. Throws storage errors. */
   async #attempt(embargo: EndedEmbargo, records: readonly UpdateRecord[]): Promise<boolean> {
     const { blobs, log, notifier } = this.#deps;
-    const { tree, trees, key } = embargo;
+    const { tree, trees } = embargo;
     if (notifier.isClosed) return true;
     let parts: ReadonlyMap<Digest, number> = new Map();
     const isStored = (): boolean => [...parts.keys()].every((digest) => blobs.has(digest));
     try {
       parts = this.#parts(tree, trees);
       if (!isStored()) return false;
-      const bytes = await this.#decrypt(key, parts, new ReleasedContent(this.#deps, records));
+      const bytes = await this.#decrypt(embargo, parts, new ReleasedContent(this.#deps, records));
       log.info({ tree, bytes }, "an embargo has ended; its content is decrypted");
     } catch (error) {
       if (!isContentError(error)) throw error;
@@ -135,7 +135,7 @@ export class EmbargoDecryptor {
   }
 
   async #decrypt(
-    key: Uint8Array,
+    { key, tree }: EndedEmbargo,
     parts: ReadonlyMap<Digest, number>,
     released: ReleasedContent,
   ): Promise<number> {
@@ -143,7 +143,7 @@ export class EmbargoDecryptor {
     try {
       const bytesMax = [...parts.values()].reduce((sum, size) => sum + size, 0);
       const listed = reader.blobs({ countMax: limits.changesMax + 2, bytesMax });
-      return await this.#storeBlobs({ reader, listed }, released);
+      return await this.#storeBlobs({ reader, listed, tree }, released);
     } finally {
       await reader.close();
     }
@@ -153,7 +153,12 @@ export class EmbargoDecryptor {
     {
       reader,
       listed,
-    }: { readonly reader: DecryptingReader; readonly listed: AsyncIterable<EmbargoBlob> },
+      tree,
+    }: {
+      readonly tree: string;
+      readonly reader: DecryptingReader;
+      readonly listed: AsyncIterable<EmbargoBlob>;
+    },
     released: ReleasedContent,
   ): Promise<number> {
     const { blobs, takedowns } = this.#deps;
@@ -171,7 +176,7 @@ export class EmbargoDecryptor {
       const isLarge = size > limits.packedBlobBytesMax;
       if (isLarge) await flush();
       if (hasNotice && !(await released.needs(digest))) await discard(reader.readStream(size));
-      else if (isLarge) await this.#storeLarge(reader, { digest, size });
+      else if (isLarge) await this.#storeLarge(reader, { digest, size }, tree);
       else {
         batch.push({ digest, bytes: await reader.readBytes(size) });
         batchBytes += size;
@@ -188,10 +193,16 @@ export class EmbargoDecryptor {
     return totalBytes;
   }
 
-  async #storeLarge(reader: DecryptingReader, { digest, size }: EmbargoBlob): Promise<void> {
+  async #storeLarge(
+    reader: DecryptingReader,
+    { digest, size }: EmbargoBlob,
+    tree: string,
+  ): Promise<void> {
     const { blobs } = this.#deps;
     const content = reader.readStream(size);
-    const blob = { digest, size, offset: 0, by: "embargo" };
+    // Two releases may contain the same file, and be decrypted at the same time.
+    const by = `embargo${sha256(Buffer.from(tree)).slice(0, 32)}`;
+    const blob = { digest, size, offset: 0, by };
     await blobs
       .putLarge(blob, content)
       .catch(ignoreTakenDown)

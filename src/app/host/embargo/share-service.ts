@@ -9,6 +9,7 @@ import {
   type MirrorState,
   mayWrite,
   messageKinds,
+  missingApprovals,
   readShareMessage,
   stateKeys,
 } from "../../../core/mirror/index.ts";
@@ -80,11 +81,15 @@ export class ShareService {
     return [...role.state.embargoes].flatMap(([id, { tree, publisher, untilMs, phase, epoch }]) => {
       const stored = store.state.get(stateKeys.seal(id));
       if (stored === undefined) return [];
-      const { revealed, holders } = decodeSeal(stored);
+      const { revealed, holders, approvedBy } = decodeSeal(stored);
       const { policy, tsMs } = role.state;
       const mayAppear = mayWrite(policy, { tree, publisher }, tsMs);
       const row = { id, tree, publisher, untilMs, phase, epoch, mayAppear };
-      return [{ ...row, shown: revealed.size, needs: holders.threshold }];
+      const signatures = { publisher, approvedBy: new Set(approvedBy) };
+      const missing = missingApprovals(policy, signatures, role.state);
+      return [
+        { ...row, missingApprovals: missing, shown: revealed.size, needs: holders.threshold },
+      ];
     });
   }
 

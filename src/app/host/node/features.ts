@@ -287,6 +287,7 @@ const publishingFeature: Feature<PublishingServices> = {
         fetcher,
         self: network.writers.find((member) => member.nodeKey === nodeKey.publicKey)?.index,
         witnessReport: (id) => writer?.witnessReport(id),
+        takedowns: storage.takedowns,
         whyUnsigned: (id) => signer.signingProblem(id),
         unsignedFiles: () => signer.unsignedFiles,
       }),

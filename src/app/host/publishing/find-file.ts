@@ -1,6 +1,7 @@
 import type { Steps } from "../../../core/base/index.ts";
 import type { ChangeList } from "../../../core/mirror/index.ts";
-import type { PublishedFile } from "../content/index.ts";
+import { runInSlices } from "../../shared/async/index.ts";
+import type { PublishedFile, TakedownFilter } from "../content/index.ts";
 
 /** Returns the first file that a change list adds and that `matches`. */
 export function* findFile(
@@ -13,4 +14,14 @@ export function* findFile(
     if (file !== undefined && matches(file)) return file;
   }
   return undefined;
+}
+
+/** Returns the first file of a list, as `TREE/path`, for which this host refuses its availability vote. */
+export async function withheldPath(
+  list: ChangeList,
+  takedowns: TakedownFilter,
+): Promise<string | undefined> {
+  if (takedowns.isEmpty) return undefined;
+  const file = await runInSlices(findFile(list, (one) => takedowns.isWithheld(one)));
+  return file && `${file.tree}/${file.path}`;
 }

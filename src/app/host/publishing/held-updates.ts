@@ -10,7 +10,7 @@ import {
   type UpdateRecord,
   voteIdOf,
 } from "../../../core/mirror/index.ts";
-import { FairQueue, fetchingBytesMax, runInSlices } from "../../shared/async/index.ts";
+import { FairQueue, fetchingBytesMax } from "../../shared/async/index.ts";
 import {
   type ContentFetcher,
   ignoreWrongSize,
@@ -20,7 +20,7 @@ import {
   type TakedownFilter,
 } from "../content/index.ts";
 import type { Archive } from "../store/index.ts";
-import { findFile } from "./find-file.ts";
+import { withheldPath } from "./find-file.ts";
 import type { Witness } from "./witness.ts";
 
 interface HeldUpdatesDeps {
@@ -94,10 +94,9 @@ export class HeldUpdates {
   async #checkedList(record: UpdateRecord): Promise<ChangeList | undefined> {
     const { takedowns, fetcher } = this.#deps;
     const list = await fetcher.lists.decodeFor(record);
-    if (list === undefined || takedowns.isEmpty) return list;
-    const file = await runInSlices(findFile(list, (one) => takedowns.isWithheld(one)));
-    if (file === undefined) return list;
-    throw new CodedError("TAKEN_DOWN", `${file.tree}/${file.path} is taken down`);
+    const path = list && (await withheldPath(list, takedowns));
+    if (path === undefined) return list;
+    throw new CodedError("TAKEN_DOWN", `${path} is taken down`);
   }
 
   /**

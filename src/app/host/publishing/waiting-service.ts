@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Author, Digest, PublicKey } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import {
-  type Change,
+  type ChangeList,
   type ChangesRef,
   forbiddenPath,
   mayWrite,
@@ -13,15 +13,15 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import type {
-  MissingBlob,
   UnsignedReport,
   WaitingReport,
   WaitingUpdate,
   WitnessReport,
 } from "../../shared/api/index.ts";
 import { Limiter, runInSlices } from "../../shared/async/index.ts";
-import type { ContentFetcher } from "../content/index.ts";
+import type { ContentFetcher, TakedownFilter } from "../content/index.ts";
 import type { Role } from "../loop/index.ts";
+import { withheldPath } from "./find-file.ts";
 
 /** Updates in one report, and bytes of the change lists of one publisher that it compares with the store. */
 const [rowsMax, comparedBytesMax] = [1000, 2_000_000];
@@ -32,6 +32,7 @@ interface WaitingDeps {
   readonly network: Network;
   readonly blobs: Pick<BlobStore, "has">;
   readonly fetcher: Pick<ContentFetcher, "lists">;
+  readonly takedowns: TakedownFilter;
   readonly role: Role;
   /** This host, if it is a writer. */
   readonly self: Author | undefined;
@@ -102,7 +103,6 @@ export class WaitingService {
     const { network, role, self, witnessReport } = this.#deps;
     const { id, publisher, acceptedMs, heldBy } = update;
     const isHeld = self === undefined || heldBy.has(self);
-    const lacks = isSmall && !isHeld ? await this.#firstMissing(changes) : undefined;
     const witness = witnessReport(id);
     return {
       id,
@@ -112,7 +112,7 @@ export class WaitingService {
       isCompared: isSmall || isHeld,
       heldBy: [...heldBy].map((author) => network.writers[author]?.name ?? ""),
       missingApprovals: missingApprovals(role.state.policy, update, role.state),
-      ...(lacks === undefined ? {} : { lacks }),
+      ...(isSmall && !isHeld ? await this.#voteStatus(changes) : {}),
       ...(witness === undefined ? {} : { witness }),
       ...this.#signingStatus(update),
       ...(await this.#embargoStatus(id, record, isSmall)),
@@ -128,8 +128,8 @@ export class WaitingService {
     const [embargo] = [...embargoes].find(([, { releasedUpdate }]) => releasedUpdate === id) ?? [];
     if (embargo === undefined) return {};
     if (!mayWrite(policy, record, tsMs)) return { embargo, forbidden: record.tree };
-    const changes = isSmall ? await this.#readChanges(record.changes) : undefined;
-    const paths = changes?.map(({ path }) => path) ?? [];
+    const list = isSmall ? await this.#readChanges(record.changes) : undefined;
+    const paths = list?.changes.map(({ path }) => path) ?? [];
     const path = forbiddenPath(policy, record, { tsMs, paths });
     return path === undefined ? { embargo } : { embargo, forbidden: `${record.tree}/${path}` };
   }
@@ -142,20 +142,24 @@ export class WaitingService {
   }
 
   /** Reads a change list; `undefined` if this host lacks it. */
-  async #readChanges({ digest }: ChangesRef): Promise<readonly Change[] | undefined> {
+  async #readChanges({ digest }: ChangesRef): Promise<ChangeList | undefined> {
     const { blobs, fetcher } = this.#deps;
     if (!blobs.has(digest)) return undefined;
     const list = await fetcher.lists.read(digest).catch(() => undefined);
     const decoded = list && (await runInSlices(list.read()));
-    return decoded?.ok === true ? decoded.value.changes : undefined;
+    return decoded?.ok === true ? decoded.value : undefined;
   }
 
-  async #firstMissing(list: ChangesRef): Promise<MissingBlob | undefined> {
-    const { blobs } = this.#deps;
-    const changes = await this.#readChanges(list);
-    if (changes === undefined) return { path: undefined, digest: list.digest };
-    for (const { path, leaf } of changes)
-      if (leaf?.kind === "file" && !blobs.has(leaf.digest)) return { path, digest: leaf.digest };
-    return undefined;
+  /** Why this writer has not voted for an update. */
+  async #voteStatus(ref: ChangesRef): Promise<Pick<WaitingUpdate, "lacks" | "takenDown">> {
+    const { blobs, takedowns } = this.#deps;
+    const list = await this.#readChanges(ref);
+    if (list === undefined) return { lacks: { path: undefined, digest: ref.digest } };
+    const takenDown = await withheldPath(list, takedowns);
+    const withheld = takenDown === undefined ? {} : { takenDown };
+    for (const { path, leaf } of list.changes)
+      if (leaf?.kind === "file" && !blobs.has(leaf.digest))
+        return { ...withheld, lacks: { path, digest: leaf.digest } };
+    return withheld;
   }
 }

@@ -267,6 +267,8 @@ export interface WaitingUpdate {
   readonly embargo?: Digest;
   /** The tree, or `TREE/path`, that the publisher of a released update may not write at present. */
   readonly forbidden?: string;
+  /** The `TREE/path` of a file that this writer withholds, so that it does not vote. */
+  readonly takenDown?: string;
 }
 
 /**
@@ -304,6 +306,7 @@ const waitingUpdateSchema = () =>
     ),
     embargo: v.optional(v.string()),
     forbidden: v.optional(v.string()),
+    takenDown: v.optional(v.string()),
   });
 
 /** A {@link WaitingUpdate} as a client receives it. */

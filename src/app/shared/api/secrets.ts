@@ -28,6 +28,8 @@ export interface EmbargoRow
   readonly id: Digest;
   /** Whether the publisher still has the right to the tree. */
   readonly mayAppear: boolean;
+  /** Approvals that no longer count, because their publishers have lost the right. */
+  readonly missingApprovals: number;
   /** Number of writers that have revealed their shares, and the number needed to decrypt. */
   readonly shown: number;
   readonly needs: number;
@@ -80,6 +82,7 @@ const embargoHealthSchema = () =>
     phase: v.string(),
     needs: field.natural(),
     mayAppear: v.boolean(),
+    missingApprovals: v.optional(field.natural()),
     epoch: v.optional(field.natural()),
     exposure: v.optional(v.string()),
   });

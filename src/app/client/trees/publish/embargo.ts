@@ -34,7 +34,7 @@ import type { Plan } from "./plan.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
 import { publishChanges } from "./publish.ts";
 import { ApprovalNeededError } from "./publish-errors.ts";
-import type { Published } from "./receipts.ts";
+import { agreementThreshold, type Published } from "./receipts.ts";
 import { shareRecipients } from "./share-keys.ts";
 import type { PublishProgress } from "./upload-progress.ts";
 
@@ -211,22 +211,28 @@ interface ErrorWithCode {
 
 /**
  * Lists the embargoes that at least f + 1 servers report, and so at least one honest server. If fewer servers respond,
- * lists those that all of them report.
+ * lists those that all of them report, and throws NO_SERVER if there is none.
  */
 export async function listEmbargoes(
-  { network }: Trust,
+  trust: Trust,
   servers: readonly string[],
 ): Promise<readonly ListedEmbargo[]> {
   const responses = await requestQuorum(servers, (server, signal) =>
     call(server, embargoesEndpoint, {}, { signal }),
   );
-  const needed = Math.min(network.faults.f + 1, responses.length);
+  const threshold = agreementThreshold(trust, servers);
+  const needed = Math.min(threshold, responses.length);
   const keyOf = ({ id, tree, publisher }: ListedEmbargo): string => `${id} ${tree} ${publisher}`;
   const reports = new Map<string, ListedEmbargo[]>();
   for (const rows of responses)
     for (const [key, report] of new Map(rows.map((row) => [keyOf(row), row])))
       reports.set(key, [...(reports.get(key) ?? []), report]);
-  return [...reports.values()].filter(({ length }) => length >= needed).map(mostFrequent);
+  const listed = [...reports.values()].filter(({ length }) => length >= needed).map(mostFrequent);
+  if (listed.length > 0 || responses.length >= threshold) return listed;
+  throw new CodedError(
+    "NO_SERVER",
+    "too few servers responded to tell whether there are embargoes; see: smalti status",
+  );
 }
 
 /**
