@@ -531,7 +531,7 @@ export const gateMutants = [
     test: "app/signing/renewals",
   },
   {
-    file: "app/host/signing/renewals.js",
+    file: "app/host/signing/signature-status.js",
     find: "!file && liveTree.isDirectory(one)",
     put: "false",
     says: "renewals: one blocked signature stops its whole group",
@@ -552,7 +552,7 @@ export const gateMutants = [
     test: "app/signing/renewals",
   },
   {
-    file: "app/host/signing/renewals.js",
+    file: "app/host/signing/signature-status.js",
     find: "if (liveTree.isTakenDown(path)) {",
     put: "if (false) {",
     says: "renewals: hosts disagree on a file under a notice",
@@ -585,5 +585,12 @@ export const gateMutants = [
     put: '""',
     says: "two decryptions write one partial file",
     test: "app/embargo/embargo-decryptor",
+  },
+  {
+    file: "app/host/signing/renewals.js",
+    find: "schedule.markStale();",
+    put: ";",
+    says: "renewals: a timeout starts no scan",
+    test: "walk/secrets",
   },
 ];

@@ -517,6 +517,28 @@ async function withheldRelease(world: World): Promise<void> {
   assert.match(stderr, /too few servers responded/);
 }
 
+/** A file that does not suit its format is published after the timeout. */
+async function timedOutSignature(world: World): Promise<void> {
+  await world.type("key", "create", "k", ...world.signing());
+  await world.type(
+    "key",
+    "sign",
+    "k",
+    "t/*",
+    "--as",
+    "signify",
+    "--timeout",
+    "10s",
+    ...world.signing(),
+  );
+  await sleep(130_000);
+  assert.equal((await publish(world, ["t", "no newline"])).code, 0);
+  await sleep(70_000);
+  await problems(world, /signatures in t are missing or not renewed: "f": .*cannot be signed/);
+  await publish(world, ["t", "text\n"]);
+  await problems(world);
+}
+
 /** All writers are replaced by slow ones, and the host that those joined through crashes. */
 async function slowSuccessors(world: World): Promise<void> {
   const successors = ["a", "b", "c", "d"];
@@ -586,6 +608,7 @@ const stories = {
   revokedRights,
   lateApproval,
   droppedApproval,
+  timedOutSignature,
   withheldRelease,
   takenDownRelease,
   stalledSigning,

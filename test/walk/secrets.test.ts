@@ -16,6 +16,8 @@ for (const [story, title] of Object.entries({
   takenDownRelease: "a takedown stops only its own renewal, check says so, and a lift resumes it",
   withheldRelease:
     "check reports a release that a notice holds back, and an outage is no empty list",
+  timedOutSignature:
+    "check reports a file that was published after its timeout and cannot be signed",
   evidenceFlood: "a writer that cannot keep a proof says so",
   collectedRelease: "a collection keeps what an open embargo has yet to release",
   refounding: "commands name the key and the embargo that a refounding lost, and the cure works",

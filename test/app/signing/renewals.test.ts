@@ -5,6 +5,7 @@ import { ContentHashes } from "../../../src/app/host/signing/content-hashes.ts";
 import { DueGroups } from "../../../src/app/host/signing/due-groups.ts";
 import { Renewals } from "../../../src/app/host/signing/renewals.ts";
 import { CancelledError } from "../../../src/app/host/signing/signing.ts";
+import { StaleTrees } from "../../../src/app/host/signing/stale-trees.ts";
 import {
   type Publication,
   ThresholdPublisher,
@@ -74,6 +75,24 @@ class Before {
     return Object.fromEntries(leaves.map(({ path, leaf }) => [path, textOf(leaf)]));
   }
 
+  /** A live view of the replicated state. */
+  get replica(): object {
+    const { world } = this;
+    const directories = (): DirectoryStore => this.#directories;
+    return {
+      role: {
+        get state() {
+          return world.state;
+        },
+      },
+      archive: {
+        get directories() {
+          return directories();
+        },
+      },
+    };
+  }
+
   /** Has all files signed that lack a signature. The signatures are false, which nobody checks here. */
   look(): Renewals {
     const { world } = this;
@@ -116,22 +135,12 @@ class Before {
     const lend = async function* (digest: Digest): AsyncGenerator<Uint8Array> {
       yield await read(digest);
     };
-    const directories = (): DirectoryStore => this.#directories;
     const range: StateStore["range"] = ({ start, end, reverse }) =>
       [...world.data]
         .filter(([key]) => key >= start && key < end)
         .sort(([a], [b]) => (a < b === (reverse === true) ? 1 : -1));
     const of = {
-      role: {
-        get state() {
-          return world.state;
-        },
-      },
-      archive: {
-        get directories() {
-          return directories();
-        },
-      },
+      ...this.replica,
       store: { state: { get: (key: string) => world.data.get(key), range }, blobs: { read } },
       log: { warn: ({ path = "" }: { readonly path?: string }) => this.complaints.push(path) },
     };
@@ -214,6 +223,15 @@ test("files of different keys share no update, even if their paths fall into one
   before.look();
   await until(async () => before.unanswered?.length === 2, 10_000, "each key has its own update");
   assert.notEqual(before.unanswered[0]?.publisherKey, before.unanswered[1]?.publisherKey);
+});
+
+test("a tree is scanned again on the day after it changed, and only then", () => {
+  const before = new Before();
+  const stale = new StaleTrees(before.replica as never);
+  const take = (day: number): readonly string[] => [...stale.take(["files"], day)];
+  assert.deepEqual([take(0), take(1)], [[], []]);
+  before.publish(before.change("a", "a"));
+  assert.deepEqual([take(1), take(2), take(2), take(3)], [[], ["files"], [], []]);
 });
 
 test("a file that cannot be signed is tried once, and the others are signed", async () => {

@@ -56,6 +56,8 @@ export class RenewalSchedule {
   #obstacles: readonly Obstacle[] = [];
   /** The root of all trees when the obstacles were last examined. */
   #examinedTrees: string | undefined;
+  /** Whether the tree has changed since the last attempt began, in a way that calls for another. */
+  #isStale = false;
 
   constructor(clock: { readonly nowMs: number }) {
     this.#clock = clock;
@@ -64,6 +66,10 @@ export class RenewalSchedule {
   /** The first obstacle that needs an operator's attention. */
   get obstacle(): Obstacle | undefined {
     return this.#obstacles.find(({ kind, isCurrent }) => kind !== "intended" && isCurrent());
+  }
+
+  markStale(): void {
+    this.#isStale = true;
   }
 
   cancel(): void {
@@ -79,6 +85,7 @@ export class RenewalSchedule {
     this.#retryIfUnblocked(now.trees);
     if (!isNew && performance.now() < this.#retryAtMs) return;
     if (isNew) this.#failures = 0;
+    this.#isStale = false;
     const attempt: Attempt = new Attempt(now.day, () => this.#running !== attempt);
     [this.#inputs, this.#running, this.#retryAtMs] = [
       now.inputs,
@@ -90,6 +97,7 @@ export class RenewalSchedule {
 
   #retryIfUnblocked(trees: string | undefined): void {
     const isIdle = this.#running === undefined && this.#retryAtMs === Number.POSITIVE_INFINITY;
+    if (isIdle && this.#isStale) return this.#retryAfter(0);
     if (!isIdle || trees === this.#examinedTrees) return;
     this.#examinedTrees = trees;
     if (!this.#obstacles.every(({ isCurrent }) => isCurrent())) this.#retryAfter(0);

@@ -1,4 +1,4 @@
-import { fromHex, hasRule, limits, type PublicKey, type Steps } from "../../../core/base/index.ts";
+import { hasRule, type PublicKey, type Steps } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import {
   type Change,
@@ -18,13 +18,12 @@ import type { ContentHashes } from "./content-hashes.ts";
 import { DueGroups } from "./due-groups.ts";
 import { LiveTree } from "./live-tree.ts";
 import { type Attempt, type Obstacle, RenewalSchedule } from "./renewal-schedule.ts";
-import { isSignedBy } from "./signature-formats.ts";
+import { dayMs, SignatureStatus, type UnsignedFile } from "./signature-status.ts";
 import { signFiles } from "./signed-files.ts";
 import { CancelledError, isUnsignable, type SignerDeps, type Signing } from "./signing.ts";
+import { StaleTrees } from "./stale-trees.ts";
 import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.ts";
-import { linksToSignedFile } from "./update-view.ts";
 
-const dayMs = 86_400_000;
 /** The timeout for signing one group, milliseconds. */
 const timeoutMs = 120_000;
 /** Updates that are signed concurrently, and the passes over a tree until all its files must be signed. */
@@ -32,23 +31,11 @@ const [updatesAtOnce, passesMax] = [8, 5];
 /** Files that are examined in one batch, and unsigned files that one pass collects. */
 const [coveredAtOnce, dueMax] = [10_000, 100_000];
 const filesPerStep = 1000;
-/** A signature occupies at most this many bytes at the end of its file. */
-const signatureBytesMax = 8192;
-/** A larger file is not a `.narinfo`, bytes. */
-const narinfoBytesMax = 262_144;
-
 /** A file, and the signing rules that match it. */
 interface CoveredFile {
   readonly path: string;
   readonly leaf: Leaf;
   readonly rules: readonly KeyRule[];
-}
-
-/** A file that lacks the signature that a rule requires. */
-interface UnsignedFile extends Pick<CoveredFile, "path" | "leaf"> {
-  readonly keyRule: KeyRule;
-  /** The current entries at the paths of its signatures. */
-  readonly signatureFiles: ReadonlyMap<string, Leaf | undefined>;
 }
 
 /** The files of a tree whose first rule names `key`; all its files if there is no key. */
@@ -75,6 +62,8 @@ export class Renewals {
   readonly #signing: Signing;
   readonly #publisher: ThresholdPublisher;
   readonly #hashes: ContentHashes;
+  readonly #stale: StaleTrees;
+  readonly #status: SignatureStatus;
   /** Bound: one per signing rule. */
   readonly #jobs = new Map<string, { readonly tree: string; readonly schedule: RenewalSchedule }>();
   /** The trees of one key are signed one after the other. A tree that waits for other writers delays no other key. */
@@ -83,6 +72,8 @@ export class Renewals {
   constructor(deps: SignerDeps, { signing, publisher, hashes }: FileSigningDeps) {
     this.#deps = deps;
     this.#hashes = hashes;
+    this.#status = new SignatureStatus(deps, signing);
+    this.#stale = new StaleTrees(deps);
     this.#signing = signing;
     this.#publisher = publisher;
   }
@@ -97,10 +88,6 @@ export class Renewals {
     return this.#rules.filter(({ rule }) => rule.tree === tree);
   }
 
-  get #isLegacy(): boolean {
-    return !hasRule("revisedSignatures", this.#deps.role.state);
-  }
-
   poll(): void {
     const day = Math.floor(this.#signing.nowMs / dayMs);
     const rules = this.#rules;
@@ -110,25 +97,37 @@ export class Renewals {
     const { state } = this.#deps.role;
     const isPerKey = hasRule("guardedRenewals", state);
     const names = new Set<string>();
-    for (const {
-      key,
-      rule: { tree },
-    } of sorted) {
+    const stale = this.#stale.take([...new Set(rules.map(({ rule }) => rule.tree))], day);
+    for (const { key, rule } of sorted) {
+      const { tree } = rule;
       const name = isPerKey ? `${tree} ${key}` : tree;
       if (names.has(name)) continue;
       names.add(name);
-      const job = { tree, key: isPerKey ? key : undefined, rules: this.#rulesOf(tree) };
-      const inputs = job.rules.map((one) =>
-        [one.key, writeRule(one.rule), ...(isDaily(one.rule) ? [day] : [])].join(" "),
-      );
-      const schedule = this.#jobs.get(name)?.schedule ?? new RenewalSchedule(this.#signing);
-      this.#jobs.set(name, { tree, schedule });
-      schedule.poll({ inputs: inputs.join("\n"), day, trees: state.trees }, (attempt) =>
-        this.#run(job, attempt),
+      // Earlier releases would not join in a further scan.
+      const now = { day, isStale: isPerKey && stale.has(tree) };
+      this.#pollJob(
+        name,
+        { tree, key: isPerKey ? key : undefined, rules: this.#rulesOf(tree) },
+        now,
       );
     }
     for (const [name, { schedule }] of this.#jobs)
       if (!names.has(name) && this.#jobs.delete(name)) schedule.cancel();
+  }
+
+  #pollJob(
+    name: string,
+    job: Job,
+    { day, isStale }: { readonly day: number; readonly isStale: boolean },
+  ): void {
+    const inputs = job.rules.map(({ key, rule }) =>
+      [key, writeRule(rule), ...(isDaily(rule) ? [day] : [])].join(" "),
+    );
+    const schedule = this.#jobs.get(name)?.schedule ?? new RenewalSchedule(this.#signing);
+    this.#jobs.set(name, { tree: job.tree, schedule });
+    if (isStale) schedule.markStale();
+    const now = { inputs: inputs.join("\n"), day, trees: this.#deps.role.state.trees };
+    schedule.poll(now, (attempt) => this.#run(job, attempt));
   }
 
   /** For each tree and key, a published file that this host could not get signed. */
@@ -226,104 +225,28 @@ export class Renewals {
         ]),
       );
       const file = { path, leaf, keyRule, signatureFiles };
-      const obstacle = this.#findObstacle(liveTree, file);
+      const obstacle = this.#status.findObstacle(liveTree, file);
       if (obstacle === undefined) return [file];
       this.#skip(file, attempt, obstacle);
       return [];
     });
     if (leaf.kind === "link")
-      return all.filter((link) => this.#lacksLinks(liveTree, link, leaf.target));
+      return all.filter((link) =>
+        this.#status.lacksLinks(liveTree, link, {
+          target: leaf.target,
+          rules: this.#rulesOf(tree),
+        }),
+      );
     const due: UnsignedFile[] = [];
     for (const file of all)
       try {
-        if (!(await this.#isSigned(liveTree, file, attempt.day))) due.push(file);
+        if (!(await this.#status.isSigned(liveTree, file, attempt.day))) due.push(file);
       } catch (error) {
         const reason = `its signature is unreadable: ${reasonOf(error)}`;
         this.#skip(file, attempt, { reason, kind: "transient" });
       }
     // Under a rule with a timeout, the file itself is republished, so all its signatures must be renewed.
     return due.some(({ keyRule }) => keyRule.rule.timeoutS !== undefined) ? all : due;
-  }
-
-  /** Finds an obstacle in the replicated state, so that all writers leave the same files out of a group. */
-  #findObstacle(
-    liveTree: LiveTree,
-    { path, keyRule, signatureFiles }: UnsignedFile,
-  ): Omit<Obstacle, "path"> | undefined {
-    if (liveTree.isTakenDown(path)) {
-      const kind = keyRule.rule.days === undefined ? "intended" : "final";
-      return { reason: "it was taken down", kind, isCurrent: () => liveTree.isTakenDown(path) };
-    }
-    // The update would conflict, and with it the signatures of all other files of its group.
-    const [blocked] =
-      [...signatureFiles].find(([one, file]) => !file && liveTree.isDirectory(one)) ?? [];
-    if (blocked === undefined) return undefined;
-    const isCurrent = (): boolean => liveTree.isDirectory(blocked);
-    return { reason: `${blocked} is a directory`, kind: "final", isCurrent };
-  }
-
-  /** Whether a link to a signed file lacks the links to that file's signatures. */
-  #lacksLinks(
-    liveTree: LiveTree,
-    { path, keyRule: { rule }, signatureFiles }: UnsignedFile,
-    target: string,
-  ): boolean {
-    if (this.#isLegacy) return false;
-    const tree = {
-      rules: this.#rulesOf(rule.tree),
-      leafAt: (other: string) => liveTree.leafAt(other),
-    };
-    return [...linksToSignedFile({ path, target }, rule.form, tree)].some(
-      ([signaturePath, expected]) => {
-        const existing = signatureFiles.get(signaturePath);
-        return existing?.kind !== "link" || existing.target !== expected;
-      },
-    );
-  }
-
-  async #isSigned(
-    liveTree: LiveTree,
-    { path, keyRule, signatureFiles }: UnsignedFile,
-    day: number,
-  ): Promise<boolean> {
-    const { key, rule } = keyRule;
-    const [[signaturePath, leaf] = [], ...others] = signatureFiles;
-    const thresholdKey = this.#signing.keys.get(key);
-    if (thresholdKey === undefined || signaturePath === undefined) return true;
-    if (leaf?.kind !== "file") return false;
-    // `Release.gpg` must exist if and only if the signature never expires.
-    if (others.some(([, other]) => (other === undefined) !== (rule.days !== undefined)))
-      return false;
-    const changedMs = liveTree.changedMs(signaturePath);
-    if (changedMs < liveTree.changedMs(path)) return false;
-    if (rule.days !== undefined && changedMs < day * dayMs) return false;
-    if (liveTree.isTakenDown(signaturePath)) return true;
-    // The signature may be by another key.
-    const content = await this.#readSignature(signaturePath, leaf, rule.form);
-    if (content === undefined) return signaturePath === path;
-    return isSignedBy(rule.form, content, {
-      ...thresholdKey,
-      isLegacy: this.#isLegacy,
-      publicKey: fromHex(thresholdKey.publicKey),
-    });
-  }
-
-  /** Reads the part of a file that holds the signature; `undefined` if the file is too large to be a signature file. */
-  async #readSignature(
-    signaturePath: string,
-    { digest, size }: Extract<Leaf, { kind: "file" }>,
-    form: KeyRule["rule"]["form"],
-  ): Promise<Uint8Array | undefined> {
-    const { blobs } = this.#deps.store;
-    const hasText = form === "note" || /(^|\/)InRelease$/.test(signaturePath);
-    const bytesMax = form === "nix" ? narinfoBytesMax : signatureBytesMax;
-    // The signature file of a checksum list ends with that list.
-    const listBytesMax = form === "signify" && !this.#isLegacy ? limits.signedBytesMax : 0;
-    if (size <= bytesMax + listBytesMax) return blobs.read(digest);
-    if (!hasText) return undefined;
-    const chunks: Uint8Array[] = [];
-    for await (const chunk of blobs.stream(digest, size - bytesMax, size)) chunks.push(chunk);
-    return Buffer.concat(chunks);
   }
 
   /** Signs a group of files with one update. */
