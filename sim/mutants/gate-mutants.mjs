@@ -593,4 +593,25 @@ export const gateMutants = [
     says: "renewals: a timeout starts no scan",
     test: "walk/secrets",
   },
+  {
+    file: "core/mirror/embargo/embargoes.js",
+    find: "readBigEndian(last) > baseHeight",
+    put: "false",
+    says: "an earlier attempt to seal a release succeeds after a withdrawal",
+    test: "walk/secrets",
+  },
+  {
+    file: "app/host/publishing/approval-service.js",
+    find: "a.rank - b.rank",
+    put: "0",
+    says: "one publisher crowds the others out of the pending list",
+    test: "app/publishing/approval-service",
+  },
+  {
+    file: "app/shared/async/notifier.js",
+    find: "await new Promise((resolve) => setImmediate(resolve));",
+    put: "return;",
+    says: "a service loop can freeze its host",
+    test: "app/async/notifier",
+  },
 ];

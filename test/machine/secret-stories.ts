@@ -6,6 +6,7 @@ import { appendFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { loadBlockKeys } from "../../src/app/host/committee/index.ts";
+import { ContentHashes } from "../../src/app/host/signing/content-hashes.ts";
 import { DueGroups } from "../../src/app/host/signing/due-groups.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import {
@@ -425,7 +426,7 @@ async function lateApproval(world: World): Promise<void> {
   assert.notEqual(code, 0);
 }
 
-/** The first writer accepts approvals and drops them. */
+/** The first writer accepts approvals and drops them. A second attempt to seal the release completes late. */
 async function droppedApproval(world: World): Promise<void> {
   const [ann, ben] = [await world.newKey("publisher"), await world.newKey("publisher")];
   const group = [
@@ -457,8 +458,28 @@ async function droppedApproval(world: World): Promise<void> {
     "t",
     ...embargo,
   );
-  assert.match(sealed.stderr, /without publishing the files/);
-  await approve(await run(world, "embargo", "withdraw", await approve(sealed), "--key", ann.file));
+  const repeated = await run(
+    world,
+    "publish",
+    await world.tree(new Map([["f", "secret"]])),
+    "t",
+    ...embargo,
+  );
+  const withdrawal = await run(
+    world,
+    "embargo",
+    "withdraw",
+    await approve(sealed),
+    "--key",
+    ann.file,
+  );
+  for (const { stderr } of [sealed, withdrawal])
+    assert.match(stderr, /without publishing the files/);
+  await approve(withdrawal);
+  await assert.rejects(approve(repeated), /another embargo for t has begun/);
+  await approve(
+    await run(world, "publish", await world.tree(new Map([["g", "next"]])), "t", ...embargo),
+  );
   await sleep(90_000);
   assert.notEqual((await run(world, "cat", "t/f")).code, 0);
 }
@@ -539,6 +560,24 @@ async function timedOutSignature(world: World): Promise<void> {
   await problems(world);
 }
 
+/** The only key is revoked while the writers hash a file for it. */
+async function revokedWhileSigning(world: World): Promise<void> {
+  const { hash } = ContentHashes.prototype;
+  ContentHashes.prototype.hash = async function (...args) {
+    await sleep(5000);
+    return hash.apply(this, args);
+  };
+  const created = await world.type("key", "create", "k", ...world.signing());
+  const key = defined(/^k:.*?([0-9a-f]{64})/m.exec(created)?.[1], created);
+  await world.type("key", "sign", "k", "t/*", "--as", "ssh", ...world.signing());
+  const publishing = publish(world, ["t", "text"]);
+  await sleep(2500);
+  await world.type("publisher", "revoke", key, "--key", world.net.administratorKey);
+  assert.equal((await publishing).code, 0);
+  await sleep(20_000);
+  await problems(world);
+}
+
 /** All writers are replaced by slow ones, and the host that those joined through crashes. */
 async function slowSuccessors(world: World): Promise<void> {
   const successors = ["a", "b", "c", "d"];
@@ -608,6 +647,7 @@ const stories = {
   revokedRights,
   lateApproval,
   droppedApproval,
+  revokedWhileSigning,
   timedOutSignature,
   withheldRelease,
   takenDownRelease,

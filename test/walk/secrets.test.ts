@@ -12,12 +12,14 @@ for (const [story, title] of Object.entries({
   slowSuccessors: "an epoch is closed only once new writers have its content, from any former one",
   stalledSigning: "check reports an update whose signing makes no progress",
   lateApproval: "an approval fails if its update is then refused",
-  droppedApproval: "a writer that drops approvals cannot undo the withdrawal of an embargo",
+  droppedApproval:
+    "neither a dropped approval nor a second attempt undoes the withdrawal of an embargo",
   takenDownRelease: "a takedown stops only its own renewal, check says so, and a lift resumes it",
   withheldRelease:
     "check reports a release that a notice holds back, and an outage is no empty list",
   timedOutSignature:
     "check reports a file that was published after its timeout and cannot be signed",
+  revokedWhileSigning: "revoking the last key while it signs leaves the writers running",
   evidenceFlood: "a writer that cannot keep a proof says so",
   collectedRelease: "a collection keeps what an open embargo has yet to release",
   refounding: "commands name the key and the embargo that a refounding lost, and the cure works",

@@ -73,8 +73,11 @@ export async function approve(text: string, options: CommonOptions): Promise<voi
   } catch (error) {
     if (error instanceof ApprovalNeededError)
       return report(error.missing, `signed; signatures still missing: ${error.missing}`);
-    const cause = error instanceof RefusedError ? embargoRefusalCause(record, error) : undefined;
-    throw cause === undefined ? error : new RefusedError("expired", cause);
+    if (!(error instanceof RefusedError)) throw error;
+    throw new RefusedError(
+      error.code.toLowerCase().replaceAll("_", "-"),
+      embargoRefusalCause(record, error),
+    );
   }
 }
 
@@ -95,8 +98,12 @@ function printEmbargoTerms(record: UpdateRecord): void {
 
 function embargoRefusalCause(record: UpdateRecord, { code }: RefusedError): string | undefined {
   const terms = embargoTerms(record);
-  if (terms === undefined || code !== "EXPIRED") return undefined;
+  if (terms === undefined) return undefined;
+  const tree = releasedTreeName(record.tree);
+  if (code === "EXPIRED" && terms.sealed !== undefined)
+    return "an embargo must be approved in the epoch in which it was sealed; publish it again";
+  if (code !== "REFUSED") return undefined;
   return terms.sealed === undefined
-    ? `the embargo has ended meanwhile; see: smalti log ${releasedTreeName(record.tree)}`
-    : "an embargo must be approved in the epoch in which it was sealed; publish it again";
+    ? `the embargo has ended meanwhile; see: smalti log ${tree}`
+    : `another embargo for ${tree} has begun meanwhile; see: smalti embargo ls`;
 }

@@ -450,6 +450,8 @@ export class Execution {
       encoded.bytes.length === list.bytes &&
       (changes.value.stage === undefined || this.#hasStaging);
     if (!matchesRecord) return this.#pending.finish(update, "malformed");
+    const listRefusal = this.#embargoes.listRefusal(update.record, changes.value);
+    if (listRefusal !== undefined) return this.#pending.finish(update, listRefusal);
     const { record: owner } = this.#gate.signedBy(update) ?? update;
     const count =
       changes.value.changes.length + this.#staging.mergedChangesMax(owner, changes.value);

@@ -81,7 +81,8 @@ const checks: Readonly<Record<keyof typeof keySpaces, ValueCheck>> = {
   hop: notReplicated,
   snapshot: decodedBy(decodeSnapshotRecord),
   file: notReplicated,
-  seal: (value) => void decodeSeal(value),
+  seal: (value, key) =>
+    key.startsWith(stateKeys.lastEmbargo("")) ? ofLength(6)(value, key) : void decodeSeal(value),
   thresholdKey: checkThresholdKey,
   skip: decodedBy(decodeLeaf),
 };

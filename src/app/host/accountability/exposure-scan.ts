@@ -138,7 +138,10 @@ export class ExposureScan implements Service {
       });
       await sleep(restMs, undefined, { signal, ref: false }).catch(() => undefined);
       if (isDone)
-        await notifier.until(() => role.state.commit.index !== index, { ms: pauseMs.idle, signal });
+        await notifier.pauseUntil(() => role.state.commit.index !== index, {
+          ms: pauseMs.idle,
+          signal,
+        });
     }
   }
 

@@ -91,7 +91,7 @@ export class ShareKeeper implements Service {
         const areKeysSame = state.thresholdKeys === thresholdKeys && state.shareKeys === shareKeys;
         return !areKeysSame || state.embargoes !== embargoes;
       };
-      await notifier.until(hasChanged, { ms: this.#pollDelayMs(), signal });
+      await notifier.pauseUntil(hasChanged, { ms: this.#pollDelayMs(), signal });
     }
   }
 

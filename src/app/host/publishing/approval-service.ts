@@ -1,9 +1,17 @@
-import { type Digest, fail, ok, type Result, toBase64 } from "../../../core/base/index.ts";
+import {
+  type Digest,
+  fail,
+  ok,
+  type PublicKey,
+  type Result,
+  toBase64,
+} from "../../../core/base/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import {
   mayApprove,
   messageKinds,
   missingApprovals,
+  type PendingUpdate,
   readApproval,
   updateOf,
 } from "../../../core/mirror/index.ts";
@@ -16,8 +24,11 @@ import { takedownRefusal } from "./receive-changes.ts";
 /** An approval is not submitted again within this time, milliseconds. Each publisher has a quota of `approvalsMax`. */
 const resubmitAfterMs = 10_000;
 const approvalsMax = 64;
-/** Updates in one response. */
-const rowsMax = 1000;
+/** Updates and bytes in one response. Clients accept 4 MiB. */
+const [rowsMax, responseBytesMax] = [1000, 4_000_000];
+
+const rowBytesMax = ({ wire, approvedBy }: PendingUpdate): number =>
+  512 + Math.ceil((wire.length * 4) / 3) + 68 * approvedBy.size;
 
 interface ApprovalDeps {
   readonly role: Role;
@@ -38,22 +49,32 @@ export class ApprovalService {
     this.#deps = deps;
   }
 
+  /** Lists the oldest updates of every publisher, and later ones as far as a response has room. */
   rows(onlyTree?: unknown): readonly UnapprovedRow[] {
     const { state } = this.#deps.role;
     const { pending, policy } = state;
-    const rows: UnapprovedRow[] = [];
-    for (const entry of pending.values()) {
+    const counts = new Map<PublicKey, number>();
+    const waiting = [...pending.values()].flatMap((entry) => {
       const missing = missingApprovals(policy, entry, state);
-      if (missing === 0) continue;
-      const update = updateOf(entry.wire);
-      if (update === undefined || (onlyTree ?? update.tree) !== update.tree) continue;
-      const { tree, changes } = update;
-      const { id, publisher } = entry;
-      const [record, approvedBy] = [toBase64(entry.wire), [...entry.approvedBy]];
-      rows.push({ id, publisher, tree, changes, record, approvedBy, missingApprovals: missing });
-      if (rows.length >= rowsMax) break;
+      const update = missing === 0 ? undefined : updateOf(entry.wire);
+      if (update === undefined || (onlyTree ?? update.tree) !== update.tree) return [];
+      const rank = counts.get(entry.publisher) ?? 0;
+      counts.set(entry.publisher, rank + 1);
+      return [{ entry, update, missing, rank }];
+    });
+    const listed = new Set<object>();
+    let bytes = 0;
+    for (const one of waiting.toSorted((a, b) => a.rank - b.rank).slice(0, rowsMax)) {
+      bytes += rowBytesMax(one.entry);
+      if (bytes <= responseBytesMax) listed.add(one);
     }
-    return rows;
+    return waiting
+      .filter((one) => listed.has(one))
+      .map(({ entry, update: { tree, changes }, missing }) => {
+        const { id, publisher } = entry;
+        const [record, approvedBy] = [toBase64(entry.wire), [...entry.approvedBy]];
+        return { id, publisher, tree, changes, record, approvedBy, missingApprovals: missing };
+      });
   }
 
   /**

@@ -107,7 +107,9 @@ export class ThresholdSigner implements Service, Signing {
     while (!signal.aborted && !notifier.isClosed) {
       const { thresholdKeys, signings, pending, shareKeys } = role.state;
       let pauseMs = pollMaxMs;
-      if (thresholdKeys.size > 0)
+      this.#requestsChanged = false;
+      // Work for a key that was revoked has yet to be cancelled.
+      if (thresholdKeys.size > 0 || this.#holder !== undefined)
         pauseMs = await this.#poll(signal).catch((error: unknown) => {
           log.error(
             { reason: String(error) },
@@ -122,7 +124,7 @@ export class ThresholdSigner implements Service, Signing {
         if (this.#requestsChanged || state.shareKeys !== shareKeys) return true;
         return !isSame || (thresholdKeys.size > 0 && state.pending !== pending);
       };
-      await notifier.until(hasChanged, { ms: pauseMs, signal });
+      await notifier.pauseUntil(hasChanged, { ms: pauseMs, signal });
     }
     for (const { reject } of this.#requests) reject(new CancelledError("the epoch has ended"));
   }
@@ -131,7 +133,6 @@ export class ThresholdSigner implements Service, Signing {
   async #poll(signal: AbortSignal): Promise<number> {
     const { network, role, store, writer } = this.#deps;
     this.#holder ??= await this.#createHolder();
-    this.#requestsChanged = false;
     if (writer !== undefined) this.#requestDueSignatures();
     this.#settle();
     const get = (key: string): Uint8Array | undefined => store.state.get(key);

@@ -106,7 +106,7 @@ export class TakedownEnforcer implements Service {
           : await this.#passes.run(() => this.#pass({ mayDefer: true }));
         if (!isReplaying) this.#eraseIfDue();
         const hasNews = (): boolean => takedowns.root !== root || this.#isReplaying !== isReplaying;
-        await notifier.until(hasNews, { ms: waitMs, signal });
+        await notifier.pauseUntil(hasNews, { ms: waitMs, signal });
       } catch (error) {
         this.#report(error, "cannot apply takedowns; retrying");
         await notifier.until(() => false, { ms: retryMs, signal });

@@ -45,6 +45,12 @@ export class Notifier {
     return true;
   }
 
+  /** As {@link until}, for the pause of a loop: it always yields, so a condition that stays true cannot freeze the host. */
+  async pauseUntil(condition: () => boolean, wait: Wait): Promise<void> {
+    if (condition()) await new Promise((resolve) => setImmediate(resolve));
+    else await this.until(condition, wait);
+  }
+
   /** Resolves at the next notification, after `waitMs`, or when `signal` aborts. */
   next(waitMs: number, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve) => {

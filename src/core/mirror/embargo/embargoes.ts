@@ -1,5 +1,6 @@
 import {
   assert,
+  bigEndian,
   type Digest,
   defined,
   fail,
@@ -11,6 +12,7 @@ import {
   type PublicKey,
   type Result,
   type RuleContext,
+  readBigEndian,
   type Steps,
 } from "../../base/index.ts";
 import { configurationDigest, type EpochConfiguration } from "../../committee/index.ts";
@@ -27,8 +29,8 @@ import type { OutcomeCode } from "../leaves.ts";
 import type { Ledger } from "../ledger.ts";
 import type { MirrorState } from "../state.ts";
 import { announcedRecipients, areAnnounced, areSameRecipients } from "../threshold/share-keys.ts";
-import type { Change } from "../tree/changes.ts";
-import { isSealedTreeName } from "../tree/path.ts";
+import type { Change, ChangeList } from "../tree/changes.ts";
+import { isSealedTreeName, releasedTreeName } from "../tree/path.ts";
 import { mayWrite } from "../update/policy.ts";
 import { type SignedUpdate, type UpdateRecord, updateOf } from "../update/update.ts";
 import { decodeSeal, type Embargo, encodeSeal, type Seal } from "./embargo-state.ts";
@@ -213,6 +215,20 @@ export class Embargoes {
     return refusal ?? (isDealingValid(record, this.#config) ? undefined : "malformed");
   }
 
+  /**
+   * Returns the reason why an update's change list may not begin or end an embargo, or `undefined`. An earlier attempt
+   * to seal a release may arrive at any time, and would publish it after its publisher has withdrawn a later one.
+   */
+  listRefusal(record: UpdateRecord, { baseHeight, stage }: ChangeList): OutcomeCode | undefined {
+    if (record.embargo === undefined || !hasRule("exclusiveEmbargoes", this.#ledger.state))
+      return undefined;
+    // A switch may exceed the budget of every commit, and a released update is retried until it fits.
+    if (isReleased(record)) return stage === undefined ? undefined : "refused";
+    if (embargoTerms(record)?.sealed === undefined) return undefined;
+    const last = this.#ledger.get(stateKeys.lastEmbargo(releasedTreeName(record.tree)));
+    return last !== undefined && readBigEndian(last) > baseHeight ? "refused" : undefined;
+  }
+
   /** The released updates that have not finished. They take no pending capacity, and they never expire. */
   get releasedUpdates(): ReadonlySet<Digest> {
     const { embargoes } = this.#ledger.state;
@@ -247,6 +263,9 @@ export class Embargoes {
     const existing = findEmbargo(this.#ledger.state, tree);
     if (existing !== undefined) return this.#set(existing[0], { ...existing[1], untilMs });
     if (sealed === undefined) return;
+    const { state, writes } = this.#ledger;
+    if (hasRule("exclusiveEmbargoes", state))
+      writes.set(stateKeys.lastEmbargo(releasedTreeName(tree)), bigEndian(state.height, 6));
     const { epoch, body, dealing, recipients } = sealed;
     this.#setSeal(id, {
       body,

@@ -28,12 +28,14 @@ import {
   encryptEmbargo,
 } from "../../../shared/embargo-cipher/index.ts";
 import { requestQuorum } from "../read/any-server.ts";
+import { MirrorClient } from "../read/mirror-client.ts";
 import { fileChangedError, toLocalTreeError } from "./local-error.ts";
 import { type LocalLeaf, scanDirectory } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
+import { tryNewestHead } from "./policy-version.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
 import { publishChanges } from "./publish.ts";
-import { ApprovalNeededError } from "./publish-errors.ts";
+import { RefusedError } from "./publish-errors.ts";
 import { agreementThreshold, type Published } from "./receipts.ts";
 import { shareRecipients } from "./share-keys.ts";
 import type { PublishProgress } from "./upload-progress.ts";
@@ -176,6 +178,8 @@ export interface PublishedEmbargo extends Published {
 export async function publishEmbargoed(options: EmbargoOptions): Promise<PublishedEmbargo> {
   const { trust, plan, untilMs, signer } = options;
   await refuseSecretFiles(plan.changes, options.local, options);
+  // A plan need not name a height, but the writers refuse an embargo that predates another.
+  const baseHeight = plan.baseHeight || (await newestHeight(trust, options.writers));
   const sealedTree = sealedTreeName(plan.tree, randomBytes(4).toString("hex"));
   const { release, removal, all, read } = planPlaintext(options, sealedTree);
   const embargo = newEmbargo(randomBytes);
@@ -190,11 +194,14 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
       release.update.wire,
       removal.update.wire,
     ]);
-    const sealedPlan = { tree: sealedTree, baseHeight: plan.baseHeight, changes };
+    const sealedPlan = { tree: sealedTree, baseHeight, changes };
     const publishOptions = { ...options, plan: sealedPlan, local, embargo: terms };
     const published = await publishChanges(publishOptions).catch((error: unknown) => {
-      if (error instanceof ApprovalNeededError)
-        throw new ApprovalNeededError(error.id, error.missing, { isEmbargo: true });
+      if (error instanceof RefusedError && error.code === "REFUSED")
+        throw new RefusedError(
+          "refused",
+          `another embargo for ${plan.tree} began after height ${baseHeight}, perhaps by an earlier run of this command; see: smalti embargo ls`,
+        );
       // The committee has changed in the meantime.
       const hasCommitteeChanged = ["EXPIRED", "OTHER_EPOCH"].includes(
         String((error as ErrorWithCode).code),
@@ -203,6 +210,11 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
     });
     if (published) return { ...published, sealedTree, release: release.update.id };
   }
+}
+
+async function newestHeight(trust: Trust, servers: readonly string[]): Promise<number> {
+  const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
+  return (await tryNewestHead(client))?.height ?? 0;
 }
 
 interface ErrorWithCode {

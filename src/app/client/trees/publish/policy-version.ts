@@ -54,7 +54,7 @@ export async function fetchPolicy(
 }
 
 /** Returns the newest state, or `undefined` if no server proves one. */
-function tryNewestHead(client: MirrorClient): Promise<VerifiedHead | undefined> {
+export function tryNewestHead(client: MirrorClient): Promise<VerifiedHead | undefined> {
   return client.newestHead().catch((error: unknown) => {
     if (error instanceof NoHonestServerError) return undefined;
     throw error;

@@ -7,6 +7,7 @@ import {
   changesDigest,
   EncodedChanges,
   encodeChanges,
+  isSealedTreeName,
   isStagingTreeName,
   releasedTreeName,
   type SignedUpdate,
@@ -23,7 +24,7 @@ import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
 import type { Plan } from "./plan.ts";
 import { policyVersion } from "./policy-version.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
-import { ConflictError, RefusedError } from "./publish-errors.ts";
+import { ApprovalNeededError, ConflictError, RefusedError } from "./publish-errors.ts";
 import { agreementThreshold, type Published } from "./receipts.ts";
 import { fetchRefusalCause } from "./refusal-cause.ts";
 import { submitWithFailover, type UpdateBytes } from "./submit.ts";
@@ -128,6 +129,8 @@ export async function publishChanges(options: {
       }
     },
   ).catch(async (error: unknown) => {
+    if (error instanceof ApprovalNeededError && isSealedTreeName(plan.tree))
+      throw new ApprovalNeededError(id, error.missing, { isEmbargo: true });
     throw changed ?? (await findChanged(leaves()).catch(() => undefined)) ?? error;
   });
   progress.enter("done", published.writer);
