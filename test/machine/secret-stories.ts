@@ -396,7 +396,6 @@ async function revokedRights(world: World): Promise<void> {
   await problems(world, /embargo \w+ of t cannot appear: its publisher may no longer write/);
   await grant();
   await revoke(ben);
-  await sleep(5000);
   await problems(world, /cannot appear: a publisher who approved it may no longer write/);
   await sleep(45_000);
   await problems(world, /is stuck: a publisher who approved it has lost the right/);

@@ -56,7 +56,7 @@ test("a writer looks seldom at an embargo whose publisher has lost the right to 
       };
       const notifier = {
         isClosed: false,
-        until: async (_: unknown, { ms }: { readonly ms: number }) => {
+        pauseUntil: async (_: unknown, { ms }: { readonly ms: number }) => {
           stop.abort();
           resolve(ms);
         },
@@ -103,7 +103,7 @@ test("a writer orders one batch for a release that does not appear, and one more
     };
     const network = { epoch: 0, quorum: 3, startMs: 0, writers: [] };
     const store = { state: { get: () => undefined } };
-    const notifier = { isClosed: false, until };
+    const notifier = { isClosed: false, pauseUntil: until };
     const parts = { network, newest: network, role, store, notifier, log: console };
     const stopped = once(stop.signal, "abort");
     new ShareKeeper(parts as unknown as ConstructorParameters<typeof ShareKeeper>[0]).start(

@@ -34,7 +34,7 @@ test("a writer reveals no share before its own clock agrees with order time", as
         newest: network,
         role: { state, order: (kind: number) => ({ ok: kinds.push(kind) > 0 }) },
         store: { state: mirror.data },
-        notifier: { isClosed: false, until },
+        notifier: { isClosed: false, pauseUntil: until },
         nodeKey: newKey(),
         keysDirectory,
         log: console,

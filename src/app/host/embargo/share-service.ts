@@ -52,9 +52,12 @@ export class ShareService {
   readonly #deps: ShareServiceDeps;
   readonly #exposures: Exposures;
   readonly #relay: MessageRelay;
-  /** The last rows, the embargoes from which they were computed, and when. */
+  /** The last rows, the embargoes and policy from which they were computed, and when. */
   #cache:
-    | { readonly rows: readonly EmbargoRow[]; embargoes: MirrorState["embargoes"]; atMs: number }
+    | (Pick<MirrorState, "embargoes" | "policy"> & {
+        readonly rows: readonly EmbargoRow[];
+        readonly atMs: number;
+      })
     | undefined;
 
   constructor(deps: ShareServiceDeps, exposures: Exposures) {
@@ -63,12 +66,16 @@ export class ShareService {
     this.#relay = new MessageRelay(deps, shareChannel);
   }
 
-  /** Caches the rows for a second while no embargo changes, because each row decodes a record with many shares. */
+  /** Caches the rows for a second while no embargo or grant changes, because each row decodes a record with many shares. */
   rows(): readonly EmbargoRow[] {
-    const { embargoes } = this.#deps.role.state;
+    const { embargoes, policy } = this.#deps.role.state;
     const nowMs = performance.now();
-    if (this.#cache?.embargoes !== embargoes || nowMs > this.#cache.atMs + rowsCacheMs)
-      this.#cache = { rows: this.#computeRows(), embargoes, atMs: nowMs };
+    if (
+      this.#cache?.embargoes !== embargoes ||
+      this.#cache.policy !== policy ||
+      nowMs > this.#cache.atMs + rowsCacheMs
+    )
+      this.#cache = { rows: this.#computeRows(), embargoes, policy, atMs: nowMs };
     return this.#cache.rows.map((row) =>
       row.phase === "sealed" || row.phase === "due"
         ? { ...row, exposure: this.#exposures.exposureOf(row.id) }
