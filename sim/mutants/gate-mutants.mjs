@@ -614,4 +614,18 @@ export const gateMutants = [
     says: "a service loop can freeze its host",
     test: "app/async/notifier",
   },
+  {
+    file: "core/mirror/embargo/embargoes.js",
+    find: "{ ...this.#ledger.state, pending }",
+    put: "this.#ledger.state",
+    says: "a withdrawal succeeds in the commit that publishes its release",
+    test: "core/mirror/embargo",
+  },
+  {
+    file: "core/mirror/embargo/embargoes.js",
+    find: 'phase !== "void" && releasedTreeName(tree) === target',
+    put: "false",
+    says: "a tree gets a second embargo",
+    test: "core/mirror/embargo",
+  },
 ];

@@ -439,7 +439,7 @@ export class Execution {
   *#allowedChanges(update: SignedUpdate): Executing<ChangeList | undefined> {
     if (!this.#isPermitted(update)) return this.#refuseOrDefer(update, "not-permitted");
     const { publisher, changes: list } = update.record;
-    const refusal = yield* this.#embargoes.refusal(update);
+    const refusal = yield* this.#embargoes.refusal(update, this.#pending.all);
     if (refusal !== undefined) return this.#pending.finish(update, refusal);
     if (!this.#budget.takeBytes(publisher, list.bytes)) return this.#refuseOrDefer(update, "busy");
     const encoded = yield* this.#pending.loadChanges(update);

@@ -5,6 +5,7 @@ import { encodeEvidence, judge } from "../../../src/core/accountability/index.ts
 import { type Digest, defined, limits } from "../../../src/core/base/index.ts";
 import type { Network } from "../../../src/core/committee/index.ts";
 import { deriveContentKey } from "../../../src/core/mirror/embargo/embargo-terms.ts";
+import { Embargoes } from "../../../src/core/mirror/embargo/embargoes.ts";
 import {
   decodeSeal,
   encodeHeld,
@@ -216,6 +217,39 @@ describe("an embargo", () => {
     late.mirror.order(hourMs + 1, ...late.held);
     assert.ok(late.mirror.has("alpha") && late.mirror.has(sealedTree));
     assert.equal(withdraw(late.mirror), "refused");
+  });
+
+  it("is either released or withdrawn if both become ready in one commit", () => {
+    for (const isReleaseFirst of [true, false]) {
+      const { mirror, release, held } = opened();
+      mirror.state = { ...mirror.state, protocol: 5 };
+      const { id, wire } = mirror.update(sealedTree, deletion, rescheduleTerms(neverMs));
+      const votes = [0, 1, 2].map((author) => message(messageKinds.held, encodeHeld([id]), author));
+      const ordered = isReleaseFirst ? [...held, ...votes] : [...votes, ...held];
+      mirror.order(hourMs + 1, message(messageKinds.update, wire), ...ordered);
+      assert.deepEqual(
+        [mirror.outcomeOf(release.id), mirror.outcomeOf(id)],
+        isReleaseFirst ? ["published", "refused"] : ["refused", "published"],
+      );
+    }
+  });
+
+  it("is the only one of its tree from version 5 on, whatever height a second one names", () => {
+    const mirror = new Mirror();
+    const { update } = embargoed(mirror);
+    mirror.publish(1, update);
+    const refusal = (protocol: number, tree: string): string | undefined => {
+      const ledger = { state: { ...mirror.state, protocol }, get: () => undefined };
+      const embargoes = new Embargoes(ledger as never, {} as never);
+      return embargoes.listRefusal(
+        { ...update.record, tree },
+        { tree, baseHeight: 9, changes: [] },
+      );
+    };
+    assert.deepEqual(
+      [refusal(5, "alpha~11111111"), refusal(4, "alpha~11111111"), refusal(5, "beta~11111111")],
+      ["refused", undefined, undefined],
+    );
   });
 
   it("releases what nobody else can have ordered before", () => {

@@ -6,7 +6,7 @@ import { expectSignature } from "../minisign.ts";
 import { isCalmButForShares, type Model, type Release, trees } from "../model.ts";
 import type { Operation } from "../operation.ts";
 import { recordFiles } from "../publishing.ts";
-import { addOffer, mustWait } from "../rights.ts";
+import { addOffer, mayPublishAlone, mustWait } from "../rights.ts";
 import type { World } from "../world.ts";
 
 /** Longer than a walk takes. */
@@ -83,9 +83,18 @@ async function lift(world: World): Promise<void> {
   const { model, net } = world;
   const id = defined(nextToLift(model), "a closed embargo");
   const release = defined(model.embargoes.get(id), "a release");
+  const lifting = world.type("embargo", "lift", id, "--key", net.publisherKey);
+  const isRefused = await lifting.then(
+    () => false,
+    (error: unknown) => {
+      if (mayPublishAlone(model, release.publisher, release.tree)) throw error;
+      assert.match(String(error), /may no longer write its tree.*NOT_PERMITTED/s);
+      return true;
+    },
+  );
+  if (isRefused) return;
   model.lifted.add(id);
   addOffer(model, release.publisher, release);
-  await world.type("embargo", "lift", id, "--key", net.publisherKey);
   await settleRelease(world, id);
 }
 

@@ -1,12 +1,5 @@
 import { setImmediate } from "node:timers/promises";
-import {
-  CodedError,
-  type Digest,
-  defined,
-  limits,
-  type PublicKey,
-  utf8,
-} from "../../../core/base/index.ts";
+import { CodedError, type Digest, limits, type PublicKey, utf8 } from "../../../core/base/index.ts";
 import { sha256, taggedDigest } from "../../../core/crypto/index.ts";
 import {
   decodeOutcome,
@@ -22,7 +15,7 @@ import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
 import type { SignedChanges } from "./signed-files.ts";
-import type { SignerDeps, Signing } from "./signing.ts";
+import { CancelledError, type SignerDeps, type Signing } from "./signing.ts";
 
 /** Small files that are stored with one write. */
 const smallAtOnce = 256;
@@ -103,7 +96,8 @@ export class ThresholdPublisher {
         outcome === "busy" ||
         (source !== undefined && outcome === "conflict");
       const body = bodyWith(this.#unusedNonce(nonce, bodyWith, isUsed));
-      const { name } = defined(this.#signing.keys.get(publisherKey), "a key that signs");
+      const name = this.#signing.keys.get(publisherKey)?.name;
+      if (name === undefined) throw new CancelledError("the key was revoked");
       await this.#signing.sign({ key: name, payload: { kind: "update", body } }, isCancelled);
     } finally {
       this.#reserve(blobs, -1);

@@ -207,11 +207,17 @@ export class Embargoes {
     return decodeSeal(stored);
   }
 
-  /** Returns the reason why an update's embargo terms prevent its publication, or `undefined`. */
-  *refusal({ record }: SignedUpdate): Steps<OutcomeCode | undefined> {
+  /**
+   * Returns the reason why an update's embargo terms prevent its publication, or `undefined`. The ledger has the pending
+   * updates from before the batch, so the caller passes the current ones.
+   */
+  *refusal(
+    { record }: SignedUpdate,
+    pending: MirrorState["pending"],
+  ): Steps<OutcomeCode | undefined> {
     if (record.embargo === undefined || isReleased(record)) return undefined;
     yield shareWork * this.#config.configuration.members.length;
-    const refusal = embargoRefusal(record, this.#ledger.state, this.#config);
+    const refusal = embargoRefusal(record, { ...this.#ledger.state, pending }, this.#config);
     return refusal ?? (isDealingValid(record, this.#config) ? undefined : "malformed");
   }
 
@@ -225,7 +231,10 @@ export class Embargoes {
     // A switch may exceed the budget of every commit, and a released update is retried until it fits.
     if (isReleased(record)) return stage === undefined ? undefined : "refused";
     if (embargoTerms(record)?.sealed === undefined) return undefined;
-    const last = this.#ledger.get(stateKeys.lastEmbargo(releasedTreeName(record.tree)));
+    const target = releasedTreeName(record.tree);
+    for (const { tree, phase } of this.#ledger.state.embargoes.values())
+      if (phase !== "void" && releasedTreeName(tree) === target) return "refused";
+    const last = this.#ledger.get(stateKeys.lastEmbargo(target));
     return last !== undefined && readBigEndian(last) > baseHeight ? "refused" : undefined;
   }
 

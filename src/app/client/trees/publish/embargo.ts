@@ -200,7 +200,7 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
       if (error instanceof RefusedError && error.code === "REFUSED")
         throw new RefusedError(
           "refused",
-          `another embargo for ${plan.tree} began after height ${baseHeight}, perhaps by an earlier run of this command; see: smalti embargo ls`,
+          `${plan.tree} has another embargo, or had a new one after height ${baseHeight}, perhaps from an earlier run of this command; see: smalti embargo ls`,
         );
       // The committee has changed in the meantime.
       const hasCommitteeChanged = ["EXPIRED", "OTHER_EPOCH"].includes(
