@@ -628,4 +628,11 @@ export const gateMutants = [
     says: "a tree gets a second embargo",
     test: "core/mirror/embargo",
   },
+  {
+    file: "core/mirror/embargo/embargoes.js",
+    find: "this.#voidEarlierAttempts(record.tree);",
+    put: ";",
+    says: "an attempt that was signed before a withdrawal succeeds after it",
+    test: "core/mirror/embargo",
+  },
 ];

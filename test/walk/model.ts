@@ -131,6 +131,8 @@ export interface Model {
   readonly culprits: Set<string>;
   /** The first writer that was replaced, with the keys that it had then. */
   former: FormerWriter | undefined;
+  /** Whether a former writer has signed a complaint of protocol version 1, which hosts take for a possible leak. */
+  hasFormerComplained?: boolean;
   /** Hosts that lie, as long as they run. */
   readonly liars: ReadonlySet<string>;
   readonly lie: Lie | undefined;

@@ -86,7 +86,8 @@ export function assertVerdict(world: World): Promise<void> {
     const home = join(world.directory, "nobody");
     const { code, stdout, stderr } = await world.ground.run(["check", ...to], { home });
     const possible = possibleProblems(world);
-    const mayBeExposed = world.observer?.liar?.hasComplained === true;
+    const mayBeExposed =
+      world.observer?.liar?.hasComplained === true || world.model.hasFormerComplained === true;
     const isCertain = (text: string): boolean =>
       !possible.some((one) => text.startsWith(one)) &&
       !mayBeWithheld(world.model, text) &&

@@ -116,7 +116,7 @@ const introducedIn = {
   wasteBudget: 5,
   /** The first signature of an existing file is published only if that file is unchanged. */
   guardedRenewals: 5,
-  /** An embargo is refused if its tree has one, or had a new one after its base height. A release switches no stage. */
+  /** An embargo is refused if its tree has one, or one began or was withdrawn after its base height. A release switches no stage. */
   exclusiveEmbargoes: 5,
 } as const;
 

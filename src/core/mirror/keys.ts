@@ -131,7 +131,7 @@ export const stateKeys = {
   signedCheckpoint: (name: string): string => `${keySpaces.thresholdKey}/checkpoint/${name}`,
   /** The {@link Seal} of an embargo. */
   seal: (id: Digest): string => `${keySpaces.seal}/${id}`,
-  /** The height at which the last embargo for a tree began. */
+  /** The height at which the last embargo for a tree began, or was withdrawn. */
   lastEmbargo: (tree: string): string => `${keySpaces.seal}/tree/${tree}`,
   /** A path, `TREE/path`, at which a file with this digest was published at a height. */
   fileAt: (digest: Digest, height: number, path: string): string =>

@@ -231,6 +231,8 @@ describe("an embargo", () => {
         [mirror.outcomeOf(release.id), mirror.outcomeOf(id)],
         isReleaseFirst ? ["published", "refused"] : ["refused", "published"],
       );
+      const voidsAttempts = mirror.data.has(stateKeys.lastEmbargo("alpha"));
+      assert.equal(voidsAttempts, !isReleaseFirst, "a withdrawal voids attempts signed before it");
     }
   });
 

@@ -82,6 +82,10 @@ async function lie(world: World, random: Prng): Promise<void> {
       ...blames(former, transcript, random.below(8)),
       ...imitations(former, transcript),
     ];
+    model.hasFormerComplained ||= messages.some(([route, bytes]) => {
+      const message = route === "joint-keys" ? readThresholdMessage(bytes) : undefined;
+      return message?.ok === true && message.value.body.kind === "complains";
+    });
     for (const [route, bytes] of messages) await send(`${api()}/${route}`, [bytes]);
   }
   // Its keys give it no right to publish.

@@ -254,6 +254,7 @@ export class Embargoes {
   ): Digest | undefined {
     const existing = findEmbargo(this.#ledger.state, record.tree);
     if (existing !== undefined && !treeExists) {
+      if (!isReleased(record)) this.#voidEarlierAttempts(record.tree);
       this.#setSeal(existing[0], undefined);
       this.#set(existing[0], undefined);
       return existing[1].releasedUpdate;
@@ -261,6 +262,12 @@ export class Embargoes {
     const terms = embargoTerms(record);
     if (terms !== undefined && treeExists) this.#begin({ id, record }, terms, approvedBy);
     return undefined;
+  }
+
+  #voidEarlierAttempts(sealedTree: string): void {
+    const { state, writes } = this.#ledger;
+    if (hasRule("exclusiveEmbargoes", state))
+      writes.set(stateKeys.lastEmbargo(releasedTreeName(sealedTree)), bigEndian(state.height, 6));
   }
 
   #begin(
@@ -272,9 +279,7 @@ export class Embargoes {
     const existing = findEmbargo(this.#ledger.state, tree);
     if (existing !== undefined) return this.#set(existing[0], { ...existing[1], untilMs });
     if (sealed === undefined) return;
-    const { state, writes } = this.#ledger;
-    if (hasRule("exclusiveEmbargoes", state))
-      writes.set(stateKeys.lastEmbargo(releasedTreeName(tree)), bigEndian(state.height, 6));
+    this.#voidEarlierAttempts(tree);
     const { epoch, body, dealing, recipients } = sealed;
     this.#setSeal(id, {
       body,

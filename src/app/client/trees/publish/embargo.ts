@@ -200,7 +200,7 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
       if (error instanceof RefusedError && error.code === "REFUSED")
         throw new RefusedError(
           "refused",
-          `${plan.tree} has another embargo, or had a new one after height ${baseHeight}, perhaps from an earlier run of this command; see: smalti embargo ls`,
+          `${plan.tree} has another embargo, or one began or was withdrawn after height ${baseHeight}, perhaps from an earlier run of this command; see: smalti embargo ls`,
         );
       // The committee has changed in the meantime.
       const hasCommitteeChanged = ["EXPIRED", "OTHER_EPOCH"].includes(
@@ -309,6 +309,6 @@ export async function withdrawEmbargo(
   await changeSealedTree(options, changes).catch(() => undefined);
   throw new CodedError(
     "NOT_PENDING",
-    `too late to withdraw: the release was published or refused already; see: smalti log ${releasedTreeName(options.sealedTree)}`,
+    `too late to withdraw: the release was published or refused already, or somebody else withdrew it; see: smalti log ${releasedTreeName(options.sealedTree)}`,
   );
 }
