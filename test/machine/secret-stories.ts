@@ -403,8 +403,8 @@ async function revokedRights(world: World): Promise<void> {
   await until(async () => (await run(world, "cat", "t/f")).code === 0, 30_000, "it appears");
 }
 
-/** The shares of an embargo are for one epoch, and its approval comes in the next. */
-async function lateApproval(world: World): Promise<void> {
+/** Two publishers who must both sign each update of the tree `t`. */
+async function coPublishers(world: World) {
   const [ann, ben] = [await world.newKey("publisher"), await world.newKey("publisher")];
   const group = [
     "--with",
@@ -415,6 +415,12 @@ async function lateApproval(world: World): Promise<void> {
     world.net.administratorKey,
   ];
   await world.type("publisher", "grant", ann.signer.publicKey, "t", ...group);
+  return { ann, ben };
+}
+
+/** The shares of an embargo are for one epoch, and its approval comes in the next. */
+async function lateApproval(world: World): Promise<void> {
+  const { ann, ben } = await coPublishers(world);
   const embargo = ["--embargo", new Date(Date.now() + 60_000).toISOString(), "--key", ann.file];
   const directory = await world.tree(new Map([["f", "secret"]]));
   const sealed = await run(world, "publish", directory, "t", ...embargo);
@@ -427,16 +433,7 @@ async function lateApproval(world: World): Promise<void> {
 
 /** The first writer accepts approvals and drops them. A second attempt to seal the release completes late. */
 async function droppedApproval(world: World): Promise<void> {
-  const [ann, ben] = [await world.newKey("publisher"), await world.newKey("publisher")];
-  const group = [
-    "--with",
-    ben.signer.publicKey,
-    "--needs",
-    "2",
-    "--key",
-    world.net.administratorKey,
-  ];
-  await world.type("publisher", "grant", ann.signer.publicKey, "t", ...group);
+  const { ann, ben } = await coPublishers(world);
   world.ground.tap?.listen({
     onEvent: () => undefined,
     onSubmit: ({ kind, host }) => kind === messageKinds.approval && host === "w0",
