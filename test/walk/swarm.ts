@@ -46,7 +46,9 @@ export function drawTourSteps(random: Prng, count: number): readonly WalkStep[] 
     .filter((name) => operationOf({ name }).weight > 0 && name !== omitted);
   const first = names.filter((name) => operationOf({ name }).isOpening && random.below(2) === 0);
   const rest = random.shuffled(names.filter((name) => !first.includes(name)));
-  return [...first, ...rest]
+  // Many steps need the key, so it lasts for the whole tour.
+  const [begin, end] = ["the writers make a key", "the key is revoked"] as const;
+  return [begin, ...[...first, ...rest].filter((name) => name !== begin && name !== end), end]
     .slice(0, 2 * count)
     .flatMap((name): StepName[] => [name, "start it again"])
     .flatMap((name) => drawSteps(random, 1, [name]));

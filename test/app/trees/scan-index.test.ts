@@ -54,14 +54,15 @@ class Site {
     },
   };
 
-  /** With `isSettled`, the clock is so far ahead that every file counts as old. */
-  constructor(t: TestContext, { isSettled = true } = {}) {
+  /** The clock. At first it is so far ahead that every file counts as old. */
+  nowMs = Date.now() + 3_600_000;
+
+  constructor(t: TestContext) {
     const base = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), "smalti-index-")));
     t.after(() => fs.rmSync(base, { recursive: true }));
     [this.root, this.caches] = [join(base, "tree"), join(base, "cache")];
     fs.mkdirSync(this.root);
-    const nowMs = Date.now() + (isSettled ? 3_600_000 : 0);
-    t.mock.method(Date, "now", () => nowMs);
+    t.mock.method(Date, "now", () => this.nowMs);
   }
 
   /** Writes a file, and removes what is in its way. */
@@ -261,8 +262,9 @@ test("a file is not read again when its directory splits or shrinks, but after a
 });
 
 test("a file that was modified just before a scan is read again", async (t) => {
-  const site = new Site(t, { isSettled: false });
+  const site = new Site(t);
   site.put("fresh");
+  site.nowMs = fs.statSync(join(site.root, "fresh")).ctimeMs + 1000;
   await site.scan();
   site.falsify("fresh");
   assert.deepEqual(await site.believed(), []);
