@@ -13,13 +13,13 @@ export const embargoMutants = [
     says: "embargo: the local clock decides",
   },
   {
-    file: "core/mirror/embargo/embargoes.js",
+    file: "core/mirror/embargo/share-checks.js",
     find: 'return "TOO_EARLY";',
     put: "return undefined;",
     says: "embargo: a share counts before its time",
   },
   {
-    file: "core/mirror/embargo/embargoes.js",
+    file: "core/mirror/embargo/embargo-rules.js",
     find: "return isPvssDealingValid(sealed.dealing, embargoHolders(configuration, sealed.recipients), context);",
     put: "return true;",
     says: "embargo: nobody checks that the writers got shares",

@@ -482,7 +482,7 @@ export const gateMutants = [
     test: "core/mirror/threshold-key",
   },
   {
-    file: "core/mirror/embargo/embargoes.js",
+    file: "core/mirror/embargo/embargo-rules.js",
     find: "updateOf(released.wire)?.tree !== tree",
     put: "true",
     says: "an embargo is withdrawn after its release was published",

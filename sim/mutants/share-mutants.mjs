@@ -99,14 +99,14 @@ export const shareMutants = [
     test: "core/mirror/embargo-resharing",
   },
   {
-    file: "core/mirror/embargo/embargoes.js",
+    file: "core/mirror/embargo/share-checks.js",
     find: " && claimedKey === key",
     put: "",
     says: "shares: a share is opened with any key",
     test: "core/mirror/embargo-resharing",
   },
   {
-    file: "core/mirror/embargo/embargoes.js",
+    file: "core/mirror/embargo/share-checks.js",
     find: "nextEpoch === epoch && isSame ?",
     put: "nextEpoch === epoch ?",
     says: "shares: shares for different keys are combined",

@@ -2,8 +2,9 @@ import { assert, bigEndian, hasRule, limits } from "../base/index.ts";
 import { configurationDigest } from "../committee/index.ts";
 import { type Appended, onAppend, readAppend } from "./append.ts";
 import { EmbargoRelease } from "./embargo/embargo-release.ts";
+import { isEditAllowed } from "./embargo/embargo-rules.ts";
 import { isReleased } from "./embargo/embargo-terms.ts";
-import { Embargoes, isEditAllowed } from "./embargo/embargoes.ts";
+import { Embargoes } from "./embargo/embargoes.ts";
 import type {
   Executed,
   Executing,

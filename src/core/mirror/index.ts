@@ -24,6 +24,7 @@ export {
   signAppend,
   unsupportedAppend,
 } from "./append.ts";
+export { embargoRefusal, embargoTerms } from "./embargo/embargo-rules.ts";
 export { decodeSeal, type Embargo, hasShare } from "./embargo/embargo-state.ts";
 export {
   isReleased,
@@ -32,13 +33,8 @@ export {
   releasedMark,
   rescheduleTerms,
 } from "./embargo/embargo-terms.ts";
-export {
-  checkShareMessage,
-  embargoRefusal,
-  embargoTerms,
-  readOpenedEmbargo,
-  resharingsTo,
-} from "./embargo/embargoes.ts";
+export { readOpenedEmbargo } from "./embargo/embargoes.ts";
+export { checkShareMessage, resharingsTo } from "./embargo/share-checks.ts";
 export {
   encodeShareMessage,
   isShareMessageSigned,

@@ -2,37 +2,25 @@ import {
   assert,
   bigEndian,
   type Digest,
-  defined,
-  fail,
-  fromHex,
   Height,
   hasRule,
   limits,
-  ok,
   type PublicKey,
-  type Result,
-  type RuleContext,
   readBigEndian,
   type Steps,
 } from "../../base/index.ts";
-import { configurationDigest, type EpochConfiguration } from "../../committee/index.ts";
-import {
-  combineResharings,
-  isLabelled,
-  isPvssDealingValid,
-  reconstructKey,
-} from "../../secret/index.ts";
+import { combineResharings, reconstructKey } from "../../secret/index.ts";
 import type { MirrorConfig, MirrorView, OrderedMessage } from "../execution.ts";
-import { excludedAmong, recordShareFault } from "../governance/share-faults.ts";
+import { recordShareFault } from "../governance/share-faults.ts";
 import { stateKeys } from "../keys.ts";
 import type { OutcomeCode } from "../leaves.ts";
 import type { Ledger } from "../ledger.ts";
 import type { MirrorState } from "../state.ts";
-import { announcedRecipients, areAnnounced, areSameRecipients } from "../threshold/share-keys.ts";
-import type { Change, ChangeList } from "../tree/changes.ts";
-import { isSealedTreeName, releasedTreeName } from "../tree/path.ts";
+import type { ChangeList } from "../tree/changes.ts";
+import { releasedTreeName } from "../tree/path.ts";
 import { mayWrite } from "../update/policy.ts";
-import { type SignedUpdate, type UpdateRecord, updateOf } from "../update/update.ts";
+import type { SignedUpdate, UpdateRecord } from "../update/update.ts";
+import { embargoRefusal, embargoTerms, findEmbargo, isDealingValid } from "./embargo-rules.ts";
 import { decodeSeal, type Embargo, encodeSeal, type Seal } from "./embargo-state.ts";
 import {
   decryptUpdates,
@@ -41,17 +29,10 @@ import {
   embargoContext,
   embargoHolders,
   isReleased,
-  neverMs,
-  readTerms,
   releasedUpdates,
 } from "./embargo-terms.ts";
-import {
-  isShareMessageSigned,
-  isShareProofValid,
-  quotesShare,
-  readShareMessage,
-  type SignedShareMessage,
-} from "./share-message.ts";
+import { type CheckedShareMessage, checkShareMessage, resharingsTo } from "./share-checks.ts";
+import { isShareProofValid, readShareMessage } from "./share-message.ts";
 
 /** The decrypted updates of an ended embargo, and the publishers that signed it. */
 export interface DecryptedEmbargo {
@@ -62,118 +43,6 @@ export interface DecryptedEmbargo {
 
 /** Work of verifying one share, in the units of `Steps`. */
 const shareWork = 50;
-
-/** Finds the embargo on a sealed tree. */
-function findEmbargo(
-  { embargoes }: Pick<MirrorState, "embargoes">,
-  tree: string,
-): readonly [Digest, Embargo] | undefined {
-  return [...embargoes].find(([, embargo]) => embargo.tree === tree);
-}
-
-const isEncrypted = ({ phase }: Embargo): boolean => phase === "sealed" || phase === "due";
-
-/** Returns the embargo terms of an update; `undefined` if it has none or they are malformed. */
-export function embargoTerms({ embargo }: UpdateRecord): EmbargoTerms | undefined {
-  const terms = embargo && readTerms(embargo);
-  return terms?.ok === true ? terms.value : undefined;
-}
-
-/**
- * Returns the reason why an update may not create or reschedule an embargo, or `undefined`. It does not verify the
- * shares. Writers check this before they order the update, and all hosts check it before they publish it.
- */
-export function embargoRefusal(
-  record: UpdateRecord,
-  state: Pick<MirrorState, "embargoes" | "tsMs" | "protocol" | "shareKeys" | "pending">,
-  { configuration }: Pick<MirrorConfig, "configuration">,
-): OutcomeCode | undefined {
-  if (record.embargo === undefined) return undefined;
-  const terms = embargoTerms(record);
-  const isSealedTree = isSealedTreeName(record.tree);
-  if (terms === undefined || !isSealedTree || !areTermsValid(terms, state)) return "malformed";
-  const existing = findEmbargo(state, record.tree)?.[1];
-  if (terms.sealed === undefined)
-    return existing && mayChange(existing, state, terms) ? undefined : "refused";
-  if (existing !== undefined) return "refused";
-  // The epoch has changed since the shares were dealt, so the current writers have none.
-  if (terms.sealed.epoch !== configuration.epoch) return "expired";
-  const { recipients } = terms.sealed;
-  const registry = { shareKeys: state.shareKeys, configuration };
-  if (recipients !== undefined && !areAnnounced(recipients, registry, "embargo")) return "expired";
-  return isFull(record.publisher, state) ? "busy" : undefined;
-}
-
-/** Once an embargo is due, the writers reveal their shares, and no later time can stop that. */
-function mayChange(
-  embargo: Embargo,
-  at: RuleContext & Pick<MirrorState, "pending">,
-  terms: EmbargoTerms,
-): boolean {
-  if (isWithdrawal(terms)) return mayWithdraw(embargo, at);
-  const { untilMs } = terms;
-  const isTooLate =
-    embargo.phase === "due" && untilMs > at.tsMs && hasRule("dueEmbargoIsFinal", at);
-  return isEncrypted(embargo) && !isTooLate;
-}
-
-const isWithdrawal = ({ untilMs, sealed }: EmbargoTerms): boolean =>
-  untilMs === neverMs && sealed === undefined;
-
-/** Whether the release of an embargo has no outcome yet. Only the removal of the sealed tree follows the release. */
-function mayWithdraw(
-  { phase, tree, releasedUpdate }: Embargo,
-  { pending }: Pick<MirrorState, "pending">,
-): boolean {
-  if (phase !== "open" || releasedUpdate === undefined) return phase !== "over";
-  const released = pending.get(releasedUpdate);
-  return released !== undefined && updateOf(released.wire)?.tree !== tree;
-}
-
-function areTermsValid({ untilMs, sealed }: EmbargoTerms, context: RuleContext): boolean {
-  if (isWithdrawal({ untilMs, sealed })) return hasRule("checkedWithdrawal", context);
-  // Hosts of protocol version 1 cannot decode terms with recipients.
-  const isKnown = sealed?.recipients === undefined || hasRule("shareKeys", context);
-  return isKnown && untilMs <= context.tsMs + limits.embargoMs;
-}
-
-function isFull(publisherKey: PublicKey, { embargoes }: Pick<MirrorState, "embargoes">): boolean {
-  const own = [...embargoes.values()].filter(({ publisher }) => publisher === publisherKey);
-  return embargoes.size >= limits.embargoesMax || own.length >= limits.embargoesPerPublisherMax;
-}
-
-/** Verifies the PVSS dealing of an update, if it has one. */
-function isDealingValid(
-  record: UpdateRecord,
-  { configuration }: Pick<MirrorConfig, "configuration">,
-): boolean {
-  const { untilMs = 0, sealed } = embargoTerms(record) ?? {};
-  if (sealed === undefined) return true;
-  const context = fromHex(embargoContext(record, { untilMs, ...sealed }));
-  return isPvssDealingValid(
-    sealed.dealing,
-    embargoHolders(configuration, sealed.recipients),
-    context,
-  );
-}
-
-/** What an update changes, and the root of its tree before and after. */
-interface Edit {
-  readonly changes: readonly Change[];
-  readonly before: Digest | undefined;
-  readonly after: Digest | undefined;
-}
-
-/**
- * Whether an update may make this edit. A sealed tree is created in one update, and afterwards allows only deletions.
- */
-export function isEditAllowed(record: UpdateRecord, { changes, before, after }: Edit): boolean {
-  if (!isSealedTreeName(record.tree)) return true;
-  const terms = embargoTerms(record);
-  if (terms === undefined) return changes.every(({ leaf }) => leaf === undefined);
-  if (isWithdrawal(terms)) return after === undefined;
-  return terms.sealed === undefined ? before === after : before === undefined;
-}
 
 /**
  * The life cycle of embargoes, on the ledger of one batch: creation, resharing of the key to each new committee, and
@@ -432,108 +301,4 @@ export function readOpenedEmbargo(
       updates: releasedUpdates(embargo, seal.key, seal.body),
     }
   );
-}
-
-/** The resharings to an epoch so far. Resharings can be combined only if they are encrypted to the same keys. */
-export function resharingsTo(
-  { nextEpoch, resharings, nextRecipients }: Seal,
-  epoch: number,
-  recipients: readonly PublicKey[] | undefined,
-): Seal["resharings"] {
-  const isSame = recipients === undefined || areSameRecipients(recipients, nextRecipients);
-  return nextEpoch === epoch && isSame ? resharings : new Map();
-}
-
-/** A share message with its embargo and the block key that signed it. */
-interface CheckedShareMessage {
-  readonly message: SignedShareMessage;
-  readonly holderKey: PublicKey;
-  readonly id: Digest;
-  readonly embargo: Embargo;
-  readonly seal: Seal;
-}
-
-/**
- * Finds the embargo of a share message and checks its signature. It rejects useless messages before the costly proof is
- * verified.
- */
-export function checkShareMessage(
-  message: SignedShareMessage,
-  context: {
-    readonly state: ShareMessageContext["state"];
-    readonly get: MirrorView["get"];
-  } & Pick<MirrorConfig, "configuration" | "configurationOf" | "verifier" | "group">,
-): Result<CheckedShareMessage> {
-  const { state, get, verifier, group } = context;
-  const found = [...state.embargoes].find(([, { context }]) => context === message.context);
-  const stored = found && get(stateKeys.seal(found[0]));
-  if (found === undefined || stored === undefined)
-    return fail("NOT_PENDING", "the share does not belong to a pending embargo");
-  const [id, embargo] = found;
-  const seal = decodeSeal(stored);
-  const code = rejectionCode(message, { ...context, embargo, seal });
-  if (code !== undefined)
-    return fail(code, "the share message is a duplicate, or does not fit the state of the embargo");
-  const holderKey = seal.holders.keys[message.index - 1];
-  assert(holderKey !== undefined, "every share has a holder");
-  if (!isShareMessageSigned(message, { holderKey, verifier, group }))
-    return fail("BAD_SIGNATURE", "the share message is not signed by the holder of the share");
-  return ok({ message, holderKey, id, embargo, seal });
-}
-
-/** The state against which a share message is checked. */
-interface ShareMessageContext
-  extends Pick<CheckedShareMessage, "embargo" | "seal">,
-    Pick<MirrorConfig, "configurationOf"> {
-  readonly configuration: EpochConfiguration;
-  readonly state: Pick<MirrorState, "embargoes" | "protocol" | "shareKeys">;
-}
-
-/** Returns an error code if a share message would have no effect. */
-function rejectionCode(
-  message: SignedShareMessage,
-  context: ShareMessageContext,
-): string | undefined {
-  const { epoch, index, body, keys } = message;
-  const { embargo, seal, state } = context;
-  // Hosts of protocol version 1 cannot decode it.
-  if (keys !== undefined && !hasRule("shareKeys", state)) return "MALFORMED_SHAPE";
-  if (isLabelled(body.proof) !== hasRule("labelledProofs", state)) return "MALFORMED_SHAPE";
-  if (epoch !== embargo.epoch || !isOwnShare(message, seal)) return "OTHER_SHARE";
-  if (excludedHolders(context).includes(index)) return "KNOWN_LIAR";
-  if (!isEncrypted(embargo)) return "NOT_PENDING";
-  if (body.kind === "shown" && embargo.phase !== "due") return "TOO_EARLY";
-  if (body.kind === "shown") return seal.revealed.has(index) ? "KNOWN_SHARE" : undefined;
-  return resharingRejectionCode(message, body, context);
-}
-
-/** Indexes of the holders whose messages are ignored. */
-function excludedHolders(context: ShareMessageContext): readonly number[] {
-  const { embargo, seal, state, configurationOf } = context;
-  if (!hasRule("containedShareFaults", state)) return [...seal.faulty];
-  return excludedAmong(seal.faulty, defined(configurationOf(embargo.epoch), "the holders' epoch"));
-}
-
-/** Whether a message names its sender's share, and the key to which that is encrypted. */
-function isOwnShare(message: SignedShareMessage, { shares, holders, recipients }: Seal): boolean {
-  const { index, keys } = message;
-  const own = shares[index - 1];
-  const key = (recipients ?? holders.keys)[index - 1];
-  const claimedKey = keys?.own ?? holders.keys[index - 1];
-  return own !== undefined && quotesShare(message, own) && claimedKey === key;
-}
-
-function resharingRejectionCode(
-  { index, keys }: SignedShareMessage,
-  target: { readonly epoch: number; readonly configuration: Digest },
-  { embargo, seal, configuration, state }: ShareMessageContext,
-): string | undefined {
-  const { epoch } = configuration;
-  const isForThisCommittee =
-    target.epoch === epoch && target.configuration === configurationDigest(configuration);
-  if (!isForThisCommittee || epoch <= embargo.epoch) return "OTHER_EPOCH";
-  const announced = announcedRecipients({ shareKeys: state.shareKeys, configuration }, "embargo");
-  if (hasRule("shareKeys", state) && !areSameRecipients(keys?.recipients, announced))
-    return "OTHER_SHARE";
-  return resharingsTo(seal, epoch, announced).has(index) ? "KNOWN_SHARE" : undefined;
 }
