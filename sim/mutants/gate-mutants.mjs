@@ -635,4 +635,32 @@ export const gateMutants = [
     says: "an attempt that was signed before a withdrawal succeeds after it",
     test: "core/mirror/embargo",
   },
+  {
+    file: "core/mirror/governance/administration.js",
+    find: 'hasRule("uniformGrants", state) ? grantRules(state) : {}',
+    put: "{}",
+    says: "a policy record skips the checks of a grant",
+    test: "core/mirror/grants",
+  },
+  {
+    file: "core/mirror/governance/administration.js",
+    find: 'alwaysRevokes: hasRule("uniformGrants", state)',
+    put: "alwaysRevokes: false",
+    says: "a full policy refuses a revocation",
+    test: "core/mirror/grants",
+  },
+  {
+    file: "core/mirror/threshold/threshold-keys.js",
+    find: "key.publicKey ?? this.#keyBeingImported(name)",
+    put: "key.publicKey",
+    says: "a revoked key is imported nonetheless",
+    test: "core/mirror/dkg",
+  },
+  {
+    file: "core/mirror/threshold/signature-gate.js",
+    find: '!isReady && hasRule("repeatedWait", ledger.state)',
+    put: "false",
+    says: "an update that has waited once skips later signing rules",
+    test: "core/mirror/signature-gate",
+  },
 ];

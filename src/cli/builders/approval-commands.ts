@@ -87,7 +87,9 @@ function printEmbargoTerms(record: UpdateRecord): void {
   if (terms === undefined) return;
   const tree = releasedTreeName(record.tree);
   if (terms.untilMs === neverMs)
-    return printStderr(`this withdraws the embargoed release for ${tree}`);
+    return printStderr(
+      `this withdraws the embargoed release for ${tree}. If the embargo has ended, others may have read it`,
+    );
   const time = new Date(terms.untilMs).toISOString();
   printStderr(
     terms.sealed === undefined

@@ -402,6 +402,24 @@ describe("an imported key", () => {
       "keys",
     );
 
+  for (const protocol of [4, 5])
+    it(`is dropped if it is revoked before it is ready, from version 5 on: ${protocol}`, () => {
+      const world = new ThresholdWorld(4, 1, { protocol });
+      const { seed, publicKey } = newKey();
+      const to = world.network.configuration;
+      const dealt = dealImportedKey(name, seed, {
+        to,
+        recipients: announced(world),
+        random: randomBytes,
+      });
+      world.change({ kind: "joint-key", name, brought: { createdS: 1, dealt } });
+      const revoke = { kind: "grant", needs: 1, name: "", trees: [] } as const;
+      world.change({ ...revoke, publishers: [newKey().publicKey] });
+      assert.ok(world.state.thresholdKeys.has(name));
+      world.change({ ...revoke, publishers: [publicKey] });
+      assert.equal(world.state.thresholdKeys.has(name), protocol === 4);
+    });
+
   it("is dropped with its epoch, whatever a writer deals in the next one", () => {
     const world = new ThresholdWorld(4);
     const target = () => ({

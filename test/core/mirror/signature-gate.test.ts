@@ -1,17 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { defined, type PublicKey } from "../../../src/core/base/index.ts";
+import { Author, type Digest, type PublicKey } from "../../../src/core/base/index.ts";
 import { taggedDigest } from "../../../src/core/crypto/index.ts";
-import { stateKeys, updateBody } from "../../../src/core/mirror/index.ts";
+import {
+  messageKinds,
+  signApproval,
+  stateKeys,
+  updateBody,
+} from "../../../src/core/mirror/index.ts";
+import { newKey } from "../../../src/io/files/index.ts";
 import { put } from "../../support/mirror/mirror-replica.ts";
 import { ThresholdWorld } from "../../support/mirror/threshold-world.ts";
 
 for (const protocol of [4, 5])
   test(`a signature update that cannot be published at once is logged from version 5 on: ${protocol}`, () => {
     const world = new ThresholdWorld(1, 1, { protocol });
-    world.change({ kind: "joint-key", name: "k" });
-    world.talk();
-    const publisher = defined(world.state.thresholdKeys.get("k")?.publicKey, "a key");
+    const publisher = world.createKey("k");
     const body = updateBody({ ...world.update("files", []).record, publisher });
     world.talk([{ key: "k", payload: { kind: "update", body } }], 6);
     assert.equal(world.data.has(stateKeys.update(taggedDigest("update", body))), protocol === 5);
@@ -26,9 +30,7 @@ for (const [protocol, pattern, pending] of [
 ] as const)
   test(`a wait for signatures ends with the publisher's rights from version 5 on: ${protocol}, ${pattern}`, () => {
     const world = new ThresholdWorld(1, 1, { protocol });
-    world.change({ kind: "joint-key", name: "k" });
-    world.talk();
-    const key = defined(world.state.thresholdKeys.get("k")?.publicKey, "a key");
+    const key = world.createKey("k");
     const grant = (publisher: PublicKey, name: string, trees: readonly string[]): unknown =>
       world.change({ kind: "grant", publishers: [publisher], needs: 1, name, trees });
     grant(key, "k", ["sign:ssh:files/*"]);
@@ -36,4 +38,30 @@ for (const [protocol, pattern, pending] of [
     assert.equal(world.state.pending.size, 1);
     grant(world.publisher.publicKey, "p", [pattern]);
     assert.equal(world.state.pending.size, pending);
+  });
+
+for (const protocol of [4, 5])
+  test(`an update that lost its approval waits for a later rule from version 5 on: ${protocol}`, () => {
+    const world = new ThresholdWorld(1, 1, { protocol });
+    const [second, third] = [newKey(), newKey()];
+    const grant = (publishers: PublicKey[], trees: string[], needs = 1) =>
+      world.change({ kind: "grant", publishers, needs, name: "p", trees });
+    const approve = (id: Digest, { signer }: typeof second) =>
+      world.order({
+        author: Author(0),
+        kind: messageKinds.approval,
+        bytes: signApproval(id, signer),
+      });
+    const key = world.createKey("k");
+    grant([key], ["sign:ssh:files/*"]);
+    grant([world.publisher.publicKey, second.publicKey, third.publicKey], ["files"], 2);
+    const update = world.update("files", [put("a", "a")]);
+    world.publish(update);
+    approve(update.id, second);
+    assert.equal(world.state.pending.get(update.id)?.signatureWait?.kind, "indefinite");
+    grant([second.publicKey], []);
+    grant([key], ["sign:"]);
+    grant([key], ["sign:ssh:files/*"]);
+    approve(update.id, third);
+    assert.equal(world.state.pending.has(update.id), protocol === 5);
   });

@@ -88,7 +88,7 @@ class Network extends Replica {
 
   grant(grant: Partial<Grant>, isThresholdKey = false): void {
     const whole = { publishers: [alice.publicKey], needs: 1, name: "a", trees: [], ...grant };
-    const policy = withGrant(this.state.policy, whole, () => isThresholdKey);
+    const policy = withGrant(this.state.policy, whole, { isThresholdKey: () => isThresholdKey });
     assert.ok(policy.ok);
     this.state = { ...this.state, policy: policy.value };
   }

@@ -235,6 +235,13 @@ export class ThresholdWorld {
     return this.order({ author: Author(0), kind: messageKinds.change, bytes: wire });
   }
 
+  /** Has the writers generate a key. Returns its public key. */
+  createKey(name: string): PublicKey {
+    this.change({ kind: "joint-key", name });
+    this.talk();
+    return defined(this.state.thresholdKeys.get(name)?.publicKey, "a key");
+  }
+
   /** Has the writers say what is due, in a random order, until nothing is. */
   talk(wants: readonly SigningRequest[] = [], rounds = 80): void {
     let idle = 0;

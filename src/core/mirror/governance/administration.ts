@@ -7,7 +7,6 @@ import {
   Height,
   hasRule,
   ok,
-  type PublicKey,
   type Result,
 } from "../../base/index.ts";
 import type { CommitteeChange, Membership } from "../../committee/index.ts";
@@ -18,9 +17,16 @@ import type { Ledger } from "../ledger.ts";
 import { encodeOutcome } from "../records.ts";
 import type { MirrorState } from "../state.ts";
 import { encodeSnapshotRecord } from "../state-snapshot.ts";
+import { isThresholdKey } from "../threshold/signature-wait.ts";
 import { formatClash, unsupportedRuleFault } from "../threshold/signing-rules.ts";
 import { ThresholdKeys } from "../threshold/threshold-keys.ts";
-import { changePolicy, withGrant } from "../update/policy.ts";
+import {
+  changePolicy,
+  type Grant,
+  type GrantRules,
+  type Policy,
+  withGrant,
+} from "../update/policy.ts";
 import { messageKinds, readPolicy, type SignedPolicy } from "../update/update.ts";
 import { pardon } from "./convictions.ts";
 import { decideEpochEnd, isEpochEndDue } from "./epoch-end.ts";
@@ -59,6 +65,19 @@ export function endsAt(
   );
 }
 
+function grantRules(state: MirrorState): GrantRules {
+  return {
+    isThresholdKey: (key) => isThresholdKey(state, key),
+    alwaysRevokes: hasRule("uniformGrants", state),
+    faultOf: ({ publishers, trees }) => {
+      if (!hasRule("separateFormats", state)) return unsupportedRuleFault(trees, state);
+      const before = state.policy.publishers.find(({ key }) => key === publishers[0]);
+      const clash = formatClash(trees, before?.trees);
+      return clash && `this would be ${clash}`;
+    },
+  };
+}
+
 /** Executes administrators' decisions and the writers' messages about the next epoch, on the ledger of one batch. */
 export class Administration {
   readonly #ledger: Ledger;
@@ -84,12 +103,12 @@ export class Administration {
     if (this.#isKnown(decoded.value.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
     // If several administrators must sign, a single one cannot grant anything. That requires a signed change.
     if (configuration.threshold > 1) return this.#ledger.ignore("TOO_FEW_SIGNATURES", author);
-    const changed = changePolicy(this.#ledger.state.policy, decoded.value.record);
+    const { state } = this.#ledger;
+    const { record } = decoded.value;
+    const rules = hasRule("uniformGrants", state) ? grantRules(state) : {};
+    const changed = changePolicy(state.policy, record, rules);
     if (changed.ok) {
-      assert(changed.value.version > this.#ledger.state.policy.version, "a grant is a new version");
-      this.#ledger.state = { ...this.#ledger.state, policy: changed.value };
-      const { publisher, trees } = decoded.value.record;
-      if (trees.length === 0) this.#deleteThresholdKeys([publisher]);
+      this.#setPolicy(changed.value, { publishers: [record.publisher], trees: record.trees });
       return this.#finishPolicy(decoded.value, "published");
     }
     const { code, detail } = changed.error;
@@ -251,34 +270,20 @@ export class Administration {
   #grant(
     change: Extract<CommitteeChange, { kind: "grant" }>,
   ): Result<{ readonly raisesHeight: boolean }> {
-    const thresholdKeys = [...this.#ledger.state.thresholdKeys.values()];
-    const isThreshold = (key: PublicKey): boolean =>
-      thresholdKeys.some(({ publicKey }) => publicKey === key);
-    const policy = withGrant(this.#ledger.state.policy, change, isThreshold);
+    const { state } = this.#ledger;
+    const policy = withGrant(state.policy, change, grantRules(state));
     if (!policy.ok) return policy;
-    const fault = this.#ruleFault(change);
-    if (fault !== undefined) return fail("BAD_GRANT", fault);
-    assert(policy.value.version > this.#ledger.state.policy.version, "a grant is a new version");
-    this.#ledger.state = { ...this.#ledger.state, policy: policy.value };
-    if (change.trees.length === 0) this.#deleteThresholdKeys(change.publishers);
+    this.#setPolicy(policy.value, change);
     return ok({ raisesHeight: true });
   }
 
-  #ruleFault({
-    publishers,
-    trees,
-  }: Extract<CommitteeChange, { kind: "grant" }>): string | undefined {
-    const { state } = this.#ledger;
-    if (!hasRule("separateFormats", state)) return unsupportedRuleFault(trees, state);
-    const before = state.policy.publishers.find(({ key }) => key === publishers[0]);
-    const clash = formatClash(trees, before?.trees);
-    return clash && `this would be ${clash}`;
-  }
-
-  /** Deletes the threshold keys whose permissions were revoked. */
-  #deleteThresholdKeys(keys: readonly PublicKey[]): void {
+  /** Stores the policy after a grant, and deletes the threshold keys that the grant revokes. */
+  #setPolicy(policy: Policy, { publishers, trees }: Pick<Grant, "publishers" | "trees">): void {
+    assert(policy.version > this.#ledger.state.policy.version, "a grant is a new version");
+    this.#ledger.state = { ...this.#ledger.state, policy };
+    if (trees.length > 0) return;
     const thresholdKeys = new ThresholdKeys(this.#ledger, this.#config);
-    for (const key of keys) thresholdKeys.forget(key);
+    for (const key of publishers) thresholdKeys.forget(key);
   }
 
   /** Records a withdrawn change as refused, so that it cannot be submitted again: its signatures are void. */

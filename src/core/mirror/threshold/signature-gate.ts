@@ -162,15 +162,18 @@ export class SignatureGate {
   }
 
   *#publishIfWaitEnded(update: PendingUpdate, wait: SignatureWait): Executing<void> {
-    const { pending, publish } = this.#deps;
+    const { ledger, pending, publish } = this.#deps;
     const record = defined(updateOf(update.wire), "a pending update can be read");
     if (yield* this.#hasLostRights({ id: update.id, record }))
       return pending.finish(pending.decode(update), "not-permitted");
     const remaining = yield* this.#remainingWait({ id: update.id, record }, wait);
     if (remaining === wait) return;
-    pending.set({ ...update, signatureWait: remaining ?? { kind: "ended" } });
-    if (remaining === undefined && pending.isReady({ record }, update))
-      yield* publish(pending.decode(update));
+    if (remaining !== undefined) return pending.set({ ...update, signatureWait: remaining });
+    const isReady = pending.isReady({ record }, update);
+    // Other signing rules may be in force by the time it is ready.
+    const waitsAgain = !isReady && hasRule("repeatedWait", ledger.state);
+    pending.set({ ...update, signatureWait: waitsAgain ? undefined : { kind: "ended" } });
+    if (isReady) yield* publish(pending.decode(update));
   }
 
   /** The writers must not go on to sign its files. An update that an embargo released waits for a new grant instead. */

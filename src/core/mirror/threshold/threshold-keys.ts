@@ -193,7 +193,14 @@ export class ThresholdKeys {
   /** Deletes a key whose permissions were revoked. It can never sign again. */
   forget(publicKey: PublicKey): void {
     for (const [name, key] of this.#ledger.state.thresholdKeys)
-      if (key.publicKey === publicKey) this.#records.forget(name);
+      if ((key.publicKey ?? this.#keyBeingImported(name)) === publicKey) this.#records.forget(name);
+  }
+
+  #keyBeingImported(name: string): PublicKey | undefined {
+    if (!hasRule("uniformGrants", this.#ledger.state)) return undefined;
+    const stored = this.#ledger.get(stateKeys.dkgSession(name));
+    const body = stored && decodeSession(stored).dealings.get(0)?.body;
+    return body?.kind === "deals" ? dealtKey(body) : undefined;
   }
 
   /**

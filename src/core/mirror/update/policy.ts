@@ -303,7 +303,11 @@ export function withApproval(
  * Applies a record with a verified signature, in networks where one administrator alone may grant. Error codes:
  * NOT_ADMINISTRATOR, STALE_POLICY, BAD_GRANT.
  */
-export function changePolicy(policy: Policy, record: PolicyRecord): Result<Policy> {
+export function changePolicy(
+  policy: Policy,
+  record: PolicyRecord,
+  rules?: GrantRules,
+): Result<Policy> {
   if (!policy.administrators.includes(record.administrator)) {
     return fail("NOT_ADMINISTRATOR", "the key is not an administrator's");
   }
@@ -314,7 +318,7 @@ export function changePolicy(policy: Policy, record: PolicyRecord): Result<Polic
     );
   }
   const { publisher, name, trees, perHour } = record;
-  return withGrant(policy, { publishers: [publisher], needs: 1, name, trees, perHour });
+  return withGrant(policy, { publishers: [publisher], needs: 1, name, trees, perHour }, rules);
 }
 
 assert(limits.grantsMax <= limits.grantsTotalMax, "the longest grant fits into a policy");
@@ -334,36 +338,34 @@ export function withThresholdKey(
   return { ...policy, version: policy.version + 1, publishers };
 }
 
-/**
- * Replaces the permissions of the publishers that a grant names. A key for which `isThresholdKey` holds gets signing
- * rules, and no other permissions. Error codes: BAD_GRANT.
- */
+/** What a grant is checked against, besides the policy. */
+export interface GrantRules {
+  /** Such a key gets signing rules, and no other permissions. */
+  readonly isThresholdKey?: (key: PublicKey) => boolean;
+  /** Returns a further reason to refuse a well-formed grant, or `undefined`. */
+  readonly faultOf?: (grant: Grant) => string | undefined;
+  /** Whether a revocation ignores the total of grants, which new threshold keys can exceed. */
+  readonly alwaysRevokes?: boolean;
+}
+
+/** Replaces the permissions of the publishers that a grant names. Error codes: BAD_GRANT. */
 export function withGrant(
   policy: Policy,
   grant: Grant,
-  isThresholdKey: (key: PublicKey) => boolean = () => false,
+  { isThresholdKey = () => false, faultOf, alwaysRevokes = false }: GrantRules = {},
 ): Result<Policy> {
   const { publishers: keys, needs, name, trees, perHour, untilMs } = grant;
   const [key] = keys;
   const isRule = keys.length === 1 && key !== undefined && isThresholdKey(key);
-  const fault = grantFault(grant, isRule ? isSigningPattern : isTreePattern);
+  const fault = grantFault(grant, isRule) ?? faultOf?.(grant);
   if (fault !== undefined) return fail("BAD_GRANT", fault);
   const others = policy.publishers.filter(({ key }) => !keys.includes(key));
   const approval = needs > 1 ? { needs, of: keys } : undefined;
   const grantees =
     trees.length === 0 ? [] : keys.map((key) => ({ key, name, trees, perHour, untilMs, approval }));
   const publishers = [...others, ...grantees];
-  if (publishers.length > limits.publishersMax) return fail("BAD_GRANT", "too many publishers");
-  if (
-    publishers.reduce((sum, publisher) => sum + publisher.trees.length, 0) > limits.grantsTotalMax
-  )
-    return fail("BAD_GRANT", "too many grants");
-  const approvers = publishers.reduce(
-    (sum, { approval: group }) => sum + (group?.of.length ?? 0),
-    0,
-  );
-  if (approvers > limits.approversTotalMax)
-    return fail("BAD_GRANT", "too many publishers who publish together");
+  const excess = alwaysRevokes && trees.length === 0 ? undefined : sizeFault(publishers);
+  if (excess !== undefined) return fail("BAD_GRANT", excess);
   publishers.sort((a, b) => compareText(a.key, b.key));
   const areDistinct = publishers.every(
     (publisher, i) => i === 0 || publishers[i - 1]?.key !== publisher.key,
@@ -372,11 +374,20 @@ export function withGrant(
   return ok({ ...policy, version: policy.version + 1, publishers });
 }
 
-function grantFault(
-  { publishers, needs, trees }: Grant,
-  isPattern: (pattern: string) => boolean,
-): string | undefined {
-  if (!trees.every(isPattern))
+function sizeFault(publishers: readonly Publisher[]): string | undefined {
+  const total = (count: (publisher: Publisher) => number): number =>
+    publishers.reduce((sum, publisher) => sum + count(publisher), 0);
+  if (publishers.length > limits.publishersMax) return "too many publishers";
+  if (total(({ trees }) => trees.length) > limits.grantsTotalMax) return "too many grants";
+  return total(({ approval }) => approval?.of.length ?? 0) > limits.approversTotalMax
+    ? "too many publishers who publish together"
+    : undefined;
+}
+
+function grantFault({ publishers, needs, trees }: Grant, isRule: boolean): string | undefined {
+  if (isRule && !trees.every(isSigningPattern))
+    return "a threshold key gets signing rules, not trees; run: smalti key sign";
+  if (!isRule && !trees.every(isTreePattern))
     return "a grant names a tree, a prefix and *, or a tree and a path in it";
   if (!publishers.every(isSoundKey))
     return "a publisher's key is of small order and proves nothing";
