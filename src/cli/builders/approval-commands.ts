@@ -107,5 +107,5 @@ function embargoRefusalCause(record: UpdateRecord, { code }: RefusedError): stri
   if (code !== "REFUSED") return undefined;
   return terms.sealed === undefined
     ? `the embargo has ended meanwhile; see: smalti log ${tree}`
-    : `another embargo for ${tree} has begun meanwhile; see: smalti embargo ls`;
+    : `an embargo for ${tree} began or was withdrawn meanwhile; its publisher can publish this release again once this lists none for the tree: smalti embargo ls`;
 }

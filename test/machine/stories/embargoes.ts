@@ -144,7 +144,7 @@ export async function droppedApproval(world: World): Promise<void> {
   for (const { stderr } of [sealed, withdrawal])
     assert.match(stderr, /without publishing the files/);
   await approve(withdrawal);
-  await assert.rejects(approve(repeated), /another embargo for t has begun/);
+  await assert.rejects(approve(repeated), /an embargo for t began or was withdrawn/);
   await approve(
     await run(world, "publish", await world.tree(new Map([["g", "next"]])), "t", ...embargo),
   );

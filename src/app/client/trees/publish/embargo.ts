@@ -200,7 +200,7 @@ export async function publishEmbargoed(options: EmbargoOptions): Promise<Publish
       if (error instanceof RefusedError && error.code === "REFUSED")
         throw new RefusedError(
           "refused",
-          `${plan.tree} has another embargo, or one began or was withdrawn after height ${baseHeight}, perhaps from an earlier run of this command; see: smalti embargo ls`,
+          `${plan.tree} has another embargo, or one began or was withdrawn after height ${baseHeight}, perhaps from an earlier run of this command; if you still want this release, run the command again once this lists none for the tree: smalti embargo ls`,
         );
       // The committee has changed in the meantime.
       const hasCommitteeChanged = ["EXPIRED", "OTHER_EPOCH"].includes(
