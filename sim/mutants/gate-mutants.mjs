@@ -658,9 +658,23 @@ export const gateMutants = [
   },
   {
     file: "core/mirror/threshold/signature-gate.js",
-    find: '!isReady && hasRule("repeatedWait", ledger.state)',
-    put: "false",
+    find: 'hasWaited && !hasRule("repeatedWait", ledger.state)',
+    put: "hasWaited",
     says: "an update that has waited once skips later signing rules",
     test: "core/mirror/signature-gate",
+  },
+  {
+    file: "core/mirror/governance/administration.js",
+    find: "publishers.length > 1",
+    put: "false",
+    says: "a threshold key shares a grant",
+    test: "core/mirror/grants",
+  },
+  {
+    file: "cli/threshold-keys/key-commands.js",
+    find: "await isUnlisted(name, options, trust)",
+    put: "false",
+    says: "key import waits for a key that was dropped",
+    test: "walk/secrets",
   },
 ];

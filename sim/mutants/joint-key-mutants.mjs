@@ -98,8 +98,8 @@ export const jointKeyMutants = [
   },
   {
     file: "core/mirror/governance/administration.js",
-    find: "return clash && ",
-    put: "return undefined && ",
+    find: "return clash === undefined ?",
+    put: "return true ?",
     says: "joint key: one key signs for signify and for nix",
   },
 ];

@@ -20,6 +20,7 @@ for (const [story, title] of Object.entries({
   timedOutSignature:
     "check reports a file that was published after its timeout and cannot be signed",
   revokedWhileSigning: "revoking the last key while it signs leaves the writers running",
+  revokedImport: "key import says so if its key is revoked meanwhile",
   evidenceFlood: "a writer that cannot keep a proof says so",
   collectedRelease: "a collection keeps what an open embargo has yet to release",
   refounding: "commands name the key and the embargo that a refounding lost, and the cure works",

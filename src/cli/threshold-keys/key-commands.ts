@@ -39,7 +39,13 @@ import { showKey } from "./key-show.ts";
 import { type KeyRequest, refuseRepeat, waitingText } from "./new-key.ts";
 import { parsePrivateKey } from "./private-key-formats.ts";
 import { warnOfSoleHolder } from "./sole-holder.ts";
-import { fetchKeyByName, fetchKeyRows, fetchPolicyKeys, type PolicyKey } from "./threshold-keys.ts";
+import {
+  fetchKeyByName,
+  fetchKeyRows,
+  fetchPolicyKeys,
+  isUnlisted,
+  type PolicyKey,
+} from "./threshold-keys.ts";
 
 /** `smalti key`: threshold keys, of which each writer holds a share. */
 export function keyCommands(program: Command): void {
@@ -217,8 +223,7 @@ async function awaitKey(request: KeyRequest, options: SignerOptions): Promise<Pu
   for (let ms = 0; ms < timeoutMs; ms = performance.now() - startedMs) {
     const ready = (await fetchPolicyKeys(options, trust)).find((key) => key.name === name);
     if (ready === undefined) {
-      if (ms > progressDelayMs && missing.length === 0)
-        missing = await printMissingWriters(request, options, trust);
+      if (ms > progressDelayMs) missing = await checkProgress(request, missing, { options, trust });
       await sleep(pollMs);
       continue;
     }
@@ -239,12 +244,22 @@ async function awaitKey(request: KeyRequest, options: SignerOptions): Promise<Pu
   );
 }
 
-/** Prints and returns the writers that have not confirmed their shares. */
-async function printMissingWriters(
+/**
+ * Returns the writers that have not confirmed their shares, and prints them unless they are `known`. Throws REFUSED if the
+ * writers have dropped the key.
+ */
+async function checkProgress(
   request: KeyRequest,
-  options: CommonOptions,
-  trust: EpochTrust,
+  known: readonly string[],
+  { options, trust }: { readonly options: CommonOptions; readonly trust: EpochTrust },
 ): Promise<readonly string[]> {
+  const { name, command } = request;
+  if (await isUnlisted(name, options, trust))
+    throw new CodedError(
+      "REFUSED",
+      `the writers have dropped key ${name}, perhaps because it was revoked or the epoch ended; ${command === "import" ? "keep its file, and " : ""}see: smalti key ls`,
+    );
+  if (known.length > 0) return known;
   const { waitsFor = [] } =
     (await fetchKeyRows(options, trust)).find((row) => row.name === request.name) ?? {};
   if (waitsFor.length > 0) printStderr(waitingText(request, waitsFor));

@@ -1,4 +1,10 @@
-import { certifiedPolicy, type EpochTrust, requestAny } from "../../app/client/trees/index.ts";
+import {
+  agreementThreshold,
+  certifiedPolicy,
+  type EpochTrust,
+  requestAny,
+  requestQuorum,
+} from "../../app/client/trees/index.ts";
 import {
   call,
   type ListedThresholdKey,
@@ -60,4 +66,20 @@ export async function fetchKeyRows(
     call(server, thresholdKeysEndpoint, {}, { signal }),
   );
   return response.keys;
+}
+
+/** Whether more than f servers respond, and none of them lists a key with this name, finished or not. */
+export async function isUnlisted(
+  name: string,
+  options: CommonOptions,
+  trust: EpochTrust,
+): Promise<boolean> {
+  const servers = selectServers(options, trust);
+  const lists = await requestQuorum(servers, (server, signal) =>
+    call(server, thresholdKeysEndpoint, {}, { signal }),
+  );
+  const rows = lists.flatMap(({ keys }) => keys);
+  return (
+    lists.length >= agreementThreshold(trust, servers) && rows.every((row) => row.name !== name)
+  );
 }

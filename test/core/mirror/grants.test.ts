@@ -15,7 +15,7 @@ const entrances = {
         administrator: administrator.publicKey,
         version: state.policy.version,
         publisher,
-        name: "p",
+        name: "k",
         trees,
       },
       administrator.signer,
@@ -23,7 +23,7 @@ const entrances = {
     world.order({ author: Author(0), kind: messageKinds.policy, bytes: wire });
   },
   change: (world: ThresholdWorld, publisher: PublicKey, trees: string[]) =>
-    world.change({ kind: "grant", publishers: [publisher], needs: 1, name: "p", trees }),
+    world.change({ kind: "grant", publishers: [publisher], needs: 1, name: "k", trees }),
 };
 
 const patternsOf = ({ state }: ThresholdWorld, publisher: PublicKey) =>
@@ -56,3 +56,20 @@ for (const [entrance, grant] of Object.entries(entrances))
       assert.equal(patternsOf(world, key) === undefined, protocol === 5);
     });
   }
+
+for (const protocol of [4, 5])
+  test(`a threshold key joins no group and keeps its name from version 5 on: ${protocol}`, () => {
+    const world = new ThresholdWorld(1, 1, { protocol });
+    const key = world.createKey("k");
+    const { version } = world.state.policy;
+    world.change({
+      kind: "grant",
+      publishers: [key],
+      needs: 1,
+      name: "other",
+      trees: ["sign:log"],
+    });
+    const publishers = [world.publisher.publicKey, key];
+    world.change({ kind: "grant", publishers, needs: 1, name: "k", trees: ["t"] });
+    assert.equal(world.state.policy.version - version, protocol === 5 ? 0 : 2);
+  });

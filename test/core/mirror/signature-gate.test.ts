@@ -40,12 +40,16 @@ for (const [protocol, pattern, pending] of [
     assert.equal(world.state.pending.size, pending);
   });
 
-for (const protocol of [4, 5])
-  test(`an update that lost its approval waits for a later rule from version 5 on: ${protocol}`, () => {
+for (const [protocol, rule, waits] of [
+  [4, "sign:ssh:files/*", false],
+  [5, "sign:ssh:files/*", true],
+  [5, "sign:", false],
+] as const)
+  test(`an update that lost its approval waits for a later rule from version 5 on: ${protocol}, ${rule}`, () => {
     const world = new ThresholdWorld(1, 1, { protocol });
-    const [second, third] = [newKey(), newKey()];
+    const second = newKey();
     const grant = (publishers: PublicKey[], trees: string[], needs = 1) =>
-      world.change({ kind: "grant", publishers, needs, name: "p", trees });
+      world.change({ kind: "grant", publishers, needs, name: "k", trees });
     const approve = (id: Digest, { signer }: typeof second) =>
       world.order({
         author: Author(0),
@@ -54,14 +58,14 @@ for (const protocol of [4, 5])
       });
     const key = world.createKey("k");
     grant([key], ["sign:ssh:files/*"]);
-    grant([world.publisher.publicKey, second.publicKey, third.publicKey], ["files"], 2);
+    grant([world.publisher.publicKey, second.publicKey], ["files"], 2);
     const update = world.update("files", [put("a", "a")]);
     world.publish(update);
     approve(update.id, second);
     assert.equal(world.state.pending.get(update.id)?.signatureWait?.kind, "indefinite");
     grant([second.publicKey], []);
     grant([key], ["sign:"]);
-    grant([key], ["sign:ssh:files/*"]);
-    approve(update.id, third);
-    assert.equal(world.state.pending.has(update.id), protocol === 5);
+    grant([key], [rule]);
+    grant([world.publisher.publicKey, second.publicKey], ["files"], 2);
+    assert.equal(world.state.pending.has(update.id), waits);
   });

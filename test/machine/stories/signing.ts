@@ -1,12 +1,14 @@
 // Stories about signatures that are missing or late.
 import assert from "node:assert/strict";
-import { appendFile } from "node:fs/promises";
+import { appendFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ContentHashes } from "../../../src/app/host/signing/content-hashes.ts";
 import { DueGroups } from "../../../src/app/host/signing/due-groups.ts";
-import { defined } from "../../../src/core/base/index.ts";
+import { thresholdKeysEndpoint } from "../../../src/app/shared/api/index.ts";
+import { defined, fromHex } from "../../../src/core/base/index.ts";
 import { messageKinds } from "../../../src/core/mirror/index.ts";
+import { newKey } from "../../../src/io/files/index.ts";
 import type { World } from "../../walk/world.ts";
 import { createKey, problems, publish, run } from "./commands.ts";
 
@@ -93,4 +95,22 @@ export async function stalledSigning(world: World): Promise<void> {
   void publish(world, ["t", "text\n"]);
   await sleep(200_000);
   await problems(world, /is stuck: the writers cannot sign its files: signing made no progress/);
+}
+
+/** With a writer down, an import takes long enough for its key to be revoked. */
+export async function revokedImport(world: World): Promise<void> {
+  const { seed, publicKey } = newKey();
+  const file = join(world.directory, "nix.key");
+  const secret = Buffer.concat([seed, fromHex(publicKey)]).toString("base64");
+  await writeFile(file, `n:${secret}`, { mode: 0o600 });
+  await sleep(5000);
+  await world.host("w3").kill();
+  const importing = run(world, "key", "import", "n", file, ...world.signing());
+  const url = world.host("w0").url + thresholdKeysEndpoint.route;
+  while (!(await (await fetch(url)).text()).includes('"n"')) await sleep(10);
+  await world.run(
+    ["publisher", "revoke", publicKey, "--key", world.net.administratorKey],
+    ["--genesis", world.net.genesisFile, "--from", ...world.writers.slice(0, 3)],
+  );
+  assert.match((await importing).stderr, /the writers have dropped key n, .*keep its file/);
 }

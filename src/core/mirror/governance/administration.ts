@@ -65,15 +65,33 @@ export function endsAt(
   );
 }
 
+/** Returns the reason why a grant would make one of its threshold keys unusable, or `undefined`. */
+function thresholdKeyFault(
+  { publishers, name, trees }: Grant,
+  state: MirrorState,
+): string | undefined {
+  if (trees.length === 0 || !hasRule("uniformGrants", state)) return undefined;
+  for (const [own, { publicKey }] of state.thresholdKeys) {
+    if (publicKey === undefined || !publishers.includes(publicKey)) continue;
+    if (publishers.length > 1)
+      return `the threshold key ${own} cannot share a grant with other keys`;
+    // An earlier version may have renamed it.
+    const listed = state.policy.publishers.find(({ key }) => key === publicKey);
+    if (name !== own && name !== listed?.name) return `the threshold key ${own} cannot be renamed`;
+  }
+  return undefined;
+}
+
 function grantRules(state: MirrorState): GrantRules {
   return {
     isThresholdKey: (key) => isThresholdKey(state, key),
     alwaysRevokes: hasRule("uniformGrants", state),
-    faultOf: ({ publishers, trees }) => {
+    faultOf: (grant) => {
+      const { publishers, trees } = grant;
       if (!hasRule("separateFormats", state)) return unsupportedRuleFault(trees, state);
       const before = state.policy.publishers.find(({ key }) => key === publishers[0]);
       const clash = formatClash(trees, before?.trees);
-      return clash && `this would be ${clash}`;
+      return clash === undefined ? thresholdKeyFault(grant, state) : `this would be ${clash}`;
     },
   };
 }

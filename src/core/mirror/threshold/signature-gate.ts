@@ -64,14 +64,17 @@ export class SignatureGate {
     return isWaitingAt(pending.get(id)?.signatureWait, ledger.state.tsMs);
   }
 
-  /** Makes an update wait if a signing rule covers a file that it changes, and it has not waited yet. Returns true if so. */
+  /** Makes an update wait if a signing rule covers a file that it changes, and has not timed out. Returns true if so. */
   *beginWait({ id, record }: SignedUpdate, changes: ChangeList): Executing<boolean> {
     const { ledger, pending } = this.#deps;
     const update = defined(pending.get(id), "only a pending update is published");
-    if (isThresholdKey(ledger.state, record.publisher) || update.signatureWait !== undefined)
-      return false;
+    if (isThresholdKey(ledger.state, record.publisher)) return false;
+    const hasWaited = update.signatureWait !== undefined;
+    if (hasWaited && !hasRule("repeatedWait", ledger.state)) return false;
     const signatureWait = yield* requiredWait(ledger.state, changes);
-    if (signatureWait === undefined) return false;
+    // An update can be held up after its wait, and the rules can change meanwhile.
+    if (signatureWait === undefined || (hasWaited && signatureWait.kind === "deadline"))
+      return false;
     pending.set({ ...update, signatureWait });
     return true;
   }
@@ -162,18 +165,15 @@ export class SignatureGate {
   }
 
   *#publishIfWaitEnded(update: PendingUpdate, wait: SignatureWait): Executing<void> {
-    const { ledger, pending, publish } = this.#deps;
+    const { pending, publish } = this.#deps;
     const record = defined(updateOf(update.wire), "a pending update can be read");
     if (yield* this.#hasLostRights({ id: update.id, record }))
       return pending.finish(pending.decode(update), "not-permitted");
     const remaining = yield* this.#remainingWait({ id: update.id, record }, wait);
     if (remaining === wait) return;
-    if (remaining !== undefined) return pending.set({ ...update, signatureWait: remaining });
-    const isReady = pending.isReady({ record }, update);
-    // Other signing rules may be in force by the time it is ready.
-    const waitsAgain = !isReady && hasRule("repeatedWait", ledger.state);
-    pending.set({ ...update, signatureWait: waitsAgain ? undefined : { kind: "ended" } });
-    if (isReady) yield* publish(pending.decode(update));
+    pending.set({ ...update, signatureWait: remaining ?? { kind: "ended" } });
+    if (remaining === undefined && pending.isReady({ record }, update))
+      yield* publish(pending.decode(update));
   }
 
   /** The writers must not go on to sign its files. An update that an embargo released waits for a new grant instead. */
