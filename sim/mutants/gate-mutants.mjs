@@ -672,9 +672,16 @@ export const gateMutants = [
   },
   {
     file: "cli/threshold-keys/key-commands.js",
-    find: "await isUnlisted(name, options, trust)",
+    find: "await isDropped(request, options, trust)",
     put: "false",
     says: "key import waits for a key that was dropped",
     test: "walk/secrets",
+  },
+  {
+    file: "app/host/signing/signed-updates.js",
+    find: "forbiddenPath(policy, record, { tsMs, paths }) !== undefined",
+    put: "false",
+    says: "the writers sign a path that its publisher may no longer write",
+    test: "app/signing/signed-updates",
   },
 ];

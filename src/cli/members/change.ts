@@ -112,11 +112,11 @@ export async function proposeChange(
   await proposeAndCheck(change, options);
 }
 
-/** Like {@link proposeChange}, but returns whether the change has all the signatures that it needs. */
+/** Like {@link proposeChange}, but returns the id of the change if it has all the signatures that it needs. */
 export async function proposeAndCheck(
   change: CommitteeChange,
   options: SignerOptions,
-): Promise<boolean> {
+): Promise<Digest | undefined> {
   return proposeWithKeys(change, await loadAdministratorKeys(options), options);
 }
 
@@ -125,10 +125,11 @@ export async function proposeWithKeys(
   change: CommitteeChange,
   keys: readonly LoadedKey[],
   options: CommonOptions,
-): Promise<boolean> {
+): Promise<Digest | undefined> {
   const trust = await loadNewestTrust(options);
   const signers = keys.map(({ signer }) => signer);
-  return submitChange(signChange(newRecord(change, trust), signers), { trust, options });
+  const signed = signChange(newRecord(change, trust), signers);
+  return (await submitChange(signed, { trust, options })) ? signed.id : undefined;
 }
 
 /** The record of a new change. */

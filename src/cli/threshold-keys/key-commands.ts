@@ -3,7 +3,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import { certifiedPolicy, type EpochTrust, shareRecipients } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { CodedError, limits, type PublicKey, shellQuote, toHex } from "../../core/base/index.ts";
+import {
+  CodedError,
+  type Digest,
+  limits,
+  type PublicKey,
+  shellQuote,
+  toHex,
+} from "../../core/base/index.ts";
 import {
   dealImportedKey,
   formatClash,
@@ -43,7 +50,7 @@ import {
   fetchKeyByName,
   fetchKeyRows,
   fetchPolicyKeys,
-  isUnlisted,
+  isDropped,
   type PolicyKey,
 } from "./threshold-keys.ts";
 
@@ -158,13 +165,11 @@ async function create(name: string, options: NewKeyOptions): Promise<void> {
   const request = { name, command: "create", allowsAbsent: options.allowAbsent === true } as const;
   await checkNewName(request, options);
   // If other administrators must sign first, that may take long, so do not wait.
-  if (
-    await proposeAndCheck(
-      { kind: "joint-key", name, ...absentField(options) },
-      { ...options, output: "table" },
-    )
-  )
-    await awaitKey(request, options);
+  const changeId = await proposeAndCheck(
+    { kind: "joint-key", name, ...absentField(options) },
+    { ...options, output: "table" },
+  );
+  if (changeId !== undefined) await awaitKey({ ...request, changeId }, options);
 }
 
 /** Imports an existing private key, by dealing shares of it to the writers. */
@@ -198,15 +203,13 @@ async function importKey(name: string, file: string, options: NewKeyOptions): Pr
     dealt: dealImportedKey(name, privateKey.seed, { to, recipients, random: randomBytes }),
     ...(privateKey.number === undefined ? {} : { number: privateKey.number }),
   };
-  const tableOptions = { ...options, output: "table" } as const;
-  if (
-    !(await proposeAndCheck(
-      { kind: "joint-key", name, brought: imported, ...absentField(options) },
-      tableOptions,
-    ))
-  )
+  const changeId = await proposeAndCheck(
+    { kind: "joint-key", name, brought: imported, ...absentField(options) },
+    { ...options, output: "table" },
+  );
+  if (changeId === undefined)
     return printStderr(`keep ${file} until smalti key ls shows the key as ready`);
-  if ((await awaitKey(request, options)) !== toHex(privateKey.publicKey))
+  if ((await awaitKey({ ...request, changeId }, options)) !== toHex(privateKey.publicKey))
     throw new CodedError(
       "REFUSED",
       `another key named ${name} was created meanwhile; keep ${file}`,
@@ -214,8 +217,11 @@ async function importKey(name: string, file: string, options: NewKeyOptions): Pr
   printStderr(disposalAdvice(privateKey, file));
 }
 
+/** A request, and the id of the change that the administrators made of it. */
+type DecidedRequest = KeyRequest & { readonly changeId: Digest };
+
 /** Waits until the writers have generated or received a key, and prints its public key. */
-async function awaitKey(request: KeyRequest, options: SignerOptions): Promise<PublicKey> {
+async function awaitKey(request: DecidedRequest, options: SignerOptions): Promise<PublicKey> {
   const { name } = request;
   const trust = await loadNewestTrust(options);
   const startedMs = performance.now();
@@ -249,19 +255,19 @@ async function awaitKey(request: KeyRequest, options: SignerOptions): Promise<Pu
  * writers have dropped the key.
  */
 async function checkProgress(
-  request: KeyRequest,
+  request: DecidedRequest,
   known: readonly string[],
   { options, trust }: { readonly options: CommonOptions; readonly trust: EpochTrust },
 ): Promise<readonly string[]> {
   const { name, command } = request;
-  if (await isUnlisted(name, options, trust))
+  const row = (await fetchKeyRows(options, trust)).find((one) => one.name === name);
+  if (row === undefined && (await isDropped(request, options, trust)))
     throw new CodedError(
       "REFUSED",
       `the writers have dropped key ${name}, perhaps because it was revoked or the epoch ended; ${command === "import" ? "keep its file, and " : ""}see: smalti key ls`,
     );
   if (known.length > 0) return known;
-  const { waitsFor = [] } =
-    (await fetchKeyRows(options, trust)).find((row) => row.name === request.name) ?? {};
+  const waitsFor = row?.waitsFor ?? [];
   if (waitsFor.length > 0) printStderr(waitingText(request, waitsFor));
   return waitsFor;
 }

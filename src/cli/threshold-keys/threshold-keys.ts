@@ -2,6 +2,7 @@ import {
   agreementThreshold,
   certifiedPolicy,
   type EpochTrust,
+  fetchReceipt,
   requestAny,
   requestQuorum,
 } from "../../app/client/trees/index.ts";
@@ -10,7 +11,7 @@ import {
   type ListedThresholdKey,
   thresholdKeysEndpoint,
 } from "../../app/shared/api/index.ts";
-import { CodedError, type PublicKey, shellQuote } from "../../core/base/index.ts";
+import { CodedError, type Digest, type PublicKey, shellQuote } from "../../core/base/index.ts";
 import { noRule } from "../../core/mirror/index.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";
 import { repeatedFlags } from "../lib/repeated-flags.ts";
@@ -68,16 +69,17 @@ export async function fetchKeyRows(
   return response.keys;
 }
 
-/** Whether more than f servers respond, and none of them lists a key with this name, finished or not. */
-export async function isUnlisted(
-  name: string,
+/** Whether more than f servers have executed the change that began a key, and none of them lists that key any more. */
+export async function isDropped(
+  { name, changeId }: { readonly name: string; readonly changeId: Digest },
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<boolean> {
   const servers = selectServers(options, trust);
-  const lists = await requestQuorum(servers, (server, signal) =>
-    call(server, thresholdKeysEndpoint, {}, { signal }),
-  );
+  const lists = await requestQuorum(servers, async (server, signal) => {
+    await fetchReceipt(trust, [server], changeId);
+    return call(server, thresholdKeysEndpoint, {}, { signal });
+  });
   const rows = lists.flatMap(({ keys }) => keys);
   return (
     lists.length >= agreementThreshold(trust, servers) && rows.every((row) => row.name !== name)

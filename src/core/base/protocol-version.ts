@@ -118,7 +118,7 @@ const introducedIn = {
   guardedRenewals: 5,
   /** An embargo is refused if its tree has one, or one began or was withdrawn after its base height. A release switches no stage. */
   exclusiveEmbargoes: 5,
-  /** No grant gives a threshold key trees or another name. A revocation succeeds in a full policy, and ends its key's import. */
+  /** No grant gives a threshold key trees, an expiry or another name. A revocation succeeds in a full policy, and ends its key's import. */
   uniformGrants: 5,
   /** An update whose wait for signatures has ended waits again if a rule without a timeout covers it by its publication. */
   repeatedWait: 5,

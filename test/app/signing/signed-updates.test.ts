@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { SignedUpdates } from "../../../src/app/host/signing/signed-updates.ts";
 import { CancelledError } from "../../../src/app/host/signing/signing.ts";
-import { Author, defined } from "../../../src/core/base/index.ts";
+import { Author } from "../../../src/core/base/index.ts";
 import {
   EncodedChanges,
   encodeChanges,
@@ -60,13 +60,14 @@ test("an update is not signed while it lacks a vote, an approval or a grant", as
   assert.equal(await attempts(world, [0, 1, 2]), 0);
 });
 
-test("a large update whose signatures do not publish it lets the next one go first", async () => {
+/** A writer with two large updates of `files/f` that wait for signatures. The publisher has the grant `pattern`. */
+function twoLargeUpdates(pattern: string) {
   const world = new ThresholdWorld(4);
-  world.change({ kind: "joint-key", name: "k" });
-  world.talk();
-  const publicKey = defined(world.state.thresholdKeys.get("k")?.publicKey, "the key");
+  const publicKey = world.createKey("k");
   const trees = [writeRule({ form: "minisign", tree: "files", path: ["*"] })];
   world.change({ kind: "grant", publishers: [publicKey], needs: 1, name: "k", trees });
+  const publishers = [world.publisher.publicKey];
+  world.change({ kind: "grant", publishers, needs: 1, name: "p", trees: [pattern] });
   const changes = [{ path: "f", leaf: undefined, expect: "anything" }] as const;
   const pending = [0, 1].map(() => {
     const { record } = world.update("files", changes);
@@ -84,6 +85,7 @@ test("a large update whose signatures do not publish it lets the next one go fir
   const state = { ...world.state, pending: new Map(pending.map((one) => [one.id, one])) };
   const list = new EncodedChanges(encodeChanges({ tree: "files", baseHeight: 0, changes }));
   const signed: string[] = [];
+  const read = mock.fn(() => list);
   let onPoll = (): void => undefined;
   const updates = new SignedUpdates(
     {
@@ -92,7 +94,7 @@ test("a large update whose signatures do not publish it lets the next one go fir
       role: { state },
       store: {},
       archive: {},
-      fetcher: { lists: { read: () => list } },
+      fetcher: { lists: { read } },
       log: { warn: assert.fail },
     } as never,
     {
@@ -103,13 +105,25 @@ test("a large update whose signatures do not publish it lets the next one go fir
       publisher: { publish: ({ source }: { source: { url: string } }) => signed.push(source.url) },
     } as never,
   );
-  for (const _ of pending)
-    await new Promise<void>((resolve) => {
+  const attempt = () =>
+    new Promise<void>((resolve) => {
       onPoll = resolve;
       updates.poll();
     });
-  assert.deepEqual(
-    signed,
-    pending.map(({ id }) => id),
-  );
+  return { updates, attempt, read, signed, ids: pending.map(({ id }) => id) };
+}
+
+test("a large update whose signatures do not publish it lets the next one go first", async () => {
+  const { attempt, signed, ids } = twoLargeUpdates("files");
+  for (const _ of ids) await attempt();
+  assert.deepEqual(signed, ids);
+});
+
+test("an update is read once, and not signed, while its publisher may write only other paths", async () => {
+  const { updates, read, signed, ids } = twoLargeUpdates("files/other");
+  for (let i = 0; i < 40; i++) {
+    updates.poll();
+    await setImmediate();
+  }
+  assert.deepEqual([signed, read.mock.callCount()], [[], ids.length]);
 });

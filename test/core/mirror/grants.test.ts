@@ -58,7 +58,7 @@ for (const [entrance, grant] of Object.entries(entrances))
   }
 
 for (const protocol of [4, 5])
-  test(`a threshold key joins no group and keeps its name from version 5 on: ${protocol}`, () => {
+  test(`a threshold key gets no group, expiry or other name from version 5 on: ${protocol}`, () => {
     const world = new ThresholdWorld(1, 1, { protocol });
     const key = world.createKey("k");
     const { version } = world.state.policy;
@@ -69,7 +69,15 @@ for (const protocol of [4, 5])
       name: "other",
       trees: ["sign:log"],
     });
+    world.change({
+      kind: "grant",
+      publishers: [key],
+      needs: 1,
+      name: "k",
+      trees: ["sign:log"],
+      untilMs: 2 ** 42,
+    });
     const publishers = [world.publisher.publicKey, key];
     world.change({ kind: "grant", publishers, needs: 1, name: "k", trees: ["t"] });
-    assert.equal(world.state.policy.version - version, protocol === 5 ? 0 : 2);
+    assert.equal(world.state.policy.version - version, protocol === 5 ? 0 : 3);
   });

@@ -8,6 +8,7 @@ import {
 } from "../../../core/base/index.ts";
 import {
   type Change,
+  forbiddenPath,
   type KeyRule,
   mayWrite,
   missingApprovals,
@@ -77,7 +78,7 @@ export class SignedUpdates {
    * Why the files of an update cannot be signed, and the policy under which that is final. Bound: one per pending
    * update, `pendingUpdatesMax`; removed with it.
    */
-  readonly #problems = new Map<Digest, { readonly why: string; readonly finalBy?: Policy }>();
+  readonly #problems = new Map<Digest, { readonly why?: string; readonly finalBy?: Policy }>();
   /** Bound: the attempts that were cancelled within `signingAbandonedMs`. */
   #abandoned: AbandonedAttempt[] = [];
 
@@ -195,7 +196,7 @@ export class SignedUpdates {
     );
   }
 
-  /** Returns false if no key of this host has a rule for the update. */
+  /** Returns false if no key of this host has a rule for the update, or its publisher may not write it. */
   async #signUpdate(update: PendingUpdate): Promise<boolean> {
     const { id, wire, acceptedMs, publisher } = update;
     const { role, store, fetcher } = this.#deps;
@@ -204,7 +205,16 @@ export class SignedUpdates {
     if (!decoded.ok) throw new CodedError(decoded.error.code, decoded.error.detail);
     const { tree, baseHeight, changes, stage } = decoded.value;
     const { keys } = this.#signing;
-    const { policy } = role.state;
+    const { policy, tsMs } = role.state;
+    const paths = changes.map(({ path }) => path);
+    // An update that an embargo has released stays pending without the right to its paths.
+    if (
+      !mayWrite(policy, record, tsMs) ||
+      forbiddenPath(policy, record, { tsMs, paths }) !== undefined
+    ) {
+      this.#problems.set(id, { ...this.#problems.get(id), finalBy: policy });
+      return false;
+    }
     const treeRules = signingRules(policy).filter(
       ({ key, rule }) => rule.tree === tree && keys.has(key),
     );

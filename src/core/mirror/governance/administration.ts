@@ -67,19 +67,22 @@ export function endsAt(
 
 /** Returns the reason why a grant would make one of its threshold keys unusable, or `undefined`. */
 function thresholdKeyFault(
-  { publishers, name, trees }: Grant,
+  { publishers, name, trees, untilMs }: Grant,
   state: MirrorState,
 ): string | undefined {
   if (trees.length === 0 || !hasRule("uniformGrants", state)) return undefined;
-  for (const [own, { publicKey }] of state.thresholdKeys) {
-    if (publicKey === undefined || !publishers.includes(publicKey)) continue;
-    if (publishers.length > 1)
-      return `the threshold key ${own} cannot share a grant with other keys`;
-    // An earlier version may have renamed it.
-    const listed = state.policy.publishers.find(({ key }) => key === publicKey);
-    if (name !== own && name !== listed?.name) return `the threshold key ${own} cannot be renamed`;
-  }
-  return undefined;
+  const [own, thresholdKey] =
+    [...state.thresholdKeys].find(([, { publicKey }]) =>
+      publishers.some((key) => key === publicKey),
+    ) ?? [];
+  if (thresholdKey === undefined) return undefined;
+  if (publishers.length > 1) return `the threshold key ${own} cannot share a grant with other keys`;
+  if (untilMs !== undefined) return `the rules of the threshold key ${own} cannot expire`;
+  // An earlier version may have renamed it.
+  const listed = state.policy.publishers.find(({ key }) => key === thresholdKey.publicKey);
+  return name === own || name === listed?.name
+    ? undefined
+    : `the threshold key ${own} cannot be renamed`;
 }
 
 function grantRules(state: MirrorState): GrantRules {
