@@ -20,6 +20,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
+import { past } from "../dist/test/walk/past.js";
 import { mutants } from "../sim/mutants/mutants.mjs";
 
 const { values } = parseArgs({
@@ -96,23 +97,32 @@ function bySeeds(file) {
   return JSON.parse(ran.stdout.trim().split("\n").at(-1) ?? "null");
 }
 
-/** Runs the walks that once failed, then random ones. Returns the first that fails. */
-async function byWalk() {
-  for (const args of [["--past"], ["--steps", "40", "--count", values.seeds]]) {
-    const child = spawn(process.execPath, [join(work, "dist/test/machine/main.js"), ...args], {
-      stdio: ["ignore", "pipe", "ignore"],
-    });
-    let count = 0;
-    for await (const line of createInterface({ input: child.stdout })) {
-      count++;
-      const { report } = JSON.parse(line);
-      if (report === undefined) continue;
-      child.kill("SIGKILL");
-      return `${args[0] === "--past" ? "" : `random walk ${count}: `}${report.split("\n").slice(0, 2).join(" ")}`;
-    }
-    if (child.exitCode !== 0 && child.exitCode !== null) return "the simulation ends";
+/** Returns the arguments that select the walks that once failed and whose titles contain a text. */
+function storyArguments(text) {
+  const places = past.flatMap(({ says }, i) => (says.includes(text) ? [String(i + 1)] : []));
+  if (places.length === 0) throw new Error(`no walk has "${text}" in its title`);
+  return ["--past", ...places];
+}
+
+/** Runs the walks of a story; without one, all that once failed, then random ones. Returns the first that fails. */
+async function byWalk(story) {
+  if (story !== undefined) return firstFailure(storyArguments(story));
+  return (
+    (await firstFailure(["--past"])) ?? firstFailure(["--steps", "40", "--count", values.seeds])
+  );
+}
+
+async function firstFailure(args) {
+  const child = spawn(process.execPath, [join(work, "dist/test/machine/main.js"), ...args], {
+    stdio: ["ignore", "pipe", "ignore"],
+  });
+  for await (const line of createInterface({ input: child.stdout })) {
+    const { report } = JSON.parse(line);
+    if (report === undefined) continue;
+    child.kill("SIGKILL");
+    return report.split("\n").slice(0, 2).join(" ");
   }
-  return undefined;
+  return child.exitCode !== 0 && child.exitCode !== null ? "the simulation ends" : undefined;
 }
 
 /** Lists the built tests below a folder of `test`. */
@@ -203,13 +213,14 @@ for (const [i, mutant] of chosen.entries()) {
     const [file, find, put] = also.splice(0, 3);
     undos.push(plant({ file, find, put }));
   }
+  if (mutant.story !== undefined) storyArguments(mutant.story);
   if (!values.list) {
-    const isWalked = values.by === "walk" || (values.by === "all" && mutant.by === "walk");
+    const isWalked = values.by === "walk" || (values.by === "all" && mutant.story !== undefined);
     const isSimulated = !isWalked && values.by !== "near" && mutant.test === undefined;
     const seeds = isSimulated ? bySeeds(mutant.file) : null;
     const isTested = seeds === null && values.by !== "seeds";
     const test = isTested
-      ? await (isWalked ? byWalk() : byTests(mutant.file, mutant.test))
+      ? await (isWalked ? byWalk(mutant.story) : byTests(mutant.file, mutant.test))
       : undefined;
     const verdict =
       seeds !== null

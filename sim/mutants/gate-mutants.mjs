@@ -37,7 +37,7 @@ export const gateMutants = [
       ...["app/host/takedown/enforcer.js", "!takedowns.isWithheldEverywhere(digest) ||", "true ||"],
     ],
     says: "a file that a record names as its change list survives its takedown",
-    by: "walk",
+    story: "no claim at any entrance",
   },
   {
     file: "app/host/publishing/receive-changes.js",
@@ -45,7 +45,7 @@ export const gateMutants = [
     put: "undefined;",
     also: storeAdmitsAll,
     says: "a relay stores content that is taken down",
-    by: "walk",
+    story: "no claim at any entrance",
   },
   {
     file: "core/mirror/takedown/execute-takedown.js",
@@ -227,7 +227,7 @@ export const gateMutants = [
     find: 'hasRule("attestedTime", recovery.state)',
     put: "false",
     says: "a writer can backdate a message by the length of a pause",
-    by: "walk",
+    story: "hides its pauses",
   },
   {
     file: "core/pbft/agreement.js",

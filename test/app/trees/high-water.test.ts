@@ -66,6 +66,18 @@ describe("the newest head that a client has seen", () => {
     }
   });
 
+  test("rejects an earlier epoch, unless the later one is of the group from which this one split off", async () => {
+    const { head } = grown(5);
+    const markIn = (origin: string) => {
+      const note = head.note.replace(network.origin, origin).replace("\n\n", "\nepoch 3\n\n");
+      return { ...markOf(head), note };
+    };
+    await assert.rejects(compareWithMark(trust, { mark: markIn(network.origin), head }, none), {
+      code: "ROLLED_BACK",
+    });
+    assert.ok((await compareWithMark(trust, { mark: markIn("parent"), head }, none)).ok);
+  });
+
   test("rejects a shorter log, whatever it proves", async () => {
     const [old, now] = [grown(5), grown(9)];
     const mark = markOf(now.head);
