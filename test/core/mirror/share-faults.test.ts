@@ -408,8 +408,6 @@ describe("the formats of one key", () => {
         needs: 1,
         name: "k",
         trees,
-        perHour: 0,
-        untilMs: 0,
       }),
     );
   };
