@@ -168,6 +168,8 @@ export const retention = {
     weight: 3,
     isSteady: true,
     run: async (world, random) => {
+      // A host that has lost its disk may still be fetching earlier heights.
+      for (const host of world.honestHosts) await eventually(() => assertIntact(world, host));
       let isChanging = true;
       const change = async (): Promise<void> => {
         const tree = world.pool.tree("retention");
