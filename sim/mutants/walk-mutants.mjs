@@ -230,4 +230,11 @@ export const walkMutants = [
     put: "if (false)",
     says: "saved shares are never erased",
   },
+  {
+    file: "app/client/broadcast/broadcast-reader.js",
+    find: "while (this.#isAtEnd(subscriber))",
+    put: "if (this.#isAtEnd(subscriber))",
+    says: "a broadcast reader waits for batches of an empty epoch",
+    story: "passes an epoch without batches",
+  },
 ];

@@ -631,6 +631,12 @@ const stories: readonly Story[] = [
     ],
   },
   {
+    says: "a broadcast reader passes an epoch without batches",
+    consensus: "dag",
+    isSlow: true,
+    steps: ["lose two writers, and refound at the second attempt", "append by another run"],
+  },
+  {
     says: "a writer that keeps few heights is checked right after it has rebuilt its state",
     consensus: "dag",
     writers: 3,

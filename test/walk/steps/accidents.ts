@@ -190,6 +190,16 @@ export const accidents = {
       }
       for (const name of names) await start(world, name);
       for (const name of names) await signsAgain(world, name);
+      // A writer that rebuilt its state serves nothing until it has a checkpoint.
+      const isServing = (): Promise<boolean> =>
+        world
+          .reader(world.writers)
+          .head()
+          .then(
+            () => true,
+            () => false,
+          );
+      if (world.model.files.size > 0) await until(isServing, signsAgainMs, "a writer serves again");
     },
   },
   "lose a disk": {

@@ -200,7 +200,7 @@ export class BroadcastReader {
     subscriber: BroadcastSubscriber,
     options: PollOptions,
   ): AsyncGenerator<AcceptedBatch> {
-    throwIfUnsupported(subscriber);
+    await this.#leaveEndedEpochs(subscriber, options.signal);
     let prefetch = this.#poll(subscriber, options);
     try {
       for (;;) {
@@ -214,8 +214,7 @@ export class BroadcastReader {
         }
         if (last !== undefined && !this.#isAtEnd(subscriber)) continue;
         prefetch.abort();
-        await this.#enterNextEpoch(subscriber, options.signal);
-        throwIfUnsupported(subscriber);
+        await this.#leaveEndedEpochs(subscriber, options.signal);
         prefetch = this.#poll(subscriber, options);
       }
     } finally {
@@ -239,9 +238,16 @@ export class BroadcastReader {
     return isOver || last.index >= (end ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Moves the subscriber to the next epoch if its current one has ended. */
+  /** Moves the subscriber to an epoch that may have more batches. One that was refounded at once has none at all. */
+  async #leaveEndedEpochs(subscriber: BroadcastSubscriber, signal: AbortSignal): Promise<void> {
+    throwIfUnsupported(subscriber);
+    while (this.#isAtEnd(subscriber)) {
+      await this.#enterNextEpoch(subscriber, signal);
+      throwIfUnsupported(subscriber);
+    }
+  }
+
   async #enterNextEpoch(subscriber: BroadcastSubscriber, signal: AbortSignal): Promise<void> {
-    if (!this.#isAtEnd(subscriber)) return;
     const next = () => epochAfter(this.#trust.network, subscriber.network);
     await this.#source.learnEpochs(() => next() !== undefined, signal);
     const network = next();
@@ -304,7 +310,7 @@ export class BroadcastReader {
       const result = await this.#poll(subscriber, { signal, isWaiting: false }).result;
       for (const batch of batchesIn(result))
         if (!subscriber.isOver) await this.#skips.feed(subscriber, batch, signal);
-      if (this.#isAtEnd(subscriber)) await this.#enterNextEpoch(subscriber, signal);
+      if (this.#isAtEnd(subscriber)) await this.#leaveEndedEpochs(subscriber, signal);
       else if (result.kind === "nothing") break;
     }
     this.#next = subscriber.next;
