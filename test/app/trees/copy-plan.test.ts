@@ -138,7 +138,7 @@ test("local changes are found in directories that the tree has not changed", asy
   const got = await copy.get(files);
   assert.deepEqual([got.nodes, got.bytes, got.extraneous], [0, 4, ["d2/extra/file"]]);
   assert.deepEqual(await copy.differing(files), []);
-  copy.dateIndex(-60);
+  utimesSync(copy.indexFile, 1, 1);
   assert.equal((await copy.get(files)).checkedBytes, 40, "files as new as the index are read");
 });
 

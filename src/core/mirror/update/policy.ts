@@ -386,7 +386,7 @@ function sizeFault(publishers: readonly Publisher[]): string | undefined {
 
 function grantFault({ publishers, needs, trees }: Grant, isRule: boolean): string | undefined {
   if (isRule && !trees.every(isSigningPattern))
-    return "a threshold key gets signing rules, not trees; run: smalti key sign";
+    return "a threshold key gets signing rules, not trees; run: smalti key sign NAME PATTERN";
   if (!isRule && !trees.every(isTreePattern))
     return "a grant names a tree, a prefix and *, or a tree and a path in it";
   if (!publishers.every(isSoundKey))
