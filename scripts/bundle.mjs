@@ -54,6 +54,32 @@ try {
   },
 };
 
+/** Platforms for which the bundle has file locks. On others, a host logs that its directory is not locked. */
+const lockPlatforms = ["linux-x64", "linux-arm64", "darwin-x64", "darwin-arm64"];
+
+/** Loads the addon for file locks from the directory of the bundle, when the first lock is taken. */
+const locks = {
+  name: "locks",
+  setup({ onLoad }) {
+    onLoad({ filter: /[\\/]fs-native-extensions[\\/]binding\.js$/ }, () => ({
+      contents: `const file = ["../locks/", process.platform, "-", process.arch, ".node"].join("");
+let addon;
+exports.tryLock = (...args) => {
+  if (addon === undefined) {
+    const loaded = { exports: {} };
+    try {
+      process.dlopen(loaded, require("node:path").join(__filename, file));
+    } catch (error) {
+      throw Object.assign(error, { code: "ENOSYS" });
+    }
+    addon = loaded.exports;
+  }
+  return addon.tryLock(...args);
+};`,
+    }));
+  },
+};
+
 /**
  * Parts of packages that hosts never run: the schema compilers and the test client of the HTTP server, and the tracing
  * of the metrics library. They would be a sixth of what each host reads at startup.
@@ -144,7 +170,7 @@ const require = requireFrom(import.meta.url);
 const __filename = pathOf(import.meta.url);`,
   },
   alias: { lmdb: "./node_modules/lmdb/dist/index.cjs" },
-  plugins: [native, sodium, unused, required],
+  plugins: [native, sodium, locks, unused, required],
 };
 // Each of these is a single file, without code that only other entry points need.
 await build({
@@ -174,12 +200,17 @@ await build({
 });
 mkdirSync(join(out, "lmdb"));
 writeFileSync(join(out, "lmdb", "package.json"), '{ "name": "lmdb" }\n');
-mkdirSync(join(out, "sodium"));
-for (const platform of sodiumPlatforms)
-  copyFileSync(
-    join(root, "node_modules/sodium-native/prebuilds", platform, "sodium-native.node"),
-    join(out, "sodium", `${platform}.node`),
-  );
+for (const [directory, name, platforms] of [
+  ["sodium", "sodium-native", sodiumPlatforms],
+  ["locks", "fs-native-extensions", lockPlatforms],
+]) {
+  mkdirSync(join(out, directory));
+  for (const platform of platforms)
+    copyFileSync(
+      join(root, "node_modules", name, "prebuilds", platform, `${name}.node`),
+      join(out, directory, `${platform}.node`),
+    );
+}
 // `smalti/client`, for Node and for browsers. An application's bundler drops the parts that it does not use.
 for (const platform of ["node", "browser"])
   await build({

@@ -134,8 +134,8 @@ async function contents({ version, date, maintainer, natives, cpu }) {
   const lmdb = join(natives, `@lmdb/lmdb-linux-${cpu}`);
   const doc = "usr/share/doc/smalti";
   const news = `smalti (${version}) unstable; urgency=medium\n\n  * See changelog.gz.\n\n -- ${maintainer}  ${date.toUTCString().replace("GMT", "+0000")}\n`;
-  const sodium = `dist/smalti/sodium/linux-${cpu}.node`;
-  const needed = [...files, sodium, ...packages.map((path) => join(path, "package.json"))];
+  const addons = ["sodium", "locks"].map((name) => `dist/smalti/${name}/linux-${cpu}.node`);
+  const needed = [...files, ...addons, ...packages.map((path) => join(path, "package.json"))];
   const unbundled = [...packages.map((path) => join(root, path)), lmdb];
   const components = [
     ...readJson("dist/smalti/sbom.cdx.json").components,

@@ -174,7 +174,7 @@ export abstract class SimHost {
       openState: async () => state,
       // Large content does not occur in this world.
       openBlobs: async () => blobs,
-      removeAll: async (path) => {
+      setAside: async (path) => {
         if (path === `${home}/state`) state.clear();
         disk.remove(path);
       },

@@ -182,7 +182,7 @@ export class EpochHost implements EpochNode {
               files: this.disk,
               openState: async () => this.state,
               openBlobs: async () => this.blobs,
-              removeAll: async (path) => {
+              setAside: async (path) => {
                 if (path === `${home}/state`) this.state.clear();
                 this.disk.remove(path);
               },

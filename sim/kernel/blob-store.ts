@@ -1,3 +1,4 @@
+import { Readable } from "node:stream";
 import { crc32 } from "node:zlib";
 import { type Digest, limits } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
@@ -27,9 +28,24 @@ export class SimBlobStore implements BlobStore {
     availableBytes: Number.POSITIVE_INFINITY,
     problem: undefined,
     check: async () => undefined,
+    dispose: async () => undefined,
     prioritise: () => undefined,
     report: () => undefined,
   };
+
+  /** Memory is never damaged. */
+  readonly suspects: BlobStore["suspects"] = {
+    onAdded: () => undefined,
+    add: () => undefined,
+    size: () => undefined,
+    all: () => Readable.from([]),
+    recheck: async (digest) => this.has(digest),
+  };
+
+  state(digest: Digest): ReturnType<BlobStore["state"]> {
+    if (this.has(digest)) return "stored";
+    return this.#hidden.has(digest) ? "withheld" : undefined;
+  }
 
   has(digest: Digest): boolean {
     return this.#blobs.has(digest);

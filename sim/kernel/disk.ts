@@ -200,7 +200,9 @@ export class SimDisk implements FileSystem {
 
   async readdir(path: string): Promise<readonly string[]> {
     if (!this.#directories.has(path)) throw ioError("ENOENT", path);
-    const names = [...this.#files.keys()].filter((name) => dirname(name) === path);
+    const names = [...this.#files.keys(), ...this.#directories].filter(
+      (name) => dirname(name) === path && name !== path,
+    );
     return names.map((name) => name.slice(path.length + 1)).sort();
   }
 

@@ -1,6 +1,7 @@
 import fs from "node:fs";
 import promises from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
+import { interceptFiles } from "./disk-faults.ts";
 import { life } from "./events.ts";
 
 type Sync = (...args: unknown[]) => unknown;
@@ -80,12 +81,12 @@ class Handle {
   }
 
   /** A process may be killed here, but the power does not fail. */
-  sync(): Promise<void> {
-    return Promise.resolve();
+  async sync(): Promise<void> {
+    fs.fsyncSync(this.fd);
   }
 
-  datasync(): Promise<void> {
-    return Promise.resolve();
+  async datasync(): Promise<void> {
+    fs.fdatasyncSync(this.fd);
   }
 
   async close(): Promise<void> {
@@ -117,6 +118,7 @@ function calledBack(name: string): Sync {
 
 /** Makes all work with files finish at once, for all code that is loaded from now on. */
 export function replaceFiles(): void {
+  interceptFiles();
   const fast = Object.fromEntries(
     simple.map((name) => [name, async (...args: unknown[]) => sync(name)(...args)]),
   );
@@ -126,8 +128,6 @@ export function replaceFiles(): void {
   for (const name of ["open", "read", "write", "writev", "close", "fsync", "fdatasync"])
     calls[name] = calledBack(name);
   Object.assign(fs, {
-    fsyncSync: () => undefined,
-    fdatasyncSync: () => undefined,
     openAsBlob: async (path: string) => new Blob([fs.readFileSync(path)]),
   });
   syncBuiltinESMExports();

@@ -6,6 +6,7 @@ import { createTestnet } from "../../src/app/host/setup/index.ts";
 import { Ed25519Verifier } from "../../src/core/crypto/index.ts";
 import { backup } from "../walk/steps/backup.ts";
 import type { Ground } from "../walk/world.ts";
+import { fillDisk, repairDisks, unmount } from "./disk-faults.ts";
 import { play } from "./events.ts";
 import { copyStores, cutOff, MachineHost, newDisks, setClock, smalti } from "./hosts.ts";
 import { favour, newNetwork, newPort } from "./sockets.ts";
@@ -22,6 +23,7 @@ export const simulated: Ground = {
     begin(seed);
     newNetwork();
     newDisks();
+    repairDisks();
     resetTap();
     return play(story);
   },
@@ -60,6 +62,7 @@ export const simulated: Ground = {
   host: (of) => new MachineHost(of, onFailure),
   quietMs: 60_000,
   setClock,
+  disks: { fill: fillDisk, unmount },
   cutOff,
   favour,
   tap,

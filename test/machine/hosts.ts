@@ -82,7 +82,12 @@ export class MachineHost {
     this.#life = own;
     running.set(this.name, own);
     let hasEnded = false;
-    void within(own, () => run(["start", "--home", this.home]))
+    const main = async (): Promise<void> => {
+      await run(["start", "--home", this.home]);
+      // All simulated processes share it.
+      process.exitCode = undefined;
+    };
+    void within(own, main)
       .catch(() => undefined)
       .then(() => {
         hasEnded = true;

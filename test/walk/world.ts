@@ -80,6 +80,8 @@ export interface Ground {
   backup(home: string): Promise<() => Promise<void>>;
   /** Makes the clock of a running host wrong, if that is possible here. */
   readonly setClock?: (host: string, aheadMs: number) => void;
+  /** Accidents of the disk with a directory, if they are possible here. Each returns how to end it. */
+  readonly disks?: Readonly<Record<"fill" | "unmount", (directory: string) => () => void>>;
   /** Cuts running hosts off from some others or from all until the returned function is called, or until the next cut. */
   readonly cutOff?: (hosts: readonly string[], from?: readonly string[]) => () => void;
   /** Gives a host faster lines than all others have, if that is possible here. */

@@ -60,7 +60,7 @@ class ConformanceHost {
       files: this.disk,
       openState: async () => this.state,
       openBlobs: async () => this.blobs as unknown as BlobStore,
-      removeAll: async (path) => {
+      setAside: async (path) => {
         if (path === `${home}/state`) this.state.clear();
         this.disk.remove(path);
       },

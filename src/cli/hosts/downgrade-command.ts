@@ -1,8 +1,8 @@
 import { join } from "node:path";
 import type { Command } from "commander";
 import { homeOf, loadConfig } from "../../app/host/config/index.ts";
-import { downgradeData } from "../../app/host/store/index.ts";
-import { loadKeyFile, lockIdentity } from "../../io/files/index.ts";
+import { downgradeData, lockStore } from "../../app/host/store/index.ts";
+import { loadKeyFile } from "../../io/files/index.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
 import { printJson, printLine } from "../lib/output.ts";
 
@@ -18,7 +18,7 @@ async function run(options: CommonOptions): Promise<void> {
   const directory = homeDirectory(options);
   const { keysDirectory, dataDirectory } = homeOf(directory, await loadConfig(directory));
   const { publicKey } = await loadKeyFile(join(keysDirectory, "node.json"), "node");
-  const lock = await lockIdentity(publicKey);
+  const lock = await lockStore(dataDirectory, publicKey);
   const format = await downgradeData(dataDirectory).finally(() => lock.release());
   if (options.output === "json") printJson({ format });
   else

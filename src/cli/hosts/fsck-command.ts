@@ -2,7 +2,7 @@ import type { Command } from "commander";
 import { homeOf, loadConfig, loadGenesis } from "../../app/host/config/index.ts";
 import { fsck } from "../../app/host/fsck/index.ts";
 import { blobStoreOptions, defaultPorts } from "../../app/host/node/index.ts";
-import type { FsckReport } from "../../app/shared/api/index.ts";
+import type { FsckProblem, FsckReport } from "../../app/shared/api/index.ts";
 import { bytesText, CodedError } from "../../core/base/index.ts";
 import { rebuildWarning } from "../../io/ports/index.ts";
 import { pc } from "../lib/colours.ts";
@@ -51,12 +51,18 @@ async function run(options: FsckFlags): Promise<void> {
   const unrepaired = report.problems.filter(({ isRepaired }) => !isRepaired);
   const remaining = unrepaired.length + report.unlisted.unrepaired;
   if (remaining === 0) return;
-  const advice = unrepaired.some(({ kind }) => kind !== "file")
-    ? `the state is damaged: stop the host, move data/state away and start the host, which rebuilds it; ${rebuildWarning}`
-    : options.repair === true
-      ? "no host could supply the content; stop the host, and try other hosts with --from"
-      : "repair them with --repair; a running host also fetches content when clients request it";
+  const advice = adviceFor(new Set(unrepaired.map(({ kind }) => kind)), options);
   throw new CodedError("INCOMPLETE", `${remaining} problems remain; ${advice}`);
+}
+
+function adviceFor(kinds: ReadonlySet<FsckProblem["kind"]>, { repair }: FsckFlags): string {
+  if (kinds.has("log") || kinds.has("height") || kinds.has("directory"))
+    return `the state is damaged: stop the host, move data/state away and start the host, which rebuilds it; ${rebuildWarning}`;
+  if (repair !== true)
+    return "repair them with --repair; a running host also repairs content by itself";
+  if (kinds.has("snapshot"))
+    return "keep data/state, which a damaged snapshot cannot restore, until the next epoch has replaced that; an administrator begins one with: smalti epoch end";
+  return "no host could supply the content; upload it again (smalti publish DIR TREE --checksum), seed it (smalti blobs seed DIR), or stop the host and try other hosts with --from";
 }
 
 async function neighbours(directory: string, options: FsckFlags): Promise<readonly string[]> {

@@ -1,4 +1,4 @@
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { loadConfig } from "../../app/host/config/index.ts";
 import { call, collectGarbageEndpoint } from "../../app/shared/api/index.ts";
 import { bytesText } from "../../core/base/index.ts";
@@ -19,13 +19,24 @@ export function gcCommand(program: Command): void {
     ),
   )
     .option("--dry-run", "only show what would be removed")
+    .addOption(
+      new Option(
+        "--accept-loss",
+        "also delete the content of retained heights whose directories are lost",
+      ).conflicts("dryRun"),
+    )
     .action(collect);
 }
 
-async function collect(options: CommonOptions & { readonly dryRun?: boolean }): Promise<void> {
+async function collect(
+  options: CommonOptions & { readonly dryRun?: boolean; readonly acceptLoss?: boolean },
+): Promise<void> {
   const { admin, retain } = await loadConfig(homeDirectory(options));
   const isDry = options.dryRun === true;
-  const request = { body: JSON.stringify({ dry: isDry }), timeoutMs };
+  const request = {
+    body: JSON.stringify({ dry: isDry, acceptLoss: options.acceptLoss }),
+    timeoutMs,
+  };
   const report = await call(`http://${admin.listen}`, collectGarbageEndpoint, {}, request);
   if (options.output === "json") return printJson({ ...report, isDry });
   const { heights, blobs, removed, removedBytes, freedBytes, missing, fetched } = report;

@@ -12,10 +12,11 @@ import {
   type Setting,
   saveSettings,
 } from "../../app/host/setup/index.ts";
+import { lockStore } from "../../app/host/store/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Member } from "../../core/committee/index.ts";
-import { loadKeyFile, lockIdentity } from "../../io/files/index.ts";
+import { loadKeyFile } from "../../io/files/index.ts";
 import { printStderr } from "../lib/output.ts";
 import { type Addresses, chooseAddresses, memberAddresses } from "./addresses.ts";
 
@@ -127,13 +128,13 @@ function requestedAddresses(addresses: Addresses, flags: HomeFlags): PreparedHom
   return { ...(hasHttp ? { http } : {}), ...(hasNet ? { address } : {}) };
 }
 
-async function refuseRunningHost({ directory, keysDirectory }: Home): Promise<void> {
+async function refuseRunningHost({ directory, keysDirectory, dataDirectory }: Home): Promise<void> {
   const { publicKey } = await loadKeyFile(join(keysDirectory, "node.json"), "node");
-  const lock = await lockIdentity(publicKey).catch((error: NodeJS.ErrnoException) => {
+  const lock = await lockStore(dataDirectory, publicKey).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== "IDENTITY_IN_USE") throw error;
     throw new CodedError(
       "IDENTITY_IN_USE",
-      `the host of ${directory} is already running; stop it, or publish through it: smalti publish DIR TREE`,
+      `the host of ${directory} is already running, here or in another container; stop it, or publish through it: smalti publish DIR TREE`,
     );
   });
   await lock.release();

@@ -3,6 +3,7 @@
 import { setImmediate } from "node:timers/promises";
 import type {
   EpochTrust,
+  LostContent,
   MirrorClient,
   OrderedDifference,
   Selection,
@@ -35,6 +36,8 @@ export interface LocalFlags extends CommonOptions, SelectionFlags {
   /** Paths that an import has left out already. */
   readonly omissions?: Omissions;
   readonly importer?: ImportHooks;
+  /** Receives each local file of a walk, or the single one. */
+  readonly lost?: LostContent | undefined;
 }
 
 /** The directory to publish. */

@@ -144,7 +144,10 @@ async function compareAll(
       onFile: (done) => bar.update(done, total && Math.max(done, total)),
       selection,
       overlay,
-      onLeaf,
+      onLeaf: (path, leaf) => {
+        onLeaf?.(path, leaf);
+        if (leaf.kind === "file") options.lost?.offer(join(root, path), leaf);
+      },
       onOmitted: omissions.add,
       onEmptyDirectory: omissions.addEmpty,
     }).finally(() => bar.stop());

@@ -19,6 +19,7 @@ export async function compareFile(
     throw new ConfigError("USAGE", `--files-from needs a directory, and ${name} is a file`);
   refuseExcludedFile(basename(name), options);
   const { file, leaf } = await scanFile(await resolveFile(name));
+  if (leaf.kind === "file") options.lost?.offer(file, leaf);
   const destination = await findFileDestination(
     client,
     { head: await head, tree, path },

@@ -1,9 +1,11 @@
 import { stat } from "node:fs/promises";
 import { type Command, Option } from "commander";
+import { LostContent, type Supplied } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
-import { withOutput, withTrust } from "../lib/context.ts";
+import { selectServers, withOutput, withTrust } from "../lib/context.ts";
+import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { futureTime } from "../lib/time-flag.ts";
 import type { Compare } from "./compared.ts";
@@ -45,7 +47,10 @@ export function publishCommand(program: Command): void {
         "submit this build even if another builder's pending update differs",
       ).conflicts("embargo"),
     )
-    .option("--checksum", "read every file, even those that look unchanged since the last run")
+    .option(
+      "--checksum",
+      "read every file, even those that look unchanged, and upload those that a host has lost",
+    )
     .option("--receipt <file>", "save the receipt, an offline proof of publication, to this file")
     .option(
       "--embargo <time>",
@@ -87,5 +92,23 @@ export async function publish(name: string, target: string, options: PublishFlag
     isFile
       ? compareFile({ name, path: writtenPath }, remote, flags)
       : compareDirectory({ name, path }, remote, flags);
-  await updateTree(tree, options, (remote) => collectChanges(compare, remote, options));
+  await updateTree(tree, options, async (remote) => {
+    const isRepairing = options.checksum === true && options.dryRun !== true;
+    const lost = isRepairing
+      ? await LostContent.of(selectServers(options, remote.trust))
+      : undefined;
+    const changes = await collectChanges(compare, remote, { ...options, lost });
+    for await (const supplied of lost?.supply() ?? []) reportSupplied(supplied);
+    return changes;
+  });
+}
+
+function reportSupplied({ server, file, failure }: Supplied): void {
+  const name = JSON.stringify(file);
+  if (failure === undefined)
+    printStderr(`${server} had lost the content of ${name}, and has it again`);
+  else
+    printStderr(
+      `warning: ${server} has lost the content of ${name}, and did not take it: ${failure}`,
+    );
 }

@@ -1,9 +1,10 @@
 import type { Command } from "commander";
-import { snapshotsTree } from "../../app/shared/api/index.ts";
+import { call, heightKeptEndpoint, snapshotsTree } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
+import { ServerError } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
-import { openClient } from "../lib/context.ts";
+import { openClient, selectServers } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
 import { publishText } from "./publish-text.ts";
 import { fetchRequestedHead, type ReadOptions, withReadOptions } from "./reading.ts";
@@ -45,9 +46,30 @@ async function create(name: string, options: ReadOptions): Promise<void> {
       `${name} already names a height, and names never change; choose another one`,
     );
   const file = { tree: snapshotsTree, path: name, text: `${height}\n` };
+  const servers = selectServers(options, trust);
+  if (height < newest.height && !(await isRetained(servers, height)))
+    throw new CodedError(
+      "NOT_KEPT",
+      `no host retains the content of height ${height} any more; name a later height, or add --from with a mirror that does`,
+    );
   const by = await publishText({ trust, client, head: newest }, file, options);
+  if (!(await isRetained(servers, height)))
+    throw new CodedError(
+      "NOT_KEPT",
+      `${name} now names height ${height}, but its content was collected meanwhile; a host fetches it from others that have it with: smalti gc`,
+    );
   if (options.output === "json") return printJson({ name, height, by });
   printLine(`${pc.green("named")}: /@${name}/ is height ${height}`);
+}
+
+/** False if all hosts that respond deny it. Earlier releases cannot be asked. */
+async function isRetained(servers: readonly string[], height: number): Promise<boolean> {
+  const ask = (server: string): Promise<boolean | undefined> =>
+    call(server, heightKeptEndpoint, { height }, { timeoutMs: 3000 }).catch((error: unknown) =>
+      error instanceof ServerError && error.status === 404 ? true : undefined,
+    );
+  const answers = await Promise.all(servers.map(ask));
+  return answers.includes(true) || !answers.includes(false);
 }
 
 async function list(options: ReadOptions): Promise<void> {

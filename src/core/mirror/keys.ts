@@ -85,6 +85,10 @@ export const stateKeys = {
   retainedHeights: "meta/kept",
   /** The height from which on this host has all directories, if it may lack earlier ones. */
   directoriesFrom: "meta/directories-from",
+  /** Set while this host may store content that only directories name which it has lost. */
+  directoriesLost: "meta/directories-lost",
+  /** The latest time that retention has counted from. */
+  retentionClock: "meta/retention-clock",
   /** Until when garbage collection waits for hosts that may have earlier directories; 0 once the wait is over. */
   directoriesDeadline: "meta/directories-deadline",
   /**

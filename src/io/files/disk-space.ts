@@ -2,20 +2,24 @@ import { statfsSync } from "node:fs";
 import { constants } from "node:os";
 
 const reserveBytesMax = 256 * 1024 * 1024;
+const ballastBytesMax = 16 * 1024 * 1024;
 
 /** The space on a file system. */
 export interface DiskSpace {
   readonly freeBytes: number;
   /** What content must leave free: an eighth of a small disk, otherwise 256 MiB. */
   readonly reserveBytes: number;
+  /** The size of a ballast file: a quarter of the reserve, up to 16 MiB. */
+  readonly ballastBytes: number;
 }
 
 /** Measures the file system of a directory. One that reports no size, as some FUSE mounts do, counts as unlimited. */
 export function diskSpace(directory: string): DiskSpace {
   const { bavail, blocks, bsize } = statfsSync(directory);
-  if (blocks === 0) return { freeBytes: Number.POSITIVE_INFINITY, reserveBytes: reserveBytesMax };
-  const reserveBytes = Math.min(reserveBytesMax, Math.floor((blocks * bsize) / 8));
-  return { freeBytes: bavail * bsize, reserveBytes };
+  const totalBytes = blocks === 0 ? Number.POSITIVE_INFINITY : blocks * bsize;
+  const reserveBytes = Math.min(reserveBytesMax, Math.floor(totalBytes / 8));
+  const ballastBytes = Math.min(ballastBytesMax, Math.floor(reserveBytes / 4));
+  return { freeBytes: blocks === 0 ? totalBytes : bavail * bsize, reserveBytes, ballastBytes };
 }
 
 /** Whether a system call failed because the disk is full, or a quota is exhausted. */

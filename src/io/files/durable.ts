@@ -74,8 +74,3 @@ export const nodeFiles: FileSystem = {
   unlink: (path) => unlink(path),
   syncDirectory,
 };
-
-/** Returns `undefined` if a path does not exist. Rethrows any other error: unreadable is not absent. */
-export function ignoreAbsent(error: unknown): undefined {
-  if ((error as NodeJS.ErrnoException | undefined)?.code !== "ENOENT") throw error;
-}

@@ -1,12 +1,14 @@
 /**
  * Durable access to single files: atomic replacement and the real `FileSystem` (`durable.ts`; read it
  * first), the guard or last-signed record that prevents double signing (`guard-file.ts`), key files
- * (`key-files.ts`), and the lock that keeps two processes from running with one identity
- * (`identity-lock.ts`). `node-file.ts` syncs small writes on the main thread while the disk is fast.
+ * (`key-files.ts`), proof that a path is absent (`absence.ts`), and the locks of an identity and of a
+ * directory (`identity-lock.ts`, `directory-lock.ts`). `node-file.ts` syncs small writes on the main thread while the disk is fast.
  */
 
+export { ignoreAbsent, listIfPresent, removeIfPresent, unlessAbsent } from "./absence.ts";
+export { type DirectoryLock, lockDirectory } from "./directory-lock.ts";
 export { diskSpace, isOutOfSpace } from "./disk-space.ts";
-export { ignoreAbsent, nodeFiles, replaceFile, syncDirectory, writeFully } from "./durable.ts";
+export { nodeFiles, replaceFile, syncDirectory, writeFully } from "./durable.ts";
 export {
   createGuard,
   type GuardFile,

@@ -119,7 +119,7 @@ export interface StateStore {
   }): Iterable<readonly [string, Uint8Array]>;
   /** The keys of a range, in ascending order. No value is read. */
   keys(range: { readonly start: string; readonly end: string }): readonly string[];
-  /** Resolves when everything written so far is durable. */
+  /** Resolves when everything written so far is durable. After a rejection with DISK_FULL, the store goes on. */
   flushed(): Promise<void>;
   /** Takes a snapshot. Nothing may be written until it resolves. */
   frozen(): Promise<FrozenState>;
@@ -140,6 +140,18 @@ export interface PartialBlob {
 }
 
 /**
+ * A `stored` blob is served. A `suspect` is needed, but could not be read. A `withheld` one is taken down. The store
+ * keeps the bytes and their location in each state.
+ */
+export type BlobState = "stored" | "suspect" | "withheld";
+
+/** A blob and its size in bytes. */
+export interface SizedBlob {
+  readonly digest: Digest;
+  readonly size: number;
+}
+
+/**
  * Content-addressed storage of blobs by SHA-256. Bytes are verified before they are stored, and again when they are
  * read. Every method that stores content rejects with {@link DiskFullError} if it does not fit.
  */
@@ -148,6 +160,10 @@ export interface BlobStore {
   readonly cold?: { report(): BlobsReport; target: BlobsReport["in"] } | undefined;
   readonly erasure: BlobErasure;
   readonly space: BlobSpace;
+  readonly suspects: BlobSuspects;
+  /** `undefined` if the store knows nothing of the blob. */
+  state(digest: Digest): BlobState | undefined;
+  /** Whether the blob is stored. All reads treat the other states as missing. */
   has(digest: Digest): boolean;
   /** Size in bytes, or `undefined` if the blob is not stored. */
   size(digest: Digest): number | undefined;
@@ -228,7 +244,7 @@ export interface BlobStore {
       readonly room?: Buffer;
     },
   ): AsyncGenerator<Uint8Array>;
-  /** All blobs in the order of their digests, from the one after `after` on. */
+  /** The stored blobs in the order of their digests, from the one after `after` on. */
   all(after?: Digest): AsyncIterable<{ readonly digest: Digest; readonly size: number }>;
   /**
    * Removes blobs, with immediate effect. Frees the disk space of large ones; {@link compact} frees that of small ones.
@@ -247,10 +263,29 @@ export interface BlobSpace {
   readonly problem: string | undefined;
   /** Rejects with {@link DiskFullError} if this much content cannot fit, even in place of the partial files. */
   check(bytes: number): Promise<void>;
+  /** Deletes the partial files that are not in use. */
+  dispose(): Promise<unknown>;
   /** Lets a blob use the reserve. Without change lists, a full host could neither vote nor learn what to delete. */
   prioritise(digest: Digest): void;
   /** Records that the host lacks content because of this error. */
   report(error: DiskFullError): void;
+}
+
+/** The durable repair queue of a {@link BlobStore}. A failed read adds a blob; storing or removing it takes it out. */
+export interface BlobSuspects {
+  /** Called after a blob has become a suspect. */
+  onAdded: () => void;
+  /** Adds a blob that is needed, and is missing or damaged. */
+  add(blob: SizedBlob): void;
+  /** The size of a suspect; `undefined` for other blobs. */
+  size(digest: Digest): number | undefined;
+  /** The suspects in the order of their digests, from the one after `after` on. */
+  all(after?: Digest): AsyncIterable<SizedBlob>;
+  /**
+   * Hashes the store's own copy of a suspect, which is stored again if that is intact. Returns whether the blob is
+   * stored. Unless `isForced`, it pauses in proportion to the time that the last failed attempt took.
+   */
+  recheck(digest: Digest, options?: { readonly isForced: boolean }): Promise<boolean>;
 }
 
 /** Takes blobs out of a {@link BlobStore} in two steps, of which the first can be undone. */
@@ -260,13 +295,13 @@ export interface BlobErasure {
    * TAKEN_DOWN; `putSmall` first stores the others.
    */
   refuse(isRefused: (digest: Digest) => boolean): void;
-  /** Makes the store behave as if it lacked a blob, but keeps the bytes. The blob can be stored again. */
+  /** Makes a blob `withheld`. It can be stored again. */
   hide(digest: Digest): void;
   /** Undoes {@link hide}, unless the blob was erased. */
   restore(digest: Digest): void;
   /**
-   * Removes every copy of blobs that are hidden or were removed earlier: in packs, in partial files, as the base of
-   * recipes, and soon afterwards in the bucket. It leaves stored blobs alone. After a rejection it can be repeated.
+   * Removes every copy of blobs that are withheld or were removed earlier: in packs, in partial files, as the base of
+   * recipes, and soon afterwards in the bucket. It leaves all others alone. After a rejection it can be repeated.
    * Returns the blobs for which it must be repeated, because a running transfer may leave a copy.
    */
   erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>>;
@@ -274,10 +309,7 @@ export interface BlobErasure {
   removePartials(digests: ReadonlySet<Digest>): Promise<void>;
 }
 
-/**
- * A blob is damaged or missing. The store drops a damaged one from its index, so that it is fetched again from a
- * neighbour.
- */
+/** A blob is damaged or missing. A damaged one has become a suspect. */
 export class BlobError extends Error {
   override readonly name = "BlobError";
   readonly code: "BLOB_CORRUPT" | "BLOB_MISSING";

@@ -1,5 +1,5 @@
 import { CodedError, type Digest, limits } from "../../core/base/index.ts";
-import type { BlobErasure, BlobStore, StateStore } from "../ports/index.ts";
+import { type BlobErasure, BlobError, type SizedBlob, type StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import type { ColdFiles } from "./cold-files.ts";
 import type { LargeBlobs } from "./large-blobs.ts";
@@ -9,13 +9,13 @@ import type { PackCompaction } from "./pack-compaction.ts";
 import type { RecentBlobs } from "./recent-blobs.ts";
 
 interface ErasureDeps {
-  readonly store: Pick<BlobStore, "has"> & { expandRecipe(digest: Digest): Promise<void> };
   readonly state: StateStore;
   readonly index: BlobIndex;
   readonly large: LargeBlobs;
   readonly recent: RecentBlobs;
   readonly cold: ColdFiles | undefined;
   readonly compaction: PackCompaction;
+  readonly onDamaged: (blob: SizedBlob) => void;
 }
 
 /** A write to a large blob. That of a recipe links to a file, which may hold any earlier version. */
@@ -55,12 +55,13 @@ export class FileBlobErasure implements BlobErasure {
   }
 
   hide(digest: Digest): void {
-    this.#deps.index.hide(digest);
+    this.#deps.index.change(digest, "withheld");
     this.#deps.recent.delete(digest);
   }
 
   restore(digest: Digest): void {
-    this.#deps.index.restore(digest);
+    if (this.#deps.index.lookup(digest)?.state !== "withheld") return;
+    this.#deps.index.change(digest, "stored");
     // It may have been hidden before its upload.
     if (this.#deps.index.get(digest)?.kind === "large")
       this.#deps.cold?.notifyStored(largeName(digest));
@@ -77,24 +78,28 @@ export class FileBlobErasure implements BlobErasure {
   }
 
   async #erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
-    const { store, state, index, large, cold, compaction } = this.#deps;
-    const erased = new Set(digests.filter((digest) => !store.has(digest)));
+    const { state, index, large, cold, compaction } = this.#deps;
+    const isUnneeded = (digest: Digest): boolean =>
+      (index.lookup(digest)?.state ?? "withheld") === "withheld";
+    const erased = new Set(digests.filter(isUnneeded));
     const packable = new Set(
       [...erased].filter(
-        (one) => (index.hiddenLocation(one)?.size ?? 0) <= limits.packedBlobBytesMax,
+        (one) => (index.lookup(one)?.location.size ?? 0) <= limits.packedBlobBytesMax,
       ),
     );
     const writes = [...this.#writes];
     const isBusy = (one: Digest): boolean =>
       writes.some(({ digest, isRecipe }) => digest === one || isRecipe === true);
-    index.forgetHidden([...erased]);
+    index.remove([...erased]);
     await state.flushed();
     for (const digest of erased) {
-      if (!store.has(digest)) await large.remove(digest);
-      if (!store.has(digest)) cold?.scheduleErasure(largeName(digest));
+      if (isUnneeded(digest)) await large.remove(digest);
+      if (isUnneeded(digest)) cold?.scheduleErasure(largeName(digest));
     }
     await large.files.directory.sync([...erased]);
+    index.clearRemoved([...erased]);
     await this.removePartials(erased);
+    if (!writes.some(({ isRecipe }) => isRecipe === true)) await large.removeDrafts();
     try {
       for await (const recipe of recipesBasedOn(large.files, erased)) await this.#detach(recipe);
     } finally {
@@ -109,13 +114,18 @@ export class FileBlobErasure implements BlobErasure {
 
   /** Removes the link from a recipe (delta) to its base. */
   async #detach(digest: Digest): Promise<void> {
-    const { store, index, large } = this.#deps;
-    await store.expandRecipe(digest);
-    if (store.has(digest)) return;
-    const size = index.hiddenLocation(digest)?.size;
-    // A recipe that is neither stored nor hidden is damaged.
-    await (size === undefined
-      ? large.remove(digest)
-      : large.expandRecipe({ digest, size }, () => false));
+    const { index, large } = this.#deps;
+    const entry = index.lookup(digest);
+    if (entry?.location.kind !== "large") return large.remove(digest);
+    const blob = { digest, size: entry.location.size };
+    try {
+      await large.expandRecipe(blob, () => index.lookup(digest) === undefined);
+    } catch (error) {
+      // Only bytes that were read and are wrong prove that the recipe is worthless.
+      if (!(error instanceof BlobError) || error.code !== "BLOB_CORRUPT") throw error;
+      if (await large.files.verify(digest)) throw error;
+      await large.remove(digest);
+      if (entry.state === "stored") this.#deps.onDamaged(blob);
+    }
   }
 }

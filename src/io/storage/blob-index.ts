@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import type { Digest } from "../../core/base/index.ts";
-import type { StateStore } from "../ports/index.ts";
+import type { BlobState, StateStore } from "../ports/index.ts";
 import {
   type BlobLocation,
   decodeBlobLocation,
@@ -17,17 +17,31 @@ const cachedLocationsMax = 65_536;
 const rejectionsMax = 4 * cachedLocationsMax;
 const pageEntries = 2000;
 
-/** Key space of the suspects: large blobs whose files may remain, although they were removed or found damaged. */
-const suspectSpace = { start: "blob-suspect/", end: "blob-suspect0" };
-/** Key space of the locations of hidden blobs. Their entries are tombstones, which earlier releases understand. */
-const hiddenSpace = { start: "blob-hidden/", end: "blob-hidden0" };
+/** Key space of the large blobs that were removed, and whose files may remain. */
+const removedSpace = "blob-suspect";
+/**
+ * Key spaces of the locations. A blob that is not stored also has a tombstone, an empty value, in the first one:
+ * earlier releases understand that. A tombstone without a location is left only by them.
+ */
+const spaces = { stored: "b", suspect: "blob-damaged", withheld: "blob-hidden" } as const;
 const noBytes = new Uint8Array(0);
 
-const suspectKey = (digest: Digest): string => `${suspectSpace.start}${digest}`;
-const hiddenKey = (digest: Digest): string => `${hiddenSpace.start}${digest}`;
-const indexKey = (digest: Digest): string => `b/${digest}`;
+const keyOf = (state: BlobState, digest: Digest): string => `${spaces[state]}/${digest}`;
+const removedKey = (digest: Digest): string => `${removedSpace}/${digest}`;
+const rangeOf = (space: string): Readonly<Record<"start" | "end", string>> => ({
+  start: `${space}/`,
+  end: `${space}0`,
+});
 
-/** Maps each blob to its location on disk. */
+type Write = readonly [string, Uint8Array | undefined];
+
+/** What the index knows of a blob. */
+export interface BlobEntry {
+  readonly state: BlobState;
+  readonly location: BlobLocation;
+}
+
+/** Maps each blob to its state and its location on disk. */
 export class BlobIndex {
   readonly #state: StateStore;
   /**
@@ -36,27 +50,46 @@ export class BlobIndex {
    */
   readonly #cache = new Map<Digest, BlobLocation>();
   #rejections = 0;
-  /** The number of hidden blobs that this process has restored. */
+  /** False while all blobs are stored, which saves lookups. */
+  #hasOtherStates: boolean;
+  /** The number of blobs that this process has made `stored` again in their old place. */
   restorations = 0;
 
   constructor(state: StateStore) {
     this.#state = state;
+    this.#hasOtherStates = [spaces.suspect, spaces.withheld].some(
+      (space) => [...state.range({ ...rangeOf(space), limit: 1 })].length > 0,
+    );
   }
 
+  /** The location of a stored blob. */
   get(digest: Digest): BlobLocation | undefined {
     const cached = this.#cache.get(digest);
     if (cached !== undefined) return cached;
-    const bytes = this.#state.get(indexKey(digest));
-    // An empty value is the tombstone of a damaged or hidden blob.
-    if (bytes === undefined || bytes.length === 0) return undefined;
-    const location = decodeBlobLocation(bytes);
-    this.#remember(digest, location);
+    const location = this.#read("stored", digest);
+    if (location !== undefined) this.#remember(digest, location);
     return location;
+  }
+
+  /** The state and location of any blob. */
+  lookup(digest: Digest): BlobEntry | undefined {
+    const stored = this.get(digest);
+    if (stored !== undefined) return { state: "stored", location: stored };
+    for (const state of this.#hasOtherStates ? (["withheld", "suspect"] as const) : []) {
+      const location = this.#read(state, digest);
+      if (location !== undefined) return { state, location };
+    }
+    return undefined;
+  }
+
+  #read(state: BlobState, digest: Digest): BlobLocation | undefined {
+    const bytes = this.#state.get(keyOf(state, digest));
+    return bytes === undefined || bytes.length === 0 ? undefined : decodeBlobLocation(bytes);
   }
 
   /** Whether the blob has an entry, which may be a tombstone. */
   hasEntry(digest: Digest): boolean {
-    return this.#state.get(indexKey(digest)) !== undefined;
+    return this.#state.get(keyOf("stored", digest)) !== undefined;
   }
 
   #remember(digest: Digest, location: BlobLocation): void {
@@ -68,117 +101,115 @@ export class BlobIndex {
     this.#cache.set(digest, location);
   }
 
-  /** Records locations. `extraEntries` are written to the state store in the same batch. */
+  /** Records that blobs are stored. `extraEntries` are written to the state store in the same batch. */
   set(
     locations: Iterable<readonly [Digest, BlobLocation]>,
-    ...extraEntries: readonly (readonly [string, Uint8Array])[]
+    ...extraEntries: readonly Write[]
   ): void {
-    const entries: (readonly [string, Uint8Array])[] = [...extraEntries];
+    const writes = [...extraEntries];
     for (const [digest, location] of locations) {
       this.#remember(digest, location);
-      entries.push([indexKey(digest), encodeBlobLocation(location)]);
+      writes.push([keyOf("stored", digest), encodeBlobLocation(location)]);
+      writes.push(...this.#clearOtherStates(digest));
     }
-    if (entries.length > 0) this.#state.write(entries);
+    if (writes.length > 0) this.#state.write(writes);
   }
 
-  /** Replaces the entry of a damaged blob by a tombstone, so that its file is not indexed again. */
-  markDamaged(digest: Digest): void {
-    this.#drop([digest], noBytes);
+  #clearOtherStates(digest: Digest): readonly Write[] {
+    if (!this.#hasOtherStates) return [];
+    return [keyOf("suspect", digest), keyOf("withheld", digest)]
+      .filter((key) => this.#state.get(key) !== undefined)
+      .map((key) => [key, undefined]);
   }
 
-  remove(digests: readonly Digest[]): void {
-    this.#drop(digests, undefined);
-  }
-
-  #drop(digests: readonly Digest[], value: Uint8Array | undefined): void {
-    const entries: (readonly [string, Uint8Array | undefined])[] = [];
-    for (const digest of digests) {
-      if (this.get(digest)?.kind === "large") entries.push([suspectKey(digest), noBytes]);
-      // A blob that was stored again after it was hidden still has its old location.
-      if (this.get(digest) !== undefined && this.#state.get(hiddenKey(digest)) !== undefined)
-        entries.push([hiddenKey(digest), undefined]);
-      this.#cache.delete(digest);
-      entries.push([indexKey(digest), value]);
+  /** Records the state and location of a blob. */
+  put(digest: Digest, { state, location }: BlobEntry): void {
+    if (state === "stored") {
+      this.restorations++;
+      return this.set([[digest, location]]);
     }
-    this.#state.write(entries);
-  }
-
-  /** Replaces the entry of a blob by a tombstone, and keeps its location for {@link restore}. */
-  hide(digest: Digest): void {
-    const location = this.get(digest);
-    if (location === undefined) return;
     this.#cache.delete(digest);
-    this.#state.write([
-      [indexKey(digest), noBytes],
-      [hiddenKey(digest), encodeBlobLocation(location)],
+    this.#state.write(this.#clearOtherStates(digest), [
+      [keyOf("stored", digest), noBytes],
+      [keyOf(state, digest), encodeBlobLocation(location)],
     ]);
+    this.#hasOtherStates = true;
   }
 
-  hiddenLocation(digest: Digest): BlobLocation | undefined {
-    const bytes = this.get(digest) === undefined ? this.#state.get(hiddenKey(digest)) : undefined;
-    return bytes && decodeBlobLocation(bytes);
+  /** Changes the state of a known blob. */
+  change(digest: Digest, state: BlobState): void {
+    const entry = this.lookup(digest);
+    if (entry !== undefined && entry.state !== state) this.put(digest, { ...entry, state });
   }
 
-  /** Returns the hidden blobs in a segment of the packs. */
-  hiddenIn(segment: number): readonly PackedBlob[] {
-    return this.#state.keys(hiddenSpace).flatMap((key) => {
-      const digest = key.slice(hiddenSpace.start.length) as Digest;
-      const location = this.hiddenLocation(digest);
+  /** Forgets blobs. Large ones count as {@link removed} until their files are gone. */
+  remove(digests: readonly Digest[]): void {
+    const writes: Write[] = [];
+    for (const digest of digests) {
+      if (this.lookup(digest)?.location.kind === "large")
+        writes.push([removedKey(digest), noBytes]);
+      this.#cache.delete(digest);
+      writes.push([keyOf("stored", digest), undefined], ...this.#clearOtherStates(digest));
+    }
+    this.#state.write(writes);
+  }
+
+  /** Returns the blobs of a state that are in a segment of the packs. */
+  packedIn(segment: number, state: Exclude<BlobState, "stored">): readonly PackedBlob[] {
+    const range = rangeOf(spaces[state]);
+    return this.#state.keys(range).flatMap((key) => {
+      const digest = key.slice(range.start.length) as Digest;
+      const entry = this.lookup(digest);
+      const location = entry?.state === state ? entry.location : undefined;
       const isThere = location?.kind === "packed" && location.position.segment === segment;
       return isThere ? [{ digest, ...location }] : [];
     });
   }
 
-  /** Records the new location of a blob that is stored or hidden. */
-  move(digest: Digest, location: BlobLocation): void {
-    if (this.get(digest) !== undefined) this.set([[digest, location]]);
-    else if (this.hiddenLocation(digest) !== undefined)
-      this.#state.write([[hiddenKey(digest), encodeBlobLocation(location)]]);
+  /** Whether a large blob was removed, and its files may remain. */
+  isRemoved(digest: Digest): boolean {
+    return this.#state.get(removedKey(digest)) !== undefined;
   }
 
-  restore(digest: Digest): void {
-    const location = this.hiddenLocation(digest);
-    if (location === undefined) return;
-    this.restorations++;
-    this.set([[digest, location]]);
-    this.forgetHidden([digest]);
-  }
-
-  forgetHidden(digests: readonly Digest[]): void {
-    this.#state.write(digests.map((digest) => [hiddenKey(digest), undefined]));
-  }
-
-  /** Whether a large blob was dropped from the index, and its files have not been checked since. */
-  isSuspect(digest: Digest): boolean {
-    return this.#state.get(suspectKey(digest)) !== undefined;
-  }
-
-  /** Yields the suspects in pages. The caller clears each page before it asks for the next. */
-  *suspects(): Generator<readonly Digest[]> {
+  /** Yields such blobs in pages. The caller clears each page before it asks for the next. */
+  *removed(): Generator<readonly Digest[]> {
+    const range = rangeOf(removedSpace);
     for (;;) {
-      const page = [...this.#state.range({ ...suspectSpace, limit: pageEntries })];
+      const page = [...this.#state.range({ ...range, limit: pageEntries })];
       if (page.length === 0) return;
-      yield page.map(([key]) => key.slice(suspectSpace.start.length) as Digest);
+      yield page.map(([key]) => key.slice(range.start.length) as Digest);
     }
   }
 
-  clearSuspects(digests: readonly Digest[]): void {
-    this.#state.write(digests.map((digest) => [suspectKey(digest), undefined]));
+  clearRemoved(digests: readonly Digest[]): void {
+    this.#state.write(digests.map((digest) => [removedKey(digest), undefined]));
   }
 
   /**
-   * All entries in key order. It reads them in pages, so that it neither blocks the event loop nor holds a snapshot
-   * open.
+   * The blobs of a state in key order. It reads them in pages, so that it neither blocks the event loop nor holds a
+   * snapshot open.
    */
-  async *entries(after?: Digest): AsyncGenerator<readonly [Digest, BlobLocation]> {
-    for (let start = after === undefined ? "b/" : `${indexKey(after)}\0`; ; ) {
-      const page = [...this.#state.range({ start, end: "b0", limit: pageEntries })];
-      for (const [key, bytes] of page)
-        if (bytes.length > 0) yield [key.slice(2) as Digest, decodeBlobLocation(bytes)];
+  async *entries(
+    state: BlobState,
+    after?: Digest,
+  ): AsyncGenerator<readonly [Digest, BlobLocation]> {
+    const range = rangeOf(spaces[state]);
+    for (let start = after === undefined ? range.start : `${keyOf(state, after)}\0`; ; ) {
+      const page = [...this.#state.range({ start, end: range.end, limit: pageEntries })];
+      for (const [key, bytes] of page) {
+        const digest = key.slice(range.start.length) as Digest;
+        if (bytes.length > 0 && this.#isCurrent(digest, state))
+          yield [digest, decodeBlobLocation(bytes)];
+      }
       const last = page.at(-1);
       if (last === undefined || page.length < pageEntries) return;
       start = `${last[0]}\0`;
       await setImmediate();
     }
+  }
+
+  /** An earlier release may have stored a blob, and left the location of its former state. */
+  #isCurrent(digest: Digest, state: BlobState): boolean {
+    return state === "stored" || this.lookup(digest)?.state === state;
   }
 }

@@ -5,6 +5,7 @@ import { sha256 } from "../../core/crypto/index.ts";
 import { diskSpace } from "../files/index.ts";
 import {
   BlobError,
+  type BlobState,
   type BlobStore,
   type PartialBlob,
   type Position,
@@ -23,6 +24,7 @@ import {
   packName,
 } from "./blob-location.ts";
 import type { BlobStoreOptions } from "./blob-options.ts";
+import { FileBlobSuspects } from "./blob-suspects.ts";
 import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
@@ -34,16 +36,12 @@ import { largeName, rotatingBuffers } from "./large-files.ts";
 import { LargeJournal } from "./large-journal.ts";
 import { LargeRecovery } from "./large-recovery.ts";
 import { PackCompaction } from "./pack-compaction.ts";
-import { packedRecords } from "./packed-records.ts";
+import { preparePacks, refuseUnmounted } from "./pack-directory.ts";
+import { scanPack } from "./packed-records.ts";
 import { RecentBlobs } from "./recent-blobs.ts";
 import { type FileRecordLog, openRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
 
-/**
- * Error codes that prove disk damage, unlike those of resource exhaustion (EMFILE, ENOMEM). Bound: constant, three
- * codes.
- */
-const damageCodes: ReadonlySet<string> = new Set(["STORAGE_LOG_CORRUPT", "ENOENT", "EIO"]);
 /** State-store key that is set while no blob is a recipe (delta), because recipes are turned off. */
 const expandedKey = "blob-expanded";
 /** Small blobs that are indexed again between two waits for the state store. */
@@ -62,10 +60,12 @@ export async function openBlobStore(
     bucket,
     owner = "nobody",
     hasRecipes = true,
+    isIrreplaceable = false,
     ...coldOptions
   }: BlobStoreOptions = {},
 ): Promise<FileBlobStore> {
   const mark = index.get(packedUntil);
+  if (isIrreplaceable && mark !== undefined) await refuseUnmounted(directory);
   if (bucket === undefined) refuseWithoutBucket(directory, { index, isLost: mark === undefined });
   const claimedBucket =
     bucket && new ClaimedBucket(bucket, { directory, owner, uploaded: new ColdIndex(index) });
@@ -79,17 +79,18 @@ export async function openBlobStore(
     await large.journal.invalidate();
     await cold.recover();
   }
-  const durable =
+  const indexed =
     mark === undefined
       ? { segment: 0, offset: 0 }
       : {
           segment: readBigEndian(mark.subarray(0, 4)),
           offset: readBigEndian(mark.subarray(4, 10)),
         };
+  const durable = await preparePacks(join(directory, "packs"), indexed);
   const packs = await openRecordLog({
     directory: join(directory, "packs"),
     durable,
-    scanRecords: packedRecords,
+    scanRecords: scanPack,
     // The reserve must suffice to compact a pack.
     segmentBytes:
       segmentBytes ?? Math.min(limits.segmentBytesMax, diskSpace(directory).reserveBytes),
@@ -103,7 +104,7 @@ export async function openBlobStore(
     await store.close();
     throw error;
   }
-  cold?.start(new ImmutableBlobFiles({ store, packs, index, large: large.files }));
+  store.startUploads();
   return store;
 }
 
@@ -134,6 +135,7 @@ export class FileBlobStore implements BlobStore {
   /** The files that are also in the bucket; `undefined` without a bucket. */
   readonly cold: ColdFiles | undefined;
   readonly erasure: FileBlobErasure;
+  readonly suspects: FileBlobSuspects;
   readonly space: DiskBudget;
 
   constructor(deps: {
@@ -153,12 +155,35 @@ export class FileBlobStore implements BlobStore {
     this.space = deps.large.budget;
     const parts = { ...deps, store: this, index: this.#index, recent: this.#recent };
     this.#compaction = new PackCompaction(parts);
-    this.erasure = new FileBlobErasure({ ...parts, compaction: this.#compaction });
+    this.erasure = new FileBlobErasure({
+      ...parts,
+      compaction: this.#compaction,
+      onDamaged: (blob) => this.suspects.add(blob),
+    });
+    this.suspects = new FileBlobSuspects({
+      ...parts,
+      erasure: this.erasure,
+      readPacked: (digest, location) => {
+        this.#recent.delete(digest);
+        return this.#readPacked(digest, location);
+      },
+    });
+  }
+
+  /** Starts to move files to or from the bucket, if there is one. */
+  startUploads(): void {
+    const parts = { state: this.#state, index: this.#index, packs: this.#packs };
+    this.cold?.start(new ImmutableBlobFiles({ ...parts, store: this, large: this.#large.files }));
   }
 
   /** Indexes blobs that were stored after the index was last durable. `from` is the end of the indexed packs. */
   async reindex(from: Position): Promise<void> {
-    await new LargeRecovery({ state: this.#state, index: this.#index, large: this.#large }).run();
+    await new LargeRecovery({
+      state: this.#state,
+      index: this.#index,
+      large: this.#large,
+      suspects: this.suspects,
+    }).run();
     let unindexed: [Digest, BlobLocation][] = [];
     for await (const { position, type, bytes } of this.#packs.scan(from)) {
       if (type !== packedType) continue;
@@ -184,6 +209,10 @@ export class FileBlobStore implements BlobStore {
     await this.#state.flushed();
   }
 
+  state(digest: Digest): BlobState | undefined {
+    return this.#index.lookup(digest)?.state;
+  }
+
   has(digest: Digest): boolean {
     return this.#index.get(digest) !== undefined;
   }
@@ -201,6 +230,7 @@ export class FileBlobStore implements BlobStore {
       hasPriority: added.every(({ digest }) => this.space.hasPriority(digest)),
     };
     await this.space.reserve(need, async () => {
+      await this.#packs.resume();
       const refusals = blobs.map(({ digest }) => this.erasure.refusal(digest));
       await this.#pack(blobs.filter((_, i) => refusals[i] === undefined));
       const refusal = refusals.find((error) => error !== undefined);
@@ -268,18 +298,21 @@ export class FileBlobStore implements BlobStore {
   #indexEntry({ digest, size }: Pick<PartialBlob, "digest" | "size">): IndexEntry {
     return {
       isStored: () => this.has(digest),
-      markStored: () => this.#index.set([[digest, { kind: "large", size }]]),
+      markStored: () => {
+        if (this.state(digest) === "suspect") this.cold?.replace(largeName(digest));
+        this.#index.set([[digest, { kind: "large", size }]]);
+      },
     };
   }
 
-  /** Expands a blob that is stored as a recipe into a whole file. A damaged one is dropped from the index. */
+  /** Expands a blob that is stored as a recipe into a whole file. A damaged one becomes a suspect. */
   async expandRecipe(digest: Digest): Promise<void> {
     const size = this.size(digest);
     if (size === undefined) return;
     await this.#large
       .expandRecipe({ digest, size }, () => !this.has(digest))
       .catch((error: unknown) => {
-        if (!(this.#handleReadError(digest, error) instanceof BlobError)) throw error;
+        if (!(this.suspects.onReadError(digest, error) instanceof BlobError)) throw error;
       });
   }
 
@@ -312,7 +345,7 @@ export class FileBlobStore implements BlobStore {
     try {
       return await this.#large.files.sums(digest, location.size);
     } catch (error) {
-      throw this.#handleReadError(digest, error);
+      throw this.suspects.onReadError(digest, error);
     }
   }
 
@@ -353,7 +386,7 @@ export class FileBlobStore implements BlobStore {
     }
   }
 
-  /** Reads a single blob from its current location. If it is damaged, it is dropped from the index and omitted. */
+  /** Reads a single blob from its current location. If it is damaged, it becomes a suspect and is omitted. */
   async *#readOne(
     digest: Digest,
   ): AsyncGenerator<{ readonly digest: Digest; readonly bytes: Uint8Array }> {
@@ -384,7 +417,7 @@ export class FileBlobStore implements BlobStore {
         yield (await this.#readPacked(digest, location)).subarray(range.start, range.end);
       else yield* this.#large.files.stream({ digest, size: location.size }, range, allocate);
     } catch (error) {
-      throw this.#handleReadError(digest, error);
+      throw this.suspects.onReadError(digest, error);
     }
   }
 
@@ -393,8 +426,7 @@ export class FileBlobStore implements BlobStore {
     if (recent !== undefined) return recent;
     const read = async (): Promise<Uint8Array | undefined> => {
       const [bytes] = await this.#packs.readRun([position], [size]).catch((error: unknown) => {
-        const isHole =
-          this.cold !== undefined && error instanceof StorageError && damageCodes.has(error.code);
+        const isHole = this.cold !== undefined && error instanceof StorageError;
         if (isHole || this.#isMoved(digest, position)) return [];
         throw error;
       });
@@ -424,33 +456,23 @@ export class FileBlobStore implements BlobStore {
     return current.position.segment !== from.segment || current.position.offset !== from.offset;
   }
 
-  /**
-   * Drops a blob from the index if the error proves damage, so that it is fetched again. Returns the error to throw.
-   */
-  #handleReadError(digest: Digest, error: unknown): unknown {
-    const code = error instanceof Error && "code" in error ? error.code : undefined;
-    if (!(error instanceof BlobError) && !damageCodes.has(String(code))) return error;
-    this.#index.markDamaged(digest);
-    this.cold?.markSuspect(largeName(digest));
-    if (error instanceof BlobError) return error;
-    return new BlobError("BLOB_CORRUPT", digest, `blob ${digest}: ${String(error)}`);
-  }
-
   async *all(after?: Digest): AsyncGenerator<{ readonly digest: Digest; readonly size: number }> {
-    for await (const [digest, { size }] of this.#index.entries(after)) yield { digest, size };
+    for await (const [digest, { size }] of this.#index.entries("stored", after))
+      yield { digest, size };
   }
 
   async remove(digests: readonly Digest[]): Promise<void> {
-    const large = digests.filter((digest) => this.#index.get(digest)?.kind === "large");
+    const large = digests.filter((digest) => this.#index.lookup(digest)?.location.kind === "large");
     for (const digest of digests) this.#recent.delete(digest);
     this.#index.remove(digests);
     if (large.length === 0) return;
     // The entry is removed first, since an entry without a file would count as damage. After a crash in between, the
     // next start removes the files.
     await this.#state.flushed();
-    for (const digest of large) if (!this.has(digest)) await this.#large.remove(digest);
+    for (const digest of large)
+      if (this.state(digest) === undefined) await this.#large.remove(digest);
     await this.#large.files.directory.sync(large);
-    this.#index.clearSuspects(large);
+    this.#index.clearRemoved(large);
   }
 
   removeStalePartials(): Promise<number> {

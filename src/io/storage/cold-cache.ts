@@ -2,7 +2,7 @@ import { constants } from "node:fs";
 import { mkdir, open, stat, truncate } from "node:fs/promises";
 import { dirname } from "node:path";
 import { BoundedMap } from "../../core/base/index.ts";
-import { syncDirectory, writeFully } from "../files/index.ts";
+import { diskSpace, syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
@@ -23,6 +23,8 @@ interface ColdCacheDeps {
   readonly signal: AbortSignal;
   /** Called when restored bytes have filled the cache. */
   readonly onFull: () => void;
+  /** Whether a file must not be evicted. */
+  readonly isPinned: (name: string) => boolean;
 }
 
 /**
@@ -53,7 +55,11 @@ export class ColdCache {
   }
 
   get isFull(): boolean {
-    return this.#localBytes > this.#deps.cacheBytes;
+    if (this.#localBytes > this.#deps.cacheBytes) return true;
+    if (this.#localBytes === 0) return false;
+    // The cache yields to new content.
+    const { freeBytes, reserveBytes } = diskSpace(this.#deps.directory);
+    return freeBytes < 2 * reserveBytes;
   }
 
   /** Counts the local bytes of a file that was just uploaded. */
@@ -188,7 +194,8 @@ export class ColdCache {
     // Bytes may be evicted only once the index entry that places them in the bucket is durable.
     await this.#deps.index.flushed();
     // In the meantime the file may have been used, or replaced by one that is not in the bucket.
-    if (this.#deps.index.sizeOf(name) !== size || this.#isInUse(name)) return;
+    const { index, isPinned } = this.#deps;
+    if (index.sizeOf(name) !== size || this.#isInUse(name) || isPinned(name)) return;
     const path = this.#path(name);
     const done = truncate(path, 0).then(() => truncate(path, size));
     this.#evicting = { name, done: done.catch(() => undefined) };

@@ -1,13 +1,14 @@
 import { open, stat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff } from "../../core/base/index.ts";
-import { syncDirectory } from "../files/index.ts";
+import { syncDirectory, unlessAbsent } from "../files/index.ts";
 import { type BlobsReport, BucketError, type StateStore } from "../ports/index.ts";
 import { isBlobObjectName, packName, packNumber } from "./blob-location.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdCache, extendFile } from "./cold-cache.ts";
 import { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
+import { type Adopt, isPackName, salvagePacks } from "./pack-salvage.ts";
 
 /** Most concurrent uploads. */
 const uploadConcurrency = 4;
@@ -26,8 +27,11 @@ export interface ImmutableFiles {
   isIntact(name: string): Promise<boolean>;
   /** Whether the local disk has a complete and intact copy of a file. */
   isIntactLocally(name: string, size: number): Promise<boolean>;
-  /** Whether every blob in a file can be read. The store drops the unreadable ones from its index. */
-  hasAllBlobs(name: string, size: number): Promise<boolean>;
+  /** Whether a blob in a file is a suspect. */
+  hasSuspect(name: string): boolean;
+  /** Makes suspects of the stored blobs in a file that the local disk does not have intact. */
+  findSuspects(name: string, size: number): Promise<void>;
+  readonly adopt: Adopt;
 }
 
 /**
@@ -41,11 +45,8 @@ export class ColdFiles {
   readonly cache: ColdCache;
   readonly #onError: (reason: string) => void;
   readonly #stop = new AbortController();
-  /**
-   * Files that could not be restored intact. They are reported until the host is stopped for the repair. Bound: at most
-   * one per file that this host has in the bucket.
-   */
-  readonly #lost = new Set<string>();
+  #files: ImmutableFiles | undefined;
+  #salvaging: Promise<void> | undefined;
   #running: Promise<void> = Promise.resolve();
   #wake: () => void = () => undefined;
   /** Whether there may be files to move. */
@@ -82,6 +83,8 @@ export class ColdFiles {
       cacheBytes: options.cacheBytes,
       signal: this.#stop.signal,
       onFull: () => this.#wake(),
+      // The object may be the damaged copy.
+      isPinned: (name) => this.#files?.hasSuspect(name) === true,
     });
     this.#onError = options.onError ?? (() => undefined);
   }
@@ -94,7 +97,7 @@ export class ColdFiles {
     let packs = 0;
     for await (const { name, bytes } of this.#bucket.list()) {
       if (!isBlobObjectName(name)) continue;
-      const isPack = name.startsWith("packs/");
+      const isPack = isPackName(name);
       if (isPack) packs = Math.max(packs, 1 + packNumber(name));
       // A longer local file was appended to after it was uploaded.
       if ((await extendFile(this.#path(name), bytes)) > bytes) continue;
@@ -113,6 +116,7 @@ export class ColdFiles {
   }
 
   start(files: ImmutableFiles): void {
+    this.#files = files;
     this.#running = this.#run(files);
   }
 
@@ -180,12 +184,29 @@ export class ColdFiles {
     this.notifyWork();
   }
 
-  /**
-   * Reports that a file could not be read. Its object may be the damaged copy, so the next upload replaces it. It may
-   * also be the last intact copy, so it is not deleted.
-   */
-  markSuspect(name: string): void {
-    if (this.#index.sizeOf(name) !== undefined) this.#index.set(name, undefined);
+  /** Reports that the disk has an intact copy of a suspect. Its object may be damaged, so an upload replaces it. */
+  replace(name: string): void {
+    if (this.target !== "disk" && this.#index.sizeOf(name) !== undefined)
+      this.#index.set(name, undefined);
+    this.notifyStored(name);
+  }
+
+  /** Runs {@link salvagePacks}, until it has succeeded once, and then has these packs deleted. Throws BucketError. */
+  async salvage(): Promise<void> {
+    const files = this.#files;
+    if (files === undefined) return;
+    this.#salvaging ??= salvagePacks(this.#bucket, this.#index, (...args) =>
+      files.adopt(...args),
+    ).then(
+      (names) => {
+        for (const name of names) if (this.#index.sizeOf(name) === undefined) this.#delete(name);
+      },
+      (error: unknown) => {
+        this.#salvaging = undefined;
+        throw error;
+      },
+    );
+    await this.#salvaging;
   }
 
   // ── moving files ──
@@ -300,13 +321,15 @@ export class ColdFiles {
   }
 
   async #upload(name: string): Promise<void> {
-    const stats = await stat(this.#path(name)).catch(() => undefined);
+    const stats = await unlessAbsent(this.#path(name), (path) => stat(path));
     if (stats === undefined) return;
+    if (isPackName(name) && (await this.#bucket.get(name, 0, 1)) !== undefined)
+      await this.salvage();
     await this.#bucket.put(name, { path: this.#path(name), bytes: stats.size });
     this.#index.set(name, stats.size);
     this.cache.addLocalBytes(stats.size);
     // The file may have been removed during the upload.
-    const stillExists = (await stat(this.#path(name)).catch(() => undefined))?.size === stats.size;
+    const stillExists = (await unlessAbsent(this.#path(name), stat))?.size === stats.size;
     if (!stillExists) this.scheduleDeletion(name);
   }
 
@@ -319,38 +342,39 @@ export class ColdFiles {
 
   async #migrateToDisk(files: ImmutableFiles): Promise<void> {
     this.#remaining = this.#index.totals.files;
+    const lost = { count: 0, first: "" };
     for (const [name, size] of this.#index.entries()) {
       if (size === undefined) continue;
       if (this.target !== "disk" || this.#stop.signal.aborted) return;
-      await this.#restoreToDisk(files, name, size);
+      if (!(await this.#restoreToDisk(files, name, size)) && lost.count++ === 0) lost.first = name;
       this.#remaining--;
     }
     this.#hasWork = false;
     await this.#deleteRemoved();
-    const [first, ...rest] = this.#lost;
-    if (first === undefined) {
+    if (lost.count === 0) {
       await this.cache.measure();
       return this.#bucket.release();
     }
-    const others = rest.length === 0 ? "" : `, and so are ${rest.length} more`;
-    const reason = `${first} is missing or damaged there${others}; stop the host, and fetch it from other hosts with: smalti fsck --repair`;
+    const others = lost.count === 1 ? "" : `, and so are ${lost.count - 1} more`;
+    const reason = `${lost.first} is missing or damaged there${others}; the migration ends once its content is repaired or no longer retained; see: smalti fsck --repair`;
     throw new BucketError(this.#bucket.where, reason);
   }
 
-  /** A file is deleted from the bucket only once it is intact on the disk. An intact local file is not downloaded. */
-  async #restoreToDisk(files: ImmutableFiles, name: string, size: number): Promise<void> {
+  /**
+   * A file is deleted from the bucket only once the disk has its stored blobs, and none is a suspect. Returns false if
+   * one is. An intact local file is not downloaded.
+   */
+  async #restoreToDisk(files: ImmutableFiles, name: string, size: number): Promise<boolean> {
+    if (files.hasSuspect(name)) return false;
     if (!(await files.isIntactLocally(name, size))) {
       await this.cache.restoreAll(name, size);
-      if (this.#stop.signal.aborted) return;
-      const isComplete = await files.hasAllBlobs(name, size);
-      if (this.#index.isPendingDeletion(name)) return;
-      if (!isComplete) {
-        this.#lost.add(name);
-        return this.markSuspect(name);
-      }
+      if (this.#stop.signal.aborted || this.#index.isPendingDeletion(name)) return true;
+      await files.findSuspects(name, size);
+      if (files.hasSuspect(name)) return false;
     }
-    await syncFile(this.#path(name));
+    await unlessAbsent(this.#path(name), syncFile);
     this.scheduleDeletion(name);
+    return true;
   }
 }
 

@@ -65,6 +65,10 @@ export class DiskBudget implements BlobSpace {
     this.#shortage = { message, atMs: performance.now() };
   }
 
+  dispose(): Promise<unknown> {
+    return this.#disposables.dispose();
+  }
+
   prioritise(digest: Digest): void {
     this.#prioritised.add(digest);
   }

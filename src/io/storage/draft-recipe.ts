@@ -62,6 +62,8 @@ export class DraftRecipe {
       if (delta === undefined) return undefined;
       const extents = splicedExtents(previousExtents, delta, { size, baseBytes });
       if (extents === undefined) return undefined;
+      // An earlier draft may not have been discarded.
+      await removeRecipe(path);
       await link(base, recipeFiles(path).base);
       return new DraftRecipe(options, previousExtents, { delta, extents });
     } catch (error) {

@@ -1,6 +1,13 @@
-import { bigEndian, type Digest, isDigest, readBigEndian } from "../../core/base/index.ts";
-import { BlobError, type BlobStore, type StateStore, StorageError } from "../ports/index.ts";
-import { BlobIndex } from "./blob-index.ts";
+import {
+  bigEndian,
+  CodedError,
+  type Digest,
+  isDigest,
+  readBigEndian,
+} from "../../core/base/index.ts";
+import { sha256 } from "../../core/crypto/index.ts";
+import { BlobError, type BlobStore, type StateStore } from "../ports/index.ts";
+import type { BlobIndex } from "./blob-index.ts";
 import { packName, packNumber } from "./blob-location.ts";
 import type { ImmutableFiles } from "./cold-files.ts";
 import { ignoreDataLoss, type LargeFiles, largeName } from "./large-files.ts";
@@ -14,6 +21,9 @@ export const packedUntil = "packed";
 export function packEndMark({ end }: FileRecordLog): [string, Uint8Array] {
   return [packedUntil, Buffer.concat([bigEndian(end.segment, 4), bigEndian(end.offset, 6)])];
 }
+
+/** Small blobs that are stored with one sync. */
+const adoptedBatchSize = 256;
 
 type Store = BlobStore & { expandRecipe(digest: Digest): Promise<void> };
 
@@ -29,13 +39,14 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     readonly store: Store;
     readonly packs: FileRecordLog;
     readonly large: LargeFiles;
-    readonly index: StateStore;
+    readonly state: StateStore;
+    readonly index: BlobIndex;
   }) {
     this.#store = deps.store;
     this.#packs = deps.packs;
     this.#large = deps.large;
-    this.#state = deps.index;
-    this.#index = new BlobIndex(deps.index);
+    this.#state = deps.state;
+    this.#index = deps.index;
   }
 
   /**
@@ -48,7 +59,7 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     for (const { segment, bytes } of await this.#packs.sealed())
       if (bytes > 0 && segment < current) yield packName(segment);
     if (large !== undefined) return yield* large;
-    for await (const [digest, { kind }] of this.#index.entries())
+    for await (const [digest, { kind }] of this.#index.entries("stored"))
       if (kind === "large") yield largeName(digest);
   }
 
@@ -57,25 +68,52 @@ export class ImmutableBlobFiles implements ImmutableFiles {
     if (digest !== undefined) return this.#large.verify(digest);
     const [segment, reader] = [packNumber(name), this.#packs.reader()];
     for (let offset = 0; offset < size; ) {
-      const record = await reader
-        .read({ segment, offset })
-        .catch((error: unknown) =>
-          error instanceof StorageError ? undefined : ignoreDataLoss(error),
-        );
+      const record = await reader.read({ segment, offset }).catch(ignoreDataLoss);
       if (record === undefined) return false;
       offset += headBytes + record.bytes.length;
     }
     return true;
   }
 
-  async hasAllBlobs(name: string, size: number): Promise<boolean> {
-    if (digestInName(name) !== undefined) return this.isIntact(name);
-    if (await this.isIntactLocally(name, size)) return true;
-    let areAllReadable = true;
-    for await (const [digest, location] of this.#index.entries())
-      if (location.kind === "packed" && location.position.segment === packNumber(name))
-        areAllReadable = (await this.#isReadable(digest)) && areAllReadable;
-    return areAllReadable;
+  hasSuspect(name: string): boolean {
+    const digest = digestInName(name);
+    if (digest !== undefined) return this.#store.state(digest) === "suspect";
+    return this.#index.packedIn(packNumber(name), "suspect").length > 0;
+  }
+
+  async findSuspects(name: string, size: number): Promise<void> {
+    if (await this.isIntactLocally(name, size)) return;
+    const digest = digestInName(name);
+    if (digest === undefined) await this.#readPack(packNumber(name));
+    else if (this.#store.has(digest)) this.#store.suspects.add({ digest, size });
+  }
+
+  /** Unlike other reads, `readMany` bypasses the cache of recent blobs. It omits a blob after any error. */
+  async #readPack(segment: number): Promise<void> {
+    for await (const [digest, location] of this.#index.entries("stored")) {
+      if (location.kind !== "packed" || location.position.segment !== segment) continue;
+      const { done } = await this.#store.readMany([digest]).next();
+      if (done === true) await this.#isReadable(digest);
+    }
+  }
+
+  async adopt(blobs: AsyncIterable<Uint8Array>, vanished: ReadonlySet<string>): Promise<void> {
+    let batch: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
+    const flush = (): Promise<void> =>
+      this.#store.putSmall(batch).catch((error: unknown) => {
+        if (!(error instanceof CodedError) || error.code !== "TAKEN_DOWN") throw error;
+      });
+    for await (const bytes of blobs) {
+      const digest = sha256(bytes);
+      const location = this.#index.get(digest);
+      if (location?.kind === "packed" && vanished.has(packName(location.position.segment)))
+        this.#store.suspects.add({ digest, size: location.size });
+      if ((this.#store.state(digest) ?? "suspect") !== "suspect") continue;
+      if (batch.push({ digest, bytes }) < adoptedBatchSize) continue;
+      await flush();
+      batch = [];
+    }
+    await flush();
   }
 
   /**

@@ -7,12 +7,14 @@
  * - Blob store (`blob-store.ts`): small blobs are packed (`pack-compaction.ts`). Large ones (`large-blobs.ts`) are
  *   whole files, or recipes: deltas against an earlier version (`recipe.ts`). `blob-index.ts` locates both kinds.
  *   After a crash, `large-journal.ts` names the large blobs that the index may lack.
+ * - Disk space: content reserves its size in `disk-budget.ts`; `disk-reserve.ts` keeps a full host working.
  * - Cold storage (`cold-files.ts`): offloads immutable files to an S3 bucket (`s3-bucket.ts`, `claimed-bucket.ts`), and
  *   keeps a local cache of them (`cold-cache.ts`).
  */
 
 export type { BlobStoreOptions } from "./blob-options.ts";
 export { type FileBlobStore, flattenBlobStore, openBlobStore } from "./blob-store.ts";
+export { DiskReserve } from "./disk-reserve.ts";
 export { openRecordLog } from "./record-log.ts";
 export { openS3Bucket } from "./s3-bucket.ts";
 export type { S3Credentials } from "./s3-requests.ts";

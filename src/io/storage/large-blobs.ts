@@ -3,7 +3,7 @@ import { type FileHandle, mkdir, open, rename, rm, stat } from "node:fs/promises
 import { basename, join } from "node:path";
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../core/base/index.ts";
-import { ignoreAbsent, writeFully } from "../files/index.ts";
+import { ignoreAbsent, removeIfPresent, unlessAbsent, writeFully } from "../files/index.ts";
 import {
   BlobError,
   DiskFullError,
@@ -15,10 +15,11 @@ import { type BlobHasher, hashPrefix, writeChecksumFile } from "./checksums.ts";
 import type { ColdFiles } from "./cold-files.ts";
 import { DiskBudget, type Meter } from "./disk-budget.ts";
 import { DraftRecipe, removeRecipe } from "./draft-recipe.ts";
-import { ignoreDataLoss, LargeFiles, largeName } from "./large-files.ts";
+import { LargeFiles, largeName } from "./large-files.ts";
 import { LargeJournal } from "./large-journal.ts";
 import { type ClientBlob, PartialFiles } from "./partial-files.ts";
 import { tagSourceErrors, toWriteError, writeReceived } from "./receiving.ts";
+import { recipeFiles } from "./recipe.ts";
 
 /** Number of new recipes whose splices are remembered. Other hosts request them within seconds. */
 const splicesMax = 1024;
@@ -56,12 +57,16 @@ async function writePart(
   }
 }
 
+function removeDrafts(directory: string): Promise<void> {
+  return removeIfPresent(join(directory, "drafts"));
+}
+
 /** Opens the large blobs of a directory. Creates its subdirectories, and moves the files of earlier formats. */
 export async function openLargeBlobs(
   directory: string,
   { state, cold }: { readonly state: StateStore; readonly cold: ColdFiles | undefined },
 ): Promise<LargeBlobs> {
-  await rm(join(directory, "drafts"), { recursive: true, force: true });
+  await removeDrafts(directory);
   for (const name of ["large", "partial"])
     await mkdir(join(directory, name), { recursive: true, mode: 0o700 });
   const large = new LargeBlobs(directory, new LargeJournal(directory, state), cold);
@@ -192,10 +197,15 @@ export class LargeBlobs {
     blob: { readonly digest: Digest; readonly size: number },
     isRemoved: () => boolean,
   ): Promise<void> {
-    if ((await stat(this.files.path(blob.digest)).catch(ignoreDataLoss)) !== undefined) return;
-    const recipe = await this.files.recipe(blob.digest);
-    if (recipe === undefined) return;
-    await recipe.close();
+    const path = this.files.path(blob.digest);
+    const isRecipe = async (): Promise<boolean> =>
+      (await stat(path).catch(ignoreAbsent)) === undefined &&
+      (await unlessAbsent(recipeFiles(path).recipe, stat)) !== undefined;
+    // A whole file takes precedence. Files of a recipe beside it are leftovers, and so is a base alone.
+    if (!(await isRecipe()))
+      return this.alone(blob.digest, async () => {
+        if (!(await isRecipe())) await removeRecipe(path);
+      });
     const content = this.files.stream(blob, { start: 0, end: blob.size });
     const index = { isStored: isRemoved, markStored: () => undefined };
     const expanded = { ...blob, offset: 0, by: "recipe" };
@@ -204,6 +214,11 @@ export class LargeBlobs {
     } finally {
       await this.partials.remove(expanded);
     }
+  }
+
+  /** Removes drafts that a failure left behind. None may be in use. */
+  removeDrafts(): Promise<void> {
+    return removeDrafts(this.#directory);
   }
 
   /** See `BlobStore.putPart`. */
@@ -280,8 +295,7 @@ export class LargeBlobs {
       throw new BlobError("BLOB_CORRUPT", digest, message);
     }
     // Another transfer of the same blob may have ended at the same moment.
-    while (this.#completing.has(digest)) await this.#completing.get(digest)?.catch(() => undefined);
-    const store = async (): Promise<void> => {
+    await this.alone(digest, async () => {
       // The entry stays as it is, since it may name a pack.
       if (index.isStored()) return discard();
       // A file that is not in the index is damaged or incomplete, so it is replaced.
@@ -295,10 +309,15 @@ export class LargeBlobs {
       index.markStored();
       this.journal.finish(digest);
       this.#cold?.notifyStored(largeName(digest));
-    };
-    const storing = store().finally(() => this.#completing.delete(digest));
-    this.#completing.set(digest, storing);
-    await storing;
+    });
+  }
+
+  /** Changes the files of a blob while nothing else does. */
+  async alone(digest: Digest, change: () => Promise<void>): Promise<void> {
+    while (this.#completing.has(digest)) await this.#completing.get(digest)?.catch(() => undefined);
+    const changing = change().finally(() => this.#completing.delete(digest));
+    this.#completing.set(digest, changing);
+    await changing;
   }
 
   async #commitFile(blob: PartialBlob, handle: FileHandle): Promise<void> {

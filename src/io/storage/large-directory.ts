@@ -1,7 +1,7 @@
 import { opendirSync } from "node:fs";
 import { mkdir, readdir, rename, rm, rmdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { syncDirectory } from "../files/index.ts";
+import { syncDirectory, unlessAbsent } from "../files/index.ts";
 
 /** The name of a file of a large blob: its digest, and the extension of a checksum file or a recipe (delta). */
 const fileName = /^[0-9a-f]{64}(\.[a-z.]+)?$/;
@@ -43,9 +43,7 @@ export class LargeDirectory {
   /** Makes the names in the shards of these files durable. */
   async sync(names: readonly string[]): Promise<void> {
     for (const shard of new Set(names.map((name) => dirname(this.path(name)))))
-      await syncDirectory(shard).catch((error: NodeJS.ErrnoException) => {
-        if (error.code !== "ENOENT") throw error;
-      });
+      await unlessAbsent(shard, syncDirectory);
   }
 
   /** Yields the names of all files, one shard at a time. */

@@ -1,7 +1,8 @@
 import { open, stat } from "node:fs/promises";
 import type { Digest } from "../../core/base/index.ts";
+import { unlessAbsent } from "../files/index.ts";
 import { hashPrefix } from "./checksums.ts";
-import { ignoreDataLoss, type LargeFiles } from "./large-files.ts";
+import type { LargeFiles } from "./large-files.ts";
 import { recipeFiles } from "./recipe.ts";
 
 /** A file that recipes (deltas) have hard links to. */
@@ -21,7 +22,7 @@ export async function* recipesBasedOn(
   removed: ReadonlySet<string>,
 ): AsyncGenerator<Digest> {
   for (const { path, size, recipes } of await orphanedBases(files)) {
-    const file = await open(path).catch(ignoreDataLoss);
+    const file = await unlessAbsent(path, open);
     const hasher = await (file && hashPrefix(file, size).finally(() => file.close()));
     if (hasher === undefined || removed.has(hasher.digest())) yield* recipes;
   }
@@ -46,6 +47,6 @@ async function orphanedBases(files: LargeFiles): Promise<Iterable<Base>> {
 }
 
 async function identify(path: string): Promise<Base | undefined> {
-  const stats = await stat(path, { bigint: true }).catch(ignoreDataLoss);
+  const stats = await unlessAbsent(path, () => stat(path, { bigint: true }));
   return stats && { path, size: Number(stats.size), inode: String(stats.ino), recipes: [] };
 }

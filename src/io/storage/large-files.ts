@@ -18,6 +18,11 @@ import { RecipeFile, totalExtentLength } from "./recipe.ts";
 
 const chunkBytes = limits.blobChunkBytes;
 
+interface IntactCopy {
+  readonly hasher: BlobHasher;
+  readonly size: number;
+}
+
 /**
  * Reads blobs that are too large to be packed. Each is a whole file or a recipe (delta), and a second file has the
  * CRC-32 of each chunk. The checksums protect against bit rot: every piece is verified before it is returned.
@@ -41,23 +46,43 @@ export class LargeFiles {
     return `${this.path(digest)}.chunks`;
   }
 
-  /** The blobs that are recipes, whether they are in the index or not. It lists all files. */
+  /** The blobs that are recipes, or still have the base of one, whether they are in the index or not. It lists all files. */
   async *recipes(): AsyncGenerator<Digest> {
     for await (const names of this.directory.list())
-      for (const name of names) if (name.endsWith(".recipe")) yield name.slice(0, 64) as Digest;
+      for (const name of names) if (name.endsWith(".base")) yield name.slice(0, 64) as Digest;
   }
 
   /** Whether a blob's files match its digest. If so, it rewrites the checksum file. */
   async verify(digest: Digest): Promise<boolean> {
+    const copy = await this.hashIfIntact(digest);
+    if (copy !== undefined) await this.writeChecksums(digest, copy.hasher);
+    return copy !== undefined;
+  }
+
+  /** Reads a blob's files. Returns `undefined` unless they match its digest. */
+  async hashIfIntact(digest: Digest): Promise<IntactCopy | undefined> {
     const size = await this.size(digest);
-    if (size === undefined) return false;
-    const file = await this.open(digest);
+    const file = size === undefined ? undefined : await this.open(digest).catch(ignoreDataLoss);
+    if (size === undefined || file === undefined) return undefined;
     const hasher = await hashPrefix(file, size)
       .catch(ignoreDataLoss)
       .finally(() => file.close());
-    if (hasher?.digest() !== digest) return false;
+    return hasher?.digest() === digest ? { hasher, size } : undefined;
+  }
+
+  /** Like {@link hashIfIntact}, for the object in the bucket. Throws BucketError. */
+  async hashInBucketIfIntact(digest: Digest): Promise<IntactCopy | undefined> {
+    const copy = { hasher: new BlobHasher(), size: 0 };
+    for await (const piece of this.#cold?.read(largeName(digest)) ?? []) {
+      copy.hasher.update(piece);
+      copy.size += piece.length;
+    }
+    return copy.size > 0 && copy.hasher.digest() === digest ? copy : undefined;
+  }
+
+  async writeChecksums(digest: Digest, hasher: BlobHasher): Promise<void> {
+    await this.directory.prepare(digest);
     await writeChecksumFile(this.checksumPath(digest), hasher);
-    return true;
   }
 
   /** Returns a blob's size according to its files; `undefined` for a damaged recipe. */
@@ -104,12 +129,10 @@ export class LargeFiles {
   }
 
   async #recomputeChecksums(digest: Digest): Promise<void> {
-    const hasher = new BlobHasher();
-    for await (const piece of this.#cold?.read(largeName(digest)) ?? []) hasher.update(piece);
-    if (hasher.digest() !== digest)
+    const copy = await this.hashInBucketIfIntact(digest);
+    if (copy === undefined)
       throw new BlobError("BLOB_CORRUPT", digest, `the bucket does not have blob ${digest}`);
-    await this.directory.prepare(digest);
-    await writeChecksumFile(this.checksumPath(digest), hasher);
+    await this.writeChecksums(digest, copy.hasher);
   }
 
   /** Returns the checksums of the chunks. Throws like {@link stream}. */
@@ -200,9 +223,18 @@ export function rotatingBuffers(count: 1 | 2): (bytes: number) => Buffer {
   };
 }
 
-/** Returns `undefined` if the error proves that a file is missing or damaged. Rethrows any other error. */
+/** Unlike resource exhaustion (EMFILE, ENOMEM). Bound: constant. */
+const damageCodes: ReadonlySet<unknown> = new Set([
+  ...["ENOENT", "EIO"],
+  ...["BLOB_CORRUPT", "STORAGE_LOG_CORRUPT"],
+]);
+
+/** Whether an error says that a file is missing or damaged. That may pass, so nothing may be deleted because of it. */
+export function indicatesDamage(error: unknown): boolean {
+  return error instanceof Error && "code" in error && damageCodes.has(error.code);
+}
+
+/** Returns `undefined` if the error {@link indicatesDamage}. Rethrows any other error. */
 export function ignoreDataLoss(error: unknown): undefined {
-  const code = error instanceof Error && "code" in error ? error.code : undefined;
-  if (code === "ENOENT" || code === "EIO" || code === "BLOB_CORRUPT") return undefined;
-  throw error;
+  if (!indicatesDamage(error)) throw error;
 }

@@ -1,6 +1,8 @@
 import { rm, stat } from "node:fs/promises";
+import { dirname } from "node:path";
 import type { Digest } from "../../core/base/index.ts";
-import type { StateStore } from "../ports/index.ts";
+import { isOutOfSpace, listIfPresent } from "../files/index.ts";
+import { type BlobSuspects, DiskFullError, type StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { ColdIndex } from "./cold-index.ts";
 import { removeRecipe } from "./draft-recipe.ts";
@@ -13,39 +15,44 @@ export class LargeRecovery {
   readonly #state: StateStore;
   readonly #index: BlobIndex;
   readonly #large: LargeBlobs;
+  readonly #suspects: BlobSuspects;
 
   constructor(deps: {
     readonly state: StateStore;
     readonly index: BlobIndex;
     readonly large: LargeBlobs;
+    readonly suspects: BlobSuspects;
   }) {
     this.#state = deps.state;
     this.#index = deps.index;
     this.#large = deps.large;
+    this.#suspects = deps.suspects;
   }
 
   /**
-   * Checks the blobs that the previous process was storing or removing, or found damaged. It lists all files only if
-   * the journal is incomplete.
+   * Checks the blobs that the previous process was storing or removing. It lists all files only if the journal is
+   * incomplete. Files that it cannot read become suspects.
    */
   async run(): Promise<void> {
     const { journal, files } = this.#large;
     const journaled = await journal.open();
     // A previous process may have ended after it renamed a file, and before the name was durable.
     await files.directory.sync(journaled);
-    for (const digest of journaled) await this.#check(digest);
-    for (const page of this.#index.suspects()) await this.#settle(page);
+    for (const digest of journaled) {
+      await this.#check(digest, await this.#extensions(digest));
+      await this.#suspects.recheck(digest).catch(() => undefined);
+    }
+    for (const page of this.#index.removed()) await this.#finishRemovals(page);
     const hasListed = !(await journal.isComplete()) && (await this.#checkAll());
-    if (hasListed || journaled.length > 0) await journal.trim(journaled);
+    if (hasListed || journaled.length > 0) await journal.trim(journaled).catch(ignoreFullDisk);
   }
 
-  /** Finishes interrupted removals, and gives damaged recipes (deltas) a second chance. */
-  async #settle(suspects: readonly Digest[]): Promise<void> {
-    for (const digest of suspects)
-      if (this.#index.hasEntry(digest)) await this.#check(digest);
+  async #finishRemovals(removed: readonly Digest[]): Promise<void> {
+    for (const digest of removed)
+      if (this.#index.hasEntry(digest)) await this.#check(digest, await this.#extensions(digest));
       else await this.#large.remove(digest);
-    await this.#large.files.directory.sync(suspects);
-    this.#index.clearSuspects(suspects);
+    await this.#large.files.directory.sync(removed);
+    this.#index.clearRemoved(removed);
   }
 
   /** Returns whether there is any file. */
@@ -57,53 +64,62 @@ export class LargeRecovery {
       await directory.sync(names);
       const present = new Set(names);
       for (const digest of new Set(names.map((name) => name.slice(0, 64) as Digest)))
-        await this.#check(digest, (extension) => present.has(`${digest}${extension}`));
+        await this.#check(digest, extensionsAmong(present, digest));
       if (names.length > unflushedNamesMax) await this.#state.flushed();
     }
     return hasFiles;
   }
 
-  /** Removes the unusable files of a blob, and indexes it if it belongs in the index. */
-  async #check(
-    digest: Digest,
-    exists = (extension: string): boolean | Promise<boolean> => this.#exists(digest, extension),
-  ): Promise<void> {
+  /** The extensions of a blob's files. It lists their directory only if they are not the usual ones. */
+  async #extensions(digest: Digest): Promise<ReadonlySet<string>> {
     const path = this.#large.files.path(digest);
-    const isWhole = await exists("");
-    const isRecipe = !isWhole && (await exists(extensions.recipe));
+    const found = new Set<string>();
+    for (const extension of allExtensions)
+      if (await stat(`${path}${extension}`).catch(ignoreDataLoss)) found.add(extension);
+    if (found.size === 2 && found.has("") && found.has(".chunks")) return found;
+    return extensionsAmong(new Set(await listIfPresent(dirname(path))), digest);
+  }
+
+  /** Removes the leftovers beside a blob's files, and indexes it if the index lacks it. */
+  async #check(digest: Digest, extensions: ReadonlySet<string>): Promise<void> {
+    const path = this.#large.files.path(digest);
+    const isRecipe = !extensions.has("") && extensions.has(recipe);
     // A previous process may have ended while it created, removed or expanded a recipe.
-    if (await exists(".chunks.new")) await rm(`${path}.chunks.new`);
-    if (!isRecipe && (await exists(extensions.base))) await removeRecipe(path);
-    const size = isWhole || isRecipe ? await this.#unindexedSize(digest, isRecipe) : undefined;
-    if (size !== undefined) this.#index.set([[digest, { kind: "large", size }]]);
+    if (extensions.has(".chunks.new")) await rm(`${path}.chunks.new`);
+    if (!isRecipe && extensions.has(base)) await removeRecipe(path);
+    if ((isRecipe || extensions.has("")) && this.#index.lookup(digest) === undefined)
+      await this.#adopt(digest, { hasChecksums: !isRecipe || extensions.has(".chunks") });
   }
 
-  async #exists(digest: Digest, extension: string): Promise<boolean> {
-    const path = `${this.#large.files.path(digest)}${extension}`;
-    return (await stat(path).catch(ignoreDataLoss)) !== undefined;
-  }
-
-  /** Returns the size of a large blob that is missing from the index but belongs in it. Removes unusable files. */
-  async #unindexedSize(digest: Digest, isRecipe: boolean): Promise<number | undefined> {
-    const { files } = this.#large;
-    if (this.#index.hiddenLocation(digest) !== undefined) return undefined;
-    const isKnown = this.#index.hasEntry(digest);
-    // An earlier release cannot read recipes, and marks them as damaged.
-    if (isKnown && (!isRecipe || this.#index.get(digest) !== undefined)) return undefined;
-    // Either the blob was removed and a previous process ended before it deleted all files, or it was stored again
-    // since.
-    const needsVerification =
-      isKnown ||
-      this.#index.isSuspect(digest) ||
-      new ColdIndex(this.#state).isPendingDeletion(largeName(digest)) ||
-      (isRecipe && !(await this.#exists(digest, ".chunks")));
-    const isIntact = !needsVerification || (await files.verify(digest));
-    const size = isIntact ? await files.size(digest) : undefined;
-    if (size === undefined) await this.#large.remove(digest);
-    return size;
+  async #adopt(
+    digest: Digest,
+    { hasChecksums }: { readonly hasChecksums: boolean },
+  ): Promise<void> {
+    const size = await this.#large.files.size(digest);
+    // An earlier release found it damaged, or could not read a recipe; or the blob was removed, and stored again.
+    const isDoubtful =
+      size === undefined ||
+      !hasChecksums ||
+      this.#index.hasEntry(digest) ||
+      this.#index.isRemoved(digest) ||
+      new ColdIndex(this.#state).isPendingDeletion(largeName(digest));
+    if (!isDoubtful) return this.#index.set([[digest, { kind: "large", size }]]);
+    this.#suspects.add({ digest, size: size ?? 0 });
+    // The repair queue tries again.
+    await this.#suspects.recheck(digest).catch(() => undefined);
   }
 }
 
-const extensions = recipeFiles("");
+const { recipe, base } = recipeFiles("");
+const allExtensions = ["", ".chunks", ".chunks.new", recipe, base];
 /** After a shard with more names than this, the listing waits for the state store, so that no backlog grows. */
 const unflushedNamesMax = 1024;
+
+function extensionsAmong(names: ReadonlySet<string>, digest: Digest): ReadonlySet<string> {
+  return new Set(allExtensions.filter((extension) => names.has(`${digest}${extension}`)));
+}
+
+/** The entries stay, and the next start checks them again. */
+function ignoreFullDisk(error: unknown): void {
+  if (!isOutOfSpace(error) && !(error instanceof DiskFullError)) throw error;
+}

@@ -1,6 +1,6 @@
 import { CodedError, type Digest, readBigEndian } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
-import type { BlobStore, Position, StateStore } from "../ports/index.ts";
+import { type BlobStore, type Position, type StateStore, StorageError } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { type BlobLocation, type PackedBlob, packedType, packName } from "./blob-location.ts";
 import type { ColdFiles } from "./cold-files.ts";
@@ -27,7 +27,14 @@ interface SparseSegment {
   readonly bytes: number;
 }
 
-type Store = Pick<BlobStore, "has" | "size" | "readMany"> & {
+interface Pass {
+  /** Only an erasure gives up damaged records. */
+  readonly isErasing: boolean;
+  /** Those of the index, before the live blobs were collected. */
+  readonly restorations: number;
+}
+
+type Store = Pick<BlobStore, "has" | "size" | "readMany" | "suspects"> & {
   readonly cold: ColdFiles | undefined;
   readonly space: DiskBudget;
 };
@@ -63,7 +70,7 @@ export class PackCompaction {
   }
 
   #exclusively<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#queue.then(work);
+    const result = this.#queue.then(() => this.#packs.resume()).then(work);
     this.#queue = result.catch(() => undefined);
     return result;
   }
@@ -82,7 +89,7 @@ export class PackCompaction {
     if (affected.length === 0) return;
     if (affected.at(-1)?.segment === this.#packs.end.segment) await this.#packs.seal();
     await this.#markEnd();
-    await this.#compactAll(affected, usage);
+    await this.#compactAll(affected, usage, { isErasing: true });
     const empty = (await this.#packs.sealed()).filter(({ bytes }) => bytes === 0);
     const left = affected.find((pack) => !empty.some(({ segment }) => segment === pack.segment));
     if (left !== undefined)
@@ -118,21 +125,25 @@ export class PackCompaction {
     // On a full disk, each pack makes room for the next.
     const liveBytes = ({ segment }: SparseSegment): number => usage.get(segment)?.bytes ?? 0;
     return this.#compactAll(
-      sparse.toSorted((a, b) => liveBytes(a) - liveBytes(b)),
+      sparse
+        .filter(({ segment }) => this.#index.packedIn(segment, "suspect").length === 0)
+        .toSorted((a, b) => liveBytes(a) - liveBytes(b)),
       usage,
+      { isErasing: false },
     );
   }
 
   async #compactAll(
     segments: readonly SparseSegment[],
     usage: ReadonlyMap<number, Usage>,
+    { isErasing }: Pick<Pass, "isErasing">,
   ): Promise<number> {
     let freed = 0;
     for (const group of inGroups(segments, usage)) {
       const { restorations } = this.#index;
       const live = await this.#collect(group);
       for (const one of group)
-        freed += await this.#compact(one, live.get(one.segment) ?? [], restorations);
+        freed += await this.#compact(one, live.get(one.segment) ?? [], { restorations, isErasing });
     }
     return freed;
   }
@@ -141,19 +152,23 @@ export class PackCompaction {
   async #compact(
     { segment, bytes }: SparseSegment,
     live: readonly Digest[],
-    restorations: number,
+    { restorations, isErasing }: Pass,
   ): Promise<number> {
     const liveBytes = live.reduce((sum, digest) => sum + (this.#store.size(digest) ?? 0), 0);
+    const damaged = new Set<Digest>();
     await this.#store.space.reserve({ bytes: liveBytes, hasPriority: true }, async () => {
       await this.#move(live);
-      for (const blob of this.#index.hiddenIn(segment)) await this.#moveHidden(blob);
+      for (const state of ["suspect", "withheld"] as const)
+        for (const blob of this.#index.packedIn(segment, state))
+          if (!(await this.#moveUnstored(blob))) damaged.add(blob.digest);
     });
     await this.#state.flushed();
     const mark = this.#state.get(packedUntil);
     const isBeforeMark = mark !== undefined && readBigEndian(mark.subarray(0, 4)) > segment;
-    // A damaged blob cannot be moved. Its segment stays until a read notices the damage.
-    if (!isBeforeMark || live.some((digest) => this.#segmentOf(digest) === segment)) return 0;
-    // A blob that was restored meanwhile may have counted neither as live nor as hidden.
+    const isLeft = (digest: Digest): boolean =>
+      this.#segmentOf(digest) === segment && !(isErasing && damaged.has(digest));
+    if (!isBeforeMark || [...live, ...damaged].some(isLeft)) return 0;
+    // A blob that was restored meanwhile may have been missed in both states.
     if (this.#index.restorations !== restorations) return 0;
     this.#store.cold?.scheduleDeletion(packName(segment));
     await this.#packs.empty(segment);
@@ -161,7 +176,7 @@ export class PackCompaction {
   }
 
   #segmentOf(digest: Digest): number | undefined {
-    const location = this.#index.get(digest);
+    const location = this.#index.lookup(digest)?.location;
     return location?.kind === "packed" ? location.position.segment : undefined;
   }
 
@@ -169,7 +184,7 @@ export class PackCompaction {
   async #measure(end: Position): Promise<ReadonlyMap<number, Usage>> {
     const usage = new Map<number, Usage>();
     for (let i = 0; i <= end.segment; i++) usage.set(i, { count: 0, bytes: 0 });
-    for await (const [, location] of this.#index.entries()) {
+    for await (const [, location] of this.#index.entries("stored")) {
       const used = location.kind === "packed" ? usage.get(location.position.segment) : undefined;
       if (used === undefined) continue;
       used.count++;
@@ -200,20 +215,26 @@ export class PackCompaction {
   /** Returns the live blobs of sealed segments. */
   async #collect(group: readonly SparseSegment[]): Promise<ReadonlyMap<number, Digest[]>> {
     const live = new Map(group.map(({ segment }) => [segment, [] as Digest[]]));
-    for await (const [digest, location] of this.#index.entries())
+    for await (const [digest, location] of this.#index.entries("stored"))
       if (location.kind === "packed") live.get(location.position.segment)?.push(digest);
     return live;
   }
 
-  /** Copies a hidden blob to the end of the packs. A damaged one is given up. */
-  async #moveHidden({ digest, position, size }: PackedBlob): Promise<void> {
+  /** Copies a suspect or withheld blob to the end of the packs. Returns false if its bytes are wrong or cut off. */
+  async #moveUnstored({ digest, position, size }: PackedBlob): Promise<boolean> {
     const range = { start: position.offset, end: position.offset + headBytes + size };
     await this.#store.cold?.cache.restore(packName(position.segment), range);
-    const [bytes] = await this.#packs.readRun([position], [size]).catch(() => []);
-    if (bytes === undefined || sha256(bytes) !== digest) return this.#index.forgetHidden([digest]);
+    const [bytes] = await this.#packs.readRun([position], [size]).catch((error: unknown) => {
+      if (error instanceof StorageError) return [];
+      throw error;
+    });
+    if (bytes === undefined || sha256(bytes) !== digest) return false;
     const moved = this.#packs.append(packedType, bytes);
     await this.#markEnd();
-    this.#index.move(digest, { kind: "packed", position: moved, size });
+    const state = this.#index.lookup(digest)?.state;
+    if (state !== undefined)
+      this.#index.put(digest, { state, location: { kind: "packed", position: moved, size } });
+    return true;
   }
 
   /** Copies small blobs to the end of the packs. */
@@ -224,7 +245,10 @@ export class PackCompaction {
         digests.slice(i, i + moveBatchSize),
       )) {
         // A copy gets a new checksum, which would hide damage, so its hash is verified first.
-        if (sha256(bytes) !== digest) continue;
+        if (sha256(bytes) !== digest) {
+          this.#store.suspects.add({ digest, size: bytes.length });
+          continue;
+        }
         const position = this.#packs.append(packedType, bytes);
         locations.push([digest, { kind: "packed", position, size: bytes.length }]);
       }

@@ -12,26 +12,35 @@ const windowBytes = 1 << 20;
  * packed blobs do not depend on earlier ones.
  */
 export async function* packedRecords(
-  segment: LogSegment,
-  start: number,
-  end: number,
-): AsyncGenerator<LogRecord> {
+  read: (into: Buffer, offset: number) => Promise<void>,
+  { start, end }: Readonly<Record<"start" | "end", number>>,
+): AsyncGenerator<{ readonly offset: number; readonly bytes: Buffer }> {
   let window = Buffer.alloc(0);
   let windowOffset = start;
   for (let offset = start; offset < end; ) {
     if (Math.min(end, offset + recordBytesMax) > windowOffset + window.length) {
       window = Buffer.allocUnsafe(Math.min(windowBytes, end - offset));
       windowOffset = offset;
-      await readFully(segment, window, offset);
+      await read(window, offset);
     }
     const bytes = blobAt(window, offset - windowOffset);
     if (bytes === undefined) offset++;
     else {
-      const position = { segment: segment.number, offset };
-      yield { position, type: packedType, bytes: Buffer.from(bytes) };
+      yield { offset, bytes: Buffer.from(bytes) };
       offset += headBytes + bytes.length;
     }
   }
+}
+
+/** Yields the {@link packedRecords} of a pack on the disk. */
+export async function* scanPack(
+  segment: LogSegment,
+  start: number,
+  end: number,
+): AsyncGenerator<LogRecord> {
+  const read = (into: Buffer, offset: number): Promise<void> => readFully(segment, into, offset);
+  for await (const { offset, bytes } of packedRecords(read, { start, end }))
+    yield { position: { segment: segment.number, offset }, type: packedType, bytes };
 }
 
 /** Returns the blob of the undamaged record at an offset; `undefined` if none begins there. */

@@ -173,6 +173,23 @@ export class FileRecordLog implements RecordLog {
     return this.#syncing;
   }
 
+  /**
+   * After a failed sync, gives up the unsynced records and continues in a new segment. Only for a log whose records are
+   * independent of each other. Throws STORAGE_WRITE_FAILED.
+   */
+  resume(): Promise<void> {
+    if (this.#failure === undefined) return Promise.resolve();
+    this.#syncing = this.#syncing
+      .catch(() => undefined)
+      .then(async () => {
+        if (this.#failure === undefined) return;
+        [this.#buffer, this.#buffered] = [[], 0];
+        await this.#rotate().catch(() => Promise.reject(this.#failure));
+        this.#failure = undefined;
+      });
+    return this.#syncing;
+  }
+
   async #syncNow(): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
     const last = this.#last();

@@ -5,16 +5,11 @@ import { dirname, join } from "node:path";
 import { Readable } from "node:stream";
 import { type Digest, limits } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
-import { diskSpace, replaceFile } from "../files/index.ts";
-import { BlobError, type BlobStore, StorageError } from "../ports/index.ts";
+import { diskSpace, ignoreAbsent, replaceFile, unlessAbsent } from "../files/index.ts";
+import { BlobError, type BlobStore, type SizedBlob, StorageError } from "../ports/index.ts";
 import { hashPrefix } from "./checksums.ts";
 import { LargeFiles } from "./large-files.ts";
 import { PartialFiles } from "./partial-files.ts";
-
-interface SizedBlob {
-  readonly digest: Digest;
-  readonly size: number;
-}
 
 /** How a file became a seed. `present`: the host had its content already. */
 export type SeedOutcome = "reflinked" | "copied" | "present";
@@ -45,9 +40,9 @@ export class SeedStore {
     if (!existsSync(this.#directory)) return undefined;
     try {
       return Number(readFileSync(this.#marker, "utf8")) || 0;
-    } catch {
+    } catch (error) {
       // A removal was interrupted.
-      return 0;
+      return ignoreAbsent(error) ?? 0;
     }
   }
 
@@ -98,9 +93,13 @@ export class SeedStore {
     const small: { readonly digest: Digest; readonly bytes: Uint8Array }[] = [];
     for (const { digest, size } of wanted) {
       const path = this.#path(digest);
-      if ((await stat(path).catch(() => undefined))?.size !== size) continue;
+      if ((await stat(path).catch(ignoreAbsent))?.size !== size) continue;
       if (size > limits.packedBlobBytesMax) await this.#moveLarge(store, { digest, size });
-      else small.push({ digest, bytes: await readFile(path).catch(() => new Uint8Array(0)) });
+      else
+        small.push({
+          digest,
+          bytes: (await unlessAbsent(path, () => readFile(path))) ?? new Uint8Array(0),
+        });
     }
     await store.putSmall(small.filter(({ digest, bytes }) => sha256(bytes) === digest));
     await Promise.all(wanted.map(({ digest }) => this.remove(digest)));
@@ -111,9 +110,9 @@ export class SeedStore {
     const partial = { ...blob, offset: blob.size, by: "seed" };
     try {
       await rename(this.#path(blob.digest), new PartialFiles(this.#blobsDirectory).path(partial));
-    } catch {
+    } catch (error) {
       // Another task has taken it.
-      return;
+      return ignoreAbsent(error);
     }
     try {
       await store.putLarge(partial, Readable.from([]));

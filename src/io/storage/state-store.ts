@@ -1,6 +1,10 @@
 import { mkdir } from "node:fs/promises";
+import { constants } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Overlay } from "../../core/base/index.ts";
+import { diskSpace } from "../files/index.ts";
 import {
+  DiskFullError,
   type FrozenState,
   type StateStore,
   type StateValue,
@@ -51,6 +55,10 @@ const inlineMax = 4096;
 const burst = { entries: 512, first: 2 };
 /** Delay until pending entries are committed, milliseconds. */
 const commitDelayMs = 1000;
+/** A commit is estimated to need a page for each entry, and some more. */
+const pages = { bytes: 4096, extra: 16 };
+/** On a full disk: how long a flush waits for space, its poll interval, and how many entries may wait in memory. */
+const full = { waitMs: 10_000, pollMs: 250, entriesMax: 1_000_000 };
 
 /**
  * A state store in LMDB. Written entries are visible immediately, and reach LMDB up to a second later, many in one
@@ -74,6 +82,8 @@ export class LmdbStateStore implements StateStore {
   #threadCommit: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #failure: StorageError | undefined;
+  /** Whether the last commit found the disk full. Its entries are pending again. */
+  #isFull = false;
   /** Consecutive commits that had more than `burst.entries` entries. */
   #burstLength = 0;
 
@@ -101,7 +111,7 @@ export class LmdbStateStore implements StateStore {
    * Commits a large set of entries now, and a small one later: more may follow, and then all go to the worker thread.
    */
   #scheduleCommit(): void {
-    if (this.#pending.size > inlineMax) this.#commit();
+    if (this.#pending.size > (this.#isFull ? full.entriesMax : inlineMax)) this.#commit();
     else if (this.#pending.size > 0)
       this.#timer ??= setTimeout(() => this.#commitOnTimer(), commitDelayMs);
   }
@@ -122,9 +132,40 @@ export class LmdbStateStore implements StateStore {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     if (this.#threadCommit !== undefined || this.#pending.size === 0) return;
+    this.#isFull = !this.#hasRoom();
+    if (this.#isFull) return this.#postpone();
     this.#burstLength = this.#pending.size > burst.entries ? this.#burstLength + 1 : 0;
     if (this.#pending.size > inlineLimit) this.#commitInThread();
     else this.#commitInline();
+  }
+
+  /** LMDB can overrun a buffer when it reports a failed write, so a commit that is likely to fail is not tried. */
+  #hasRoom(): boolean {
+    try {
+      const { freeBytes, ballastBytes } = diskSpace(this.#directory);
+      const estimate = pages.bytes * (pages.extra + this.#pending.size);
+      return freeBytes >= Math.min(estimate, ballastBytes / 2);
+    } catch {
+      // The open files may still work.
+      return true;
+    }
+  }
+
+  #postpone(): void {
+    this.#isFull = true;
+    if (this.#pending.size > full.entriesMax) this.#failure = this.#fullError();
+    else this.#scheduleCommit();
+  }
+
+  #fullError(): DiskFullError {
+    return new DiskFullError(`the disk is full: cannot write ${this.#directory}; add space`);
+  }
+
+  /** LMDB reports a short write as EIO. A failed transaction leaves the database as it was. */
+  #isOutOfSpace(error: unknown): boolean {
+    const { code } = error as { code?: unknown };
+    const { ENOSPC, EDQUOT, EIO } = constants.errno;
+    return code === ENOSPC || code === EDQUOT || (code === EIO && !this.#hasRoom());
   }
 
   #commitInline(): void {
@@ -133,7 +174,8 @@ export class LmdbStateStore implements StateStore {
       this.#stored.refresh();
       this.#pending.clear();
     } catch (error) {
-      throw this.#recordFailure(error);
+      if (!this.#isOutOfSpace(error)) throw this.#recordFailure(error);
+      this.#postpone();
     }
   }
 
@@ -149,7 +191,11 @@ export class LmdbStateStore implements StateStore {
           this.#stored.refresh();
           this.#committing = new Overlay();
         },
-        (error) => void this.#recordFailure(error),
+        (error) => {
+          if (!this.#isOutOfSpace(error)) return void this.#recordFailure(error);
+          this.#committing.add(this.#pending.entries());
+          [this.#pending, this.#committing, this.#isFull] = [this.#committing, new Overlay(), true];
+        },
       )
       .finally(() => {
         this.#threadCommit = undefined;
@@ -229,10 +275,18 @@ export class LmdbStateStore implements StateStore {
   async flushed(): Promise<void> {
     // The running commit, and then the pending entries. Later ones do not count, or a busy host would wait forever.
     await this.#threadCommit;
-    if (this.#failure === undefined) this.#commit();
-    await this.#threadCommit;
-    if (this.#failure !== undefined) throw this.#failure;
+    await this.#commitOnceThereIsRoom();
     await this.#database.lmdb.flushed;
+  }
+
+  async #commitOnceThereIsRoom(): Promise<void> {
+    for (const untilMs = performance.now() + full.waitMs; ; await sleep(full.pollMs)) {
+      if (this.#failure === undefined) this.#commit();
+      await this.#threadCommit;
+      if (this.#failure !== undefined) throw this.#failure;
+      if (!this.#isFull) return;
+      if (performance.now() > untilMs) throw this.#fullError();
+    }
   }
 
   async frozen(): Promise<FrozenState> {
@@ -257,15 +311,17 @@ export class LmdbStateStore implements StateStore {
   async #allCommitted(): Promise<void> {
     do {
       await this.#threadCommit;
-      if (this.#failure !== undefined) throw this.#failure;
-      this.#commit();
-    } while (this.#threadCommit !== undefined);
+      await this.#commitOnceThereIsRoom();
+    } while (this.#threadCommit !== undefined || this.#pending.size > 0);
   }
 
   async close(): Promise<void> {
     try {
-      if (this.#failure === undefined) await this.#allCommitted();
+      await this.#threadCommit;
+      // On a full disk the rest is dropped, as by a crash.
+      if (this.#failure === undefined && this.#hasRoom()) await this.#allCommitted();
     } finally {
+      this.#failure ??= this.#isFull ? this.#fullError() : undefined;
       clearTimeout(this.#timer);
       await this.#writer.end();
       await this.#database.lmdb.close();

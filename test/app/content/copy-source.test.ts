@@ -47,6 +47,7 @@ test("copies supply only published updates, and cut a running download short", a
     version: "",
     isSeeded: () => false,
     maySupply: () => false,
+    takeSeeds: async () => undefined,
     supply,
   };
   const log = openLog({ level: "silent", format: "json" }, "test");

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { type CheckedData, checkData } from "../../../src/app/host/fsck/data-check.ts";
 import { encodeRetained } from "../../../src/app/host/retention/retention.ts";
+import { SnapshotFiles } from "../../../src/app/host/store/index.ts";
 import { bigEndian, type Digest, Height } from "../../../src/core/base/index.ts";
 import { sha256, sha256Text } from "../../../src/core/crypto/index.ts";
 import {
@@ -18,6 +19,7 @@ import {
   stateKeys,
 } from "../../../src/core/mirror/index.ts";
 import { encodeHeightRecord } from "../../../src/core/mirror/records.ts";
+import { nodeFiles } from "../../../src/io/files/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { noTakedowns } from "../../support/storage/no-takedowns.ts";
 
@@ -93,6 +95,8 @@ async function hostData(t: TestContext) {
       blobs,
       holding: new MirroredSet(),
       fetch: undefined,
+      snapshots: new SnapshotFiles(nodeFiles, "/nonexistent"),
+      fetchPiece: undefined,
       signal: t.signal,
       onFiles: () => undefined,
       ...options,

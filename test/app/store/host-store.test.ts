@@ -44,7 +44,7 @@ describe("recovery of what a host has signed", () => {
       keysDirectory: "/keys",
       openState: async () => state,
       openBlobs: async () => new SimBlobStore(),
-      removeAll: async () => state.clear(),
+      setAside: async () => state.clear(),
     });
     const self = isAway ? undefined : Author(0);
     const about = { isGuardIntact, self, genesisFile: "genesis.json", isAway };
@@ -296,7 +296,7 @@ describe("a store leaves no file open", () => {
       files: disk,
       openState: async () => state,
       openBlobs: async () => new SimBlobStore(),
-      removeAll: async () => state.clear(),
+      setAside: async () => state.clear(),
     });
     return store;
   }

@@ -34,7 +34,7 @@ async function withoutPast(until = 0) {
     files,
     openState: async () => state,
     openBlobs: async () => new SimBlobStore(),
-    removeAll: async () => state.clear(),
+    setAside: async () => state.clear(),
   });
   state.write([[logKeys.past, bigEndian(until, 6)]]);
   return store;

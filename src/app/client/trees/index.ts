@@ -57,6 +57,7 @@ export {
   scanDirectory,
   scanFile,
 } from "./publish/local-tree.ts";
+export { LostContent, type Supplied } from "./publish/lost-content.ts";
 export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./publish/overlap.ts";
 export { type Overlay, overlayOf } from "./publish/overlay.ts";
 export {

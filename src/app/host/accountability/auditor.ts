@@ -185,7 +185,7 @@ export class Auditor implements Service {
       return { digest, bytes: Buffer.concat(chunks), start, at };
     } catch {
       // This host lacks the content itself. It fetches the blob and challenges no mirror for it.
-      this.#deps.content.wantBlob({ digest, size });
+      this.#deps.content.repairs.request({ digest, size });
       return undefined;
     }
   }

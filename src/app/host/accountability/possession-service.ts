@@ -87,7 +87,7 @@ export class PossessionService {
       );
     const bytes = await readRange(store.blobs, content, [start, end]).catch(() => undefined);
     if (bytes === undefined) {
-      localContent.wantBlob({ digest: content, size });
+      localContent.repairs.request({ digest: content, size });
       return fail("BUSY", "this content is being fetched again");
     }
     const hash = possessionHash(nonce, bytes);

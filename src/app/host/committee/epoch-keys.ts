@@ -1,4 +1,4 @@
-import { access, readdir, readFile } from "node:fs/promises";
+import { readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { type Author, type PublicKey, toHex } from "../../../core/base/index.ts";
 import { lineageOf, type Member, type Network } from "../../../core/committee/index.ts";
@@ -8,6 +8,7 @@ import {
   type LoadedKey,
   loadKeyFile,
   replaceFile,
+  unlessAbsent,
 } from "../../../io/files/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
 
@@ -90,11 +91,7 @@ function loadIfIntact(path: string, role: Role): Promise<LoadedKey | undefined> 
 export async function freshKeys(directory: string, target: GroupEpoch): Promise<RoleKeys> {
   const loadOrCreate = async (role: Role): Promise<LoadedKey> => {
     const path = keyFile(directory, keyFilePrefix(target), role);
-    const exists = await access(path).then(
-      () => true,
-      () => false,
-    );
-    if (!exists) return createKeyFile(path, role);
+    if ((await unlessAbsent(path, stat)) === undefined) return createKeyFile(path, role);
     return loadKeyFile(path, role).catch(async (error: unknown) => {
       if (!isTorn(error)) throw error;
       // A crash interrupted the write, so the key was never announced.

@@ -5,7 +5,7 @@ import { type Digest, fromHex, isDigest, toHex } from "../../../core/base/index.
 import type { Network } from "../../../core/committee/index.ts";
 import { scalars } from "../../../core/crypto/index.ts";
 import type { KeyShare } from "../../../core/mirror/index.ts";
-import { eraseKeyFile, replaceFile } from "../../../io/files/index.ts";
+import { eraseKeyFile, replaceFile, unlessAbsent } from "../../../io/files/index.ts";
 
 /**
  * Shares of threshold keys from earlier epochs, in files beside the keys. A writer saves a share that may still be needed
@@ -37,11 +37,9 @@ export async function loadSavedShares(directory: string): Promise<ReadonlyMap<Di
   return shares;
 }
 
-/** Files are written atomically, so one that is missing or unreadable is being erased, or a crash interrupted that. */
+/** Files are written atomically, so one that is missing or malformed is being erased, or a crash interrupted that. */
 async function readShare(path: string): Promise<SavedShare | undefined> {
-  const text = await readFile(path, "utf8").catch((error: NodeJS.ErrnoException) => {
-    if (error.code !== "ENOENT") throw error;
-  });
+  const text = await unlessAbsent(path, () => readFile(path, "utf8"));
   const parsed = v.safeParse(fileSchema, text);
   if (!parsed.success) return undefined;
   const { group, epoch, index, share } = parsed.output;

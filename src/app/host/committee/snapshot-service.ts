@@ -128,7 +128,7 @@ export class SnapshotService implements Service {
 
   async #createAndAdopt(): Promise<void> {
     const { store, network, newest } = this.#deps;
-    if (!this.#isFarBehind(newest.epoch)) await removeOrphanedPieces(store);
+    if (!this.#isFarBehind(newest.epoch)) await this.#removeOrphans();
     const ended = store.takeEnded();
     if (ended !== undefined) await this.#create(ended);
     this.#reportMissing();
@@ -156,8 +156,16 @@ export class SnapshotService implements Service {
         log.info({ epoch: snapshot.epoch }, "made a snapshot of the state");
     } catch (error) {
       log.error({ reason: String(error) }, "cannot make a snapshot of the state");
-      await removeOrphanedPieces(store);
+      await this.#removeOrphans();
     }
+  }
+
+  /** After a failure they stay until the next start or epoch. */
+  #removeOrphans(): Promise<void> {
+    const { store, log } = this.#deps;
+    return removeOrphanedPieces(store).catch((error: unknown) =>
+      log.warn({ reason: String(error) }, "cannot remove unused pieces of snapshots"),
+    );
   }
 
   /** Makes it visible if this host has no snapshot of an epoch that should have one. */
@@ -200,7 +208,8 @@ export class SnapshotService implements Service {
         { epoch: snapshot.epoch },
         "the state of this host differs from that of a quorum; check it with: smalti fsck",
       );
-    await offerSnapshot(store, certified.digest === snapshot.digest ? snapshot : undefined);
+    offerSnapshot(store.state, certified.digest === snapshot.digest ? snapshot : undefined);
+    await this.#removeOrphans();
     this.#reportMissing();
     const start = epochOf(network, snapshot.epoch)?.parent?.at;
     if (config.retain.history === "epoch" && start !== undefined)

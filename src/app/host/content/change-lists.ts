@@ -91,7 +91,7 @@ export class ChangeLists {
   async #decode(digest: Digest): Promise<ChangeList | undefined> {
     if (!this.#blobs.has(digest)) return undefined;
     const list = await this.read(digest).catch((error: unknown) => {
-      // The store drops a damaged blob. After any other error, the list must not count as absent.
+      // A damaged blob becomes a suspect. After any other error, the list must not count as absent.
       if (this.#blobs.has(digest)) throw error;
     });
     const decoded = list && (await runInSlices(list.read()));

@@ -285,11 +285,6 @@ export class ContentFetcher {
   fetchEarly(...args: Parameters<BlobFetcher["fetchEarly"]>): Promise<boolean> {
     return this.#fetcher.fetchEarly(...args);
   }
-
-  /** Fetches a missing blob that a client requested. */
-  async fetchBlob(digest: Digest, size: number, isWanted: () => boolean): Promise<void> {
-    await this.#fetcher.fetch([[digest, size]], { isWanted });
-  }
 }
 
 /**

@@ -1,5 +1,6 @@
 import type { Digest } from "../../../core/base/index.ts";
 import type { ChangeList } from "../../../core/mirror/index.ts";
+import type { SizedBlob } from "../../../io/ports/index.ts";
 import type { Bases, PublishedFile } from "./fetch-options.ts";
 
 /** A published file that a host wants, with its size in bytes. */
@@ -22,6 +23,8 @@ export interface CopySource {
    * private file among the seeds.
    */
   supply(files: Iterable<SizedFile>, isWanted: (file: SizedFile) => boolean): Promise<void>;
+  /** Stores those of the blobs that a seed has. The small ones are in memory together. */
+  takeSeeds(blobs: readonly SizedBlob[]): Promise<void>;
 }
 
 /** Yields the files that an update writes. */

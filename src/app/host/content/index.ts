@@ -23,7 +23,6 @@ export {
 export type { IncomingRelays } from "./incoming-relays.ts";
 export { fetchOwner, LargeContent } from "./large-content.ts";
 export { LargeIntake } from "./large-intake.ts";
-export { LostBlobs } from "./lost-blobs.ts";
 export { missingBlobs } from "./missing-blobs.ts";
 export { Offers } from "./offers.ts";
 export { setBit } from "./pieces.ts";

@@ -39,8 +39,12 @@ export class CopyKeeper implements Service {
   async #poll(): Promise<void> {
     const { copies, content, repair, heads, log } = this.#deps;
     // A static mirror serves by path, and only a scan finds the path of a lost blob.
-    if (content.losses > this.#losses && copies.mirrors.urls.length > 0 && repair.reportMissing())
-      this.#losses = content.losses;
+    if (
+      content.repairs.losses > this.#losses &&
+      copies.mirrors.urls.length > 0 &&
+      repair.reportMissing()
+    )
+      this.#losses = content.repairs.losses;
     const untilMs = copies.pollSeeds();
     if (untilMs === undefined) return;
     await this.#removeTakenDown(untilMs);

@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import type { Digest } from "../../../core/base/index.ts";
-import type { BlobStore } from "../../../io/ports/index.ts";
+import type { BlobStore, SizedBlob } from "../../../io/ports/index.ts";
 import type { SeedStore } from "../../../io/storage/index.ts";
 import type { CopySource, PublishedFile, SizedFile } from "../content/index.ts";
 import type { StaticMirrors } from "./static-mirrors.ts";
@@ -66,12 +66,16 @@ export class PlainCopies implements CopySource {
     await this.#supplyBatch([...batch.values()]);
   }
 
+  takeSeeds(blobs: readonly SizedBlob[]): Promise<void> {
+    return this.seeds.moveInto(
+      this.#deps.blobs,
+      blobs.filter(({ digest }) => this.isSeeded(digest)),
+    );
+  }
+
   async #supplyBatch(files: readonly SizedFile[]): Promise<void> {
     const { blobs, source } = this.#deps;
-    await this.seeds.moveInto(
-      blobs,
-      files.filter(({ digest }) => this.isSeeded(digest)),
-    );
+    await this.takeSeeds(files);
     const rest = files.filter(({ digest, hasBase }) => hasBase !== true && !blobs.has(digest));
     if (rest.length > 0) await source.fetch(rest);
   }

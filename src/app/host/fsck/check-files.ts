@@ -16,8 +16,8 @@ export const wrongDigestFault = "its content has the wrong SHA-256";
 const isSmall = ({ size }: FileContent): boolean => size <= limits.packedBlobBytesMax;
 
 /**
- * Reads files, and returns what is wrong with each one that is not intact. The store drops a damaged blob from its
- * index, so that it can be stored again. Throws `BucketError`, and the reason of `signal`.
+ * Reads files, and returns what is wrong with each one that is not intact. A damaged blob becomes a
+ * suspect. Throws `BucketError`, and the reason of `signal`.
  */
 export async function checkFiles(
   blobs: BlobStore,

@@ -6,7 +6,7 @@ import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
 import { type FsckProblem, type FsckReport, fsckProblemsMax } from "../../shared/api/index.ts";
 import { fileAt, type TakedownFilter } from "../content/index.ts";
 import { isHeightKept, type KeptHeights, readKeptHeights } from "../retention/index.ts";
-import { Archive } from "../store/index.ts";
+import { Archive, type CheckedSnapshots, checkSnapshots } from "../store/index.ts";
 import { checkFiles, type FileContent, RecentFiles, wrongDigestFault } from "./check-files.ts";
 import { DifferenceWalker, type WalkItem } from "./walk-difference.ts";
 
@@ -16,14 +16,13 @@ const stepsPerYield = 128;
 const batchFilesMax = 256;
 
 /** The data to check. A running host may change them during the check. */
-export interface CheckedData {
+export interface CheckedData extends Omit<CheckedSnapshots, "state"> {
   readonly state: StateStore;
   readonly blobs: BlobStore;
   readonly holding: MirroredSet;
-  readonly takedowns: Pick<TakedownFilter, "mayBeErased">;
+  readonly takedowns: Pick<TakedownFilter, "isWithheld">;
   /** Fetches content, given as sizes by digest, as far as other hosts have it. Without it, nothing is repaired. */
   readonly fetch: ((wanted: ReadonlyMap<Digest, number>) => Promise<unknown>) | undefined;
-  readonly signal: AbortSignal;
   /** Called with the number of files checked so far. */
   readonly onFiles: (files: number) => void;
 }
@@ -36,7 +35,7 @@ interface FoundFile extends FileContent {
 
 /**
  * Checks the leaves of the transparency log against the certified root, and then the directories and the SHA-256 of
- * each file of the retained heights that are complete when it begins. Throws STORAGE_*, `BucketError`, and the reason
+ * each file of the retained heights that are complete when it begins, and the snapshots. Missing files become suspects. Throws STORAGE_*, `BucketError`, and the reason
  * of `signal`.
  */
 export function checkData(data: CheckedData): Promise<FsckReport> {
@@ -66,6 +65,10 @@ class DataCheck {
     const leaves = await this.#checkLog();
     const heights = this.#completeHeight;
     await this.#checkHeights(heights);
+    for await (const { epoch, name, isRepaired } of checkSnapshots(this.#data)) {
+      const detail = `missing or damaged in the snapshot of epoch ${epoch}`;
+      this.#report({ kind: "snapshot", what: name, detail }, isRepaired);
+    }
     const problems = [...this.#problems.values()];
     return { leaves, heights, ...this.#counts, problems, unlisted: this.#unlisted };
   }
@@ -151,9 +154,9 @@ class DataCheck {
     else if (item.kind === "damaged") {
       // The walk of a height that was dropped meanwhile reports only nodes of the newest trees.
       const at = isHeightKept(this.#kept, height) ? height : this.#completeHeight;
-      const { directoriesFrom, nodes } = this.#archive;
+      const { directoriesFrom, hasLostDirectories, nodes } = this.#archive;
       // No host may have had the directories of a height before the snapshot with which this one began.
-      if (at < directoriesFrom && nodes(item.root) === undefined) return;
+      if (at < directoriesFrom && !hasLostDirectories && nodes(item.root) === undefined) return;
       const detail = `missing or damaged at height ${at}`;
       this.#report({ kind: "directory", what: item.root, detail });
     } else if (!this.#recent.has(item))
@@ -164,7 +167,7 @@ class DataCheck {
     const { blobs, signal, onFiles, takedowns } = this.#data;
     const batch = this.#batch.filter(
       ({ names, digest }) =>
-        blobs.has(digest) || !takedowns.mayBeErased(fileAt(names.join("/"), digest)),
+        blobs.has(digest) || !takedowns.isWithheld(fileAt(names.join("/"), digest)),
     );
     this.#batch = [];
     const distinct = new Map(batch.map((file) => [file.digest, file]));
@@ -205,15 +208,18 @@ class DataCheck {
     faults: ReadonlyMap<Digest, string>,
   ): Promise<ReadonlySet<Digest>> {
     const { blobs, fetch, signal } = this.#data;
-    if (fetch === undefined || damaged.size === 0) return new Set();
     const files = [...damaged].map(([digest, size]) => ({ digest, size }));
-    // The store keeps a blob whose checksums are right, even if its SHA-256 is wrong. It also keeps one after an error
-    // such as EMFILE. That one must stay, since it may be the last copy.
-    const isWrong = ({ digest, size }: FileContent): boolean =>
-      faults.get(digest) === wrongDigestFault && blobs.size(digest) === size;
-    await blobs.remove(files.filter(isWrong).map(({ digest }) => digest));
+    // A blob stays stored if its checksums are right but its SHA-256 is wrong, and after an error such as EMFILE.
+    for (const file of files)
+      if (!blobs.has(file.digest) || faults.get(file.digest) === wrongDigestFault)
+        blobs.suspects.add(file);
+    if (fetch === undefined || damaged.size === 0) return new Set();
     const kept = files.filter(({ digest }) => blobs.has(digest));
-    await fetch(damaged);
+    for (const { digest } of files) {
+      signal.throwIfAborted();
+      await blobs.suspects.recheck(digest, { isForced: true });
+    }
+    await fetch(new Map([...damaged].filter(([digest]) => !blobs.has(digest))));
     const remaining = await checkFiles(blobs, kept, signal);
     return new Set(
       [...damaged.keys()].filter((digest) => blobs.has(digest) && !remaining.has(digest)),

@@ -6,6 +6,7 @@ import { type FsckLine, fsckRoute } from "../../shared/api/index.ts";
 import type { ContentFetcher, TakedownFilter } from "../content/index.ts";
 import type { HostStore } from "../store/index.ts";
 import { checkData } from "./data-check.ts";
+import { pieceFetcher } from "./repair.ts";
 
 const progressEveryMs = 1000;
 
@@ -13,7 +14,8 @@ const progressEveryMs = 1000;
 interface CheckedHost {
   /** Its data directory. */
   readonly directory: string;
-  readonly store: Pick<HostStore, "state" | "blobs">;
+  readonly store: Pick<HostStore, "state" | "blobs" | "snapshots">;
+  readonly sources: readonly string[];
   readonly holding: MirroredSet;
   readonly takedowns: TakedownFilter;
   readonly fetcher: Pick<ContentFetcher, "fetchAvailable">;
@@ -57,8 +59,10 @@ async function respond(
     const report = await checkData({
       state: store.state,
       blobs: store.blobs,
+      snapshots: store.snapshots,
+      fetchPiece: shouldRepair ? pieceFetcher(current().sources) : undefined,
       holding,
-      takedowns: { mayBeErased: (file) => current().takedowns.mayBeErased(file) },
+      takedowns: { isWithheld: (file) => current().takedowns.isWithheld(file) },
       // A fetch ends with its epoch, and a host that stops closes this server first.
       fetch: shouldRepair
         ? (wanted) => Promise.race([current().fetcher.fetchAvailable(wanted), closed])

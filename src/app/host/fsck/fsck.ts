@@ -1,7 +1,7 @@
 import { readdir, realpath } from "node:fs/promises";
 import { join } from "node:path";
 import type { PublicKey } from "../../../core/base/index.ts";
-import { loadKeyFile, lockIdentity } from "../../../io/files/index.ts";
+import { type Lock, loadKeyFile, nodeFiles } from "../../../io/files/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { type BlobStoreOptions, openBlobStore } from "../../../io/storage/index.ts";
 import type { FsckReport } from "../../shared/api/index.ts";
@@ -9,14 +9,16 @@ import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { MirroredTrees } from "../retention/index.ts";
 import {
   Archive,
+  lockStore,
   migrateData,
   readDataFormat,
   readGroupEpoch,
+  SnapshotFiles,
   type StorageBackend,
 } from "../store/index.ts";
 import { OperatorChoices, WithheldContent } from "../takedown/index.ts";
 import { checkData } from "./data-check.ts";
-import { repair } from "./repair.ts";
+import { pieceFetcher, repair } from "./repair.ts";
 import { requestCheck } from "./request-check.ts";
 
 interface FsckOptions {
@@ -37,9 +39,9 @@ export async function fsck(directory: string, options: FsckOptions): Promise<Fsc
   const config = await loadConfig(directory);
   const home = homeOf(directory, config);
   const { publicKey } = await loadKeyFile(join(home.keysDirectory, "node.json"), "node");
-  let lock: Awaited<ReturnType<typeof lockIdentity>>;
+  let lock: Lock;
   try {
-    lock = await lockIdentity(publicKey);
+    lock = await lockStore(home.dataDirectory, publicKey);
   } catch (error) {
     const isInUse = error instanceof Error && "code" in error && error.code === "IDENTITY_IN_USE";
     const report = isInUse ? await checkRunning(config, home, options) : undefined;
@@ -79,7 +81,7 @@ async function checkStopped(
       "STORAGE_OLD_FORMAT",
       `${home.dataDirectory} was written by an earlier release: start the host, which migrates it, and check again`,
     );
-  const names = await readdir(home.dataDirectory).catch((): string[] => []);
+  const names = await readdir(home.dataDirectory);
   const hasRun = names.includes("log");
   if (hasRun && !names.includes("state")) throw missingStateError(home);
   await migrateData(home.dataDirectory);
@@ -105,6 +107,8 @@ async function checkStopped(
       holding,
       takedowns: new WithheldContent(archive, choices, () => newest?.height ?? 0),
       fetch: sources && ((wanted) => repair(blobs, wanted, sources.servers)),
+      snapshots: new SnapshotFiles(nodeFiles, home.dataDirectory),
+      fetchPiece: sources && pieceFetcher(sources.servers),
       signal: new AbortController().signal,
       onFiles,
     });

@@ -1,6 +1,8 @@
 import { type Digest, limits } from "../../../core/base/index.ts";
+import type { SnapshotRef } from "../../../core/committee/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { ContentClient } from "../../client/trees/index.ts";
+import { call, snapshotPieceEndpoint } from "../../shared/api/index.ts";
 import { defaultTimeoutMs } from "../../shared/http/index.ts";
 import { LargeContent } from "../content/index.ts";
 import { openLog } from "../telemetry/index.ts";
@@ -43,4 +45,18 @@ async function fetchLarge(
       .catch(() => undefined);
     if (blobs.has(blob.digest)) return;
   }
+}
+
+/** Returns a function that yields what each of the `servers` sends as a piece of a snapshot. */
+export function pieceFetcher(
+  servers: readonly string[],
+): (piece: SnapshotRef) => AsyncIterable<Uint8Array> {
+  return async function* ({ digest, bytes }) {
+    for (const server of servers) {
+      const piece = await call(server, snapshotPieceEndpoint, { digest, bytes }).catch(
+        () => undefined,
+      );
+      if (piece !== undefined) yield piece;
+    }
+  };
 }

@@ -1,19 +1,9 @@
 import { statSync } from "node:fs";
-import {
-  type FileHandle,
-  mkdir,
-  open,
-  readdir,
-  realpath,
-  rename,
-  rm,
-  utimes,
-} from "node:fs/promises";
+import { type FileHandle, mkdir, open, readdir, rename, rm, utimes } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { LRUCache } from "lru-cache";
-import { CodedError, type Digest, isDigest, type PublicKey } from "../../../core/base/index.ts";
-import { sha256 } from "../../../core/crypto/index.ts";
-import { lockIdentity } from "../../../io/files/index.ts";
+import { CodedError, type Digest, isDigest } from "../../../core/base/index.ts";
+import { lockDirectory } from "../../../io/files/index.ts";
 
 /** Each file takes about 250 bytes of memory. */
 const filesMax = 1_000_000;
@@ -59,9 +49,8 @@ export class CacheDirectory {
   /** Locks the directory, and finds the files of earlier runs. Throws USAGE. */
   async load(): Promise<void> {
     try {
-      await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-      const name: string = sha256(Buffer.from(await realpath(this.#directory)));
-      this.#lock = await lockIdentity(name as PublicKey);
+      this.#lock = await lockDirectory(this.#directory);
+      if (this.#lock === undefined) throw new CodedError("BUSY", "another proxy uses it");
       await rm(this.scratch, { recursive: true, force: true });
       await mkdir(this.scratch);
       for (const [digest, entry] of await this.#list()) {
@@ -71,8 +60,7 @@ export class CacheDirectory {
       await this.reserve(0);
     } catch (error) {
       await this.close();
-      const { code, message } = error as NodeJS.ErrnoException;
-      const reason = code === "IDENTITY_IN_USE" ? "another proxy uses it" : message;
+      const { message: reason } = error as Error;
       throw new CodedError(
         "USAGE",
         `cannot keep the cache in ${this.#directory}: ${reason}; choose another --cache-dir`,

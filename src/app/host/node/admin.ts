@@ -95,9 +95,9 @@ export async function openAdmin(
   removalRoutes(server, current);
   fsckRoutes(server, () => {
     const { host, storage } = current();
-    const { store, content, fetcher, takedowns } = storage;
+    const { store, content, fetcher, takedowns, sources } = storage;
     const holding = content.retainer.mirroredTrees.served;
-    return { directory: host.home.dataDirectory, store, holding, fetcher, takedowns };
+    return { directory: host.home.dataDirectory, store, holding, fetcher, takedowns, sources };
   });
   blobRoutes(server, () => current().storage.store);
   decisionRoutes(server, current);
@@ -107,8 +107,11 @@ export async function openAdmin(
 /** Routes that remove content: garbage collection and takedowns. */
 function removalRoutes(server: FastifyInstance, current: () => Epoch): void {
   server.post(collectGarbageEndpoint.route, async (request) => {
-    const options = { isDry: (request.body as { dry?: unknown } | null)?.dry === true };
-    const report = await current().gateway.use(retentionFeature).collector.run(options);
+    const { dry, acceptLoss } = (request.body ?? {}) as { dry?: unknown; acceptLoss?: unknown };
+    const options = { isDry: dry === true };
+    const { collector } = current().gateway.use(retentionFeature);
+    if (acceptLoss === true && dry !== true) collector.acceptLoss();
+    const report = await collector.run(options);
     const erased = await current().gateway.use(takedownFeature).enforcer.eraseNow(options);
     return { ...report, erased };
   });

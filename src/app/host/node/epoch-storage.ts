@@ -224,8 +224,9 @@ async function terminateHost(
   error: unknown,
   { store, fatal }: { readonly store: HostStore; readonly fatal: (error: unknown) => void },
 ): Promise<void> {
-  // A damaged state implies nothing about the write-ahead log and the guard, which decide whether this host may sign.
-  if (error instanceof StorageError && error.code !== "STORAGE_STATE_CORRUPT")
+  // These imply nothing about the write-ahead log and the guard, which decide whether this host may sign.
+  const harmless = ["STORAGE_STATE_CORRUPT", "DISK_FULL"];
+  if (error instanceof StorageError && !harmless.includes(error.code))
     await store.markFailed(error.message);
   fatal(error);
 }

@@ -35,7 +35,14 @@ import {
   TimelineService,
   WaitingService,
 } from "../publishing/index.ts";
-import { ContentRepair, GarbageCollector, Scrubber } from "../retention/index.ts";
+import {
+  ContentRepair,
+  GarbageCollector,
+  Resupply,
+  type RetentionHost,
+  retentionRoutes,
+  Scrubber,
+} from "../retention/index.ts";
 import {
   newestSignedCheckpoint,
   ThresholdKeyService,
@@ -112,35 +119,45 @@ export const splitsFeature: Feature<SplitService> = {
 };
 
 /** Garbage collection, fetching of missing content, and scrubbing. */
-export const retentionFeature: Feature<{
-  readonly collector: GarbageCollector;
-  readonly repair: ContentRepair;
-  readonly scrubber: Scrubber;
-}> = {
+export const retentionFeature: Feature<
+  RetentionHost & {
+    readonly collector: GarbageCollector;
+    readonly repair: ContentRepair;
+    readonly scrubber: Scrubber;
+  }
+> = {
   open({ host, storage, role, writer }, use) {
     const { config, neighbours, nodeKey, verifier, uploads } = host;
-    const { store, content, fetcher, terminate } = storage;
+    const { store, fetcher, terminate } = storage;
     const { audits } = use(accountabilityFeature);
     const { signer } = use(signingFeature);
     const reserves = (digest: Digest): boolean =>
       fetcher.incoming.reserves(digest) ||
       (writer !== undefined && (signer.reserves(digest) || uploads.reserves(digest)));
     const deps = { ...storage, config, verifier };
+    const isOwnClock = writer !== undefined && storage.network.writers.length === 1;
     return {
-      collector: new GarbageCollector({ ...deps, role }, { reserves }),
+      collector: new GarbageCollector(
+        { ...deps, role, reserve: host.reserve, isOwnClock },
+        { reserves },
+      ),
       repair: new ContentRepair({ ...deps, neighbours, nodeKey, reports: () => audits.all() }),
+      resupply: new Resupply(store.blobs),
+      keeps: (height) =>
+        height <= storage.heads.servedHeight && storage.content.retainer.keeps(height),
       scrubber: new Scrubber(
-        {
-          blobs: store.blobs,
-          state: store.state,
-          fail: terminate,
-          wantBlob: (blob) => content.wantBlob(blob),
-        },
+        { blobs: store.blobs, state: store.state, fail: terminate },
         config.durability.scrub_days,
       ),
     };
   },
-  services: ({ collector, repair, scrubber }) => [collector, repair, scrubber],
+  services: ({ collector, repair, scrubber }, { storage }) => [
+    collector,
+    repair,
+    scrubber,
+    storage.content.repairs,
+  ],
+  routes: retentionRoutes,
 };
 
 /** Audits of static mirrors, and the removal of unused seeds. */

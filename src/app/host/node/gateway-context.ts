@@ -124,7 +124,7 @@ function treeAccess({
     },
     mapError: (error) =>
       error instanceof BucketError ? { status: 503, code: error.code } : undefined,
-    refetchBlob: (blob) => content.wantBlob(blob),
+    refetchBlob: (blob) => content.repairs.request(blob),
   };
 }
 

@@ -1,4 +1,4 @@
-import { access } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { CodedError } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
@@ -7,10 +7,11 @@ import type { LogWitness } from "../../../core/log-witness/index.ts";
 import {
   type LoadedKey,
   loadKeyFile,
-  lockIdentity,
   readUserText,
+  unlessAbsent,
 } from "../../../io/files/index.ts";
 import { SodiumVerifier } from "../../../io/signatures/index.ts";
+import { DiskReserve } from "../../../io/storage/index.ts";
 import { ConfigError, parseGenesis } from "../../shared/genesis/index.ts";
 import { type Bandwidth, createBandwidth } from "../../shared/http/index.ts";
 import { lastEpochMarker } from "../committee/index.ts";
@@ -32,6 +33,7 @@ import {
   type HostStore,
   installSnapshot,
   localStorageBackend,
+  lockStore,
   migrateData,
   openHostStore,
   rebuildState,
@@ -39,6 +41,7 @@ import {
   resolveEpochPosition,
   rewind,
   unfinishedTransfer,
+  writersToRecoverMin,
 } from "../store/index.ts";
 import { Tickets } from "../sync/index.ts";
 import { OperatorChoices } from "../takedown/index.ts";
@@ -65,11 +68,12 @@ export interface HostContext {
   readonly logWitnesses: readonly LogWitness[];
   readonly takedownChoices: OperatorChoices;
   readonly openState: StorageBackend["openState"];
+  readonly reserve: DiskReserve;
   release(): Promise<void>;
 }
 
 /**
- * Reads the configuration, genesis and node key from a home directory, and locks the identity. Throws CONFIG_*,
+ * Reads the configuration, genesis and node key from a home directory, and locks the store. Throws CONFIG_*,
  * GENESIS_*, KEY_*, IDENTITY_IN_USE.
  */
 export async function openHostContext(
@@ -85,14 +89,17 @@ export async function openHostContext(
     source: home.genesisFile,
     isFounding: await isFounding(home, { network, nodeKey: nodeKey.publicKey }),
   });
-  const isJoining = await access(home.joinFile).then(
-    () => true,
-    () => false,
-  );
+  const isJoining = (await unlessAbsent(home.joinFile, stat)) !== undefined;
   const takedownChoices = await OperatorChoices.load(home, config);
   const logWitnesses = await loadLogWitnesses(directory, config);
-  const lock = await lockIdentity(nodeKey.publicKey);
+  const lock = await lockStore(home.dataDirectory, nodeKey.publicKey);
   const log = openLog(config.logging, config.moniker);
+  if (!lock.isEnforced)
+    log.warn({}, "the data directory cannot be locked here; never mount it in two containers");
+  const reserve = new DiskReserve(home.dataDirectory, (error) =>
+    log.warn({ reason: String(error) }, "cannot manage the reserve of disk space"),
+  );
+  await reserve.start();
   const verifier = new SodiumVerifier();
   const { signer } = nodeKey;
   return {
@@ -119,7 +126,8 @@ export async function openHostContext(
     takedownChoices,
     logWitnesses,
     registers: new RegisterService(openState),
-    release: () => lock.release(),
+    reserve,
+    release: () => reserve.stop().finally(() => lock.release()),
   };
 }
 
@@ -179,12 +187,15 @@ export async function openEpochStore(
   const blobs =
     previous === undefined ? await blobStoreOptions(config, home, nodeKey.publicKey) : {};
   if (previous === undefined) await migrate(host, genesisNetwork);
+  const isIrreplaceable = previous === undefined && (await hasTooFewPeers(host, genesisNetwork));
   const opened =
     previous === undefined
       ? await openHostStore(
           home.dataDirectory,
           {
-            ...localStorageBackend({ ...blobs, onError, onRecovery }),
+            ...localStorageBackend({ ...blobs, isIrreplaceable, onError, onRecovery }),
+            isIrreplaceable,
+            vitalFiles: host.reserve.files,
             openState: host.openState,
             keysDirectory: home.keysDirectory,
           },
@@ -195,6 +206,7 @@ export async function openEpochStore(
     throw new CodedError("INTERNAL", "the position is chosen with the store");
   const { store } = opened;
   onStore(store);
+  host.reserve.disposables = store.blobs.space;
   if (previous === undefined) await store.skips.restore();
   if (await rebuild(host, store, genesisNetwork))
     return openEpochStore(host, { previous: store, onStore });
@@ -206,6 +218,18 @@ export async function openEpochStore(
     await installSnapshot(store, { snapshot, newest });
   } else if (!(await rewind(store, { newest, verifier }))) return { ...opened, position };
   return openEpochStore(host, { previous: store, onStore });
+}
+
+/** Whether this host last signed in a committee whose other writers cannot restore its data. */
+async function hasTooFewPeers(
+  { config, home, nodeKey }: HostContext,
+  genesis: Network,
+): Promise<boolean> {
+  if (config.role !== "writer") return false;
+  const signed = await lastEpochMarker(home.keysDirectory, genesis);
+  const isFounder = genesis.writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
+  const writers = signed === undefined && isFounder ? genesis.writers.length : signed?.writers;
+  return writers !== undefined && writers < writersToRecoverMin;
 }
 
 /** Rebuilds a state that was lost after the first epoch, and logs the result. Returns whether it rebuilt the state. */

@@ -247,6 +247,7 @@ class Host {
 
   async stop(): Promise<void> {
     this.#isStopped = true;
+    await this.#context.reserve.stop();
     await this.#advancing;
     await this.#services.stop();
   }

@@ -17,7 +17,7 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
   const { network, archive, heads, store } = epoch.storage;
   const vitals = writer?.vitals;
   const { state } = role;
-  const diskProblem = store.blobs.space.problem;
+  const diskProblem = epoch.host.reserve.problem ?? store.blobs.space.problem;
   const leaf = archive.height(heads.servedHeight)?.leaf;
   const decoded =
     leaf === undefined ? undefined : decodeLeaf(archive.leaf(leaf) ?? new Uint8Array(0));

@@ -6,12 +6,11 @@ import {
   releasedTreeName,
   stateKeys,
 } from "../../../core/mirror/index.ts";
-import type { BlobStore } from "../../../io/ports/index.ts";
+import type { BlobStore, SizedBlob } from "../../../io/ports/index.ts";
 import type { Config } from "../config/index.ts";
 import {
   Completion,
   type ContentFetcher,
-  LostBlobs,
   type PreviousDigest,
   type RetryingTasks,
   type TakedownFilter,
@@ -20,6 +19,7 @@ import type { Archive, HostStore } from "../store/index.ts";
 import type { Log, Metrics } from "../telemetry/index.ts";
 import { MirroredTrees } from "./mirrored-trees.ts";
 import { httpNodeRequest, PastDirectories, type PastOutcome } from "./past-directories.ts";
+import { RepairQueue } from "./repair-queue.ts";
 import { fetchContentOfHeights, type WantedHeights } from "./retained-content.ts";
 import { Retainer } from "./retainer.ts";
 import { heightsNewestFirst } from "./retention.ts";
@@ -65,11 +65,9 @@ interface ContentManagerDeps {
 /** Manages a host's content: fetches what is missing, and tracks up to which height it is complete. */
 export class ContentManager {
   readonly retainer: Retainer;
-  /** How often a blob was found to be missing or damaged. */
-  losses = 0;
+  readonly repairs: RepairQueue;
   readonly #deps: ContentManagerDeps;
   readonly #completion: Completion;
-  readonly #lostBlobs: LostBlobs;
 
   constructor(deps: ContentManagerDeps) {
     this.#deps = deps;
@@ -103,9 +101,11 @@ export class ContentManager {
       },
       onComplete: deps.onComplete,
     });
-    this.#lostBlobs = new LostBlobs((blob, isWanted) =>
-      tasks.run("fetch a lost blob", () => fetcher.fetchBlob(blob.digest, blob.size, isWanted)),
-    );
+    const supply = async (blobs: readonly SizedBlob[]): Promise<void> => {
+      await fetcher.copies?.takeSeeds(blobs);
+      await fetcher.fetchAvailable(new Map(blobs.map(({ digest, size }) => [digest, size])));
+    };
+    this.repairs = new RepairQueue({ ...deps, blobs: store.blobs, supply });
   }
 
   #fetchContent(heights: WantedHeights): Promise<number> {
@@ -141,14 +141,6 @@ export class ContentManager {
   /** Returns a function that finds the file at a path in the trees under `trees`. */
   fileLookup(trees: Digest | undefined): PreviousDigest {
     return fileLookup(this.#deps.archive, trees);
-  }
-
-  /** Fetches a missing or damaged blob from other hosts. */
-  wantBlob(blob: { readonly digest: Digest; readonly size: number }): void {
-    if (this.#deps.store.blobs.has(blob.digest) || !this.#lostBlobs.startFetch(blob)) return;
-    this.losses++;
-    this.#deps.log.warn({ digest: blob.digest }, "a blob is missing or damaged; fetching it again");
-    this.#deps.metrics.dropped.inc({ code: "BLOB_LOST" });
   }
 
   /** Fetches the missing directories of heights, which are in descending order, as far as other hosts have them. */

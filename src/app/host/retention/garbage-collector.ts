@@ -2,6 +2,8 @@ import { setImmediate } from "node:timers/promises";
 import { bigEndian, CodedError, type Digest, readBigEndian } from "../../../core/base/index.ts";
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import { stateKeys } from "../../../core/mirror/index.ts";
+import type { BlobStore, SizedBlob } from "../../../io/ports/index.ts";
+import type { DiskReserve } from "../../../io/storage/index.ts";
 import type { CollectionReport } from "../../shared/api/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
@@ -15,10 +17,12 @@ import { MissingContent } from "./missing-content.ts";
 import { type NamedHeights, readNamedHeights } from "./named-heights.ts";
 import { prunerFor } from "./prune-history.ts";
 import { heightsNewestFirst, type RetainedHeights, selectRetainedHeights } from "./retention.ts";
+import { RetentionClock } from "./retention-clock.ts";
 import { UploadLeases } from "./upload-leases.ts";
 
 /** Blobs that are checked and removed in one iteration of the event loop. */
 const removeBatchSize = 1000;
+const clockSavedEveryMs = 300_000;
 /** How long some sources of past directories can delay the first collection by not responding, milliseconds. */
 const directoriesWaitMs = 7 * 86_400_000;
 
@@ -33,6 +37,9 @@ interface CollectorDeps extends LiveSetDeps {
   readonly network: Network;
   readonly store: Pick<HostStore, "state" | "blobs" | "batches" | "recoveredUntil">;
   readonly heads: Heads;
+  readonly reserve?: Pick<DiskReserve, "prepareCollection">;
+  /** Whether the time that a quorum signs may come from this host alone. */
+  readonly isOwnClock?: boolean;
   readonly log: Log;
   readonly metrics: Metrics;
 }
@@ -49,6 +56,7 @@ export class GarbageCollector implements Service {
   readonly #deps: CollectorDeps;
   readonly #reservations: BlobReservations | undefined;
   readonly #schedule: CollectionSchedule;
+  readonly #clock: RetentionClock;
   readonly #stop = new AbortController();
   #running: { readonly isDry: boolean; readonly report: Promise<CollectionReport> } | undefined;
   #checking: Promise<unknown> = Promise.resolve();
@@ -57,11 +65,14 @@ export class GarbageCollector implements Service {
     this.#deps = deps;
     this.#reservations = reservations;
     this.#schedule = new CollectionSchedule(deps.store.state, deps.archive);
+    this.#clock = new RetentionClock(deps.store.state, { isPaced: deps.isOwnClock === true });
   }
 
   start(signal: AbortSignal): void {
     signal.addEventListener("abort", () => this.#stop.abort(), { once: true });
     const { retain } = this.#deps.config;
+    this.#clock.advance();
+    void every(clockSavedEveryMs, signal, async () => this.#clock.advance()).catch(() => undefined);
     if (retain.heights === "all") return;
     void every(retain.every_s * 1000, signal, async () => {
       this.#checking = this.runIfDue().catch((error: unknown) => {
@@ -106,6 +117,17 @@ export class GarbageCollector implements Service {
     return this.#running.report;
   }
 
+  /** Lets collections delete the content that only lost directories name. */
+  acceptLoss(): void {
+    this.#deps.store.state.write([[stateKeys.directoriesLost, undefined]]);
+  }
+
+  /** No retained directory is lost. A host that has all others too may still be about to install a snapshot. */
+  #onWalked(): void {
+    const { archive } = this.#deps;
+    if (archive.hasLostDirectories && archive.directoriesFrom > 0) this.acceptLoss();
+  }
+
   async #selectRetained(): Promise<{
     readonly newest: number;
     readonly named: NamedHeights;
@@ -127,7 +149,8 @@ export class GarbageCollector implements Service {
     const timeOf = (height: number): number => archive.height(height)?.tsMs ?? 0;
     const at = (tsMs: number): number => heightAt(tsMs, newest, timeOf);
     const named = await readNamedHeights(this.#deps, newest);
-    const timeline = { newest, newestMs: timeOf(newest), nowMs: Date.now(), at };
+    const signedMs = Math.max(heads.leaseS * 1000, role.state.tsMs);
+    const timeline = { newest, newestMs: timeOf(newest), nowMs: this.#clock.now(signedMs), at };
     return {
       newest,
       named,
@@ -138,6 +161,7 @@ export class GarbageCollector implements Service {
   async #collect(isDry: boolean): Promise<CollectionReport> {
     const { archive, content, fetcher, store, metrics, log } = this.#deps;
     const startedAt = performance.now();
+    await this.#deps.reserve?.prepareCollection();
     const { newest, named, retained } = await this.#selectRetained();
     if (!isDry) content.retainer.setRetained(retained);
     const { signal } = this.#stop;
@@ -153,6 +177,7 @@ export class GarbageCollector implements Service {
       firstLeaf: pruner === undefined ? 0 : this.#firstNeededLeaf(retained),
       pruner: isDry ? undefined : pruner,
       directoriesFrom: archive.directoriesFrom,
+      refusesGaps: archive.hasLostDirectories,
       signal,
     });
     // A height may have been named after its content was removed.
@@ -166,6 +191,7 @@ export class GarbageCollector implements Service {
     const freedBytes = isDry ? 0 : await store.blobs.compact();
     const seconds = (performance.now() - startedAt) / 1000;
     if (!isDry) {
+      this.#onWalked();
       const items = Math.max(live.work, swept.blobs - swept.removed);
       this.#schedule.onCollected({ items, bytes: bytes - swept.removedBytes }, Date.now());
       metrics.gcDeleted.inc(swept.removed);
@@ -236,7 +262,7 @@ export class GarbageCollector implements Service {
       if (!isDry && garbage.length > 0) await blobs.remove(garbage.map(({ digest }) => digest));
       await setImmediate();
     };
-    for await (const blob of blobs.all()) {
+    for await (const blob of storedAndSuspect(blobs)) {
       this.#stop.signal.throwIfAborted();
       totals.blobs++;
       totals.bytes += blob.size;
@@ -246,4 +272,9 @@ export class GarbageCollector implements Service {
     await live.whenCurrent(removeBatch);
     return totals;
   }
+}
+
+async function* storedAndSuspect(blobs: BlobStore): AsyncGenerator<SizedBlob> {
+  yield* blobs.all();
+  yield* blobs.suspects.all();
 }

@@ -17,6 +17,8 @@ export { ContentRepair } from "./content-repair.ts";
 export { GarbageCollector } from "./garbage-collector.ts";
 export { LiveSet, type LiveSetDeps } from "./live-set.ts";
 export { MirroredTrees } from "./mirrored-trees.ts";
+export { Resupply } from "./resupply.ts";
+export { type RetentionHost, retentionRoutes } from "./retention-routes.ts";
 export { Scrubber } from "./scrubber.ts";
 export { isHeightKept, type KeptHeights, readKeptHeights } from "./skipped-heights.ts";
 export { UploadLeases } from "./upload-leases.ts";

@@ -48,6 +48,8 @@ interface LiveSetOptions {
   readonly pruner: HistoryPruner | undefined;
   /** Heights below this one may lack directories. */
   readonly directoriesFrom: number;
+  /** Whether such a gap ends the marking, because the directories were lost and not dropped. */
+  readonly refusesGaps?: boolean;
   readonly signal: AbortSignal;
   /** Limits the search to `digests`, the marked files to those that `isUse` accepts, and the walks to `paths`. */
   readonly only?: {
@@ -188,11 +190,12 @@ export class LiveSet {
     { height, trees }: { readonly height: number; readonly trees: Digest | undefined },
     missing: MissingContent | undefined,
   ): Promise<void> {
-    const { pruner, directoriesFrom, signal } = this.#options;
+    const { pruner, directoriesFrom, refusesGaps, signal } = this.#options;
     const isDropped = (root: Digest): boolean =>
       height < directoriesFrom && this.#deps.archive.nodes(root) === undefined;
     const markHistory = (item: WalkItem): undefined => {
       if (item.kind === "missing" && !isDropped(item.root)) throw damagedDirectoryError(item.root);
+      if (item.kind === "missing" && refusesGaps === true) throw lostDirectoriesError(height);
       pruner?.mark(item);
     };
     await this.#files.walk(trees, (item) => {
@@ -244,7 +247,8 @@ export class LiveSet {
       outcome === "published" ||
       outcome === "conflict" ||
       (outcome === "malformed" && only === undefined);
-    if (isNeeded || (await this.#isNewList(changes))) this.#mark(changes);
+    const isUnreadable = only === undefined && this.#deps.store.blobs.state(changes) === "suspect";
+    if (isNeeded || isUnreadable || (await this.#isNewList(changes))) this.#mark(changes);
   }
 
   /** Any number of refused records can name one blob, so it is decoded for the first only. */
@@ -268,6 +272,15 @@ export class LiveSet {
   /** Marks a stored change list. Marks its content too, unless it is for another tree than its record. */
   async #markList(digest: Digest, tree?: string): Promise<void> {
     const list = await this.#deps.fetcher.lists.decode(digest);
+    if (
+      this.#deps.store.blobs.state(digest) === "suspect" &&
+      list === undefined &&
+      this.#options.only === undefined
+    )
+      throw new CodedError(
+        "INCOMPLETE",
+        `nothing was collected: the change list ${digest} of an unfinished update cannot be read; try again once it is repaired, or the update has ended`,
+      );
     if (list === undefined) return;
     this.#mark(digest);
     if ((tree ?? list.tree) !== list.tree) return;
@@ -276,4 +289,11 @@ export class LiveSet {
       if (i % marksPerTurn === marksPerTurn - 1) await setImmediate();
     }
   }
+}
+
+function lostDirectoriesError(height: number): CodedError {
+  return new CodedError(
+    "INCOMPLETE",
+    `nothing was collected: this host has lost directories of the retained height ${height}, and no other host has them. Restore data/state from a backup, or give up the content that only they name: smalti gc --accept-loss`,
+  );
 }

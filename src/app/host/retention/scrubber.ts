@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Digest, fromHex, toHex } from "../../../core/base/index.ts";
 import { stateKeys } from "../../../core/mirror/index.ts";
-import { BlobError, type BlobStore, type StateStore } from "../../../io/ports/index.ts";
+import type { BlobStore, StateStore } from "../../../io/ports/index.ts";
 
 /** Shortest and longest sleep before the next blob is due, milliseconds. */
 const pauseMs = { min: 5, max: 60_000 };
@@ -11,8 +11,6 @@ const saveProgressEvery = 256;
 export interface ScrubberDeps {
   readonly blobs: Pick<BlobStore, "all" | "lend" | "cold">;
   readonly state: StateStore;
-  /** Fetches a damaged blob again. */
-  readonly wantBlob: (blob: { readonly digest: Digest; readonly size: number }) => void;
   /** Stops the host, because its state can no longer be read or written. */
   readonly fail: (error: unknown) => Promise<void>;
 }
@@ -67,12 +65,12 @@ export class Scrubber {
     after: Digest | undefined,
     passStart: { readonly from: number; readonly sinceMs: number },
   ): Promise<void> {
-    const { blobs, state, wantBlob } = this.#deps;
+    const { blobs, state } = this.#deps;
     let count = 0;
     for await (const { digest, size } of blobs.all(after)) {
       await this.#waitUntilDue(passStart, digestFraction(digest));
       if (this.#stop.signal.aborted) return;
-      if (!(await this.#isIntact(digest, size))) wantBlob({ digest, size });
+      await this.#read(digest, size);
       if (++count % saveProgressEvery === 0) state.write([[stateKeys.scrubbed, fromHex(digest)]]);
     }
     state.write([[stateKeys.scrubbed, undefined]]);
@@ -92,16 +90,14 @@ export class Scrubber {
     }
   }
 
-  async #isIntact(digest: Digest, size: number): Promise<boolean> {
+  /** A damaged blob becomes a suspect, which the repair queue takes over. */
+  async #read(digest: Digest, size: number): Promise<void> {
     try {
       const range = { start: 0, end: size, isAhead: false };
       for await (const _ of this.#deps.blobs.lend(digest, range))
-        if (this.#stop.signal.aborted) return true;
-      return true;
-    } catch (error) {
-      // A blob that was removed in the meantime is not damaged. Running out of memory or file handles proves no damage
-      // either.
-      return !(error instanceof BlobError && error.code === "BLOB_CORRUPT");
+        if (this.#stop.signal.aborted) return;
+    } catch {
+      // Any other blob is read again in the next pass.
     }
   }
 }

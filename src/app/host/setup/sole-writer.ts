@@ -8,12 +8,12 @@ import {
   createKeyFile,
   type KeyRole,
   loadKeyFile,
-  lockIdentity,
   replaceFile,
   syncDirectory,
 } from "../../../io/files/index.ts";
 import { ConfigError, consensusOf } from "../../shared/genesis/index.ts";
 import { type ConfigInput, formatConfig, type Home, homeOf } from "../config/index.ts";
+import { lockStore } from "../store/index.ts";
 import { formatValidGenesis, genesisWriter, initialRules } from "./setup.ts";
 
 /** As in `smalti genesis make`: a week. */
@@ -39,7 +39,7 @@ export async function createSoleWriter(
   await mkdir(home.keysDirectory, { recursive: true, mode: 0o700 });
   await appendFile(pendingGenesisFile(home), "");
   const nodeKey = await loadOrCreateKey(home, "node");
-  const lock = await lockIdentity(nodeKey);
+  const lock = await lockStore(home.dataDirectory, nodeKey);
   try {
     // Another process may have finished in the meantime.
     refuseUsedHome(home);
@@ -67,7 +67,6 @@ async function writeHome(
   const blockKey = await loadOrCreateKey(home, "block");
   const cosignKey = await loadOrCreateKey(home, "cosign");
   const guard = join(home.dataDirectory, "guard");
-  await mkdir(home.dataDirectory, { recursive: true, mode: 0o700 });
   // An interrupted attempt may have left an incomplete one.
   await rm(guard, { force: true });
   await createGuard(guard);

@@ -318,6 +318,11 @@ export class Archive {
     return stored === undefined ? 0 : readBigEndian(stored);
   }
 
+  /** Whether earlier directories may be missing by accident, while their content is still stored. */
+  get hasLostDirectories(): boolean {
+    return this.#state.get(stateKeys.directoriesLost) !== undefined;
+  }
+
   get nodes(): NodeReader {
     return (root) => this.#state.get(stateKeys.node(root));
   }

@@ -1,9 +1,9 @@
-import { lstat, mkdir, readdir, readFile, rm } from "node:fs/promises";
+import { mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { protocolVersions } from "../../../core/base/index.ts";
 import { decode } from "../../../core/codec/index.ts";
 import { stateKeys } from "../../../core/mirror/index.ts";
-import { replaceFile } from "../../../io/files/index.ts";
+import { listIfPresent, replaceFile, unlessAbsent } from "../../../io/files/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { flattenBlobStore, openStateStore } from "../../../io/storage/index.ts";
 import { toStorageError } from "./open-store.ts";
@@ -112,10 +112,7 @@ export async function readDataFormat(directory: string): Promise<number> {
 
 /** Returns the version in the format file; `undefined` if the file is missing. */
 async function readFormatFile(path: string): Promise<number | undefined> {
-  const text = await readFile(path, "utf8").catch((error: NodeJS.ErrnoException) => {
-    if (error.code === "ENOENT") return undefined;
-    throw error;
-  });
+  const text = await unlessAbsent(path, () => readFile(path, "utf8"));
   if (text === undefined) return undefined;
   const version = /^(\d{1,9})\n$/.exec(text)?.[1];
   if (version !== undefined) return Number(version);
@@ -131,15 +128,7 @@ const version0FieldCount = 13;
 /** Returns the version of the state in a directory; `undefined` if it has none. */
 async function stateFormat(directory: string): Promise<0 | 1 | undefined> {
   const path = join(directory, "state");
-  const exists = await lstat(path).then(
-    () => true,
-    (error: NodeJS.ErrnoException) => {
-      // Any other error, such as an unmounted disk, does not prove that the state is missing.
-      if (error.code === "ENOENT") return false;
-      throw error;
-    },
-  );
-  if (!exists || !(await readdir(path)).includes("data.mdb")) return undefined;
+  if (!(await listIfPresent(path)).includes("data.mdb")) return undefined;
   const store = await openStateStore(path);
   try {
     const state = store.get(stateKeys.mirror);

@@ -90,6 +90,7 @@ export class HostStore {
   #protocol: Protocol | undefined;
   readonly #guardFile: GuardFile;
   readonly #files: FileSystem;
+  readonly #optionalFiles: FileSystem;
   readonly #directory: string;
   /** The directories that hold the record of a joined split. */
   readonly #joinDirectories: ReadonlySet<string>;
@@ -113,14 +114,19 @@ export class HostStore {
     this.#directory = resources.directory;
     this.#joinDirectories = new Set([resources.keysDirectory, resources.directory]);
     this.#files = resources.files;
+    this.#optionalFiles = resources.optionalFiles;
     this.#hasFailureMarker = resources.hasFailureMarker;
     this.state = resources.state;
     this.blobs = resources.blobs;
     this.#log = resources.log;
-    this.past = new PastBatches(resources.state, resources.files, resources.directory);
-    this.snapshots = new SnapshotFiles(resources.files, resources.directory);
+    this.past = new PastBatches(resources.state, resources.optionalFiles, resources.directory);
+    this.snapshots = new SnapshotFiles(resources.optionalFiles, resources.directory);
     this.trail = resources.trail;
-    this.copies = new CertificateCopies(resources.state, resources.files, resources.directory);
+    this.copies = new CertificateCopies(
+      resources.state,
+      resources.optionalFiles,
+      resources.directory,
+    );
     this.skips = new KnownSkips(resources.state, resources.files, resources.directory);
     this.batches = new BatchArchive(resources.state, resources.log, this.past);
     this.#index = new LogIndex(resources.state);
@@ -205,7 +211,7 @@ export class HostStore {
     const text = Buffer.from(`${reason}\n`);
     try {
       const path = join(this.#directory, failedMarker);
-      const file = await this.#files.open(path, constants.O_WRONLY | constants.O_CREAT);
+      const file = await this.#optionalFiles.open(path, constants.O_WRONLY | constants.O_CREAT);
       await file.write(text, 0, text.length, 0).finally(() => file.close());
     } catch {
       // The failed disk may reject this file too. The guard and the log then decide alone whether this host may sign.
@@ -295,16 +301,15 @@ export class HostStore {
     const { state, blobs, trail } = this;
     const [keysDirectory = this.#directory] = this.#joinDirectories;
     const paths = { directory: this.#directory, keysDirectory, files: this.#files };
-    return { ...paths, state, blobs, trail, log: this.#log };
+    return { ...paths, optionalFiles: this.#optionalFiles, state, blobs, trail, log: this.#log };
   }
 
   async close(): Promise<void> {
-    try {
-      await this.state.flushed();
-    } finally {
-      for (const resource of [this.#log, this.#guardFile, this.past, this.blobs, this.state])
-        await resource.close();
-    }
+    // Closing the state commits it.
+    const closed = [this.#log, this.#guardFile, this.past, this.blobs].map((one) => one.close());
+    await Promise.allSettled(closed);
+    await this.state.close();
+    await Promise.all(closed);
   }
 
   // ── restart ──
@@ -513,6 +518,8 @@ export interface StoreResources {
   readonly directory: string;
   readonly keysDirectory: string;
   readonly files: FileSystem;
+  /** For snapshots, past batches and copies of certificates. Unlike `files`, it never waits for disk space. */
+  readonly optionalFiles: FileSystem;
   readonly state: StateStore;
   readonly blobs: BlobStore;
   readonly log: RecordLog;

@@ -16,6 +16,7 @@ export {
   readDataFormat,
   removeState,
 } from "./data-format.ts";
+export { type CheckedSnapshots, checkSnapshots } from "./epochs/check-snapshots.ts";
 export {
   type ContestedRefounding,
   decideContest,
@@ -37,7 +38,7 @@ export {
 export { trailDirectoryName } from "./epochs/epoch-trail.ts";
 export { type GroupEpoch, isSameGroupEpoch, readGroupEpoch } from "./epochs/group-epoch.ts";
 export { readSplits, storeSplit } from "./epochs/known-splits.ts";
-export type { SnapshotFiles } from "./epochs/snapshot-files.ts";
+export { SnapshotFiles } from "./epochs/snapshot-files.ts";
 export {
   certifiedSnapshotRecord,
   createSnapshot,
@@ -53,15 +54,17 @@ export {
 } from "./epochs/state-transfer.ts";
 export { HostStore, type LogRequest } from "./host-store.ts";
 export type { KnownSkips } from "./known-skips.ts";
+export { lockStore } from "./lock-store.ts";
 export { BatchArchive } from "./log/batch-archive.ts";
 export {
   localStorageBackend,
   openHostStore,
   reopenHostStore,
   type StorageBackend,
+  toStorageError,
 } from "./open-store.ts";
 export { readChangeList } from "./read-change-list.ts";
 export { hasMissedUpgrade } from "./recovery/missed-upgrade.ts";
-export { rebuildState } from "./recovery/rebuild.ts";
+export { rebuildState, writersToRecoverMin } from "./recovery/rebuild.ts";
 export { rewind } from "./recovery/rewind.ts";
 export { lastDue, readMirrorState } from "./stored-state.ts";

@@ -33,6 +33,8 @@ export const logKeys = {
   snapshot: "meta/snapshot",
   /** The snapshot that this host created and that no quorum has confirmed yet. */
   unconfirmedSnapshot: "meta/made-snapshot",
+  /** The digest of the last snapshot beside which this host stored a list of its history. */
+  historyListOf: "meta/history-list-of",
   /** The snapshot that is being installed. */
   transfer: "meta/transfer",
   /** Set while the state is being rewound to the beginning of an epoch. Until that is done, the data are unusable. */

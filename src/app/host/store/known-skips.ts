@@ -2,6 +2,7 @@ import { join } from "node:path";
 import { equalBytes } from "../../../core/base/index.ts";
 import { bytes, encode, list, read } from "../../../core/codec/index.ts";
 import { decodeLeaf, encodeLeaf, type SkipLeaf, stateKeys } from "../../../core/mirror/index.ts";
+import { listIfPresent } from "../../../io/files/index.ts";
 import {
   type FileSystem,
   type RecordLog,
@@ -75,7 +76,7 @@ export class KnownSkips {
 
   /** Writes the copy into the state store, which may have been lost. Call it before anything is executed. */
   async restore(): Promise<void> {
-    if ((await this.#files.readdir(this.#directory).catch(() => [])).length === 0) return;
+    if ((await listIfPresent(this.#directory, this.#files)).length === 0) return;
     const restored = this.#withLog(async (log) => {
       for await (const record of log.scan(decodeLogPosition(undefined)))
         this.#put(decodeSkip(record.bytes));

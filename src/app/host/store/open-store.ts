@@ -1,4 +1,4 @@
-import { rm } from "node:fs/promises";
+import { rename } from "node:fs/promises";
 import { join } from "node:path";
 import { CodedError } from "../../../core/base/index.ts";
 import { nodeFiles, openGuard } from "../../../io/files/index.ts";
@@ -15,26 +15,31 @@ import {
   openStateStore,
   type StateStoreOptions,
 } from "../../../io/storage/index.ts";
-import { EpochTrail, trailDirectoryName } from "./epochs/epoch-trail.ts";
+import { EpochTrail } from "./epochs/epoch-trail.ts";
 import { durableEnd, failedMarker, HostStore, type StoreResources } from "./host-store.ts";
 import { hashedSpaces } from "./keys.ts";
-import { copiesDirectoryName } from "./log/certificate-copies.ts";
+import { orphansOfLog } from "./missing-log.ts";
 
-/** The operations that open and remove the parts of a data directory. Tests and the simulation replace them. */
+/** The operations that open and move the parts of a data directory. Tests and the simulation replace them. */
 export interface StorageBackend {
   /** Directory of the host's keys, and of records that must outlive the data. Default: the data directory. */
   readonly keysDirectory?: string;
+  /** Whether no other host can restore this one's data. */
+  readonly isIrreplaceable?: boolean;
   readonly files: FileSystem;
+  /** For the data without which the host cannot vote. Default: `files`. */
+  readonly vitalFiles?: FileSystem;
   readonly openState: (directory: string, options?: StateStoreOptions) => Promise<StateStore>;
   readonly openBlobs: (directory: string, state: StateStore) => Promise<BlobStore>;
-  readonly removeAll: (path: string) => Promise<void>;
+  /** Moves a directory out of the way. */
+  readonly setAside: (path: string) => Promise<void>;
 }
 
 const defaultBackend: StorageBackend = {
   files: nodeFiles,
   openState: openStateStore,
   openBlobs: (directory, state) => openBlobStore(directory, state),
-  removeAll: (path) => rm(path, { recursive: true, force: true }),
+  setAside: (path) => rename(path, `${path}.old-${Date.now()}`),
 };
 
 /** Returns the backend for the local disk, with these options for the blob store. */
@@ -73,7 +78,7 @@ export function toStorageError(error: unknown, directory: string): unknown {
   const isSystemError = (cause: Error): boolean =>
     "syscall" in cause || (cause instanceof CodedError && cause.code === "ENOSPC");
   if (!(error instanceof Error) || !isSystemError(error)) return error;
-  const message = `cannot open ${directory}: ${error.message}; repair the disk or its permissions and start again`;
+  const message = `cannot open ${directory}: ${error.message}; mount or repair the disk, or correct its permissions, and start again`;
   return new StorageError("STORAGE_OPEN_FAILED", message, { cause: error });
 }
 
@@ -82,15 +87,14 @@ async function open(
   backend: StorageBackend,
   guardName: (state: StateStore) => string,
 ): Promise<OpenedStore> {
-  const { files, keysDirectory = directory } = backend;
+  const { files: optionalFiles, vitalFiles: files = optionalFiles } = backend;
+  const { keysDirectory = directory } = backend;
   await files.mkdir(directory);
-  const stateDirectory = join(directory, "state");
-  // Without its write-ahead log the state proves nothing, and its positions would point to records not yet written.
-  const hasLog = (await files.readdir(join(directory, "log")).catch(() => [])).length > 0;
-  if (!hasLog)
-    for (const name of [trailDirectoryName, copiesDirectoryName, "state"])
-      await backend.removeAll(join(directory, name));
-  const state = await backend.openState(stateDirectory, { hashedSpaces });
+  const openState = (): Promise<StateStore> =>
+    backend.openState(join(directory, "state"), { hashedSpaces });
+  for (const path of await orphansOfLog(directory, { ...backend, openState }))
+    await backend.setAside(path);
+  const state = await openState();
   const opened: { close(): Promise<void> }[] = [state];
   try {
     const trail = new EpochTrail(files, directory);
@@ -99,7 +103,7 @@ async function open(
     opened.unshift(log);
     const blobs = await backend.openBlobs(join(directory, "blobs"), state);
     opened.unshift(blobs);
-    const resources = { directory, keysDirectory, files, state, blobs, log, trail };
+    const resources = { directory, keysDirectory, files, optionalFiles, state, blobs, log, trail };
     return await openWithGuard(resources, guardName(state));
   } catch (error) {
     // Node 26 terminates a process that leaks an open file. Only the first error is reported.

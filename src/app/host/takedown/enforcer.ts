@@ -157,6 +157,7 @@ export class TakedownEnforcer implements Service {
   /** Hides a blob at once if it is absent, or is banned and no change list. Returns false if it may have a use. */
   async #decideWithoutSearch(digest: Digest, causes: string): Promise<boolean> {
     const { store, takedowns, fetcher } = this.#deps;
+    if (store.blobs.state(digest) === "suspect") return false;
     const size = store.blobs.size(digest);
     // A hidden blob may be needed again, now that another of its takedowns is lifted.
     const isAbsent = size === undefined && this.#read(digest) === undefined;
@@ -179,7 +180,11 @@ export class TakedownEnforcer implements Service {
   #isDecided(digest: Digest, causes: string): boolean {
     const used = this.#used.get(digest);
     if (used?.causes === causes && performance.now() < used.untilMs) return true;
-    return !this.#deps.store.blobs.has(digest) && this.#read(digest)?.causes === causes;
+    return !this.#isInUse(digest) && this.#read(digest)?.causes === causes;
+  }
+
+  #isInUse(digest: Digest): boolean {
+    return (this.#deps.store.blobs.state(digest) ?? "withheld") !== "withheld";
   }
 
   #decide(undecided: ReadonlyMap<Digest, string>): Promise<void> {
@@ -200,7 +205,7 @@ export class TakedownEnforcer implements Service {
 
   #hide(digest: Digest, causes: string): void {
     const { store, log } = this.#deps;
-    const earlier = store.blobs.has(digest) ? undefined : this.#read(digest);
+    const earlier = this.#isInUse(digest) ? undefined : this.#read(digest);
     this.#write(digest, { sinceMs: earlier?.sinceMs ?? Date.now(), causes });
     store.blobs.erasure.hide(digest);
     log.info({ digest, takedowns: causes }, "content is withheld");

@@ -1,8 +1,13 @@
-import { chmod, mkdir, readdir, readFile, rm } from "node:fs/promises";
+import { chmod, mkdir, readFile, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { CodedError, type Digest, isDigest } from "../../../core/base/index.ts";
 import { isInForce, type Notice } from "../../../core/mirror/index.ts";
-import { replaceFile, syncDirectory } from "../../../io/files/index.ts";
+import {
+  listIfPresent,
+  replaceFile,
+  syncDirectory,
+  unlessAbsent,
+} from "../../../io/files/index.ts";
 import type { Config, Home } from "../config/index.ts";
 
 type Mode = Config["takedowns"]["notices"];
@@ -46,12 +51,14 @@ export class OperatorChoices {
 
   async reload(): Promise<void> {
     const [local, accepted] = [new Map<Digest, string>(), new Set<Digest>()];
-    for (const name of (await readdir(this.#directory).catch(unlessMissing)) ?? []) {
+    for (const name of await listIfPresent(this.#directory).catch(refuse)) {
       const digest = name.slice(0, 64);
       if (!isDigest(digest)) continue;
       if (name === `${digest}.accepted`) accepted.add(digest);
       if (name !== `${digest}.local`) continue;
-      const reason = await readFile(join(this.#directory, name), "utf8").catch(unlessMissing);
+      const reason = await unlessAbsent(join(this.#directory, name), (path) =>
+        readFile(path, "utf8"),
+      ).catch(refuse);
       if (reason !== undefined) local.set(digest, reason.trim());
     }
     [this.#local, this.#accepted] = [local, accepted];
@@ -82,8 +89,7 @@ export class OperatorChoices {
   }
 }
 
-function unlessMissing({ code, path }: NodeJS.ErrnoException): undefined {
-  if (code === "ENOENT") return undefined;
+function refuse({ code, path }: NodeJS.ErrnoException): never {
   throw new CodedError(
     "CONFIG_UNREADABLE",
     `cannot read the local takedowns in ${path} (${code}); let the host's user read them`,

@@ -89,7 +89,7 @@ export const collectGarbageEndpoint: Endpoint<NoParams, CollectionReport> = {
 
 /** Data that do not match the certified transparency log. */
 export interface FsckProblem {
-  readonly kind: "log" | "height" | "directory" | "file";
+  readonly kind: "log" | "height" | "directory" | "file" | "snapshot";
   /** Depending on `kind`: a size of the transparency log or the index of a leaf, a height, or a digest. */
   readonly what: string;
   readonly detail: string;

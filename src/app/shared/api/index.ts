@@ -45,6 +45,7 @@ export * from "./following.ts";
 export * from "./log-witnesses.ts";
 export { type Pin, parsePin, snapshotsTree } from "./pin.ts";
 export * from "./publishing.ts";
+export * from "./retention.ts";
 export * from "./secrets.ts";
 export * from "./splits.ts";
 export * from "./state.ts";

@@ -4,7 +4,7 @@ import { fromBase64, toBase64 } from "../../../../core/base/index.ts";
 import type { Network } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
 import { readPlan, type SplitPlan } from "../../../../core/split/index.ts";
-import { type LoadedKey, replaceFile } from "../../../../io/files/index.ts";
+import { type LoadedKey, replaceFile, unlessAbsent } from "../../../../io/files/index.ts";
 import type { WriterRole } from "../../loop/index.ts";
 
 /** Where the consents of a host's operator are stored. */
@@ -28,10 +28,7 @@ export async function restoreConsents(
   host: ConsentStorage & { readonly network: Network; readonly verifier: Verifier },
   writer: Pick<WriterRole, "push">,
 ): Promise<void> {
-  const text = await readFile(consentsFile(host), "utf8").catch((error: NodeJS.ErrnoException) => {
-    if (error.code !== "ENOENT") throw error;
-    return "";
-  });
+  const text = (await unlessAbsent(consentsFile(host), (path) => readFile(path, "utf8"))) ?? "";
   const [owner, ...lines] = text.trimEnd().split("\n");
   if (owner !== host.nodeKey.publicKey) return;
   for (const line of lines) {

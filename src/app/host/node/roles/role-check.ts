@@ -1,12 +1,14 @@
-import { access, readdir } from "node:fs/promises";
+import { access } from "node:fs/promises";
 import { join } from "node:path";
 import type { PublicKey } from "../../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../../core/committee/index.ts";
+import { listIfPresent } from "../../../../io/files/index.ts";
 import { ConfigError } from "../../../shared/genesis/index.ts";
 import type { Home } from "../../config/index.ts";
 import {
   type EpochPositionInputs,
   newestKnownNetwork,
+  toStorageError,
   trailDirectoryName,
 } from "../../store/index.ts";
 
@@ -69,7 +71,9 @@ export async function isFounding(
   { dataDirectory }: Home,
   { network, nodeKey }: { readonly network: Network; readonly nodeKey: PublicKey },
 ): Promise<boolean> {
-  const names = await readdir(dataDirectory).catch((): readonly string[] => []);
+  const names = await listIfPresent(dataDirectory).catch((error: unknown) => {
+    throw toStorageError(error, dataDirectory);
+  });
   const isFounder =
     network.parent === undefined && network.writers.some((writer) => writer.nodeKey === nodeKey);
   return isFounder && names.includes("guard") && !names.includes("log");

@@ -2,6 +2,7 @@ import { join } from "node:path";
 import { concatBytes, equalBytes } from "../../../../core/base/index.ts";
 import { lineageOf, type Network } from "../../../../core/committee/index.ts";
 import { keySpaces, stateKeys } from "../../../../core/mirror/index.ts";
+import { listIfPresent } from "../../../../io/files/index.ts";
 import {
   type FileSystem,
   type Position,
@@ -19,7 +20,7 @@ import {
   isSameGroupEpoch,
 } from "./group-epoch.ts";
 
-/** Name of the trail's directory. The trail stores positions in the write-ahead log, so both are removed together. */
+/** Name of the trail's directory. The trail stores positions in the write-ahead log, so it is useless without that. */
 export const trailDirectoryName = "epochs";
 
 /** An epoch that this host entered, and the position in the write-ahead log at which its records begin. */
@@ -68,8 +69,7 @@ export class EpochTrail {
   }
 
   async #load(): Promise<EpochTrailData> {
-    const names = await this.#files.readdir(this.#directory).catch((error: unknown) => {
-      if ((error as { code?: unknown }).code === "ENOENT") return [];
+    const names = await listIfPresent(this.#directory, this.#files).catch((error: unknown) => {
       throw this.#toStorageError(error);
     });
     return names.length === 0 ? emptyTrail : this.#withLog(readTrail);

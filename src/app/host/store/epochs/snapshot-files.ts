@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { type Digest, isDigest, limits } from "../../../../core/base/index.ts";
 import type { SnapshotRef } from "../../../../core/committee/index.ts";
 import { sha256, sha256Text } from "../../../../core/crypto/index.ts";
-import { writeFully } from "../../../../io/files/index.ts";
+import { listIfPresent, unlessAbsent, writeFully } from "../../../../io/files/index.ts";
 import type { FileSystem, OpenFile } from "../../../../io/ports/index.ts";
 
 /** Name of the scratch file. It looks like a piece, so it is removed with other leftovers after a crash. */
@@ -27,7 +27,7 @@ export class SnapshotFiles {
     this.#directory = join(dataDirectory, "snapshots");
   }
 
-  /** Reads a piece or a list; `undefined` if the file is missing or damaged. */
+  /** Reads a piece or a list; `undefined` if the file is missing or damaged. Throws errors of the disk. */
   async read({ digest, bytes }: SnapshotRef): Promise<Uint8Array | undefined> {
     const content = await this.#readUpTo(digest, bytes);
     return content?.length === bytes && sha256(content) === digest ? content : undefined;
@@ -39,9 +39,8 @@ export class SnapshotFiles {
   }
 
   async #readUpTo(name: Digest, bytes: number): Promise<Uint8Array | undefined> {
-    const file = await this.#files
-      .open(join(this.#directory, name), constants.O_RDONLY)
-      .catch(() => undefined);
+    const open = (path: string): Promise<OpenFile> => this.#files.open(path, constants.O_RDONLY);
+    const file = await unlessAbsent(join(this.#directory, name), open, this.#files);
     if (file === undefined) return undefined;
     try {
       const content = Buffer.alloc(bytes);
@@ -68,7 +67,7 @@ export class SnapshotFiles {
 
   /** Yields the names and lengths of all files. */
   async *all(): AsyncGenerator<SnapshotRef> {
-    for (const digest of await this.#files.readdir(this.#directory).catch(() => [])) {
+    for (const digest of await listIfPresent(this.#directory, this.#files)) {
       if (!isDigest(digest)) continue;
       const file = await this.#files.open(join(this.#directory, digest), constants.O_RDONLY);
       const { size } = await file.stat().finally(() => file.close());
@@ -92,12 +91,13 @@ export class SnapshotFiles {
     await this.#files.syncDirectory(this.#directory);
   }
 
-  /** Removes all pieces that are not in `retained`. */
-  async keepOnly(retained: ReadonlySet<Digest>): Promise<void> {
-    const names = await this.#files.readdir(this.#directory).catch(() => []);
-    for (const name of names)
-      if (isDigest(name) && !retained.has(name))
-        await this.#files.unlink(join(this.#directory, name));
-    if (names.length > 0) await this.sync();
+  /** Removes all pieces that are not in `retained`. If there are any, it awaits `before` first. */
+  async keepOnly(retained: ReadonlySet<Digest>, before: () => Promise<void>): Promise<void> {
+    const names = await listIfPresent(this.#directory, this.#files);
+    const orphans = names.filter((name) => isDigest(name) && !retained.has(name));
+    if (orphans.length === 0) return;
+    await before();
+    for (const name of orphans) await this.#files.unlink(join(this.#directory, name));
+    await this.sync();
   }
 }

@@ -137,44 +137,50 @@ export async function createSnapshot(
   const [{ epoch, protocol }, { pieces, history }] = [ended, written];
   const list = encodeSnapshotList({ epoch, protocol, pieces });
   const snapshot = { epoch, ...snapshotRef(list) };
-  if (history.length > 0) {
+  const hasHistoryList = hasRule("snapshotsWithoutHistory", { protocol });
+  if (hasHistoryList) {
     const historyList = encodeSnapshotList({ epoch, protocol, pieces: history });
     await files.put({ digest: historyListName(snapshot.digest) }, historyList);
   }
   await files.put(snapshot, list);
   await files.sync();
-  store.write([[logKeys.unconfirmedSnapshot, encodeSnapshotRef(snapshot)]]);
+  store.write([
+    [logKeys.unconfirmedSnapshot, encodeSnapshotRef(snapshot)],
+    [logKeys.historyListOf, hasHistoryList ? fromHex(snapshot.digest) : undefined],
+  ]);
   return snapshot;
 }
 
 /**
- * Offers the snapshot `created` to other hosts from now on, and removes the pieces of the previous one. Passing
+ * Offers the snapshot `created` to other hosts from now on, which orphans the pieces of the previous one. Passing
  * `undefined` drops the unconfirmed snapshot instead, and keeps the previous one.
  */
-export async function offerSnapshot(
-  { state, snapshots }: SnapshotStores,
-  created: EpochSnapshot | undefined,
-): Promise<void> {
+export function offerSnapshot(state: StateStore, created: EpochSnapshot | undefined): void {
   const snapshot = created ?? readOfferedSnapshot(state);
   state.write([
     [logKeys.unconfirmedSnapshot, undefined],
     [logKeys.snapshot, snapshot && encodeSnapshotRef(snapshot)],
   ]);
-  await removeOrphanedPieces({ state, snapshots });
 }
 
-/** Removes pieces of snapshots that were never completely created or fetched. */
+/** The snapshots that the state refers to. */
+export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochSnapshot[] {
+  return [readOfferedSnapshot(state) ?? [], readUnconfirmedSnapshot(state) ?? []].flat();
+}
+
+/** Removes pieces that belong to no stored snapshot. While the list of one is damaged, it removes nothing. */
 export async function removeOrphanedPieces({ state, snapshots }: SnapshotStores): Promise<void> {
   const retained = new Set<Digest>();
-  for (const snapshot of [readOfferedSnapshot(state), readUnconfirmedSnapshot(state)]) {
-    const list = snapshot && (await readPieceList(snapshots, snapshot));
-    if (snapshot === undefined || !list?.ok) continue;
+  for (const snapshot of storedSnapshots(state)) {
+    const list = await readPieceList(snapshots, snapshot);
     const history = await historyPieces(snapshots, snapshot);
+    if (!list.ok || history === undefined) return;
     for (const { digest: piece } of [snapshot, ...list.value.pieces, ...history])
       retained.add(piece);
     retained.add(historyListName(snapshot.digest));
   }
-  await snapshots.keepOnly(retained);
+  // After a crash, the state must not refer to a snapshot that is removed.
+  await snapshots.keepOnly(retained, () => state.flushed());
 }
 
 /** Reads the list of a snapshot's pieces. Error codes: NOT_FOUND, MALFORMED_*. */
@@ -188,17 +194,33 @@ export async function readPieceList(
     : readSnapshotList(bytes);
 }
 
-/** The pieces with the history that this host stored when it created a snapshot. */
-async function historyPieces(
+/** The pieces with the history that this host stored when it created a snapshot; `undefined` if their list is damaged. */
+export async function historyPieces(
   files: SnapshotFiles,
   snapshot: SnapshotRef,
-): Promise<readonly SnapshotRef[]> {
+): Promise<readonly SnapshotRef[] | undefined> {
   const bytes = await files.readHistoryList(snapshot.digest);
-  const list = bytes && readSnapshotList(bytes);
-  return list?.ok ? list.value.pieces : [];
+  if (bytes === undefined) return [];
+  const list = readSnapshotList(bytes);
+  return list.ok ? list.value.pieces : undefined;
 }
 
-async function hasAllPieces(files: SnapshotFiles, { pieces }: SnapshotList): Promise<boolean> {
+/** Whether a snapshot includes the history, or this host has stored all of its own beside it. */
+export async function hasHistory(files: SnapshotFiles, snapshot: SnapshotRef): Promise<boolean> {
+  const list = await readPieceList(files, snapshot);
+  if (list.ok && !omitsHistory(list.value)) return true;
+  const pieces = await historyPieces(files, snapshot);
+  const isListed = (await files.readHistoryList(snapshot.digest)) !== undefined;
+  return isListed && pieces !== undefined && hasAllPieces(files, { pieces });
+}
+
+const omitsHistory = ({ protocol = 1 }: SnapshotList): boolean =>
+  hasRule("snapshotsWithoutHistory", { protocol });
+
+async function hasAllPieces(
+  files: SnapshotFiles,
+  { pieces }: Pick<SnapshotList, "pieces">,
+): Promise<boolean> {
   for (const piece of pieces) if ((await files.read(piece)) === undefined) return false;
   return true;
 }
@@ -289,7 +311,7 @@ export async function restoreSnapshot(
   const [list, next] = [await readPieceList(files, snapshot), epochOf(newest, snapshot.epoch)];
   if (!list.ok || next?.parent === undefined)
     throw brokenSnapshotError("its list of pieces is missing");
-  const isPartial = hasRule("snapshotsWithoutHistory", { protocol: list.value.protocol ?? 1 });
+  const isPartial = omitsHistory(list.value);
   const keepsHistory = isPartial && !hasVoidHistory(state, next);
   const replacer = new EntryReplacer(state, keepsHistory ? historySpaces : []);
   const encoded = await restorePieces(files, list.value, replacer);
@@ -347,12 +369,16 @@ async function restoreHistory(
   { state, snapshots: files }: SnapshotStores,
   snapshot: SnapshotRef,
 ): Promise<void> {
-  for (const piece of await historyPieces(files, snapshot)) {
+  const pieces = await historyPieces(files, snapshot);
+  let isWhole = pieces !== undefined;
+  for (const piece of pieces ?? []) {
     const bytes = await files.read(piece);
-    // Other hosts may have the directories of a damaged piece.
     const entries = bytes && readPiece(bytes);
     if (entries?.ok) await writeEntries(state, entries.value);
+    else isWhole = false;
   }
+  // Other hosts may have these directories.
+  if (!isWhole) state.write([[stateKeys.directoriesLost, new Uint8Array(1)]]);
 }
 
 /** Removes all replicated entries. */

@@ -7,6 +7,7 @@ import {
   toHex,
 } from "../../../../core/base/index.ts";
 import type { Network } from "../../../../core/committee/index.ts";
+import { listIfPresent } from "../../../../io/files/index.ts";
 import {
   type FileSystem,
   type Position,
@@ -136,7 +137,7 @@ export class CertificateCopies {
   }
 
   async #restore(network: Network): Promise<void> {
-    if ((await this.#files.readdir(this.#directory).catch(() => [])).length === 0) return;
+    if ((await listIfPresent(this.#directory, this.#files)).length === 0) return;
     const log = await this.#openLog();
     try {
       let count = 0;

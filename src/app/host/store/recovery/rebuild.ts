@@ -15,6 +15,7 @@ import { encodeGroupEpoch } from "../epochs/group-epoch.ts";
 import {
   type EpochSnapshot,
   findCompleteSnapshots,
+  hasHistory,
   removeReplicated,
   restoreSnapshot,
   snapshotWrites,
@@ -26,7 +27,7 @@ import { indexHistory } from "./index-history.ts";
 import { planReplay, replayEpochs } from "./replay.ts";
 
 /** In a smaller committee, the other writers do not form a quorum. */
-const writersToRecoverMin = 3;
+export const writersToRecoverMin = 3;
 
 /** Describes a host whose state may be lost. `network` is that of its genesis. */
 interface RebuildOptions extends Trust {
@@ -56,6 +57,10 @@ export async function rebuildState(
   const trail = await store.trail.read();
   const contests = [...trail.entries].filter(([key]) => !key.startsWith(`${keySpaces.hop}/`));
   store.state.write(contests, [[logKeys.restoring, new Uint8Array(1)]]);
+  for await (const _ of store.blobs.all()) {
+    store.state.write([[stateKeys.directoriesLost, new Uint8Array(1)]]);
+    break;
+  }
   const isEmpty = store.log.end.segment === 0 && store.log.end.offset === 0;
   const rebuilt =
     isEmpty && trail.entered.length === 0
@@ -149,12 +154,26 @@ async function restoreEpochEnd(
   { network, verifier }: Trust,
   snapshots: readonly EpochSnapshot[],
 ): Promise<MirrorState | undefined> {
-  const snapshot = snapshots.find(({ epoch }) => epoch === network.epoch);
-  if (snapshot !== undefined)
-    return (await restoreSnapshot(store, { snapshot, newest: network })).ended;
   const { at, network: previous } = defined(network.parent, "it is not the first epoch");
-  const plan = planReplay(store, { lineage: lineageOf(previous), at, snapshots });
-  return plan && replayEpochs(store, { ...plan, at, verifier });
+  const whole: EpochSnapshot[] = [];
+  for (const one of snapshots) if (await hasHistory(store.snapshots, one)) whole.push(one);
+  // A longer replay is better than a loss of history.
+  for (const usable of [whole, snapshots]) {
+    const snapshot = usable.find(({ epoch }) => epoch === network.epoch);
+    if (snapshot !== undefined)
+      return (await restoreSnapshot(store, { snapshot, newest: network })).ended;
+    const plan = planReplay(store, { lineage: lineageOf(previous), at, snapshots: usable });
+    const ended =
+      plan &&
+      (await replayEpochs(store, { ...plan, at, verifier }).catch((error: unknown) => {
+        const isDamage =
+          error instanceof BlobError ||
+          (error instanceof StorageError && error.code === "STORAGE_LOG_CORRUPT");
+        if (!isDamage || usable.length === snapshots.length) throw error;
+      }));
+    if (ended !== undefined) return ended;
+  }
+  return undefined;
 }
 
 /** Removes what a failed rebuild wrote. The blob index stays. */

@@ -1,0 +1,81 @@
+import type { Digest } from "../../../../core/base/index.ts";
+import {
+  call,
+  supplySuspectEndpoint,
+  suspectsEndpoint,
+  suspectsPerPage,
+} from "../../../shared/api/index.ts";
+import { readRange } from "./delta-upload.ts";
+import { settleTimeoutMs } from "./stepwise-upload.ts";
+
+/** Pages of suspects that are read from one host. */
+const pagesMax = 100;
+const listTimeoutMs = 5000;
+
+/** The outcome for one file and one host. */
+export interface Supplied {
+  readonly server: string;
+  readonly file: string;
+  /** Why the host did not take it. */
+  readonly failure: string | undefined;
+}
+
+/** The content that hosts have lost, and the local files that can replace it. */
+export class LostContent {
+  /** Server → its suspects. */
+  readonly #suspects = new Map<string, ReadonlySet<Digest>>();
+  /** Bound: the suspects. */
+  readonly #files = new Map<Digest, { readonly file: string; readonly size: number }>();
+
+  /** Asks hosts for their suspects. One that does not respond, or is of an earlier release, has none. */
+  static async of(servers: readonly string[]): Promise<LostContent> {
+    const lost = new LostContent();
+    await Promise.all(
+      servers.map(async (server) => lost.#suspects.set(server, await fetchSuspects(server))),
+    );
+    return lost;
+  }
+
+  /** Notes a local file whose content is published. */
+  offer(file: string, { digest, size }: { readonly digest: Digest; readonly size: number }): void {
+    for (const suspects of this.#suspects.values())
+      if (suspects.has(digest)) this.#files.set(digest, { file, size });
+  }
+
+  /** Uploads the offered files to the hosts that have lost them. After a failure, a host gets no more. */
+  async *supply(): AsyncGenerator<Supplied> {
+    for (const [server, suspects] of this.#suspects)
+      for (const [digest, { file, size }] of this.#files) {
+        if (!suspects.has(digest)) continue;
+        const body = readRange(file, { start: 0, end: size }, () => undefined);
+        const failure = await call(
+          server,
+          supplySuspectEndpoint,
+          { digest },
+          { body, timeoutMs: settleTimeoutMs },
+        ).then(
+          () => undefined,
+          (error: Error) => error.message,
+        );
+        yield { server, file, failure };
+        if (failure !== undefined) break;
+      }
+  }
+}
+
+async function fetchSuspects(server: string): Promise<ReadonlySet<Digest>> {
+  const suspects = new Set<Digest>();
+  let after: Digest | undefined;
+  for (let pages = 0; pages < pagesMax; pages++) {
+    const page = await call(
+      server,
+      suspectsEndpoint,
+      { after },
+      { timeoutMs: listTimeoutMs },
+    ).catch(() => []);
+    for (const { digest } of page) suspects.add(digest);
+    if (page.length < suspectsPerPage) break;
+    after = page.at(-1)?.digest;
+  }
+  return suspects;
+}

@@ -1,0 +1,88 @@
+import {
+  CodedError,
+  type Digest,
+  fail,
+  limits,
+  ok,
+  type Result,
+} from "../../../core/base/index.ts";
+import { sha256Text } from "../../../core/crypto/index.ts";
+import {
+  BlobError,
+  type BlobStore,
+  DiskFullError,
+  type SizedBlob,
+} from "../../../io/ports/index.ts";
+import { suspectsPerPage } from "../../shared/api/index.ts";
+
+/** Uploads at a time, one per client. */
+const uploadsMax = 16;
+
+/** Accepts the content of suspects. It needs no signature: the digest decides, and no other blob is accepted. */
+export class Resupply {
+  readonly #blobs: BlobStore;
+  readonly #clients = new Set<string>();
+
+  constructor(blobs: BlobStore) {
+    this.#blobs = blobs;
+  }
+
+  async suspects(after: Digest | undefined): Promise<readonly SizedBlob[]> {
+    const page: SizedBlob[] = [];
+    for await (const blob of this.#blobs.suspects.all(after))
+      if (page.push(blob) === suspectsPerPage) break;
+    return page;
+  }
+
+  /** Error codes: NOT_FOUND, BUSY, MALFORMED, BLOB_CORRUPT, TAKEN_DOWN, DISK_FULL. */
+  async receive(
+    digest: Digest,
+    client: string,
+    content: AsyncIterable<Uint8Array>,
+  ): Promise<Result<object>> {
+    const size = this.#blobs.suspects.size(digest);
+    if (size === undefined)
+      return this.#blobs.has(digest)
+        ? ok({})
+        : fail("NOT_FOUND", `this host does not need blob ${digest}`);
+    if (this.#clients.has(client) || this.#clients.size >= uploadsMax)
+      return fail("BUSY", "this host is receiving other content; try again later");
+    this.#clients.add(client);
+    try {
+      await this.#store({ digest, size }, client, content);
+      return this.#blobs.has(digest)
+        ? ok({})
+        : fail("MALFORMED", `blob ${digest} has ${size} bytes`);
+    } catch (error) {
+      if (
+        error instanceof BlobError ||
+        error instanceof DiskFullError ||
+        error instanceof CodedError
+      )
+        return fail(error.code, error.message);
+      throw error;
+    } finally {
+      this.#clients.delete(client);
+    }
+  }
+
+  async #store(blob: SizedBlob, client: string, content: AsyncIterable<Uint8Array>): Promise<void> {
+    if (blob.size > limits.packedBlobBytesMax) {
+      const partial = { ...blob, offset: 0, by: `suspect${sha256Text(client).slice(0, 16)}` };
+      try {
+        await this.#blobs.putLarge(partial, content);
+      } finally {
+        await this.#blobs.removePartial(partial);
+      }
+      return;
+    }
+    const bytes = Buffer.alloc(blob.size);
+    let length = 0;
+    for await (const piece of content) {
+      if (length + piece.length > blob.size) return;
+      bytes.set(piece, length);
+      length += piece.length;
+    }
+    if (length === blob.size) await this.#blobs.putSmall([{ digest: blob.digest, bytes }]);
+  }
+}

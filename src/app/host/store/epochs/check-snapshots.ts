@@ -1,0 +1,72 @@
+import { equalBytes, fromHex } from "../../../../core/base/index.ts";
+import type { SnapshotRef } from "../../../../core/committee/index.ts";
+import { sha256 } from "../../../../core/crypto/index.ts";
+import type { StateStore } from "../../../../io/ports/index.ts";
+import { logKeys } from "../keys.ts";
+import { historyListName, type SnapshotFiles } from "./snapshot-files.ts";
+import {
+  type EpochSnapshot,
+  historyPieces,
+  readPieceList,
+  storedSnapshots,
+} from "./state-transfer.ts";
+
+/** A file of a snapshot that is missing or damaged. */
+interface DamagedPiece {
+  readonly epoch: number;
+  readonly name: string;
+  readonly isRepaired: boolean;
+}
+
+/** The snapshots to check. */
+export interface CheckedSnapshots {
+  readonly state: Pick<StateStore, "get">;
+  readonly snapshots: SnapshotFiles;
+  /** Returns the responses of other hosts to a request for a piece. Without it, nothing is repaired. */
+  readonly fetchPiece: ((piece: SnapshotRef) => AsyncIterable<Uint8Array>) | undefined;
+  readonly signal: AbortSignal;
+}
+
+/** Reads all files of the stored snapshots, and yields those that are not intact. */
+export async function* checkSnapshots(data: CheckedSnapshots): AsyncGenerator<DamagedPiece> {
+  // A running host may have replaced the snapshot meanwhile.
+  for (const snapshot of storedSnapshots(data.state))
+    for await (const damage of checkSnapshot(data, snapshot))
+      if (storedSnapshots(data.state).some(({ digest }) => digest === snapshot.digest))
+        yield { ...damage, epoch: snapshot.epoch };
+}
+
+type Damage = Omit<DamagedPiece, "epoch">;
+
+async function* checkSnapshot(
+  data: CheckedSnapshots,
+  snapshot: EpochSnapshot,
+): AsyncGenerator<Damage> {
+  const { state, snapshots } = data;
+  yield* checkPiece(data, snapshot);
+  const list = await readPieceList(snapshots, snapshot);
+  const history = await historyPieces(snapshots, snapshot);
+  for (const piece of [...(list.ok ? list.value.pieces : []), ...(history ?? [])])
+    yield* checkPiece(data, piece);
+  const owner = state.get(logKeys.historyListOf);
+  const isListExpected = owner !== undefined && equalBytes(owner, fromHex(snapshot.digest));
+  const isListMissing =
+    isListExpected && (await snapshots.readHistoryList(snapshot.digest)) === undefined;
+  if (history === undefined || isListMissing)
+    yield { name: historyListName(snapshot.digest), isRepaired: false };
+}
+
+async function* checkPiece(
+  { snapshots, fetchPiece, signal }: CheckedSnapshots,
+  piece: SnapshotRef,
+): AsyncGenerator<Damage> {
+  signal.throwIfAborted();
+  if ((await snapshots.read(piece)) !== undefined) return;
+  for await (const bytes of fetchPiece?.(piece) ?? []) {
+    if (sha256(bytes) !== piece.digest) continue;
+    await snapshots.put(piece, bytes);
+    await snapshots.sync();
+    return yield { name: piece.digest, isRepaired: true };
+  }
+  yield { name: piece.digest, isRepaired: false };
+}

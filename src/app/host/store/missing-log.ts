@@ -1,0 +1,51 @@
+import { join } from "node:path";
+import { listIfPresent } from "../../../io/files/index.ts";
+import { type FileSystem, type StateStore, StorageError } from "../../../io/ports/index.ts";
+import { trailDirectoryName } from "./epochs/epoch-trail.ts";
+import { logKeys } from "./keys.ts";
+import { copiesDirectoryName } from "./log/certificate-copies.ts";
+
+interface MissingLogDeps {
+  readonly files: FileSystem;
+  readonly isIrreplaceable?: boolean;
+  readonly openState: () => Promise<StateStore>;
+}
+
+const isSegment = (name: string): boolean => name.endsWith(".log");
+
+/**
+ * Returns the directories that refer to a write-ahead log which was removed. They must be moved aside, in this order,
+ * before a new log begins. Throws STORAGE_DATA_LOST if the log may be on an unmounted volume, or is the only copy.
+ */
+export async function orphansOfLog(
+  directory: string,
+  { files, isIrreplaceable = false, openState }: MissingLogDeps,
+): Promise<readonly string[]> {
+  const hasSegments = async (path: string): Promise<boolean> =>
+    (await listIfPresent(path, files)).some(isSegment);
+  const log = join(directory, "log");
+  if (await hasSegments(log)) return [];
+  const orphans: string[] = [];
+  for (const name of [trailDirectoryName, copiesDirectoryName])
+    if (await hasSegments(join(directory, name))) orphans.push(join(directory, name));
+  const hasState = await hasUsedLog(await openState());
+  if (!hasState && orphans.length === 0) return [];
+  orphans.push(join(directory, "state"));
+  const mayBeUnmounted = hasState && (await files.readdir(directory)).includes("log");
+  if (!mayBeUnmounted && !isIrreplaceable) return orphans;
+  const otherwise = isIrreplaceable
+    ? "Too few other writers exist to recover from them; if it is lost, see: smalti epoch refound --help. To start without ever signing again"
+    : "If it is lost, other hosts can supply the data";
+  throw new StorageError(
+    "STORAGE_DATA_LOST",
+    `${log} has no write-ahead log, but this host has run before. Mount or restore that directory; nothing was changed. ${otherwise}: move away ${orphans.join(", ")}`,
+  );
+}
+
+async function hasUsedLog(state: StateStore): Promise<boolean> {
+  try {
+    return [logKeys.group, logKeys.logEnd].some((key) => state.get(key) !== undefined);
+  } finally {
+    await state.close();
+  }
+}

@@ -1,0 +1,112 @@
+import { BoundedMap, type Digest } from "../../core/base/index.ts";
+import { BlobError, type BlobSuspects, type SizedBlob } from "../ports/index.ts";
+import type { FileBlobErasure } from "./blob-erasure.ts";
+import type { BlobIndex } from "./blob-index.ts";
+import type { PackedLocation } from "./blob-location.ts";
+import type { ColdFiles } from "./cold-files.ts";
+import type { LargeBlobs } from "./large-blobs.ts";
+import { indicatesDamage, largeName } from "./large-files.ts";
+
+/** A failed check is repeated at the earliest after this multiple of its duration, if that took `cheapMs` or more. */
+const pause = { factor: 100, cheapMs: 20 };
+const pausedMax = 65_536;
+
+interface SuspectsDeps {
+  readonly index: BlobIndex;
+  readonly large: LargeBlobs;
+  readonly cold: ColdFiles | undefined;
+  readonly erasure: FileBlobErasure;
+  /** Reads and verifies a small blob. */
+  readonly readPacked: (digest: Digest, location: PackedLocation) => Promise<unknown>;
+}
+
+/** The suspects of a blob store in files. */
+export class FileBlobSuspects implements BlobSuspects {
+  onAdded: () => void = () => undefined;
+  readonly #deps: SuspectsDeps;
+  readonly #pausedUntilMs = new BoundedMap<Digest, number>(pausedMax, "oldest");
+
+  constructor(deps: SuspectsDeps) {
+    this.#deps = deps;
+  }
+
+  add({ digest, size }: SizedBlob): void {
+    const { index, erasure } = this.#deps;
+    const entry = index.lookup(digest);
+    if (entry?.state !== "stored" && erasure.refusal(digest) !== undefined) return;
+    // The size of a damaged file may be wrong.
+    const isKnown =
+      entry !== undefined && (entry.state === "stored" || entry.location.size === size);
+    if (isKnown && entry.state === "suspect") return;
+    const location = isKnown ? entry.location : ({ kind: "large", size } as const);
+    index.put(digest, { state: "suspect", location });
+    this.onAdded();
+  }
+
+  /** Makes a stored blob a suspect if the error of a read indicates damage. Returns the error to throw. */
+  onReadError(digest: Digest, error: unknown): unknown {
+    if (!indicatesDamage(error)) return error;
+    const stored = this.#deps.index.get(digest);
+    if (stored !== undefined) this.add({ digest, size: stored.size });
+    if (error instanceof BlobError) return error;
+    return new BlobError("BLOB_CORRUPT", digest, `blob ${digest}: ${String(error)}`);
+  }
+
+  size(digest: Digest): number | undefined {
+    const entry = this.#deps.index.lookup(digest);
+    return entry?.state === "suspect" ? entry.location.size : undefined;
+  }
+
+  async *all(after?: Digest): AsyncGenerator<SizedBlob> {
+    for await (const [digest, { size }] of this.#deps.index.entries("suspect", after))
+      yield { digest, size };
+  }
+
+  async recheck(
+    digest: Digest,
+    { isForced = false }: { readonly isForced?: boolean } = {},
+  ): Promise<boolean> {
+    const { index, erasure } = this.#deps;
+    const [entry, startedMs] = [index.lookup(digest), performance.now()];
+    if (entry?.state !== "suspect") return entry?.state === "stored";
+    if (!isForced && startedMs < (this.#pausedUntilMs.get(digest) ?? 0)) return false;
+    const { location } = entry;
+    await erasure.during({ digest }, () =>
+      location.kind === "large"
+        ? this.#recheckLarge(digest)
+        : this.#recheckPacked(digest, location),
+    );
+    if (index.get(digest) !== undefined) return true;
+    const ms = performance.now() - startedMs;
+    if (ms >= pause.cheapMs) this.#pausedUntilMs.set(digest, startedMs + pause.factor * ms);
+    return false;
+  }
+
+  #isSuspect(digest: Digest): boolean {
+    return this.size(digest) !== undefined;
+  }
+
+  async #recheckPacked(digest: Digest, location: PackedLocation): Promise<void> {
+    const { index, cold, readPacked } = this.#deps;
+    try {
+      await readPacked(digest, location);
+      if (this.#isSuspect(digest)) index.change(digest, "stored");
+    } catch (error) {
+      if (!indicatesDamage(error)) throw error;
+      await cold?.salvage();
+    }
+  }
+
+  async #recheckLarge(digest: Digest): Promise<void> {
+    const { index, large, cold } = this.#deps;
+    const local = await large.files.hashIfIntact(digest);
+    const copy = local ?? (await large.files.hashInBucketIfIntact(digest));
+    if (copy === undefined) return;
+    await large.alone(digest, async () => {
+      if (this.#isSuspect(digest)) await large.files.writeChecksums(digest, copy.hasher);
+      if (!this.#isSuspect(digest)) return;
+      index.put(digest, { state: "stored", location: { kind: "large", size: copy.size } });
+      if (local !== undefined) cold?.replace(largeName(digest));
+    });
+  }
+}
