@@ -25,7 +25,7 @@ export async function unlessAbsent<T>(
     ignoreAbsent(error);
     const parent = dirname(path);
     const isListed =
-      parent === path || (await listIfPresent(parent, files)).includes(basename(path));
+      parent !== path && (await listIfPresent(parent, files)).includes(basename(path));
     return isListed ? access(path) : undefined;
   }
 }

@@ -302,9 +302,13 @@ export interface BlobErasure {
   /**
    * Removes every copy of blobs that are withheld or were removed earlier: in packs, in partial files, as the base of
    * recipes, and soon afterwards in the bucket. It leaves all others alone. After a rejection it can be repeated.
-   * Returns the blobs for which it must be repeated, because a running transfer may leave a copy.
+   * Returns the blobs for which it must be repeated, because a running transfer may leave a copy. It first waits
+   * up to `waitMs` for the recipes that are arriving.
    */
-  erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>>;
+  erase(
+    digests: readonly Digest[],
+    options?: { readonly waitMs: number },
+  ): Promise<ReadonlySet<Digest>>;
   /** Removes only the partial files of blobs, which is much cheaper than {@link erase}. */
   removePartials(digests: ReadonlySet<Digest>): Promise<void>;
 }

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { CodedError, type Digest, limits } from "../../core/base/index.ts";
 import { type BlobErasure, BlobError, type SizedBlob, type StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
@@ -31,7 +32,7 @@ export class FileBlobErasure implements BlobErasure {
   #isRefused: (digest: Digest) => boolean = () => false;
 
   /** Bound: the transfers that are writing to the store. */
-  readonly #writes = new Set<Write>();
+  readonly #writes = new Map<Write, Promise<unknown>>();
   #erasures = 0;
 
   constructor(deps: ErasureDeps) {
@@ -50,8 +51,9 @@ export class FileBlobErasure implements BlobErasure {
 
   /** Runs a write that an erasure cannot see until it has ended. */
   during<T>(write: Write, work: () => Promise<T>): Promise<T> {
-    this.#writes.add(write);
-    return work().finally(() => this.#writes.delete(write));
+    const done = work().finally(() => this.#writes.delete(write));
+    this.#writes.set(write, done);
+    return done;
   }
 
   hide(digest: Digest): void {
@@ -72,9 +74,21 @@ export class FileBlobErasure implements BlobErasure {
     return this.#erasures > 0;
   }
 
-  erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
+  async erase(
+    digests: readonly Digest[],
+    { waitMs = 0 }: { readonly waitMs?: number } = {},
+  ): Promise<ReadonlySet<Digest>> {
     this.#erasures++;
-    return this.#erase(digests).finally(() => this.#erasures--);
+    try {
+      const recipes = [...this.#writes].flatMap(([{ isRecipe }, done]) =>
+        isRecipe === true ? [done] : [],
+      );
+      if (waitMs > 0 && recipes.length > 0)
+        await Promise.race([Promise.allSettled(recipes), sleep(waitMs, undefined, { ref: false })]);
+      return await this.#erase(digests);
+    } finally {
+      this.#erasures--;
+    }
   }
 
   async #erase(digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
@@ -87,7 +101,7 @@ export class FileBlobErasure implements BlobErasure {
         (one) => (index.lookup(one)?.location.size ?? 0) <= limits.packedBlobBytesMax,
       ),
     );
-    const writes = [...this.#writes];
+    const writes = [...this.#writes.keys()];
     const isBusy = (one: Digest): boolean =>
       writes.some(({ digest, isRecipe }) => digest === one || isRecipe === true);
     index.remove([...erased]);

@@ -21,6 +21,8 @@ const retryMs = 2000;
 const pauseFactor = 100;
 /** Any search waits for this multiple of the duration of the last one. Each publisher can cause many. */
 const searchPauseFactor = 10;
+/** How long an operator's erasure waits for arriving deltas, whose base may be withheld, milliseconds. */
+const deltaWaitMs = 20_000;
 const usedBlobsMax = 65_536;
 const digestsPerTurn = 256;
 const recordSpace = { start: "meta/withheld/", end: "meta/withheld0" };
@@ -92,7 +94,7 @@ export class TakedownEnforcer implements Service {
     const unreserved = this.#recorded().filter((digest) => !this.#deps.isReserved(digest));
     if (unreserved.length > 0)
       await this.#deps.store.blobs.erasure.removePartials(new Set(unreserved));
-    return this.#erase(ever);
+    return this.#erase(ever, deltaWaitMs);
   }
 
   async #run(signal: AbortSignal): Promise<void> {
@@ -232,13 +234,16 @@ export class TakedownEnforcer implements Service {
       });
   }
 
-  #erase(beforeMs: number): Promise<number> {
+  #erase(beforeMs: number, waitMs = 0): Promise<number> {
     const { store, log } = this.#deps;
     return this.#erasures.run(async () => {
       this.#stop.signal.throwIfAborted();
       const due = this.#hiddenBefore(beforeMs);
       if (due.length === 0) return 0;
-      const busy = await store.blobs.erasure.erase(due.map(([digest]) => digest));
+      const busy = await store.blobs.erasure.erase(
+        due.map(([digest]) => digest),
+        { waitMs },
+      );
       for (const [digest, { sinceMs }] of due) {
         const record = this.#read(digest);
         if (record?.sinceMs === sinceMs && !busy.has(digest))
