@@ -248,6 +248,7 @@ export class SimDisk implements FileSystem {
 
   /** Permanently removes `path` and everything below it. */
   remove(path: string): void {
+    this.#directories.delete(path);
     for (const name of [...this.#files.keys()]) {
       if (name !== path && !name.startsWith(`${path}/`)) continue;
       this.#files.delete(name);

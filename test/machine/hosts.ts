@@ -27,7 +27,7 @@ async function openState(directory: string): Promise<StateStore> {
   const known = existsSync(mark) ? stores.get(directory) : undefined;
   const store = known ?? new SimStateStore((flush) => void plan(someMs(writeBehindMs), flush));
   mkdirSync(directory, { recursive: true });
-  writeFileSync(mark, "");
+  if (known === undefined) writeFileSync(mark, "");
   stores.set(directory, store);
   life().atEnd(() => store.powerCut(chance()));
   return store;

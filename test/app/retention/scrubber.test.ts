@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import { Scrubber } from "../../../src/app/host/retention/scrubber.ts";
-import type { Digest } from "../../../src/core/base/index.ts";
 import { StorageError } from "../../../src/io/ports/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { flipByte } from "../../support/consensus/signed-blocks.ts";
@@ -28,19 +27,12 @@ test("scrubbing finds a damaged blob when its turn comes in the period", async (
       );
     const lost = digestOf(all[2] ?? bytesOf(0, 1));
     await flipByte(largePath(directory, lost), 200_000, 8);
-    const wanted: Digest[] = [];
-    const parts = {
-      blobs,
-      state,
-      wantBlob: (blob: { digest: Digest }) => void wanted.push(blob.digest),
-      fail: async () => assert.fail(),
-    };
+    const parts = { blobs, state, fail: async () => assert.fail() };
     const scrubber = new Scrubber(parts, 1000 / dayMs);
     const startedMs = performance.now();
     scrubber.start();
-    await until(() => wanted.length > 0, 5000, "the damage is found");
-    assert.deepEqual(wanted, [lost]);
-    assert.equal(blobs.has(lost), false);
+    await until(() => blobs.state(lost) === "suspect", 5000, "the damage is found");
+    assert.equal(all.filter((bytes) => blobs.has(digestOf(bytes))).length, 4);
     const share = Number.parseInt(lost.slice(0, 8), 16) / 2 ** 32;
     assert.ok(performance.now() - startedMs >= 1000 * share - 50, "it was checked before its turn");
     await scrubber.stop();

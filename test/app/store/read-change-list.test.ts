@@ -12,6 +12,7 @@ const list = encodeChanges({ tree: "t", baseHeight: 0, changes: [] });
 async function readsOf(size: number, beginning: Uint8Array): Promise<number> {
   let reads = 0;
   const blobs = {
+    state: () => "stored",
     size: () => size,
     stream: async function* () {
       yield beginning;

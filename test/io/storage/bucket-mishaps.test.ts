@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdtemp, open as openFile, rename, rm } from "node:fs/promises";
+import { cp, mkdtemp, open as openFile, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -183,16 +183,38 @@ describe("mishaps with a bucket lose nothing", () => {
     await during((store) => areReadable(store, all), { bucket: undefined });
   });
 
-  test("a pack that is lost is reported, and then keeps the host in the bucket no longer", async () => {
+  test("a pack that is lost is reported, and keeps the host in the bucket until its blobs are given up", async () => {
     const all = await moved();
     bucket.files.delete("packs/00000000.log");
     await during(async (store) => {
       (store.cold ?? assert.fail("a bucket")).target = "disk";
       assert.match(await troubleOf(store), /00000000.log is missing .* fsck --repair/);
-      assert.equal(all.filter((digest) => !store.has(digest)).length, 2);
+      const suspects = all.filter((digest) => store.state(digest) === "suspect");
+      assert.equal(suspects.length, 2);
+      await store.remove(suspects);
     });
     await during(settled);
     await during((store) => areReadable(store, all.slice(3)), { bucket: undefined });
+  });
+
+  test("a restored backup finds the blobs of packs that have left the bucket", async () => {
+    const [, gone = assert.fail(), kept = assert.fail()] = await moved();
+    await cp(join(work, "a"), join(work, "backup"), { recursive: true });
+    await during(async (store) => {
+      await store.remove([gone]);
+      await store.erasure.erase([gone]);
+      await fill(store);
+      await settled(store);
+    });
+    assert.ok(!bucket.files.has("packs/00000000.log"));
+    await rm(join(work, "a"), { recursive: true });
+    await rename(join(work, "backup"), join(work, "a"));
+    await during(async (store) => {
+      // New packs take the names of those in the bucket.
+      await fill(store);
+      await settled(store);
+      await areReadable(store, [kept]);
+    });
   });
 
   test("an object that seemed to be gone is not deleted", async (t) => {

@@ -151,7 +151,7 @@ describe("a large blob that differs little from a stored one", () => {
     "its base": (bytes) => rm(fileOf(bytes, ".base")),
   };
   for (const [what, harm] of Object.entries(harms))
-    test(`is forgotten when the disk loses ${what}, and can be stored again`, async () => {
+    test(`is a suspect when the disk loses ${what}, and can be stored again`, async () => {
       const second = await insert(first, 600_000);
       await harm(second);
       await assert.rejects(store.read(digestOf(second)), { code: "BLOB_CORRUPT" });
@@ -169,11 +169,12 @@ describe("a large blob that differs little from a stored one", () => {
     assert.ok(await isRead(second));
   });
 
-  test("gets its checksums back at a start", async () => {
+  test("gets its checksums back", async () => {
     const second = await insert(first, 600_000);
     await flipByte(fileOf(second, ".chunks"), 1, 1);
     await assert.rejects(store.read(digestOf(second)), { code: "BLOB_CORRUPT" });
     await reopen();
+    assert.ok(await store.suspects.recheck(digestOf(second)));
     assert.ok(await isRead(second));
     await rm(fileOf(second, ".chunks"));
     await reopen({}, true);

@@ -7,6 +7,7 @@ import { buckets } from "./buckets.ts";
 import { builders } from "./builders.ts";
 import { cheats } from "./cheats.ts";
 import { copies } from "./copies.ts";
+import { disks } from "./disks.ts";
 import { edits } from "./edits.ts";
 import { embargoes } from "./embargoes.ts";
 import { everyEntrance } from "./every-entrance.ts";
@@ -74,7 +75,7 @@ export const families = {
   storage: { ...buckets, ...plainCopies },
   applications: { ...messages, ...registers },
   committee: { ...members, ...handOvers, ...formerWriters, ...splits },
-  accidents,
+  accidents: { ...accidents, ...disks },
   lies: { ...lyingPublishers, ...everyEntrance },
   strangers,
 } as const satisfies Record<string, Record<string, Operation>>;

@@ -1,0 +1,118 @@
+import assert from "node:assert/strict";
+import { mkdtemp, readFile, rename, rm, truncate, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import {
+  type BlobStoreOptions,
+  openBlobStore,
+  openStateStore,
+} from "../../../src/io/storage/index.ts";
+import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
+
+const [small, garbage, large] = [bytesOf(1, 5000), bytesOf(2, 20_000), bytesOf(3, 300_000)];
+const largeBlob = { digest: digestOf(large), size: large.length };
+
+/** A store with one large blob, and two small ones in a full pack. */
+async function openFilled(t: TestContext) {
+  const directory = await mkdtemp(join(tmpdir(), "smalti-states-"));
+  const state = await openStateStore(join(directory, "state"));
+  const open = (options: BlobStoreOptions = {}) =>
+    openBlobStore(join(directory, "blobs"), state, { segmentBytes: 16_384, ...options });
+  const world = {
+    store: await open(),
+    at: (path: string): string => join(directory, "blobs", path),
+    open,
+    reopen: async (): Promise<void> => {
+      await world.store.close();
+      world.store = await open();
+    },
+  };
+  t.after(async () => {
+    await world.store.close();
+    await state.close();
+    await rm(directory, { recursive: true });
+  });
+  for (const bytes of [small, garbage, bytesOf(4, 10)])
+    await world.store.putSmall([{ digest: digestOf(bytes), bytes }]);
+  await world.store.putLarge({ ...largeBlob, offset: 0 }, inPieces(large));
+  return world;
+}
+
+test("a file that was away for one read is a suspect across restarts, and is stored once it is back", async (t) => {
+  const world = await openFilled(t);
+  await rename(world.at("large"), world.at("away"));
+  await assert.rejects(world.store.read(largeBlob.digest), { code: "BLOB_CORRUPT" });
+  assert.equal(await world.store.suspects.recheck(largeBlob.digest), false);
+  await rename(world.at("away"), world.at("large"));
+  await world.reopen();
+  const suspects = [];
+  for await (const blob of world.store.suspects.all()) suspects.push(blob);
+  assert.deepEqual(suspects, [largeBlob]);
+  assert.ok(await world.store.suspects.recheck(largeBlob.digest));
+  assert.ok(large.equals(await world.store.read(largeBlob.digest)));
+  assert.equal(world.store.suspects.size(largeBlob.digest), undefined);
+});
+
+test("a suspect that is taken down is not repaired, and keeps its location until the lift", async (t) => {
+  const { store } = await openFilled(t);
+  store.suspects.add(largeBlob);
+  store.erasure.hide(largeBlob.digest);
+  assert.equal(await store.suspects.recheck(largeBlob.digest), false);
+  assert.equal(store.state(largeBlob.digest), "withheld");
+  store.erasure.restore(largeBlob.digest);
+  assert.ok(large.equals(await store.read(largeBlob.digest)));
+});
+
+test("an erasure spares a suspect, and a removal frees its files", async (t) => {
+  const { store } = await openFilled(t);
+  store.suspects.add(largeBlob);
+  await store.erasure.erase([largeBlob.digest]);
+  assert.ok(await store.suspects.recheck(largeBlob.digest));
+  store.suspects.add(largeBlob);
+  await store.remove([largeBlob.digest]);
+  store.suspects.add(largeBlob);
+  assert.equal(await store.suspects.recheck(largeBlob.digest), false);
+});
+
+for (const [what, harm] of Object.entries({
+  missing: (path: string) => rm(path),
+  "cut off": (path: string) => truncate(path, 100),
+}))
+  for (const [pack, bytes] of [
+    ["00000000", small],
+    ["00000001", bytesOf(4, 10)],
+  ] as const)
+    test(`a store opens although pack ${pack} is ${what}, and the pack can be put back`, async (t) => {
+      const world = await openFilled(t);
+      const path = world.at(`packs/${pack}.log`);
+      const saved = await readFile(path);
+      await (what === "cut off" && bytes !== small ? truncate(path, 3) : harm(path));
+      await world.reopen();
+      await assert.rejects(world.store.read(digestOf(bytes)), { code: "BLOB_CORRUPT" });
+      const later = bytesOf(5, 3000);
+      await world.store.putSmall([{ digest: digestOf(later), bytes: later }]);
+      await world.store.compact();
+      await writeFile(path, saved);
+      await world.reopen();
+      assert.ok(await world.store.suspects.recheck(digestOf(bytes)));
+      assert.ok(later.equals(await world.store.read(digestOf(later))));
+    });
+
+test("compaction leaves a pack that has a suspect", async (t) => {
+  const { store, at } = await openFilled(t);
+  const pack = await readFile(at("packs/00000000.log"));
+  await store.remove([digestOf(garbage)]);
+  await writeFile(at("packs/00000000.log"), Buffer.alloc(pack.length));
+  assert.equal(await store.compact(), 0);
+  await writeFile(at("packs/00000000.log"), pack);
+  assert.ok(await store.suspects.recheck(digestOf(small)));
+  assert.ok((await store.compact()) > 0);
+});
+
+test("irreplaceable content does not open on an empty mount point", async (t) => {
+  const world = await openFilled(t);
+  await rename(world.at("."), world.at("../away"));
+  await assert.rejects(world.open({ isIrreplaceable: true }), { code: "STORAGE_DATA_LOST" });
+  await rename(world.at("../away"), world.at("."));
+});

@@ -1,0 +1,20 @@
+import { execFile } from "node:child_process";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { sampled, thrifty } from "../support/scope.ts";
+
+const main = fileURLToPath(new URL("../machine/accidents.js", import.meta.url));
+
+for (const [story, title] of Object.entries({
+  emptyMountPoint: "a sole writer refuses to start without its log, and works once that is back",
+  replayedHistory: "a rebuild executes the history again if its snapshot is damaged",
+  lostHistory: "a collection deletes nothing while directories of a retained height are lost",
+  resupply: "publish --checksum restores content that no host has",
+  liftedTakedown: "fsck reports content that is missing after a lift",
+  namedTooLate: "a height whose content is gone gets no name",
+  fullDisk: "a host serves and restarts on a full disk, and publishes once there is space",
+}))
+  test(title, sampled(["emptyMountPoint", "resupply"].includes(story)), async () => {
+    await promisify(execFile)(process.execPath, [...thrifty, main, story]);
+  });

@@ -1,0 +1,31 @@
+import { execFile } from "node:child_process";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { draws, isQuick, thrifty } from "../support/scope.ts";
+
+const main = fileURLToPath(new URL("../machine/failure-loop.js", import.meta.url));
+
+/** Every so many of the combinations of a call and a fault. It shares no factor with the number of faults. */
+const stride = draws(307, 101, 1);
+
+for (const [scenario, title, isSampled] of [
+  ["start", "a start", true],
+  ["publish", "a publish", true],
+  ["collection", "a collection", true],
+  ["takedown", "a takedown", true],
+  ["migration", "a migration of the data format", true],
+  ["rebuild", "a rebuild of the state", false],
+  ["toBucket", "a migration to a bucket", false],
+  ["toDisk", "a migration from a bucket", false],
+] as const)
+  if (isSampled || !isQuick)
+    test(`a host keeps every byte if a file operation fails during ${title}`, async () => {
+      await promisify(execFile)(process.execPath, [
+        ...thrifty,
+        main,
+        scenario,
+        String(stride),
+        String(stride > 1 ? 41 : 0),
+      ]);
+    });
