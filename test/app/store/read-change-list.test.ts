@@ -12,7 +12,6 @@ const list = encodeChanges({ tree: "t", baseHeight: 0, changes: [] });
 async function readsOf(size: number, beginning: Uint8Array): Promise<number> {
   let reads = 0;
   const blobs = {
-    state: () => "stored",
     size: () => size,
     stream: async function* () {
       yield beginning;

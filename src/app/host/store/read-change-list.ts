@@ -7,7 +7,7 @@ import type { BlobStore } from "../../../io/ports/index.ts";
  * read: the result is then empty, and fails to decode like that blob. Throws a `BlobError` if it is missing or damaged.
  */
 export async function readChangeList(blobs: BlobStore, digest: Digest): Promise<EncodedChanges> {
-  if (blobs.state(digest) === "suspect") await blobs.suspects.recheck(digest);
+  if (blobs.size(digest) === undefined) await blobs.suspects.recheck(digest);
   const size = blobs.size(digest) ?? 0;
   const isRead =
     size <= limits.packedBlobBytesMax ||
