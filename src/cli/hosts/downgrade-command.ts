@@ -1,8 +1,8 @@
 import { join } from "node:path";
 import type { Command } from "commander";
 import { homeOf, loadConfig } from "../../app/host/config/index.ts";
-import { downgradeData, lockStore } from "../../app/host/store/index.ts";
-import { loadKeyFile } from "../../io/files/index.ts";
+import { downgradeData } from "../../app/host/store/index.ts";
+import { loadKeyFile, lockStore } from "../../io/files/index.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
 import { printJson, printLine } from "../lib/output.ts";
 

@@ -12,11 +12,10 @@ import {
   type Setting,
   saveSettings,
 } from "../../app/host/setup/index.ts";
-import { lockStore } from "../../app/host/store/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Member } from "../../core/committee/index.ts";
-import { loadKeyFile } from "../../io/files/index.ts";
+import { loadKeyFile, lockStore } from "../../io/files/index.ts";
 import { printStderr } from "../lib/output.ts";
 import { type Addresses, chooseAddresses, memberAddresses } from "./addresses.ts";
 

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { tryLock } from "fs-native-extensions";
 import type { Lock } from "./identity-lock.ts";
 
-/** How a platform or a file system says that it has no locks. */
+/** How a platform or a file system says that it has no locks. Bound: constant. */
 const unsupportedCodes: ReadonlySet<unknown> = new Set(["ENOSYS", "ENOTSUP", "ENOLCK", "EINVAL"]);
 
 /** The lock of a directory. */

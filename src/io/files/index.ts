@@ -6,7 +6,7 @@
  */
 
 export { ignoreAbsent, listIfPresent, removeIfPresent, unlessAbsent } from "./absence.ts";
-export { type DirectoryLock, lockDirectory } from "./directory-lock.ts";
+export { lockDirectory } from "./directory-lock.ts";
 export { diskSpace, isOutOfSpace } from "./disk-space.ts";
 export { nodeFiles, replaceFile, syncDirectory, writeFully } from "./durable.ts";
 export {
@@ -28,6 +28,7 @@ export {
   readSecret,
   readSecretBytes,
 } from "./key-files.ts";
+export { lockStore } from "./lock-store.ts";
 export { isPassedSecret } from "./passed-secret.ts";
 export { describeSecretPath } from "./secret-path.ts";
 export { readSignedText, readUserText } from "./user-text.ts";

@@ -6,7 +6,7 @@ import { diskSpace, ignoreAbsent, isOutOfSpace, nodeFiles, replaceFile } from ".
 import type { FileSystem } from "../ports/index.ts";
 import type { Disposables } from "./disk-budget.ts";
 import { PartialFiles } from "./partial-files.ts";
-import { patientFiles } from "./patient-files.ts";
+import { retryingFiles } from "./retrying-files.ts";
 
 const checkEveryMs = 3000;
 const retryMs = 500;
@@ -22,7 +22,7 @@ const purposes = ["log", "gc"] as const;
  */
 export class DiskReserve {
   /** A file system whose writes wait for space until {@link stop}. */
-  readonly files: FileSystem = patientFiles(nodeFiles, (write) => this.#patiently(write));
+  readonly files: FileSystem = retryingFiles(nodeFiles, (write) => this.#retryWhileFull(write));
   /** An open blob store replaces this, because it knows which partial files are in use. */
   disposables: Pick<Disposables, "dispose">;
   readonly #directory: string;
@@ -97,7 +97,7 @@ export class DiskReserve {
     await this.disposables.dispose();
   }
 
-  async #patiently<T>(write: () => Promise<T>): Promise<T> {
+  async #retryWhileFull<T>(write: () => Promise<T>): Promise<T> {
     for (let attempt = 0; ; attempt++)
       try {
         return await write();

@@ -1,7 +1,7 @@
 import { readdir, realpath } from "node:fs/promises";
 import { join } from "node:path";
 import type { PublicKey } from "../../../core/base/index.ts";
-import { type Lock, loadKeyFile, nodeFiles } from "../../../io/files/index.ts";
+import { type Lock, loadKeyFile, lockStore, nodeFiles } from "../../../io/files/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { type BlobStoreOptions, openBlobStore } from "../../../io/storage/index.ts";
 import type { FsckReport } from "../../shared/api/index.ts";
@@ -9,7 +9,6 @@ import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { MirroredTrees } from "../retention/index.ts";
 import {
   Archive,
-  lockStore,
   migrateData,
   readDataFormat,
   readGroupEpoch,

@@ -1,10 +1,10 @@
 import { type Digest, limits } from "../../../core/base/index.ts";
-import type { SnapshotRef } from "../../../core/committee/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { ContentClient } from "../../client/trees/index.ts";
 import { call, snapshotPieceEndpoint } from "../../shared/api/index.ts";
 import { defaultTimeoutMs } from "../../shared/http/index.ts";
 import { LargeContent } from "../content/index.ts";
+import type { CheckedSnapshots } from "../store/index.ts";
 import { openLog } from "../telemetry/index.ts";
 
 /** Fetches blobs, given as sizes by digest, as far as `servers` have them. The store verifies them. */
@@ -48,9 +48,7 @@ async function fetchLarge(
 }
 
 /** Returns a function that yields what each of the `servers` sends as a piece of a snapshot. */
-export function pieceFetcher(
-  servers: readonly string[],
-): (piece: SnapshotRef) => AsyncIterable<Uint8Array> {
+export function pieceFetcher(servers: readonly string[]): CheckedSnapshots["fetchPiece"] {
   return async function* ({ digest, bytes }) {
     for (const server of servers) {
       const piece = await call(server, snapshotPieceEndpoint, { digest, bytes }).catch(

@@ -7,6 +7,7 @@ import type { LogWitness } from "../../../core/log-witness/index.ts";
 import {
   type LoadedKey,
   loadKeyFile,
+  lockStore,
   readUserText,
   unlessAbsent,
 } from "../../../io/files/index.ts";
@@ -33,7 +34,6 @@ import {
   type HostStore,
   installSnapshot,
   localStorageBackend,
-  lockStore,
   migrateData,
   openHostStore,
   rebuildState,

@@ -3,7 +3,6 @@ import { bigEndian, CodedError, type Digest, readBigEndian } from "../../../core
 import { epochOf, type Network } from "../../../core/committee/index.ts";
 import { stateKeys } from "../../../core/mirror/index.ts";
 import type { BlobStore, SizedBlob } from "../../../io/ports/index.ts";
-import type { DiskReserve } from "../../../io/storage/index.ts";
 import type { CollectionReport } from "../../shared/api/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
 import type { Config } from "../config/index.ts";
@@ -37,7 +36,7 @@ interface CollectorDeps extends LiveSetDeps {
   readonly network: Network;
   readonly store: Pick<HostStore, "state" | "blobs" | "batches" | "recoveredUntil">;
   readonly heads: Heads;
-  readonly reserve?: Pick<DiskReserve, "prepareCollection">;
+  readonly reserve?: { prepareCollection(): Promise<void> };
   /** Whether the time that a quorum signs may come from this host alone. */
   readonly isOwnClock?: boolean;
   readonly log: Log;

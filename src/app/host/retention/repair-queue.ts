@@ -30,6 +30,7 @@ export class RepairQueue implements Service {
   readonly #added = new Notifier();
   /** Bound: `urgent.max` and `batchSize`. */
   readonly #active = new Set<Digest>();
+  /** Bound: `urgent.max`. */
   readonly #urgent = new Set<Promise<unknown>>();
   readonly #reported = new BoundedSet<Digest>(reportedMax, "oldest");
   readonly #stop = new AbortController();

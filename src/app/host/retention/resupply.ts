@@ -21,6 +21,7 @@ const uploadsMax = 16;
 /** Accepts the content of suspects. It needs no signature: the digest decides, and no other blob is accepted. */
 export class Resupply {
   readonly #blobs: BlobStore;
+  /** Bound: `uploadsMax`. */
   readonly #clients = new Set<string>();
 
   constructor(blobs: BlobStore) {

@@ -8,12 +8,12 @@ import {
   createKeyFile,
   type KeyRole,
   loadKeyFile,
+  lockStore,
   replaceFile,
   syncDirectory,
 } from "../../../io/files/index.ts";
 import { ConfigError, consensusOf } from "../../shared/genesis/index.ts";
 import { type ConfigInput, formatConfig, type Home, homeOf } from "../config/index.ts";
-import { lockStore } from "../store/index.ts";
 import { formatValidGenesis, genesisWriter, initialRules } from "./setup.ts";
 
 /** As in `smalti genesis make`: a week. */

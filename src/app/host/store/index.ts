@@ -54,7 +54,6 @@ export {
 } from "./epochs/state-transfer.ts";
 export { HostStore, type LogRequest } from "./host-store.ts";
 export type { KnownSkips } from "./known-skips.ts";
-export { lockStore } from "./lock-store.ts";
 export { BatchArchive } from "./log/batch-archive.ts";
 export {
   localStorageBackend,

@@ -22,7 +22,7 @@ export interface Supplied {
 
 /** The content that hosts have lost, and the local files that can replace it. */
 export class LostContent {
-  /** Server → its suspects. */
+  /** Server → its suspects. Bound: `pagesMax` pages for each server. */
   readonly #suspects = new Map<string, ReadonlySet<Digest>>();
   /** Bound: the suspects. */
   readonly #files = new Map<Digest, { readonly file: string; readonly size: number }>();

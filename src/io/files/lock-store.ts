@@ -1,7 +1,7 @@
-import type { PublicKey } from "../../../core/base/index.ts";
-import { type DirectoryLock, lockDirectory, lockIdentity } from "../../../io/files/index.ts";
-import { StorageError } from "../../../io/ports/index.ts";
-import { toStorageError } from "./open-store.ts";
+import type { PublicKey } from "../../core/base/index.ts";
+import { StorageError } from "../ports/index.ts";
+import { type DirectoryLock, lockDirectory } from "./directory-lock.ts";
+import { lockIdentity } from "./identity-lock.ts";
 
 /**
  * Takes the locks that a process needs before it opens a data directory. That of the identity also keeps out copies of
@@ -19,6 +19,8 @@ export async function lockStore(dataDirectory: string, nodeKey: PublicKey): Prom
     return { ...directory, release: () => directory.release().finally(() => identity.release()) };
   } catch (error) {
     await identity.release();
-    throw toStorageError(error, dataDirectory);
+    if (error instanceof StorageError) throw error;
+    const message = `cannot open ${dataDirectory}: ${(error as Error).message}; mount or repair the disk, or correct its permissions, and start again`;
+    throw new StorageError("STORAGE_OPEN_FAILED", message, { cause: error });
   }
 }
