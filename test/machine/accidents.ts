@@ -93,6 +93,10 @@ const stories = {
     );
     await assert.rejects(host.local("fsck", "--repair"), /2 problems remain.*--checksum/);
     await host.start();
+    await assert.rejects(
+      host.remote("snapshot", "create", "lost", "--key", host.keys.publisher),
+      /NOT_KEPT/,
+    );
     await host.publish("t", present, "--checksum");
     for (const [path, text] of served) assert.equal(await host.get(path), text);
   },

@@ -37,7 +37,14 @@ async function collect(
     body: JSON.stringify({ dry: isDry, acceptLoss: options.acceptLoss }),
     timeoutMs,
   };
-  const report = await call(`http://${admin.listen}`, collectGarbageEndpoint, {}, request);
+  const report = await call(`http://${admin.listen}`, collectGarbageEndpoint, {}, request).catch(
+    (error: unknown) => {
+      if (error instanceof Error && error.message.includes("ECONNREFUSED"))
+        error.message +=
+          "; start the host, or run this command where it runs (docker exec, kubectl exec)";
+      throw error;
+    },
+  );
   if (options.output === "json") return printJson({ ...report, isDry });
   const { heights, blobs, removed, removedBytes, freedBytes, missing, fetched } = report;
   const more = heights.more.length === 0 ? "" : `, and ${heights.more.join(", ")}`;

@@ -47,10 +47,10 @@ async function create(name: string, options: ReadOptions): Promise<void> {
     );
   const file = { tree: snapshotsTree, path: name, text: `${height}\n` };
   const servers = selectServers(options, trust);
-  if (height < newest.height && !(await isRetained(servers, height)))
+  if (!(await isRetained(servers, height)))
     throw new CodedError(
       "NOT_KEPT",
-      `no host retains the content of height ${height} any more; name a later height, or add --from with a mirror that does`,
+      `no host has all content of height ${height} any more; name a later height, repair the content (smalti fsck), or add --from with a mirror that has it`,
     );
   const by = await publishText({ trust, client, head: newest }, file, options);
   if (!(await isRetained(servers, height)))
@@ -64,12 +64,21 @@ async function create(name: string, options: ReadOptions): Promise<void> {
 
 /** False if all hosts that respond deny it. Earlier releases cannot be asked. */
 async function isRetained(servers: readonly string[], height: number): Promise<boolean> {
+  const asking = new AbortController();
   const ask = (server: string): Promise<boolean | undefined> =>
-    call(server, heightKeptEndpoint, { height }, { timeoutMs: 3000 }).catch((error: unknown) =>
+    call(
+      server,
+      heightKeptEndpoint,
+      { height },
+      { timeoutMs: 30_000, signal: asking.signal },
+    ).catch((error: unknown) =>
       error instanceof ServerError && error.status === 404 ? true : undefined,
     );
-  const answers = await Promise.all(servers.map(ask));
-  return answers.includes(true) || !answers.includes(false);
+  const answers = servers.map(ask);
+  const confirmed = answers.map(async (answer) => (await answer) === true || Promise.reject());
+  return Promise.any(confirmed)
+    .catch(async () => !(await Promise.all(answers)).includes(false))
+    .finally(() => asking.abort());
 }
 
 async function list(options: ReadOptions): Promise<void> {

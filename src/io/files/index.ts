@@ -15,7 +15,7 @@ export {
   type GuardRow,
   openGuard,
 } from "./guard-file.ts";
-export { type Lock, lockIdentity, tryLock } from "./identity-lock.ts";
+export { type Lock, tryLock } from "./identity-lock.ts";
 export {
   createKeyFile,
   createSecretFile,

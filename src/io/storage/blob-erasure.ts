@@ -95,14 +95,22 @@ export class FileBlobErasure implements BlobErasure {
     const { state, index, large, cold, compaction } = this.#deps;
     const isUnneeded = (digest: Digest): boolean =>
       (index.lookup(digest)?.state ?? "withheld") === "withheld";
+    const sizeOf = (digest: Digest): number => index.lookup(digest)?.location.size ?? 0;
+    const isPackable = (digest: Digest): boolean => sizeOf(digest) <= limits.packedBlobBytesMax;
+    // After a backup was restored, the bucket may have packs that the index lacks.
+    const mayHaveUnknownPacks = digests.some(isPackable) && cold?.isInUse === true;
+    const isSalvaged =
+      !mayHaveUnknownPacks ||
+      (await cold.salvage().then(
+        () => true,
+        () => false,
+      ));
     const erased = new Set(digests.filter(isUnneeded));
-    const packable = new Set(
-      [...erased].filter(
-        (one) => (index.lookup(one)?.location.size ?? 0) <= limits.packedBlobBytesMax,
-      ),
-    );
+    const packable = new Set([...erased].filter(isPackable));
+    const sizes = new Set([...erased].map(sizeOf));
     const writes = [...this.#writes.keys()];
     const isBusy = (one: Digest): boolean =>
+      (packable.has(one) && !isSalvaged) ||
       writes.some(({ digest, isRecipe }) => digest === one || isRecipe === true);
     index.remove([...erased]);
     await state.flushed();
@@ -115,7 +123,8 @@ export class FileBlobErasure implements BlobErasure {
     await this.removePartials(erased);
     if (!writes.some(({ isRecipe }) => isRecipe === true)) await large.removeDrafts();
     try {
-      for await (const recipe of recipesBasedOn(large.files, erased)) await this.#detach(recipe);
+      for await (const recipe of recipesBasedOn(large.files, { digests: erased, sizes }))
+        await this.#detach(recipe);
     } finally {
       if (packable.size > 0) await compaction.erase(packable);
     }

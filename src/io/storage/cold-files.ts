@@ -138,6 +138,11 @@ export class ColdFiles {
     this.notifyWork();
   }
 
+  /** False once all content has left the bucket. */
+  get isInUse(): boolean {
+    return this.target !== "disk" || !this.#index.isEmpty;
+  }
+
   report(): BlobsReport {
     const { files, bytes } = this.#index.totals;
     const { target, where } = { target: this.target, where: this.#bucket.where };

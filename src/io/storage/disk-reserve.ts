@@ -3,7 +3,7 @@ import { rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { diskSpace, ignoreAbsent, isOutOfSpace, nodeFiles, replaceFile } from "../files/index.ts";
-import type { FileSystem } from "../ports/index.ts";
+import { DiskFullError, type FileSystem } from "../ports/index.ts";
 import type { Disposables } from "./disk-budget.ts";
 import { PartialFiles } from "./partial-files.ts";
 import { retryingFiles } from "./retrying-files.ts";
@@ -16,13 +16,16 @@ const nearlyFullFactor = 16;
 /** The write-ahead log would use up a common ballast, so garbage collection has its own. */
 const purposes = ["log", "gc"] as const;
 
+const isDiskFull = (error: unknown): boolean =>
+  isOutOfSpace(error) || error instanceof DiskFullError;
+
 /**
  * Keeps a host working on a disk that something other than content has filled. It holds space in ballast files, deletes
  * them and the partial files when the disk is full, and lets vital writes wait for more.
  */
 export class DiskReserve {
   /** A file system whose writes wait for space until {@link stop}. */
-  readonly files: FileSystem = retryingFiles(nodeFiles, (write) => this.#retryWhileFull(write));
+  readonly files: FileSystem = retryingFiles(nodeFiles, (write) => this.retryWhileFull(write));
   /** An open blob store replaces this, because it knows which partial files are in use. */
   disposables: Pick<Disposables, "dispose">;
   readonly #directory: string;
@@ -97,12 +100,13 @@ export class DiskReserve {
     await this.disposables.dispose();
   }
 
-  async #retryWhileFull<T>(write: () => Promise<T>): Promise<T> {
+  /** Repeats a write for as long as it finds the disk full, until {@link stop}. */
+  async retryWhileFull<T>(write: () => Promise<T>): Promise<T> {
     for (let attempt = 0; ; attempt++)
       try {
         return await write();
       } catch (error) {
-        if (!isOutOfSpace(error)) throw error;
+        if (!isDiskFull(error)) throw error;
         if (attempt === 0) await this.#makeRoom().catch(this.#onError);
         else if (!(await this.#awaitSpace())) throw error;
       }

@@ -8,7 +8,7 @@ import {
 import { sha256 } from "../../core/crypto/index.ts";
 import { BlobError, type BlobStore, type StateStore } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
-import { packName, packNumber } from "./blob-location.ts";
+import { packedType, packName, packNumber } from "./blob-location.ts";
 import type { ImmutableFiles } from "./cold-files.ts";
 import { ignoreDataLoss, type LargeFiles, largeName } from "./large-files.ts";
 import type { FileRecordLog } from "./record-log.ts";
@@ -105,15 +105,36 @@ export class ImmutableBlobFiles implements ImmutableFiles {
       });
     for await (const bytes of blobs) {
       const digest = sha256(bytes);
-      const location = this.#index.get(digest);
-      if (location?.kind === "packed" && vanished.has(packName(location.position.segment)))
-        this.#store.suspects.add({ digest, size: location.size });
+      if (this.#store.state(digest) === "withheld") await this.#adoptWithheld(digest, bytes);
+      else await this.#suspectUnlessSafe(digest, vanished);
       if ((this.#store.state(digest) ?? "suspect") !== "suspect") continue;
       if (batch.push({ digest, bytes }) < adoptedBatchSize) continue;
       await flush();
       batch = [];
     }
     await flush();
+  }
+
+  /** Makes a stored blob a suspect unless it can be read, from a file that is not lost when it is evicted. */
+  async #suspectUnlessSafe(digest: Digest, vanished: ReadonlySet<string>): Promise<void> {
+    const location = this.#index.get(digest);
+    if (location === undefined) return;
+    const hasVanished =
+      location.kind === "packed" && vanished.has(packName(location.position.segment));
+    if (hasVanished || (await this.#store.readMany([digest]).next()).done === true)
+      this.#store.suspects.add({ digest, size: location.size });
+  }
+
+  async #adoptWithheld(digest: Digest, bytes: Uint8Array): Promise<void> {
+    const position = this.#packs.append(packedType, bytes);
+    const mark = packEndMark(this.#packs);
+    await this.#packs.sync();
+    this.#index.set([], mark);
+    if (this.#index.lookup(digest)?.state === "withheld")
+      this.#index.put(digest, {
+        state: "withheld",
+        location: { kind: "packed", position, size: bytes.length },
+      });
   }
 
   /**

@@ -19,12 +19,13 @@ interface Base {
  */
 export async function* recipesBasedOn(
   files: LargeFiles,
-  removed: ReadonlySet<string>,
+  removed: { readonly digests: ReadonlySet<string>; readonly sizes: ReadonlySet<number> },
 ): AsyncGenerator<Digest> {
   for (const { path, size, recipes } of await orphanedBases(files)) {
-    const file = await unlessAbsent(path, open);
+    // A damaged copy has another hash.
+    const file = removed.sizes.has(size) ? undefined : await unlessAbsent(path, open);
     const hasher = await (file && hashPrefix(file, size).finally(() => file.close()));
-    if (hasher === undefined || removed.has(hasher.digest())) yield* recipes;
+    if (hasher === undefined || removed.digests.has(hasher.digest())) yield* recipes;
   }
 }
 

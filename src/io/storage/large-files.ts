@@ -85,6 +85,18 @@ export class LargeFiles {
     await writeChecksumFile(this.checksumPath(digest), hasher);
   }
 
+  /** Whether the checksums confirm that a blob's file is not cut off. Files in a bucket have the size of their object. */
+  async hasSize(blob: { readonly digest: Digest; readonly size: number }): Promise<boolean> {
+    if (this.#cold !== undefined) return true;
+    const end = this.stream(blob, { start: Math.max(0, blob.size - 1), end: blob.size });
+    try {
+      for await (const _ of end);
+      return true;
+    } catch (error) {
+      return ignoreDataLoss(error) ?? false;
+    }
+  }
+
   /** Returns a blob's size according to its files; `undefined` for a damaged recipe. */
   async size(digest: Digest): Promise<number | undefined> {
     const recipe = await this.recipe(digest).catch(ignoreDataLoss);
@@ -225,7 +237,7 @@ export function rotatingBuffers(count: 1 | 2): (bytes: number) => Buffer {
 
 /** Unlike resource exhaustion (EMFILE, ENOMEM). Bound: constant. */
 const damageCodes: ReadonlySet<unknown> = new Set([
-  ...["ENOENT", "EIO"],
+  ...["ENOENT", "EIO", "ELOOP", "EISDIR", "ENOTDIR", "ESTALE", "EBADMSG"],
   ...["BLOB_CORRUPT", "STORAGE_LOG_CORRUPT"],
 ]);
 

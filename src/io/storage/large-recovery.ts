@@ -102,7 +102,8 @@ export class LargeRecovery {
       !hasChecksums ||
       this.#index.hasEntry(digest) ||
       this.#index.isRemoved(digest) ||
-      new ColdIndex(this.#state).isPendingDeletion(largeName(digest));
+      new ColdIndex(this.#state).isPendingDeletion(largeName(digest)) ||
+      !(await this.#large.files.hasSize({ digest, size }));
     if (!isDoubtful) return this.#index.set([[digest, { kind: "large", size }]]);
     this.#suspects.add({ digest, size: size ?? 0 });
     // The repair queue tries again.

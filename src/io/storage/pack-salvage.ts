@@ -3,7 +3,7 @@ import { isBlobObjectName } from "./blob-location.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { packedRecords } from "./packed-records.ts";
 
-/** Stores the small blobs that are suspect, unknown, or located in one of the `vanished` packs. */
+/** Stores small blobs, unless they can be read from elsewhere than one of the `vanished` packs. */
 export type Adopt = (
   blobs: AsyncIterable<Uint8Array>,
   vanished: ReadonlySet<string>,

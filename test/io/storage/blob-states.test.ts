@@ -116,3 +116,17 @@ test("irreplaceable content does not open on an empty mount point", async (t) =>
   await assert.rejects(world.open({ isIrreplaceable: true }), { code: "STORAGE_DATA_LOST" });
   await rename(world.at("../away"), world.at("."));
 });
+
+test("a file that is cut off is a suspect after the index was lost", async (t) => {
+  const world = await openFilled(t);
+  await truncate(
+    world.at(`large/${largeBlob.digest.slice(0, 2)}/${largeBlob.digest}`),
+    large.length - 1,
+  );
+  const state = await openStateStore(world.at("../new-state"));
+  const store = await openBlobStore(world.at("."), state);
+  const found = store.state(largeBlob.digest);
+  await store.close();
+  await state.close();
+  assert.equal(found, "suspect");
+});

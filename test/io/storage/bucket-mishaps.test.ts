@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { cp, mkdtemp, open as openFile, rename, rm } from "node:fs/promises";
+import { cp, mkdtemp, open as openFile, rename, rm, truncate } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -214,6 +214,19 @@ describe("mishaps with a bucket lose nothing", () => {
       await fill(store);
       await settled(store);
       await areReadable(store, [kept]);
+    });
+  });
+
+  test("a pack that the index lacks leaves the bucket only once the disk has all its blobs", async () => {
+    const all = await moved();
+    await during(async (_, index) => index.write([["f/packs/00000000.log", undefined]]), {
+      cacheBytes: 2 ** 30,
+    });
+    await truncate(join(work, "a", "blobs", "packs", "00000000.log"), 100);
+    await during(async (store) => {
+      await store.cold?.salvage();
+      await settled(store);
+      await areReadable(store, all);
     });
   });
 

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { PublicKey } from "../../../src/core/base/index.ts";
-import { lockIdentity } from "../../../src/io/files/index.ts";
+import { lockIdentity } from "../../../src/io/files/identity-lock.ts";
 import { until } from "../until.ts";
 
 const root = fileURLToPath(new URL("../../../..", import.meta.url));

@@ -111,7 +111,8 @@ async function checkStopped(
       signal: new AbortController().signal,
       onFiles,
     });
-    await state.flushed();
+    // On a full disk the report is still true, and the host finds the suspects again.
+    if (sources !== undefined) await state.flushed();
     return report;
   } finally {
     await blobs.close();

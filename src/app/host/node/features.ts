@@ -38,6 +38,7 @@ import {
 import {
   ContentRepair,
   GarbageCollector,
+  isHeightWhole,
   Resupply,
   type RetentionHost,
   retentionRoutes,
@@ -143,8 +144,17 @@ export const retentionFeature: Feature<
       ),
       repair: new ContentRepair({ ...deps, neighbours, nodeKey, reports: () => audits.all() }),
       resupply: new Resupply(store.blobs),
-      keeps: (height) =>
-        height <= storage.heads.servedHeight && storage.content.retainer.keeps(height),
+      keeps: async (height) =>
+        height <= storage.heads.servedHeight &&
+        isHeightWhole(
+          {
+            ...storage,
+            blobs: store.blobs,
+            retainer: storage.content.retainer,
+            isStopped: () => fetcher.isStopped,
+          },
+          height,
+        ),
       scrubber: new Scrubber(
         { blobs: store.blobs, state: store.state, fail: terminate },
         config.durability.scrub_days,

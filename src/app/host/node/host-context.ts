@@ -125,7 +125,7 @@ export async function openHostContext(
     isJoining,
     takedownChoices,
     logWitnesses,
-    registers: new RegisterService(openState),
+    registers: new RegisterService(openState, reserve),
     reserve,
     release: () => reserve.stop().finally(() => lock.release()),
   };

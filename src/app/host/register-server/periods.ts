@@ -1,4 +1,10 @@
-import { bigEndian, limits, type PublicKey, readBigEndian } from "../../../core/base/index.ts";
+import {
+  bigEndian,
+  equalBytes,
+  limits,
+  type PublicKey,
+  readBigEndian,
+} from "../../../core/base/index.ts";
 import { encode, fields, list, natural, read, type Shape } from "../../../core/codec/index.ts";
 import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
@@ -65,7 +71,7 @@ export class Periods {
 
   #save({ entered, isRemoving, periods }: StoredPeriods): void {
     const values = periods.map(({ since, sourceEpoch, isReady }) => [since, sourceEpoch, isReady]);
-    this.#store.write([[periodsKey, encode([entered + 1, isRemoving, values])]]);
+    this.#write(periodsKey, encode([entered + 1, isRemoving, values]));
     this.#state = { entered, isRemoving, periods };
   }
 
@@ -93,7 +99,13 @@ export class Periods {
   }
 
   #saveCompleteBefore(epoch: number): void {
-    this.#store.write([[completeBeforeKey, bigEndian(epoch, 6)]]);
+    this.#write(completeBeforeKey, bigEndian(epoch, 6));
+  }
+
+  /** A restart changes nothing, and so works on a full disk. */
+  #write(key: string, value: Uint8Array): void {
+    const stored = this.#store.get(key);
+    if (stored === undefined || !equalBytes(stored, value)) this.#store.write([[key, value]]);
   }
 
   /** Records that the host has every write from before an epoch. */

@@ -57,9 +57,14 @@ interface RegisterDeps {
   readonly fatal: (error: unknown) => void;
 }
 
+interface Reserve {
+  retryWhileFull(write: () => Promise<void>): Promise<void>;
+}
+
 /** The registers of a host, kept from the first epoch in which it is a writer until later writers have them. */
 export class RegisterService implements Service {
   readonly #openState: StorageBackend["openState"];
+  readonly #reserve: Reserve;
   readonly #lowPriority = new YieldingQueue();
   #deps: RegisterDeps | undefined;
   #store: StateStore | undefined;
@@ -71,7 +76,8 @@ export class RegisterService implements Service {
     async (name) => (await this.#currentClient.read(name)).record,
   );
 
-  constructor(openState: StorageBackend["openState"]) {
+  constructor(openState: StorageBackend["openState"], reserve: Reserve) {
+    this.#reserve = reserve;
     this.#openState = openState;
   }
 
@@ -122,7 +128,7 @@ export class RegisterService implements Service {
     const transport = (): HttpRegisterTransport =>
       defined(this.#transport, "the host is in an epoch");
     return new RegisterReplica({
-      store: withFatalErrors(store, (error) => deps().fatal(error)),
+      store: withFatalErrors(store, this.#reserve, (error) => deps().fatal(error)),
       verifier,
       node: nodeKey.signer,
       transport: {
@@ -254,8 +260,12 @@ async function loadWriterIdentity(
   return { author: self, signer: sodiumSigner(cosign) };
 }
 
-/** Wraps a store so that a failed read or write stops the host. Later responses could be wrong. */
-function withFatalErrors(store: StateStore, fatal: (error: unknown) => void): StateStore {
+/** Wraps a store so that a failed read or write stops the host. Later responses could be wrong. A flush waits for disk space. */
+function withFatalErrors(
+  store: StateStore,
+  reserve: Reserve,
+  fatal: (error: unknown) => void,
+): StateStore {
   const crash = (error: unknown): never => {
     fatal(error);
     throw error;
@@ -272,7 +282,7 @@ function withFatalErrors(store: StateStore, fatal: (error: unknown) => void): St
     range: (range) => store.range(range),
     keys: (range) => guarded(() => store.keys(range)),
     write: (...args) => guarded(() => store.write(...args)),
-    flushed: () => store.flushed().catch(crash),
+    flushed: () => reserve.retryWhileFull(() => store.flushed()).catch(crash),
     frozen: () => store.frozen(),
     close: () => store.close(),
   };

@@ -15,7 +15,12 @@ import { LiveSet, type LiveSetDeps } from "./live-set.ts";
 import { MissingContent } from "./missing-content.ts";
 import { type NamedHeights, readNamedHeights } from "./named-heights.ts";
 import { prunerFor } from "./prune-history.ts";
-import { heightsNewestFirst, type RetainedHeights, selectRetainedHeights } from "./retention.ts";
+import {
+  firstRetainedHeight,
+  heightsNewestFirst,
+  type RetainedHeights,
+  selectRetainedHeights,
+} from "./retention.ts";
 import { RetentionClock } from "./retention-clock.ts";
 import { UploadLeases } from "./upload-leases.ts";
 
@@ -64,14 +69,28 @@ export class GarbageCollector implements Service {
     this.#deps = deps;
     this.#reservations = reservations;
     this.#schedule = new CollectionSchedule(deps.store.state, deps.archive);
-    this.#clock = new RetentionClock(deps.store.state, { isPaced: deps.isOwnClock === true });
+    const startedMs = Date.now();
+    this.#clock = new RetentionClock(deps.store.state, {
+      isPaced: deps.isOwnClock === true,
+      initialMs: () => this.#lastPublishedBefore(startedMs),
+    });
+  }
+
+  /** The time of the last height before `tsMs`, or else `tsMs`; `undefined` while the log is being replayed. */
+  #lastPublishedBefore(tsMs: number): number | undefined {
+    const { archive, role, store } = this.#deps;
+    if (role.state.commit.index < store.recoveredUntil) return undefined;
+    const timeOf = (height: number): number => archive.height(height)?.tsMs ?? tsMs;
+    return timeOf(heightAt(tsMs - 1, role.state.height, timeOf));
   }
 
   start(signal: AbortSignal): void {
     signal.addEventListener("abort", () => this.#stop.abort(), { once: true });
     const { retain } = this.#deps.config;
     this.#clock.advance();
-    void every(clockSavedEveryMs, signal, async () => this.#clock.advance()).catch(() => undefined);
+    void every(clockSavedEveryMs, signal, async () => void this.#clock.advance()).catch(
+      () => undefined,
+    );
     if (retain.heights === "all") return;
     void every(retain.every_s * 1000, signal, async () => {
       this.#checking = this.runIfDue().catch((error: unknown) => {
@@ -150,11 +169,11 @@ export class GarbageCollector implements Service {
     const named = await readNamedHeights(this.#deps, newest);
     const signedMs = Math.max(heads.leaseS * 1000, role.state.tsMs);
     const timeline = { newest, newestMs: timeOf(newest), nowMs: this.#clock.now(signedMs), at };
-    return {
-      newest,
-      named,
-      retained: selectRetainedHeights(config.retain, timeline, named.heights),
-    };
+    // A clock that lags keeps heights for longer, but does not bring back those that are dropped.
+    const byLocalClock = firstRetainedHeight(config.retain, { ...timeline, nowMs: Date.now() });
+    const fromMin = Math.min(this.#deps.content.retainer.retained.from, byLocalClock);
+    const retained = selectRetainedHeights(config.retain, { ...timeline, fromMin }, named.heights);
+    return { newest, named, retained };
   }
 
   async #collect(isDry: boolean): Promise<CollectionReport> {

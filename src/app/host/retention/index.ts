@@ -15,6 +15,7 @@ export { certificateCopier } from "./certificate-copier.ts";
 export { ContentManager } from "./content-manager.ts";
 export { ContentRepair } from "./content-repair.ts";
 export { GarbageCollector } from "./garbage-collector.ts";
+export { isHeightWhole } from "./kept-heights.ts";
 export { LiveSet, type LiveSetDeps } from "./live-set.ts";
 export { MirroredTrees } from "./mirrored-trees.ts";
 export { Resupply } from "./resupply.ts";

@@ -15,34 +15,39 @@ const catchUpFactor = 2;
 export class RetentionClock {
   readonly #state: StateStore;
   readonly #isPaced: boolean;
-  #last: { readonly timeMs: number; readonly elapsedMs: number };
+  readonly #initialMs: () => number | undefined;
+  #elapsedMs = performance.now();
 
-  constructor(state: StateStore, { isPaced }: { readonly isPaced: boolean }) {
+  /** `initialMs` returns a time that has certainly passed; `undefined` while none is known. */
+  constructor(
+    state: StateStore,
+    options: { readonly isPaced: boolean; readonly initialMs: () => number | undefined },
+  ) {
     this.#state = state;
-    this.#isPaced = isPaced;
-    const stored = state.get(stateKeys.retentionClock);
-    const timeMs = stored === undefined ? Date.now() : readBigEndian(stored);
-    this.#last = { timeMs, elapsedMs: performance.now() };
+    this.#isPaced = options.isPaced;
+    this.#initialMs = options.initialMs;
   }
 
   /** Returns POSIX milliseconds. `signedMs` is the latest time that a quorum has signed. */
   now(signedMs: number): number {
-    this.advance();
-    const pacedMs = this.#isPaced ? this.#last.timeMs : signedMs;
+    const pacedMs = this.advance();
     return Math.min(Date.now(), Math.min(signedMs, pacedMs) + slackMs);
   }
 
-  /** Follows the local clock as far as the pace allows, and stores the result. */
-  advance(): void {
+  /** Follows the local clock as far as the pace allows. Stores and returns the result. */
+  advance(): number {
+    const stored = this.#state.get(stateKeys.retentionClock);
     if (!this.#isPaced) {
-      if (this.#state.get(stateKeys.retentionClock) !== undefined)
-        this.#state.write([[stateKeys.retentionClock, undefined]]);
-      return;
+      if (stored !== undefined) this.#state.write([[stateKeys.retentionClock, undefined]]);
+      return Number.POSITIVE_INFINITY;
     }
+    const lastMs = stored === undefined ? this.#initialMs() : readBigEndian(stored);
+    if (lastMs === undefined) return 0;
     const elapsedMs = performance.now();
-    const pacedMs = this.#last.timeMs + catchUpFactor * (elapsedMs - this.#last.elapsedMs);
-    const timeMs = Math.floor(Math.min(pacedMs, Math.max(Date.now(), this.#last.timeMs)));
-    this.#last = { timeMs, elapsedMs };
+    const pacedMs = lastMs + catchUpFactor * (elapsedMs - this.#elapsedMs);
+    const timeMs = Math.floor(Math.min(pacedMs, Math.max(Date.now(), lastMs)));
+    this.#elapsedMs = elapsedMs;
     this.#state.write([[stateKeys.retentionClock, bigEndian(timeMs, 6)]]);
+    return timeMs;
   }
 }

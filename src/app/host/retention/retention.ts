@@ -63,20 +63,27 @@ export function firstRetainedHeight(
 /** Returns the retained heights: all recent ones, the last one of each recent day and month, and those with a name. */
 export function selectRetainedHeights(
   retain: Config["retain"],
-  heights: HeightTimeline,
+  heights: HeightTimeline & { readonly fromMin?: number },
   named: Iterable<number>,
 ): RetainedHeights {
-  const from = firstRetainedHeight(retain, heights);
+  const from = Math.max(firstRetainedHeight(retain, heights), heights.fromMin ?? 1);
   const more = new Set<number>();
   const add = (height: number): void => {
     if (height >= 1 && height < from) more.add(height);
   };
   for (const height of named) add(height);
+  // `nowMs` may lag behind the newest height. The days and months in between count too.
+  const lastMs = Math.max(heights.nowMs, heights.newestMs ?? 0);
   const today = Math.floor(heights.nowMs / dayMs) * dayMs;
-  for (let day = 0; day < retain.daily; day++) add(heights.at(today - day * dayMs - 1));
+  if (retain.daily > 0)
+    for (let ms = today - (retain.daily - 1) * dayMs; ms <= lastMs; ms += dayMs)
+      add(heights.at(ms - 1));
   const now = new Date(heights.nowMs);
-  for (let month = 0; month < retain.monthly; month++)
-    add(heights.at(Date.UTC(now.getUTCFullYear(), now.getUTCMonth() - month) - 1));
+  const monthMs = (offset: number): number =>
+    Date.UTC(now.getUTCFullYear(), now.getUTCMonth() + offset);
+  if (retain.monthly > 0)
+    for (let offset = 1 - retain.monthly; monthMs(offset) <= lastMs; offset++)
+      add(heights.at(monthMs(offset) - 1));
   return { from, more };
 }
 
