@@ -56,7 +56,11 @@ export const walkMutants = [
         "async remove(name) {\n        await this.#checkOwner();",
         "async remove(name) {",
       ],
-      ...["io/storage/blob-store.js", "this.cold?.markSuspect(", "this.cold?.scheduleDeletion("],
+      ...[
+        "io/storage/blob-suspects.js",
+        "this.onAdded();",
+        "this.#deps.cold?.scheduleDeletion(largeName(digest));",
+      ],
     ],
     says: "every 404 of a bucket means that the object is gone",
   },
