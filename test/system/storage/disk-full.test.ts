@@ -41,15 +41,16 @@ describe("a full disk", () => {
   const remount = (size: string): unknown =>
     execFileSync("mount", ["-o", `remount,size=${size}`, data]);
 
-  test("when the log fills the disk, the writer exits with code 8; others continue", async () => {
+  test("when the log fills the disk, the writer says so and still responds; others continue", async () => {
     const big = Array.from({ length: 3 }, () => Buffer.alloc(60_000, 1));
     const [w0] = net.writers;
-    for (let i = 0; i < 60 && host.isRunning; i++) await appendMessages(w0?.http ?? "", big);
-    await until(() => !host.isRunning, 10_000, "the writer on the full disk stops");
-    assert.equal(await host.exited(), 8, host.log.slice(-2000));
-    assert.match(host.log, /cannot write .*data/);
+    const isWaiting = async (): Promise<boolean> =>
+      (await host.tryStatus())?.note?.includes("serves what it has") === true;
+    for (let i = 0; i < 60 && !(await isWaiting()); i++) await appendMessages(w0?.http ?? "", big);
+    await until(isWaiting, 10_000, "the writer on the full disk waits for space");
     assert.doesNotMatch(host.log, /Unhandled|uncaught|^\s+at .*\.js:\d+/m);
     await appendVia(net.host("w0"), "the others go on");
+    await host.end();
   });
 
   test("a writer started on a full disk runs, or exits with code 8", async () => {

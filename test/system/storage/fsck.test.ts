@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { type HostProcess, type Net, smalti, startNet } from "../../support/hosts/net.ts";
 import { largeNames, largePath } from "../../support/storage/large-files.ts";
+import { until } from "../../support/until.ts";
 
 describe("smalti fsck", () => {
   let net: Net;
@@ -49,6 +50,8 @@ describe("smalti fsck", () => {
     for (const pack of await readdir(packs)) await damage(join(packs, pack), "one");
     const found = await fsck();
     assert.equal(found.code, 7, found.stderr);
+    await until(async () => (await fsck()).code === 0, 30_000, "the host repairs it by itself");
+    for (const pack of await readdir(packs)) await damage(join(packs, pack), "one");
     const repaired = await fsck("--repair");
     assert.equal(repaired.code, 0, repaired.stderr);
     assert.match(repaired.stdout, /repaired file/);

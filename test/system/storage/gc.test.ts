@@ -170,7 +170,8 @@ describe("garbage collection in running hosts", () => {
     await net.agree(last - 1);
     await gc(reader);
     assert.equal((await at(5, "large.bin")).status, 410);
-    await net.must("snapshot", "create", "fourth", "--height", "5");
+    const hosts = [...net.writers, net.host("r1")].map(({ http }) => http);
+    await net.must("snapshot", "create", "fourth", "--height", "5", "--from", ...hosts);
     await net.agree(last);
     // Only r1, which keeps everything, has the content.
     await reader.end();
