@@ -33,7 +33,8 @@ export async function checkFiles(
     signal.throwIfAborted();
     if (sha256(bytes) === digest) intact.add(digest);
   }
-  for (const file of files) {
+  // Small files come first: a running host may repair them while a large one is read.
+  for (const file of files.toSorted((a, b) => a.size - b.size)) {
     if (intact.has(file.digest) || faults.has(file.digest)) continue;
     const fault = await contentFault(blobs, file, signal);
     if (fault !== undefined) faults.set(file.digest, fault);
