@@ -113,7 +113,7 @@ export async function liftNotices(argument: string, options: TakedownOptions): P
   if (number === undefined) return printLine(`would lift notice ${lifts}: ${path || content}`);
   printLine(`${pc.green("lifted")} notice ${lifts} by notice ${number}: ${path || content}`);
   printLine(
-    "if every host has erased the content, run smalti fsck on a writer, and upload it again: smalti publish DIR TREE --checksum",
+    "if every host has erased the content, let a writer find that (smalti fsck), and upload it again: smalti publish DIR TREE --checksum",
   );
 }
 
