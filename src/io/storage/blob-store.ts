@@ -1,8 +1,5 @@
-import { mkdir } from "node:fs/promises";
-import { join } from "node:path";
-import { type Digest, limits, readBigEndian } from "../../core/base/index.ts";
+import type { Digest } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
-import { diskSpace } from "../files/index.ts";
 import {
   BlobError,
   type BlobState,
@@ -11,115 +8,27 @@ import {
   type Position,
   type Splice,
   type StateStore,
-  StorageError,
 } from "../ports/index.ts";
 import { FileBlobErasure, type Write } from "./blob-erasure.ts";
 import { BlobIndex } from "./blob-index.ts";
-import {
-  type BlobLocation,
-  groupIntoRuns,
-  type PackedBlob,
-  type PackedLocation,
-  packedType,
-  packName,
-} from "./blob-location.ts";
-import type { BlobStoreOptions } from "./blob-options.ts";
+import { type BlobLocation, packedType } from "./blob-location.ts";
+import { BlobReader } from "./blob-reader.ts";
 import { FileBlobSuspects } from "./blob-suspects.ts";
-import { ClaimedBucket } from "./claimed-bucket.ts";
-import { ColdFiles } from "./cold-files.ts";
-import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
+import type { ColdFiles } from "./cold-files.ts";
 import type { DiskBudget } from "./disk-budget.ts";
-import { ImmutableBlobFiles, packEndMark, packedUntil } from "./immutable-blob-files.ts";
-import { type IndexEntry, type LargeBlobs, openLargeBlobs } from "./large-blobs.ts";
-import { LargeDirectory } from "./large-directory.ts";
-import { largeName, rotatingBuffers } from "./large-files.ts";
-import { LargeJournal } from "./large-journal.ts";
+import { ImmutableBlobFiles, packEndMark } from "./immutable-blob-files.ts";
+import type { IndexEntry, LargeBlobs } from "./large-blobs.ts";
+import { largeName } from "./large-files.ts";
 import { LargeRecovery } from "./large-recovery.ts";
 import { PackCompaction } from "./pack-compaction.ts";
-import { preparePacks, refuseUnmounted } from "./pack-directory.ts";
-import { scanPack } from "./packed-records.ts";
 import { RecentBlobs } from "./recent-blobs.ts";
-import { type FileRecordLog, openRecordLog } from "./record-log.ts";
+import type { FileRecordLog } from "./record-log.ts";
 import { headBytes } from "./record-reader.ts";
 
 /** State-store key that is set while no blob is a recipe (delta), because recipes are turned off. */
-const expandedKey = "blob-expanded";
+export const expandedKey = "blob-expanded";
 /** Small blobs that are indexed again between two waits for the state store. */
 const reindexBatchSize = 32_768;
-
-/**
- * Opens a blob store. Small blobs are packed into the segments of a record log. Each large blob has a file of its own
- * or is a recipe (delta). A second file has the checksums of its chunks, so that every piece is verified when it is
- * read.
- */
-export async function openBlobStore(
-  directory: string,
-  index: StateStore,
-  {
-    segmentBytes,
-    bucket,
-    owner = "nobody",
-    hasRecipes = true,
-    isIrreplaceable = false,
-    ...coldOptions
-  }: BlobStoreOptions = {},
-): Promise<FileBlobStore> {
-  const mark = index.get(packedUntil);
-  if (isIrreplaceable && mark !== undefined) await refuseUnmounted(directory);
-  if (bucket === undefined) refuseWithoutBucket(directory, { index, isLost: mark === undefined });
-  const claimedBucket =
-    bucket && new ClaimedBucket(bucket, { directory, owner, uploaded: new ColdIndex(index) });
-  const cold =
-    claimedBucket &&
-    new ColdFiles(directory, { cacheBytes: 0, ...coldOptions, index, bucket: claimedBucket });
-  await mkdir(join(directory, "packs"), { recursive: true, mode: 0o700 });
-  const large = await openLargeBlobs(directory, { state: index, cold });
-  if (mark === undefined && cold !== undefined) {
-    coldOptions.onRecovery?.();
-    await large.journal.invalidate();
-    await cold.recover();
-  }
-  const indexed =
-    mark === undefined
-      ? { segment: 0, offset: 0 }
-      : {
-          segment: readBigEndian(mark.subarray(0, 4)),
-          offset: readBigEndian(mark.subarray(4, 10)),
-        };
-  const durable = await preparePacks(join(directory, "packs"), indexed);
-  const packs = await openRecordLog({
-    directory: join(directory, "packs"),
-    durable,
-    scanRecords: scanPack,
-    // The reserve must suffice to compact a pack.
-    segmentBytes:
-      segmentBytes ?? Math.min(limits.segmentBytesMax, diskSpace(directory).reserveBytes),
-  });
-  const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes });
-  try {
-    await store.reindex(durable);
-    await store.removeStalePartials();
-    await store.applyRecipeSetting(hasRecipes);
-  } catch (error) {
-    await store.close();
-    throw error;
-  }
-  store.startUploads();
-  return store;
-}
-
-/**
- * Converts a blob store that is not open to data format 2, in which all large files are in one directory. After a crash
- * it can run again, and {@link openBlobStore} undoes it.
- */
-export async function flattenBlobStore(directory: string, index: StateStore): Promise<void> {
-  await mkdir(join(directory, "large"), { recursive: true, mode: 0o700 });
-  // Earlier releases do not maintain these records.
-  index.write([[expandedKey, undefined]]);
-  await index.flushed();
-  await new LargeJournal(directory, index).remove();
-  await new LargeDirectory(directory).flatten();
-}
 
 /** A blob store in files. */
 export class FileBlobStore implements BlobStore {
@@ -127,6 +36,7 @@ export class FileBlobStore implements BlobStore {
   readonly #index: BlobIndex;
   readonly #packs: FileRecordLog;
   readonly #large: LargeBlobs;
+  readonly #reader: BlobReader;
   readonly #compaction: PackCompaction;
   readonly #recent = new RecentBlobs();
   readonly #hasRecipes: boolean;
@@ -154,6 +64,10 @@ export class FileBlobStore implements BlobStore {
     this.cold = deps.cold;
     this.space = deps.large.budget;
     const parts = { ...deps, store: this, index: this.#index, recent: this.#recent };
+    this.#reader = new BlobReader({
+      ...parts,
+      onReadError: (digest, error) => this.suspects.onReadError(digest, error),
+    });
     this.#compaction = new PackCompaction(parts);
     this.erasure = new FileBlobErasure({
       ...parts,
@@ -163,10 +77,7 @@ export class FileBlobStore implements BlobStore {
     this.suspects = new FileBlobSuspects({
       ...parts,
       erasure: this.erasure,
-      readPacked: (digest, location) => {
-        this.#recent.delete(digest);
-        return this.#readPacked(digest, location);
-      },
+      readPacked: (digest, location) => this.#reader.rereadPacked(digest, location),
     });
   }
 
@@ -337,123 +248,24 @@ export class FileBlobStore implements BlobStore {
     return this.#large.splices.get(digest);
   }
 
-  async sums(
-    digest: Digest,
-  ): Promise<{ readonly chunkBytes: number; readonly sums: Uint8Array } | undefined> {
-    const location = this.#index.get(digest);
-    if (location?.kind !== "large") return undefined;
-    try {
-      return await this.#large.files.sums(digest, location.size);
-    } catch (error) {
-      throw this.suspects.onReadError(digest, error);
-    }
+  sums(digest: Digest): ReturnType<BlobStore["sums"]> {
+    return this.#reader.sums(digest);
   }
 
-  async read(digest: Digest): Promise<Uint8Array> {
-    const size = this.size(digest);
-    if (size === undefined) throw missingBlobError(digest);
-    const pieces: Uint8Array[] = [];
-    for await (const piece of this.stream(digest, 0, size)) pieces.push(piece);
-    return pieces.length === 1 && pieces[0] !== undefined ? pieces[0] : Buffer.concat(pieces);
+  read(digest: Digest): Promise<Uint8Array> {
+    return this.#reader.read(digest);
   }
 
-  async *readMany(
-    digests: readonly Digest[],
-  ): AsyncGenerator<{ readonly digest: Digest; readonly bytes: Uint8Array }> {
-    const packed: PackedBlob[] = [];
-    for (const digest of digests) {
-      const location = this.#index.get(digest);
-      if (location?.kind === "packed") packed.push({ digest, ...location });
-      // A publisher may have uploaded a small blob as a large one. Peers choose how to request it by its size.
-      else if (location !== undefined && location.size <= limits.packedBlobBytesMax)
-        yield* this.#readOne(digest);
-    }
-    for (const run of groupIntoRuns(packed)) yield* this.#readRun(run);
-  }
-
-  async *#readRun(
-    run: readonly PackedBlob[],
-  ): AsyncGenerator<{ readonly digest: Digest; readonly bytes: Uint8Array }> {
-    const positions = run.map(({ position }) => position);
-    const sizes = run.map(({ size }) => size);
-    const records = await this.#packs.readRun(positions, sizes).catch(() => []);
-    for (const [i, { digest }] of run.entries()) {
-      const bytes = records[i];
-      // A cached copy must not hide damage on the disk.
-      if (bytes === undefined) this.#recent.delete(digest);
-      if (bytes !== undefined) yield { digest, bytes };
-      else yield* this.#readOne(digest);
-    }
-  }
-
-  /** Reads a single blob from its current location. If it is damaged, it becomes a suspect and is omitted. */
-  async *#readOne(
-    digest: Digest,
-  ): AsyncGenerator<{ readonly digest: Digest; readonly bytes: Uint8Array }> {
-    const bytes = await this.read(digest).catch(() => undefined);
-    if (bytes !== undefined) yield { digest, bytes };
+  readMany(digests: readonly Digest[]): ReturnType<BlobReader["readMany"]> {
+    return this.#reader.readMany(digests);
   }
 
   stream(digest: Digest, start: number, end: number): AsyncGenerator<Uint8Array> {
-    return this.#stream(digest, { start, end }, Buffer.allocUnsafe);
+    return this.#reader.stream(digest, start, end);
   }
 
   lend(digest: Digest, range: Parameters<BlobStore["lend"]>[1]): AsyncGenerator<Uint8Array> {
-    const { room: buffer, isAhead = true } = range;
-    if (buffer === undefined) return this.#stream(digest, range, rotatingBuffers(isAhead ? 2 : 1));
-    const bufferedRange = { ...range, stretchBytes: buffer.length };
-    return this.#stream(digest, bufferedRange, (bytes) => buffer.subarray(0, bytes));
-  }
-
-  async *#stream(
-    digest: Digest,
-    range: Parameters<BlobStore["lend"]>[1],
-    allocate: (bytes: number) => Buffer,
-  ): AsyncGenerator<Uint8Array> {
-    const location = this.#index.get(digest);
-    if (location === undefined) throw missingBlobError(digest);
-    try {
-      if (location.kind === "packed")
-        yield (await this.#readPacked(digest, location)).subarray(range.start, range.end);
-      else yield* this.#large.files.stream({ digest, size: location.size }, range, allocate);
-    } catch (error) {
-      throw this.suspects.onReadError(digest, error);
-    }
-  }
-
-  async #readPacked(digest: Digest, { position, size }: PackedLocation): Promise<Uint8Array> {
-    const recent = this.#recent.get(digest);
-    if (recent !== undefined) return recent;
-    const read = async (): Promise<Uint8Array | undefined> => {
-      const [bytes] = await this.#packs.readRun([position], [size]).catch((error: unknown) => {
-        const isHole = this.cold !== undefined && error instanceof StorageError;
-        if (isHole || this.#isMoved(digest, position)) return [];
-        throw error;
-      });
-      return bytes !== undefined && sha256(bytes) === digest ? bytes : undefined;
-    };
-    const bytes = (await read()) ?? ((await this.#restorePacked(position, size)) && (await read()));
-    if (bytes instanceof Uint8Array) {
-      this.#recent.set(digest, bytes);
-      return bytes;
-    }
-    const current = this.#index.get(digest);
-    if (current?.kind === "packed" && this.#isMoved(digest, position))
-      return this.#readPacked(digest, current);
-    throw new BlobError("BLOB_CORRUPT", digest, `blob ${digest} is damaged in its pack`);
-  }
-
-  /** Restores the record of a small blob from the bucket. Returns false or `undefined` if no bucket has it. */
-  #restorePacked({ segment, offset }: Position, size: number): Promise<boolean | undefined> {
-    const range = { start: offset, end: offset + headBytes + size };
-    return this.cold?.cache.restore(packName(segment), range) ?? Promise.resolve(undefined);
-  }
-
-  /** Whether {@link compact} moved the blob while it was being read. */
-  #isMoved(digest: Digest, from: Position): boolean {
-    const current = this.#index.get(digest);
-    if (current?.kind !== "packed") return false;
-    return current.position.segment !== from.segment || current.position.offset !== from.offset;
+    return this.#reader.lend(digest, range);
   }
 
   async *all(after?: Digest): AsyncGenerator<{ readonly digest: Digest; readonly size: number }> {
@@ -489,8 +301,4 @@ export class FileBlobStore implements BlobStore {
     await this.#large.journal.close();
     await this.#packs.close();
   }
-}
-
-function missingBlobError(digest: Digest): BlobError {
-  return new BlobError("BLOB_MISSING", digest, `blob ${digest} is not stored on this host`);
 }

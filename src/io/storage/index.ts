@@ -13,8 +13,9 @@
  */
 
 export type { BlobStoreOptions } from "./blob-options.ts";
-export { type FileBlobStore, flattenBlobStore, openBlobStore } from "./blob-store.ts";
+export type { FileBlobStore } from "./blob-store.ts";
 export { DiskReserve } from "./disk-reserve.ts";
+export { flattenBlobStore, openBlobStore } from "./open-blob-store.ts";
 export { openRecordLog } from "./record-log.ts";
 export { openS3Bucket } from "./s3-bucket.ts";
 export type { S3Credentials } from "./s3-requests.ts";

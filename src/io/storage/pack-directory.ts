@@ -4,14 +4,18 @@ import { listIfPresent, syncDirectory } from "../files/index.ts";
 import { type Position, StorageError } from "../ports/index.ts";
 import { segmentName } from "./record-log.ts";
 
-/** Throws STORAGE_DATA_LOST if the directory of a blob store looks like a mount point without its volume. */
-export async function refuseUnmounted(directory: string): Promise<void> {
-  if ((await listIfPresent(directory)).includes("packs")) return;
+/** Throws STORAGE_DATA_LOST if the packs, which end at `indexed`, look like a mount point without its volume. */
+export async function refuseUnmounted(directory: string, indexed: Position): Promise<void> {
+  if (indexed.segment === 0 && indexed.offset === 0) return;
+  if ((await listIfPresent(directory)).some(isSegmentName)) return;
   throw new StorageError(
     "STORAGE_DATA_LOST",
-    `${directory} has no content, and no other writer can restore it. Mount or restore that directory; nothing was changed. If the content is lost, create ${join(directory, "packs")}, start the host, and run: smalti fsck --repair`,
+    `${directory} has no content, and no other writer can restore it. Mount or restore that directory; nothing was changed. If the content is lost, create the empty file ${join(directory, segmentName(0))}, start the host, and run: smalti fsck --repair`,
   );
 }
+
+/** As in a bucket, a number has at most five digits. */
+const isSegmentName = (name: string): boolean => /^000[0-9a-f]{5}\.log$/.test(name);
 
 /**
  * Lets the packs open although some are missing or cut off: their blobs become suspects when they are read. No position
@@ -25,9 +29,8 @@ export async function preparePacks(directory: string, indexed: Position): Promis
   const lastBytes = names.has(last) ? (await stat(join(directory, last))).size : 0;
   const from = lastBytes < indexed.offset ? { segment: indexed.segment + 1, offset: 0 } : indexed;
   let newest = from.segment;
-  // As in a bucket, a number has at most five digits.
   for (const name of names)
-    if (/^000[0-9a-f]{5}\.log$/.test(name)) newest = Math.max(newest, Number.parseInt(name, 16));
+    if (isSegmentName(name)) newest = Math.max(newest, Number.parseInt(name, 16));
   const missing = Array.from({ length: newest + 1 }, (_, i) => segmentName(i)).filter(
     (name) => !names.has(name),
   );

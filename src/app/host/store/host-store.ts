@@ -44,7 +44,7 @@ import {
 import { readJoin, writeJoin } from "./epochs/join-file.ts";
 import { SnapshotFiles } from "./epochs/snapshot-files.ts";
 import { splitWrites } from "./epochs/split-writes.ts";
-import { type EndedState, freezeEndedState } from "./epochs/state-transfer.ts";
+import { type EndedState, freezeEndedState } from "./epochs/stored-snapshots.ts";
 import { logKeys } from "./keys.ts";
 import { KnownSkips } from "./known-skips.ts";
 import { BatchArchive } from "./log/batch-archive.ts";

@@ -39,19 +39,17 @@ export { trailDirectoryName } from "./epochs/epoch-trail.ts";
 export { type GroupEpoch, isSameGroupEpoch, readGroupEpoch } from "./epochs/group-epoch.ts";
 export { readSplits, storeSplit } from "./epochs/known-splits.ts";
 export { SnapshotFiles } from "./epochs/snapshot-files.ts";
+export { installSnapshot, scheduleInstall, unfinishedTransfer } from "./epochs/state-transfer.ts";
 export {
   certifiedSnapshotRecord,
   createSnapshot,
   type EpochSnapshot,
-  installSnapshot,
   offerSnapshot,
   readOfferedSnapshot,
   readPieceList,
   readUnconfirmedSnapshot,
   removeOrphanedPieces,
-  scheduleInstall,
-  unfinishedTransfer,
-} from "./epochs/state-transfer.ts";
+} from "./epochs/stored-snapshots.ts";
 export { HostStore, type LogRequest } from "./host-store.ts";
 export type { KnownSkips } from "./known-skips.ts";
 export { BatchArchive } from "./log/batch-archive.ts";

@@ -9,7 +9,7 @@ import {
   historyPieces,
   readPieceList,
   storedSnapshots,
-} from "./state-transfer.ts";
+} from "./stored-snapshots.ts";
 
 /** A file of a snapshot that is missing or damaged. */
 interface DamagedPiece {

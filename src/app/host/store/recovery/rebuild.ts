@@ -12,14 +12,13 @@ import { BlobError, type StateStore, StorageError } from "../../../../io/ports/i
 import { epochSpans, followStoredHops } from "../epochs/epoch-end.ts";
 import { type EpochTrailData, trailDirectoryName } from "../epochs/epoch-trail.ts";
 import { encodeGroupEpoch } from "../epochs/group-epoch.ts";
+import { removeReplicated, restoreSnapshot } from "../epochs/state-transfer.ts";
 import {
   type EpochSnapshot,
   findCompleteSnapshots,
   hasHistory,
-  removeReplicated,
-  restoreSnapshot,
   snapshotWrites,
-} from "../epochs/state-transfer.ts";
+} from "../epochs/stored-snapshots.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys } from "../keys.ts";
 import { removeKeys } from "../remove-keys.ts";

@@ -23,7 +23,8 @@ import {
 import type { StateStore } from "../../../../io/ports/index.ts";
 import { isVoidRefounding, stateAtRefounding } from "../epochs/epoch-end.ts";
 import { splitWrites } from "../epochs/split-writes.ts";
-import { type EpochSnapshot, removeReplicated, restoreSnapshot } from "../epochs/state-transfer.ts";
+import { removeReplicated, restoreSnapshot } from "../epochs/state-transfer.ts";
+import type { EpochSnapshot } from "../epochs/stored-snapshots.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys, logSpaces } from "../keys.ts";
 import { readChangeList } from "../read-change-list.ts";

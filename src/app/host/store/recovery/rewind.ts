@@ -4,7 +4,7 @@ import type { Verifier } from "../../../../core/crypto/index.ts";
 import { StorageError } from "../../../../io/ports/index.ts";
 import { epochSpans, hasReachedEpoch, isVoidRefounding } from "../epochs/epoch-end.ts";
 import { isSameGroupEpoch, readGroupEpoch } from "../epochs/group-epoch.ts";
-import { readOfferedSnapshot, readUnconfirmedSnapshot } from "../epochs/state-transfer.ts";
+import { readOfferedSnapshot, readUnconfirmedSnapshot } from "../epochs/stored-snapshots.ts";
 import type { HostStore } from "../host-store.ts";
 import { logKeys } from "../keys.ts";
 import { readMirrorState } from "../stored-state.ts";

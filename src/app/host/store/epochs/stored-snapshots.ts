@@ -1,0 +1,244 @@
+import {
+  type Digest,
+  defined,
+  fail,
+  fromHex,
+  hasRule,
+  limits,
+  type Result,
+} from "../../../../core/base/index.ts";
+import { digest, encode, fields, natural, read, type Shape } from "../../../../core/codec/index.ts";
+import type { Network, SnapshotRef } from "../../../../core/committee/index.ts";
+import {
+  decodeSnapshotRecord,
+  encodeSnapshotList,
+  type MirrorState,
+  readSnapshotList,
+  type SnapshotList,
+  type SnapshotRecord,
+  snapshotRef,
+  stateKeys,
+} from "../../../../core/mirror/index.ts";
+import type { FrozenState, StateStore } from "../../../../io/ports/index.ts";
+import { logKeys } from "../keys.ts";
+import { readMirrorState } from "../stored-state.ts";
+import { historyListName, type SnapshotFiles } from "./snapshot-files.ts";
+import { type SnapshotControl, writePieces } from "./write-pieces.ts";
+
+/** A snapshot of the state with which an epoch began. */
+export interface EpochSnapshot extends SnapshotRef {
+  readonly epoch: number;
+}
+
+export function encodeSnapshotRef({ epoch, digest: hash, bytes }: EpochSnapshot): Uint8Array {
+  return encode([epoch, fromHex(hash), bytes]);
+}
+
+const snapshotShape: Shape<EpochSnapshot> = (value, what) => {
+  const [epoch, hash, bytes] = fields(3)(value, what);
+  return {
+    epoch: natural(limits.epochsMax)(epoch, `${what}.epoch`),
+    digest: digest(hash, `${what}.digest`),
+    bytes: natural(limits.snapshotListBytesMax)(bytes, `${what}.bytes`),
+  };
+};
+
+export function readSnapshotRef(
+  state: Pick<StateStore, "get">,
+  key: string,
+): EpochSnapshot | undefined {
+  const stored = state.get(key);
+  const snapshot = stored && read(stored, snapshotShape, key);
+  return snapshot?.ok ? snapshot.value : undefined;
+}
+
+/** Returns the snapshot that other hosts can fetch: a quorum confirmed it, and this host has all its pieces. */
+export function readOfferedSnapshot(state: Pick<StateStore, "get">): EpochSnapshot | undefined {
+  return readSnapshotRef(state, logKeys.snapshot);
+}
+
+/** Returns the newer snapshot that this host created, while it awaits confirmation by a quorum. */
+export function readUnconfirmedSnapshot(state: Pick<StateStore, "get">): EpochSnapshot | undefined {
+  return readSnapshotRef(state, logKeys.unconfirmedSnapshot);
+}
+
+/**
+ * Returns the quorum's record of the snapshot with which an epoch began, once it is certified: its leaf is among the
+ * first `size` leaves of the log. Until then a refounded network may continue without that record.
+ */
+export function certifiedSnapshotRecord(
+  state: Pick<StateStore, "get">,
+  { epoch, size }: { readonly epoch: number; readonly size: number },
+): SnapshotRecord | undefined {
+  const stored = state.get(stateKeys.snapshot(epoch));
+  const record = stored && decodeSnapshotRecord(stored);
+  return record?.ok === true && record.value.leaf < size ? record.value : undefined;
+}
+
+/** The stores for snapshots: `state` has their references, `snapshots` their pieces. */
+export interface SnapshotStores {
+  readonly state: StateStore;
+  readonly snapshots: SnapshotFiles;
+}
+
+/** The state at the end of an epoch, frozen before the next one changes anything. */
+export interface EndedState {
+  /** The epoch that begins with it. */
+  readonly epoch: number;
+  readonly entries: FrozenState;
+  /** The encoded {@link MirrorState}, and its protocol version. */
+  readonly state: Uint8Array;
+  readonly protocol: number;
+}
+
+/**
+ * Freezes the state at the end of an epoch, to create a snapshot of it. Returns `undefined` if that snapshot exists.
+ */
+export async function freezeEndedState(
+  state: StateStore,
+  { epoch }: Pick<Network, "epoch">,
+): Promise<EndedState | undefined> {
+  const encoded = state.get(stateKeys.mirror);
+  const exists = [readOfferedSnapshot(state), readUnconfirmedSnapshot(state)].some(
+    (snapshot) => snapshot?.epoch === epoch,
+  );
+  if (encoded === undefined || exists) return undefined;
+  const { protocol } = defined(readMirrorState(state), "the state is stored");
+  return { epoch, protocol, entries: await state.frozen(), state: Uint8Array.from(encoded) };
+}
+
+/**
+ * Writes the pieces of a snapshot, and yields to other work in between. Returns `undefined` if it was stopped. Throws
+ * SNAPSHOT_TOO_LARGE.
+ */
+export async function createSnapshot(
+  ended: EndedState,
+  { state: store, snapshots: files }: SnapshotStores,
+  control: SnapshotControl,
+): Promise<EpochSnapshot | undefined> {
+  const written = await writePieces(ended, files, control);
+  if (written === undefined) return undefined;
+  const [{ epoch, protocol }, { pieces, history }] = [ended, written];
+  const list = encodeSnapshotList({ epoch, protocol, pieces });
+  const snapshot = { epoch, ...snapshotRef(list) };
+  const hasHistoryList = hasRule("snapshotsWithoutHistory", { protocol });
+  if (hasHistoryList) {
+    const historyList = encodeSnapshotList({ epoch, protocol, pieces: history });
+    await files.put({ digest: historyListName(snapshot.digest) }, historyList);
+  }
+  await files.put(snapshot, list);
+  await files.sync();
+  store.write([
+    [logKeys.unconfirmedSnapshot, encodeSnapshotRef(snapshot)],
+    [logKeys.historyListOf, hasHistoryList ? fromHex(snapshot.digest) : undefined],
+  ]);
+  return snapshot;
+}
+
+/**
+ * Offers the snapshot `created` to other hosts from now on, which orphans the pieces of the previous one. Passing
+ * `undefined` drops the unconfirmed snapshot instead, and keeps the previous one.
+ */
+export function offerSnapshot(state: StateStore, created: EpochSnapshot | undefined): void {
+  const snapshot = created ?? readOfferedSnapshot(state);
+  state.write([
+    [logKeys.unconfirmedSnapshot, undefined],
+    [logKeys.snapshot, snapshot && encodeSnapshotRef(snapshot)],
+  ]);
+}
+
+/** The snapshots that the state refers to. */
+export function storedSnapshots(state: Pick<StateStore, "get">): readonly EpochSnapshot[] {
+  return [readOfferedSnapshot(state) ?? [], readUnconfirmedSnapshot(state) ?? []].flat();
+}
+
+/** Removes pieces that belong to no stored snapshot. While the list of one is damaged, it removes nothing. */
+export async function removeOrphanedPieces({ state, snapshots }: SnapshotStores): Promise<void> {
+  const retained = new Set<Digest>();
+  for (const snapshot of storedSnapshots(state)) {
+    const list = await readPieceList(snapshots, snapshot);
+    const history = await historyPieces(snapshots, snapshot);
+    if (!list.ok || history === undefined) return;
+    for (const { digest: piece } of [snapshot, ...list.value.pieces, ...history])
+      retained.add(piece);
+    retained.add(historyListName(snapshot.digest));
+  }
+  // After a crash, the state must not refer to a snapshot that is removed.
+  await snapshots.keepOnly(retained, () => state.flushed());
+}
+
+/** Reads the list of a snapshot's pieces. Error codes: NOT_FOUND, MALFORMED_*. */
+export async function readPieceList(
+  files: SnapshotFiles,
+  snapshot: SnapshotRef,
+): Promise<Result<SnapshotList>> {
+  const bytes = await files.read(snapshot);
+  return bytes === undefined
+    ? fail("NOT_FOUND", "the list of pieces is missing")
+    : readSnapshotList(bytes);
+}
+
+/** The pieces with the history that this host stored when it created a snapshot; `undefined` if their list is damaged. */
+export async function historyPieces(
+  files: SnapshotFiles,
+  snapshot: SnapshotRef,
+): Promise<readonly SnapshotRef[] | undefined> {
+  const bytes = await files.readHistoryList(snapshot.digest);
+  if (bytes === undefined) return [];
+  const list = readSnapshotList(bytes);
+  return list.ok ? list.value.pieces : undefined;
+}
+
+/** Whether a snapshot includes the history, or this host has stored all of its own beside it. */
+export async function hasHistory(files: SnapshotFiles, snapshot: SnapshotRef): Promise<boolean> {
+  const list = await readPieceList(files, snapshot);
+  if (list.ok && !omitsHistory(list.value)) return true;
+  const pieces = await historyPieces(files, snapshot);
+  const isListed = (await files.readHistoryList(snapshot.digest)) !== undefined;
+  return isListed && pieces !== undefined && hasAllPieces(files, { pieces });
+}
+
+export const omitsHistory = ({ protocol = 1 }: SnapshotList): boolean =>
+  hasRule("snapshotsWithoutHistory", { protocol });
+
+export async function hasAllPieces(
+  files: SnapshotFiles,
+  { pieces }: Pick<SnapshotList, "pieces">,
+): Promise<boolean> {
+  for (const piece of pieces) if ((await files.read(piece)) === undefined) return false;
+  return true;
+}
+
+/** Finds the complete snapshots up to an epoch, newest first. It reads only the files, not the state store. */
+export async function findCompleteSnapshots(
+  files: SnapshotFiles,
+  epochMax: number,
+): Promise<readonly EpochSnapshot[]> {
+  const snapshots: EpochSnapshot[] = [];
+  for await (const file of files.all()) {
+    const list =
+      file.bytes <= limits.snapshotListBytesMax ? await readPieceList(files, file) : undefined;
+    if (
+      list?.ok === true &&
+      list.value.epoch <= epochMax &&
+      (await hasAllPieces(files, list.value))
+    )
+      snapshots.push({ ...file, epoch: list.value.epoch });
+  }
+  return snapshots.sort((a, b) => b.epoch - a.epoch);
+}
+
+/**
+ * Returns the writes that register such snapshots again. A quorum must confirm the current epoch's snapshot once more.
+ */
+export function snapshotWrites(
+  snapshots: readonly EpochSnapshot[],
+  currentEpoch: number,
+): readonly (readonly [string, Uint8Array | undefined])[] {
+  const created = snapshots.find(({ epoch }) => epoch === currentEpoch);
+  const older = snapshots.find(({ epoch }) => epoch < currentEpoch);
+  return [
+    [logKeys.unconfirmedSnapshot, created && encodeSnapshotRef(created)],
+    [logKeys.snapshot, older && encodeSnapshotRef(older)],
+  ];
+}

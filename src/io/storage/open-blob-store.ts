@@ -1,0 +1,91 @@
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+import { limits, readBigEndian } from "../../core/base/index.ts";
+import { diskSpace } from "../files/index.ts";
+import type { StateStore } from "../ports/index.ts";
+import type { BlobStoreOptions } from "./blob-options.ts";
+import { expandedKey, FileBlobStore } from "./blob-store.ts";
+import { ClaimedBucket } from "./claimed-bucket.ts";
+import { ColdFiles } from "./cold-files.ts";
+import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
+import { packedUntil } from "./immutable-blob-files.ts";
+import { openLargeBlobs } from "./large-blobs.ts";
+import { LargeDirectory } from "./large-directory.ts";
+import { LargeJournal } from "./large-journal.ts";
+import { preparePacks, refuseUnmounted } from "./pack-directory.ts";
+import { scanPack } from "./packed-records.ts";
+import { openRecordLog } from "./record-log.ts";
+
+/**
+ * Opens a blob store. Small blobs are packed into the segments of a record log. Each large blob has a file of its own
+ * or is a recipe (delta). A second file has the checksums of its chunks, so that every piece is verified when it is
+ * read.
+ */
+export async function openBlobStore(
+  directory: string,
+  index: StateStore,
+  {
+    segmentBytes,
+    bucket,
+    owner = "nobody",
+    hasRecipes = true,
+    isIrreplaceable = false,
+    ...coldOptions
+  }: BlobStoreOptions = {},
+): Promise<FileBlobStore> {
+  const mark = index.get(packedUntil);
+  const indexed =
+    mark === undefined
+      ? { segment: 0, offset: 0 }
+      : {
+          segment: readBigEndian(mark.subarray(0, 4)),
+          offset: readBigEndian(mark.subarray(4, 10)),
+        };
+  if (isIrreplaceable) await refuseUnmounted(join(directory, "packs"), indexed);
+  if (bucket === undefined) refuseWithoutBucket(directory, { index, isLost: mark === undefined });
+  const claimedBucket =
+    bucket && new ClaimedBucket(bucket, { directory, owner, uploaded: new ColdIndex(index) });
+  const cold =
+    claimedBucket &&
+    new ColdFiles(directory, { cacheBytes: 0, ...coldOptions, index, bucket: claimedBucket });
+  await mkdir(join(directory, "packs"), { recursive: true, mode: 0o700 });
+  const large = await openLargeBlobs(directory, { state: index, cold });
+  if (mark === undefined && cold !== undefined) {
+    coldOptions.onRecovery?.();
+    await large.journal.invalidate();
+    await cold.recover();
+  }
+  const durable = await preparePacks(join(directory, "packs"), indexed);
+  const packs = await openRecordLog({
+    directory: join(directory, "packs"),
+    durable,
+    scanRecords: scanPack,
+    // The reserve must suffice to compact a pack.
+    segmentBytes:
+      segmentBytes ?? Math.min(limits.segmentBytesMax, diskSpace(directory).reserveBytes),
+  });
+  const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes });
+  try {
+    await store.reindex(durable);
+    await store.removeStalePartials();
+    await store.applyRecipeSetting(hasRecipes);
+  } catch (error) {
+    await store.close();
+    throw error;
+  }
+  store.startUploads();
+  return store;
+}
+
+/**
+ * Converts a blob store that is not open to data format 2, in which all large files are in one directory. After a crash
+ * it can run again, and {@link openBlobStore} undoes it.
+ */
+export async function flattenBlobStore(directory: string, index: StateStore): Promise<void> {
+  await mkdir(join(directory, "large"), { recursive: true, mode: 0o700 });
+  // Earlier releases do not maintain these records.
+  index.write([[expandedKey, undefined]]);
+  await index.flushed();
+  await new LargeJournal(directory, index).remove();
+  await new LargeDirectory(directory).flatten();
+}
