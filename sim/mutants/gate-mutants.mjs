@@ -761,4 +761,11 @@ export const gateMutants = [
     says: "a store: days after a lagging clock are dropped",
     test: "app/retention/retention-clock",
   },
+  {
+    file: "app/host/content/completion.js",
+    find: "if (!this.#deps.isLostIfMissing(height))\n            return need;",
+    put: "return need;",
+    says: "a store: one lost file keeps a sole writer from serving after a rebuild",
+    test: "walk/accidents",
+  },
 ];

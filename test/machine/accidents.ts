@@ -100,6 +100,32 @@ const stories = {
     await host.publish("t", present, "--checksum");
     for (const [path, text] of served) assert.equal(await host.get(path), text);
   },
+  async lostBeforeRebuild(host: SoleHost): Promise<void> {
+    const list = join(host.home, "list");
+    await writeFile(list, "large\n");
+    for (const hasSnapshot of [false, true]) {
+      if (hasSnapshot) await endEpoch(host);
+      await host.stop();
+      await rm(largePath(host.data, sha256Text("new".repeat(100_000))));
+      await rm(join(host.data, "state"), { recursive: true });
+      await host.start();
+      await host.assertServes(new Map([["t/small", "a small file"]]));
+      await assert.rejects(host.local("fsck"), /1 problems remain/);
+      await host.publish("t", present, "--checksum", "--files-from", list);
+      await host.assertServes(served);
+    }
+  },
+  async absentPacks(host: SoleHost): Promise<void> {
+    await host.stop();
+    const [packs, away] = [join(host.data, "blobs", "packs"), join(host.home, "away")];
+    await rename(packs, away);
+    await mkdir(packs);
+    await assert.rejects(host.start(), /STORAGE_DATA_LOST/);
+    await rmdir(packs);
+    await rename(away, packs);
+    await host.restart();
+    await host.assertServes(served);
+  },
   async liftedTakedown(host: SoleHost): Promise<void> {
     const as = ["--reason", "test", "--key", host.keys.administrator];
     const notice = await host.remote("takedown", "t/large", ...as);

@@ -11,6 +11,8 @@ for (const [story, title] of Object.entries({
   replayedHistory: "a rebuild executes the history again if its snapshot is damaged",
   lostHistory: "a collection deletes nothing while directories of a retained height are lost",
   resupply: "publish --checksum restores content that no host has",
+  lostBeforeRebuild: "a sole writer serves the rest after a rebuild, and fsck names the lost file",
+  absentPacks: "a sole writer refuses to start without its packs",
   liftedTakedown: "fsck reports content that is missing after a lift",
   namedTooLate: "a height whose content is gone gets no name",
   fullDisk: "a host serves and restarts on a full disk, and publishes once there is space",

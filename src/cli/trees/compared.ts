@@ -36,7 +36,7 @@ export interface LocalFlags extends CommonOptions, SelectionFlags {
   /** Paths that an import has left out already. */
   readonly omissions?: Omissions;
   readonly importer?: ImportHooks;
-  /** Receives each local file of a walk, or the single one. */
+  /** Receives each local file that is read. */
   readonly lost?: LostContent | undefined;
 }
 

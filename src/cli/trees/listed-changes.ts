@@ -7,6 +7,7 @@ import {
   countListedFiles,
   fetchDescents,
   type ListedPath,
+  type LostContent,
   NoHonestServerError,
   type OrderedDifference,
   type PathSet,
@@ -49,6 +50,7 @@ export async function compareList(
     if (paths.added > limits.changesMax)
       await refuseTooManyFiles(countListedFiles(directory.root, paths, selection), remote, options);
     const localFiles = await readListed(directory, paths, listed);
+    if (options.lost !== undefined) offerFiles(options.lost, directory.root, listed);
     // Without a state, a deletion would count as done.
     if (hasMissing(listed)) await requireState(remote);
     const root = await directory.fetchRoot();
@@ -116,6 +118,11 @@ export function treeQueries(
       };
     },
   };
+}
+
+function offerFiles(lost: LostContent, root: string, listed: Iterable<ListedPath>): void {
+  for (const [path, found] of listed)
+    if (typeof found === "object" && found.kind === "file") lost.offer(join(root, path), found);
 }
 
 function hasMissing(listed: Iterable<ListedPath>): boolean {

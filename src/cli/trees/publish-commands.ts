@@ -95,12 +95,16 @@ export async function publish(name: string, target: string, options: PublishFlag
   await updateTree(tree, options, async (remote) => {
     const isRepairing = options.checksum === true && options.dryRun !== true;
     const lost = isRepairing
-      ? await LostContent.of(selectServers(options, remote.trust))
+      ? await LostContent.of(selectServers(options, remote.trust), reportUnlisted)
       : undefined;
     const changes = await collectChanges(compare, remote, { ...options, lost });
     for await (const supplied of lost?.supply() ?? []) reportSupplied(supplied);
     return changes;
   });
+}
+
+function reportUnlisted(server: string, reason: string): void {
+  printStderr(`warning: cannot list all content that ${server} has lost: ${reason}`);
 }
 
 function reportSupplied({ server, file, failure }: Supplied): void {

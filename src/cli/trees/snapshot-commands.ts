@@ -5,7 +5,7 @@ import { ServerError } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";
 import { openClient, selectServers } from "../lib/context.ts";
-import { printJson, printLine, printTable } from "../lib/output.ts";
+import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { publishText } from "./publish-text.ts";
 import { fetchRequestedHead, type ReadOptions, withReadOptions } from "./reading.ts";
 
@@ -47,13 +47,16 @@ async function create(name: string, options: ReadOptions): Promise<void> {
     );
   const file = { tree: snapshotsTree, path: name, text: `${height}\n` };
   const servers = selectServers(options, trust);
-  if (!(await isRetained(servers, height)))
+  if ((await isRetained(servers, height)) === false)
     throw new CodedError(
       "NOT_KEPT",
       `no host has all content of height ${height} any more; name a later height, repair the content (smalti fsck), or add --from with a mirror that has it`,
     );
   const by = await publishText({ trust, client, head: newest }, file, options);
-  if (!(await isRetained(servers, height)))
+  const isKept = await isRetained(servers, height);
+  if (isKept === undefined)
+    printStderr(`warning: no host has confirmed that it has all content of height ${height}`);
+  if (isKept === false)
     throw new CodedError(
       "NOT_KEPT",
       `${name} now names height ${height}, but its content was collected meanwhile; a host fetches it from others that have it with: smalti gc`,
@@ -62,8 +65,11 @@ async function create(name: string, options: ReadOptions): Promise<void> {
   printLine(`${pc.green("named")}: /@${name}/ is height ${height}`);
 }
 
-/** False if all hosts that respond deny it. Earlier releases cannot be asked. */
-async function isRetained(servers: readonly string[], height: number): Promise<boolean> {
+/** False if all hosts that respond deny it; `undefined` if none responds. Earlier releases cannot be asked. */
+async function isRetained(
+  servers: readonly string[],
+  height: number,
+): Promise<boolean | undefined> {
   const asking = new AbortController();
   const ask = (server: string): Promise<boolean | undefined> =>
     call(
@@ -77,7 +83,7 @@ async function isRetained(servers: readonly string[], height: number): Promise<b
   const answers = servers.map(ask);
   const confirmed = answers.map(async (answer) => (await answer) === true || Promise.reject());
   return Promise.any(confirmed)
-    .catch(async () => !(await Promise.all(answers)).includes(false))
+    .catch(async () => (await Promise.all(answers)).find((answer) => answer === false))
     .finally(() => asking.abort());
 }
 

@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { cp, mkdir, rm } from "node:fs/promises";
+import { cp, mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, before, describe, test } from "node:test";
+import { after, before, describe, type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { appendMessages } from "../../../src/app/client/broadcast/index.ts";
+import { DiskReserve, openStateStore } from "../../../src/io/storage/index.ts";
 import { noEvidence, signedBlocks } from "../../support/consensus/signed-blocks.ts";
 import { appendVia, checkHistory, Load, seedOf } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
@@ -104,5 +106,49 @@ describe("a full disk", () => {
     const isServed = async (): Promise<boolean> =>
       (await fetch(`${host.http}/t/big`, { method: "HEAD" })).ok;
     await until(isServed, 60_000, "the writer has the file");
+  });
+});
+
+describe("a disk that another program has filled", () => {
+  async function smallDisk(t: TestContext) {
+    const directory = await mkdtemp(join(tmpdir(), "smalti-disk-"));
+    execFileSync("mount", ["-t", "tmpfs", "-o", "size=16m", "none", directory]);
+    t.after(async () => {
+      execFileSync("umount", ["-l", directory]);
+      await rm(directory, { recursive: true });
+    });
+    const other = join(directory, "other");
+    const fill = () =>
+      assert.rejects(writeFile(other, Buffer.alloc(16 << 20), { flag: "a" }), { code: "ENOSPC" });
+    return { directory, fill, makeRoom: () => rm(other) };
+  }
+
+  test("the log and a collection each get a ballast file's space", async (t) => {
+    const { directory, fill } = await smallDisk(t);
+    const reserve = new DiskReserve(directory, assert.ifError);
+    await reserve.start();
+    t.after(() => reserve.stop());
+    const write = (name: string) => writeFile(join(directory, name), Buffer.alloc(400_000));
+    await fill();
+    await reserve.retryWhileFull(() => write("log"));
+    await fill();
+    await reserve.prepareCollection();
+    await write("removals");
+    assert.deepEqual((await readdir(directory)).sort(), ["log", "other", "removals"]);
+  });
+
+  test("the state store keeps its entries readable, and commits them once there is space", async (t) => {
+    const { directory, fill, makeRoom } = await smallDisk(t);
+    const state = await openStateStore(directory);
+    await fill();
+    const value = Buffer.alloc(100_000, 7);
+    state.write([["key", value]]);
+    await assert.rejects(state.flushed(), { code: "DISK_FULL" });
+    assert.deepEqual(state.get("key"), value);
+    await makeRoom();
+    await state.close();
+    const reopened = await openStateStore(directory);
+    assert.deepEqual(Buffer.from(reopened.get("key") ?? []), value);
+    await reopened.close();
   });
 });

@@ -24,6 +24,8 @@ interface CompletionDeps {
   readonly fetchTrees: (height: number) => Promise<number>;
   /** For an update released from an embargo, resolves once its content is decrypted, so that it need not be fetched. */
   readonly whenDecrypted: (update: Digest) => Promise<void>;
+  /** Whether missing content of a height is lost, so that waiting for it would only keep the rest from being served. */
+  readonly isLostIfMissing: (height: number) => boolean;
   /** The newest executed height. */
   readonly newest: () => number;
   /** Called when a height is complete. `changes` is the change list that led to it, if there is one. */
@@ -80,7 +82,7 @@ export class Completion {
     const height = archive.height(newest()) === undefined ? snapshotHeight : newest();
     const missingFiles = await fetchTrees(height);
     if (fetcher.isStopped) return;
-    if (missingFiles > 0)
+    if (missingFiles > 0 && !this.#deps.isLostIfMissing(height))
       throw new CodedError("INCOMPLETE", `no host has ${missingFiles} files of height ${height}`);
     this.#markComplete(height, undefined);
   }
@@ -166,8 +168,14 @@ export class Completion {
     this.#prefetchNext();
   }
 
+  #needAt(height: number): Need | undefined {
+    const need = this.#deps.retainer.needAt(height);
+    if (!this.#deps.isLostIfMissing(height)) return need;
+    return (file, level) => level === "best-effort" && (need?.(file, level) ?? true);
+  }
+
   async #run(): Promise<void> {
-    const { archive, fetcher, retainer } = this.#deps;
+    const { archive, fetcher } = this.#deps;
     await this.#completeAfterSnapshot();
     while (!fetcher.isStopped) {
       const record = archive.height(this.#height + 1);
@@ -176,7 +184,7 @@ export class Completion {
       if (record.changes !== undefined) {
         const ref = { digest: record.changes, bytes: record.changesBytes };
         const before = this.#deps.fileLookup(archive.height(this.#height)?.trees);
-        const need = retainer.needAt(record.height);
+        const need = this.#needAt(record.height);
         await this.#whenFetchable(record);
         this.#isFetching = true;
         const completing = fetcher.complete(ref, { before, need });

@@ -141,6 +141,7 @@ export function openEpochStorage(
     decryptedContent: (update) => decryptor.whenDecrypted(update),
     settings: config,
     sources: writers,
+    isSoleWriter: config.role === "writer" && options.newest.writers.length === 1,
     store,
     archive,
     fetcher,

@@ -54,6 +54,7 @@ interface ContentManagerDeps {
   readonly metrics: Metrics;
   /** Decrypts the content of a released embargo. */
   readonly decryptedContent: (update: Digest) => Promise<void>;
+  readonly isSoleWriter: boolean;
   /** The newest executed height. */
   readonly newest: () => number;
   /**
@@ -85,7 +86,11 @@ export class ContentManager {
       newest,
       fileLookup: findFilesIn,
     });
+    const startedMs = Date.now();
     this.#completion = new Completion({
+      // A sole writer had all content of an update before it accepted it, and no other host has promised to keep it.
+      isLostIfMissing: (height) =>
+        deps.isSoleWriter && (archive.height(height)?.tsMs ?? startedMs) < startedMs,
       state,
       archive,
       fetcher,

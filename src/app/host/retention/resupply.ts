@@ -14,9 +14,12 @@ import {
   type SizedBlob,
 } from "../../../io/ports/index.ts";
 import { suspectsPerPage } from "../../shared/api/index.ts";
+import { enforceMinimumRate } from "../../shared/http/index.ts";
 
 /** Uploads at a time, one per client. */
 const uploadsMax = 16;
+/** A slower upload loses its slot. */
+const minimumRate = { bytesPerMs: 4, lagMs: 10_000 };
 
 /** Accepts the content of suspects. It needs no signature: the digest decides, and no other blob is accepted. */
 export class Resupply {
@@ -35,7 +38,7 @@ export class Resupply {
     return page;
   }
 
-  /** Error codes: NOT_FOUND, BUSY, MALFORMED, BLOB_CORRUPT, TAKEN_DOWN, DISK_FULL. */
+  /** Error codes: NOT_FOUND, BUSY, MALFORMED, BLOB_CORRUPT, TAKEN_DOWN, DISK_FULL, TOO_SLOW. */
   async receive(
     digest: Digest,
     client: string,
@@ -50,7 +53,7 @@ export class Resupply {
       return fail("BUSY", "this host is receiving other content; try again later");
     this.#clients.add(client);
     try {
-      await this.#store({ digest, size }, client, content);
+      await this.#store({ digest, size }, client, enforceMinimumRate(content, minimumRate));
       return this.#blobs.has(digest)
         ? ok({})
         : fail("MALFORMED", `blob ${digest} has ${size} bytes`);

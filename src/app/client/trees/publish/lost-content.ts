@@ -1,10 +1,11 @@
-import type { Digest } from "../../../../core/base/index.ts";
+import { CodedError, type Digest } from "../../../../core/base/index.ts";
 import {
   call,
   supplySuspectEndpoint,
   suspectsEndpoint,
   suspectsPerPage,
 } from "../../../shared/api/index.ts";
+import { ServerError } from "../../../shared/http/index.ts";
 import { readRange } from "./delta-upload.ts";
 import { settleTimeoutMs } from "./stepwise-upload.ts";
 
@@ -27,12 +28,23 @@ export class LostContent {
   /** Bound: the suspects. */
   readonly #files = new Map<Digest, { readonly file: string; readonly size: number }>();
 
-  /** Asks hosts for their suspects. One that does not respond, or is of an earlier release, has none. */
-  static async of(servers: readonly string[]): Promise<LostContent> {
+  /** Asks hosts for their suspects. Calls `onIncomplete` for each host whose list it could not read to the end. */
+  static async of(
+    servers: readonly string[],
+    onIncomplete: (server: string, reason: string) => void,
+  ): Promise<LostContent> {
     const lost = new LostContent();
-    await Promise.all(
-      servers.map(async (server) => lost.#suspects.set(server, await fetchSuspects(server))),
-    );
+    const list = async (server: string): Promise<void> => {
+      const suspects = new Set<Digest>();
+      lost.#suspects.set(server, suspects);
+      try {
+        for await (const digest of fetchSuspects(server)) suspects.add(digest);
+      } catch (error) {
+        const isEarlierRelease = error instanceof ServerError && error.status === 404;
+        if (!isEarlierRelease) onIncomplete(server, (error as Error).message);
+      }
+    };
+    await Promise.all(servers.map(list));
     return lost;
   }
 
@@ -63,19 +75,16 @@ export class LostContent {
   }
 }
 
-async function fetchSuspects(server: string): Promise<ReadonlySet<Digest>> {
-  const suspects = new Set<Digest>();
+async function* fetchSuspects(server: string): AsyncGenerator<Digest> {
   let after: Digest | undefined;
   for (let pages = 0; pages < pagesMax; pages++) {
-    const page = await call(
-      server,
-      suspectsEndpoint,
-      { after },
-      { timeoutMs: listTimeoutMs },
-    ).catch(() => []);
-    for (const { digest } of page) suspects.add(digest);
-    if (page.length < suspectsPerPage) break;
+    const page = await call(server, suspectsEndpoint, { after }, { timeoutMs: listTimeoutMs });
+    yield* page.map(({ digest }) => digest);
+    if (page.length < suspectsPerPage) return;
     after = page.at(-1)?.digest;
   }
-  return suspects;
+  throw new CodedError(
+    "TOO_LARGE",
+    `it has lost at least ${pagesMax * suspectsPerPage} files; its operator can supply them all: smalti blobs seed DIRECTORY`,
+  );
 }
