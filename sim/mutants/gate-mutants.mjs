@@ -768,4 +768,32 @@ export const gateMutants = [
     says: "a store: one lost file keeps a sole writer from serving after a rebuild",
     test: "walk/accidents",
   },
+  {
+    file: "app/client/trees/publish/receipts.js",
+    find: "verified.value.id !== id",
+    put: "false",
+    says: "an administrator believes the receipt of another change",
+    test: "walk/secrets",
+  },
+  {
+    file: "app/client/trees/publish/policy-version.js",
+    find: "head.logSize < logSizeMin",
+    put: "false",
+    says: "an administrator takes a revoked key for the new one",
+    test: "walk/secrets",
+  },
+  {
+    file: "app/client/trees/publish/policy-version.js",
+    find: "isPatient: true",
+    put: "isPatient: false",
+    says: "an administrator reads the policy of the quickest writer",
+    test: "walk/secrets",
+  },
+  {
+    file: "core/mirror/update/policy.js",
+    find: "keys.some(isChanged)",
+    put: "false",
+    says: "an administrator replaces rules that have changed",
+    test: "core/mirror/grants",
+  },
 ];

@@ -6,9 +6,10 @@ import { simulated } from "./ground.ts";
 import * as blames from "./stories/blames.ts";
 import * as committees from "./stories/committees.ts";
 import * as embargoes from "./stories/embargoes.ts";
+import * as replays from "./stories/replays.ts";
 import * as signing from "./stories/signing.ts";
 
-const stories = { ...blames, ...committees, ...embargoes, ...signing };
+const stories = { ...blames, ...committees, ...embargoes, ...replays, ...signing };
 const name = process.argv[2] as keyof typeof stories;
 
 // Loading a module takes real time, in which the simulated one would go on.

@@ -3,12 +3,10 @@
 import {
   type Published,
   requestAny,
+  requestStatus,
   type Trust,
-  verifyAcrossEpochs,
-  verifyReceipt,
 } from "../../app/client/trees/index.ts";
-import { call, updateStatusEndpoint } from "../../app/shared/api/index.ts";
-import { CodedError, toBase64 } from "../../core/base/index.ts";
+import { CodedError } from "../../core/base/index.ts";
 import { printLine } from "../lib/output.ts";
 
 /** Replaces a receipt that names no builders with one that does, if any server has one. */
@@ -19,17 +17,11 @@ export async function withBuilders<T extends Pick<Published, "verified">>(
   const { id, builders } = known.verified;
   if (builders !== undefined) return known;
   const found = await requestAny(writers, async (server, signal) => {
-    const { receipt } = await call(
-      server,
-      updateStatusEndpoint,
-      { id, waitS: 1 },
-      { signal, timeoutMs: 3000 },
-    );
-    const verified = await verifyAcrossEpochs(trust, server, () => verifyReceipt(trust, receipt));
-    if (!verified.ok || verified.value.id !== id || verified.value.builders === undefined)
+    const options = { id, waitS: 1, signal, timeoutMs: 3000 };
+    const { settled } = await requestStatus(trust, server, options);
+    if (settled?.verified.builders === undefined)
       throw new CodedError("NOT_FOUND", "it has no receipt that names the builders");
-    const epochs = trust.hops?.map(toBase64);
-    return { receipt: { ...(receipt as object), epochs }, verified: verified.value };
+    return settled;
   }).catch(() => undefined);
   return { ...known, ...found?.response };
 }

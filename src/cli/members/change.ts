@@ -7,18 +7,15 @@ import {
   findRefusal,
   requestAny,
   requestQuorum,
-  verifyAcrossEpochs,
-  verifyReceipt,
+  requestStatus,
 } from "../../app/client/trees/index.ts";
 import {
   call,
   type EpochReport,
   epochEndpoint,
   submitChangeEndpoint,
-  updateStatusEndpoint,
 } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { ServerError } from "../../app/shared/http/index.ts";
 import {
   CodedError,
   type Digest,
@@ -300,22 +297,11 @@ async function fetchOutcome(
   { id, signatures }: SignedChange,
   { trust, options }: Submission,
 ): Promise<Outcome | undefined> {
-  const { response } = await requestAny(selectServers(options, trust), async (server) => {
-    const { state, receipt } = await call(
-      server,
-      updateStatusEndpoint,
-      { id },
-      { timeoutMs: 5000 },
-    );
-    if (state !== "settled") return { state };
-    // The server may stop before it has proven the receipt's epoch. The next server is tried then.
-    const verified = await verifyAcrossEpochs(trust, server, () => verifyReceipt(trust, receipt));
-    if (verified.ok && verified.value.state !== undefined)
-      await trust.onReceipt?.(verified.value.state);
-    if (verified.ok) return { state, decision: verified.value };
-    throw new ServerError(server, 200, verified.error.code, verified.error.detail);
-  });
-  const { state, decision } = response;
+  const { response } = await requestAny(selectServers(options, trust), (server, signal) =>
+    requestStatus(trust, server, { id, timeoutMs: 5000, signal }),
+  );
+  const [{ state }, decision] = [response, response.settled?.verified];
+  if (decision?.state !== undefined) await trust.onReceipt?.(decision.state);
   if (decision?.outcome === "published") return { state: "decided", missing: 0, text: "decided" };
   if (decision !== undefined)
     throw new CodedError(

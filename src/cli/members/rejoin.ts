@@ -8,10 +8,9 @@ import {
   exportTree,
   MirrorClient,
   NoticeBoard,
+  requestStatus,
   resubmit,
   type Trust,
-  verifyAcrossEpochs,
-  verifyReceipt,
 } from "../../app/client/trees/index.ts";
 import {
   admitGroupEndpoint,
@@ -20,7 +19,6 @@ import {
   heightUpdatesEndpoint,
   splitsEndpoint,
   undefinedIfMalformed,
-  updateStatusEndpoint,
 } from "../../app/shared/api/index.ts";
 import { type JsonObject, ServerError } from "../../app/shared/http/index.ts";
 import { CodedError, type Digest, fromBase64 } from "../../core/base/index.ts";
@@ -177,17 +175,15 @@ async function resubmitOne(
   { client, notices }: { readonly client: MirrorClient; readonly notices: NoticeBoard },
   { to, writers, from, other }: RejoinContext,
 ): Promise<Resubmitted | undefined> {
-  const { receipt } = await call(other, updateStatusEndpoint, { id });
-  const proven = await verifyAcrossEpochs(from, other, () => verifyReceipt(from, receipt));
-  if (!proven.ok) throw new ServerError(other, 200, proven.error.code, proven.error.detail);
-  if (proven.value.height !== height)
+  const { settled } = await requestStatus(from, other, { id });
+  if (settled?.verified.height !== height)
     throw new ServerError(
       other,
       200,
       "WRONG_PROOF",
       `the update ${id} did not produce height ${height}`,
     );
-  const wire = fromBase64(String((receipt as JsonObject)["record"])) ?? new Uint8Array(0);
+  const wire = fromBase64(String((settled.receipt as JsonObject)["record"])) ?? new Uint8Array(0);
   const notice = readTakedown(wire, from.network.group, from.verifier);
   if (notice.ok) {
     const { lifts, content } = notice.value.record;

@@ -1,11 +1,17 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
-import { certifiedPolicy, type EpochTrust, shareRecipients } from "../../app/client/trees/index.ts";
+import {
+  certifiedPolicy,
+  type EpochTrust,
+  fetchLeafIndex,
+  shareRecipients,
+} from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
   CodedError,
   type Digest,
+  hasRule,
   limits,
   type PublicKey,
   shellQuote,
@@ -17,6 +23,7 @@ import {
   isPlainTreeName,
   logRule,
   noRule,
+  patternsDigest,
   signatureForms,
 } from "../../core/mirror/index.ts";
 import { readForeignSecret } from "../../io/files/index.ts";
@@ -45,6 +52,7 @@ import {
 import { showKey } from "./key-show.ts";
 import { type KeyRequest, refuseRepeat, waitingText } from "./new-key.ts";
 import { parsePrivateKey } from "./private-key-formats.ts";
+import { fetchProtocol } from "./signing-obstacles.ts";
 import { warnOfSoleHolder } from "./sole-holder.ts";
 import {
   fetchKeyByName,
@@ -224,10 +232,15 @@ type DecidedRequest = KeyRequest & { readonly changeId: Digest };
 async function awaitKey(request: DecidedRequest, options: SignerOptions): Promise<PublicKey> {
   const { name } = request;
   const trust = await loadNewestTrust(options);
+  // A state from before the change may have a revoked key of the same name.
+  const logSizeMin =
+    (await fetchLeafIndex(trust, selectServers(options, trust), request.changeId)) + 1;
   const startedMs = performance.now();
   let missing: readonly string[] = [];
   for (let ms = 0; ms < timeoutMs; ms = performance.now() - startedMs) {
-    const ready = (await fetchPolicyKeys(options, trust)).find((key) => key.name === name);
+    const ready = (await fetchPolicyKeys(options, trust, logSizeMin)).find(
+      (key) => key.name === name,
+    );
     if (ready === undefined) {
       if (ms > progressDelayMs) missing = await checkProgress(request, missing, { options, trust });
       await sleep(pollMs);
@@ -323,7 +336,7 @@ async function sign(
     rules,
     options,
   );
-  await proposeRules(key, changed.patterns, options);
+  await proposeRules(key, changed.patterns, { trust, options });
 }
 
 async function unsign(
@@ -346,13 +359,21 @@ async function unsign(
       "NOT_FOUND",
       `${name} does not sign ${unknown.join(", ") || "the log"}; see: smalti key ls`,
     );
-  await proposeRules(key, remaining.length === 0 ? [noRule] : remaining, options);
+  await proposeRules(key, remaining.length === 0 ? [noRule] : remaining, { trust, options });
 }
 
-function proposeRules(
-  { name, publicKey }: PolicyKey,
+/** The change replaces all rules of the key, so it holds only while they are the ones that were read. */
+async function proposeRules(
+  { name, publicKey, patterns }: PolicyKey,
   trees: readonly string[],
-  options: SignerOptions,
+  { trust, options }: { readonly trust: EpochTrust; readonly options: SignerOptions },
 ): Promise<void> {
-  return proposeChange({ kind: "grant", publishers: [publicKey], needs: 1, name, trees }, options);
+  const protocol = await fetchProtocol(trust, selectServers(options, trust));
+  const replaces = hasRule("conditionalGrants", { protocol })
+    ? patternsDigest(patterns)
+    : undefined;
+  await proposeChange(
+    { kind: "grant", publishers: [publicKey], needs: 1, name, trees, replaces },
+    options,
+  );
 }

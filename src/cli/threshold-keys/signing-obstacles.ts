@@ -43,7 +43,8 @@ export async function unusableKeys(
 
 /** The network's protocol version, which decides what the writers sign. */
 export async function fetchProtocol(trust: EpochTrust, from: readonly string[]): Promise<number> {
-  return readProtocolStatus(await fetchEpochReport({ from }, trust)).version;
+  const { version } = readProtocolStatus(await fetchEpochReport({ from }, trust));
+  return Math.max(version, trust.network.genesis.protocol ?? 1);
 }
 
 interface Release {

@@ -23,12 +23,13 @@ export interface PolicyKey {
   readonly patterns: readonly string[];
 }
 
-/** Fetches the threshold keys in the certified policy. */
+/** Fetches the threshold keys in the certified policy. An older state than `logSizeMin` has none. */
 export async function fetchPolicyKeys(
   options: CommonOptions,
   trust: EpochTrust,
+  logSizeMin = 0,
 ): Promise<readonly PolicyKey[]> {
-  const policy = await certifiedPolicy(trust, selectServers(options, trust));
+  const policy = await certifiedPolicy(trust, selectServers(options, trust), logSizeMin);
   return (policy?.publishers ?? [])
     .filter(({ trees }) => trees.some((pattern) => pattern.startsWith(noRule)))
     .map(({ key, name, trees }) => ({ name, publicKey: key, patterns: trees }));

@@ -7,11 +7,10 @@ import {
   type MirrorClient,
   NoHonestServerError,
   requestAny,
+  requestStatus,
   type VerifiedReceipt,
-  verifyAcrossEpochs,
-  verifyReceipt,
 } from "../../app/client/trees/index.ts";
-import { call, type HeightRow, updateStatusEndpoint } from "../../app/shared/api/index.ts";
+import type { HeightRow } from "../../app/shared/api/index.ts";
 import { forEachConcurrent } from "../../app/shared/async/index.ts";
 import { bytesText, CodedError, type Digest, isDigest } from "../../core/base/index.ts";
 import {
@@ -156,10 +155,8 @@ async function fetchReceiptAt(
 ): Promise<VerifiedReceipt> {
   const ranked = client.standings.map(({ url }) => url);
   const { response } = await requestAny(ranked, async (server, signal) => {
-    const { receipt } = await call(server, updateStatusEndpoint, { id, waitS: 0 }, { signal });
-    const verified = await verifyAcrossEpochs(trust, server, () => verifyReceipt(trust, receipt));
-    const found = verified.ok ? verified.value : undefined;
-    if (found?.id === id && found.height === height && found.tree === tree) return found;
+    const found = (await requestStatus(trust, server, { id, signal })).settled?.verified;
+    if (found?.height === height && found.tree === tree) return found;
     throw new CodedError("WRONG_PROOF", `it has no valid receipt for height ${height}`);
   });
   return response;

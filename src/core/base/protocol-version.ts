@@ -122,6 +122,8 @@ const introducedIn = {
   uniformGrants: 5,
   /** An update whose wait for signatures has ended waits again if a rule without a timeout covers it by its publication. */
   repeatedWait: 5,
+  /** A grant can name the patterns that it replaces, and is refused if they have changed. */
+  conditionalGrants: 5,
 } as const;
 
 /** Whether a protocol version has a rule. */

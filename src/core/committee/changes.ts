@@ -75,6 +75,8 @@ export type CommitteeChange =
       readonly perHour?: number | undefined;
       /** Order time at which the grant expires, milliseconds. */
       readonly untilMs?: number | undefined;
+      /** If set, the grant holds only while each publisher's patterns have this digest. */
+      readonly replaces?: Digest | undefined;
     }
   /** Readmits a convicted host. `evidence` is the latest proof against it, so that nothing is pardoned in advance. */
   | {
@@ -142,8 +144,9 @@ export function changeValue(change: CommitteeChange): Value {
     case "administrators":
       return [5, change.administrators.map(fromHex), change.threshold];
     case "grant": {
-      const { publishers, needs, name, trees, perHour, untilMs } = change;
-      return [6, publishers.map(fromHex), needs, name, trees, perHour ?? null, untilMs ?? null];
+      const { publishers, needs, name, trees, perHour, untilMs, replaces } = change;
+      const terms = [perHour ?? null, untilMs ?? null, ...(replaces ? [fromHex(replaces)] : [])];
+      return [6, publishers.map(fromHex), needs, name, trees, ...terms];
     }
     case "pardon":
       return [9, fromHex(change.culprit), fromHex(change.evidence), change.reason];
@@ -227,9 +230,10 @@ const changeShapes: readonly Shape<CommitteeChange>[] = [
     };
   },
   (value, what) => {
-    const [, publishers, needs, name, trees, ...more] = fields(7)(value, what);
-    const [perHour, untilMs] = more;
+    const [, publishers, needs, name, trees, ...more] = fields(7, 1)(value, what);
+    const [perHour, untilMs, replaces] = more;
     return {
+      ...(replaces !== undefined && { replaces: digest(replaces, `${what}.replaces`) }),
       kind: "grant",
       publishers: list(publicKey, limits.approversMax)(publishers, `${what}.publishers`),
       needs: natural(limits.approversMax)(needs, `${what}.needs`),

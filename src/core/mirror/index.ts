@@ -286,6 +286,7 @@ export {
   mayWrite,
   missingApprovals,
   type Policy,
+  patternsDigest,
   policyDigest,
   quotaOf,
   writablePatterns,

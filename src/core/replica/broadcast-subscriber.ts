@@ -298,11 +298,12 @@ export class BroadcastSubscriber {
 
   /**
    * Error code: REFOUNDED if a committee was lost before this later network, and the network continued from a batch before
-   * this subscriber's last one.
+   * the last one that was seen. If `seenUntil` is above {@link next}, messages of the following batch were seen too.
    */
-  stillValidIn(later: Network): Result<void> {
+  stillValidIn(later: Network, seenUntil = 0): Result<void> {
+    const lastSeen = this.last.index + (seenUntil > this.next ? 1 : 0);
     const base = refoundingsOf(later).find(
-      ({ epoch, commit }) => epoch > this.#network.epoch && commit.index < this.last.index,
+      ({ epoch, commit }) => epoch > this.#network.epoch && commit.index < lastSeen,
     );
     if (base === undefined) return ok(undefined);
     const detail = `the network lost its committee and continues from batch ${base.commit.index}; messages after it are void, and this reader has seen some`;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Author, limits, type PublicKey } from "../../../src/core/base/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
-import { messageKinds, signPolicy } from "../../../src/core/mirror/index.ts";
+import { messageKinds, patternsDigest, signPolicy } from "../../../src/core/mirror/index.ts";
 import { ThresholdWorld } from "../../support/mirror/threshold-world.ts";
 
 /** The two messages that can carry a grant. */
@@ -80,4 +80,16 @@ for (const protocol of [4, 5])
     const publishers = [world.publisher.publicKey, key];
     world.change({ kind: "grant", publishers, needs: 1, name: "k", trees: ["t"] });
     assert.equal(world.state.policy.version - version, protocol === 5 ? 0 : 3);
+  });
+
+for (const protocol of [4, 5])
+  test(`a grant that names what it replaces holds once, and only from version 5 on: ${protocol}`, () => {
+    const world = new ThresholdWorld(1, 1, { protocol });
+    const key = world.createKey("k");
+    const rules = () => world.state.policy.publishers.find((one) => one.key === key)?.trees ?? [];
+    const before = rules();
+    const replaces = patternsDigest(before);
+    for (const trees of [["sign:log"], before])
+      world.change({ kind: "grant", publishers: [key], needs: 1, name: "k", trees, replaces });
+    assert.deepEqual(rules(), protocol === 5 ? ["sign:log"] : before);
   });

@@ -207,3 +207,11 @@ test("a subscriber needs no store entry of the embargoes, keys and signings in i
   const { embargoes, thresholdKeys, signings } = position.value.state;
   assert.equal(embargoes.size + thresholdKeys.size + signings.size, 0);
 });
+
+test("a refounding voids a batch of which only some messages were seen", () => {
+  const subscriber = BroadcastSubscriber.atGenesis(network, verifier);
+  const at = { refounded: {}, size: 0, commit: subscriber.last };
+  const later = { ...network, epoch: 1, parent: { network, at } } as unknown as typeof network;
+  const isValid = (seenUntil: number) => subscriber.stillValidIn(later, seenUntil).ok;
+  assert.deepEqual([isValid(0), isValid(1)], [true, false]);
+});

@@ -1,5 +1,5 @@
 import { CodedError } from "../../../core/base/index.ts";
-import { epochOf } from "../../../core/committee/index.ts";
+import { epochOf, type Network } from "../../../core/committee/index.ts";
 import { type AcceptedBatch, messagesOf } from "../../../core/consensus/index.ts";
 import type { Trust } from "../../../core/proof/index.ts";
 import { BroadcastSubscriber, type DeliveredMessages } from "../../../core/replica/index.ts";
@@ -67,6 +67,8 @@ export class BroadcastReader {
   readonly #from: number | Uint8Array | "now";
   #subscriber: BroadcastSubscriber | undefined;
   #next: number;
+  /** The index after the last message that was yielded, also before a saved position. */
+  #seenUntil: number;
   #isReading = false;
 
   /**
@@ -88,6 +90,7 @@ export class BroadcastReader {
     this.#from = from;
     this.#next =
       from instanceof Uint8Array ? this.#parsePosition(from).next : from === "now" ? 0 : from;
+    this.#seenUntil = from instanceof Uint8Array ? this.#next : 0;
   }
 
   #parsePosition(position: Uint8Array): { readonly epoch: number; readonly next: number } {
@@ -187,7 +190,7 @@ export class BroadcastReader {
       for (const view of messagesOf(segment)) {
         const isRequested = index++ >= this.#next;
         if (!isRequested) continue;
-        this.#next = index;
+        [this.#next, this.#seenUntil] = [index, index];
         // A view would keep the whole response in memory for as long as the caller keeps the message.
         yield { index: index - 1, bytes: view.slice(), client };
       }
@@ -251,11 +254,15 @@ export class BroadcastReader {
     const next = () => epochAfter(this.#trust.network, subscriber.network);
     await this.#source.learnEpochs(() => next() !== undefined, signal);
     const network = next();
-    const entered = network && subscriber.enter(network);
-    if (entered === undefined || entered.ok) return;
-    const { code, detail } = entered.error;
-    if (code === "REFOUNDED") throw new StaleError("REFOUNDED", detail);
-    throw new ForkError(detail, []);
+    if (network === undefined) return;
+    this.#throwIfVoid(subscriber, network);
+    const entered = subscriber.enter(network);
+    if (!entered.ok) throw new ForkError(entered.error.detail, []);
+  }
+
+  #throwIfVoid(subscriber: BroadcastSubscriber, later: Network): void {
+    const valid = subscriber.stillValidIn(later, this.#seenUntil);
+    if (!valid.ok) throw new StaleError("REFOUNDED", valid.error.detail);
   }
 
   /** Returns a subscriber at or before the first requested message. */
@@ -273,8 +280,7 @@ export class BroadcastReader {
     signal: AbortSignal,
   ): Promise<BroadcastSubscriber> {
     const later = await this.#atSnapshot(signal);
-    const valid = previous.stillValidIn(this.#trust.network);
-    if (!valid.ok) throw new StaleError("REFOUNDED", valid.error.detail);
+    this.#throwIfVoid(previous, this.#trust.network);
     if (later !== undefined && later.next <= this.#next) return later;
     const reason =
       later === undefined

@@ -80,9 +80,11 @@ export { ApprovalNeededError, ConflictError, RefusedError } from "./publish/publ
 export { publishFile } from "./publish/publish-file.ts";
 export {
   agreementThreshold,
+  fetchLeafIndex,
   fetchNewestReceipt,
   fetchReceipt,
   type Published,
+  requestStatus,
 } from "./publish/receipts.ts";
 export { fetchRefusalCause } from "./publish/refusal-cause.ts";
 export { findRenamedBases, renamedBases } from "./publish/renamed-bases.ts";

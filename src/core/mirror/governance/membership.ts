@@ -197,6 +197,8 @@ function preconditionFault(change: CommitteeChange, view: EpochView): Result<nev
     return fail("NOT_POSSESSED", "the joining host has not signed with all its keys");
   if (change.kind === "joint-key" && change.allowsAbsent && !hasRule("shareKeys", view))
     return fail("NOT_SUPPORTED", "this needs protocol version 2; run: smalti epoch upgrade");
+  if (change.kind === "grant" && change.replaces && !hasRule("conditionalGrants", view))
+    return fail("NOT_SUPPORTED", "this needs protocol version 5; run: smalti epoch upgrade");
   const quorum = quorumOf(view.configuration.faults);
   if (change.kind === "upgrade" && supportersOf(change, view).length < quorum)
     return fail(

@@ -22,7 +22,7 @@ import {
   text,
   type Value,
 } from "../../codec/index.ts";
-import { isSoundKey, taggedDigest } from "../../crypto/index.ts";
+import { isSoundKey, sha256, taggedDigest } from "../../crypto/index.ts";
 import { isSigningPattern, noRule, readRule } from "../threshold/signing-rules.ts";
 import { isPlainTreeName, isSealedTreeName, parsePath, releasedTreeName } from "../tree/path.ts";
 import type { PolicyRecord, UpdateRecord } from "./update.ts";
@@ -63,6 +63,13 @@ export interface Grant extends Omit<Publisher, "key" | "approval"> {
   /** Each of them may publish. If `needs` is above 1, that many of them must sign each update. */
   readonly publishers: readonly PublicKey[];
   readonly needs: number;
+  /** If set, the {@link patternsDigest} that each of them must have now. */
+  readonly replaces?: Digest | undefined;
+}
+
+/** Identifies the patterns of a publisher. */
+export function patternsDigest(patterns: readonly string[]): Digest {
+  return sha256(encode(patterns));
 }
 
 /**
@@ -359,6 +366,10 @@ export function withGrant(
   const isRule = keys.length === 1 && key !== undefined && isThresholdKey(key);
   const fault = grantFault(grant, isRule) ?? faultOf?.(grant);
   if (fault !== undefined) return fail("BAD_GRANT", fault);
+  const isChanged = (one: PublicKey): boolean =>
+    patternsDigest(findPublisher(policy, one)?.trees ?? []) !== grant.replaces;
+  if (grant.replaces !== undefined && keys.some(isChanged))
+    return fail("BAD_GRANT", "its rules have changed since they were read; run the command again");
   const others = policy.publishers.filter(({ key }) => !keys.includes(key));
   const approval = needs > 1 ? { needs, of: keys } : undefined;
   const grantees =

@@ -22,15 +22,25 @@ export async function policyVersion(trust: Trust, servers: readonly string[]): P
   return (await certifiedPolicy(trust, servers))?.version ?? 0;
 }
 
-/** Returns the policy of the newest certified state; `undefined` if no server proves a state. */
+/**
+ * Returns the policy of the newest certified state; `undefined` if no server proves a state whose log has at least
+ * `logSizeMin` leaves.
+ */
 export async function certifiedPolicy(
   trust: Trust,
   servers: readonly string[],
+  logSizeMin = 0,
 ): Promise<Policy | undefined> {
-  const client = new MirrorClient({ trust, servers, marks: "none", maxAgeS: Infinity });
+  const client = new MirrorClient({
+    trust,
+    servers,
+    marks: "none",
+    maxAgeS: Infinity,
+    isPatient: true,
+  });
   for (const endMs = performance.now() + timeoutMs; ; await sleep(pauseMs)) {
     const head = await tryNewestHead(client);
-    if (head === undefined) return undefined;
+    if (head === undefined || head.logSize < logSizeMin) return undefined;
     try {
       // A server that was slow to return the state comes last.
       const ranked = client.standings.map(({ url }) => url);

@@ -7,7 +7,7 @@ import {
   updateStatusEndpoint,
   urlAt,
 } from "../../../shared/api/index.ts";
-import { ServerError } from "../../../shared/http/index.ts";
+import { type RequestOptions, ServerError } from "../../../shared/http/index.ts";
 import { requestAny } from "../read/any-server.ts";
 import { EpochTrust, verifyAcrossEpochs } from "../trust/epoch-trust.ts";
 import { ApprovalNeededError } from "./publish-errors.ts";
@@ -92,14 +92,41 @@ async function pollReceipt(
   server: string,
   { id, signal }: { readonly id: Digest; readonly signal: AbortSignal },
 ): Promise<Pick<Published, "receipt" | "verified"> | number> {
-  const options = { timeoutMs: (waitS + 10) * 1000, signal };
+  const options = { id, waitS, timeoutMs: (waitS + 10) * 1000, signal };
+  const { state, missingApprovals, settled } = await requestStatus(trust, server, options);
+  if (settled === undefined) return state === "pending" ? missingApprovals : 0;
+  if (trust instanceof EpochTrust && settled.verified.state !== undefined)
+    await trust.onReceipt?.(settled.verified.state);
+  return settled;
+}
+
+/** What one server says of an update or a change. Only `settled` is verified. */
+interface UpdateStatus {
+  readonly state: string | undefined;
+  readonly missingApprovals: number;
+  readonly settled?: Pick<Published, "receipt" | "verified">;
+}
+
+/** Asks one server about an update or a change. Throws `ServerError` if its receipt is invalid, or is for another one. */
+export async function requestStatus(
+  trust: Trust,
+  server: string,
+  {
+    id,
+    waitS = 0,
+    ...options
+  }: { readonly id: string; readonly waitS?: number } & Pick<
+    RequestOptions,
+    "timeoutMs" | "signal"
+  >,
+): Promise<UpdateStatus> {
   const { state, receipt, missingApprovals } = await call(
     server,
     updateStatusEndpoint,
     { id, waitS },
     options,
   );
-  if (state !== "settled") return state === "pending" ? missingApprovals : 0;
+  if (state !== "settled") return { state, missingApprovals };
   const verified = await verifyAcrossEpochs(trust, server, () => verifyReceipt(trust, receipt));
   if (!verified.ok)
     throw new ServerError(
@@ -110,9 +137,8 @@ async function pollReceipt(
     );
   if (verified.value.id !== id)
     throw new ServerError(server, 200, "WRONG_PROOF", "the receipt is for another update");
-  if (trust instanceof EpochTrust && verified.value.state !== undefined)
-    await trust.onReceipt?.(verified.value.state);
-  return { receipt: withHops(receipt, trust), verified: verified.value };
+  const settled = { receipt: withHops(receipt, trust), verified: verified.value };
+  return { state, missingApprovals, settled };
 }
 
 /** Returns the verified receipt of an update. Any server can supply it. Throws NO_SERVER if none has one. */
@@ -121,12 +147,30 @@ export async function fetchReceipt(
   servers: readonly string[],
   id: Digest,
 ): Promise<VerifiedReceipt> {
+  return (await fetchSettled(trust, servers, id)).verified;
+}
+
+async function fetchSettled(
+  trust: Trust,
+  servers: readonly string[],
+  id: Digest,
+): Promise<Pick<Published, "receipt" | "verified">> {
   const { response } = await requestAny(servers, async (server, signal) => {
     const settled = await pollReceipt(trust, server, { id, signal });
-    if (typeof settled !== "number") return settled.verified;
+    if (typeof settled !== "number") return settled;
     throw new ServerError(server, 404, "NOT_FOUND", "it has no receipt for this update");
   });
   return response;
+}
+
+/** Returns the position of an update or a change in the transparency log. Throws NO_SERVER if no server proves it. */
+export async function fetchLeafIndex(
+  trust: Trust,
+  servers: readonly string[],
+  id: Digest,
+): Promise<number> {
+  // The inclusion proof covers this field.
+  return ((await fetchSettled(trust, servers, id)).receipt as { leafIndex: number }).leafIndex;
 }
 
 /**

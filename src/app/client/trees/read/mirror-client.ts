@@ -57,11 +57,12 @@ export class AbsentError extends Error {
 }
 
 /**
- * Milliseconds to wait for further heads after the first one (`first`) and after those of a quorum (`quorum`): a
+ * Milliseconds to wait for further heads after the first one (`first` or `patient`) and after those of a quorum (`quorum`): a
  * multiple of the time that the first head took, within bounds.
  */
 const grace = {
   first: { minMs: 300, maxMs: 1500, factor: 4 },
+  patient: { minMs: 5000, maxMs: 10_000, factor: 4 },
   quorum: { minMs: 50, maxMs: 500, factor: 2 },
 };
 
@@ -90,6 +91,7 @@ export class MirrorClient extends ContentClient {
   readonly #witnessed: WitnessedHeads | undefined;
   readonly #maxAgeS: number;
   readonly #clock: Clock | undefined;
+  readonly #firstGrace: (typeof grace)["first"];
   /** Newest lease seen before, POSIX seconds. */
   #seenS = 0;
   readonly #nodes: FetchedNodes;
@@ -107,6 +109,8 @@ export class MirrorClient extends ContentClient {
       readonly marks?: MarkStore | "none";
       /** Maximum age in seconds of the lease of the newest head. Default: one day. `Infinity` accepts any age. */
       readonly maxAgeS?: number;
+      /** Whether {@link newestHead} waits seconds for a quorum of the servers, so that a quick stale one cannot win. */
+      readonly isPatient?: boolean;
       /** The time source for `maxAgeS`. Default: the clock of this machine. */
       readonly clock?: Clock | undefined;
       /** Restricts all states to those that outside witnesses have cosigned. Others throw LOG_NOT_COSIGNED. */
@@ -122,6 +126,7 @@ export class MirrorClient extends ContentClient {
     this.#marks = marks === "none" ? undefined : marks;
     this.#maxAgeS = options.maxAgeS ?? dayS;
     this.#clock = options.clock;
+    this.#firstGrace = options.isPatient === true ? grace.patient : grace.first;
     const { logWitnesses } = options;
     if (logWitnesses !== undefined && logWitnesses.policy.quorum !== "none")
       this.#witnessed = new WitnessedHeads(logWitnesses, this.pool, this.#trust);
@@ -215,7 +220,7 @@ export class MirrorClient extends ContentClient {
         }),
       graceMs: ({ size }) => {
         firstMs ??= performance.now() - startedMs;
-        return graceFor(firstMs, size < quorumOf(servers.length) ? grace.first : grace.quorum);
+        return graceFor(firstMs, size < quorumOf(servers.length) ? this.#firstGrace : grace.quorum);
       },
     });
     for (const server of silent) pool.rememberLate(server);
