@@ -261,6 +261,8 @@ export interface BlobSpace {
   readonly availableBytes: number;
   /** Why this host cannot store what it needs; `undefined` if it can. */
   readonly problem: string | undefined;
+  /** Whether content was refused for lack of space within the last day. */
+  readonly hasRefused: boolean;
   /** Rejects with {@link DiskFullError} if this much content cannot fit, even in place of the partial files. */
   check(bytes: number): Promise<void>;
   /** Deletes the partial files that are not in use. */

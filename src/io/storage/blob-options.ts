@@ -9,8 +9,6 @@ export interface BlobStoreOptions {
    * opens.
    */
   readonly hasRecipes?: boolean;
-  /** Whether no other host can supply the content. The store then does not open if its whole directory is missing. */
-  readonly isIrreplaceable?: boolean;
   /** Remote storage for all immutable files. */
   readonly bucket?: Bucket | undefined;
   /** Identifies the host that owns the bucket's files. It stays the same if the disk is lost. */

@@ -48,6 +48,11 @@ export class ClaimedBucket implements Bucket {
     this.#uploaded = options.uploaded;
   }
 
+  /** Whether this host has claimed the bucket, and not released it. */
+  get isClaimed(): boolean {
+    return existsSync(claimPath(this.#directory));
+  }
+
   /** Ensures that the bucket names this owner. Throws BucketError. */
   async claim(): Promise<void> {
     if (this.#ownership === "ours") return;
@@ -70,7 +75,7 @@ export class ClaimedBucket implements Bucket {
    * Releases the claim once the bucket has no content. Some credentials cannot delete the object, which is harmless.
    */
   async release(): Promise<void> {
-    if (!existsSync(claimPath(this.#directory))) return;
+    if (!this.isClaimed) return;
     await this.#checkOwner();
     await rm(claimPath(this.#directory));
     await syncDirectory(this.#directory);
@@ -114,7 +119,7 @@ export class ClaimedBucket implements Bucket {
    */
   async #lacksContent(): Promise<boolean> {
     const { isEmpty } = this.#uploaded;
-    if (isEmpty && !existsSync(claimPath(this.#directory))) return false;
+    if (isEmpty && !this.isClaimed) return false;
     for await (const { name, bytes } of this.#bucket.list())
       if (isEmpty ? isBlobObjectName(name) : this.#uploaded.sizeOf(name) === bytes) return false;
     return true;

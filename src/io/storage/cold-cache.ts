@@ -1,18 +1,20 @@
 import { constants } from "node:fs";
 import { mkdir, open, stat, truncate } from "node:fs/promises";
 import { dirname } from "node:path";
-import { BoundedMap } from "../../core/base/index.ts";
+import { BoundedMap, BoundedSet } from "../../core/base/index.ts";
 import { diskSpace, syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
 
 /** Unit in which bytes are restored. The next read is likely to need adjacent ones. */
-const restoreUnitBytes = 1024 * 1024;
+export const restoreUnitBytes: number = 1024 * 1024;
 /** Time for which a file stays on the disk after its last use, milliseconds. */
 const pinnedMs = 30_000;
 /** Files whose last use is remembered. */
 const trackedFilesMax = 4096;
+/** The end of a file that is compared with its object before an eviction. */
+const comparedBytes = 256;
 
 interface ColdCacheDeps {
   readonly directory: string;
@@ -25,6 +27,8 @@ interface ColdCacheDeps {
   readonly onFull: () => void;
   /** Whether a file must not be evicted. */
   readonly isPinned: (name: string) => boolean;
+  /** Called instead of an eviction if the bucket lacks the file, or has another one of that name. */
+  readonly onMismatch: (name: string) => void;
 }
 
 /**
@@ -38,6 +42,8 @@ export class ColdCache {
   readonly #lastUsedMs = new BoundedMap<string, number>(trackedFilesMax, "oldest");
   /** Ranges that are being restored. Bound: one per range that a read is waiting for. */
   readonly #restoring = new Map<string, Promise<boolean>>();
+  /** Files that this process has uploaded, and not evicted since. */
+  readonly #uploaded = new BoundedSet<string>(trackedFilesMax, "oldest");
   #eviction: Promise<void> = Promise.resolve();
   /** Bytes on the disk of files that are also in the bucket. */
   #localBytes = 0;
@@ -63,7 +69,8 @@ export class ColdCache {
   }
 
   /** Counts the local bytes of a file that was just uploaded. */
-  addLocalBytes(bytes: number): void {
+  onUploaded(name: string, bytes: number): void {
+    this.#uploaded.add(name);
     this.#localBytes += bytes;
   }
 
@@ -191,11 +198,16 @@ export class ColdCache {
     const stats = await stat(this.#path(name)).catch(() => undefined);
     // A file with a second hard link is the base of a recipe (delta) that has not been expanded yet.
     if (stats === undefined || stats.blocks === 0 || stats.nlink > 1) return;
+    // An index from a backup may be wrong about the bucket.
+    const isInBucket =
+      this.#uploaded.has(name) || (stats.size <= size && (await this.#hasSameEnd(name, size)));
+    this.#uploaded.delete(name);
     // Bytes may be evicted only once the index entry that places them in the bucket is durable.
     await this.#deps.index.flushed();
     // In the meantime the file may have been used, or replaced by one that is not in the bucket.
     const { index, isPinned } = this.#deps;
     if (index.sizeOf(name) !== size || this.#isInUse(name) || isPinned(name)) return;
+    if (!isInBucket) return this.#deps.onMismatch(name);
     const path = this.#path(name);
     const done = truncate(path, 0).then(() => truncate(path, size));
     this.#evicting = { name, done: done.catch(() => undefined) };
@@ -204,6 +216,20 @@ export class ColdCache {
     });
     this.#localBytes = Math.max(0, this.#localBytes - stats.blocks * 512);
   }
+
+  async #hasSameEnd(name: string, size: number): Promise<boolean> {
+    const own = Buffer.alloc(Math.min(size, comparedBytes));
+    const start = size - own.length;
+    const remote = await this.#deps.bucket.get(name, start, size);
+    const file = await open(this.#path(name), "r");
+    await file.read(own, 0, own.length, start).finally(() => file.close());
+    return remote?.length === own.length && (isHole(own) || own.equals(remote));
+  }
+}
+
+/** Whether these bytes of a file are all zero, as after an eviction. */
+export function isHole(bytes: Buffer): boolean {
+  return bytes.equals(Buffer.alloc(bytes.length));
 }
 
 /** Extends a file to `size` bytes by a hole, and creates it if it is missing. Returns its size, which may be larger. */

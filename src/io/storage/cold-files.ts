@@ -1,12 +1,12 @@
-import { open, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff } from "../../core/base/index.ts";
-import { syncDirectory, unlessAbsent } from "../files/index.ts";
+import { unlessAbsent } from "../files/index.ts";
 import { type BlobsReport, BucketError, type StateStore } from "../ports/index.ts";
-import { isBlobObjectName, packName, packNumber } from "./blob-location.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
-import { ColdCache, extendFile } from "./cold-cache.ts";
+import { ColdCache } from "./cold-cache.ts";
 import { ColdIndex } from "./cold-index.ts";
+import { recoverFromBucket, syncFile } from "./cold-recovery.ts";
 import { localPath } from "./large-directory.ts";
 import { type Adopt, isPackName, salvagePacks } from "./pack-salvage.ts";
 
@@ -49,13 +49,14 @@ export class ColdFiles {
   #salvaging: Promise<void> | undefined;
   #running: Promise<void> = Promise.resolve();
   #wake: () => void = () => undefined;
-  /** Whether there may be files to move. */
-  #hasWork = true;
+  /** Notifications of work: all, and those that a successful pass has seen at its start. */
+  readonly #notifications = { received: 1, served: 0 };
   /** The large files that were stored since the last pass; `undefined` if unknown. Bound: `newFilesMax`. */
   #newFiles: Set<string> | undefined;
   /** Whether there may be files to delete. */
   #hasDeletions = true;
   #isBusy = true;
+  readonly #wasInUse: boolean;
   /** Files that still have to be moved. */
   #remaining = 0;
   #lastError: string | undefined;
@@ -85,34 +86,19 @@ export class ColdFiles {
       onFull: () => this.#wake(),
       // The object may be the damaged copy.
       isPinned: (name) => this.#files?.hasSuspect(name) === true,
+      onMismatch: (name) => {
+        this.#index.set(name, undefined);
+        if (isPackName(name)) this.#salvaging = undefined;
+        this.notifyStored(name);
+      },
     });
+    this.#wasInUse = this.isInUse;
     this.#onError = options.onError ?? (() => undefined);
   }
 
-  /**
-   * Restores what the index knew about the bucket, after the index was lost. Downloads all packs, from which the index
-   * of small blobs is rebuilt. Large files that the disk lost too become holes. Throws BucketError.
-   */
-  async recover(): Promise<void> {
-    let packs = 0;
-    for await (const { name, bytes } of this.#bucket.list()) {
-      if (!isBlobObjectName(name)) continue;
-      const isPack = isPackName(name);
-      if (isPack) packs = Math.max(packs, 1 + packNumber(name));
-      // A longer local file was appended to after it was uploaded.
-      if ((await extendFile(this.#path(name), bytes)) > bytes) continue;
-      this.#index.set(name, bytes);
-      if (isPack && !(await this.cache.restoreAll(name, bytes)))
-        throw new BucketError(this.#bucket.where, `${name} could not be restored completely`);
-    }
-    // Packs without a live blob were deleted from the bucket, but their numbers stay in use.
-    for (let i = 0; i < packs; i++) await extendFile(this.#path(packName(i)), 0);
-    await syncDirectory(this.#path("packs"));
-    if (packs === 0) return;
-    // The next blob may be written to the last pack, which will then be uploaded again.
-    const last = packName(packs - 1);
-    await syncFile(this.#path(last));
-    this.#index.set(last, undefined);
+  /** Runs {@link recoverFromBucket}. */
+  recover(): Promise<void> {
+    return recoverFromBucket(this.#directory, { bucket: this.#bucket, index: this.#index });
   }
 
   start(files: ImmutableFiles): void {
@@ -140,7 +126,7 @@ export class ColdFiles {
 
   /** False once all content has left the bucket. */
   get isInUse(): boolean {
-    return this.target !== "disk" || !this.#index.isEmpty;
+    return this.target !== "disk" || this.#bucket.isClaimed || !this.#index.isEmpty;
   }
 
   report(): BlobsReport {
@@ -153,6 +139,10 @@ export class ColdFiles {
       trouble: this.#lastError ?? this.#deleteError,
     };
     return { in: target, where, files, bytes, hereBytes: this.cache.localBytes, ...progress };
+  }
+
+  get #hasWork(): boolean {
+    return this.#notifications.received > this.#notifications.served;
   }
 
   #path(name: string): string {
@@ -169,7 +159,7 @@ export class ColdFiles {
 
   /** Reports that a pack became immutable, or that there is other work to do. */
   notifyWork(): void {
-    this.#hasWork = true;
+    this.#notifications.received++;
     this.#wake();
   }
 
@@ -180,7 +170,7 @@ export class ColdFiles {
 
   /** Also deletes an object that the index lacks, because it is suspect or the response to its upload was lost. */
   scheduleErasure(name: string): void {
-    if (this.target !== "disk") this.#delete(name);
+    if (this.isInUse) this.#delete(name);
   }
 
   #delete(name: string): void {
@@ -223,9 +213,11 @@ export class ColdFiles {
     backoff.next();
     while (!this.#stop.signal.aborted) {
       this.#isBusy = true;
+      const { received } = this.#notifications;
       try {
         if (this.target === "disk") await this.#migrateToDisk(files);
         else await this.#offload(files);
+        this.#notifications.served = received;
         this.#isBusy = false;
         this.#lastError = undefined;
         backoff.reset();
@@ -262,14 +254,12 @@ export class ColdFiles {
     // Earlier releases did not claim the bucket. No file may be evicted while this could be the wrong bucket.
     if (!this.#index.isEmpty) await this.#bucket.claim();
     if (this.#hasWork) {
-      this.#hasWork = false;
       const newFiles = this.#newFiles;
       this.#newFiles = new Set();
       try {
         await this.#uploadAll(files, newFiles);
       } catch (error) {
         this.#newFiles = undefined;
-        this.#hasWork = true;
         throw error;
       }
     }
@@ -311,7 +301,7 @@ export class ColdFiles {
     };
     const worker = async (): Promise<void> => {
       for (let entry = await names.next(); !entry.done; entry = await names.next()) {
-        if (this.#stop.signal.aborted) return;
+        if (this.#stop.signal.aborted || this.target === "disk") return;
         if (this.#index.sizeOf(entry.value) !== undefined) continue;
         // Expanding a recipe (delta) may fail for lack of disk space until other files have been evicted.
         const isIntact = await files.isIntact(entry.value).catch(recordFailure);
@@ -328,14 +318,25 @@ export class ColdFiles {
   async #upload(name: string): Promise<void> {
     const stats = await unlessAbsent(this.#path(name), (path) => stat(path));
     if (stats === undefined) return;
-    if (isPackName(name) && (await this.#bucket.get(name, 0, 1)) !== undefined)
-      await this.salvage();
-    await this.#bucket.put(name, { path: this.#path(name), bytes: stats.size });
+    if (isPackName(name)) await this.#preparePackUpload(name);
+    await this.#bucket
+      .put(name, { path: this.#path(name), bytes: stats.size })
+      .catch((error: unknown) => {
+        this.#hasDeletions = true;
+        throw error;
+      });
     this.#index.set(name, stats.size);
-    this.cache.addLocalBytes(stats.size);
+    this.cache.onUploaded(name, stats.size);
     // The file may have been removed during the upload.
     const stillExists = (await unlessAbsent(this.#path(name), stat))?.size === stats.size;
     if (!stillExists) this.scheduleDeletion(name);
+  }
+
+  /** Until its upload is confirmed, the object counts as one to delete: an erasure would not find it otherwise. */
+  async #preparePackUpload(name: string): Promise<void> {
+    if ((await this.#bucket.get(name, 0, 1)) !== undefined) await this.salvage();
+    this.#index.set(name, "remove");
+    await this.#index.flushed();
   }
 
   async #deleteObject(name: string): Promise<void> {
@@ -345,7 +346,13 @@ export class ColdFiles {
     if (this.#index.sizeOf(name) === undefined) this.#index.set(name, undefined);
   }
 
+  /** A backup may be older than the claim. */
+  get #mayHaveUnknownPacks(): boolean {
+    return this.#bucket.isClaimed || this.#wasInUse;
+  }
+
   async #migrateToDisk(files: ImmutableFiles): Promise<void> {
+    if (this.#mayHaveUnknownPacks) await this.salvage();
     this.#remaining = this.#index.totals.files;
     const lost = { count: 0, first: "" };
     for (const [name, size] of this.#index.entries()) {
@@ -354,7 +361,6 @@ export class ColdFiles {
       if (!(await this.#restoreToDisk(files, name, size)) && lost.count++ === 0) lost.first = name;
       this.#remaining--;
     }
-    this.#hasWork = false;
     await this.#deleteRemoved();
     if (lost.count === 0) {
       await this.cache.measure();
@@ -380,14 +386,5 @@ export class ColdFiles {
     await unlessAbsent(this.#path(name), syncFile);
     this.scheduleDeletion(name);
     return true;
-  }
-}
-
-async function syncFile(path: string): Promise<void> {
-  const file = await open(path, "r+");
-  try {
-    await file.sync();
-  } finally {
-    await file.close();
   }
 }

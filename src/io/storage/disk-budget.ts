@@ -7,6 +7,8 @@ import { ioBytes } from "./checksums.ts";
 const priorityShare = 3 / 4;
 /** How long a reported shortage counts, milliseconds. A host retries more often than that. */
 const shortageMs = 45_000;
+/** How long a refused write counts, milliseconds: enough for an operator to react. */
+const refusalMs = 86_400_000;
 
 /** Files that are deleted when space is short. */
 export interface Disposables {
@@ -43,6 +45,7 @@ export class DiskBudget implements BlobSpace {
   readonly #reservations = new Set<Reservation>();
   readonly #prioritised = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
   #shortage: { readonly message: string; readonly atMs: number } | undefined;
+  #refusedMs = Number.NEGATIVE_INFINITY;
 
   constructor(directory: string, disposables: Disposables) {
     this.#directory = directory;
@@ -59,6 +62,10 @@ export class DiskBudget implements BlobSpace {
     const smallest = limits.packedBlobBytesMax;
     const room = this.availableBytes;
     return room < smallest ? this.#error(smallest, room).message : undefined;
+  }
+
+  get hasRefused(): boolean {
+    return performance.now() < this.#refusedMs + refusalMs;
   }
 
   report({ message }: DiskFullError): void {
@@ -133,6 +140,7 @@ export class DiskBudget implements BlobSpace {
   }
 
   #error(neededBytes: number, room: number): DiskFullError {
+    this.#refusedMs = performance.now();
     const [needed, left] = [neededBytes, Math.max(0, Math.floor(room))].map(bytesText);
     return new DiskFullError(
       `the disk is full: the content needs ${needed}, and the host has room for ${left}; its operator must add space, or free some: smalti gc`,

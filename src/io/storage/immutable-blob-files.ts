@@ -6,7 +6,7 @@ import {
   readBigEndian,
 } from "../../core/base/index.ts";
 import { sha256 } from "../../core/crypto/index.ts";
-import { BlobError, type BlobStore, type StateStore } from "../ports/index.ts";
+import { BlobError, type BlobStore, type StateStore, StorageError } from "../ports/index.ts";
 import type { BlobIndex } from "./blob-index.ts";
 import { packedType, packName, packNumber } from "./blob-location.ts";
 import type { ImmutableFiles } from "./cold-files.ts";
@@ -34,6 +34,8 @@ export class ImmutableBlobFiles implements ImmutableFiles {
   readonly #large: LargeFiles;
   readonly #state: StateStore;
   readonly #index: BlobIndex;
+  /** Bound: the packs. */
+  readonly #damagedPacks = new Set<string>();
 
   constructor(deps: {
     readonly store: Store;
@@ -66,9 +68,13 @@ export class ImmutableBlobFiles implements ImmutableFiles {
   async isIntactLocally(name: string, size: number): Promise<boolean> {
     const digest = digestInName(name);
     if (digest !== undefined) return this.#large.verify(digest);
+    return (await this.#hasWholeRecords(name, size).catch(ignoreDataLoss)) === true;
+  }
+
+  async #hasWholeRecords(name: string, size: number): Promise<boolean> {
     const [segment, reader] = [packNumber(name), this.#packs.reader()];
     for (let offset = 0; offset < size; ) {
-      const record = await reader.read({ segment, offset }).catch(ignoreDataLoss);
+      const record = await reader.read({ segment, offset });
       if (record === undefined) return false;
       offset += headBytes + record.bytes.length;
     }
@@ -137,15 +143,24 @@ export class ImmutableBlobFiles implements ImmutableFiles {
       });
   }
 
-  /**
-   * Verifies a large blob, and expands it if it is a recipe (delta). Packs need no check, since each record has a
-   * checksum.
-   */
+  /** Verifies a pack or a large blob, and expands a recipe (delta). */
   async isIntact(name: string): Promise<boolean> {
     const digest = digestInName(name);
-    if (digest === undefined) return true;
+    if (digest === undefined) return this.#isPackIntact(name);
     await this.#store.expandRecipe(digest);
     return this.#isReadable(digest);
+  }
+
+  /** A damaged pack stays on the disk, where its operator can put an intact copy back. */
+  async #isPackIntact(name: string): Promise<boolean> {
+    if (this.#damagedPacks.has(name)) return false;
+    const pack = (await this.#packs.sealed()).find(({ segment }) => packName(segment) === name);
+    const isIntact = await this.#hasWholeRecords(name, pack?.bytes ?? 0).catch((error: unknown) => {
+      if (error instanceof StorageError) return false;
+      throw error;
+    });
+    if (!isIntact) this.#damagedPacks.add(name);
+    return isIntact;
   }
 
   async #isReadable(digest: Digest): Promise<boolean> {

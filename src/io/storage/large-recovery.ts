@@ -120,7 +120,7 @@ function extensionsAmong(names: ReadonlySet<string>, digest: Digest): ReadonlySe
   return new Set(allExtensions.filter((extension) => names.has(`${digest}${extension}`)));
 }
 
-/** The entries stay, and the next start checks them again. */
-function ignoreFullDisk(error: unknown): void {
+/** For writes that the next start repeats. */
+export function ignoreFullDisk(error: unknown): void {
   if (!isOutOfSpace(error) && !(error instanceof DiskFullError)) throw error;
 }

@@ -5,6 +5,7 @@ import { diskSpace } from "../files/index.ts";
 import type { StateStore } from "../ports/index.ts";
 import type { BlobStoreOptions } from "./blob-options.ts";
 import { expandedKey, FileBlobStore } from "./blob-store.ts";
+import { markLargeVolume } from "./blob-volumes.ts";
 import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
@@ -12,7 +13,8 @@ import { packedUntil } from "./immutable-blob-files.ts";
 import { openLargeBlobs } from "./large-blobs.ts";
 import { LargeDirectory } from "./large-directory.ts";
 import { LargeJournal } from "./large-journal.ts";
-import { preparePacks, refuseUnmounted } from "./pack-directory.ts";
+import { ignoreFullDisk } from "./large-recovery.ts";
+import { preparePacks } from "./pack-directory.ts";
 import { scanPack } from "./packed-records.ts";
 import { openRecordLog } from "./record-log.ts";
 
@@ -29,7 +31,6 @@ export async function openBlobStore(
     bucket,
     owner = "nobody",
     hasRecipes = true,
-    isIrreplaceable = false,
     ...coldOptions
   }: BlobStoreOptions = {},
 ): Promise<FileBlobStore> {
@@ -41,7 +42,6 @@ export async function openBlobStore(
           segment: readBigEndian(mark.subarray(0, 4)),
           offset: readBigEndian(mark.subarray(4, 10)),
         };
-  if (isIrreplaceable) await refuseUnmounted(join(directory, "packs"), indexed);
   if (bucket === undefined) refuseWithoutBucket(directory, { index, isLost: mark === undefined });
   const claimedBucket =
     bucket && new ClaimedBucket(bucket, { directory, owner, uploaded: new ColdIndex(index) });
@@ -50,6 +50,7 @@ export async function openBlobStore(
     new ColdFiles(directory, { cacheBytes: 0, ...coldOptions, index, bucket: claimedBucket });
   await mkdir(join(directory, "packs"), { recursive: true, mode: 0o700 });
   const large = await openLargeBlobs(directory, { state: index, cold });
+  await markLargeVolume(directory).catch(ignoreFullDisk);
   if (mark === undefined && cold !== undefined) {
     coldOptions.onRecovery?.();
     await large.journal.invalidate();

@@ -1,21 +1,11 @@
 import { mkdir, readdir, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { listIfPresent, syncDirectory } from "../files/index.ts";
-import { type Position, StorageError } from "../ports/index.ts";
+import { syncDirectory } from "../files/index.ts";
+import type { Position } from "../ports/index.ts";
 import { segmentName } from "./record-log.ts";
 
-/** Throws STORAGE_DATA_LOST if the packs, which end at `indexed`, look like a mount point without its volume. */
-export async function refuseUnmounted(directory: string, indexed: Position): Promise<void> {
-  if (indexed.segment === 0 && indexed.offset === 0) return;
-  if ((await listIfPresent(directory)).some(isSegmentName)) return;
-  throw new StorageError(
-    "STORAGE_DATA_LOST",
-    `${directory} has no content, and no other writer can restore it. Mount or restore that directory; nothing was changed. If the content is lost, create the empty file ${join(directory, segmentName(0))}, start the host, and run: smalti fsck --repair`,
-  );
-}
-
 /** As in a bucket, a number has at most five digits. */
-const isSegmentName = (name: string): boolean => /^000[0-9a-f]{5}\.log$/.test(name);
+export const isSegmentName = (name: string): boolean => /^000[0-9a-f]{5}\.log$/.test(name);
 
 /**
  * Lets the packs open although some are missing or cut off: their blobs become suspects when they are read. No position

@@ -116,6 +116,8 @@ async function readRange(
     const response = await client.getObjectRaw(key, false, start, end);
     return new Uint8Array(await response.arrayBuffer());
   } catch (error) {
+    // The object ends before the range.
+    if ((error as { status?: unknown }).status === 416) return new Uint8Array(0);
     if (!isMissing(error)) throw error;
     return undefined;
   }

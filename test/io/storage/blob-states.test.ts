@@ -110,13 +110,6 @@ test("compaction leaves a pack that has a suspect", async (t) => {
   assert.ok((await store.compact()) > 0);
 });
 
-test("irreplaceable content does not open on an empty mount point", async (t) => {
-  const world = await openFilled(t);
-  await rename(world.at("."), world.at("../away"));
-  await assert.rejects(world.open({ isIrreplaceable: true }), { code: "STORAGE_DATA_LOST" });
-  await rename(world.at("../away"), world.at("."));
-});
-
 test("a file that is cut off is a suspect after the index was lost", async (t) => {
   const world = await openFilled(t);
   await truncate(

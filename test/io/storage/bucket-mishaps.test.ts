@@ -1,6 +1,15 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { cp, mkdtemp, open as openFile, rename, rm, truncate } from "node:fs/promises";
+import {
+  cp,
+  mkdtemp,
+  open as openFile,
+  readFile,
+  rename,
+  rm,
+  truncate,
+  writeFile,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -214,6 +223,106 @@ describe("mishaps with a bucket lose nothing", () => {
       await fill(store);
       await settled(store);
       await areReadable(store, [kept]);
+    });
+  });
+
+  const noEviction = { cacheBytes: 2 ** 30 };
+  const firstPack = () => join(work, "a", "blobs", "packs", "00000000.log");
+  const isInBucket = (bytes: Buffer) =>
+    [...bucket.files.values()].some((object) => Buffer.from(object).includes(bytes));
+
+  async function putSmall(store: FileBlobStore, bytes = randomBytes(1000)): Promise<Digest> {
+    await store.putSmall([{ digest: sha256(bytes), bytes }]);
+    return sha256(bytes);
+  }
+
+  async function erase(store: FileBlobStore, digest: Digest): Promise<void> {
+    store.erasure.refuse((one) => one === digest);
+    store.erasure.hide(digest);
+    assert.equal((await store.erasure.erase([digest])).size, 0);
+    await settled(store);
+  }
+
+  /** Runs the store, and then restores a backup from before that. */
+  async function undone(act: (store: FileBlobStore) => Promise<unknown>): Promise<void> {
+    await cp(join(work, "a"), join(work, "backup"), { recursive: true });
+    await during((store) => act(store).then(() => settled(store)));
+    await rm(join(work, "a"), { recursive: true });
+    await rename(join(work, "backup"), join(work, "a"));
+  }
+
+  test("a rebuild after a restore keeps both packs of one name", async () => {
+    const all = [await during((store) => putSmall(store))];
+    await undone(async (store) => all.push(...(await fill(store)).slice(0, 2)));
+    all.push(await during((store) => putSmall(store)));
+    await rm(join(work, "a", "state"), { recursive: true });
+    await during((store) => settled(store).then(() => areReadable(store, all)));
+  });
+
+  test("a restored cache keeps files whose objects are gone", async () => {
+    const all = await during(fill, noEviction);
+    await during(settled, noEviction);
+    for (const name of bucket.content.slice(1)) bucket.files.delete(name);
+    await during(settled);
+    await during((store) => areReadable(store, all));
+  });
+
+  for (const [damage, size] of [
+    ["in a record", 5000],
+    ["between records", 9009],
+  ] as const)
+    test(`a pack that was cut ${damage} can be put back`, async () => {
+      const all = await during(fill, { bucket: undefined });
+      const whole = await readFile(firstPack());
+      await writeFile(firstPack(), whole.subarray(0, size));
+      await during(settled, noEviction);
+      assert.equal(bucket.files.has("packs/00000000.log"), size === 9009);
+      await writeFile(firstPack(), whole);
+      await during(settled);
+      await during((store) => areReadable(store, all));
+    });
+
+  test("a restored host leaves no unknown pack behind in the bucket", async () => {
+    const secret = randomBytes(1000);
+    await during((store) => putSmall(store, secret));
+    await undone(fill);
+    assert.ok(isInBucket(secret));
+    await during(moveBack);
+    assert.ok(!isInBucket(secret));
+  });
+
+  test("an erasure reaches a pack whose upload was not confirmed", async (t) => {
+    const [secret, put] = [randomBytes(1000), bucket.put.bind(bucket)];
+    await during(async (store) => {
+      await erase(store, await putSmall(store));
+      const failing = t.mock.method(bucket, "put", async (...args: Parameters<typeof put>) => {
+        await put(...args);
+        if (args[0].startsWith("packs/")) throw new Error("timeout");
+      });
+      await putSmall(store, secret);
+      await fill(store);
+      await troubleOf(store);
+      failing.mock.restore();
+      await erase(store, sha256(secret));
+    });
+    assert.ok(!isInBucket(secret));
+  });
+
+  test("a migration that is requested during a pass is not settled by that pass", async (t) => {
+    const [large, ...small] = await moved();
+    const remove = bucket.remove.bind(bucket);
+    await during(async (store) => {
+      const requested = new Promise<void>((resolve) => {
+        const slow = t.mock.method(bucket, "remove", (name: string) => {
+          slow.mock.restore();
+          resolve(moveBack(store));
+          return remove(name);
+        });
+      });
+      await store.remove([large]);
+      await requested;
+      assert.deepEqual(bucket.content, []);
+      await areReadable(store, small);
     });
   });
 

@@ -1,0 +1,100 @@
+import { type FileHandle, open, readdir, rename } from "node:fs/promises";
+import { syncDirectory, writeFully } from "../files/index.ts";
+import { type Bucket, BucketError } from "../ports/index.ts";
+import { isBlobObjectName, packName, packNumber } from "./blob-location.ts";
+import { extendFile, isHole, restoreUnitBytes } from "./cold-cache.ts";
+import type { ColdIndex } from "./cold-index.ts";
+import { localPath } from "./large-directory.ts";
+import { isPackName } from "./pack-salvage.ts";
+
+/**
+ * Restores what the index knew about the bucket, after the index was lost. Downloads all packs, from which the index
+ * of small blobs is rebuilt. Large files that the disk lost too become holes. Throws BucketError.
+ */
+export async function recoverFromBucket(directory: string, deps: RecoveryDeps): Promise<void> {
+  const packs = new Map<string, number>();
+  for await (const { name, bytes } of deps.bucket.list()) {
+    if (!isBlobObjectName(name)) continue;
+    if (isPackName(name)) packs.set(name, bytes);
+    else if ((await extendFile(localPath(directory, name), bytes)) === bytes)
+      deps.index.set(name, bytes);
+  }
+  if (packs.size > 0) await recoverPacks(directory, packs, deps);
+}
+
+interface RecoveryDeps {
+  readonly bucket: Bucket;
+  readonly index: ColdIndex;
+}
+
+const highestNumber = (names: Iterable<string>): number =>
+  [...names].reduce((highest, name) => Math.max(highest, packNumber(name)), 0);
+
+/** `packs` has the sizes of the objects. */
+async function recoverPacks(
+  directory: string,
+  packs: ReadonlyMap<string, number>,
+  { bucket, index }: RecoveryDeps,
+): Promise<void> {
+  const pathOf = (name: string): string => localPath(directory, name);
+  const local = (await readdir(pathOf("packs")))
+    .map((name) => `packs/${name}`)
+    .filter(isBlobObjectName);
+  let highest = highestNumber([...packs.keys(), ...local]);
+  for (const [name, bytes] of packs) {
+    // After a backup was restored, the disk and the bucket may have different packs of one name. Both are kept.
+    while (!(await fillHoles(pathOf(name), { bucket, name, bytes })))
+      await rename(pathOf(name), pathOf(packName(++highest)));
+    // A longer local file was appended to after it was uploaded.
+    if ((await extendFile(pathOf(name), bytes)) === bytes) index.set(name, bytes);
+  }
+  // Packs without a live blob were deleted from the bucket, but their numbers stay in use.
+  for (let i = 0; i < highest; i++) await extendFile(pathOf(packName(i)), 0);
+  await syncDirectory(pathOf("packs"));
+  // The next blob may be written to the last pack, which will then be uploaded again.
+  const last = packName(highestNumber(packs.keys()));
+  await syncFile(pathOf(last));
+  index.set(last, undefined);
+}
+
+/** Copies an object into the holes of a file, and beyond its end. Returns false if other bytes of the file differ. */
+async function fillHoles(
+  path: string,
+  {
+    bucket,
+    name,
+    bytes,
+  }: { readonly bucket: Bucket; readonly name: string; readonly bytes: number },
+): Promise<boolean> {
+  await extendFile(path, 0);
+  const file = await open(path, "r+");
+  try {
+    for (let start = 0; start < bytes; start += restoreUnitBytes) {
+      const length = Math.min(restoreUnitBytes, bytes - start);
+      const remote = await bucket.get(name, start, start + length);
+      if (remote?.length !== length)
+        throw new BucketError(bucket.where, `${name} could not be restored completely`);
+      const own = await readUpTo(file, start, length);
+      if (!isHole(own) && !own.equals(remote.subarray(0, own.length))) return false;
+      await writeFully(file, [remote], start);
+    }
+    return true;
+  } finally {
+    await file.close();
+  }
+}
+
+async function readUpTo(file: FileHandle, start: number, length: number): Promise<Buffer> {
+  const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(length), 0, length, start);
+  return buffer.subarray(0, bytesRead);
+}
+
+/** Makes the content of a file durable. */
+export async function syncFile(path: string): Promise<void> {
+  const file = await open(path, "r+");
+  try {
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+}
