@@ -26,6 +26,7 @@ export class SimBlobStore implements BlobStore {
 
   readonly space: BlobStore["space"] = {
     availableBytes: Number.POSITIVE_INFINITY,
+    hasRefused: false,
     problem: undefined,
     check: async () => undefined,
     dispose: async () => undefined,

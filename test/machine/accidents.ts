@@ -115,16 +115,35 @@ const stories = {
       await host.assertServes(served);
     }
   },
-  async absentPacks(host: SoleHost): Promise<void> {
+  async absentContent(host: SoleHost): Promise<void> {
+    for (const volumes of [["blobs/packs"], ["blobs/large"], ["blobs", "state"], ["log"]]) {
+      await host.stop();
+      const moves = volumes.map(
+        (name, i) => [join(host.data, name), join(host.home, `away${i}`)] as const,
+      );
+      for (const [path, away] of moves) await rename(path, away).then(() => mkdir(path));
+      await assert.rejects(host.local("fsck"), /STORAGE_DATA_LOST/);
+      await assert.rejects(host.start(), /STORAGE_DATA_LOST/);
+      for (const [path, away] of moves) await rmdir(path).then(() => rename(away, path));
+      await host.restart();
+      await host.assertServes(served);
+    }
+  },
+  async lostChangeList(host: SoleHost): Promise<void> {
     await host.stop();
-    const [packs, away] = [join(host.data, "blobs", "packs"), join(host.home, "away")];
-    await rename(packs, away);
-    await mkdir(packs);
-    await assert.rejects(host.start(), /STORAGE_DATA_LOST/);
-    await rmdir(packs);
-    await rename(away, packs);
-    await host.restart();
-    await host.assertServes(served);
+    const pack = join(host.data, "blobs", "packs", "00000000.log");
+    const lastList = (await readFile(pack)).lastIndexOf("only-in-the-past");
+    await host.start();
+    await host.publish("u", new Map([["only-in-the-past", "again"]]));
+    await host.stop();
+    const offset = (await readFile(pack)).lastIndexOf("only-in-the-past");
+    assert.ok(offset > lastList);
+    await flipByte(pack, offset, 1);
+    await rm(join(host.data, "state"), { recursive: true });
+    await host.start();
+    await sleep(60_000);
+    assert.match(String(await host.get(".smalti/status.json")), /waits for the change list/);
+    await assert.rejects(host.remote("check"), /waits for a change list|NO_SERVER/);
   },
   async liftedTakedown(host: SoleHost): Promise<void> {
     const as = ["--reason", "test", "--key", host.keys.administrator];

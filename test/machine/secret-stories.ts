@@ -21,7 +21,11 @@ await Promise.all([
   import("../../src/cli/failure.ts"),
 ]);
 const failure = await simulated.play(1, async () => {
-  const version = { complaint: { protocol: 1 }, framed: { protocol: 4 } }[name as string];
+  const version = {
+    complaint: { protocol: 1 },
+    framed: { protocol: 4 },
+    replayedRevocation: { protocol: 4 },
+  }[name as string];
   const world = await World.start(
     { seed: 1, consensus: "dag", writers: name === "growth" ? 1 : 4, ...version },
     simulated,

@@ -24,6 +24,8 @@ for (const [story, title] of Object.entries({
   foreignReceipt: "a change is not decided by the receipt of another one",
   replayedRules: "key sign removes no rule that a stale writer hides",
   replayedKey: "key create does not print a revoked key of the same name",
+  replayedChange: "a grant is not confirmed by the receipt of an equal one",
+  replayedRevocation: "nor is a revocation, even in protocol version 4",
   evidenceFlood: "a writer that cannot keep a proof says so",
   collectedRelease: "a collection keeps what an open embargo has yet to release",
   refounding: "commands name the key and the embargo that a refounding lost, and the cure works",

@@ -84,9 +84,9 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
   });
   const notes: Reason[] = findings.filter(isNote).map(toReason);
   // Each writer vouches only for its own disk, so one alone is no reason to fail.
-  const full = heights.flatMap(({ name, isDiskFull }) => (isDiskFull ? [name] : []));
-  const canPublish = writers.length - unreachable.length - full.length >= quorum;
-  (canPublish ? notes : problems).push(...full.map(fullDisk));
+  const blocked = heights.flatMap(({ blockedBy }) => blockedBy ?? []);
+  const canPublish = writers.length - unreachable.length - blocked.length >= quorum;
+  (canPublish ? notes : problems).push(...blocked);
   problems.push(...findings.filter((finding) => !isNote(finding)).map(toReason));
   if (unreachable.length <= faults.f + faults.c)
     problems.push(...(await checkpointFindings(trust.network)));
@@ -112,11 +112,17 @@ const fullDisk = (name: string): Reason => ({
   next: "on that host, add space, or free some: smalti gc; it then continues by itself",
 });
 
+const missingList = (name: string): Reason => ({
+  why: `${name} waits for a change list, and executes nothing until it has it`,
+  next: "if no other host has it, restore data/blobs/packs on that host; see: smalti status",
+});
+
 interface WriterStatus {
   readonly name: string;
   /** The height that it serves; `undefined` if it does not respond. */
   readonly height: number | undefined;
-  readonly isDiskFull: boolean;
+  /** Why it cannot follow. */
+  readonly blockedBy: Reason | undefined;
 }
 
 function fetchServedHeights({ network }: EpochTrust): Promise<readonly WriterStatus[]> {
@@ -125,7 +131,9 @@ function fetchServedHeights({ network }: EpochTrust): Promise<readonly WriterSta
       const status = await call(http, statusEndpoint, {}, { timeoutMs: 1500 }).catch(
         () => undefined,
       );
-      return { name, height: status?.height, isDiskFull: status?.isDiskFull === true };
+      const stalled = status?.lacksChangeList === true ? missingList(name) : undefined;
+      const blockedBy = status?.isDiskFull === true ? fullDisk(name) : stalled;
+      return { name, height: status?.height, blockedBy };
     }),
   );
 }

@@ -1,14 +1,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Argument, type Command } from "commander";
-import { loadConfig } from "../../app/host/config/index.ts";
 import {
   type BlobStoreReport,
   blobStoreEndpoint,
-  call,
   migrateBlobsEndpoint,
 } from "../../app/shared/api/index.ts";
 import { bytesText } from "../../core/base/index.ts";
-import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
+import { callAdminPort } from "../lib/admin-port.ts";
+import { type CommonOptions, withHome, withOutput } from "../lib/context.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
 import { progressBar } from "../lib/progress.ts";
 import { runSeed } from "./seed-command.ts";
@@ -48,10 +47,8 @@ export function blobsCommand(program: Command): void {
 }
 
 async function requestReport(options: CommonOptions, target?: string): Promise<BlobStoreReport> {
-  const { admin } = await loadConfig(homeDirectory(options));
-  const server = `http://${admin.listen}`;
-  if (target === undefined) return call(server, blobStoreEndpoint, {});
-  return call(server, migrateBlobsEndpoint, {}, { body: JSON.stringify({ in: target }) });
+  if (target === undefined) return callAdminPort(options, blobStoreEndpoint);
+  return callAdminPort(options, migrateBlobsEndpoint, { body: JSON.stringify({ in: target }) });
 }
 
 async function migrate(destination: string, options: CommonOptions): Promise<void> {

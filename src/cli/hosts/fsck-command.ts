@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { homeOf, loadConfig, loadGenesis } from "../../app/host/config/index.ts";
 import { fsck } from "../../app/host/fsck/index.ts";
-import { blobStoreOptions, defaultPorts } from "../../app/host/node/index.ts";
+import { blobStoreOptions, defaultPorts, hasTooFewPeers } from "../../app/host/node/index.ts";
 import type { FsckProblem, FsckReport } from "../../app/shared/api/index.ts";
 import { bytesText, CodedError } from "../../core/base/index.ts";
 import { rebuildWarning } from "../../io/ports/index.ts";
@@ -44,6 +44,7 @@ async function run(options: FsckFlags): Promise<void> {
         : undefined,
     onFiles: (files) => bar.update(files, undefined),
     blobOptions: blobStoreOptions,
+    isIrreplaceable: async (host) => hasTooFewPeers(host, await loadGenesis(host.home.genesisFile)),
     openState: defaultPorts.openState,
   }).finally(() => bar.stop());
   if (options.output === "json") printJson(report);

@@ -1,7 +1,8 @@
 import { type Command, Option } from "commander";
 import { loadConfig } from "../../app/host/config/index.ts";
-import { call, collectGarbageEndpoint } from "../../app/shared/api/index.ts";
+import { collectGarbageEndpoint } from "../../app/shared/api/index.ts";
 import { bytesText } from "../../core/base/index.ts";
+import { callAdminPort } from "../lib/admin-port.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, homeDirectory, withHome, withOutput } from "../lib/context.ts";
 import { printJson, printLine, printTable } from "../lib/output.ts";
@@ -31,13 +32,13 @@ export function gcCommand(program: Command): void {
 async function collect(
   options: CommonOptions & { readonly dryRun?: boolean; readonly acceptLoss?: boolean },
 ): Promise<void> {
-  const { admin, retain } = await loadConfig(homeDirectory(options));
+  const { retain } = await loadConfig(homeDirectory(options));
   const isDry = options.dryRun === true;
   const request = {
     body: JSON.stringify({ dry: isDry, acceptLoss: options.acceptLoss }),
     timeoutMs,
   };
-  const report = await call(`http://${admin.listen}`, collectGarbageEndpoint, {}, request).catch(
+  const report = await callAdminPort(options, collectGarbageEndpoint, request).catch(
     (error: unknown) => {
       if (error instanceof Error && error.message.includes("ECONNREFUSED"))
         error.message +=

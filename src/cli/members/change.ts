@@ -30,6 +30,7 @@ import {
   type LabelName,
   labelNames,
   type Member,
+  missingSignatures,
 } from "../../core/committee/index.ts";
 import { type SignedChange, signChange, signProposed } from "../../core/mirror/index.ts";
 import { type LoadedKey, loadKeyFile } from "../../io/files/index.ts";
@@ -294,9 +295,10 @@ interface Outcome {
  * report). Returns `undefined` until the change is committed. Throws REFUSED.
  */
 async function fetchOutcome(
-  { id, signatures }: SignedChange,
+  signed: SignedChange,
   { trust, options }: Submission,
 ): Promise<Outcome | undefined> {
+  const { id } = signed;
   const { response } = await requestAny(selectServers(options, trust), (server, signal) =>
     requestStatus(trust, server, { id, timeoutMs: 5000, signal }),
   );
@@ -308,18 +310,31 @@ async function fetchOutcome(
       "REFUSED",
       `the writers refused the change (${decision.conflicts.join("; ")}): ${await refusalText(id, decision.conflicts, { trust, options })}`,
     );
-  if (state === "finished") return undefined;
-  const { proposals } = await fetchEpochReport(options, trust);
-  const waiting = proposals.find((proposal) => proposal.id === id);
-  // The report counts signatures as missing until they are committed.
-  const hasOwnSignatures = signatures.every(([key]) => waiting?.signers.includes(key) === true);
-  if (waiting === undefined || !hasOwnSignatures) return undefined;
-  const { missing } = waiting;
+  const missing = state === "finished" ? undefined : await fetchMissing(signed, { trust, options });
+  if (missing === undefined) return undefined;
   return {
     state: "waits",
     missing,
     text: `waits for ${missing} more signature${missing === 1 ? "" : "s"}: smalti member sign ${id.slice(0, 16)} --sign-with KEY`,
   };
+}
+
+/** Returns how many signatures a change still needs; `undefined` until more than f servers list it with these ones. */
+async function fetchMissing(
+  { id, signatures, record }: SignedChange,
+  { trust, options }: Submission,
+): Promise<number | undefined> {
+  const { configuration, faults } = trust.network;
+  const own = signatures.map(([key]) => key);
+  if (missingSignatures(configuration, record.change, new Set(own)) === 0) return undefined;
+  const reports = await requestQuorum(selectServers(options, trust), requestEpochReport);
+  // A report counts signatures as missing until they are committed.
+  const counts = reports.flatMap(
+    ({ proposals }) =>
+      proposals.find((one) => one.id === id && own.every((key) => one.signers.includes(key)))
+        ?.missing ?? [],
+  );
+  return counts.toSorted((a, b) => a - b)[Math.min(faults.f, reports.length - 1)];
 }
 
 /** Finds a writer by its name, or by at least the first 8 digits of its node key. Throws NOT_FOUND. */

@@ -2,7 +2,6 @@ import { rm, writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import { advanceByAll, type EpochTrust, MarkFile } from "../../app/client/trees/index.ts";
-import { loadConfig } from "../../app/host/config/index.ts";
 import { call, refoundEndpoint, resumeEpochEndpoint } from "../../app/shared/api/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";
@@ -10,9 +9,9 @@ import type { Network } from "../../core/committee/index.ts";
 import type { CertifiedCheckpoint } from "../../core/crypto/index.ts";
 import { readRefounding } from "../../core/proof/index.ts";
 import { withCeremony } from "../hosts/ceremony-flags.ts";
+import { callAdminPort } from "../lib/admin-port.ts";
 import {
   type CommonOptions,
-  homeDirectory,
   loadTrust,
   selectServers,
   stateDirectory,
@@ -75,8 +74,7 @@ async function accept(options: CommonOptions): Promise<void> {
 }
 
 async function resume(options: CommonOptions): Promise<void> {
-  const { admin } = await loadConfig(homeDirectory(options));
-  await call(`http://${admin.listen}`, resumeEpochEndpoint, {});
+  await callAdminPort(options, resumeEpochEndpoint);
   printLine("this host takes part in consensus again once a quorum of its committee resumes");
 }
 

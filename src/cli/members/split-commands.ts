@@ -15,6 +15,7 @@ import { ConfigError, withSplit } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { describeGroup, networkAfterSplit } from "../../core/split/index.ts";
 import { readUserText, replaceFile } from "../../io/files/index.ts";
+import { callAdminPort } from "../lib/admin-port.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
 import { pc } from "../lib/colours.ts";
 import {
@@ -94,8 +95,7 @@ async function postToAdminPort<T>(
   endpoint: Endpoint<NoParams, T>,
   body: object,
 ): Promise<T> {
-  const config = await loadConfig(homeDirectory(options));
-  return call(`http://${config.admin.listen}`, endpoint, {}, { body: JSON.stringify(body) });
+  return callAdminPort(options, endpoint, { body: JSON.stringify(body) });
 }
 
 async function propose(options: CommonOptions & { readonly with?: string }): Promise<void> {

@@ -7,7 +7,6 @@ import {
   sortByResponsiveness,
   type Trust,
 } from "../../app/client/trees/index.ts";
-import { loadConfig } from "../../app/host/config/index.ts";
 import {
   type ConvictionRow,
   call,
@@ -45,11 +44,11 @@ import {
   type PublicKey,
 } from "../../core/base/index.ts";
 import { signPardon } from "../../core/mirror/index.ts";
+import { callAdminPort } from "../lib/admin-port.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
 import { pc } from "../lib/colours.ts";
 import {
   type CommonOptions,
-  homeDirectory,
   loadRoleKey,
   loadTrust,
   selectServers,
@@ -253,9 +252,8 @@ function printConsequences(host: string, { evidence }: ConvictionRow, leaves: bo
 }
 
 async function setOpinion(host: string, opinion: string, options: CommonOptions): Promise<void> {
-  const config = await loadConfig(homeDirectory(options));
   const body = JSON.stringify({ about: host, opinion });
-  await call(`http://${config.admin.listen}`, setOpinionEndpoint, {}, { body });
+  await callAdminPort(options, setOpinionEndpoint, { body });
   printLine(
     opinion === "auto"
       ? `${host}: the failure detector decides`

@@ -3,10 +3,11 @@
 import { AbsentError, NoticeBoard } from "../../app/client/trees/index.ts";
 import { homeOf, loadConfig } from "../../app/host/config/index.ts";
 import { OperatorChoices } from "../../app/host/takedown/index.ts";
-import { applyTakedownsEndpoint, call } from "../../app/shared/api/index.ts";
+import { applyTakedownsEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import type { Digest } from "../../core/base/index.ts";
 import { isInForce } from "../../core/mirror/index.ts";
+import { callAdminPort } from "../lib/admin-port.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, homeDirectory, openClient } from "../lib/context.ts";
 import { printJson, printLine } from "../lib/output.ts";
@@ -89,12 +90,12 @@ async function apply(
 
 /** Returns false if the host is not running. */
 async function notifyHost(options: CommonOptions): Promise<boolean> {
-  const { admin } = await loadConfig(homeDirectory(options));
   try {
-    await call(`http://${admin.listen}`, applyTakedownsEndpoint, {}, { timeoutMs });
+    await callAdminPort(options, applyTakedownsEndpoint, { timeoutMs });
     return true;
   } catch (error) {
-    if ((error as { code?: unknown }).code === "ECONNREFUSED") return false;
+    const { code } = error as { code?: unknown };
+    if (code === "ECONNREFUSED" || code === "OTHER_HOST") return false;
     throw error;
   }
 }

@@ -5,6 +5,7 @@ import {
   certifiedPolicy,
   type EpochTrust,
   fetchLeafIndex,
+  fetchProtocol,
   shareRecipients,
 } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
@@ -52,7 +53,6 @@ import {
 import { showKey } from "./key-show.ts";
 import { type KeyRequest, refuseRepeat, waitingText } from "./new-key.ts";
 import { parsePrivateKey } from "./private-key-formats.ts";
-import { fetchProtocol } from "./signing-obstacles.ts";
 import { warnOfSoleHolder } from "./sole-holder.ts";
 import {
   fetchKeyByName,

@@ -2,15 +2,14 @@ import { readFile } from "node:fs/promises";
 import {
   certifiedPolicy,
   type EpochTrust,
+  fetchProtocol,
   type LocalLeaf,
   type Plan,
 } from "../../app/client/trees/index.ts";
 import { whyUnsignable } from "../../app/host/signing/index.ts";
-import { readProtocolStatus } from "../../app/shared/api/index.ts";
 import { isCovered, type KeyRule, signingRules } from "../../core/mirror/index.ts";
 import { keyFindings, type SecretFinding } from "../diagnostics/secret-findings.ts";
 import { printStderr } from "../lib/output.ts";
-import { fetchEpochReport } from "../members/change.ts";
 
 /** A key that cannot sign at present, and the tree whose files it must sign. */
 export interface UnusableKey extends SecretFinding {
@@ -39,12 +38,6 @@ export async function unusableKeys(
       const trees = rules.flatMap(({ name, rule }) => (name === finding.subject ? rule.tree : []));
       return [...new Set(trees)].map((tree) => ({ ...finding, tree }));
     });
-}
-
-/** The network's protocol version, which decides what the writers sign. */
-export async function fetchProtocol(trust: EpochTrust, from: readonly string[]): Promise<number> {
-  const { version } = readProtocolStatus(await fetchEpochReport({ from }, trust));
-  return Math.max(version, trust.network.genesis.protocol ?? 1);
 }
 
 interface Release {

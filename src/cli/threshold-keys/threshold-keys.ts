@@ -29,7 +29,10 @@ export async function fetchPolicyKeys(
   trust: EpochTrust,
   logSizeMin = 0,
 ): Promise<readonly PolicyKey[]> {
-  const policy = await certifiedPolicy(trust, selectServers(options, trust), logSizeMin);
+  const policy = await certifiedPolicy(trust, selectServers(options, trust), {
+    logSizeMin,
+    isPatient: true,
+  });
   return (policy?.publishers ?? [])
     .filter(({ trees }) => trees.some((pattern) => pattern.startsWith(noRule)))
     .map(({ key, name, trees }) => ({ name, publicKey: key, patterns: trees }));

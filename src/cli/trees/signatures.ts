@@ -2,6 +2,7 @@ import { readFile } from "node:fs/promises";
 import {
   batchesOf,
   certifiedPolicy,
+  fetchProtocol,
   type OrderedDifference,
   type Spool,
 } from "../../app/client/trees/index.ts";
@@ -51,7 +52,6 @@ export async function withoutSignatures(
   // Imported lazily: they load the threshold-signing code, which other updates do not need.
   const { keptSignatures } = await import("../threshold-keys/own-signatures.ts");
   const { generatedLinks, unsignedLinks } = await import("../threshold-keys/linked-signatures.ts");
-  const { fetchProtocol } = await import("../threshold-keys/signing-obstacles.ts");
   const { client, trust, options, localFile } = context;
   const tree = {
     client,

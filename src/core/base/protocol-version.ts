@@ -124,6 +124,8 @@ const introducedIn = {
   repeatedWait: 5,
   /** A grant can name the patterns that it replaces, and is refused if they have changed. */
   conditionalGrants: 5,
+  /** A policy record can have a nonce. */
+  policyNonces: 5,
 } as const;
 
 /** Whether a protocol version has a rule. */

@@ -94,3 +94,36 @@ test("the content of an update in the order is taken, although a new update woul
   pending.set(update.id, {});
   assert.equal((await service.open(update.wire)).ok, true);
 });
+
+test("an abandoned upload gives up its content only when space is short", async (t) => {
+  const alice = signer("alice");
+  const bytes = encodeChanges({ tree: "demo", baseHeight: 0, changes: [] });
+  const changes = { digest: sha256(bytes), bytes: bytes.length };
+  const record = { group: network.group, publisher: alice.publicKey, tree: "demo", changes };
+  const update = signUpdate({ ...record, nonce: "00".repeat(16) }, alice);
+  const state = { ...initialState(network), pending: new Map([[update.id, {}]]) };
+  const space = { availableBytes: 1000, hasRefused: false };
+  const blobs = { has: () => false, size: () => undefined, space } as unknown as BlobStore;
+  const service = new UploadService(verifier, () => ({
+    network,
+    blobs,
+    intake: blobs,
+    writer: { state, hasOutcome: () => false } as unknown as UploadWriter,
+    lists: new ChangeLists(blobs),
+    takedowns: noTakedowns,
+    renewLease: () => undefined,
+    currentFiles: () => () => undefined,
+  }));
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  await service.open(update.wire);
+  const isOpenAfter = (ms: number, hasRefused: boolean): boolean => {
+    [nowMs, space.hasRefused] = [nowMs + ms, hasRefused];
+    service.reserves(changes.digest);
+    return service.find(update.id).ok;
+  };
+  assert.deepEqual(
+    [isOpenAfter(600_000, false), isOpenAfter(60_000, true), isOpenAfter(600_000, true)],
+    [true, true, false],
+  );
+});

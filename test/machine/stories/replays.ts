@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { defined } from "../../../src/core/base/index.ts";
+import { newKey } from "../../../src/io/files/index.ts";
 import type { Ran } from "../../support/hosts/net.ts";
 import type { World } from "../../walk/world.ts";
 import { run } from "./commands.ts";
@@ -112,3 +113,23 @@ export async function replayedKey(world: World): Promise<void> {
   setTimeout(() => (isLying = false), 20_000);
   assert.notEqual(await create([liar]), revoked);
 }
+
+/** A writer replays the state from before a change that equals the one that the administrator signs now. */
+export async function replayedChange(world: World): Promise<void> {
+  const { publicKey } = newKey();
+  const change = (from: readonly string[], ...args: string[]): Promise<Ran> => {
+    const rest = ["--key", world.net.administratorKey, "--genesis", world.net.genesisFile];
+    const home = join(world.directory, "nobody");
+    return world.ground.run(["publisher", ...args, ...rest, "--from", ...from], { home });
+  };
+  await world.type("key", "create", "k", ...world.signing());
+  const isLegacy = world.net.trust.network.genesis.protocol === 4;
+  const repeated = isLegacy ? ["revoke", publicKey] : ["grant", publicKey, "t"];
+  await change(world.writers, "grant", publicKey, "*");
+  const liar = await replaying(world, () => true);
+  assert.equal((await change(world.writers, ...repeated)).code, 0);
+  await change(world.writers, "grant", publicKey, "*");
+  assert.match((await change([liar], ...repeated)).stderr, /stale-policy/);
+}
+
+export const replayedRevocation: typeof replayedChange = replayedChange;

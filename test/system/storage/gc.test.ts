@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { appendFile, mkdtemp, rm, stat, writeFile } from "node:fs/promises";
+import { appendFile, cp, mkdtemp, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -58,6 +58,14 @@ describe("garbage collection in running hosts", () => {
     await fresh?.end("SIGKILL");
     await net.stop();
     await rm(work, { recursive: true, force: true });
+  });
+
+  test("a host refuses a command for another home that names its admin port", async () => {
+    const home = await mkdtemp(join(tmpdir(), "smalti-other-"));
+    await cp(join(net.host("r1").host.home, "config"), join(home, "config"), { recursive: true });
+    await cp(join(reader.host.home, "config", "config.toml"), join(home, "config", "config.toml"));
+    const ran = await smalti(["gc", "--home", home]).finally(() => rm(home, { recursive: true }));
+    assert.match(ran.stderr, /another host, r0, listens.*OTHER_HOST/);
   });
 
   test("a dry run reports what it would remove, and removes nothing", async () => {

@@ -58,6 +58,7 @@ export {
   scanFile,
 } from "./publish/local-tree.ts";
 export { LostContent, type Supplied } from "./publish/lost-content.ts";
+export { fetchProtocol } from "./publish/network-protocol.ts";
 export { claimedOverlap, findOverlap, mayShareMore, type ReadLocal } from "./publish/overlap.ts";
 export { type Overlay, overlayOf } from "./publish/overlay.ts";
 export {

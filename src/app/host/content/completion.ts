@@ -25,7 +25,7 @@ interface CompletionDeps {
   /** For an update released from an embargo, resolves once its content is decrypted, so that it need not be fetched. */
   readonly whenDecrypted: (update: Digest) => Promise<void>;
   /** Whether missing content of a height is lost, so that waiting for it would only keep the rest from being served. */
-  readonly isLostIfMissing: (height: number) => boolean;
+  readonly isLostIfMissing?: (height: number) => boolean;
   /** The newest executed height. */
   readonly newest: () => number;
   /** Called when a height is complete. `changes` is the change list that led to it, if there is one. */
@@ -82,7 +82,7 @@ export class Completion {
     const height = archive.height(newest()) === undefined ? snapshotHeight : newest();
     const missingFiles = await fetchTrees(height);
     if (fetcher.isStopped) return;
-    if (missingFiles > 0 && !this.#deps.isLostIfMissing(height))
+    if (missingFiles > 0 && this.#deps.isLostIfMissing?.(height) !== true)
       throw new CodedError("INCOMPLETE", `no host has ${missingFiles} files of height ${height}`);
     this.#markComplete(height, undefined);
   }
@@ -170,7 +170,7 @@ export class Completion {
 
   #needAt(height: number): Need | undefined {
     const need = this.#deps.retainer.needAt(height);
-    if (!this.#deps.isLostIfMissing(height)) return need;
+    if (this.#deps.isLostIfMissing?.(height) !== true) return need;
     return (file, level) => level === "best-effort" && (need?.(file, level) ?? true);
   }
 

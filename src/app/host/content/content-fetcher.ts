@@ -36,6 +36,9 @@ const unofferedBytesMax = 4096;
 /** Interval at which a download checks for new copies, milliseconds. */
 const copyPollMs = 1000;
 
+/** A wait for a change list is reported after this time, milliseconds. */
+const overdueMs = 30_000;
+
 interface RunningFetch {
   readonly done: Promise<EncodedChanges | undefined>;
   readonly isWanted: () => boolean;
@@ -65,6 +68,8 @@ export class ContentFetcher {
   readonly #running = new Map<string, RunningFetch>();
   /** The lists that execution or a published height has needed lately. */
   readonly #requiredLists = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
+  /** Bound: one for execution, and one for the next incomplete height. */
+  readonly #waits = new Set<{ readonly digest: Digest; readonly sinceMs: number }>();
   readonly lists: ChangeLists;
   readonly copies?: CopySource | undefined;
   readonly incoming: IncomingRelays;
@@ -102,7 +107,15 @@ export class ContentFetcher {
   /** Returns a change list that a quorum has voted for. Retries until it has the list or is stopped. */
   changes(ref: ChangesRef): Promise<EncodedChanges> {
     this.requireList(ref.digest);
-    return this.#list(ref);
+    const wait = { digest: ref.digest, sinceMs: performance.now() };
+    this.#waits.add(wait);
+    return this.#list(ref).finally(() => this.#waits.delete(wait));
+  }
+
+  /** A change list for which {@link changes} has waited for long. */
+  get overdueList(): Digest | undefined {
+    const [oldest] = this.#waits;
+    return oldest && performance.now() > oldest.sinceMs + overdueMs ? oldest.digest : undefined;
   }
 
   async #list(ref: ChangesRef, hint?: string): Promise<EncodedChanges> {

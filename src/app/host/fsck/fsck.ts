@@ -9,9 +9,11 @@ import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { MirroredTrees } from "../retention/index.ts";
 import {
   Archive,
+  hasLog,
   migrateData,
   readDataFormat,
   readGroupEpoch,
+  refuseMissingContent,
   SnapshotFiles,
   type StorageBackend,
 } from "../store/index.ts";
@@ -27,6 +29,12 @@ interface FsckOptions {
   readonly onFiles: (files: number) => void;
   /** Returns the options with which the host opens its blob store. */
   readonly blobOptions: (config: Config, home: Home, key: PublicKey) => Promise<BlobStoreOptions>;
+  /** Whether no other host can restore its data. */
+  readonly isIrreplaceable: (host: {
+    config: Config;
+    home: Home;
+    key: PublicKey;
+  }) => Promise<boolean>;
   readonly openState: StorageBackend["openState"];
 }
 
@@ -48,6 +56,8 @@ export async function fsck(directory: string, options: FsckOptions): Promise<Fsc
     return report;
   }
   try {
+    if (await options.isIrreplaceable({ config, home, key: publicKey }))
+      await refuseMissingContent(home.dataDirectory);
     const blobOptions = await options.blobOptions(config, home, publicKey);
     return await checkStopped(home, { config, blobOptions }, options);
   } finally {
@@ -80,9 +90,12 @@ async function checkStopped(
       "STORAGE_OLD_FORMAT",
       `${home.dataDirectory} was written by an earlier release: start the host, which migrates it, and check again`,
     );
-  const names = await readdir(home.dataDirectory);
-  const hasRun = names.includes("log");
-  if (hasRun && !names.includes("state")) throw missingStateError(home);
+  if (!(await hasLog(home.dataDirectory)))
+    throw new StorageError(
+      "STORAGE_DATA_LOST",
+      `${home.dataDirectory} has no write-ahead log, so there is nothing to check: mount its volume, or start the host if it has never run`,
+    );
+  if (!(await readdir(home.dataDirectory)).includes("state")) throw missingStateError(home);
   await migrateData(home.dataDirectory);
   const state = await openState(join(home.dataDirectory, "state"));
   const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, blobOptions).catch(
@@ -92,7 +105,7 @@ async function checkStopped(
     },
   );
   try {
-    if (hasRun && readGroupEpoch(state) === undefined) throw missingStateError(home);
+    if (readGroupEpoch(state) === undefined) throw missingStateError(home);
     const { served: holding } = new MirroredTrees(config.mirror.trees, state, {
       isNew: false,
       hasAdoptionQuota: config.durability.room > 0,

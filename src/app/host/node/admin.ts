@@ -6,6 +6,7 @@ import { fail, fromBase64, isDigest, limits, type Result } from "../../../core/b
 import { leaseOf } from "../../../core/crypto/index.ts";
 import { opinions } from "../../../core/opinion/index.ts";
 import {
+  addresseeHeader,
   adminStatusRoute,
   applyTakedownsEndpoint,
   type BlobStoreReport,
@@ -48,7 +49,7 @@ function sendResult(reply: FastifyReply, result: Result<unknown>): FastifyReply 
 
 /** Opens the admin port: health, readiness, metrics and the operator's requests. It must never be public. */
 export async function openAdmin(
-  { config, metrics }: Pick<HostContext, "config" | "metrics">,
+  { config, metrics, nodeKey }: Pick<HostContext, "config" | "metrics" | "nodeKey">,
   current: () => Epoch,
 ): Promise<{ readonly server: FastifyInstance; readonly port: number }> {
   const { host: address, port } = splitEndpoint(config.admin.listen);
@@ -62,6 +63,12 @@ export async function openAdmin(
     return reason === undefined
       ? undefined
       : sendResult(reply.code(403), fail("FOREIGN_PAGE", reason));
+  });
+  server.addHook("onRequest", async (request, reply) => {
+    const addressee = request.headers[addresseeHeader] ?? nodeKey.publicKey;
+    if (addressee === nodeKey.publicKey) return undefined;
+    const reason = `another host, ${config.moniker}, listens on this admin port; start the one that you mean, with an [admin] listen of its own`;
+    return sendResult(reply.code(409), fail("OTHER_HOST", reason));
   });
   server.get(healthRoute.route, (_, reply) => reply.send({ ok: true }));
   server.get(livenessRoute.route, (_, reply) => reply.send({ ok: true }));

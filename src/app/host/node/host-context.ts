@@ -41,12 +41,12 @@ import {
   resolveEpochPosition,
   rewind,
   unfinishedTransfer,
-  writersToRecoverMin,
 } from "../store/index.ts";
 import { Tickets } from "../sync/index.ts";
 import { OperatorChoices } from "../takedown/index.ts";
 import { createMetrics, type Log, type Metrics, openLog } from "../telemetry/index.ts";
 import { blobStoreOptions } from "./bucket.ts";
+import { hasTooFewPeers } from "./few-peers.ts";
 import { checkRole, isFounding } from "./roles/role-check.ts";
 
 /** What a host keeps from its start to its stop, across all epochs. */
@@ -187,13 +187,15 @@ export async function openEpochStore(
   const blobs =
     previous === undefined ? await blobStoreOptions(config, home, nodeKey.publicKey) : {};
   if (previous === undefined) await migrate(host, genesisNetwork);
-  const isIrreplaceable = previous === undefined && (await hasTooFewPeers(host, genesisNetwork));
+  const isIrreplaceable =
+    previous === undefined &&
+    (await hasTooFewPeers({ ...host, key: nodeKey.publicKey }, genesisNetwork));
   const opened =
     previous === undefined
       ? await openHostStore(
           home.dataDirectory,
           {
-            ...localStorageBackend({ ...blobs, isIrreplaceable, onError, onRecovery }),
+            ...localStorageBackend({ ...blobs, onError, onRecovery }),
             isIrreplaceable,
             vitalFiles: host.reserve.files,
             openState: host.openState,
@@ -218,18 +220,6 @@ export async function openEpochStore(
     await installSnapshot(store, { snapshot, newest });
   } else if (!(await rewind(store, { newest, verifier }))) return { ...opened, position };
   return openEpochStore(host, { previous: store, onStore });
-}
-
-/** Whether this host last signed in a committee whose other writers cannot restore its data. */
-async function hasTooFewPeers(
-  { config, home, nodeKey }: HostContext,
-  genesis: Network,
-): Promise<boolean> {
-  if (config.role !== "writer") return false;
-  const signed = await lastEpochMarker(home.keysDirectory, genesis);
-  const isFounder = genesis.writers.some((writer) => writer.nodeKey === nodeKey.publicKey);
-  const writers = signed === undefined && isFounder ? genesis.writers.length : signed?.writers;
-  return writers !== undefined && writers < writersToRecoverMin;
 }
 
 /** Rebuilds a state that was lost after the first epoch, and logs the result. Returns whether it rebuilt the state. */

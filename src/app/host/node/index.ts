@@ -11,6 +11,7 @@ export { checkRoleKeys, SplitReachedError } from "../committee/index.ts";
 export { blobStoreOptions } from "./bucket.ts";
 export type { Feature } from "./feature.ts";
 export { accountabilityFeature } from "./features.ts";
+export { hasTooFewPeers } from "./few-peers.ts";
 export { type RunningNode, startNode, startNodeWithPorts } from "./host.ts";
 export { defaultPorts, type HostPorts } from "./host-ports.ts";
 export type { GatewayContext } from "./http.ts";

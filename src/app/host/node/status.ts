@@ -18,6 +18,7 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
   const vitals = writer?.vitals;
   const { state } = role;
   const diskProblem = epoch.host.reserve.problem ?? store.blobs.space.problem;
+  const { overdueList } = epoch.storage.fetcher;
   const leaf = archive.height(heads.servedHeight)?.leaf;
   const decoded =
     leaf === undefined ? undefined : decodeLeaf(archive.leaf(leaf) ?? new Uint8Array(0));
@@ -43,7 +44,8 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
     opinions:
       vitals &&
       opinionsByName(vitals.opinions, state.convicted, { network, self: nodeKey.publicKey }),
-    note: diskProblem ?? statusNote(epoch, use),
+    note: diskProblem ?? overdueNote(overdueList) ?? statusNote(epoch, use),
+    lacksChangeList: overdueList !== undefined,
     isDiskFull: diskProblem !== undefined,
     upstream: reader?.upstream,
     version,
@@ -51,6 +53,9 @@ export function hostStatus(epoch: EpochContext, use: FeatureLookup): HostStatus 
     protocol: protocolStatus(state),
   };
 }
+
+const overdueNote = (list: string | undefined): string | undefined =>
+  list && `waits for the change list ${list}; if no other host has it, restore data/blobs/packs`;
 
 /** Why a writer does not sign, or what a host waits for. */
 function statusNote(epoch: EpochContext, use: FeatureLookup): string | undefined {

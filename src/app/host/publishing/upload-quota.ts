@@ -11,6 +11,8 @@ export interface OpenUpload {
    * search starts at this index.
    */
   completeUntil: number;
+  /** The last request or bytes of the publisher, milliseconds of the monotonic clock. */
+  activeMs: number;
 }
 
 /** Slots for updates that are being uploaded or wait to be ordered. */
@@ -63,4 +65,24 @@ function chooseVictim(
     if (publisherSlots > mostSlots) [victim, mostSlots] = [[id, upload], publisherSlots];
   }
   return victim;
+}
+
+/** An upload that is silent for this long counts as abandoned when space is short, milliseconds. */
+const idleMs = 120_000;
+
+/** Closes the abandoned uploads. Their publishers can open them again. */
+export function closeIdleUploads(open: Map<Digest, OpenUpload>): void {
+  const nowMs = performance.now();
+  for (const [id, { activeMs }] of open) if (nowMs > activeMs + idleMs) open.delete(id);
+}
+
+/** Passes content on, and keeps its upload active meanwhile. */
+export async function* keepingActive(
+  upload: OpenUpload,
+  content: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  for await (const piece of content) {
+    upload.activeMs = performance.now();
+    yield piece;
+  }
 }

@@ -32,7 +32,12 @@ import {
   receiveChanges,
   takedownRefusal,
 } from "./receive-changes.ts";
-import { freeUploadSlot, type OpenUpload } from "./upload-quota.ts";
+import {
+  closeIdleUploads,
+  freeUploadSlot,
+  keepingActive,
+  type OpenUpload,
+} from "./upload-quota.ts";
 
 /** Bytes of change lists that are being received concurrently: per publisher, and in all. */
 const receivedMax = { own: limits.changeListBytesMax, all: 4 * limits.changeListBytesMax };
@@ -125,6 +130,7 @@ export class UploadService {
       update: update.value,
       blobs: this.#open.get(id)?.blobs,
       completeUntil: 0,
+      activeMs: performance.now(),
     };
     this.#open.set(id, upload);
     // An upload reserves its blobs, so it learns them only after this check.
@@ -214,6 +220,7 @@ export class UploadService {
       return fail("NOT_OPEN", "no such update is open on this writer; send its record first");
     this.#open.delete(id);
     this.#open.set(id, upload);
+    upload.activeMs = performance.now();
     if (upload.blobs !== undefined) this.#currentDeps().renewLease(upload.update);
     return ok(upload);
   }
@@ -279,10 +286,11 @@ export class UploadService {
     if (base !== undefined && (this.#blobs.size(base.digest) ?? 0) < base.prefix + base.suffix)
       return fail("INCOMPLETE", "the base blob is missing, or shorter than prefix and suffix");
     const blob = { digest, size, offset, by: ownerOf(upload.value) };
+    const pieces = keepingActive(upload.value, content);
     const put = (): Promise<boolean> =>
       base === undefined
-        ? this.#currentDeps().intake.putLarge(blob, content)
-        : putSpliced(this.#blobs, { ...blob, splice: base }, content);
+        ? this.#currentDeps().intake.putLarge(blob, pieces)
+        : putSpliced(this.#blobs, { ...blob, splice: base }, pieces);
     return catchUploadErrors(async () => ok({ complete: await put() }));
   }
 
@@ -341,6 +349,7 @@ export class UploadService {
   /** Whether a blob belongs to an open upload or a submitted update. Garbage collection must keep it. */
   reserves(digest: Digest): boolean {
     this.#forgetOrdered();
+    if (this.#blobs.space.hasRefused) closeIdleUploads(this.#open);
     for (const { update, blobs } of [...this.#open.values(), ...this.#submitted.values()])
       if (blobs !== undefined && (update.record.changes.digest === digest || blobs.has(digest)))
         return true;

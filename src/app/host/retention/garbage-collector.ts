@@ -191,7 +191,10 @@ export class GarbageCollector implements Service {
       throw new CodedError("INCOMPLETE", "this host is still fetching its past; try again later");
     const live = new LiveSet(this.#deps, {
       retained,
-      uploads: new UploadLeases(store.state, archive).lists(Date.now()),
+      // Uploads that are in progress have reservations. Interrupted ones give way when space is short.
+      uploads: store.blobs.space.hasRefused
+        ? []
+        : new UploadLeases(store.state, archive).lists(Date.now()),
       firstLeaf: pruner === undefined ? 0 : this.#firstNeededLeaf(retained),
       pruner: isDry ? undefined : pruner,
       directoriesFrom: archive.directoriesFrom,

@@ -1,6 +1,8 @@
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { listIfPresent } from "../../../io/files/index.ts";
 import { type FileSystem, type StateStore, StorageError } from "../../../io/ports/index.ts";
+import { refuseUnmountedBlobs } from "../../../io/storage/index.ts";
 import { trailDirectoryName } from "./epochs/epoch-trail.ts";
 import { logKeys } from "./keys.ts";
 import { copiesDirectoryName } from "./log/certificate-copies.ts";
@@ -12,6 +14,23 @@ interface MissingLogDeps {
 }
 
 const isSegment = (name: string): boolean => name.endsWith(".log");
+
+/** Whether a data directory has a write-ahead log. */
+export async function hasLog(directory: string): Promise<boolean> {
+  return (await listIfPresent(join(directory, "log"))).some(isSegment);
+}
+
+/**
+ * For a host whose content no other one can restore: throws STORAGE_DATA_LOST if it has run before, and a volume with
+ * content seems to be absent. The evidence is the write-ahead log, since the state may be absent too.
+ */
+export async function refuseMissingContent(directory: string): Promise<void> {
+  const log = join(directory, "log");
+  let hasRun = false;
+  for (const name of (await listIfPresent(log)).filter(isSegment))
+    hasRun ||= (await stat(join(log, name))).size > 0;
+  if (hasRun) await refuseUnmountedBlobs(join(directory, "blobs"));
+}
 
 /**
  * Returns the directories that refer to a write-ahead log which was removed. They must be moved aside, in this order,

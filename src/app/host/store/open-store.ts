@@ -18,7 +18,7 @@ import {
 import { EpochTrail } from "./epochs/epoch-trail.ts";
 import { durableEnd, failedMarker, HostStore, type StoreResources } from "./host-store.ts";
 import { hashedSpaces } from "./keys.ts";
-import { orphansOfLog } from "./missing-log.ts";
+import { orphansOfLog, refuseMissingContent } from "./missing-log.ts";
 
 /** The operations that open and move the parts of a data directory. Tests and the simulation replace them. */
 export interface StorageBackend {
@@ -90,6 +90,7 @@ async function open(
   const { files: optionalFiles, vitalFiles: files = optionalFiles } = backend;
   const { keysDirectory = directory } = backend;
   await files.mkdir(directory);
+  if (backend.isIrreplaceable === true) await refuseMissingContent(directory);
   const openState = (): Promise<StateStore> =>
     backend.openState(join(directory, "state"), { hashedSpaces });
   for (const path of await orphansOfLog(directory, { ...backend, openState }))

@@ -184,3 +184,6 @@ export const joinSplitEndpoint: Endpoint<NoParams, { readonly id: string }> = {
   replyBytesMax: jsonBytesMax,
   parse: parsePlanId,
 };
+
+/** A request to the admin port can name the node key of the host that it is for. */
+export const addresseeHeader = "smalti-node-key";

@@ -67,6 +67,8 @@ export interface HostStatus {
   readonly note: string | undefined;
   /** Set while the host lacks disk space. Releases before 0.4.0 do not report this. */
   readonly isDiskFull?: boolean;
+  /** Set while the host has waited for half a minute for a change list that it needs. Also new in 0.4.0. */
+  readonly lacksChangeList?: boolean;
   readonly upstream: string | undefined;
   readonly version: string;
   /** What the committee of the epoch tolerates: of `n` writers, `f` may be Byzantine, and `c` more may crash. */
@@ -96,6 +98,7 @@ export type StatusSummary = {
     | "dueSize"
     | "isBehind"
     | "isDiskFull"
+    | "lacksChangeList"
     | "isSigning"]: HostStatus[Name] | undefined;
 } & { readonly nodeKey: PublicKey | undefined };
 
@@ -118,6 +121,7 @@ export const statusEndpoint: Endpoint<NoParams, StatusSummary> = {
         dueSize,
         isBehind,
         isDiskFull,
+        lacksChangeList,
         isSigning,
       }) => ({
         moniker: textIn(moniker),
@@ -129,6 +133,7 @@ export const statusEndpoint: Endpoint<NoParams, StatusSummary> = {
         dueSize: naturalIn(dueSize),
         isBehind: isBehind === true,
         isDiskFull: isDiskFull === true,
+        lacksChangeList: lacksChangeList === true,
         isSigning: typeof isSigning === "boolean" ? isSigning : undefined,
       }),
     ),

@@ -121,6 +121,8 @@ export class Administration {
     const { group, verifier, configuration } = this.#config;
     const decoded = readPolicy(bytes, group, verifier);
     if (!decoded.ok) return this.#ledger.ignore(decoded.error.code, author);
+    if (decoded.value.record.nonce && !hasRule("policyNonces", this.#ledger.state))
+      return this.#ledger.ignore("NOT_SUPPORTED", author);
     if (this.#isKnown(decoded.value.id)) return this.#ledger.ignore("DUPLICATE_UPDATE", author);
     // If several administrators must sign, a single one cannot grant anything. That requires a signed change.
     if (configuration.threshold > 1) return this.#ledger.ignore("TOO_FEW_SIGNATURES", author);

@@ -202,15 +202,18 @@ export interface PolicyRecord {
   readonly trees: readonly string[];
   /** Updates of the publisher that are accepted in an hour; `undefined` for `limits.updatesPerHour`. */
   readonly perHour?: number | undefined;
+  /** 16 random bytes, so that no earlier record has the same id and receipt. Needs protocol version 5. */
+  readonly nonce?: Uint8Array | undefined;
 }
 
 export type SignedPolicy = Signed<PolicyRecord>;
 
 const policyShape: Shape<PolicyRecord> = (value, what) => {
-  const [group, administrator, version, publisher, name, trees, perHour] = fields(6, 1)(
+  const [group, administrator, version, publisher, name, trees, limit, nonce] = fields(6, 2)(
     value,
     what,
   );
+  const perHour = nonce !== undefined && limit === null ? undefined : limit;
   return {
     group: digest(group, `${what}.group`),
     administrator: publicKey(administrator, `${what}.administrator`),
@@ -219,11 +222,14 @@ const policyShape: Shape<PolicyRecord> = (value, what) => {
     name: text(limits.treeNameBytesMax)(name, `${what}.name`),
     trees: list(text(limits.grantBytesMax), limits.grantsMax)(trees, `${what}.trees`),
     ...(perHour === undefined ? {} : { perHour: natural()(perHour, `${what}.perHour`) }),
+    ...(nonce === undefined ? {} : { nonce: exactBytes(16)(nonce, `${what}.nonce`) }),
   };
 };
 
 /** Signs a policy change with an administrator's key. */
 export function signPolicy(record: PolicyRecord, signer: Signer): SignedPolicy {
+  const { perHour, nonce } = record;
+  const limit = perHour === undefined ? [] : [perHour];
   const body = encode([
     fromHex(record.group),
     fromHex(record.administrator),
@@ -231,7 +237,7 @@ export function signPolicy(record: PolicyRecord, signer: Signer): SignedPolicy {
     fromHex(record.publisher),
     record.name,
     record.trees,
-    ...(record.perHour === undefined ? [] : [record.perHour]),
+    ...(nonce === undefined ? limit : [perHour ?? null, nonce]),
   ]);
   return signBody("policy-change", { record, body, signer });
 }

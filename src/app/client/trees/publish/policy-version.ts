@@ -19,24 +19,27 @@ const pauseMs = 100;
  * later one has revoked the same rights.
  */
 export async function policyVersion(trust: Trust, servers: readonly string[]): Promise<number> {
-  return (await certifiedPolicy(trust, servers))?.version ?? 0;
+  return (await certifiedPolicy(trust, servers, { isPatient: true }))?.version ?? 0;
 }
 
 /**
  * Returns the policy of the newest certified state; `undefined` if no server proves a state whose log has at least
- * `logSizeMin` leaves.
+ * `logSizeMin` leaves. A caller that signs for that policy should set `isPatient`, and so wait for a quorum.
  */
 export async function certifiedPolicy(
   trust: Trust,
   servers: readonly string[],
-  logSizeMin = 0,
+  {
+    logSizeMin = 0,
+    isPatient = false,
+  }: { readonly logSizeMin?: number; readonly isPatient?: boolean } = {},
 ): Promise<Policy | undefined> {
   const client = new MirrorClient({
     trust,
     servers,
     marks: "none",
     maxAgeS: Infinity,
-    isPatient: true,
+    isPatient,
   });
   for (const endMs = performance.now() + timeoutMs; ; await sleep(pauseMs)) {
     const head = await tryNewestHead(client);

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { compareText, type Digest, runToEnd } from "../../../../core/base/index.ts";
+import { compareText, type Digest, hasRule, runToEnd, toHex } from "../../../../core/base/index.ts";
 import type { Signer } from "../../../../core/crypto/index.ts";
 import {
   type Change,
@@ -21,6 +21,7 @@ import { sortByResponsiveness } from "../read/any-server.ts";
 import { EarlyFetches } from "./early-fetches.ts";
 import { findChanged, suggestsChange } from "./find-changed.ts";
 import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
+import { fetchProtocol } from "./network-protocol.ts";
 import type { Plan } from "./plan.ts";
 import { policyVersion } from "./policy-version.ts";
 import { refuseSecretFiles } from "./private-keys.ts";
@@ -197,14 +198,23 @@ export async function changePublisher(options: {
 }): Promise<Published> {
   const { trust, signer, publisher, name, trees, perHour } = options;
   const writers = await sortByResponsiveness(options.writers);
+  const [version, protocol] = await Promise.all([
+    policyVersion(trust, writers),
+    fetchProtocol(trust, writers),
+  ]);
+  // For a stale version, an equal record may be certified already, and its receipt would pass for this one's. Without
+  // nonces, a revocation can at least use its name, which nothing reads.
+  const nonce = randomBytes(16);
+  const hasNonce = hasRule("policyNonces", { protocol });
   const record = {
     group: trust.network.group,
     administrator: signer.publicKey,
-    version: await policyVersion(trust, writers),
+    version,
     publisher,
-    name,
+    name: hasNonce || trees.length > 0 ? name : toHex(nonce),
     trees,
     perHour,
+    nonce: hasNonce ? nonce : undefined,
   };
   const change = signPolicy(record, signer);
   const published = await submitWithFailover(
