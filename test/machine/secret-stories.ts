@@ -25,6 +25,7 @@ const failure = await simulated.play(1, async () => {
     complaint: { protocol: 1 },
     framed: { protocol: 4 },
     replayedRevocation: { protocol: 4 },
+    inventedReports: { protocol: 4 },
   }[name as string];
   const world = await World.start(
     { seed: 1, consensus: "dag", writers: name === "growth" ? 1 : 4, ...version },

@@ -26,6 +26,7 @@ for (const [story, title] of Object.entries({
   replayedKey: "key create does not print a revoked key of the same name",
   replayedChange: "a grant is not confirmed by the receipt of an equal one",
   replayedRevocation: "nor is a revocation, even in protocol version 4",
+  inventedReports: "one server can neither skip an upgrade nor slip in a change under a short id",
   evidenceFlood: "a writer that cannot keep a proof says so",
   collectedRelease: "a collection keeps what an open embargo has yet to release",
   refounding: "commands name the key and the embargo that a refounding lost, and the cure works",

@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import {
+  agreementThreshold,
   type EpochTrust,
   fetchRefusalCause,
   findRefusal,
@@ -19,6 +20,7 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
   CodedError,
   type Digest,
+  defined,
   fromBase64,
   limits,
   type PublicKey,
@@ -32,6 +34,7 @@ import {
   type Member,
   missingSignatures,
 } from "../../core/committee/index.ts";
+import { taggedDigest } from "../../core/crypto/index.ts";
 import { type SignedChange, signChange, signProposed } from "../../core/mirror/index.ts";
 import { type LoadedKey, loadKeyFile } from "../../io/files/index.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
@@ -67,21 +70,44 @@ const pollMs = 300;
 /** A change that is not committed within this time is also submitted to the next server, milliseconds. */
 const resubmitMs = 3000;
 
-/**
- * Queries most servers, and returns an epoch report that is at least as new as that of an honest host. A single host
- * may have missed a recent decision. The report is not verified.
- */
+/** Queries most servers. No report is verified, so a decision needs the agreement of more than f. */
+export async function fetchEpochReports(
+  options: CommonOptions,
+  trust: EpochTrust,
+): Promise<readonly EpochReport[]> {
+  const servers = selectServers(options, trust);
+  const reports = await requestQuorum(servers, requestEpochReport);
+  // If no server responded, `requestAny` throws an error with the reasons.
+  return reports.length > 0 ? reports : [(await requestAny(servers, requestEpochReport)).response];
+}
+
+/** Returns an epoch report to display. If the servers disagree, it may be that of a dishonest one. */
 export async function fetchEpochReport(
   options: CommonOptions,
   trust: EpochTrust,
 ): Promise<EpochReport> {
-  const servers = selectServers(options, trust);
-  const reports = await requestQuorum(servers, requestEpochReport);
-  // If no server responded, `requestAny` throws an error with the reasons.
-  return (
-    newestReport(reports, trust.network.faults.f) ??
-    (await requestAny(servers, requestEpochReport)).response
+  const reports = await fetchEpochReports(options, trust);
+  return defined(newestReport(reports, trust.network.faults.f), "a server has responded");
+}
+
+/** Nobody can make up a change whose id begins with this many given digits. */
+const bindingDigits = 16;
+
+/** Returns the changes that an id prefix may select. For a short one, more than f servers must list them. */
+export async function fetchSelectable<T extends { readonly id: string }>(
+  text: string,
+  changesOf: (report: EpochReport) => readonly T[],
+  { trust, options }: Submission,
+): Promise<readonly T[]> {
+  const lists = (await fetchEpochReports(options, trust)).map(changesOf);
+  const needed = agreementThreshold(trust, selectServers(options, trust));
+  const matches = [...new Map(lists.flat().map((one) => [one.id, one])).values()].filter(({ id }) =>
+    id.startsWith(text),
   );
+  const confirmed = matches.filter(
+    ({ id }) => lists.filter((list) => list.some((one) => one.id === id)).length >= needed,
+  );
+  return confirmed.length > 0 || text.length < bindingDigits ? confirmed : matches;
 }
 
 /** Requests the epoch report of one server. */
@@ -141,14 +167,21 @@ export function newRecord(change: CommitteeChange, { network }: EpochTrust): Cha
 export async function signProposedChange(text: string, options: SignerOptions): Promise<void> {
   const trust = await loadNewestTrust(options);
   const keys = await loadAdministratorKeys(options);
-  const { proposals } = await fetchEpochReport(options, trust);
+  // A server may list a proposal with another record than its own.
+  const provenIn = ({ proposals }: EpochReport): EpochReport["proposals"] =>
+    proposals.filter(
+      ({ id, record }) => taggedDigest("change", fromBase64(record) ?? new Uint8Array(0)) === id,
+    );
+  const proposals = await fetchSelectable(text, provenIn, { trust, options });
   const chosen = findByIdPrefix(proposals, text, {
     idOf: ({ id }) => id,
     what: "proposed change",
-    next: "list them with: smalti member plan",
+    next: "pass all 16 digits; list them with: smalti member plan",
   });
   const own = keys.map(({ publicKey }) => publicKey);
-  if (own.every((key) => chosen.signers.includes(key)))
+  const isSigned = ({ proposals: listed }: EpochReport): boolean =>
+    listed.some(({ id, signers }) => id === chosen.id && own.every((key) => signers.includes(key)));
+  if ((await fetchEpochReports(options, trust)).every(isSigned))
     throw new CodedError(
       "KNOWN_SIGNATURE",
       `this key has already signed the change; it still needs ${chosen.missing} other administrator${chosen.missing === 1 ? "" : "s"}`,
@@ -157,11 +190,6 @@ export async function signProposedChange(text: string, options: SignerOptions): 
   const signing = { group: trust.network.group, signers: keys.map(({ signer }) => signer) };
   const signed = signProposed(body, signing);
   if (!signed.ok) throw new CodedError(signed.error.code, signed.error.detail);
-  if (signed.value.id !== chosen.id)
-    throw new CodedError(
-      "WRONG_PROOF",
-      "the change that the server sent does not match its id; try another server with --from",
-    );
   // Show what the key really signs: the server's description may differ.
   printStderr(`signing: ${changeText(signed.value.record.change)}`);
   await submitChange(signed.value, { trust, options });

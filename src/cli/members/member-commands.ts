@@ -26,6 +26,7 @@ import { printJson, printLine, printStderr, printTable } from "../lib/output.ts"
 import { addMember } from "./add-member.ts";
 import {
   fetchEpochReport,
+  fetchSelectable,
   findMember,
   type HostLabels,
   labelFlag,
@@ -129,8 +130,13 @@ async function describe(text: string, options: DescribeOptions): Promise<void> {
 }
 
 async function withdraw(text: string, options: SignerOptions): Promise<void> {
-  const { planned, proposals } = await fetchEpochReport(options, await loadNewestTrust(options));
-  const { id } = findByIdPrefix([...planned, ...proposals], text, {
+  const trust = await loadNewestTrust(options);
+  const changes = await fetchSelectable(
+    text,
+    ({ planned, proposals }) => [...planned, ...proposals],
+    { trust, options },
+  );
+  const { id } = findByIdPrefix(changes, text, {
     idOf: (change) => change.id,
     what: "change",
     next: "list them with: smalti member plan",

@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
 import type { EpochTrust } from "../../app/client/trees/index.ts";
 import { type EpochReport, readProtocolStatus } from "../../app/shared/api/index.ts";
-import { CodedError, protocolVersions } from "../../core/base/index.ts";
+import { CodedError, defined, protocolVersions } from "../../core/base/index.ts";
 import {
   changeApprovers,
   changeText,
@@ -22,13 +22,14 @@ import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { protocolFlag } from "../lib/protocol-flag.ts";
 import { plannedUpgradeText, protocolLines, targetVersion } from "../lib/protocol-text.ts";
 import {
-  fetchEpochReport,
+  fetchEpochReports,
   loadAdministratorKeys,
   loadNewestTrust,
   newRecord,
   type SignerOptions,
   submitChange,
 } from "./change.ts";
+import { newestReport } from "./epoch-report.ts";
 import { readProposal, writeProposal } from "./upgrade-proposal.ts";
 import {
   addressConflicts,
@@ -78,8 +79,9 @@ async function upgrade(options: UpgradeFlags): Promise<void> {
   const proposal =
     options.proposal === undefined ? undefined : await readProposal(options.proposal, trust);
   const version = proposal?.upgrade.version ?? options.to ?? protocolVersions.newest;
-  const report = await fetchEpochReport(options, trust);
-  if (reportIfUpgraded(report, version, options)) return;
+  const reports = await fetchEpochReports(options, trust);
+  if (reportIfUpgraded(confirmedVersions(reports, trust), version, options)) return;
+  const report = defined(newestReport(reports, trust.network.faults.f), "a server has responded");
   const keys = await loadUpgradeKeys(options, trust);
   // Every signer checks the writers again: the proposal may be old, or its author dishonest.
   const support = await announcementsFor(version, { options, trust, report });
@@ -155,15 +157,30 @@ async function announcementsFor(
   return writers.flatMap((writer) => writer.support ?? []);
 }
 
+interface Versions {
+  readonly current: number;
+  readonly planned: number;
+}
+
+/** The highest versions that more than f servers report, or all that respond. */
+function confirmedVersions(reports: readonly EpochReport[], { network }: EpochTrust): Versions {
+  const statuses = reports.map(readProtocolStatus);
+  const confirmed = (versions: readonly number[]): number =>
+    Math.min(...versions.toSorted((a, b) => b - a).slice(0, network.faults.f + 1));
+  return {
+    current: confirmed(statuses.map(({ version }) => version)),
+    planned: confirmed(statuses.map(({ version, planned = version }) => planned)),
+  };
+}
+
 /**
  * Returns true, and prints why, if the version is already running or planned. Throws USAGE if `--to` is an earlier one.
  */
 function reportIfUpgraded(
-  report: EpochReport,
+  { current, planned }: Versions,
   version: number,
   { output, to }: UpgradeFlags,
 ): boolean {
-  const { version: current, planned = current } = readProtocolStatus(report);
   if (to !== undefined && to < current)
     throw new CodedError(
       "USAGE",

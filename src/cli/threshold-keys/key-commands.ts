@@ -6,8 +6,10 @@ import {
   type EpochTrust,
   fetchLeafIndex,
   fetchProtocol,
+  requestQuorum,
   shareRecipients,
 } from "../../app/client/trees/index.ts";
+import { call, thresholdKeysEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
   CodedError,
@@ -165,8 +167,16 @@ async function checkNewName(request: KeyRequest, options: CommonOptions): Promis
       `${JSON.stringify(name)} is not a valid key name: use at most 64 ASCII letters, digits and . _ + -`,
     );
   const trust = await loadNewestTrust(options);
-  const known = (await fetchKeyRows(options, trust)).find((row) => row.name === name);
-  if (known !== undefined) refuseRepeat(request, known.publicKey !== undefined);
+  const lists = await requestQuorum(selectServers(options, trust), (server, signal) =>
+    call(server, thresholdKeysEndpoint, {}, { signal }),
+  );
+  const rows = lists.flatMap(({ keys }) => keys.find((row) => row.name === name) ?? []);
+  // Execution decides if the servers disagree.
+  if (rows.length > Math.min(trust.network.faults.f, lists.length - 1) && rows.length > 0)
+    refuseRepeat(
+      request,
+      rows.every(({ publicKey }) => publicKey !== undefined),
+    );
 }
 
 async function create(name: string, options: NewKeyOptions): Promise<void> {

@@ -5,7 +5,10 @@ import { createServer } from "node:http";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { defined } from "../../../src/core/base/index.ts";
+import { defined, toBase64 } from "../../../src/core/base/index.ts";
+import { encode } from "../../../src/core/codec/index.ts";
+import { changeRecordValue } from "../../../src/core/committee/changes.ts";
+import { taggedDigest } from "../../../src/core/crypto/index.ts";
 import { newKey } from "../../../src/io/files/index.ts";
 import type { Ran } from "../../support/hosts/net.ts";
 import type { World } from "../../walk/world.ts";
@@ -133,3 +136,33 @@ export async function replayedChange(world: World): Promise<void> {
 }
 
 export const replayedRevocation: typeof replayedChange = replayedChange;
+
+/** One of two servers invents a protocol version and a proposal. */
+export async function inventedReports(world: World): Promise<void> {
+  const [first = "", second = ""] = world.writers;
+  const { group } = world.net.trust.network;
+  const change = { kind: "length", lengthMs: 86_400_000 } as const;
+  const record = { group, nonce: "00".repeat(16), untilMs: Date.now() + 3_600_000, change };
+  const body = encode(changeRecordValue(record));
+  const id = taggedDigest("change", body);
+  const proposal = { id, change: "", signers: [], missing: 1, untilMs: 0, record: toBase64(body) };
+  const lies = { nowMs: 0, protocol: { version: 5, supported: 5 }, proposals: [proposal] };
+  const liar = await proxy(world, first, async (request, forward) => {
+    const reply = await forward();
+    if (!request.includes("epoch.json")) return reply;
+    return {
+      ...reply,
+      body: Buffer.from(JSON.stringify({ ...JSON.parse(String(reply.body)), ...lies })),
+    };
+  });
+  const from = [second, liar];
+  assert.match(
+    (await administer(world, from, "member", "sign", id.slice(0, 4))).stderr,
+    /no proposed change/,
+  );
+  assert.match(
+    (await administer(world, from, "member", "sign", id.slice(0, 16))).stdout,
+    /decided/,
+  );
+  assert.match((await administer(world, from, "epoch", "upgrade")).stdout, /decided/);
+}

@@ -2,6 +2,7 @@ import {
   type Digest,
   fail,
   flagDays,
+  hasRule,
   limits,
   ok,
   type PublicKey,
@@ -363,6 +364,8 @@ export class UploadService {
     if (!this.#writer.state.policy.administrators.includes(change.value.record.administrator)) {
       return fail("NOT_PERMITTED", "the key is not an administrator's");
     }
+    if (change.value.record.nonce && !hasRule("policyNonces", this.#writer.state))
+      return fail("NOT_SUPPORTED", "this needs protocol version 5; run: smalti epoch upgrade");
     if (this.#network.configuration.threshold > 1)
       return fail(
         "TOO_FEW_SIGNATURES",

@@ -198,20 +198,21 @@ export async function changePublisher(options: {
 }): Promise<Published> {
   const { trust, signer, publisher, name, trees, perHour } = options;
   const writers = await sortByResponsiveness(options.writers);
-  const [version, protocol] = await Promise.all([
+  // For a stale version, an equal record may be certified already, and its receipt would pass for this one's. A
+  // revocation has its nonce in the name, which nothing reads, because that works in every protocol version.
+  const isRevocation = trees.length === 0;
+  const [version, hasNonce] = await Promise.all([
     policyVersion(trust, writers),
-    fetchProtocol(trust, writers),
+    !isRevocation &&
+      fetchProtocol(trust, writers).then((protocol) => hasRule("policyNonces", { protocol })),
   ]);
-  // For a stale version, an equal record may be certified already, and its receipt would pass for this one's. Without
-  // nonces, a revocation can at least use its name, which nothing reads.
   const nonce = randomBytes(16);
-  const hasNonce = hasRule("policyNonces", { protocol });
   const record = {
     group: trust.network.group,
     administrator: signer.publicKey,
     version,
     publisher,
-    name: hasNonce || trees.length > 0 ? name : toHex(nonce),
+    name: isRevocation ? toHex(nonce) : name,
     trees,
     perHour,
     nonce: hasNonce ? nonce : undefined,
