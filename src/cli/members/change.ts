@@ -107,7 +107,9 @@ export async function fetchSelectable<T extends { readonly id: string }>(
   const confirmed = matches.filter(
     ({ id }) => lists.filter((list) => list.some((one) => one.id === id)).length >= needed,
   );
-  return confirmed.length > 0 || text.length < bindingDigits ? confirmed : matches;
+  if (text.length >= bindingDigits) return confirmed.length > 0 ? confirmed : matches;
+  // A server that omits a change must not make the prefix unique.
+  return matches.length > 1 ? matches : confirmed;
 }
 
 /** Requests the epoch report of one server. */
@@ -192,7 +194,26 @@ export async function signProposedChange(text: string, options: SignerOptions): 
   if (!signed.ok) throw new CodedError(signed.error.code, signed.error.detail);
   // Show what the key really signs: the server's description may differ.
   printStderr(`signing: ${changeText(signed.value.record.change)}`);
-  await submitChange(signed.value, { trust, options });
+  await submitSigned(signed.value, { trust, options });
+}
+
+/**
+ * Submits more signatures for an existing change. Throws CONFLICT if it is decided already: its receipt stays valid
+ * after a withdrawal, and would pass for the outcome.
+ */
+export async function submitSigned(
+  signed: SignedChange,
+  { trust, options }: Submission,
+): Promise<void> {
+  const statuses = await requestQuorum(selectServers(options, trust), (server, signal) =>
+    requestStatus(trust, server, { id: signed.id, timeoutMs: 5000, signal }),
+  );
+  if (statuses.some(({ settled }) => settled?.verified.outcome === "published"))
+    throw new CodedError(
+      "CONFLICT",
+      "this change was decided earlier, and may have been withdrawn since; if it is needed, propose it again; see: smalti member plan",
+    );
+  await submitChange(signed, { trust, options });
 }
 
 /** Loads the keys of `--sign-with`. */
@@ -211,7 +232,7 @@ interface Submission {
 const progressDelayMs = 5000;
 
 /** Submits a signed change, and prints the outcome. Returns whether it needs no more signatures. */
-export async function submitChange(signed: SignedChange, submission: Submission): Promise<boolean> {
+async function submitChange(signed: SignedChange, submission: Submission): Promise<boolean> {
   const progressTimer = setTimeout(
     () => printStderr("waiting for a quorum of writers to commit the change; see: smalti status"),
     progressDelayMs,

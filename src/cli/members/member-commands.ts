@@ -139,7 +139,7 @@ async function withdraw(text: string, options: SignerOptions): Promise<void> {
   const { id } = findByIdPrefix(changes, text, {
     idOf: (change) => change.id,
     what: "change",
-    next: "list them with: smalti member plan",
+    next: "pass all 16 digits; list them with: smalti member plan",
     code: "USAGE",
   });
   return proposeChange({ kind: "withdraw", id }, options);

@@ -27,7 +27,7 @@ import {
   loadNewestTrust,
   newRecord,
   type SignerOptions,
-  submitChange,
+  submitSigned,
 } from "./change.ts";
 import { newestReport } from "./epoch-report.ts";
 import { readProposal, writeProposal } from "./upgrade-proposal.ts";
@@ -130,7 +130,7 @@ async function signAndSubmit(
   const signed = withSignatures(change, signers, { configuration, verifier: trust.verifier });
   const signedBy = new Set(signed.signatures.map(([key]) => key));
   const missing = missingSignatures(configuration, record.change, signedBy);
-  if (missing === 0) return void (await submitChange(signed, { trust, options }));
+  if (missing === 0) return void (await submitSigned(signed, { trust, options }));
   const file = options.proposal ?? `upgrade-${id.slice(0, 16)}.json`;
   await writeProposal(file, signed);
   const text = `waits for ${missing} more signature${missing === 1 ? "" : "s"}: give ${file} to the next signer, who runs: smalti epoch upgrade --proposal FILE`;
@@ -162,15 +162,13 @@ interface Versions {
   readonly planned: number;
 }
 
-/** The highest versions that more than f servers report, or all that respond. */
+/** The highest version that more than f servers run, and the one that all of them plan: a plan can be withdrawn. */
 function confirmedVersions(reports: readonly EpochReport[], { network }: EpochTrust): Versions {
   const statuses = reports.map(readProtocolStatus);
-  const confirmed = (versions: readonly number[]): number =>
-    Math.min(...versions.toSorted((a, b) => b - a).slice(0, network.faults.f + 1));
-  return {
-    current: confirmed(statuses.map(({ version }) => version)),
-    planned: confirmed(statuses.map(({ version, planned = version }) => planned)),
-  };
+  const running = statuses.map(({ version }) => version).sort((a, b) => b - a);
+  const current = Math.min(...running.slice(0, network.faults.f + 1));
+  const planned = Math.min(...statuses.map(({ version, planned = version }) => planned));
+  return { current, planned: Math.max(current, planned) };
 }
 
 /**

@@ -164,5 +164,10 @@ export async function inventedReports(world: World): Promise<void> {
     (await administer(world, from, "member", "sign", id.slice(0, 16))).stdout,
     /decided/,
   );
+  await administer(world, from, "member", "withdraw", id.slice(0, 16));
+  assert.match(
+    (await administer(world, from, "member", "sign", id.slice(0, 16))).stderr,
+    /decided earlier/,
+  );
   assert.match((await administer(world, from, "epoch", "upgrade")).stdout, /decided/);
 }
