@@ -38,6 +38,7 @@ export class SimBlobStore implements BlobStore {
   readonly suspects: BlobStore["suspects"] = {
     onAdded: () => undefined,
     add: () => undefined,
+    probe: async () => undefined,
     size: () => undefined,
     all: () => Readable.from([]),
     recheck: async (digest) => this.has(digest),

@@ -805,8 +805,8 @@ export const gateMutants = [
   },
   {
     file: "io/storage/cold-cache.js",
-    find: "if (!isInBucket)",
-    put: "if (false)",
+    find: "this.#uploaded.has(name) ?",
+    put: "true ?",
     says: "a bucket: an eviction trusts the index",
     test: "io/storage/bucket-mishaps",
   },
@@ -819,8 +819,8 @@ export const gateMutants = [
   },
   {
     file: "io/storage/cold-files.js",
-    find: 'this.#index.set(name, "remove");\n        await this.#index.flushed();',
-    put: "",
+    find: 'this.#index.set(name, "remove");\n        // The erasure',
+    put: "// The erasure",
     says: "a bucket: an unconfirmed upload is forgotten",
     test: "io/storage/bucket-mishaps",
   },
@@ -836,6 +836,13 @@ export const gateMutants = [
     find: "if (hasRun)",
     put: "if (false)",
     says: "a store: a sole writer starts on an empty mount point of its content",
+    test: "walk/accidents",
+  },
+  {
+    file: "io/storage/blob-suspects.js",
+    find: "if (await isPresent(digest, location))",
+    put: "if (true)",
+    says: "a store: a writer acknowledges what only its index has",
     test: "walk/accidents",
   },
 ];

@@ -145,6 +145,11 @@ const stories = {
     assert.match(String(await host.get(".smalti/status.json")), /waits for the change list/);
     await assert.rejects(host.remote("check"), /waits for a change list|NO_SERVER/);
   },
+  async unnoticedLoss(host: SoleHost): Promise<void> {
+    await rm(largePath(host.data, sha256Text("new".repeat(100_000))));
+    await host.publish("u", present);
+    assert.equal(await host.get("u/large"), present.get("large"));
+  },
   async liftedTakedown(host: SoleHost): Promise<void> {
     const as = ["--reason", "test", "--key", host.keys.administrator];
     const notice = await host.remote("takedown", "t/large", ...as);

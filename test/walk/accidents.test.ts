@@ -14,6 +14,7 @@ for (const [story, title] of Object.entries({
   lostBeforeRebuild: "a sole writer serves the rest after a rebuild, and fsck names the lost file",
   absentContent: "neither a sole writer nor its fsck accepts an empty mount point",
   lostChangeList: "a host says that it cannot execute without a change list",
+  unnoticedLoss: "a writer acknowledges no file that only its index has",
   liftedTakedown: "fsck reports content that is missing after a lift",
   namedTooLate: "a height whose content is gone gets no name",
   fullDisk: "a host serves and restarts on a full disk, and publishes once there is space",

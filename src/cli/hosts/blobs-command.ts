@@ -5,7 +5,7 @@ import {
   blobStoreEndpoint,
   migrateBlobsEndpoint,
 } from "../../app/shared/api/index.ts";
-import { bytesText } from "../../core/base/index.ts";
+import { bytesText, CodedError } from "../../core/base/index.ts";
 import { callAdminPort } from "../lib/admin-port.ts";
 import { type CommonOptions, withHome, withOutput } from "../lib/context.ts";
 import { printJson, printLine, printStderr, printTable } from "../lib/output.ts";
@@ -69,6 +69,11 @@ async function migrate(destination: string, options: CommonOptions): Promise<voi
   } finally {
     bar.stop();
   }
+  if (report.in !== destination)
+    throw new CodedError(
+      "CONFLICT",
+      `another command has moved the content to ${report.in} meanwhile`,
+    );
   printReport(report, options);
   if (destination === "disk" && options.output !== "json")
     printLine(

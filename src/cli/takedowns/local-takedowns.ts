@@ -1,12 +1,16 @@
 // The operator's choices for one host. They are files in its home, so the host need not be running.
 
+import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { AbsentError, NoticeBoard } from "../../app/client/trees/index.ts";
 import { homeOf, loadConfig } from "../../app/host/config/index.ts";
 import { OperatorChoices } from "../../app/host/takedown/index.ts";
 import { applyTakedownsEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import type { Digest } from "../../core/base/index.ts";
+import { CodedError } from "../../core/base/index.ts";
 import { isInForce } from "../../core/mirror/index.ts";
+import { lockDirectory } from "../../io/files/index.ts";
 import { callAdminPort } from "../lib/admin-port.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, homeDirectory, openClient } from "../lib/context.ts";
@@ -95,7 +99,21 @@ async function notifyHost(options: CommonOptions): Promise<boolean> {
     return true;
   } catch (error) {
     const { code } = error as { code?: unknown };
-    if (code === "ECONNREFUSED" || code === "OTHER_HOST") return false;
-    throw error;
+    if (code !== "ECONNREFUSED" && code !== "OTHER_HOST") throw error;
+    if (!(await isInUse(options))) return false;
+    throw new CodedError(
+      "IDENTITY_IN_USE",
+      "this is recorded, but the host is running and cannot be reached from here, so it has no effect yet; restart the host, or run this command where it runs (docker exec, kubectl exec)",
+    );
   }
+}
+
+/** Whether a process has locked the data directory, perhaps in another container. */
+async function isInUse(options: CommonOptions): Promise<boolean> {
+  const directory = homeDirectory(options);
+  const { dataDirectory } = homeOf(directory, await loadConfig(directory));
+  if (!existsSync(join(dataDirectory, "lock"))) return false;
+  const lock = await lockDirectory(dataDirectory);
+  await lock?.release();
+  return lock === undefined;
 }

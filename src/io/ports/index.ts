@@ -157,7 +157,9 @@ export interface SizedBlob {
  */
 export interface BlobStore {
   /** The files that are also in a bucket, if the host has one. */
-  readonly cold?: { report(): BlobsReport; target: BlobsReport["in"] } | undefined;
+  readonly cold?:
+    | { report(): BlobsReport; target: BlobsReport["in"]; checkRoom(): Promise<void> }
+    | undefined;
   readonly erasure: BlobErasure;
   readonly space: BlobSpace;
   readonly suspects: BlobSuspects;
@@ -279,6 +281,8 @@ export interface BlobSuspects {
   onAdded: () => void;
   /** Adds a blob that is needed, and is missing or damaged. */
   add(blob: SizedBlob): void;
+  /** Adds those of these stored blobs whose files are absent or too short. It reads no content. */
+  probe(digests: Iterable<Digest>): Promise<void>;
   /** The size of a suspect; `undefined` for other blobs. */
   size(digest: Digest): number | undefined;
   /** The suspects in the order of their digests, from the one after `after` on. */

@@ -129,8 +129,11 @@ export class BlobReader {
       });
       return bytes !== undefined && sha256(bytes) === digest ? bytes : undefined;
     };
-    const bytes = (await read()) ?? ((await this.#restorePacked(position, size)) && (await read()));
-    if (bytes instanceof Uint8Array) {
+    const range = { start: position.offset, end: position.offset + headBytes + size };
+    const bytes =
+      (await read()) ??
+      (await this.#deps.cold?.cache.whileRestored(packName(position.segment), range, read));
+    if (bytes !== undefined) {
       this.#deps.recent.set(digest, bytes);
       return bytes;
     }
@@ -138,12 +141,6 @@ export class BlobReader {
     if (current?.kind === "packed" && this.#isMoved(digest, position))
       return this.#readPacked(digest, current);
     throw new BlobError("BLOB_CORRUPT", digest, `blob ${digest} is damaged in its pack`);
-  }
-
-  /** Restores the record of a small blob from the bucket. Returns false or `undefined` if no bucket has it. */
-  #restorePacked({ segment, offset }: Position, size: number): Promise<boolean | undefined> {
-    const range = { start: offset, end: offset + headBytes + size };
-    return this.#deps.cold?.cache.restore(packName(segment), range) ?? Promise.resolve(undefined);
   }
 
   /** Whether compaction moved the blob while it was being read. */

@@ -1,19 +1,24 @@
+import { setImmediate } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
 import { BoundedMap, type Digest } from "../../core/base/index.ts";
 import { BlobError, type BlobSuspects, type SizedBlob } from "../ports/index.ts";
 import type { FileBlobErasure } from "./blob-erasure.ts";
 import type { BlobIndex } from "./blob-index.ts";
-import type { PackedLocation } from "./blob-location.ts";
+import type { BlobLocation, PackedLocation } from "./blob-location.ts";
 import type { ColdFiles } from "./cold-files.ts";
 import type { LargeBlobs } from "./large-blobs.ts";
 import { indicatesDamage, largeName } from "./large-files.ts";
+import type { FileRecordLog } from "./record-log.ts";
 
 /** A failed check is repeated at the earliest after this multiple of its duration, if that took `cheapMs` or more. */
 const pause = { factor: 100, cheapMs: 20 };
 const pausedMax = 65_536;
+const probesPerYield = 1024;
 
 interface SuspectsDeps {
   readonly index: BlobIndex;
   readonly large: LargeBlobs;
+  readonly packs: FileRecordLog;
   readonly cold: ColdFiles | undefined;
   readonly erasure: FileBlobErasure;
   /** Reads and verifies a small blob. */
@@ -41,6 +46,31 @@ export class FileBlobSuspects implements BlobSuspects {
     const location = isKnown ? entry.location : ({ kind: "large", size } as const);
     index.put(digest, { state: "suspect", location });
     this.onAdded();
+  }
+
+  async probe(digests: Iterable<Digest>): Promise<void> {
+    const { index, large, packs } = this.#deps;
+    let sealed: ReturnType<FileRecordLog["sealed"]> | undefined;
+    const isPresent = async (digest: Digest, location: BlobLocation): Promise<boolean> => {
+      if (location.kind === "large") return large.files.isPresent(digest, location.size);
+      const { segment, offset } = location.position;
+      sealed ??= packs.sealed();
+      return ((await sealed)[segment]?.bytes ?? Infinity) >= offset + location.size;
+    };
+    const firstOpen = packs.end.segment;
+    let count = 0;
+    for (const digest of digests) {
+      if (++count % probesPerYield === 0) await setImmediate();
+      const location = index.get(digest);
+      if (
+        location === undefined ||
+        (location.kind === "packed" && location.position.segment >= firstOpen)
+      )
+        continue;
+      if (await isPresent(digest, location)) continue;
+      // Compaction may have moved it meanwhile.
+      if (isDeepStrictEqual(index.get(digest), location)) this.add({ digest, size: location.size });
+    }
   }
 
   /** Makes a stored blob a suspect if the error of a read indicates damage. Returns the error to throw. */

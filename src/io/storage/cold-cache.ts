@@ -1,9 +1,9 @@
-import { constants } from "node:fs";
+import { constants, type Stats } from "node:fs";
 import { mkdir, open, stat, truncate } from "node:fs/promises";
 import { dirname } from "node:path";
 import { BoundedMap, BoundedSet } from "../../core/base/index.ts";
 import { diskSpace, syncDirectory, writeFully } from "../files/index.ts";
-import { type Bucket, BucketError } from "../ports/index.ts";
+import { type Bucket, BucketError, DiskFullError } from "../ports/index.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
 
@@ -15,6 +15,8 @@ const pinnedMs = 30_000;
 const trackedFilesMax = 4096;
 /** The end of a file that is compared with its object before an eviction. */
 const comparedBytes = 256;
+
+type Range = Readonly<Record<"start" | "end", number>>;
 
 interface ColdCacheDeps {
   readonly directory: string;
@@ -29,11 +31,13 @@ interface ColdCacheDeps {
   readonly isPinned: (name: string) => boolean;
   /** Called instead of an eviction if the bucket lacks the file, or has another one of that name. */
   readonly onMismatch: (name: string) => void;
+  /** Whether the disk has a whole and intact file of this size. */
+  readonly isIntact: (name: string, size: number) => Promise<boolean>;
 }
 
 /**
  * The local cache of files that are in a bucket. To evict a file, it replaces it by a hole (a sparse file) of the same
- * size. Code that reads a hole finds wrong checksums, calls {@link ColdCache.restore}, and reads again. So no index of
+ * size. Code that reads a hole finds wrong checksums, and reads again with {@link ColdCache.whileRestored}. So no index of
  * the cached bytes is needed.
  */
 export class ColdCache {
@@ -44,6 +48,10 @@ export class ColdCache {
   readonly #restoring = new Map<string, Promise<boolean>>();
   /** Files that this process has uploaded, and not evicted since. */
   readonly #uploaded = new BoundedSet<string>(trackedFilesMax, "oldest");
+  /** Reads that rely on restored bytes. Bound: the reads in progress. */
+  readonly #reads = new Set<{ readonly name: string }>();
+  /** How many evictions have begun. */
+  evictions = 0;
   #eviction: Promise<void> = Promise.resolve();
   /** Bytes on the disk of files that are also in the bucket. */
   #localBytes = 0;
@@ -68,6 +76,12 @@ export class ColdCache {
     return freeBytes < 2 * reserveBytes;
   }
 
+  /** Whether new content is about to be refused. Then even files that were just used give way. */
+  get #isShort(): boolean {
+    const { freeBytes, reserveBytes } = diskSpace(this.#deps.directory);
+    return freeBytes < 1.5 * reserveBytes + restoreUnitBytes;
+  }
+
   /** Counts the local bytes of a file that was just uploaded. */
   onUploaded(name: string, bytes: number): void {
     this.#uploaded.add(name);
@@ -86,7 +100,7 @@ export class ColdCache {
     for (let offset = 0; offset < size; offset += restoreUnitBytes) {
       if (this.#deps.signal.aborted) return false;
       const end = Math.min(size, offset + restoreUnitBytes);
-      if (!(await this.restore(name, { start: offset, end }))) return false;
+      if (!(await this.#restore(name, { start: offset, end }))) return false;
     }
     return true;
   }
@@ -99,13 +113,26 @@ export class ColdCache {
   }
 
   /**
-   * Restores bytes `start` to `end` of a file on the disk, and some adjacent ones. Returns false if the bucket does not
-   * have the file. Throws BucketError if it is unreachable.
+   * Restores a range of a file on the disk, and some adjacent bytes, and keeps them there while `read` runs. Returns
+   * `undefined` if the bucket does not have them. Throws BucketError if it is unreachable, and DISK_FULL.
    */
-  async restore(
+  async whileRestored<T>(
     name: string,
-    { start, end }: { readonly start: number; readonly end: number },
-  ): Promise<boolean> {
+    range: Range,
+    read: () => Promise<T>,
+  ): Promise<T | undefined> {
+    if (this.#deps.index.sizeOf(name) === undefined) return undefined;
+    if (this.#localBytes > 0 && this.#isShort) await this.evict();
+    const pin = { name };
+    this.#reads.add(pin);
+    try {
+      return (await this.#restore(name, range)) ? await read() : undefined;
+    } finally {
+      this.#reads.delete(pin);
+    }
+  }
+
+  async #restore(name: string, { start, end }: Range): Promise<boolean> {
     const size = this.#deps.index.sizeOf(name);
     if (size === undefined) return false;
     this.#touch(name);
@@ -130,6 +157,8 @@ export class ColdCache {
   async #get(name: string, [from, to]: readonly [number, number]): Promise<Uint8Array | undefined> {
     const bytes = await this.#deps.bucket.get(name, from, to);
     if (bytes === undefined || bytes.length === to - from) return bytes;
+    // An object that was cut off is damage, and not an outage.
+    if ((await this.#deps.bucket.get(name, to - 1, to))?.length === 0) return undefined;
     const reason = `it returned ${bytes.length} of ${to - from} bytes of ${name}`;
     throw new BucketError(this.#deps.bucket.where, reason);
   }
@@ -140,6 +169,12 @@ export class ColdCache {
     // The file counts as used from now on, so that it is not evicted before the bytes are read.
     this.#touch(name);
     if (this.#evicting?.name === name) await this.#evicting.done;
+    const { freeBytes, reserveBytes } = diskSpace(this.#deps.directory);
+    // The log and the state keep the other half.
+    if (freeBytes - bytes.length < reserveBytes / 2)
+      throw new DiskFullError(
+        "the disk is full: there is no room for content from the bucket; its operator must add space, or free some: smalti gc",
+      );
     if (!(await this.createHole(name))) return false;
     const file = await open(this.#path(name), "r+");
     try {
@@ -170,6 +205,12 @@ export class ColdCache {
     }
   }
 
+  /** Measures once no eviction is in progress. */
+  remeasure(): Promise<void> {
+    this.#eviction = this.#eviction.catch(() => undefined).then(() => this.measure());
+    return this.#eviction;
+  }
+
   /**
    * Evicts files until the cache fits its limit. Calls are serialised, since concurrent ones would count the same bytes
    * twice.
@@ -191,23 +232,25 @@ export class ColdCache {
   }
 
   #isInUse(name: string): boolean {
-    return performance.now() < (this.#lastUsedMs.get(name) ?? Number.NEGATIVE_INFINITY) + pinnedMs;
+    for (const read of this.#reads) if (read.name === name) return true;
+    const usedMs = this.#lastUsedMs.get(name) ?? Number.NEGATIVE_INFINITY;
+    return performance.now() < usedMs + pinnedMs && !this.#isShort;
   }
 
   async #evictFile(name: string, size: number): Promise<void> {
     const stats = await stat(this.#path(name)).catch(() => undefined);
     // A file with a second hard link is the base of a recipe (delta) that has not been expanded yet.
     if (stats === undefined || stats.blocks === 0 || stats.nlink > 1) return;
-    // An index from a backup may be wrong about the bucket.
-    const isInBucket =
-      this.#uploaded.has(name) || (stats.size <= size && (await this.#hasSameEnd(name, size)));
+    const verdict = this.#uploaded.has(name) ? "evict" : await this.#compare(name, size, stats);
     this.#uploaded.delete(name);
     // Bytes may be evicted only once the index entry that places them in the bucket is durable.
     await this.#deps.index.flushed();
     // In the meantime the file may have been used, or replaced by one that is not in the bucket.
     const { index, isPinned } = this.#deps;
     if (index.sizeOf(name) !== size || this.#isInUse(name) || isPinned(name)) return;
-    if (!isInBucket) return this.#deps.onMismatch(name);
+    if (verdict === "upload") this.#deps.onMismatch(name);
+    if (verdict !== "evict") return;
+    this.evictions++;
     const path = this.#path(name);
     const done = truncate(path, 0).then(() => truncate(path, size));
     this.#evicting = { name, done: done.catch(() => undefined) };
@@ -217,19 +260,23 @@ export class ColdCache {
     this.#localBytes = Math.max(0, this.#localBytes - stats.blocks * 512);
   }
 
-  async #hasSameEnd(name: string, size: number): Promise<boolean> {
+  /**
+   * Decides what to do with a local file, since an index from a backup may be wrong about the bucket. An object is given
+   * up only if it is missing, or the local file is intact.
+   */
+  async #compare(name: string, size: number, local: Stats): Promise<"evict" | "upload" | "keep"> {
     const own = Buffer.alloc(Math.min(size, comparedBytes));
     const start = size - own.length;
     const remote = await this.#deps.bucket.get(name, start, size);
+    if (remote === undefined) return "upload";
     const file = await open(this.#path(name), "r");
     await file.read(own, 0, own.length, start).finally(() => file.close());
-    return remote?.length === own.length && (isHole(own) || own.equals(remote));
+    const hasSameSize = local.size <= size && remote.length === own.length;
+    const hasHoles = local.blocks * 512 < local.size;
+    if (hasSameSize && (hasHoles || own.equals(remote))) return "evict";
+    if (await this.#deps.isIntact(name, local.size)) return "upload";
+    return hasSameSize ? "evict" : "keep";
   }
-}
-
-/** Whether these bytes of a file are all zero, as after an eviction. */
-export function isHole(bytes: Buffer): boolean {
-  return bytes.equals(Buffer.alloc(bytes.length));
 }
 
 /** Extends a file to `size` bytes by a hole, and creates it if it is missing. Returns its size, which may be larger. */

@@ -1,8 +1,8 @@
 import { stat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Backoff } from "../../core/base/index.ts";
-import { unlessAbsent } from "../files/index.ts";
-import { type BlobsReport, BucketError, type StateStore } from "../ports/index.ts";
+import { Backoff, bytesText } from "../../core/base/index.ts";
+import { diskSpace, unlessAbsent } from "../files/index.ts";
+import { type BlobsReport, BucketError, DiskFullError, type StateStore } from "../ports/index.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdCache } from "./cold-cache.ts";
 import { ColdIndex } from "./cold-index.ts";
@@ -84,8 +84,9 @@ export class ColdFiles {
       cacheBytes: options.cacheBytes,
       signal: this.#stop.signal,
       onFull: () => this.#wake(),
-      // The object may be the damaged copy.
-      isPinned: (name) => this.#files?.hasSuspect(name) === true,
+      // The object of a suspect may be the damaged copy.
+      isPinned: (name) => this.target === "disk" || this.#files?.hasSuspect(name) === true,
+      isIntact: async (name, size) => (await this.#files?.isIntactLocally(name, size)) === true,
       onMismatch: (name) => {
         this.#index.set(name, undefined);
         if (isPackName(name)) this.#salvaging = undefined;
@@ -318,7 +319,7 @@ export class ColdFiles {
   async #upload(name: string): Promise<void> {
     const stats = await unlessAbsent(this.#path(name), (path) => stat(path));
     if (stats === undefined) return;
-    if (isPackName(name)) await this.#preparePackUpload(name);
+    await this.#prepareUpload(name);
     await this.#bucket
       .put(name, { path: this.#path(name), bytes: stats.size })
       .catch((error: unknown) => {
@@ -333,10 +334,12 @@ export class ColdFiles {
   }
 
   /** Until its upload is confirmed, the object counts as one to delete: an erasure would not find it otherwise. */
-  async #preparePackUpload(name: string): Promise<void> {
-    if ((await this.#bucket.get(name, 0, 1)) !== undefined) await this.salvage();
+  async #prepareUpload(name: string): Promise<void> {
+    const isPack = isPackName(name);
+    if (isPack && (await this.#bucket.get(name, 0, 1)) !== undefined) await this.salvage();
     this.#index.set(name, "remove");
-    await this.#index.flushed();
+    // The erasure of a large file knows its name without the index.
+    if (isPack) await this.#index.flushed();
   }
 
   async #deleteObject(name: string): Promise<void> {
@@ -346,6 +349,25 @@ export class ColdFiles {
     if (this.#index.sizeOf(name) === undefined) this.#index.set(name, undefined);
   }
 
+  async #leaveBucket(): Promise<void> {
+    await this.cache.measure();
+    if (this.#index.isEmpty) await this.#bucket.release();
+  }
+
+  /** Throws DISK_FULL if the content of the bucket does not fit on the disk. */
+  async checkRoom(): Promise<void> {
+    await this.cache.remeasure();
+    const { freeBytes, reserveBytes } = diskSpace(this.#directory);
+    const [needed, room] = [
+      this.#index.totals.bytes - this.cache.localBytes,
+      freeBytes - reserveBytes,
+    ];
+    if (needed > 0 && needed > room)
+      throw new DiskFullError(
+        `the content in the bucket needs ${bytesText(needed)}, and the disk has room for ${bytesText(Math.max(0, room))}; add space, or stay there: smalti blobs migrate s3`,
+      );
+  }
+
   /** A backup may be older than the claim. */
   get #mayHaveUnknownPacks(): boolean {
     return this.#bucket.isClaimed || this.#wasInUse;
@@ -353,6 +375,7 @@ export class ColdFiles {
 
   async #migrateToDisk(files: ImmutableFiles): Promise<void> {
     if (this.#mayHaveUnknownPacks) await this.salvage();
+    await this.checkRoom();
     this.#remaining = this.#index.totals.files;
     const lost = { count: 0, first: "" };
     for (const [name, size] of this.#index.entries()) {
@@ -362,10 +385,7 @@ export class ColdFiles {
       this.#remaining--;
     }
     await this.#deleteRemoved();
-    if (lost.count === 0) {
-      await this.cache.measure();
-      return this.#bucket.release();
-    }
+    if (lost.count === 0) return this.#leaveBucket();
     const others = lost.count === 1 ? "" : `, and so are ${lost.count - 1} more`;
     const reason = `${lost.first} is missing or damaged there${others}; the migration ends once its content is repaired or no longer retained; see: smalti fsck --repair`;
     throw new BucketError(this.#bucket.where, reason);
@@ -377,6 +397,7 @@ export class ColdFiles {
    */
   async #restoreToDisk(files: ImmutableFiles, name: string, size: number): Promise<boolean> {
     if (files.hasSuspect(name)) return false;
+    const { evictions } = this.cache;
     if (!(await files.isIntactLocally(name, size))) {
       await this.cache.restoreAll(name, size);
       if (this.#stop.signal.aborted || this.#index.isPendingDeletion(name)) return true;
@@ -384,7 +405,8 @@ export class ColdFiles {
       if (files.hasSuspect(name)) return false;
     }
     await unlessAbsent(this.#path(name), syncFile);
-    this.scheduleDeletion(name);
+    // The target may have changed meanwhile, which also schedules another pass.
+    if (this.cache.evictions === evictions) this.scheduleDeletion(name);
     return true;
   }
 }

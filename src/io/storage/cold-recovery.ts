@@ -2,7 +2,7 @@ import { type FileHandle, open, readdir, rename } from "node:fs/promises";
 import { syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError } from "../ports/index.ts";
 import { isBlobObjectName, packName, packNumber } from "./blob-location.ts";
-import { extendFile, isHole, restoreUnitBytes } from "./cold-cache.ts";
+import { extendFile, restoreUnitBytes } from "./cold-cache.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
 import { isPackName } from "./pack-salvage.ts";
@@ -97,4 +97,9 @@ export async function syncFile(path: string): Promise<void> {
   } finally {
     await file.close();
   }
+}
+
+/** Whether these bytes of a file are all zero, as after an eviction. */
+function isHole(bytes: Buffer): boolean {
+  return bytes.equals(Buffer.alloc(bytes.length));
 }

@@ -14,7 +14,7 @@ import {
 } from "./checksums.ts";
 import type { ColdCache } from "./cold-cache.ts";
 import { LargeDirectory } from "./large-directory.ts";
-import { RecipeFile, totalExtentLength } from "./recipe.ts";
+import { RecipeFile, recipeFiles, totalExtentLength } from "./recipe.ts";
 
 const chunkBytes = limits.blobChunkBytes;
 
@@ -95,6 +95,17 @@ export class LargeFiles {
     } catch (error) {
       return ignoreDataLoss(error) ?? false;
     }
+  }
+
+  /** Whether a blob has a file of its size, or a recipe. The file of an evicted blob is a hole. */
+  async isPresent(digest: Digest, size: number): Promise<boolean> {
+    const sizeOf = async (path: string): Promise<number | undefined> =>
+      (await stat(path).catch(ignoreDataLoss))?.size;
+    const path = this.path(digest);
+    if ((await sizeOf(path)) === size || (await sizeOf(recipeFiles(path).recipe)) !== undefined)
+      return true;
+    // A recipe may have been expanded, or the file evicted, just now.
+    return (await sizeOf(path)) === size;
   }
 
   /** Returns a blob's size according to its files; `undefined` for a damaged recipe. */
@@ -188,7 +199,7 @@ export class LargeFiles {
         if (await readAndVerify()) return true;
       }
       const range = { start: from, end: to };
-      return (await this.#cold?.restore(largeName(digest), range)) === true && readAndVerify();
+      return (await this.#cold?.whileRestored(largeName(digest), range, readAndVerify)) === true;
     };
     try {
       for (let offset = start - (start % chunkBytes); offset < end; offset += stride) {

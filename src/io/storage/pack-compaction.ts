@@ -223,11 +223,14 @@ export class PackCompaction {
   /** Copies a suspect or withheld blob to the end of the packs. Returns false if its bytes are wrong or cut off. */
   async #moveUnstored({ digest, position, size }: PackedBlob): Promise<boolean> {
     const range = { start: position.offset, end: position.offset + headBytes + size };
-    await this.#store.cold?.cache.restore(packName(position.segment), range);
-    const [bytes] = await this.#packs.readRun([position], [size]).catch((error: unknown) => {
-      if (error instanceof StorageError) return [];
-      throw error;
-    });
+    const read = (): Promise<readonly (Uint8Array | undefined)[]> =>
+      this.#packs.readRun([position], [size]).catch((error: unknown) => {
+        if (error instanceof StorageError) return [];
+        throw error;
+      });
+    const name = packName(position.segment);
+    const [bytes] =
+      (await this.#store.cold?.cache.whileRestored(name, range, read)) ?? (await read());
     if (bytes === undefined || sha256(bytes) !== digest) return false;
     const moved = this.#packs.append(packedType, bytes);
     await this.#markEnd();

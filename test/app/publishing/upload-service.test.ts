@@ -41,6 +41,7 @@ test("an update submitted while the epoch ends is refused; later it is ordered o
     has: () => true,
     read: async () => bytes,
     space: { availableBytes: 1000 },
+    suspects: { probe: async () => undefined },
     // The epoch ends while the service looks for the content.
     size: (digest: string) => {
       if (digest === content && isEnding)

@@ -12,6 +12,7 @@ import {
 } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import type { Digest } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
@@ -22,6 +23,9 @@ import {
   openBlobStore,
   openStateStore,
 } from "../../../src/io/storage/index.ts";
+import { flipByte } from "../../support/consensus/signed-blocks.ts";
+import { inPieces } from "../../support/storage/blob-rules.ts";
+import { largePath } from "../../support/storage/large-files.ts";
 import { PlainBucket } from "../../support/storage/plain-bucket.ts";
 import { until } from "../../support/until.ts";
 
@@ -281,6 +285,21 @@ describe("mishaps with a bucket lose nothing", () => {
       await during(settled);
       await during((store) => areReadable(store, all));
     });
+
+  test("an object is kept if its cached copy is partial or damaged", async () => {
+    const bytes = randomBytes(2 * 2 ** 20 + 100);
+    const [digest, size] = [sha256(bytes), bytes.length];
+    await during(async (store) => {
+      await store.putLarge({ digest, size, offset: 0 }, inPieces(bytes));
+      await settled(store);
+    });
+    await during((store) => buffer(store.stream(digest, size - 50, size)));
+    await during(settled);
+    await during((store) => areReadable(store, [digest]));
+    await flipByte(largePath(join(work, "a"), digest), size - 1, 1);
+    await during(settled);
+    await during((store) => areReadable(store, [digest]));
+  });
 
   test("a restored host leaves no unknown pack behind in the bucket", async () => {
     const secret = randomBytes(1000);

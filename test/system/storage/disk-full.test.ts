@@ -1,16 +1,20 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { cp, mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { appendMessages } from "../../../src/app/client/broadcast/index.ts";
-import { DiskReserve, openStateStore } from "../../../src/io/storage/index.ts";
+import { sha256 } from "../../../src/core/crypto/index.ts";
+import { DiskReserve, openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { noEvidence, signedBlocks } from "../../support/consensus/signed-blocks.ts";
 import { appendVia, checkHistory, Load, seedOf } from "../../support/hosts/load.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
 import { publishText } from "../../support/hosts/publishing.ts";
+import { inPieces } from "../../support/storage/blob-rules.ts";
+import { PlainBucket } from "../../support/storage/plain-bucket.ts";
 
 describe("a full disk", () => {
   let net: Net;
@@ -109,7 +113,7 @@ describe("a full disk", () => {
   });
 });
 
-describe("a disk that another program has filled", () => {
+describe("a small disk", () => {
   async function smallDisk(t: TestContext) {
     const directory = await mkdtemp(join(tmpdir(), "smalti-disk-"));
     execFileSync("mount", ["-t", "tmpfs", "-o", "size=16m", "none", directory]);
@@ -135,6 +139,27 @@ describe("a disk that another program has filled", () => {
     await reserve.prepareCollection();
     await write("removals");
     assert.deepEqual((await readdir(directory)).sort(), ["log", "other", "removals"]);
+  });
+
+  test("content from a bucket never fills it", async (t) => {
+    const { directory } = await smallDisk(t);
+    const state = await openStateStore(join(directory, "state"));
+    const store = await openBlobStore(join(directory, "blobs"), state, {
+      bucket: new PlainBucket(),
+    });
+    const cold = store.cold ?? assert.fail();
+    const files = Array.from({ length: 5 }, () => randomBytes(6_000_000));
+    for (const bytes of files) {
+      await store.putLarge(
+        { digest: sha256(bytes), size: bytes.length, offset: 0 },
+        inPieces(bytes),
+      );
+      await until(async () => cold.report().isSettled === true, 20_000, "the file is moved");
+    }
+    for (const bytes of files) assert.ok(bytes.equals(await store.read(sha256(bytes))));
+    await assert.rejects(cold.checkRoom(), /needs .* MiB, and the disk has room for/);
+    await store.close();
+    await state.close();
   });
 
   test("the state store keeps its entries readable, and commits them once there is space", async (t) => {

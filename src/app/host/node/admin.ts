@@ -173,6 +173,8 @@ function blobRoutes(server: FastifyInstance, current: () => HostStore): void {
         reply,
         fail("NO_BUCKET", "this host has no bucket; name one in [blobs] s3 and restart the host"),
       );
+    const fault = target === "disk" && (await cold.checkRoom().catch((error: Error) => error));
+    if (fault) return sendResult(reply, fail("DISK_FULL", fault.message));
     cold.target = target;
     await state.flushed();
     return reply.send(cold.report());

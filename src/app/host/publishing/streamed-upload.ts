@@ -15,6 +15,7 @@ import { catchUploadErrors } from "./receive-changes.ts";
 import { receiveContent } from "./receive-content.ts";
 import { pushedBytesMax, type RelayService, ticketBytesMax } from "./relay-service.ts";
 import type { OpenUpload } from "./upload-quota.ts";
+import { transferring } from "./upload-quota.ts";
 import { ownerOf, type UploadService } from "./upload-service.ts";
 
 /** The reply of `uploadEndpoint`. */
@@ -83,7 +84,9 @@ async function storeAndSubmit(
   const isPushed = isTiny(changes.bytes, sizes);
   const arrivals = isPushed ? undefined : first && relays.startChain(ticket, changes.digest, owner);
   const sink = { blobs, intake, sizes, owner, arrivals, isResumable: true };
-  await receiveContent(stream, first, sink).finally(() => arrivals?.end());
+  await transferring(upload, () => receiveContent(stream, first, sink)).finally(() =>
+    arrivals?.end(),
+  );
   const reply = await submitIfComplete(upload, sizes, deps);
   if (isPushed && reply.ok && reply.value.state === "ordered")
     relays.push(ticket, changes.digest, sizes);

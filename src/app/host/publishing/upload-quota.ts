@@ -11,8 +11,10 @@ export interface OpenUpload {
    * search starts at this index.
    */
   completeUntil: number;
-  /** The last request or bytes of the publisher, milliseconds of the monotonic clock. */
+  /** When a request last began or ended, milliseconds of the monotonic clock. */
   activeMs: number;
+  /** Requests that are receiving content. */
+  transfers: number;
 }
 
 /** Slots for updates that are being uploaded or wait to be ordered. */
@@ -73,16 +75,17 @@ const idleMs = 120_000;
 /** Closes the abandoned uploads. Their publishers can open them again. */
 export function closeIdleUploads(open: Map<Digest, OpenUpload>): void {
   const nowMs = performance.now();
-  for (const [id, { activeMs }] of open) if (nowMs > activeMs + idleMs) open.delete(id);
+  for (const [id, { activeMs, transfers }] of open)
+    if (transfers === 0 && nowMs > activeMs + idleMs) open.delete(id);
 }
 
-/** Passes content on, and keeps its upload active meanwhile. */
-export async function* keepingActive(
-  upload: OpenUpload,
-  content: AsyncIterable<Uint8Array>,
-): AsyncGenerator<Uint8Array> {
-  for await (const piece of content) {
+/** Runs a transfer, during which its upload is not idle. */
+export async function transferring<T>(upload: OpenUpload, transfer: () => Promise<T>): Promise<T> {
+  upload.transfers++;
+  try {
+    return await transfer();
+  } finally {
+    upload.transfers--;
     upload.activeMs = performance.now();
-    yield piece;
   }
 }

@@ -33,12 +33,7 @@ import {
   receiveChanges,
   takedownRefusal,
 } from "./receive-changes.ts";
-import {
-  closeIdleUploads,
-  freeUploadSlot,
-  keepingActive,
-  type OpenUpload,
-} from "./upload-quota.ts";
+import { closeIdleUploads, freeUploadSlot, type OpenUpload, transferring } from "./upload-quota.ts";
 
 /** Bytes of change lists that are being received concurrently: per publisher, and in all. */
 const receivedMax = { own: limits.changeListBytesMax, all: 4 * limits.changeListBytesMax };
@@ -132,6 +127,7 @@ export class UploadService {
       blobs: this.#open.get(id)?.blobs,
       completeUntil: 0,
       activeMs: performance.now(),
+      transfers: 0,
     };
     this.#open.set(id, upload);
     // An upload reserves its blobs, so it learns them only after this check.
@@ -139,7 +135,10 @@ export class UploadService {
       ? this.#refuseTakenDown(upload)
       : this.#refuseContent(upload));
     if (unwanted !== undefined) return unwanted;
-    upload.blobs ??= this.#sharedBlobs(record) ?? (await this.#blobsOfStoredList(record));
+    await this.#learnBlobs(
+      upload,
+      upload.blobs ?? this.#sharedBlobs(record) ?? (await this.#blobsOfStoredList(record)),
+    );
     freeUploadSlot(this.#open, this.#submitted);
     return ok({ id, state: upload.blobs === undefined ? "needs-changes" : "open" });
   }
@@ -237,9 +236,11 @@ export class UploadService {
       return fail("BUSY", "this writer is receiving too many change lists; retry later");
     try {
       const expected = { changes, tree, owner: ownerOf(upload.value) };
-      const sizes = await receiveChanges(expected, content, this.#currentDeps());
+      const sizes = await transferring(upload.value, () =>
+        receiveChanges(expected, content, this.#currentDeps()),
+      );
       if (!sizes.ok) return sizes;
-      upload.value.blobs = sizes.value;
+      await this.#learnBlobs(upload.value, sizes.value);
     } finally {
       this.#listQuota.release(publisher, changes.bytes);
     }
@@ -268,7 +269,9 @@ export class UploadService {
     content: AsyncIterable<Uint8Array>,
   ): Promise<Result<{ readonly stored: number }>> {
     const upload = this.find(id);
-    return upload.ok ? receiveBlobs(upload.value, content, this.#blobs) : upload;
+    return upload.ok
+      ? transferring(upload.value, () => receiveBlobs(upload.value, content, this.#blobs))
+      : upload;
   }
 
   async putLarge(
@@ -287,12 +290,11 @@ export class UploadService {
     if (base !== undefined && (this.#blobs.size(base.digest) ?? 0) < base.prefix + base.suffix)
       return fail("INCOMPLETE", "the base blob is missing, or shorter than prefix and suffix");
     const blob = { digest, size, offset, by: ownerOf(upload.value) };
-    const pieces = keepingActive(upload.value, content);
     const put = (): Promise<boolean> =>
       base === undefined
-        ? this.#currentDeps().intake.putLarge(blob, pieces)
-        : putSpliced(this.#blobs, { ...blob, splice: base }, pieces);
-    return catchUploadErrors(async () => ok({ complete: await put() }));
+        ? this.#currentDeps().intake.putLarge(blob, content)
+        : putSpliced(this.#blobs, { ...blob, splice: base }, content);
+    return catchUploadErrors(async () => ok({ complete: await transferring(upload.value, put) }));
   }
 
   async offset(id: Digest, digest: Digest): Promise<Result<number>> {
@@ -323,6 +325,12 @@ export class UploadService {
     this.#forgetOrdered();
     this.#submitted.set(id, upload.value);
     return ok({ state: "ordered" });
+  }
+
+  /** Records the blobs of an upload. The index may be older than their files, as after a volume has returned. */
+  async #learnBlobs(upload: OpenUpload, blobs: OpenUpload["blobs"]): Promise<void> {
+    upload.blobs = blobs;
+    if (blobs !== undefined) await this.#blobs.suspects.probe(blobs.keys());
   }
 
   /** Returns what an update still lacks, if anything. */
