@@ -845,4 +845,11 @@ export const gateMutants = [
     says: "a store: a writer acknowledges what only its index has",
     test: "walk/accidents",
   },
+  {
+    file: "io/storage/open-blob-store.js",
+    find: "if (hasReturned)",
+    put: "if (false)",
+    says: "a store: the files of a volume that has returned are not listed",
+    test: "io/storage/blob-states",
+  },
 ];

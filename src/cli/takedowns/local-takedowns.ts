@@ -1,6 +1,6 @@
 // The operator's choices for one host. They are files in its home, so the host need not be running.
 
-import { existsSync } from "node:fs";
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { AbsentError, NoticeBoard } from "../../app/client/trees/index.ts";
 import { homeOf, loadConfig } from "../../app/host/config/index.ts";
@@ -10,7 +10,7 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import type { Digest } from "../../core/base/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { isInForce } from "../../core/mirror/index.ts";
-import { lockDirectory } from "../../io/files/index.ts";
+import { lockDirectory, unlessAbsent } from "../../io/files/index.ts";
 import { callAdminPort } from "../lib/admin-port.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, homeDirectory, openClient } from "../lib/context.ts";
@@ -53,10 +53,13 @@ export async function liftLocally(argument: string, options: TakedownOptions): P
     throw new ConfigError("USAGE", "lifting a local takedown leaves no record; omit --reason");
   const choices = await loadChoices(options);
   const content = await contentOf(argument, options);
-  if (!choices.local.has(content))
+  if (!choices.local.has(content)) {
+    // An earlier lift may not have reached the host.
+    if (options.dryRun !== true) await notifyHost(options);
     throw new AbsentError(
       `this host has no local takedown of ${argument}; see: smalti takedown ls`,
     );
+  }
   await apply({ content, done: "lifted" }, () => choices.lift(content), options);
 }
 
@@ -112,7 +115,7 @@ async function notifyHost(options: CommonOptions): Promise<boolean> {
 async function isInUse(options: CommonOptions): Promise<boolean> {
   const directory = homeDirectory(options);
   const { dataDirectory } = homeOf(directory, await loadConfig(directory));
-  if (!existsSync(join(dataDirectory, "lock"))) return false;
+  if ((await unlessAbsent(join(dataDirectory, "lock"), stat)) === undefined) return false;
   const lock = await lockDirectory(dataDirectory);
   await lock?.release();
   return lock === undefined;

@@ -27,6 +27,7 @@ export interface Write {
 
 /** Hides blobs of a store in files, and erases every copy of them. */
 export class FileBlobErasure implements BlobErasure {
+  mustRepeat = false;
   readonly #deps: ErasureDeps;
 
   #isRefused: (digest: Digest) => boolean = () => false;

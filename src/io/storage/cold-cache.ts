@@ -55,6 +55,8 @@ export class ColdCache {
   #eviction: Promise<void> = Promise.resolve();
   /** Bytes on the disk of files that are also in the bucket. */
   #localBytes = 0;
+  /** A lower limit while the cache makes room for a write. */
+  #ceilingBytes = Number.POSITIVE_INFINITY;
   /** The hand of the clock algorithm: the search for files to evict continues after this file. */
   #clockHand: string | undefined;
   /** The file that is being replaced by a hole. */
@@ -69,7 +71,7 @@ export class ColdCache {
   }
 
   get isFull(): boolean {
-    if (this.#localBytes > this.#deps.cacheBytes) return true;
+    if (this.#localBytes > Math.min(this.#deps.cacheBytes, this.#ceilingBytes)) return true;
     if (this.#localBytes === 0) return false;
     // The cache yields to new content.
     const { freeBytes, reserveBytes } = diskSpace(this.#deps.directory);
@@ -78,6 +80,7 @@ export class ColdCache {
 
   /** Whether new content is about to be refused. Then even files that were just used give way. */
   get #isShort(): boolean {
+    if (this.#localBytes > this.#ceilingBytes) return true;
     const { freeBytes, reserveBytes } = diskSpace(this.#deps.directory);
     return freeBytes < 1.5 * reserveBytes + restoreUnitBytes;
   }
@@ -220,6 +223,20 @@ export class ColdCache {
     return this.#eviction;
   }
 
+  /** Evicts this many bytes for new content, as far as no read relies on them. */
+  release(bytes: number): Promise<void> {
+    this.#eviction = this.#eviction
+      .catch(() => undefined)
+      .then(() => {
+        this.#ceilingBytes = Math.max(0, this.#localBytes - bytes);
+        return this.#evictUnused();
+      })
+      .finally(() => {
+        this.#ceilingBytes = Number.POSITIVE_INFINITY;
+      });
+    return this.#eviction;
+  }
+
   /** Replaces files that were not used recently by holes, until the others fit the cache. */
   async #evictUnused(): Promise<void> {
     for (const [name, size] of this.#deps.index.entriesWrapping(this.#clockHand)) {
@@ -262,18 +279,17 @@ export class ColdCache {
 
   /**
    * Decides what to do with a local file, since an index from a backup may be wrong about the bucket. An object is given
-   * up only if it is missing, or the local file is intact.
+   * up only for an intact local file: a missing one may come back.
    */
   async #compare(name: string, size: number, local: Stats): Promise<"evict" | "upload" | "keep"> {
     const own = Buffer.alloc(Math.min(size, comparedBytes));
     const start = size - own.length;
     const remote = await this.#deps.bucket.get(name, start, size);
-    if (remote === undefined) return "upload";
     const file = await open(this.#path(name), "r");
     await file.read(own, 0, own.length, start).finally(() => file.close());
-    const hasSameSize = local.size <= size && remote.length === own.length;
+    const hasSameSize = local.size <= size && remote?.length === own.length;
     const hasHoles = local.blocks * 512 < local.size;
-    if (hasSameSize && (hasHoles || own.equals(remote))) return "evict";
+    if (hasSameSize && (hasHoles || Buffer.compare(own, remote) === 0)) return "evict";
     if (await this.#deps.isIntact(name, local.size)) return "upload";
     return hasSameSize ? "evict" : "keep";
   }

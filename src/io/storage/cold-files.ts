@@ -53,6 +53,8 @@ export class ColdFiles {
   readonly #notifications = { received: 1, served: 0 };
   /** The large files that were stored since the last pass; `undefined` if unknown. Bound: `newFilesMax`. */
   #newFiles: Set<string> | undefined;
+  /** Files that were repaired during a migration to the disk. Bound: the suspects. */
+  readonly #replaced = new Set<string>();
   /** Whether there may be files to delete. */
   #hasDeletions = true;
   #isBusy = true;
@@ -122,6 +124,8 @@ export class ColdFiles {
   set target(target: BlobsReport["in"]) {
     this.#index.target = target;
     this.#newFiles = undefined;
+    if (target === "s3") for (const name of this.#replaced) this.replace(name);
+    if (target === "s3") this.#replaced.clear();
     this.notifyWork();
   }
 
@@ -182,8 +186,8 @@ export class ColdFiles {
 
   /** Reports that the disk has an intact copy of a suspect. Its object may be damaged, so an upload replaces it. */
   replace(name: string): void {
-    if (this.target !== "disk" && this.#index.sizeOf(name) !== undefined)
-      this.#index.set(name, undefined);
+    if (this.target === "disk") this.#replaced.add(name);
+    else if (this.#index.sizeOf(name) !== undefined) this.#index.set(name, undefined);
     this.notifyStored(name);
   }
 
@@ -216,6 +220,8 @@ export class ColdFiles {
       this.#isBusy = true;
       const { received } = this.#notifications;
       try {
+        // Deletions come first: a bucket at its quota accepts no uploads, and a migration may be stuck.
+        await this.#deleteRemoved();
         if (this.target === "disk") await this.#migrateToDisk(files);
         else await this.#offload(files);
         this.#notifications.served = received;
@@ -250,8 +256,6 @@ export class ColdFiles {
   }
 
   async #offload(files: ImmutableFiles): Promise<void> {
-    // Deletions come first, because a bucket at its quota accepts no uploads.
-    await this.#deleteRemoved();
     // Earlier releases did not claim the bucket. No file may be evicted while this could be the wrong bucket.
     if (!this.#index.isEmpty) await this.#bucket.claim();
     if (this.#hasWork) {

@@ -14,8 +14,8 @@ const refusalMs = 86_400_000;
 export interface Disposables {
   /** Bytes of all of them, also of those in use. */
   bytes(): Promise<number>;
-  /** Deletes those that are not in use. */
-  dispose(): Promise<unknown>;
+  /** Deletes those that are not in use. It may stop after `bytes`. */
+  dispose(bytes?: number): Promise<unknown>;
 }
 
 /** What a write needs. */
@@ -123,7 +123,7 @@ export class DiskBudget implements BlobSpace {
       // A write that cannot fit anyway must not cost others their progress.
       const room = (await this.#disposables.bytes()) + this.#roomFor(reservation);
       if (bytes > room) throw this.#error(bytes, room);
-      await this.#disposables.dispose();
+      await this.#disposables.dispose(bytes - this.#roomFor(reservation));
       const left = this.#roomFor(reservation);
       if (bytes > left) throw this.#error(bytes, left);
     }

@@ -99,7 +99,15 @@ export class LargeBlobs {
     this.#cold = cold;
     this.files = new LargeFiles(directory, cold?.cache);
     this.partials = new PartialFiles(directory);
-    this.budget = new DiskBudget(directory, this.partials);
+    this.budget = new DiskBudget(directory, {
+      bytes: async () =>
+        (await this.partials.bytes()) + (cold?.target === "s3" ? cold.cache.localBytes : 0),
+      dispose: async (bytes = Number.POSITIVE_INFINITY) => {
+        await this.partials.dispose();
+        // Without the bucket nothing is evicted, and the write is refused for lack of space.
+        await cold?.cache.release(bytes).catch(() => undefined);
+      },
+    });
   }
 
   /** See `BlobStore.putLarge`. */

@@ -47,6 +47,12 @@ export class LargeJournal {
     return inFile > 0 && inState >= inFile;
   }
 
+  /** Whether the files have changed under another index since this one was written. */
+  async isIndexOlder(): Promise<boolean> {
+    const { inFile, inState } = await this.#generations();
+    return inState < inFile;
+  }
+
   /** A generation that is missing or unreadable counts as 0. */
   async #generations(): Promise<Readonly<Record<"inFile" | "inState", number>>> {
     const text = await readFile(this.#generationFile, "utf8").catch(ignoreDataLoss);

@@ -42,8 +42,11 @@ export class LargeRecovery {
       await this.#check(digest, await this.#extensions(digest));
       await this.#suspects.recheck(digest).catch(() => undefined);
     }
-    for (const page of this.#index.removed()) await this.#finishRemovals(page);
+    // What an older index had removed may have been stored again. A collection decides anew.
+    const isOlder = await journal.isIndexOlder();
+    for (const page of isOlder ? [] : this.#index.removed()) await this.#finishRemovals(page);
     const hasListed = !(await journal.isComplete()) && (await this.#checkAll());
+    for (const page of isOlder ? this.#index.removed() : []) this.#index.clearRemoved(page);
     if (hasListed || journaled.length > 0) await journal.trim(journaled).catch(ignoreFullDisk);
   }
 

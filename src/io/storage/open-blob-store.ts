@@ -5,7 +5,7 @@ import { diskSpace } from "../files/index.ts";
 import type { StateStore } from "../ports/index.ts";
 import type { BlobStoreOptions } from "./blob-options.ts";
 import { expandedKey, FileBlobStore } from "./blob-store.ts";
-import { markLargeVolume } from "./blob-volumes.ts";
+import { markLargeVolume, trackVolumes } from "./blob-volumes.ts";
 import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
@@ -48,8 +48,10 @@ export async function openBlobStore(
   const cold =
     claimedBucket &&
     new ColdFiles(directory, { cacheBytes: 0, ...coldOptions, index, bucket: claimedBucket });
+  const hasReturned = await trackVolumes(directory, index, { hasContent: mark !== undefined });
   await mkdir(join(directory, "packs"), { recursive: true, mode: 0o700 });
   const large = await openLargeBlobs(directory, { state: index, cold });
+  if (hasReturned) await large.journal.invalidate();
   await markLargeVolume(directory).catch(ignoreFullDisk);
   if (mark === undefined && cold !== undefined) {
     coldOptions.onRecovery?.();
@@ -66,6 +68,7 @@ export async function openBlobStore(
       segmentBytes ?? Math.min(limits.segmentBytesMax, diskSpace(directory).reserveBytes),
   });
   const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes });
+  store.erasure.mustRepeat = hasReturned;
   try {
     await store.reindex(durable);
     await store.removeStalePartials();

@@ -123,3 +123,26 @@ test("a file that is cut off is a suspect after the index was lost", async (t) =
   await state.close();
   assert.equal(found, "suspect");
 });
+
+for (const volume of [".", "packs", "large"])
+  test(`a store notices that a volume has returned, once: ${volume}`, async (t) => {
+    const world = await openFilled(t);
+    const [path, away] = [world.at(volume), world.at("../away")];
+    const whileClosed = async (act: () => Promise<unknown>): Promise<boolean> => {
+      await world.store.close();
+      await act();
+      world.store = await world.open();
+      return world.store.erasure.mustRepeat;
+    };
+    const nothing = async () => undefined;
+    assert.equal(await whileClosed(() => rename(path, away)), false);
+    await world.store.remove([largeBlob.digest]);
+    assert.equal(await whileClosed(nothing), false);
+    assert.equal(
+      await whileClosed(() => rm(path, { recursive: true }).then(() => rename(away, path))),
+      true,
+    );
+    // A collection can now find the file that the removal missed.
+    assert.equal(world.store.has(largeBlob.digest), volume !== "packs");
+    assert.equal(await whileClosed(nothing), false);
+  });

@@ -297,6 +297,10 @@ describe("mishaps with a bucket lose nothing", () => {
     await during(settled);
     await during((store) => areReadable(store, [digest]));
     await flipByte(largePath(join(work, "a"), digest), size - 1, 1);
+    const object = bucket.files.get(`large/${digest}`) ?? assert.fail();
+    bucket.files.delete(`large/${digest}`);
+    await during(settled);
+    bucket.files.set(`large/${digest}`, object);
     await during(settled);
     await during((store) => areReadable(store, [digest]));
   });

@@ -70,7 +70,7 @@ describe("the directory of large files", () => {
       const listings = countListings(t);
       for (const _ of [1, 2]) await during(readBoth);
       assert.equal(listings(), 0);
-      assert.deepEqual(await readdir(join(data, "blobs", "journal")), ["generation"]);
+      assert.deepEqual(await readdir(join(data, "blobs", "journal")), ["generation", "sharded"]);
     },
   );
 

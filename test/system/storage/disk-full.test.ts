@@ -157,6 +157,8 @@ describe("a small disk", () => {
       await until(async () => cold.report().isSettled === true, 20_000, "the file is moved");
     }
     for (const bytes of files) assert.ok(bytes.equals(await store.read(sha256(bytes))));
+    const next = randomBytes(9_000_000);
+    await store.putLarge({ digest: sha256(next), size: next.length, offset: 0 }, inPieces(next));
     await assert.rejects(cold.checkRoom(), /needs .* MiB, and the disk has room for/);
     await store.close();
     await state.close();
