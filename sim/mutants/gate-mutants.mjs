@@ -847,9 +847,16 @@ export const gateMutants = [
   },
   {
     file: "io/storage/open-blob-store.js",
-    find: "if (hasReturned)",
+    find: "if (volumes.hasChanged)",
     put: "if (false)",
     says: "a store: the files of a volume that has returned are not listed",
+    test: "io/storage/blob-states",
+  },
+  {
+    file: "io/storage/disk-budget.js",
+    find: "this.#volumes?.verify();",
+    put: "",
+    says: "a store: content is written into a bare mount point",
     test: "io/storage/blob-states",
   },
 ];

@@ -4,6 +4,7 @@ import { readdir, readFile, rename, rm, rmdir, stat, writeFile } from "node:fs/p
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { sha256Text } from "../../src/core/crypto/index.ts";
+import { contentNames } from "../support/storage/large-files.ts";
 import type { Files, SoleHost } from "./sole-host.ts";
 
 /** An operation whose file operations fail in turn. */
@@ -80,7 +81,7 @@ async function useBucket(host: SoleHost): Promise<void> {
 /** Gives the blobs the layout of data format 2. */
 async function flatten({ data }: SoleHost): Promise<void> {
   const large = join(data, "blobs", "large");
-  for (const shard of await readdir(large)) {
+  for (const shard of await contentNames(large)) {
     for (const name of await readdir(join(large, shard)))
       await rename(join(large, shard, name), join(large, name));
     await rmdir(join(large, shard));

@@ -108,7 +108,7 @@ async function check(options: CommonOptions & { readonly sample: number }): Prom
 }
 
 const fullDisk = (name: string): Reason => ({
-  why: `the disk of ${name} is full, so it cannot store new content`,
+  why: `the disk of ${name} is full or unmounted, so it cannot store new content`,
   next: "on that host, add space, or free some: smalti gc; it then continues by itself",
 });
 

@@ -296,8 +296,8 @@ export interface BlobSuspects {
 
 /** Takes blobs out of a {@link BlobStore} in two steps, of which the first can be undone. */
 export interface BlobErasure {
-  /** Set if a volume has returned that earlier erasures did not reach. The caller clears it. */
-  mustRepeat?: boolean;
+  /** Calls `reopen` if a volume has changed, so that earlier erasures may have missed it. It must record their repetition. */
+  repeatIfNeeded?(reopen: () => void): void;
   /**
    * Sets the test for blobs that the store must not take. Every method that stores content rejects them with
    * TAKEN_DOWN; `putSmall` first stores the others.

@@ -27,7 +27,6 @@ export interface Write {
 
 /** Hides blobs of a store in files, and erases every copy of them. */
 export class FileBlobErasure implements BlobErasure {
-  mustRepeat = false;
   readonly #deps: ErasureDeps;
 
   #isRefused: (digest: Digest) => boolean = () => false;
@@ -38,6 +37,13 @@ export class FileBlobErasure implements BlobErasure {
 
   constructor(deps: ErasureDeps) {
     this.#deps = deps;
+  }
+
+  repeatIfNeeded(reopen: () => void): void {
+    const { volumes } = this.#deps.large;
+    if (!volumes.hasChanged) return;
+    reopen();
+    volumes.forgetChange();
   }
 
   refuse(isRefused: (digest: Digest) => boolean): void {
@@ -86,7 +92,9 @@ export class FileBlobErasure implements BlobErasure {
       );
       if (waitMs > 0 && recipes.length > 0)
         await Promise.race([Promise.allSettled(recipes), sleep(waitMs, undefined, { ref: false })]);
-      return await this.#erase(digests);
+      const busy = await this.#erase(digests);
+      this.#deps.large.volumes.verify();
+      return busy;
     } finally {
       this.#erasures--;
     }

@@ -1,78 +1,125 @@
-import { mkdir } from "node:fs/promises";
-import { join } from "node:path";
-import { listIfPresent, replaceFile, syncDirectory } from "../files/index.ts";
-import { type StateStore, StorageError } from "../ports/index.ts";
+import { randomUUID } from "node:crypto";
+import { readFileSync, statSync } from "node:fs";
+import { mkdir, readFile, rm } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { isOutOfSpace, listIfPresent, replaceFile, unlessAbsent } from "../files/index.ts";
+import { DiskFullError, type StateStore, StorageError } from "../ports/index.ts";
 import { isSegmentName } from "./pack-directory.ts";
 import { segmentName } from "./record-log.ts";
 
-/** This file exists only once `large` has a shard. It is in the journal, which a downgrade removes with the shards. */
-const marker = { directory: "journal", name: "sharded" };
-const firstShard = "00";
+/** The directories with content. Each may be a mount point, and has a file with a random id. `large` gets it first. */
+const parts = ["large", "packs"] as const;
+const idName = ".volume";
+/** State-store keys: the ids at the last start, and a flag that is set until erasures are repeated. */
+const [idsKey, changedKey] = ["meta/volumes", "meta/volumes-changed"];
 
-const hasMarker = async (directory: string): Promise<boolean> =>
-  (await listIfPresent(join(directory, marker.directory))).includes(marker.name);
-
-/** Makes the directory of large files distinguishable from an empty mount point. */
-export async function markLargeVolume(directory: string): Promise<void> {
-  if (await hasMarker(directory)) return;
-  await mkdir(join(directory, "large", firstShard), { recursive: true, mode: 0o700 });
-  await syncDirectory(join(directory, "large"));
-  await replaceFile(join(directory, marker.directory, marker.name), "");
+interface Identity {
+  readonly id: string;
+  readonly inode: string;
 }
 
-const parts = ["packs", "large"] as const;
-type Part = (typeof parts)[number];
+/** Tells whether the directories of a blob store are still those that its index describes. */
+export class BlobVolumes {
+  readonly #state: StateStore;
+  /** By the path of the id file. */
+  readonly #ids: ReadonlyMap<string, Identity>;
 
-/** Whether a part of a blob store that was open before looks like a mount point without its volume. */
-async function looksUnmounted(directory: string, part: Part): Promise<boolean> {
-  const names = await listIfPresent(join(directory, part));
-  if (part === "packs") return !names.some(isSegmentName);
-  return !names.some((name) => /^[0-9a-f]{2}/.test(name)) && (await hasMarker(directory));
+  private constructor(state: StateStore, ids: ReadonlyMap<string, Identity>) {
+    this.#state = state;
+    this.#ids = ids;
+  }
+
+  /** Reads the ids, or creates them. On a full disk that has to wait for a later start. */
+  static async open(directory: string, state: StateStore): Promise<BlobVolumes> {
+    const ids = new Map<string, Identity>();
+    try {
+      for (const part of parts) {
+        const path = join(directory, part, idName);
+        await mkdir(join(directory, part), { recursive: true, mode: 0o700 });
+        const stored = await unlessAbsent(path, () => readFile(path, "utf8"));
+        ids.set(path, { id: stored ?? (await createId(path)), inode: inodeOf(path) });
+      }
+    } catch (error) {
+      if (!isOutOfSpace(error)) throw error;
+    }
+    const [before, now] = [
+      state.get(idsKey),
+      Buffer.from([...ids.values()].map(({ id }) => id).join()),
+    ];
+    if (ids.size === parts.length && (before === undefined || !now.equals(before))) {
+      state.write([[idsKey, now]], before === undefined ? [] : [[changedKey, new Uint8Array(1)]]);
+      await state.flushed();
+    }
+    return new BlobVolumes(state, ids);
+  }
+
+  /** Whether a volume was replaced, or has returned. It may have files that the index lacks, also erased ones. */
+  get hasChanged(): boolean {
+    return this.#state.get(changedKey) !== undefined;
+  }
+
+  forgetChange(): void {
+    this.#state.write([[changedKey, undefined]]);
+  }
+
+  /** Why content must be neither written nor given up now: a volume has gone since the start. */
+  get fault(): DiskFullError | undefined {
+    for (const [path, { id, inode }] of this.#ids) {
+      // The inode may change when a volume is mounted again, and the file may be deleted with the content.
+      if (ifPossible(() => inodeOf(path)) === inode) continue;
+      if (ifPossible(() => readFileSync(path, "utf8")) === id) continue;
+      return new DiskFullError(
+        `the volume with ${dirname(path)} is gone or unreadable; its operator must mount it again, or restart the host`,
+      );
+    }
+    return undefined;
+  }
+
+  /** Throws {@link fault}. */
+  verify(): void {
+    const { fault } = this;
+    if (fault !== undefined) throw fault;
+  }
 }
 
-/** Throws STORAGE_DATA_LOST if a part {@link looksUnmounted}. */
+async function createId(path: string): Promise<string> {
+  const id = `${randomUUID()}\n`;
+  await replaceFile(path, id);
+  return id;
+}
+
+/** Identifies the directory of an id file on this machine. */
+function inodeOf(idPath: string): string {
+  const { dev, ino } = statSync(dirname(idPath), { bigint: true });
+  return `${dev} ${ino}`;
+}
+
+function ifPossible(read: () => string): string | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Removes the ids, for a release that does not know them. */
+export async function removeVolumeIds(directory: string): Promise<void> {
+  for (const part of parts.toReversed()) await rm(join(directory, part, idName), { force: true });
+}
+
+/** Throws STORAGE_DATA_LOST if a part of a blob store that was open before looks like a mount point without its volume. */
 export async function refuseUnmountedBlobs(directory: string): Promise<void> {
   const [packs, large] = [join(directory, "packs"), join(directory, "large")];
-  if (await looksUnmounted(directory, "packs"))
-    throw unmountedError(packs, `the empty file ${join(packs, segmentName(0))}`);
-  if (await looksUnmounted(directory, "large"))
-    throw unmountedError(large, `the directory ${join(large, firstShard)}`);
-}
-
-/** The file that marks a directory which stands in for an absent volume, and the state-store key that remembers it. */
-const substitute = { file: "substitute", key: (part: Part) => `blob-substitute-${part}` };
-
-/**
- * Marks the parts that stand in for absent volumes. Returns whether such a volume has returned: it may have files that
- * the index lacks, also erased ones. `hasContent` tells whether the index knows of any.
- */
-export async function trackVolumes(
-  directory: string,
-  state: StateStore,
-  { hasContent }: { readonly hasContent: boolean },
-): Promise<boolean> {
-  let hasReturned = false;
-  for (const part of parts) {
-    const [path, key] = [join(directory, part), substitute.key(part)];
-    if (hasContent && (await looksUnmounted(directory, part))) {
-      await mkdir(path, { recursive: true, mode: 0o700 });
-      await replaceFile(join(path, substitute.file), "");
-      state.write([[key, new Uint8Array(1)]]);
-      await state.flushed();
-    } else if (
-      state.get(key) !== undefined &&
-      !(await listIfPresent(path)).includes(substitute.file)
-    ) {
-      hasReturned = true;
-      state.write([[key, undefined]]);
-    }
-  }
-  return hasReturned;
+  const names = await listIfPresent(packs);
+  if (!names.some(isSegmentName)) throw unmountedError(packs, segmentName(0));
+  const isOwn = (name: string): boolean => name === idName || /^[0-9a-f]{2}/.test(name);
+  if (names.includes(idName) && !(await listIfPresent(large)).some(isOwn))
+    throw unmountedError(large, idName);
 }
 
 function unmountedError(directory: string, placeholder: string): StorageError {
   return new StorageError(
     "STORAGE_DATA_LOST",
-    `${directory} has no content, and no other writer can restore it. Mount or restore that directory; nothing was changed. If the content is lost, create ${placeholder}, start the host, and run: smalti fsck --repair`,
+    `${directory} has no content, and no other writer can restore it. Mount or restore that directory; nothing was changed. If the content is lost, create the empty file ${join(directory, placeholder)}, start the host, and run: smalti fsck --repair`,
   );
 }

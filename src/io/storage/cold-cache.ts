@@ -4,6 +4,7 @@ import { dirname } from "node:path";
 import { BoundedMap, BoundedSet } from "../../core/base/index.ts";
 import { diskSpace, syncDirectory, writeFully } from "../files/index.ts";
 import { type Bucket, BucketError, DiskFullError } from "../ports/index.ts";
+import type { BlobVolumes } from "./blob-volumes.ts";
 import type { ColdIndex } from "./cold-index.ts";
 import { localPath } from "./large-directory.ts";
 
@@ -22,6 +23,7 @@ interface ColdCacheDeps {
   readonly directory: string;
   readonly index: ColdIndex;
   readonly bucket: Bucket;
+  readonly volumes: BlobVolumes;
   readonly cacheBytes: number;
   /** Aborts long-running work. */
   readonly signal: AbortSignal;
@@ -111,8 +113,10 @@ export class ColdCache {
   /** Creates a missing file as a hole, if the bucket has its content. Returns whether the bucket has it. */
   async createHole(name: string): Promise<boolean> {
     const size = this.#deps.index.sizeOf(name);
-    if (size !== undefined) await extendFile(this.#path(name), size);
-    return size !== undefined;
+    if (size === undefined) return false;
+    this.#deps.volumes.verify();
+    await extendFile(this.#path(name), size);
+    return true;
   }
 
   /**

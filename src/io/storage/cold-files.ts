@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, bytesText } from "../../core/base/index.ts";
 import { diskSpace, unlessAbsent } from "../files/index.ts";
 import { type BlobsReport, BucketError, DiskFullError, type StateStore } from "../ports/index.ts";
+import type { BlobVolumes } from "./blob-volumes.ts";
 import type { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdCache } from "./cold-cache.ts";
 import { ColdIndex } from "./cold-index.ts";
@@ -42,6 +43,7 @@ export class ColdFiles {
   readonly #directory: string;
   readonly #index: ColdIndex;
   readonly #bucket: ClaimedBucket;
+  readonly #volumes: BlobVolumes;
   readonly cache: ColdCache;
   readonly #onError: (reason: string) => void;
   readonly #stop = new AbortController();
@@ -72,6 +74,7 @@ export class ColdFiles {
     options: {
       readonly index: StateStore;
       readonly bucket: ClaimedBucket;
+      readonly volumes: BlobVolumes;
       readonly cacheBytes: number;
       readonly onError?: (reason: string) => void;
     },
@@ -79,10 +82,12 @@ export class ColdFiles {
     this.#directory = directory;
     this.#index = new ColdIndex(options.index);
     this.#bucket = options.bucket;
+    this.#volumes = options.volumes;
     this.cache = new ColdCache({
       directory,
       index: this.#index,
       bucket: options.bucket,
+      volumes: options.volumes,
       cacheBytes: options.cacheBytes,
       signal: this.#stop.signal,
       onFull: () => this.#wake(),
@@ -409,6 +414,7 @@ export class ColdFiles {
       if (files.hasSuspect(name)) return false;
     }
     await unlessAbsent(this.#path(name), syncFile);
+    this.#volumes.verify();
     // The target may have changed meanwhile, which also schedules another pass.
     if (this.cache.evictions === evictions) this.scheduleDeletion(name);
     return true;

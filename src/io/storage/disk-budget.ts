@@ -1,6 +1,7 @@
 import { BoundedSet, bytesText, type Digest, limits } from "../../core/base/index.ts";
 import { diskSpace } from "../files/index.ts";
 import { type BlobSpace, DiskFullError } from "../ports/index.ts";
+import type { BlobVolumes } from "./blob-volumes.ts";
 import { ioBytes } from "./checksums.ts";
 
 /** The part of the reserve that change lists and compaction may use. The log and the state keep the rest. */
@@ -41,13 +42,15 @@ interface Reservation {
 export class DiskBudget implements BlobSpace {
   readonly #directory: string;
   readonly #disposables: Disposables;
+  readonly #volumes: BlobVolumes | undefined;
   /** Bound: one per write in progress. */
   readonly #reservations = new Set<Reservation>();
   readonly #prioritised = new BoundedSet<Digest>(limits.pendingUpdatesMax, "oldest");
   #shortage: { readonly message: string; readonly atMs: number } | undefined;
   #refusedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(directory: string, disposables: Disposables) {
+  constructor(directory: string, disposables: Disposables, volumes?: BlobVolumes) {
+    this.#volumes = volumes;
     this.#directory = directory;
     this.#disposables = disposables;
   }
@@ -57,6 +60,8 @@ export class DiskBudget implements BlobSpace {
   }
 
   get problem(): string | undefined {
+    const fault = this.#volumes?.fault;
+    if (fault !== undefined) return fault.message;
     if (this.#shortage !== undefined && performance.now() < this.#shortage.atMs + shortageMs)
       return this.#shortage.message;
     const smallest = limits.packedBlobBytesMax;
@@ -92,6 +97,7 @@ export class DiskBudget implements BlobSpace {
 
   /** Runs a write under a reservation. Throws DISK_FULL. */
   async reserve<T>(need: Need, write: (meter: Meter) => Promise<T>): Promise<T> {
+    this.#volumes?.verify();
     const reservation = { ...need };
     try {
       await this.#admit(reservation);

@@ -11,9 +11,10 @@ import {
   type Splice,
   type StateStore,
 } from "../ports/index.ts";
+import type { BlobVolumes } from "./blob-volumes.ts";
 import { type BlobHasher, hashPrefix, writeChecksumFile } from "./checksums.ts";
 import type { ColdFiles } from "./cold-files.ts";
-import { DiskBudget, type Meter } from "./disk-budget.ts";
+import { DiskBudget, type Disposables, type Meter } from "./disk-budget.ts";
 import { DraftRecipe, removeRecipe } from "./draft-recipe.ts";
 import { LargeFiles, largeName } from "./large-files.ts";
 import { LargeJournal } from "./large-journal.ts";
@@ -64,12 +65,12 @@ function removeDrafts(directory: string): Promise<void> {
 /** Opens the large blobs of a directory. Creates its subdirectories, and moves the files of earlier formats. */
 export async function openLargeBlobs(
   directory: string,
-  { state, cold }: { readonly state: StateStore; readonly cold: ColdFiles | undefined },
+  { state, ...deps }: LargeDeps & { readonly state: StateStore },
 ): Promise<LargeBlobs> {
   await removeDrafts(directory);
   for (const name of ["large", "partial"])
     await mkdir(join(directory, name), { recursive: true, mode: 0o700 });
-  const large = new LargeBlobs(directory, new LargeJournal(directory, state), cold);
+  const large = new LargeBlobs(directory, new LargeJournal(directory, state), deps);
   await large.journal.open();
   if (large.files.directory.hasFlatFiles) {
     await large.journal.invalidate();
@@ -78,12 +79,18 @@ export async function openLargeBlobs(
   return large;
 }
 
+interface LargeDeps {
+  readonly cold: ColdFiles | undefined;
+  readonly volumes: BlobVolumes;
+}
+
 /** Receives and removes large blobs. The SHA-256 is verified before a blob is stored. */
 export class LargeBlobs {
   readonly files: LargeFiles;
   readonly journal: LargeJournal;
   readonly partials: PartialFiles;
   readonly budget: DiskBudget;
+  readonly volumes: BlobVolumes;
   /** Maps the digest of each new recipe to the splice from which it was made. The least recently used is dropped. */
   readonly splices: LRUCache<Digest, Splice> = new LRUCache({ max: splicesMax });
   readonly #directory: string;
@@ -93,13 +100,14 @@ export class LargeBlobs {
   /** Blobs that are being moved to their final names. Bound: one per upload or fetch that is being completed. */
   readonly #completing = new Map<Digest, Promise<void>>();
 
-  constructor(directory: string, journal: LargeJournal, cold: ColdFiles | undefined) {
+  constructor(directory: string, journal: LargeJournal, { cold, volumes }: LargeDeps) {
     this.journal = journal;
     this.#directory = directory;
     this.#cold = cold;
     this.files = new LargeFiles(directory, cold?.cache);
     this.partials = new PartialFiles(directory);
-    this.budget = new DiskBudget(directory, {
+    this.volumes = volumes;
+    const disposables: Disposables = {
       bytes: async () =>
         (await this.partials.bytes()) + (cold?.target === "s3" ? cold.cache.localBytes : 0),
       dispose: async (bytes = Number.POSITIVE_INFINITY) => {
@@ -107,7 +115,8 @@ export class LargeBlobs {
         // Without the bucket nothing is evicted, and the write is refused for lack of space.
         await cold?.cache.release(bytes).catch(() => undefined);
       },
-    });
+    };
+    this.budget = new DiskBudget(directory, disposables, volumes);
   }
 
   /** See `BlobStore.putLarge`. */

@@ -124,6 +124,6 @@ function extensionsAmong(names: ReadonlySet<string>, digest: Digest): ReadonlySe
 }
 
 /** For writes that the next start repeats. */
-export function ignoreFullDisk(error: unknown): void {
+function ignoreFullDisk(error: unknown): void {
   if (!isOutOfSpace(error) && !(error instanceof DiskFullError)) throw error;
 }

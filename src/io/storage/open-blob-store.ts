@@ -5,7 +5,7 @@ import { diskSpace } from "../files/index.ts";
 import type { StateStore } from "../ports/index.ts";
 import type { BlobStoreOptions } from "./blob-options.ts";
 import { expandedKey, FileBlobStore } from "./blob-store.ts";
-import { markLargeVolume, trackVolumes } from "./blob-volumes.ts";
+import { BlobVolumes, removeVolumeIds } from "./blob-volumes.ts";
 import { ClaimedBucket } from "./claimed-bucket.ts";
 import { ColdFiles } from "./cold-files.ts";
 import { ColdIndex, refuseWithoutBucket } from "./cold-index.ts";
@@ -13,7 +13,6 @@ import { packedUntil } from "./immutable-blob-files.ts";
 import { openLargeBlobs } from "./large-blobs.ts";
 import { LargeDirectory } from "./large-directory.ts";
 import { LargeJournal } from "./large-journal.ts";
-import { ignoreFullDisk } from "./large-recovery.ts";
 import { preparePacks } from "./pack-directory.ts";
 import { scanPack } from "./packed-records.ts";
 import { openRecordLog } from "./record-log.ts";
@@ -43,16 +42,20 @@ export async function openBlobStore(
           offset: readBigEndian(mark.subarray(4, 10)),
         };
   if (bucket === undefined) refuseWithoutBucket(directory, { index, isLost: mark === undefined });
+  const volumes = await BlobVolumes.open(directory, index);
   const claimedBucket =
     bucket && new ClaimedBucket(bucket, { directory, owner, uploaded: new ColdIndex(index) });
   const cold =
     claimedBucket &&
-    new ColdFiles(directory, { cacheBytes: 0, ...coldOptions, index, bucket: claimedBucket });
-  const hasReturned = await trackVolumes(directory, index, { hasContent: mark !== undefined });
-  await mkdir(join(directory, "packs"), { recursive: true, mode: 0o700 });
-  const large = await openLargeBlobs(directory, { state: index, cold });
-  if (hasReturned) await large.journal.invalidate();
-  await markLargeVolume(directory).catch(ignoreFullDisk);
+    new ColdFiles(directory, {
+      cacheBytes: 0,
+      ...coldOptions,
+      index,
+      volumes,
+      bucket: claimedBucket,
+    });
+  const large = await openLargeBlobs(directory, { state: index, cold, volumes });
+  if (volumes.hasChanged) await large.journal.invalidate();
   if (mark === undefined && cold !== undefined) {
     coldOptions.onRecovery?.();
     await large.journal.invalidate();
@@ -68,7 +71,6 @@ export async function openBlobStore(
       segmentBytes ?? Math.min(limits.segmentBytesMax, diskSpace(directory).reserveBytes),
   });
   const store = new FileBlobStore({ state: index, packs, large, cold, hasRecipes });
-  store.erasure.mustRepeat = hasReturned;
   try {
     await store.reindex(durable);
     await store.removeStalePartials();
@@ -91,5 +93,6 @@ export async function flattenBlobStore(directory: string, index: StateStore): Pr
   index.write([[expandedKey, undefined]]);
   await index.flushed();
   await new LargeJournal(directory, index).remove();
+  await removeVolumeIds(directory);
   await new LargeDirectory(directory).flatten();
 }

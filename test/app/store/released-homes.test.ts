@@ -9,6 +9,7 @@ import { type Ran, smalti, until } from "../../support/hosts/net.ts";
 import { turnWith, unpackRelease } from "../../support/hosts/released.ts";
 import { assertSignify } from "../../support/hosts/signify.ts";
 import { whenAll } from "../../support/scope.ts";
+import { contentNames } from "../../support/storage/large-files.ts";
 
 for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasKey = false } of [
   { release: "dfc8607", format: 0, tail: 3, text: "second\n", hasRegisters: false },
@@ -82,7 +83,7 @@ for (const { release, format, tail, text, hasRegisters, hasEmbargo = false, hasK
       }
       assert.equal(await must("cat", "files/small.txt", ...state()), text);
       assert.equal((await must("cat", "files/below/large.txt", ...state())).length, 207_000);
-      const large = await readdir(join(work, "net", "w0", "data", "blobs", "large"));
+      const large = await contentNames(join(work, "net", "w0", "data", "blobs", "large"));
       assert.deepEqual(
         [...new Set(large.map(({ length }) => length))],
         [2],

@@ -125,17 +125,19 @@ test("a file that is cut off is a suspect after the index was lost", async (t) =
 });
 
 for (const volume of [".", "packs", "large"])
-  test(`a store notices that a volume has returned, once: ${volume}`, async (t) => {
+  test(`a store notices that a volume has gone or returned, once: ${volume}`, async (t) => {
     const world = await openFilled(t);
     const [path, away] = [world.at(volume), world.at("../away")];
     const whileClosed = async (act: () => Promise<unknown>): Promise<boolean> => {
       await world.store.close();
       await act();
       world.store = await world.open();
-      return world.store.erasure.mustRepeat;
+      let mustRepeat = false;
+      world.store.erasure.repeatIfNeeded(() => (mustRepeat = true));
+      return mustRepeat;
     };
     const nothing = async () => undefined;
-    assert.equal(await whileClosed(() => rename(path, away)), false);
+    assert.equal(await whileClosed(() => rename(path, away)), true);
     await world.store.remove([largeBlob.digest]);
     assert.equal(await whileClosed(nothing), false);
     assert.equal(
@@ -146,3 +148,14 @@ for (const volume of [".", "packs", "large"])
     assert.equal(world.store.has(largeBlob.digest), volume !== "packs");
     assert.equal(await whileClosed(nothing), false);
   });
+
+test("a store takes no content while a volume is gone", async (t) => {
+  const { store, at } = await openFilled(t);
+  const bytes = bytesOf(5, 100);
+  const put = () => store.putSmall([{ digest: digestOf(bytes), bytes }]);
+  await rename(at("packs"), at("away"));
+  await assert.rejects(put(), /volume .* is gone/);
+  assert.match(store.space.problem ?? "", /volume .* is gone/);
+  await rename(at("away"), at("packs"));
+  await put();
+});

@@ -26,7 +26,7 @@ import {
 } from "../../../src/io/storage/index.ts";
 import { flipByte } from "../../support/consensus/signed-blocks.ts";
 import { onLinux } from "../../support/scope.ts";
-import { largePath } from "../../support/storage/large-files.ts";
+import { contentNames, largePath } from "../../support/storage/large-files.ts";
 
 const small = Buffer.from("a small blob");
 const large = Buffer.alloc(700_000, "large ");
@@ -271,7 +271,7 @@ describe("blob store", () => {
     await putLarge();
     const used = async (): Promise<number> => {
       const packs = join(directory, "blobs", "packs");
-      const sizes = (await readdir(packs)).map(
+      const sizes = (await contentNames(packs)).map(
         async (name) => (await stat(join(packs, name))).size,
       );
       return (await Promise.all(sizes)).reduce((sum, size) => sum + size, 0);
@@ -326,7 +326,9 @@ describe("blob store", () => {
     await store.putSmall(blobs.map((bytes) => ({ digest: digestOf(bytes), bytes })));
     const packs = join(directory, "blobs", "packs");
     const used = async (): Promise<readonly number[]> =>
-      Promise.all((await readdir(packs)).map(async (name) => (await stat(join(packs, name))).size));
+      Promise.all(
+        (await contentNames(packs)).map(async (name) => (await stat(join(packs, name))).size),
+      );
     assert.equal(await store.compact(), 0, "a segment without removed blobs was compacted");
     assert.equal((await used()).length, 1);
     const kept = blobs.slice(0, 3);

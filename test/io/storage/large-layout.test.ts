@@ -16,7 +16,7 @@ import { LargeDirectory } from "../../../src/io/storage/large-directory.ts";
 import { LargeJournal } from "../../../src/io/storage/large-journal.ts";
 import { whenAll } from "../../support/scope.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
-import { largeNames, largePath } from "../../support/storage/large-files.ts";
+import { contentNames, largeNames, largePath } from "../../support/storage/large-files.ts";
 
 describe("the directory of large files", () => {
   let data: string;
@@ -70,7 +70,7 @@ describe("the directory of large files", () => {
       const listings = countListings(t);
       for (const _ of [1, 2]) await during(readBoth);
       assert.equal(listings(), 0);
-      assert.deepEqual(await readdir(join(data, "blobs", "journal")), ["generation", "sharded"]);
+      assert.deepEqual(await readdir(join(data, "blobs", "journal")), ["generation"]);
     },
   );
 
@@ -119,7 +119,7 @@ describe("the directory of large files", () => {
       }
       await during(readBoth);
       assert.deepEqual(await largeNames(data), names);
-      assert.ok((await readdir(flat(""))).every(({ length }) => length === 2));
+      assert.ok((await contentNames(flat(""))).every(({ length }) => length === 2));
     }
   });
 });

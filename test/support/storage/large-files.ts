@@ -14,3 +14,8 @@ export async function largeNames(data: string): Promise<string[]> {
     .filter(({ length }) => length >= 64)
     .sort();
 }
+
+/** Lists a directory of a blob store, without the file that identifies its volume. */
+export async function contentNames(directory: string): Promise<string[]> {
+  return (await readdir(directory)).filter((name) => name !== ".volume");
+}

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { cp, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { type HostProcess, type Net, smalti, startNet } from "../../support/hosts/net.ts";
-import { largeNames, largePath } from "../../support/storage/large-files.ts";
+import { contentNames, largeNames, largePath } from "../../support/storage/large-files.ts";
 import { until } from "../../support/until.ts";
 
 describe("smalti fsck", () => {
@@ -47,11 +47,11 @@ describe("smalti fsck", () => {
     // The host now has this file in its cache.
     assert.equal(await (await fetch(`${reader.http}/@1/demo/a.txt`)).text(), "one");
     const packs = join(blobs(), "packs");
-    for (const pack of await readdir(packs)) await damage(join(packs, pack), "one");
+    for (const pack of await contentNames(packs)) await damage(join(packs, pack), "one");
     const found = await fsck();
     assert.equal(found.code, 7, found.stderr);
     await until(async () => (await fsck()).code === 0, 30_000, "the host repairs it by itself");
-    for (const pack of await readdir(packs)) await damage(join(packs, pack), "one");
+    for (const pack of await contentNames(packs)) await damage(join(packs, pack), "one");
     const repaired = await fsck("--repair");
     assert.equal(repaired.code, 0, repaired.stderr);
     assert.match(repaired.stdout, /repaired file/);
@@ -88,7 +88,7 @@ describe("smalti fsck", () => {
     );
     await damage(largePath(join(blobs(), ".."), name));
     const packs = join(blobs(), "packs");
-    for (const pack of await readdir(packs)) await damage(join(packs, pack), "two");
+    for (const pack of await contentNames(packs)) await damage(join(packs, pack), "two");
     const found = await fsck("-o", "json");
     assert.equal(found.code, 7, found.stderr);
     const { problems } = JSON.parse(found.stdout) as {

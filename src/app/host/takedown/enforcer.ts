@@ -71,7 +71,7 @@ export class TakedownEnforcer implements Service {
 
   start(signal: AbortSignal): void {
     signal.addEventListener("abort", () => this.#stop.abort(), { once: true });
-    if (this.#deps.store.blobs.erasure.mustRepeat === true) this.#reopenErasures();
+    this.#deps.store.blobs.erasure.repeatIfNeeded?.(() => this.#reopenErasures());
     void this.#run(this.#stop.signal);
   }
 
@@ -80,7 +80,6 @@ export class TakedownEnforcer implements Service {
       const record = this.#read(digest);
       if (record?.sinceMs === 0) this.#write(digest, { ...record, sinceMs: 1 });
     }
-    this.#deps.store.blobs.erasure.mustRepeat = false;
   }
 
   async stop(): Promise<void> {
