@@ -859,4 +859,11 @@ export const gateMutants = [
     says: "a store: content is written into a bare mount point",
     test: "io/storage/blob-states",
   },
+  {
+    file: "io/storage/record-log.js",
+    find: "number === 0 ||",
+    put: "true ||",
+    says: "a store: a segment is created in a bare mount point",
+    test: "io/storage/blob-states",
+  },
 ];

@@ -284,6 +284,7 @@ export class FileBlobStore implements BlobStore {
     for (const digest of large)
       if (this.state(digest) === undefined) await this.#large.remove(digest);
     await this.#large.files.directory.sync(large);
+    this.#large.volumes.verify();
     this.#index.clearRemoved(large);
   }
 

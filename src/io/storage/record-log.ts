@@ -332,12 +332,27 @@ export class FileRecordLog implements RecordLog {
   async #createSegment(number: number): Promise<LogSegment> {
     const path = join(this.#options.directory, segmentName(number));
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_TRUNC;
+    await this.#requirePredecessor(number);
     const handle = await this.#files.open(path, flags);
-    await this.#files.syncDirectory(this.#options.directory).catch(async (error: unknown) => {
+    try {
+      await this.#files.syncDirectory(this.#options.directory);
+      await this.#requirePredecessor(number);
+    } catch (error) {
       await handle.close();
       throw error;
-    });
+    }
     return { number, path, handle };
+  }
+
+  /** Open files outlive an unmount, and a new segment would then be hidden below the mount point. */
+  async #requirePredecessor(number: number): Promise<void> {
+    const { directory } = this.#options;
+    if (number === 0 || (await this.#files.readdir(directory)).includes(segmentName(number - 1)))
+      return;
+    throw new StorageError(
+      "STORAGE_WRITE_FAILED",
+      `${directory} no longer has ${segmentName(number - 1)}: mount its volume again`,
+    );
   }
 }
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rename, rm, truncate, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rename, rm, rmdir, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -158,4 +158,20 @@ test("a store takes no content while a volume is gone", async (t) => {
   assert.match(store.space.problem ?? "", /volume .* is gone/);
   await rename(at("away"), at("packs"));
   await put();
+});
+
+test("no pack is created in a bare mount point", async (t) => {
+  const world = await openFilled(t);
+  const { store, at } = world;
+  await rename(at("packs"), at("away"));
+  await mkdir(at("packs"));
+  const last = digestOf(bytesOf(4, 10));
+  store.erasure.hide(last);
+  await assert.rejects(store.erasure.erase([last]));
+  await rmdir(at("packs"));
+  await rename(at("away"), at("packs"));
+  const bytes = bytesOf(5, 100);
+  await store.putSmall([{ digest: digestOf(bytes), bytes }]);
+  await world.reopen();
+  assert.deepEqual(await world.store.read(digestOf(bytes)), bytes);
 });

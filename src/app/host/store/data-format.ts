@@ -6,6 +6,7 @@ import { stateKeys } from "../../../core/mirror/index.ts";
 import { listIfPresent, replaceFile, unlessAbsent } from "../../../io/files/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
 import { flattenBlobStore, openStateStore } from "../../../io/storage/index.ts";
+import { refuseMissingContent } from "./missing-log.ts";
 import { toStorageError } from "./open-store.ts";
 import { readMirrorState } from "./stored-state.ts";
 
@@ -76,6 +77,7 @@ export async function downgradeData(directory: string): Promise<number> {
     const version = await readDataFormat(directory);
     // Without a format file, the state alone does not tell the later versions apart.
     if (version === 0 || version === previousFormat) return version;
+    await refuseMissingContent(directory);
     const state = await openStateStore(join(directory, "state"));
     try {
       const { protocol = protocolVersions.oldest } = readMirrorState(state) ?? {};
