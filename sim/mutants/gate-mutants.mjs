@@ -833,7 +833,7 @@ export const gateMutants = [
   },
   {
     file: "app/host/store/missing-log.js",
-    find: "if (hasRun)",
+    find: "if (await hasLog(directory))",
     put: "if (false)",
     says: "a store: a sole writer starts on an empty mount point of its content",
     test: "walk/accidents",

@@ -150,6 +150,25 @@ const stories = {
     await host.publish("u", present);
     assert.equal(await host.get("u/large"), present.get("large"));
   },
+  async detachedData(host: SoleHost): Promise<void> {
+    const away = join(host.home, "away");
+    await rename(host.data, away);
+    await mkdir(host.data);
+    await endEpoch(host).catch(() => undefined);
+    await host.stop();
+    assert.deepEqual(
+      (await readdir(host.data)).filter((name) => /^(guard|epochs|snap)/.test(name)),
+      [],
+    );
+    await rm(host.data, { recursive: true });
+    await mkdir(host.data);
+    await assert.rejects(host.start());
+    await assert.rejects(host.local("fsck"), /STORAGE_DATA_LOST/);
+    await rm(host.data, { recursive: true });
+    await rename(away, host.data);
+    await host.restart();
+    await host.publish("u", present);
+  },
   async liftedTakedown(host: SoleHost): Promise<void> {
     const as = ["--reason", "test", "--key", host.keys.administrator];
     const notice = await host.remote("takedown", "t/large", ...as);

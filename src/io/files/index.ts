@@ -30,5 +30,6 @@ export {
 } from "./key-files.ts";
 export { lockStore } from "./lock-store.ts";
 export { isPassedSecret } from "./passed-secret.ts";
+export { PinnedPath } from "./pinned-path.ts";
 export { describeSecretPath } from "./secret-path.ts";
 export { readSignedText, readUserText } from "./user-text.ts";

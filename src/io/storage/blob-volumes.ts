@@ -1,8 +1,14 @@
 import { randomUUID } from "node:crypto";
-import { readFileSync, statSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { mkdir, readFile, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { isOutOfSpace, listIfPresent, replaceFile, unlessAbsent } from "../files/index.ts";
+import {
+  isOutOfSpace,
+  listIfPresent,
+  PinnedPath,
+  replaceFile,
+  unlessAbsent,
+} from "../files/index.ts";
 import { DiskFullError, type StateStore, StorageError } from "../ports/index.ts";
 import { isSegmentName } from "./pack-directory.ts";
 import { segmentName } from "./record-log.ts";
@@ -15,7 +21,7 @@ const [idsKey, changedKey] = ["meta/volumes", "meta/volumes-changed"];
 
 interface Identity {
   readonly id: string;
-  readonly inode: string;
+  readonly directory: PinnedPath;
 }
 
 /** Tells whether the directories of a blob store are still those that its index describes. */
@@ -37,7 +43,10 @@ export class BlobVolumes {
         const path = join(directory, part, idName);
         await mkdir(join(directory, part), { recursive: true, mode: 0o700 });
         const stored = await unlessAbsent(path, () => readFile(path, "utf8"));
-        ids.set(path, { id: stored ?? (await createId(path)), inode: inodeOf(path) });
+        ids.set(path, {
+          id: stored ?? (await createId(path)),
+          directory: new PinnedPath(dirname(path)),
+        });
       }
     } catch (error) {
       if (!isOutOfSpace(error)) throw error;
@@ -64,10 +73,9 @@ export class BlobVolumes {
 
   /** Why content must be neither written nor given up now: a volume has gone since the start. */
   get fault(): DiskFullError | undefined {
-    for (const [path, { id, inode }] of this.#ids) {
+    for (const [path, { id, directory }] of this.#ids) {
       // The inode may change when a volume is mounted again, and the file may be deleted with the content.
-      if (ifPossible(() => inodeOf(path)) === inode) continue;
-      if (ifPossible(() => readFileSync(path, "utf8")) === id) continue;
+      if (directory.isUnchanged || readIfPossible(path) === id) continue;
       return new DiskFullError(
         `the volume with ${dirname(path)} is gone or unreadable; its operator must mount it again, or restart the host`,
       );
@@ -88,15 +96,9 @@ async function createId(path: string): Promise<string> {
   return id;
 }
 
-/** Identifies the directory of an id file on this machine. */
-function inodeOf(idPath: string): string {
-  const { dev, ino } = statSync(dirname(idPath), { bigint: true });
-  return `${dev} ${ino}`;
-}
-
-function ifPossible(read: () => string): string | undefined {
+function readIfPossible(path: string): string | undefined {
   try {
-    return read();
+    return readFileSync(path, "utf8");
   } catch {
     return undefined;
   }

@@ -2,7 +2,7 @@ import { mkdir } from "node:fs/promises";
 import { constants } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Overlay } from "../../core/base/index.ts";
-import { diskSpace } from "../files/index.ts";
+import { diskSpace, PinnedPath } from "../files/index.ts";
 import {
   DiskFullError,
   type FrozenState,
@@ -68,6 +68,7 @@ const full = { waitMs: 10_000, pollMs: 250, entriesMax: 1_000_000 };
  */
 export class LmdbStateStore implements StateStore {
   readonly #directory: string;
+  readonly #pinned: PinnedPath;
   readonly #database: StateDatabase;
   readonly #options: StateStoreOptions;
   #stored: StoredEntries;
@@ -89,6 +90,7 @@ export class LmdbStateStore implements StateStore {
 
   constructor(directory: string, database: StateDatabase, options: StateStoreOptions) {
     this.#directory = directory;
+    this.#pinned = new PinnedPath(directory);
     this.#database = database;
     this.#writer = new WritingThread(directory, options);
     this.#options = options;
@@ -135,7 +137,8 @@ export class LmdbStateStore implements StateStore {
     this.#isFull = !this.#hasRoom();
     if (this.#isFull) return this.#postpone();
     this.#burstLength = this.#pending.size > burst.entries ? this.#burstLength + 1 : 0;
-    if (this.#pending.size > inlineLimit) this.#commitInThread();
+    // The worker thread opens the database by its path.
+    if (this.#pending.size > inlineLimit && this.#pinned.isUnchanged) this.#commitInThread();
     else this.#commitInline();
   }
 

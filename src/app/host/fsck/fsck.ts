@@ -93,7 +93,7 @@ async function checkStopped(
   if (!(await hasLog(home.dataDirectory)))
     throw new StorageError(
       "STORAGE_DATA_LOST",
-      `${home.dataDirectory} has no write-ahead log, so there is nothing to check: mount its volume, or start the host if it has never run`,
+      `${home.dataDirectory} has no records in its write-ahead log, so there is nothing to check; if the host has had content, mount its volume`,
     );
   if (!(await readdir(home.dataDirectory)).includes("state")) throw missingStateError(home);
   await migrateData(home.dataDirectory);

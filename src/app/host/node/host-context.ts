@@ -6,8 +6,10 @@ import type { Verifier } from "../../../core/crypto/index.ts";
 import type { LogWitness } from "../../../core/log-witness/index.ts";
 import {
   type LoadedKey,
+  type Lock,
   loadKeyFile,
   lockStore,
+  PinnedPath,
   readUserText,
   unlessAbsent,
 } from "../../../io/files/index.ts";
@@ -40,6 +42,7 @@ import {
   reopenHostStore,
   resolveEpochPosition,
   rewind,
+  toStorageError,
   unfinishedTransfer,
 } from "../store/index.ts";
 import { Tickets } from "../sync/index.ts";
@@ -69,6 +72,7 @@ export interface HostContext {
   readonly takedownChoices: OperatorChoices;
   readonly openState: StorageBackend["openState"];
   readonly reserve: DiskReserve;
+  readonly pinnedData: PinnedPath;
   release(): Promise<void>;
 }
 
@@ -93,6 +97,7 @@ export async function openHostContext(
   const takedownChoices = await OperatorChoices.load(home, config);
   const logWitnesses = await loadLogWitnesses(directory, config);
   const lock = await lockStore(home.dataDirectory, nodeKey.publicKey);
+  const pinnedData = await pin(home.dataDirectory, lock);
   const log = openLog(config.logging, config.moniker);
   if (!lock.isEnforced)
     log.warn({}, "the data directory cannot be locked here; never mount it in two containers");
@@ -120,6 +125,7 @@ export async function openHostContext(
       allowPrivate: config.mirror.private_network,
       auditEveryS: config.role === "writer" ? config.durability.audit_every_s : undefined,
     }),
+    pinnedData,
     tickets: new Tickets(),
     bandwidth: createBandwidth(config.replication.bwlimit_in, config.replication.bwlimit_out),
     isJoining,
@@ -129,6 +135,15 @@ export async function openHostContext(
     reserve,
     release: () => reserve.stop().finally(() => lock.release()),
   };
+}
+
+async function pin(directory: string, lock: Lock): Promise<PinnedPath> {
+  try {
+    return new PinnedPath(directory);
+  } catch (error) {
+    await lock.release();
+    throw toStorageError(error, directory);
+  }
 }
 
 async function readGenesis(path: string): Promise<string> {
@@ -190,20 +205,21 @@ export async function openEpochStore(
   const isIrreplaceable =
     previous === undefined &&
     (await hasTooFewPeers({ ...host, key: nodeKey.publicKey }, genesisNetwork));
-  const opened =
-    previous === undefined
-      ? await openHostStore(
-          home.dataDirectory,
-          {
-            ...localStorageBackend({ ...blobs, onError, onRecovery }),
-            isIrreplaceable,
-            vitalFiles: host.reserve.files,
-            openState: host.openState,
-            keysDirectory: home.keysDirectory,
-          },
-          guardName,
-        )
-      : await reopenHostStore(previous, guardName);
+  const openFirst = (): ReturnType<typeof openHostStore> => {
+    const local = localStorageBackend({ ...blobs, onError, onRecovery });
+    const backend = {
+      ...local,
+      isIrreplaceable,
+      files: host.pinnedData.guard(local.files),
+      vitalFiles: host.pinnedData.guard(host.reserve.files),
+      openState: host.openState,
+      keysDirectory: home.keysDirectory,
+    };
+    return openHostStore(home.dataDirectory, backend, guardName);
+  };
+  const opened = await (previous === undefined
+    ? openFirst()
+    : reopenHostStore(previous, guardName));
   if (position === undefined)
     throw new CodedError("INTERNAL", "the position is chosen with the store");
   const { store } = opened;

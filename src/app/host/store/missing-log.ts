@@ -15,9 +15,12 @@ interface MissingLogDeps {
 
 const isSegment = (name: string): boolean => name.endsWith(".log");
 
-/** Whether a data directory has a write-ahead log. */
+/** Whether a data directory has a write-ahead log with records. A start that was refused leaves an empty one. */
 export async function hasLog(directory: string): Promise<boolean> {
-  return (await listIfPresent(join(directory, "log"))).some(isSegment);
+  const log = join(directory, "log");
+  for (const name of (await listIfPresent(log)).filter(isSegment))
+    if ((await stat(join(log, name))).size > 0) return true;
+  return false;
 }
 
 /**
@@ -25,11 +28,7 @@ export async function hasLog(directory: string): Promise<boolean> {
  * content seems to be absent. The evidence is the write-ahead log, since the state may be absent too.
  */
 export async function refuseMissingContent(directory: string): Promise<void> {
-  const log = join(directory, "log");
-  let hasRun = false;
-  for (const name of (await listIfPresent(log)).filter(isSegment))
-    hasRun ||= (await stat(join(log, name))).size > 0;
-  if (hasRun) await refuseUnmountedBlobs(join(directory, "blobs"));
+  if (await hasLog(directory)) await refuseUnmountedBlobs(join(directory, "blobs"));
 }
 
 /**
