@@ -122,7 +122,8 @@ const stories = {
         (name, i) => [join(host.data, name), join(host.home, `away${i}`)] as const,
       );
       for (const [path, away] of moves) await rename(path, away).then(() => mkdir(path));
-      await assert.rejects(host.local("fsck"), /STORAGE_DATA_LOST/);
+      for (const command of ["fsck", "downgrade"])
+        await assert.rejects(host.local(command), /STORAGE_DATA_LOST/);
       await assert.rejects(host.start(), /STORAGE_DATA_LOST/);
       for (const [path, away] of moves) await rmdir(path).then(() => rename(away, path));
       await host.restart();

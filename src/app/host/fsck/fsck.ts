@@ -1,4 +1,4 @@
-import { readdir, realpath } from "node:fs/promises";
+import { realpath } from "node:fs/promises";
 import { join } from "node:path";
 import type { PublicKey } from "../../../core/base/index.ts";
 import { type Lock, loadKeyFile, lockStore, nodeFiles } from "../../../io/files/index.ts";
@@ -9,10 +9,9 @@ import { type Config, type Home, homeOf, loadConfig } from "../config/index.ts";
 import { MirroredTrees } from "../retention/index.ts";
 import {
   Archive,
-  hasLog,
   migrateData,
+  openExistingState,
   readDataFormat,
-  readGroupEpoch,
   refuseMissingContent,
   SnapshotFiles,
   type StorageBackend,
@@ -90,14 +89,10 @@ async function checkStopped(
       "STORAGE_OLD_FORMAT",
       `${home.dataDirectory} was written by an earlier release: start the host, which migrates it, and check again`,
     );
-  if (!(await hasLog(home.dataDirectory)))
-    throw new StorageError(
-      "STORAGE_DATA_LOST",
-      `${home.dataDirectory} has no records in its write-ahead log, so there is nothing to check; if the host has had content, mount its volume`,
-    );
-  if (!(await readdir(home.dataDirectory)).includes("state")) throw missingStateError(home);
-  await migrateData(home.dataDirectory);
-  const state = await openState(join(home.dataDirectory, "state"));
+  const state = await openExistingState(home.dataDirectory, async (path) => {
+    await migrateData(home.dataDirectory);
+    return openState(path);
+  });
   const blobs = await openBlobStore(join(home.dataDirectory, "blobs"), state, blobOptions).catch(
     async (error: unknown) => {
       await state.close();
@@ -105,7 +100,6 @@ async function checkStopped(
     },
   );
   try {
-    if (readGroupEpoch(state) === undefined) throw missingStateError(home);
     const { served: holding } = new MirroredTrees(config.mirror.trees, state, {
       isNew: false,
       hasAdoptionQuota: config.durability.room > 0,
@@ -131,11 +125,4 @@ async function checkStopped(
     await blobs.close();
     await state.close();
   }
-}
-
-function missingStateError({ dataDirectory }: Home): StorageError {
-  return new StorageError(
-    "STORAGE_STATE_CORRUPT",
-    `${dataDirectory} has no state: start the host, which rebuilds it, and check again`,
-  );
 }

@@ -8,6 +8,7 @@ import { StorageError } from "../../../io/ports/index.ts";
 import { flattenBlobStore, openStateStore } from "../../../io/storage/index.ts";
 import { refuseMissingContent } from "./missing-log.ts";
 import { toStorageError } from "./open-store.ts";
+import { openExistingState } from "./stopped-data.ts";
 import { readMirrorState } from "./stored-state.ts";
 
 /**
@@ -73,12 +74,11 @@ export async function migrateData(
  */
 export async function downgradeData(directory: string): Promise<number> {
   try {
-    await mkdir(directory, { recursive: true, mode: 0o700 });
     const version = await readDataFormat(directory);
     // Without a format file, the state alone does not tell the later versions apart.
     if (version === 0 || version === previousFormat) return version;
     await refuseMissingContent(directory);
-    const state = await openStateStore(join(directory, "state"));
+    const state = await openExistingState(directory, openStateStore);
     try {
       const { protocol = protocolVersions.oldest } = readMirrorState(state) ?? {};
       if (protocol > protocolVersions.oldest)

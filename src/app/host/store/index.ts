@@ -53,7 +53,7 @@ export {
 export { HostStore, type LogRequest } from "./host-store.ts";
 export type { KnownSkips } from "./known-skips.ts";
 export { BatchArchive } from "./log/batch-archive.ts";
-export { hasLog, refuseMissingContent } from "./missing-log.ts";
+export { refuseMissingContent } from "./missing-log.ts";
 export {
   localStorageBackend,
   openHostStore,
@@ -65,4 +65,5 @@ export { readChangeList } from "./read-change-list.ts";
 export { hasMissedUpgrade } from "./recovery/missed-upgrade.ts";
 export { rebuildState, writersToRecoverMin } from "./recovery/rebuild.ts";
 export { rewind } from "./recovery/rewind.ts";
+export { openExistingState } from "./stopped-data.ts";
 export { lastDue, readMirrorState } from "./stored-state.ts";
