@@ -113,9 +113,7 @@ export async function removeVolumeIds(directory: string): Promise<void> {
 export async function refuseUnmountedBlobs(directory: string): Promise<void> {
   const [packs, large] = [join(directory, "packs"), join(directory, "large")];
   const names = await listIfPresent(packs);
-  // A start deletes an empty pack, and creates it again.
-  if (!names.includes(idName) && !names.some(isSegmentName))
-    throw unmountedError(packs, segmentName(0));
+  if (!names.some(isSegmentName)) throw unmountedError(packs, segmentName(0));
   const isOwn = (name: string): boolean => name === idName || /^[0-9a-f]{2}/.test(name);
   if (names.includes(idName) && !(await listIfPresent(large)).some(isOwn))
     throw unmountedError(large, idName);

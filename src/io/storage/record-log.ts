@@ -114,6 +114,8 @@ export class FileRecordLog implements RecordLog {
     const { durable } = this.#options;
     const from = durable.segment === last.number ? durable.offset : 0;
     const size = (await last.handle.stat()).size;
+    // A previous process may have ended after it created the segment, and before its name was durable.
+    if (size === 0) await this.#files.syncDirectory(this.#options.directory);
     if (size < from) throw logCorruptError(last.path, size, "the file is shorter than it once was");
     this.#offset = size;
     let end = from;
