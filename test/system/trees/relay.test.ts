@@ -193,12 +193,17 @@ describe("streamed uploads and relays", () => {
     assert.equal(await offer({ group: sha256(Buffer.from("other")) }), "NOT_PERMITTED");
     assert.equal(await offer({ from: "w0" }), "NOT_PERMITTED");
     assert.equal(await offer({ atMs: Date.now() - 3_600_000 }), "BAD_REQUEST");
-    const { ticket, list, blob, content, item } = relayOf("t");
+    // The chain may bring broken streams back. They count against their publisher, so later tests need another one.
+    await net.must("publisher", "grant", stranger.publicKey, "t");
+    const broken = () => relayOf("t", { publisher: stranger.publicKey }, stranger);
+    const isGranted = async () => (await post(relayUrl(), broken().ticket)) === "ok";
+    await until(isGranted, 20_000, "the host knows of the grant");
+    const { ticket, list, blob, content, item } = broken();
     const other = relayOf("t");
     assert.equal(await post(relayUrl("x"), ticket), "BAD_REQUEST");
     assert.equal(await post(relayUrl(), Buffer.alloc(8, 255)), "TOO_LONG");
     // Each stream has an update of its own: the chain may bring an earlier one back to this host.
-    const [first, second, third] = [relayOf("t"), relayOf("t"), relayOf("t")];
+    const [first, second, third] = [broken(), broken(), broken()];
     assert.equal(await post(relayUrl(), first.ticket, other.list), "NOT_NAMED");
     const unnamed = item(other.blob, other.content);
     assert.equal(await post(relayUrl(), second.ticket, second.list, unnamed), "NOT_NAMED");
