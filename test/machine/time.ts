@@ -150,9 +150,6 @@ function replaceClocks(): void {
   os.uptime = () => trueMs() / 1000;
 }
 
-/** The bytes before the seed of an Ed25519 key in PKCS #8. */
-const keyPrefix = Buffer.from("302e020100300506032b657004220420", "hex");
-
 function replaceChance(): void {
   const fill = <T extends ArrayBufferView>(view: T): T => {
     const bytes = new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
@@ -170,11 +167,6 @@ function replaceChance(): void {
       randomBytes(16)
         .toString("hex")
         .replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-"),
-    generateKeyPairSync: () => {
-      const der = Buffer.concat([keyPrefix, randomBytes(32)]);
-      const privateKey = nodeCrypto.createPrivateKey({ key: der, format: "der", type: "pkcs8" });
-      return { privateKey, publicKey: nodeCrypto.createPublicKey(privateKey) };
-    },
   });
 }
 

@@ -1,4 +1,4 @@
-import { generateKeyPairSync } from "node:crypto";
+import { createPrivateKey, createPublicKey, randomBytes } from "node:crypto";
 import { constants } from "node:fs";
 import { type FileHandle, mkdir, open, readFile, unlink } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -77,11 +77,18 @@ async function overwrite(path: string): Promise<void> {
   }
 }
 
-/** Creates a key in memory only. */
+/** The PKCS #8 encoding of an Ed25519 key, up to its seed (RFC 8410 §7). */
+const pkcs8Prefix = Buffer.from("302e020100300506032b657004220420", "hex");
+
+/**
+ * Creates a key in memory only. It avoids `generateKeyPairSync`: Node 20 deadlocks if it garbage-collects the job that
+ * generated a key while it exports that key.
+ */
 export function newKey(): Pick<LoadedKey, "publicKey" | "signer"> & { readonly seed: Buffer } {
-  const { privateKey } = generateKeyPairSync("ed25519");
-  const { d = "", x = "" } = privateKey.export({ format: "jwk" });
-  const seed = Buffer.from(d, "base64url");
+  const seed = randomBytes(32);
+  const key = Buffer.concat([pkcs8Prefix, seed]);
+  const privateKey = createPrivateKey({ key, format: "der", type: "pkcs8" });
+  const { x = "" } = createPublicKey(privateKey).export({ format: "jwk" });
   const publicKey = Buffer.from(x, "base64url").toString("hex") as PublicKey;
   return { publicKey, seed, signer: ed25519Signer(seed, publicKey) };
 }

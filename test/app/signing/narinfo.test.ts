@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
-import { generateKeyPairSync, sign } from "node:crypto";
+import { sign } from "node:crypto";
 import { test } from "node:test";
 import { isSignedBy, signatureFormats } from "../../../src/app/host/signing/signature-formats.ts";
+import { newKeyPair } from "../../support/key-pair.ts";
 
 test("a narinfo whose references multiply its store directory yields no message", async () => {
   const firstStep = (references: number) => {
@@ -15,7 +16,7 @@ test("a narinfo whose references multiply its store directory yields no message"
 });
 
 test("a signed narinfo with a name outside ASCII counts as signed", async () => {
-  const pair = generateKeyPairSync("ed25519");
+  const pair = newKeyPair();
   const publicKey = pair.publicKey.export({ format: "der", type: "spki" }).subarray(-32);
   const key = { name: "k", publicKey } as never;
   const text = `StorePath: /nix/store/café\nNarHash: sha256:${"0".repeat(52)}\nNarSize: 1\n`;

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { createHash, generateKeyPairSync, sign } from "node:crypto";
+import { createHash, sign } from "node:crypto";
 import { describe, test } from "node:test";
 import fc from "fast-check";
 import {
@@ -38,6 +38,7 @@ import {
   writeNote,
 } from "../../../src/core/crypto/index.ts";
 import { realSigner } from "../../support/consensus/dag-world.ts";
+import { newKeyPair } from "../../support/key-pair.ts";
 
 describe("bytes", () => {
   test("hex, base64 and big-endian numbers decode to what was encoded", () => {
@@ -170,7 +171,7 @@ describe("signatures (RFC 8032)", () => {
   });
 
   test("a second form of a valid signature (scalar plus the group order) is refused", () => {
-    const { privateKey, publicKey } = generateKeyPairSync("ed25519");
+    const { privateKey, publicKey } = newKeyPair();
     const key = Buffer.from(publicKey.export({ format: "jwk" }).x ?? "", "base64url").toString(
       "hex",
     ) as PublicKey;

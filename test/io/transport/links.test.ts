@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { generateKeyPairSync } from "node:crypto";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, mock, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -7,6 +6,7 @@ import { Scheduler, SimNetwork } from "../../../sim/index.ts";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
 import { Author, Prng, type PublicKey } from "../../../src/core/base/index.ts";
 import { openLinks } from "../../../src/io/transport/index.ts";
+import { newKeyPair } from "../../support/key-pair.ts";
 
 /** The events and frames that one end received, in order. */
 type Heard = string[];
@@ -28,7 +28,7 @@ const textOf = (frame: Uint8Array): string =>
   frame.length < 100 ? Buffer.from(frame).toString() : `${frame.length} bytes`;
 
 function identityOf(): { readonly publicKey: PublicKey; readonly seed: Uint8Array } {
-  const { x = "", d = "" } = generateKeyPairSync("ed25519").privateKey.export({ format: "jwk" });
+  const { x = "", d = "" } = newKeyPair().privateKey.export({ format: "jwk" });
   const publicKey = Buffer.from(x, "base64url").toString("hex") as PublicKey;
   return { publicKey, seed: Buffer.from(d, "base64url") };
 }

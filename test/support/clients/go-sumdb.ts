@@ -1,4 +1,4 @@
-import { createHash, generateKeyPairSync, sign } from "node:crypto";
+import { createHash, sign } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import {
@@ -8,10 +8,11 @@ import {
   nodeHash,
   rootOf,
 } from "../../../src/core/crypto/index.ts";
+import { newKeyPair } from "../key-pair.ts";
 import { put } from "./ecosystem.ts";
 
 const name = "sum.example.com";
-const { publicKey, privateKey } = generateKeyPairSync("ed25519");
+const { publicKey, privateKey } = newKeyPair();
 /** Algorithm 1: Ed25519. */
 const key = Buffer.concat([
   Buffer.of(1),

@@ -1,12 +1,7 @@
-import { createHash, generateKeyPairSync } from "node:crypto";
+import { createHash } from "node:crypto";
 import { Author, Digest, limits, Prng, type PublicKey } from "../../../src/core/base/index.ts";
 import { type AcceptedBatch, type Segment, segmentOf } from "../../../src/core/consensus/index.ts";
-import {
-  Ed25519Verifier,
-  ed25519Signer,
-  type Signer,
-  type Verifier,
-} from "../../../src/core/crypto/index.ts";
+import { Ed25519Verifier, type Signer, type Verifier } from "../../../src/core/crypto/index.ts";
 import {
   blockFromWire,
   type CommitRule,
@@ -20,6 +15,7 @@ import {
   type VerifiedBlock,
   verifyBlock,
 } from "../../../src/core/dag/index.ts";
+import { newKey } from "../../../src/io/files/index.ts";
 
 /** Replaces Ed25519 by a keyed hash: unforgeable enough for tests, and a hundred times faster. */
 export function fakeSigner(name: string): Signer {
@@ -36,10 +32,7 @@ export const fakeVerifier: Verifier = {
 };
 
 export function realSigner(): Signer {
-  const { privateKey } = generateKeyPairSync("ed25519");
-  const { d, x } = privateKey.export({ format: "jwk" });
-  const raw = (text: string | undefined) => Buffer.from(text ?? "", "base64url");
-  return ed25519Signer(raw(d), raw(x).toString("hex") as PublicKey);
+  return newKey().signer;
 }
 
 export const realVerifier: Verifier = new Ed25519Verifier();

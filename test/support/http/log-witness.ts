@@ -1,8 +1,9 @@
 // A witness written from C2SP tlog-witness, tlog-cosignature and RFC 6962. It shares no code with the product.
-import { createHash, createPublicKey, generateKeyPairSync, sign, verify } from "node:crypto";
+import { createHash, createPublicKey, sign, verify } from "node:crypto";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
+import { newKeyPair } from "../key-pair.ts";
 
 const hash = (...parts: readonly Buffer[]): Buffer =>
   createHash("sha256").update(Buffer.concat(parts)).digest();
@@ -36,7 +37,7 @@ export class TestWitness {
   url = "";
   #tree: Tree = { size: 0, root: decode() };
   readonly #logKey: string;
-  readonly #pair = generateKeyPairSync("ed25519");
+  readonly #pair = newKeyPair();
   readonly #server = createServer(async (request, response) => {
     const body = await text(request).catch(() => "");
     if (this.behaviour === "hangs") return;

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { generateKeyPairSync } from "node:crypto";
 import {
   chmodSync,
   cpSync,
@@ -27,6 +26,7 @@ import {
 import { main } from "../../support/cli.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import { passOn, serveFor } from "../../support/http/local-server.ts";
+import { newKeyPair } from "../../support/key-pair.ts";
 import { listFiles, writeFiles } from "../../support/local-files.ts";
 import { whenAll } from "../../support/scope.ts";
 import { needTools } from "../../support/tools.ts";
@@ -272,9 +272,7 @@ describe("managing a tree", () => {
   );
 
   test("a private key is refused, but only reported in a mirrored archive", whenAll, async (t) => {
-    const key = String(
-      generateKeyPairSync("ed25519").privateKey.export({ format: "pem", type: "pkcs8" }),
-    );
+    const key = String(newKeyPair().privateKey.export({ format: "pem", type: "pkcs8" }));
     const source = local({
       key,
       ".git/HEAD": "",
