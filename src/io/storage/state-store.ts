@@ -1,8 +1,9 @@
 import { mkdir } from "node:fs/promises";
 import { constants } from "node:os";
+import { dirname } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Overlay } from "../../core/base/index.ts";
-import { diskSpace, PinnedPath } from "../files/index.ts";
+import { diskSpace, PinnedPath, syncDirectory } from "../files/index.ts";
 import {
   DiskFullError,
   type FrozenState,
@@ -31,6 +32,18 @@ export async function openStateStore(
   options: StateStoreOptions = {},
 ): Promise<LmdbStateStore> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
+  const store = openDatabase(directory, options);
+  try {
+    // LMDB syncs its file, but not the names that lead to it. No log can restore a store of registers.
+    for (const path of [directory, dirname(directory)]) await syncDirectory(path);
+  } catch (error) {
+    await store.close();
+    throw error;
+  }
+  return store;
+}
+
+function openDatabase(directory: string, options: StateStoreOptions): LmdbStateStore {
   try {
     return new LmdbStateStore(directory, new StateDatabase(directory), options);
   } catch (error) {
