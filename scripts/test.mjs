@@ -158,7 +158,16 @@ let runs = 0;
  */
 async function run(
   files,
-  { program, scope, concurrency, print, more, isLast, flags = flagsOf(program) },
+  {
+    program,
+    scope,
+    concurrency,
+    print,
+    more,
+    isLast,
+    flags = flagsOf(program),
+    limitMs = (isLast ? 3 : 1) * fileLimitMs,
+  },
 ) {
   const summary = join(work, `summary-${runs++}.json`);
   const reporters = ["--test-reporter=spec", "--test-reporter-destination=stdout"];
@@ -166,7 +175,6 @@ async function run(
     "--test-reporter=./scripts/reporter.mjs",
     `--test-reporter-destination=${summary}`,
   );
-  const limitMs = isLast ? 3 * fileLimitMs : fileLimitMs;
   const limits = [`--test-concurrency=${concurrency}`, `--test-timeout=${limitMs}`];
   // Property tests draw the same cases in each run; see there.
   const seeds = ["--import", "./dist/test/support/same-seeds.js"];
@@ -274,6 +282,7 @@ const manyProcesses = { more: { NODE_COMPILE_CACHE: join(work, "compiled") } };
 const small = unitFolders.flatMap((name) => testFiles(join("test", name)));
 const simulated = testFiles("test/sim");
 const walks = "dist/test/walk/walk.test.js";
+const failureLoop = "dist/test/walk/failure-loop.test.js";
 const isSlow = (file) =>
   [...slow, ...(what === "check" ? [] : costly)].some((one) => one.test(file));
 /** Whether a test draws more cases in longer runs. */
@@ -337,7 +346,7 @@ if (!isQuick)
 const computed = meanwhile(
   "the core, simulated worlds and random walks",
   what === "quick" || what === "all"
-    ? [...included([...small.filter(isPure), ...simulated]), walks]
+    ? [...included([...small.filter(isPure), ...simulated]), walks, failureLoop]
     : [],
   {
     concurrency: what === "all" ? availableParallelism() : 2 * availableParallelism(),
@@ -372,7 +381,9 @@ if (!isQuick) {
     "real processes, sockets and disks; real, unmodified clients",
     [
       ...testFiles("test/clients").filter((file) => file !== tools),
-      ...testFiles("test/walk").filter((file) => what === "long" || file !== walks),
+      ...testFiles("test/walk").filter(
+        (file) => file !== failureLoop && (what === "long" || file !== walks),
+      ),
       ...system.filter((file) => !killing.test(file)),
     ],
     manyProcesses,
@@ -394,7 +405,10 @@ if (!isQuick) {
     ],
     ...versions,
   );
-  if (what === "long") await suite(...packaged);
+  if (what === "long") {
+    await suite(...packaged);
+    await suite("every failure of a file operation", [failureLoop], { limitMs: 15 * fileLimitMs });
+  }
 }
 await computed();
 saveDurations(what, durations);

@@ -2,12 +2,14 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { draws, isQuick, thrifty } from "../support/scope.ts";
+import { draws, isLong, isQuick, thrifty } from "../support/scope.ts";
 
 const main = fileURLToPath(new URL("../machine/failure-loop.js", import.meta.url));
 
 /** Every so many of the combinations of a call and a fault. It shares no factor with the number of faults. */
-const stride = draws(307, 101, 1);
+const stride = draws(307, 101, 31);
+/** A long run starts at every offset, each in a new process: memory grows with the number of runs. */
+const offsets = isLong ? Array.from({ length: stride }, (_, i) => i) : [41];
 
 for (const [scenario, title, isSampled] of [
   ["start", "a start", true],
@@ -21,11 +23,12 @@ for (const [scenario, title, isSampled] of [
 ] as const)
   if (isSampled || !isQuick)
     test(`a host keeps every byte if a file operation fails during ${title}`, async () => {
-      await promisify(execFile)(process.execPath, [
-        ...thrifty,
-        main,
-        scenario,
-        String(stride),
-        String(stride > 1 ? 41 : 0),
-      ]);
+      for (const offset of offsets)
+        await promisify(execFile)(process.execPath, [
+          ...thrifty,
+          main,
+          scenario,
+          String(stride),
+          String(offset),
+        ]);
     });
