@@ -561,15 +561,17 @@ export const mutants = [
     says: "equal ends of a file meet",
   },
   {
-    file: "app/client/trees/publish/scan-cache.js",
-    find: "if (!isSame || !isSettled)",
-    put: "if (!isSame)",
+    file: "app/client/trees/publish/scan-index.js",
+    find: "+ settledMs < atMs",
+    put: "- settledMs < atMs",
+    test: "app/trees/scan-index",
     says: "a file that changed after it was read counts as known",
   },
   {
-    file: "app/client/trees/publish/scan-cache.js",
-    find: "ctimeMs === stat.ctimeMs &&",
+    file: "app/client/trees/publish/scan-index.js",
+    find: "row[3] === stat.ctimeMs &&",
     put: "",
+    test: "app/trees/scan-index",
     says: "times that were set back hide a change",
   },
   {

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
-import { lstatSync } from "node:fs";
-import { chmod, mkdir, mkdtemp, readdir, readFile, rm, utimes, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -8,9 +7,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
 import { findOverlap, scanDirectory } from "../../../src/app/client/trees/index.ts";
-import { ScanCache } from "../../../src/app/client/trees/publish/scan-cache.ts";
 import { ServerPool } from "../../../src/app/client/trees/read/server-pool.ts";
-import { CodedError, type Digest } from "../../../src/core/base/index.ts";
+import { CodedError } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 
 const chunkBytes = 8;
@@ -73,94 +71,13 @@ describe("the overlap of a file with its earlier version", () => {
   });
 });
 
-describe("the scan cache", () => {
+describe("a scan", () => {
   let directory: string;
-  let caches: string;
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), "smalti-scan-"));
-    caches = await mkdtemp(join(tmpdir(), "smalti-caches-"));
   });
   afterEach(async () => {
-    for (const path of [directory, caches]) await rm(path, { recursive: true, force: true });
-  });
-
-  const wrong = sha256(Buffer.from("never in a file"));
-  const longAgo = (): Date => new Date(Date.now() - 60_000);
-
-  /** Saves a cache with `digest` for the current `file`, `laterMs` after the last change of the file. */
-  async function remember(digest: Digest, laterMs: number): Promise<void> {
-    const cache = await ScanCache.open(caches, directory);
-    const stat = lstatSync(join(directory, "file"));
-    cache.noteFile("file", stat, {
-      kind: "file",
-      digest,
-      size: stat.size,
-      executable: false,
-    });
-    const now = Date.now;
-    Date.now = () => Math.ceil(stat.ctimeMs) + laterMs;
-    await cache.save().finally(() => {
-      Date.now = now;
-    });
-  }
-
-  async function digestNow(): Promise<string> {
-    const cache = await ScanCache.open(caches, directory);
-    const { leaf } = (await scanDirectory(directory, { cache })).get("file") ?? assert.fail();
-    assert.equal(leaf.kind, "file");
-    return leaf.kind === "file" ? leaf.digest : "";
-  }
-
-  test("an unchanged file is not read again", async () => {
-    await writeFile(join(directory, "file"), "one");
-    await remember(wrong, 10_000);
-    assert.equal(await digestNow(), wrong);
-  });
-
-  test("a file is read again if it changed, or may have changed after it was read", async () => {
-    const file = join(directory, "file");
-    const right = sha256(Buffer.from("two"));
-    await writeFile(file, "one");
-    await utimes(file, longAgo(), longAgo());
-    await remember(wrong, 10_000);
-    await writeFile(file, "two");
-    await utimes(file, longAgo(), longAgo());
-    assert.equal(await digestNow(), right, "same size, modification time set back");
-
-    await remember(wrong, 10_000);
-    await chmod(file, 0o755);
-    assert.equal(await digestNow(), right, "another mode");
-
-    await remember(wrong, 100);
-    assert.equal(await digestNow(), right, "cached right after it was written");
-  });
-
-  test("an invalid cache file is ignored", async () => {
-    await writeFile(join(directory, "file"), "one");
-    await remember(wrong, 10_000);
-    const cache = await ScanCache.open(caches, directory);
-    const known = cache.leafOf("file", lstatSync(join(directory, "file")));
-    assert.equal(known?.digest, wrong);
-    const [name = ""] = await readdir(caches);
-    for (const text of ["", "{", "[]", "null", '{"version":1}', '{"version":1,"writtenMs":9e15}']) {
-      await writeFile(join(caches, name), text);
-      assert.equal(await digestNow(), sha256(Buffer.from("one")), text);
-      await rm(join(caches, name), { force: true });
-    }
-  });
-
-  test("the cache of version 3 is still used, and no list with a damaged row", async () => {
-    await writeFile(join(directory, "file"), "one");
-    await remember(wrong, 10_000);
-    const file = join(caches, (await readdir(caches))[0] ?? "");
-    const saved = JSON.parse(await readFile(file, "utf8"));
-    const older = { ...saved, version: 3, files: Object.fromEntries(saved.files) };
-    await writeFile(file, JSON.stringify(older));
-    assert.equal(await digestNow(), wrong);
-    for (const row of [null, 1, [], ["other"], [1, saved.files[0][1]]]) {
-      await writeFile(file, JSON.stringify({ ...saved, files: [...saved.files, row] }));
-      assert.equal(await digestNow(), sha256(Buffer.from("one")), JSON.stringify(row));
-    }
+    await rm(directory, { recursive: true, force: true });
   });
 
   test("the working directory is scanned like any other", async () => {

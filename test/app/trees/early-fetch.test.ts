@@ -5,17 +5,11 @@ import type { AddressInfo } from "node:net";
 import { Readable } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { SimBlobStore } from "../../../sim/index.ts";
-import { EarlyFetches } from "../../../src/app/client/trees/publish/early-fetches.ts";
 import { ContentFetcher } from "../../../src/app/host/content/content-fetcher.ts";
 import { LargeContent } from "../../../src/app/host/content/large-content.ts";
 import { PrefetchService } from "../../../src/app/host/publishing/index.ts";
-import { readAll } from "../../../src/app/shared/http/index.ts";
 import { Author, CodedError } from "../../../src/core/base/index.ts";
-import {
-  encodeChanges,
-  readFetchRequest,
-  signFetchRequest,
-} from "../../../src/core/mirror/index.ts";
+import { encodeChanges, signFetchRequest } from "../../../src/core/mirror/index.ts";
 import { initialState } from "../../../src/core/replica/index.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { bytesOf, digestOf } from "../../support/storage/blob-rules.ts";
@@ -146,21 +140,6 @@ test("early fetches of one blob with two sizes have two partial files", async (t
 
 const { network, verifier, signer } = castOf();
 const nameOf = (writer: number): string => network.writers[writer]?.name ?? "";
-
-test("a publisher signs only its own large files, with their true sizes", async (t) => {
-  const { url, server } = await sourceOf(t, () => undefined);
-  const alice = signer("alice");
-  const leaf = { kind: "file", digest: blob.digest, size: 5e6, executable: false } as const;
-  const record = { group: network.group, publisher: alice.publicKey, tree: "demo" } as never;
-  const plan = { changes: [{ path: "f", leaf, expect: "absent" }] } as const;
-  const early = new EarlyFetches({ record, plan, signer: alice, others: [url] });
-  t.after(() => early.stop());
-  early.received(nameOf(0), digestOf(Buffer.from("not in the update")));
-  early.received(nameOf(0), blob.digest);
-  const [request] = await once(server, "request");
-  const said = readFetchRequest(await readAll(request, 1000, "request"), verifier);
-  assert.deepEqual(said.ok && [said.value.digest, said.value.size], [blob.digest, 5e6]);
-});
 
 test("a writer fetches two files at a time for a publisher, eight in all, and none from a convict", async () => {
   const keys = [..."abcde"].map((name) => signer(name));

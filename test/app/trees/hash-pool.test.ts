@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { rmSync } from "node:fs";
+import { lstatSync, rmSync } from "node:fs";
 import { mkdtemp, open, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,6 +10,7 @@ import { Tinypool } from "tinypool";
 import { scanDirectory } from "../../../src/app/client/trees/index.ts";
 import { hashFile } from "../../../src/app/client/trees/publish/hash-file.ts";
 import { HashPool } from "../../../src/app/client/trees/publish/hash-pool.ts";
+import { scanPaths } from "../../../src/app/client/trees/publish/local-tree.ts";
 import { type Digest, limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { chunksDigest } from "../../../src/core/mirror/index.ts";
@@ -86,8 +87,9 @@ describe("hashing large files", () => {
     const file = join(directory, "large");
     await writeFile(file, Buffer.alloc(600_000));
     // The file vanishes between `lstat` and the read.
-    const cache = { leafOf: () => rmSync(file) };
-    await assert.rejects(scanDirectory(directory, { cache: cache as never }), {
+    const stats = new Map([["large", lstatSync(file)]]);
+    rmSync(file);
+    await assert.rejects(scanPaths(directory, ["large"], { stats }), {
       name: "LocalTreeError",
     });
   });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { type TestContext, test } from "node:test";
 import {
   compareIndex,
@@ -19,7 +19,6 @@ import {
 } from "../../../src/app/client/trees/index.ts";
 import type { NodeClient } from "../../../src/app/client/trees/publish/compare-tries.ts";
 import { rootOfLeaves } from "../../../src/app/client/trees/publish/local-root.ts";
-import { ScanCache } from "../../../src/app/client/trees/publish/scan-cache.ts";
 import { SortedSpool } from "../../../src/app/client/trees/publish/spool.ts";
 import { compareText, type Digest, Prng } from "../../../src/core/base/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
@@ -315,16 +314,14 @@ test("a damaged index only costs time", async (t) => {
     }
 });
 
-test("the JSON cache of an earlier release is used once, and removed", async (t) => {
+test("the JSON cache of an earlier release is removed", async (t) => {
   const site = new Site(t);
   site.put("old");
-  const cache = await ScanCache.open(site.caches, site.root);
-  await scanDirectory(site.root, { cache });
-  await cache.save();
-  site.falsify("old");
-  assert.deepEqual(await site.believed(), ["old"]);
-  assert.match(site.cacheFiles().join(), /^[^,]*\.index$/);
-  assert.deepEqual(await site.believed(), ["old"]);
+  await site.believed();
+  const [index = ""] = site.cacheFiles();
+  fs.writeFileSync(resolve(site.caches, index.replace(/index$/, "json")), "{}");
+  await site.believed();
+  assert.deepEqual(site.cacheFiles(), [index]);
 });
 
 test("a sorted spool yields each string once, each time", () => {

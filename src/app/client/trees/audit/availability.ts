@@ -1,10 +1,9 @@
 import { randomInt } from "node:crypto";
-import type { Digest } from "../../../../core/base/index.ts";
-import { type Entry, noticesTree } from "../../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../../core/proof/index.ts";
 import { getBytes, ServerError } from "../../../shared/http/index.ts";
 import type { MirrorClient } from "../read/mirror-client.ts";
 import { NoticeBoard } from "../takedown/notice-board.ts";
+import { sampleFiles } from "./sample-files.ts";
 
 /** A file of a certified state, and which servers have it. */
 export interface FileAvailability {
@@ -15,6 +14,8 @@ export interface FileAvailability {
   readonly lacks: readonly string[];
 }
 
+/** Directory nodes that the sample reads at each level. */
+const sampleWidth = 256;
 /** Timeout for fetching one byte, milliseconds. */
 const timeoutMs = 5000;
 /** Error codes that mean that the content is not on the server's disk. Bound: a constant. */
@@ -32,11 +33,9 @@ export async function sampleAvailability(
 ): Promise<readonly FileAvailability[]> {
   const files = new Map<string, number>();
   const notices = await NoticeBoard.open(client, head);
-  for (let i = 0; i < sample; i++) {
-    const picked = await drawFile(client, head);
-    if (picked && (await notices.covering(picked.path, picked.digest)).length === 0)
-      files.set(picked.path, picked.size);
-  }
+  const drawn = await sampleFiles(client, head.trees, { count: sample, width: sampleWidth });
+  for (const { path, file } of drawn.files)
+    if ((await notices.covering(path, file.digest)).length === 0) files.set(path, file.size);
   const results = await Promise.all(
     servers.map(async (server) => {
       const hasFile = new Map<string, boolean | undefined>();
@@ -55,34 +54,6 @@ export async function sampleAvailability(
     has: serversWhere(path, true),
     lacks: serversWhere(path, false),
   }));
-}
-
-/**
- * Draws a file uniformly, weighting directories by their file count. Returns `undefined` for a link or an empty state.
- */
-async function drawFile(
-  client: MirrorClient,
-  { trees }: VerifiedHead,
-): Promise<{ readonly path: string; readonly size: number; readonly digest: Digest } | undefined> {
-  const names: string[] = [];
-  const weightOf = (entry: Entry): number => (entry.kind === "directory" ? entry.count : 1);
-  for (let root = trees; ; ) {
-    const entries = (await client.list(root)).filter(
-      ({ name }) => names.length > 0 || name !== noticesTree,
-    );
-    const count = entries.reduce((sum, { entry }) => sum + weightOf(entry), 0);
-    if (count === 0) return undefined;
-    let index = randomInt(count);
-    const picked = entries.find(({ entry }) => {
-      index -= weightOf(entry);
-      return index < 0;
-    });
-    if (picked === undefined) return undefined;
-    names.push(picked.name);
-    if (picked.entry.kind === "file") return { path: names.join("/"), ...picked.entry };
-    if (picked.entry.kind !== "directory") return undefined;
-    root = picked.entry.root;
-  }
 }
 
 async function hasByte(url: string, size: number): Promise<boolean | undefined> {

@@ -10,7 +10,6 @@ import { HashPool } from "./hash-pool.ts";
 import { type EarlierBlock, OpenPart } from "./open-part.ts";
 import type { Overlay } from "./overlay.ts";
 import { readLeaf, scanConcurrency } from "./read-leaf.ts";
-import type { ScanCache } from "./scan-cache.ts";
 import type { ScanFiles } from "./scan-files.ts";
 import {
   blockEntriesMax,
@@ -56,8 +55,7 @@ export async function indexDirectory(
 ): Promise<number> {
   const isCached = options.isChecksum !== true;
   const indices = isCached ? [...files.unfinished, files.previous] : [];
-  const legacy = isCached ? await files.openLegacy(root) : undefined;
-  const walk = new Walk(root, files.current, { ...options, legacy });
+  const walk = new Walk(root, files.current, options);
   await walk.run(indices.flatMap((index) => (index?.top ? [{ index, subtrie: index.top }] : [])));
   files.finish(walk);
   return walk.fileCount;
@@ -82,14 +80,12 @@ interface Position {
 
 type EarlierRows = EarlierBlock & Pick<Earlier, "index">;
 
-type WalkOptions = IndexOptions & { readonly legacy: ScanCache | undefined };
-
 class Walk {
   fileCount = 0;
   hasReadFiles = false;
   readonly #root: string;
   readonly #index: ScanIndex;
-  readonly #options: WalkOptions;
+  readonly #options: IndexOptions;
   readonly #selection: Selection;
   readonly #top: OpenPart;
   readonly #pool = new HashPool();
@@ -100,7 +96,7 @@ class Walk {
   #yieldAtMs = 0;
   #savedMs = performance.now();
 
-  constructor(root: string, index: ScanIndex, options: WalkOptions) {
+  constructor(root: string, index: ScanIndex, options: IndexOptions) {
     this.#root = root;
     this.#index = index;
     this.#options = options;
@@ -212,7 +208,7 @@ class Walk {
     { name, path, stat }: { name: string; path: string; stat: Stats },
     blocks: readonly EarlierBlock[],
   ): void {
-    const { legacy, onLeaf, onOmitted } = this.#options;
+    const { onLeaf, onOmitted } = this.#options;
     const row = currentRow(blocks, name, stat);
     if (row !== undefined) {
       onLeaf?.(path, leafOf(row));
@@ -220,8 +216,7 @@ class Walk {
       return;
     }
     const atMs = Date.now();
-    const cached = stat.isFile() ? legacy?.leafOf(path, stat) : undefined;
-    const result = cached ?? readLeaf(`${this.#root}/${path}`, { path, stat, pool: this.#pool });
+    const result = readLeaf(`${this.#root}/${path}`, { path, stat, pool: this.#pool });
     const add = (leaf: Leaf): void => {
       this.hasReadFiles ||= leaf.kind === "file";
       onLeaf?.(path, leaf);

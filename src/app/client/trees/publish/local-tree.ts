@@ -5,8 +5,7 @@ import { compareText, type Digest } from "../../../../core/base/index.ts";
 import type { Leaf } from "../../../../core/mirror/index.ts";
 import { HashPool } from "./hash-pool.ts";
 import { LocalTreeError } from "./local-error.ts";
-import { type Omitted, readLeaf, scanConcurrency, statOf } from "./read-leaf.ts";
-import type { ScanCache } from "./scan-cache.ts";
+import { readLeaf, scanConcurrency, statOf } from "./read-leaf.ts";
 import { walkLocal, yieldIntervalMs } from "./walk-local.ts";
 
 /** A leaf of a local directory, and the file it describes. */
@@ -17,12 +16,10 @@ export interface LocalLeaf {
   readonly file: string;
 }
 
-/** What a scan reports, and what it may skip. */
+/** What a scan reports. */
 export interface ScanOptions {
   /** Called after each path, with the number of scanned paths and their total. */
   readonly onFile?: (done: number, total: number) => void;
-  /** Lets the scan skip files that have not changed since an earlier one. */
-  readonly cache?: ScanCache;
   /** Called for each path that a tree cannot hold. Without it, the first such path is an error. */
   readonly onOmitted?: (path: string, reason: string) => void;
   /** Called for each empty directory: a tree holds only files and links. */
@@ -32,7 +29,7 @@ export interface ScanOptions {
 /**
  * Returns the leaves of a directory by path: files with their digests, and links, which are not followed. Omits
  * sockets, pipes, devices, and names and link targets that are not UTF-8 or begin with U+FEFF, and reports them to
- * `onOmitted`. `onFile` reports progress. Files that `cache` knows are not read again. Throws LocalTreeError.
+ * `onOmitted`. `onFile` reports progress. Throws LocalTreeError.
  */
 export async function scanDirectory(
   directory: string,
@@ -74,7 +71,7 @@ export async function scanPaths(
     readonly stats?: ReadonlyMap<string, Stats>;
   },
 ): Promise<ReadonlyMap<string, LocalLeaf>> {
-  const { onFile, cache } = options;
+  const { onFile } = options;
   const leaves = new Map<string, LocalLeaf>();
   const pool = new HashPool();
   let next = 0;
@@ -83,7 +80,7 @@ export async function scanPaths(
   const work = async (): Promise<void> => {
     for (let path = paths[next++]; path !== undefined; path = paths[next++]) {
       const file = `${root}/${path}`;
-      const result = scanLeaf(file, { cache, path, pool }, options.stats?.get(path));
+      const result = readLeaf(file, { path, pool, stat: options.stats?.get(path) ?? statOf(file) });
       // Most files are handled synchronously, and awaiting would take as long as scanning them.
       const leaf = result instanceof Promise ? await result : result;
       if ("omitted" in leaf) omit(path, leaf.omitted, options);
@@ -110,35 +107,12 @@ export async function scanPaths(
 export async function scanFile(file: string): Promise<LocalLeaf> {
   const pool = new HashPool();
   try {
-    const leaf = await scanLeaf(file, { cache: undefined, path: "file", pool });
+    const leaf = await readLeaf(file, { path: "file", pool, stat: statOf(file) });
     if ("omitted" in leaf) throw new LocalTreeError(`${file}: ${leaf.omitted}`);
     return { leaf, file };
   } finally {
     await pool.close();
   }
-}
-
-/** Path of a file in the tree, with the cache and threads of the scan. */
-interface ScanContext {
-  readonly cache: ScanCache | undefined;
-  readonly path: string;
-  readonly pool: HashPool;
-}
-
-function scanLeaf(
-  file: string,
-  { cache, path, pool }: ScanContext,
-  stat: Stats = statOf(file),
-): Promise<Leaf> | Leaf | Omitted {
-  const cached = stat.isFile() ? cache?.leafOf(path, stat) : undefined;
-  if (cached !== undefined) return cached;
-  const note = (leaf: Leaf): Leaf => {
-    if (leaf.kind === "file" && leaf.size === stat.size) cache?.noteFile(path, stat, leaf);
-    return leaf;
-  };
-  const result = readLeaf(file, { path, stat, pool });
-  if (result instanceof Promise) return result.then(note);
-  return "omitted" in result ? result : note(result);
 }
 
 /** Maps each digest to a local file with that content. */

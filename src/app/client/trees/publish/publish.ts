@@ -18,7 +18,6 @@ import {
 import type { Trust } from "../../../../core/proof/index.ts";
 import { call, changePolicyEndpoint } from "../../../shared/api/index.ts";
 import { sortByResponsiveness } from "../read/any-server.ts";
-import { EarlyFetches } from "./early-fetches.ts";
 import { findChanged, suggestsChange } from "./find-changed.ts";
 import { filesByDigest, type LocalLeaf } from "./local-tree.ts";
 import { fetchProtocol } from "./network-protocol.ts";
@@ -109,15 +108,10 @@ export async function publishChanges(options: {
     async (writer, signal) => {
       // No other writer would accept the content either.
       if (changed !== undefined) throw changed;
-      const others = writers.filter((other) => other !== writer);
-      const earlyFetches = new EarlyFetches({ record: update.record, plan, signer, others });
-      await upload
-        .sendTo(writer, { early: earlyFetches, signal })
-        .finally(() => earlyFetches.stop())
-        .catch(async (error: unknown) => {
-          if (suggestsChange(error)) changed ??= await findChanged(leaves()).catch(() => undefined);
-          throw error;
-        });
+      await upload.sendTo(writer, { signal }).catch(async (error: unknown) => {
+        if (suggestsChange(error)) changed ??= await findChanged(leaves()).catch(() => undefined);
+        throw error;
+      });
       if (source !== undefined) {
         const timeoutMs = options.witnessTimeoutMs ?? options.witnessPatienceMs ?? 30_000;
         const { onWitnessed: onSeen } = options;

@@ -1,7 +1,6 @@
-import { randomUUID } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { mkdirSync, readdirSync, realpathSync, renameSync, rmSync, statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { ScanCache, scanCacheStem } from "./scan-cache.ts";
 import { ScanIndex } from "./scan-index.ts";
 import { ScratchFile } from "./scratch-file.ts";
 
@@ -38,12 +37,6 @@ export class ScanFiles {
     this.current = ScanIndex.create(file ?? ScratchFile.temporary());
   }
 
-  /** Returns the JSON cache of a release before 0.3.0, unless a finished scan has replaced it. */
-  async openLegacy(root: string): Promise<ScanCache | undefined> {
-    if (this.#stem === undefined || this.previous?.top !== undefined) return undefined;
-    return ScanCache.open(dirname(this.#stem), root);
-  }
-
   /** Replaces the older files with the current index, or discards it if the previous one is as good. */
   finish({ hasReadFiles }: { readonly hasReadFiles: boolean }): void {
     const { current, previous, unfinished } = this;
@@ -56,6 +49,7 @@ export class ScanFiles {
       isSame ? rmSync(current.file.path) : renameSync(current.file.path, `${stem}.index`),
     );
     const obsolete = [
+      // The caches of releases before 0.3.0.
       `${stem}.json`,
       `${stem}.root.json`,
       ...unfinished.map(({ file }) => file.path),
@@ -66,6 +60,12 @@ export class ScanFiles {
   close(): void {
     for (const index of [this.current, this.previous, ...this.unfinished]) index?.file.close();
   }
+}
+
+/** Returns the path of a directory's cache files, without their endings. */
+function scanCacheStem(caches: string, directory: string): string {
+  const name = createHash("sha256").update(realpathSync(directory)).digest("hex").slice(0, 32);
+  return join(caches, `scan-${name}`);
 }
 
 /** A failure only slows down a scan. */

@@ -19,7 +19,6 @@ import {
   writeBulkHeader,
 } from "../../../shared/http/index.ts";
 import { readRange, sendDelta } from "./delta-upload.ts";
-import type { EarlyFetches } from "./early-fetches.ts";
 import { readStart } from "./upload-body.ts";
 import type { UploadProgress } from "./upload-progress.ts";
 
@@ -33,7 +32,6 @@ export const settleTimeoutMs = 120_000;
 /** A writer that receives an upload. */
 interface Target {
   readonly writer: string;
-  readonly onLarge: (digest: Digest) => void;
   readonly signal: AbortSignal;
 }
 
@@ -73,27 +71,17 @@ export class StepwiseUpload {
     this.#progress = options.progress;
   }
 
-  /** Uploads and submits the update. `early` is notified of each large file that the writer has received. */
-  async sendTo(
-    writer: string,
-    {
-      early,
-      signal,
-    }: { readonly early?: Pick<EarlyFetches, "received">; readonly signal: AbortSignal },
-  ): Promise<void> {
+  /** Uploads and submits the update. */
+  async sendTo(writer: string, { signal }: { readonly signal: AbortSignal }): Promise<void> {
     const { id, wire } = this.#update;
     const requestOptions = { body: wire, signal };
-    const { state, writer: name } = await call(writer, openUpdateEndpoint, {}, requestOptions);
+    const { state } = await call(writer, openUpdateEndpoint, {}, requestOptions);
     if (state === "ordered") return;
     if (state === "needs-changes") {
       const options = { body: this.#changes, timeoutMs: settleTimeoutMs, signal };
       await call(writer, uploadChangesEndpoint, { id }, options);
     }
-    // Hosts of earlier releases do not report their name.
-    const onLarge: Target["onLarge"] = (digest) => {
-      if (name !== undefined) early?.received(name, digest);
-    };
-    await this.#sendMissing({ writer, onLarge, signal });
+    await this.#sendMissing({ writer, signal });
     await call(writer, submitUpdateEndpoint, { id }, { signal });
   }
 
@@ -116,7 +104,7 @@ export class StepwiseUpload {
   }
 
   async #send(target: Target, missing: readonly { digest: Digest; size: number }[]): Promise<void> {
-    const { writer, onLarge, signal } = target;
+    const { writer, signal } = target;
     const missingBytes = missing.reduce((sum, { size }) => sum + size, 0);
     const report = this.#progress.expect(writer, missingBytes);
     const small = missing.filter(({ size }) => size <= limits.packedBlobBytesMax);
@@ -132,7 +120,6 @@ export class StepwiseUpload {
     const large = missing.filter(({ size }) => size > limits.packedBlobBytesMax);
     await forEachConcurrent(large, concurrentUploads, async (blob) => {
       await this.#sendLarge(target, blob, report);
-      onLarge(blob.digest);
     });
   }
 

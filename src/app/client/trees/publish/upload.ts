@@ -6,7 +6,6 @@ import { call, type UploadState, uploadEndpoint } from "../../../shared/api/inde
 import { forEachConcurrent } from "../../../shared/async/index.ts";
 import { frameOf, ServerError, writeItemHeader } from "../../../shared/http/index.ts";
 import { sendDelta } from "./delta-upload.ts";
-import type { EarlyFetches } from "./early-fetches.ts";
 import { StepwiseUpload, settleTimeoutMs, type UploadContent } from "./stepwise-upload.ts";
 import { encodeItems, type LocalItem } from "./upload-body.ts";
 
@@ -53,11 +52,8 @@ export class Upload {
     this.#options = options;
   }
 
-  /** Uploads and submits the update. `early` serves writers that lack the streamed upload. */
-  async sendTo(
-    writer: string,
-    options: { readonly early?: Pick<EarlyFetches, "received">; readonly signal: AbortSignal },
-  ): Promise<void> {
+  /** Uploads and submits the update. */
+  async sendTo(writer: string, options: { readonly signal: AbortSignal }): Promise<void> {
     const isSubmitted = await this.#stream({ writer, signal: options.signal }).catch(
       (error: unknown) => {
         if (isUnsupported(error)) return false;
