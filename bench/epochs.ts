@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { appendMessages, tailMessages } from "../src/app/client/broadcast/index.ts";
-import { fetchHops } from "../src/app/client/trees/index.ts";
+import { fetchHops } from "../src/app/client/verify/index.ts";
 import { encode } from "../src/core/codec/index.ts";
 import { sha256Text } from "../src/core/crypto/index.ts";
 import { openStateStore } from "../src/io/storage/index.ts";

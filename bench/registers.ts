@@ -6,7 +6,7 @@ import {
   HttpRegisterTransport,
   type RegisterServerAddress,
 } from "../src/app/client/registers/index.ts";
-import { EpochTrust } from "../src/app/client/trees/index.ts";
+import { EpochTrust } from "../src/app/client/verify/index.ts";
 import { createTestnet } from "../src/app/host/setup/index.ts";
 import { defined } from "../src/core/base/index.ts";
 import type { Network } from "../src/core/committee/index.ts";

@@ -2,7 +2,7 @@ import { execFile } from "node:child_process";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { EpochTrust } from "../src/app/client/trees/index.ts";
+import { EpochTrust } from "../src/app/client/verify/index.ts";
 import { printStderr } from "../src/cli/lib/output.ts";
 import { decode } from "../src/core/codec/index.ts";
 import { decodeLeaf, keySpaces } from "../src/core/mirror/index.ts";

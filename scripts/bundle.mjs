@@ -193,7 +193,7 @@ await build({
     testing: "dist/testing/network/index.js",
     // Worker modules. The code that starts them looks for them in its own directory.
     "state-writer": "dist/src/io/storage/state-writer.js",
-    "hash-file": "dist/src/app/client/trees/publish/hash-file.js",
+    "hash-file": "dist/src/app/client/local/hash-file.js",
     worker: "dist/sim/worker.js",
   },
   splitting: true,

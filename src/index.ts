@@ -21,7 +21,24 @@ export {
   tailOfAny,
   type VerifiedMessage,
 } from "./app/client/broadcast/index.ts";
+export { ExportError, type ExportResult, exportTree } from "./app/client/copy/index.ts";
 export { type LinkOptions, type OpenedLink, openLink, readLink } from "./app/client/links/index.ts";
+export { type LocalLeaf, scanDirectory } from "./app/client/local/index.ts";
+export {
+  ApprovalNeededError,
+  ConflictError,
+  changePublisher,
+  type Plan,
+  type PlannedChange,
+  type Published,
+  type PublishProgress,
+  planPublish,
+  publishChanges,
+  publishFile,
+  publishStream,
+  RefusedError,
+  type StreamOptions,
+} from "./app/client/publish/index.ts";
 export {
   checkRegisterReceipt,
   type ProvenRegister,
@@ -33,39 +50,16 @@ export {
 } from "./app/client/registers/index.ts";
 export {
   AbsentError,
-  ApprovalNeededError,
-  ConflictError,
-  changePublisher,
-  ExportError,
-  type ExportResult,
-  exportTree,
   ForkError,
   type HighWaterMark,
   type Lie,
-  type LocalLeaf,
   type LogWitnessOptions,
   MarkFile,
   type MarkStore,
   MirrorClient,
   NoHonestServerError,
-  type Plan,
-  type PlannedChange,
-  type Published,
-  type PublishProgress,
-  planPublish,
-  publishChanges,
-  publishFile,
-  publishStream,
-  RefusedError,
-  ServerError,
   StaleError,
-  type StreamOptions,
-  scanDirectory,
-  type VerifiedHead,
-  type VerifiedReceipt,
-  verifyHead,
-  verifyReceipt,
-} from "./app/client/trees/index.ts";
+} from "./app/client/verify/index.ts";
 export { type Config, loadGenesis, version } from "./app/host/config/index.ts";
 export { type RunningNode, startNode } from "./app/host/node/index.ts";
 export { createTestnet, type Testnet, type TestnetOptions } from "./app/host/setup/index.ts";
@@ -78,6 +72,7 @@ export {
   type LoadedTrust as Trust,
   parseGenesis,
 } from "./app/shared/genesis/index.ts";
+export { ServerError } from "./app/shared/http/index.ts";
 export type { Genesis } from "./core/committee/index.ts";
 export { Ed25519Verifier, type Signer, type Verifier } from "./core/crypto/index.ts";
 export {
@@ -86,5 +81,11 @@ export {
   parseLogWitnessPolicy,
 } from "./core/log-witness/index.ts";
 export type { Change, Entry, Leaf } from "./core/mirror/index.ts";
+export {
+  type VerifiedHead,
+  type VerifiedReceipt,
+  verifyHead,
+  verifyReceipt,
+} from "./core/proof/index.ts";
 export type { RegisterRecord } from "./core/register/index.ts";
 export { createKeyFile, type KeyRole, type LoadedKey, loadKeyFile } from "./io/files/index.ts";

@@ -454,7 +454,7 @@ export const gateMutants = [
     test: "app/signing/renewals",
   },
   {
-    file: "app/client/trees/publish/share-keys.js",
+    file: "app/client/publish/share-keys.js",
     find: "await requireCurrentCommittee(trust, servers);",
     put: "",
     says: "a secret is shared with a committee that ended long ago",
@@ -573,7 +573,7 @@ export const gateMutants = [
     test: "walk/secrets",
   },
   {
-    file: "app/client/trees/publish/embargo.js",
+    file: "app/client/publish/embargo.js",
     find: "listed.length > 0 || responses.length >= threshold",
     put: "true",
     says: "an outage looks like an empty list of embargoes",
@@ -769,14 +769,14 @@ export const gateMutants = [
     test: "walk/accidents",
   },
   {
-    file: "app/client/trees/publish/receipts.js",
+    file: "app/client/publish/receipts.js",
     find: "verified.value.id !== id",
     put: "false",
     says: "an administrator believes the receipt of another change",
     test: "walk/secrets",
   },
   {
-    file: "app/client/trees/publish/policy-version.js",
+    file: "app/client/publish/policy-version.js",
     find: "head.logSize < logSizeMin",
     put: "false",
     says: "an administrator takes a revoked key for the new one",
@@ -825,7 +825,7 @@ export const gateMutants = [
     test: "io/storage/bucket-mishaps",
   },
   {
-    file: "app/client/trees/publish/publish.js",
+    file: "app/client/publish/publish.js",
     find: "nonce = randomBytes(16)",
     put: "nonce = Buffer.alloc(16)",
     says: "an administrator signs an earlier record again",

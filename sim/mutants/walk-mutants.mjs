@@ -99,11 +99,11 @@ export const walkMutants = [
     story: "a planned writer is withdrawn",
   },
   {
-    file: "app/client/trees/trust/head-age.js",
+    file: "app/client/verify/trust/head-age.js",
     find: "if (behindS > Math.max(5, maxAgeS / 10))",
     put: "if (false)",
     also: [
-      "app/client/trees/trust/head-age.js",
+      "app/client/verify/trust/head-age.js",
       "Math.max(nowS, earliestNowS) - leaseS",
       "nowS - leaseS",
     ],
@@ -151,7 +151,7 @@ export const walkMutants = [
     story: "refounded, refounded again",
   },
   {
-    file: "app/client/trees/trust/high-water.js",
+    file: "app/client/verify/trust/high-water.js",
     find: "origin === network.origin ? epoch : -1",
     put: "epoch",
     says: "epochs of a group are compared with those of its parent",

@@ -1,6 +1,6 @@
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { isLocalIoError } from "../app/client/trees/index.ts";
+import { isLocalIoError } from "../app/client/verify/index.ts";
 import { shellQuote } from "../core/base/index.ts";
 import { pc } from "./lib/colours.ts";
 import { homeDirectory, saveEvidence } from "./lib/context.ts";

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { SimStateStore } from "../../sim/index.ts";
-import { advanceByAll, fetchNewestBase } from "../../src/app/client/trees/index.ts";
+import { advanceByAll, fetchNewestBase } from "../../src/app/client/verify/index.ts";
 import { refoundingFault } from "../../src/app/host/committee/hops.ts";
 import { encodeGroupEpoch } from "../../src/app/host/store/epochs/group-epoch.ts";
 import { logKeys } from "../../src/app/host/store/keys.ts";

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { Appender, BroadcastReader } from "../../src/app/client/broadcast/index.ts";
-import { EpochTrust, fetchSkips } from "../../src/app/client/trees/index.ts";
+import { EpochTrust, fetchSkips } from "../../src/app/client/verify/index.ts";
 import { Archive } from "../../src/app/host/store/index.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import type { Signer } from "../../src/core/crypto/index.ts";

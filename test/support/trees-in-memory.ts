@@ -1,7 +1,7 @@
 // Trees in one store of nodes, and a client that counts what it fetches from there.
 
-import { NoHonestServerError } from "../../src/app/client/trees/index.ts";
-import { rootOfLeaves } from "../../src/app/client/trees/publish/local-root.ts";
+import { rootOfLeaves } from "../../src/app/client/local/local-root.ts";
+import { NoHonestServerError } from "../../src/app/client/verify/index.ts";
 import type { Digest } from "../../src/core/base/index.ts";
 import { sha256 } from "../../src/core/crypto/index.ts";
 import { DirectoryStore, type Leaf, loadNode } from "../../src/core/mirror/index.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { readdir, readFile } from "node:fs/promises";
 import { join, relative } from "node:path";
-import type { MirrorClient } from "../../src/app/client/trees/index.ts";
+import type { MirrorClient } from "../../src/app/client/verify/index.ts";
 import { limits } from "../../src/core/base/index.ts";
 import type { Leaf } from "../../src/core/mirror/index.ts";
 import { isSignatureOf, signatureSuffix } from "./minisign.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { appendFile, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { EpochTrust, MirrorClient } from "../../src/app/client/trees/index.ts";
+import { EpochTrust, MirrorClient } from "../../src/app/client/verify/index.ts";
 import type { HostStatus } from "../../src/app/shared/api/index.ts";
 import type { LoadedTrust } from "../../src/app/shared/genesis/index.ts";
 import { defined, protocolVersions } from "../../src/core/base/index.ts";

@@ -5,7 +5,7 @@ import {
   certifiedPolicy,
   fetchRuleContext,
   RefusedError,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
 import {
   embargoTerms,
   neverMs,

@@ -1,16 +1,15 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   ApprovalNeededError,
-  agreedRefusal,
   agreementThreshold,
   ConflictError,
   type Published,
   RefusedError,
-  requestQuorum,
   resubmit,
   type SignedContent,
   submitWithFailover,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
+import { agreedRefusal, requestQuorum } from "../../app/client/verify/index.ts";
 import { approveEndpoint, call } from "../../app/shared/api/index.ts";
 import { CodedError, type Digest, type RuleContext } from "../../core/base/index.ts";
 import type { Signer } from "../../core/crypto/index.ts";

@@ -1,12 +1,9 @@
 // The builders in a receipt are certified. A server can omit them, but cannot add, drop or replace one.
 
-import {
-  type Published,
-  requestAny,
-  requestStatus,
-  type Trust,
-} from "../../app/client/trees/index.ts";
+import { type Published, requestStatus } from "../../app/client/publish/index.ts";
+import { requestAny } from "../../app/client/verify/index.ts";
 import { CodedError } from "../../core/base/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 import { printLine } from "../lib/output.ts";
 
 /** Replaces a receipt that names no builders with one that does, if any server has one. */

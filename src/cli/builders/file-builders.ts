@@ -1,4 +1,5 @@
-import { certifiedPolicy, requestAny } from "../../app/client/trees/index.ts";
+import { certifiedPolicy } from "../../app/client/publish/index.ts";
+import { requestAny } from "../../app/client/verify/index.ts";
 import { call, fileLocationsEndpoint, heightsEndpoint } from "../../app/shared/api/index.ts";
 import { CodedError, type Digest } from "../../core/base/index.ts";
 import { splitTarget } from "../trees/reading.ts";

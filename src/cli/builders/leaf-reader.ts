@@ -1,4 +1,5 @@
-import { AbsentError, type MirrorClient, type VerifiedHead } from "../../app/client/trees/index.ts";
+import { AbsentError, type MirrorClient } from "../../app/client/verify/index.ts";
+import type { VerifiedHead } from "../../core/proof/index.ts";
 import type { LeafReader } from "./compare-builds.ts";
 
 /** Reads the leaves of a tree at a height. It fetches the state at the first call. */

@@ -1,7 +1,8 @@
 // The updates that wait for builders. No proof covers that list, so a claim counts only if more than f writers make it.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { agreementThreshold, requestQuorum, type Trust } from "../../app/client/trees/index.ts";
+import { agreementThreshold } from "../../app/client/publish/index.ts";
+import { requestQuorum } from "../../app/client/verify/index.ts";
 import { call, pendingEndpoint, pendingInTreeEndpoint } from "../../app/shared/api/index.ts";
 import {
   CodedError,
@@ -11,6 +12,7 @@ import {
   type PublicKey,
 } from "../../core/base/index.ts";
 import { readUpdate, type SignedUpdate } from "../../core/mirror/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 import { groupsOf } from "../../core/split/index.ts";
 
 /** The writers to ask, and the tree to ask about, unless all trees are meant. */

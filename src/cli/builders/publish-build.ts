@@ -1,16 +1,16 @@
 // Publishing under a grant that needs several builders (`docs/guides/builders.md`).
 
 import { isDeepStrictEqual } from "node:util";
+import { filesByDigest } from "../../app/client/local/index.ts";
 import {
   ApprovalNeededError,
   ConflictError,
   certifiedPolicy,
   fetchRuleContext,
-  filesByDigest,
-  type MirrorClient,
   type Published,
   refuseSecretFiles,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
+import type { MirrorClient } from "../../app/client/verify/index.ts";
 import { CodedError, type Digest, limits } from "../../core/base/index.ts";
 import type { Signer } from "../../core/crypto/index.ts";
 import {

@@ -1,4 +1,4 @@
-import type { EpochTrust } from "../../app/client/trees/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import {
   call,
   commitsEndpoint,

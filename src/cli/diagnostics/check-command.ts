@@ -1,10 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import {
-  type EpochTrust,
-  type FileAvailability,
-  sampleAvailability,
-} from "../../app/client/trees/index.ts";
+import { type FileAvailability, sampleAvailability } from "../../app/client/audit/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { call, statusEndpoint } from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { pc } from "../lib/colours.ts";

@@ -1,6 +1,6 @@
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
-import { type ClockReading, type HostClock, readClocks } from "../../app/client/trees/index.ts";
+import { type ClockReading, type HostClock, readClocks } from "../../app/client/verify/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { TimeInterval } from "../../core/time/index.ts";
 import { pc } from "../lib/colours.ts";

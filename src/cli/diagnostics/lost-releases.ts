@@ -1,15 +1,10 @@
 // An update can make an embargoed release fail. These functions say so, beforehand and afterwards.
 
-import {
-  fetchReceipt,
-  listEmbargoes,
-  type MirrorClient,
-  requestQuorum,
-  type Trust,
-  type VerifiedHead,
-} from "../../app/client/trees/index.ts";
+import { fetchReceipt, listEmbargoes } from "../../app/client/publish/index.ts";
+import { type MirrorClient, requestQuorum } from "../../app/client/verify/index.ts";
 import { call, refusedReleaseEndpoint } from "../../app/shared/api/index.ts";
 import { isSealedTreeName, releasedTreeName } from "../../core/mirror/index.ts";
+import type { Trust, VerifiedHead } from "../../core/proof/index.ts";
 import { printStderr } from "../lib/output.ts";
 
 /** Warns if a tree has a release that waits. Its paths are encrypted, so nobody can tell whether an update conflicts. */

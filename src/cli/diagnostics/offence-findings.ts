@@ -1,4 +1,4 @@
-import { requestQuorum } from "../../app/client/trees/index.ts";
+import { requestQuorum } from "../../app/client/verify/index.ts";
 import { call, convictionsEndpoint, evidenceEndpoint } from "../../app/shared/api/index.ts";
 import {
   type EvidenceContext,

@@ -1,4 +1,5 @@
-import { certifiedPolicy, type EpochTrust } from "../../app/client/trees/index.ts";
+import { certifiedPolicy } from "../../app/client/publish/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { isKeyLost } from "../../app/host/committee/index.ts";
 import type { EmbargoHealth, KeyHealth } from "../../app/shared/api/index.ts";
 import type { PublicKey } from "../../core/base/index.ts";

@@ -1,4 +1,4 @@
-import { type EpochTrust, fetchSkips } from "../../app/client/trees/index.ts";
+import { type EpochTrust, fetchSkips } from "../../app/client/verify/index.ts";
 import { messageKinds } from "../../core/mirror/index.ts";
 import type { ProvenSkip } from "../../core/proof/index.ts";
 import type { Reason } from "./waiting.ts";

@@ -1,4 +1,4 @@
-import type { EpochTrust } from "../../app/client/trees/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import type { ListedEmbargo } from "../../app/shared/api/index.ts";
 import { embargoFindings, embargoText } from "./secret-findings.ts";
 import { fetchStableReports, findObstacles, isStuck, type Reason } from "./waiting.ts";

@@ -1,4 +1,4 @@
-import { type EpochTrust, requestAny } from "../../app/client/trees/index.ts";
+import { type EpochTrust, requestAny } from "../../app/client/verify/index.ts";
 import {
   type ClaimedWaitingUpdate,
   call,

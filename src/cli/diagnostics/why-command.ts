@@ -1,6 +1,7 @@
 import type { Command } from "commander";
+import { listEmbargoes } from "../../app/client/publish/index.ts";
 import { HttpRegisterTransport, RegisterClient } from "../../app/client/registers/index.ts";
-import { type EpochTrust, listEmbargoes } from "../../app/client/trees/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import type { Timeline } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, isDigest } from "../../core/base/index.ts";

@@ -1,6 +1,7 @@
-import type { MirrorClient, VerifiedHead } from "../../app/client/trees/index.ts";
+import type { MirrorClient } from "../../app/client/verify/index.ts";
 import { VerifiedHistory } from "../../app/client/waiting-period/index.ts";
 import type { UpdateTotals, WebRoot } from "../../app/client/web-root/index.ts";
+import type { VerifiedHead } from "../../core/proof/index.ts";
 import { printStderr } from "../lib/output.ts";
 
 /** Exports each tree at the height that a waiting period selects. It writes no proofs, which would claim the newest state. */

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { MetadataWriter, type VerifiedHead } from "../../app/client/trees/index.ts";
-import { type UpdateTotals, WebRoot } from "../../app/client/web-root/index.ts";
+import { MetadataWriter, type UpdateTotals, WebRoot } from "../../app/client/web-root/index.ts";
 import { version } from "../../app/host/config/index.ts";
 import { bytesText } from "../../core/base/index.ts";
+import type { VerifiedHead } from "../../core/proof/index.ts";
 import { pc } from "../lib/colours.ts";
 import { printEvent, printLine, printStderr } from "../lib/output.ts";
 import { DelayedExport } from "./delayed-export.ts";

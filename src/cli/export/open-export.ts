@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readFileSync, realpathSync, statSync } from "nod
 import { basename, dirname, join, resolve } from "node:path";
 import * as v from "valibot";
 import { isLink } from "../../app/client/links/index.ts";
-import type { MirrorClient } from "../../app/client/trees/index.ts";
+import type { MirrorClient } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { parseJsonObject } from "../../app/shared/http/index.ts";
 import { metadataNames } from "../../app/shared/static-layout/index.ts";

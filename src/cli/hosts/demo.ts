@@ -5,15 +5,9 @@ import { constants, tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import {
-  type Lie,
-  MirrorClient,
-  type Published,
-  planPublish,
-  publishChanges,
-  scanDirectory,
-  type Trust,
-} from "../../app/client/trees/index.ts";
+import { scanDirectory } from "../../app/client/local/index.ts";
+import { type Published, planPublish, publishChanges } from "../../app/client/publish/index.ts";
+import { type Lie, MirrorClient } from "../../app/client/verify/index.ts";
 import { loadGenesis } from "../../app/host/config/index.ts";
 import { createTestnet, type Testnet, type TestnetHost } from "../../app/host/setup/index.ts";
 import {
@@ -26,6 +20,7 @@ import {
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { bytesText, CodedError, limits } from "../../core/base/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 import { loadKeyFile } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
 import { printLine, printTable } from "../lib/output.ts";

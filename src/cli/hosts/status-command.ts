@@ -2,7 +2,6 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
-import type { Trust } from "../../app/client/trees/index.ts";
 import { type Config, homeOf, loadConfig } from "../../app/host/config/index.ts";
 import {
   call,
@@ -12,6 +11,7 @@ import {
   statusReportEndpoint,
 } from "../../app/shared/api/index.ts";
 import type { FaultBudget } from "../../core/consensus/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 import { loadKeyFile } from "../../io/files/index.ts";
 import { pc } from "../lib/colours.ts";
 import {

@@ -1,4 +1,4 @@
-import { requestAny } from "../../app/client/trees/index.ts";
+import { requestAny } from "../../app/client/verify/index.ts";
 import { blobEndpoint, call, urlAt } from "../../app/shared/api/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
 import {

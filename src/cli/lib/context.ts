@@ -13,14 +13,14 @@ import {
   MarkFile,
   type MarkStore,
   MirrorClient,
-  type Trust,
   WritersClock,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/verify/index.ts";
 import { loadGenesis } from "../../app/host/config/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { extractCredentials } from "../../app/shared/http/index.ts";
 import { Ed25519Verifier } from "../../core/crypto/index.ts";
 import { isTreeName } from "../../core/mirror/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 import {
   describeSecretPath,
   type KeyRole,

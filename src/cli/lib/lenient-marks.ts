@@ -1,4 +1,4 @@
-import type { HighWaterMark, MarkFile, MarkStore } from "../../app/client/trees/index.ts";
+import type { HighWaterMark, MarkFile, MarkStore } from "../../app/client/verify/index.ts";
 import { printStderr } from "./output.ts";
 
 /** If the file cannot be read or written, warns once, and keeps the mark in memory. */

@@ -1,5 +1,5 @@
-import type { Trust } from "../../app/client/trees/index.ts";
 import { call, mirrorsEndpoint } from "../../app/shared/api/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 
 /** Returns the mirrors that at least `f + 1` writers list. A single server could invent a majority of fake mirrors. */
 export async function fetchListedMirrors({ network }: Trust): Promise<readonly string[]> {

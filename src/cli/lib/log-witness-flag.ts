@@ -1,5 +1,5 @@
 import { Option } from "commander";
-import type { LogWitnessOptions } from "../../app/client/trees/index.ts";
+import type { LogWitnessOptions } from "../../app/client/verify/index.ts";
 import { loadLogWitnessPolicy } from "../../app/host/config/index.ts";
 import { printStderr } from "./output.ts";
 

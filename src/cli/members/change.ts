@@ -3,13 +3,15 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import {
   agreementThreshold,
-  type EpochTrust,
   fetchRefusalCause,
+  requestStatus,
+} from "../../app/client/publish/index.ts";
+import {
+  type EpochTrust,
   findRefusal,
   requestAny,
   requestQuorum,
-  requestStatus,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/verify/index.ts";
 import {
   call,
   type EpochReport,

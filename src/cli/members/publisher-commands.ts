@@ -1,9 +1,11 @@
 import type { Command } from "commander";
-import { changePublisher, requestAny, type Trust } from "../../app/client/trees/index.ts";
+import { changePublisher } from "../../app/client/publish/index.ts";
+import { requestAny } from "../../app/client/verify/index.ts";
 import { call, policyReportEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits, type PublicKey, shellQuote } from "../../core/base/index.ts";
 import { isTreePattern, type Policy } from "../../core/mirror/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 import { approve, showPending } from "../builders/approval-commands.ts";
 import {
   type CommonOptions,

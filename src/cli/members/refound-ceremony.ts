@@ -1,4 +1,4 @@
-import type { ProvenBase } from "../../app/client/trees/index.ts";
+import type { ProvenBase } from "../../app/client/verify/index.ts";
 import { runCeremony } from "../../app/host/setup/index.ts";
 import { algorithms } from "../../app/shared/genesis/index.ts";
 import type { PublicKey } from "../../core/base/index.ts";

@@ -1,7 +1,7 @@
 import { rm, writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { advanceByAll, type EpochTrust, MarkFile } from "../../app/client/trees/index.ts";
+import { advanceByAll, type EpochTrust, MarkFile } from "../../app/client/verify/index.ts";
 import { call, refoundEndpoint, resumeEpochEndpoint } from "../../app/shared/api/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";
 import { CodedError } from "../../core/base/index.ts";

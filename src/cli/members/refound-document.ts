@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
-import type { EpochTrust, ProvenBase } from "../../app/client/trees/index.ts";
+import type { EpochTrust, ProvenBase } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { configurationDigest, type JoinRequest, type Network } from "../../core/committee/index.ts";

@@ -1,6 +1,10 @@
 /** The parts of a refounding document: the committee that the arguments name, and the state that the servers prove. */
 
-import { type EpochTrust, fetchNewestBase, type ProvenBase } from "../../app/client/trees/index.ts";
+import {
+  type EpochTrust,
+  fetchNewestBase,
+  type ProvenBase,
+} from "../../app/client/verify/index.ts";
 import { call, type StatusSummary, statusEndpoint } from "../../app/shared/api/index.ts";
 import { algorithms, ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";

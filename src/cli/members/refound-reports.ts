@@ -1,4 +1,4 @@
-import { type ProvenBase, proveBase } from "../../app/client/trees/index.ts";
+import { type ProvenBase, proveBase } from "../../app/client/verify/index.ts";
 import { valueBytesMax } from "../../core/agreement/index.ts";
 import { CodedError, compareText, toHex } from "../../core/base/index.ts";
 import { bytes, encode, fields, list, read, type Shape } from "../../core/codec/index.ts";

@@ -1,4 +1,4 @@
-import { proveBase } from "../../app/client/trees/index.ts";
+import { proveBase } from "../../app/client/verify/index.ts";
 import { CodedError, equalBytes, limits } from "../../core/base/index.ts";
 import type { JoinRequest, Network } from "../../core/committee/index.ts";
 import { type Refounding, readRefounding, signRefounding } from "../../core/proof/index.ts";

@@ -2,16 +2,9 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import {
-  ApprovalNeededError,
-  EpochTrust,
-  exportTree,
-  MirrorClient,
-  NoticeBoard,
-  requestStatus,
-  resubmit,
-  type Trust,
-} from "../../app/client/trees/index.ts";
+import { exportTree } from "../../app/client/copy/index.ts";
+import { ApprovalNeededError, requestStatus, resubmit } from "../../app/client/publish/index.ts";
+import { EpochTrust, MirrorClient, NoticeBoard } from "../../app/client/verify/index.ts";
 import {
   admitGroupEndpoint,
   call,
@@ -30,6 +23,7 @@ import {
   readTakedown,
   readUpdate,
 } from "../../core/mirror/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 import { networkAfterSplit, type SplitGroup } from "../../core/split/index.ts";
 import { fetchChangeList } from "../lib/change-list.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";

@@ -1,6 +1,6 @@
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
-import type { EpochTrust } from "../../app/client/trees/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { loadConfig } from "../../app/host/config/index.ts";
 import {
   call,

@@ -1,7 +1,7 @@
-import type { Trust } from "../../app/client/trees/index.ts";
 import type { SplitsResponse } from "../../app/shared/api/index.ts";
 import { fromBase64, type Result } from "../../core/base/index.ts";
 import { lineageOf, type Network } from "../../core/committee/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 import { readGroup, type SplitGroup } from "../../core/split/index.ts";
 
 /** A group with the network from which it split. */

@@ -1,5 +1,5 @@
 import { type Command, Option } from "commander";
-import type { EpochTrust } from "../../app/client/trees/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { type EpochReport, readProtocolStatus } from "../../app/shared/api/index.ts";
 import { CodedError, defined, protocolVersions } from "../../core/base/index.ts";
 import {

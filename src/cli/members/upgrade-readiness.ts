@@ -1,4 +1,4 @@
-import type { EpochTrust } from "../../app/client/trees/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import { configurationFault } from "../../app/host/config/index.ts";
 import { call, protocolsEndpoint, statusReleaseEndpoint } from "../../app/shared/api/index.ts";
 import { ServerError } from "../../app/shared/http/index.ts";

@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 import { Appender, BroadcastReader } from "../../app/client/broadcast/index.ts";
-import { type Lie, refuseSecret } from "../../app/client/trees/index.ts";
+import { refuseSecret } from "../../app/client/publish/index.ts";
+import type { Lie } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import type { CodedError } from "../../core/base/index.ts";
 import { loadKeyFile, newKey } from "../../io/files/index.ts";

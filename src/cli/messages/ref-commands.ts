@@ -1,6 +1,7 @@
 import { writeFile } from "node:fs/promises";
 import { buffer } from "node:stream/consumers";
 import type { Command } from "commander";
+import { refuseSecret } from "../../app/client/publish/index.ts";
 import {
   checkRegisterReceipt,
   HttpRegisterTransport,
@@ -10,7 +11,7 @@ import {
   readThroughRelay,
   writeRegisterReceipt,
 } from "../../app/client/registers/index.ts";
-import { type EpochTrust, refuseSecret, requestAny } from "../../app/client/trees/index.ts";
+import { type EpochTrust, requestAny } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {
   CodedError,

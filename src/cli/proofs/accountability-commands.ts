@@ -1,12 +1,11 @@
 import { readFile, writeFile } from "node:fs/promises";
 import type { Command } from "commander";
+import { requestSigned } from "../../app/client/audit/index.ts";
 import {
   checkReceipt,
   requestQuorum,
-  requestSigned,
   sortByResponsiveness,
-  type Trust,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/verify/index.ts";
 import {
   type ConvictionRow,
   call,
@@ -44,6 +43,7 @@ import {
   type PublicKey,
 } from "../../core/base/index.ts";
 import { signPardon } from "../../core/mirror/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 import { callAdminPort } from "../lib/admin-port.ts";
 import { findByIdPrefix } from "../lib/by-id.ts";
 import { pc } from "../lib/colours.ts";

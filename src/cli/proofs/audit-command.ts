@@ -1,6 +1,6 @@
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
-import { type AuditReport, auditMirror } from "../../app/client/trees/index.ts";
+import { type AuditReport, auditMirror } from "../../app/client/audit/index.ts";
 import { extractCredentials } from "../../app/shared/http/index.ts";
 import { CodedError, toHex, utf8 } from "../../core/base/index.ts";
 import { signingBytes, taggedDigest } from "../../core/crypto/index.ts";

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { type DurabilityReport, fetchDurabilityReport } from "../../app/client/trees/index.ts";
+import { type DurabilityReport, fetchDurabilityReport } from "../../app/client/audit/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { type AuditedMirror, type Copies, countCopies } from "../../core/durability/index.ts";
 import { type NamedEntry, noticesTree } from "../../core/mirror/index.ts";

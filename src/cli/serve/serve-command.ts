@@ -2,7 +2,7 @@ import { existsSync, realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { resolveDirectory, Selection } from "../../app/client/trees/index.ts";
+import { resolveDirectory, Selection } from "../../app/client/local/index.ts";
 import type { RunningNode } from "../../app/host/node/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { isPlainTreeName } from "../../core/mirror/index.ts";

@@ -1,7 +1,7 @@
 // Decides when `smalti serve --watch` publishes.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { PathSet } from "../../app/client/trees/index.ts";
+import { PathSet } from "../../app/client/publish/index.ts";
 import { reportFailure } from "../failure.ts";
 import { printStderr } from "../lib/output.ts";
 import type { ImportHooks } from "../trees/import-hooks.ts";

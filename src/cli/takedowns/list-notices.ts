@@ -1,5 +1,5 @@
 import { existsSync } from "node:fs";
-import { NoticeBoard } from "../../app/client/trees/index.ts";
+import { NoticeBoard } from "../../app/client/verify/index.ts";
 import { homeOf } from "../../app/host/config/index.ts";
 import type { OperatorChoices } from "../../app/host/takedown/index.ts";
 import { noticeRow } from "../../app/shared/api/index.ts";

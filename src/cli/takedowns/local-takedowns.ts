@@ -2,7 +2,7 @@
 
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import { AbsentError, NoticeBoard } from "../../app/client/trees/index.ts";
+import { AbsentError, NoticeBoard } from "../../app/client/verify/index.ts";
 import { homeOf, loadConfig } from "../../app/host/config/index.ts";
 import { OperatorChoices } from "../../app/host/takedown/index.ts";
 import { applyTakedownsEndpoint } from "../../app/shared/api/index.ts";

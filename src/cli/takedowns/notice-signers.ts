@@ -3,7 +3,6 @@
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
-import type { Trust } from "../../app/client/trees/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { equalBytes, fromBase64, toBase64 } from "../../core/base/index.ts";
 import {
@@ -14,6 +13,7 @@ import {
   type Takedown,
   type TakedownRecord,
 } from "../../core/mirror/index.ts";
+import type { Trust } from "../../core/proof/index.ts";
 import { type LoadedKey, loadKeyFile, readUserText } from "../../io/files/index.ts";
 import { chosenKey, loadRoleKey } from "../lib/context.ts";
 import { requireReason, type TakedownOptions } from "./takedown-target.ts";

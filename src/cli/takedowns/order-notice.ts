@@ -1,13 +1,5 @@
-import {
-  AbsentError,
-  certifiedPolicy,
-  fetchRuleContext,
-  type MirrorClient,
-  NoticeBoard,
-  submitNotice,
-  type Trust,
-  type VerifiedHead,
-} from "../../app/client/trees/index.ts";
+import { certifiedPolicy, fetchRuleContext, submitNotice } from "../../app/client/publish/index.ts";
+import { AbsentError, type MirrorClient, NoticeBoard } from "../../app/client/verify/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import {
   isInForce,
@@ -19,6 +11,7 @@ import {
   takedownSignersFault,
   writablePatterns,
 } from "../../core/mirror/index.ts";
+import type { Trust, VerifiedHead } from "../../core/proof/index.ts";
 import { pc } from "../lib/colours.ts";
 import { openClient } from "../lib/context.ts";
 import { printJson, printLine } from "../lib/output.ts";

@@ -1,13 +1,9 @@
-import {
-  AbsentError,
-  type MirrorClient,
-  requestAny,
-  type VerifiedHead,
-} from "../../app/client/trees/index.ts";
+import { AbsentError, type MirrorClient, requestAny } from "../../app/client/verify/index.ts";
 import { call, heightsEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { type Digest, isDigest } from "../../core/base/index.ts";
 import type { Entry } from "../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../core/proof/index.ts";
 import { printStderr } from "../lib/output.ts";
 import { type ReadOptions, splitTarget } from "../trees/reading.ts";
 

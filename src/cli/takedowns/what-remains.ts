@@ -1,4 +1,4 @@
-import { type MirrorClient, requestAny } from "../../app/client/trees/index.ts";
+import { type MirrorClient, requestAny } from "../../app/client/verify/index.ts";
 import { call, fileLocationsEndpoint } from "../../app/shared/api/index.ts";
 import { MirroredSet } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";

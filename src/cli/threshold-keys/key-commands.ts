@@ -3,12 +3,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import {
   certifiedPolicy,
-  type EpochTrust,
   fetchLeafIndex,
   fetchProtocol,
-  requestQuorum,
   shareRecipients,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
+import { type EpochTrust, requestQuorum } from "../../app/client/verify/index.ts";
 import { call, thresholdKeysEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import {

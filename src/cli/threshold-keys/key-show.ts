@@ -1,4 +1,4 @@
-import { type EpochTrust, requestAny, requestQuorum } from "../../app/client/trees/index.ts";
+import { type EpochTrust, requestAny, requestQuorum } from "../../app/client/verify/index.ts";
 import {
   certificateMessage,
   fingerprintOf,

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
-import { fetchDescents, type MirrorClient } from "../../app/client/trees/index.ts";
+import { fetchDescents, type MirrorClient } from "../../app/client/verify/index.ts";
 import { type Digest, limits } from "../../core/base/index.ts";
 import type { Difference, Leaf } from "../../core/mirror/index.ts";
 

@@ -1,4 +1,4 @@
-import { fetchDescents, type MirrorClient } from "../../app/client/trees/index.ts";
+import { fetchDescents, type MirrorClient } from "../../app/client/verify/index.ts";
 import { type Digest, limits } from "../../core/base/index.ts";
 import {
   type Entry,

@@ -1,11 +1,9 @@
 import {
   agreementThreshold,
   certifiedPolicy,
-  type EpochTrust,
   fetchReceipt,
-  requestAny,
-  requestQuorum,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
+import { type EpochTrust, requestAny, requestQuorum } from "../../app/client/verify/index.ts";
 import {
   call,
   type ListedThresholdKey,

@@ -1,16 +1,12 @@
 // What the ways of finding changes have in common: a walk, a list of paths, a single file, and an edit of a tree.
 
 import { setImmediate } from "node:timers/promises";
-import type {
-  EpochTrust,
-  LostContent,
-  MirrorClient,
-  OrderedDifference,
-  Selection,
-  VerifiedHead,
-} from "../../app/client/trees/index.ts";
+import type { Selection } from "../../app/client/local/index.ts";
+import type { LostContent, OrderedDifference } from "../../app/client/publish/index.ts";
+import type { EpochTrust, MirrorClient } from "../../app/client/verify/index.ts";
 import type { Digest } from "../../core/base/index.ts";
 import type { UpdateSource } from "../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../core/proof/index.ts";
 import type { LoadedKey } from "../../io/files/index.ts";
 import type { CommonOptions } from "../lib/context.ts";
 import type { SelectionFlags } from "./filter-flags.ts";

@@ -1,19 +1,17 @@
 // Compares a local directory with a directory of a tree: by a walk, or at the paths of a list.
 
 import { join } from "node:path";
+import { countLocalFiles, resolveDirectory, Selection } from "../../app/client/local/index.ts";
 import {
   asDirectory,
   compareIndex,
-  countLocalFiles,
   findDestination,
   indexDirectory,
   joinTreePath,
   type OrderedDifference,
   type PathSet,
-  resolveDirectory,
   ScanFiles,
-  Selection,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { homeDirectory } from "../lib/context.ts";
 import { progressBar } from "../lib/progress.ts";

@@ -1,4 +1,4 @@
-import { certifiedPolicy, fetchStagingTerms } from "../../app/client/trees/index.ts";
+import { certifiedPolicy, fetchStagingTerms } from "../../app/client/publish/index.ts";
 import { CodedError, limits } from "../../core/base/index.ts";
 import {
   type Change,

@@ -1,21 +1,19 @@
 // Finds the changes of `rm`, `cp` and `rollback`. It fetches only the directories that differ, and no content.
 
 import { posix } from "node:path";
+import { directoriesAbove, excludedBy } from "../../app/client/local/index.ts";
 import {
-  AbsentError,
   asDirectory,
   compareDestination,
-  directoriesAbove,
-  excludedBy,
   findDestination,
   findFileDestination,
   joinTreePath,
-  type MirrorClient,
-  type VerifiedHead,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
+import { AbsentError, type MirrorClient } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Entry } from "../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../core/proof/index.ts";
 import { type Compare, type CompareOptions, pushAll, type Remote, type Sink } from "./compared.ts";
 import { refuseExcludedFile } from "./filter-flags.ts";
 import { requireState } from "./listed-changes.ts";

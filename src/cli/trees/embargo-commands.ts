@@ -4,7 +4,7 @@ import {
   liftEmbargo,
   listEmbargoes,
   withdrawEmbargo,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
 import type { ListedEmbargo } from "../../app/shared/api/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { releasedTreeName } from "../../core/mirror/index.ts";

@@ -1,10 +1,6 @@
 import { basename } from "node:path";
-import {
-  compareDestination,
-  findFileDestination,
-  resolveFile,
-  scanFile,
-} from "../../app/client/trees/index.ts";
+import { resolveFile, scanFile } from "../../app/client/local/index.ts";
+import { compareDestination, findFileDestination } from "../../app/client/publish/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { type Compared, type CompareOptions, pushAll, type Remote } from "./compared.ts";
 import { refuseExcludedFile } from "./filter-flags.ts";

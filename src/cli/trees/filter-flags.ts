@@ -2,7 +2,7 @@
 
 import { closeSync, openSync, readSync } from "node:fs";
 import { type Command, Option } from "commander";
-import { excludedBy, type FilterRule } from "../../app/client/trees/index.ts";
+import { excludedBy, type FilterRule } from "../../app/client/local/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { decodeTextFile } from "../../core/base/index.ts";
 import { sha256Text } from "../../core/crypto/index.ts";

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
-import { excludedBy } from "../../app/client/trees/index.ts";
+import { excludedBy } from "../../app/client/local/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { currentBandwidth } from "../../app/shared/http/index.ts";
 import {

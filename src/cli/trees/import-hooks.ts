@@ -1,11 +1,7 @@
 // What an importer knows about its directory beyond what is on the disk.
 
-import type {
-  MirrorClient,
-  OrderedDifference,
-  Overlay,
-  PathSet,
-} from "../../app/client/trees/index.ts";
+import type { OrderedDifference, Overlay, PathSet } from "../../app/client/publish/index.ts";
+import type { MirrorClient } from "../../app/client/verify/index.ts";
 import type { Digest } from "../../core/base/index.ts";
 import type { Leaf } from "../../core/mirror/index.ts";
 

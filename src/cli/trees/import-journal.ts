@@ -10,12 +10,8 @@ import { randomUUID } from "node:crypto";
 import { mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import * as v from "valibot";
-import {
-  compareTrees,
-  type MirrorClient,
-  NoHonestServerError,
-  PathSet,
-} from "../../app/client/trees/index.ts";
+import { compareTrees, PathSet } from "../../app/client/publish/index.ts";
+import { type MirrorClient, NoHonestServerError } from "../../app/client/verify/index.ts";
 import { type Digest, isDigest } from "../../core/base/index.ts";
 import { sha256Text } from "../../core/crypto/index.ts";
 import { type Difference, fingerprint, parsePath } from "../../core/mirror/index.ts";

@@ -1,6 +1,7 @@
 // One run of an import: fetches a source into its staging directory, publishes that, and deletes what is no longer needed.
 
-import { overlayOf, type PathTest } from "../../app/client/trees/index.ts";
+import type { PathTest } from "../../app/client/local/index.ts";
+import { overlayOf } from "../../app/client/publish/index.ts";
 import { type ImportProgress, PublishedFiles, type Source } from "../../app/shared/import/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import { printStderr } from "../lib/output.ts";

@@ -6,7 +6,7 @@ import {
   type Link,
   type LinkedMirror,
 } from "../../app/client/links/index.ts";
-import { isLocalIoError } from "../../app/client/trees/index.ts";
+import { isLocalIoError } from "../../app/client/verify/index.ts";
 import { loadGenesis } from "../../app/host/config/index.ts";
 import { formatLink, type LoadedNetwork } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";

@@ -2,20 +2,22 @@
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { Spool } from "../../app/client/local/index.ts";
 import {
   compareListed,
   countListedFiles,
-  fetchDescents,
   type ListedPath,
   type LostContent,
-  NoHonestServerError,
   type OrderedDifference,
   type PathSet,
+  scanListed,
+} from "../../app/client/publish/index.ts";
+import {
+  fetchDescents,
+  NoHonestServerError,
   quorumOf,
   requestQuorum,
-  Spool,
-  scanListed,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/verify/index.ts";
 import { call, statusEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";

@@ -1,14 +1,10 @@
 // Turns a comparison into the differences to publish, with their local files and delta bases.
 
 import { setImmediate } from "node:timers/promises";
-import {
-  batchesOf,
-  countLeaves,
-  findRenamedBases,
-  type LocalLeaf,
-  type OrderedDifference,
-  Spool,
-} from "../../app/client/trees/index.ts";
+import { batchesOf, type LocalLeaf, Spool } from "../../app/client/local/index.ts";
+import type { OrderedDifference } from "../../app/client/publish/index.ts";
+import { countLeaves } from "../../app/client/verify/index.ts";
+import { findRenamedBases } from "../../app/shared/delta/index.ts";
 import type { Digest } from "../../core/base/index.ts";
 import type { Compare, Compared, LocalFlags, Remote } from "./compared.ts";
 import { treeQueries } from "./listed-changes.ts";

@@ -10,21 +10,25 @@ import {
   type CopyPlan,
   CopyRecord,
   type CopyState,
-  countLeaves,
-  directoriesAbove,
   type ExportResult,
-  excludedBy,
   exportTree,
-  filesNeededToDelete,
   findObstacles,
-  type MirrorClient,
-  NoHonestServerError,
   planCopyChanges,
   planWholeCopy,
+  type WithheldFile,
+} from "../../app/client/copy/index.ts";
+import {
+  directoriesAbove,
+  excludedBy,
+  filesNeededToDelete,
   refuseMassDeletion,
   Spool,
-  type WithheldFile,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/local/index.ts";
+import {
+  countLeaves,
+  type MirrorClient,
+  NoHonestServerError,
+} from "../../app/client/verify/index.ts";
 import type { Digest } from "../../core/base/index.ts";
 import type { Leaf } from "../../core/mirror/index.ts";
 import { type CommonOptions, homeDirectory } from "../lib/context.ts";

@@ -1,4 +1,4 @@
-import { LocalTreeError } from "../../app/client/trees/index.ts";
+import { LocalTreeError } from "../../app/client/local/index.ts";
 import { printStderr } from "../lib/output.ts";
 
 /** A path that a tree cannot store, and why. */

@@ -5,15 +5,11 @@ import {
   parseLink,
   resolveTarget,
 } from "../../app/client/links/index.ts";
-import {
-  type EpochTrust,
-  type MirrorClient,
-  StaleError,
-  type VerifiedHead,
-} from "../../app/client/trees/index.ts";
+import { type EpochTrust, type MirrorClient, StaleError } from "../../app/client/verify/index.ts";
 import { delayedHead } from "../../app/client/waiting-period/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { shellQuote } from "../../core/base/index.ts";
+import type { VerifiedHead } from "../../core/proof/index.ts";
 import { openClient, stateDirectory } from "../lib/context.ts";
 import { parseDelayedTarget } from "./delayed-target.ts";
 import { trustLink } from "./link-trust.ts";

@@ -1,6 +1,6 @@
 import { isUtf8 } from "node:buffer";
 import { createReadStream } from "node:fs";
-import { PathSet } from "../../app/client/trees/index.ts";
+import { PathSet } from "../../app/client/publish/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { parsePath } from "../../core/mirror/index.ts";
 

@@ -1,6 +1,6 @@
 import { stat } from "node:fs/promises";
 import { type Command, Option } from "commander";
-import { LostContent, type Supplied } from "../../app/client/trees/index.ts";
+import { LostContent, type Supplied } from "../../app/client/publish/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";

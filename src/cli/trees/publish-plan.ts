@@ -1,13 +1,13 @@
 // What `publish` changes. It is read from the local differences each time that it is needed, so it can have any size.
 
+import type { LocalLeaf } from "../../app/client/local/index.ts";
 import {
   changeOf,
   contentOf,
-  type LocalLeaf,
   type Plan,
   type PlannedChange,
   planPublish,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
 import { CodedError, limits } from "../../core/base/index.ts";
 import type { LocalChanges, LocalDifference } from "./local-changes.ts";
 import type { Omissions } from "./omissions.ts";

@@ -3,7 +3,7 @@ import type {
   PublishedEmbargo,
   PublishProgress,
   WitnessStatus,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
 import { bytesText } from "../../core/base/index.ts";
 import { printBuilders } from "../builders/builder-names.ts";
 import { pc } from "../lib/colours.ts";

@@ -1,7 +1,8 @@
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { planPublish, publishChanges, scanDirectory } from "../../app/client/trees/index.ts";
+import { scanDirectory } from "../../app/client/local/index.ts";
+import { planPublish, publishChanges } from "../../app/client/publish/index.ts";
 import { type CommonOptions, loadRoleKey, selectServers } from "../lib/context.ts";
 import type { OpenedTarget } from "./open-target.ts";
 

@@ -1,7 +1,8 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
-import type { MirrorClient, VerifiedHead } from "../../app/client/trees/index.ts";
+import type { MirrorClient } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { type Leaf, sameLeaf } from "../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../core/proof/index.ts";
 import { type CommonOptions, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
 import { logWitnessOption } from "../lib/log-witness-flag.ts";
 

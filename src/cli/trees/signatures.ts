@@ -1,11 +1,10 @@
 import { readFile } from "node:fs/promises";
+import { batchesOf, type Spool } from "../../app/client/local/index.ts";
 import {
-  batchesOf,
   certifiedPolicy,
   fetchProtocol,
   type OrderedDifference,
-  type Spool,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/publish/index.ts";
 import type { Digest } from "../../core/base/index.ts";
 import {
   type Difference,

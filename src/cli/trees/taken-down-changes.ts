@@ -1,4 +1,6 @@
-import { NoticeBoard, type OrderedDifference, type Spool } from "../../app/client/trees/index.ts";
+import type { Spool } from "../../app/client/local/index.ts";
+import type { OrderedDifference } from "../../app/client/publish/index.ts";
+import { NoticeBoard } from "../../app/client/verify/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Change } from "../../core/mirror/index.ts";
 import { printStderr } from "../lib/output.ts";

@@ -1,6 +1,6 @@
 // The arguments that name a part of a tree, for the commands that change one.
 
-import { joinTreePath } from "../../app/client/trees/index.ts";
+import { joinTreePath } from "../../app/client/publish/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { isStagingTreeName, releasedTreeName } from "../../core/mirror/index.ts";
 import { checkTree } from "../lib/context.ts";

@@ -4,14 +4,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
+import { exportTree } from "../../app/client/copy/index.ts";
+import { Spool } from "../../app/client/local/index.ts";
 import {
   AbsentError,
-  exportTree,
   type MirrorClient,
   requestAny,
-  Spool,
   streamDifferences,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/verify/index.ts";
 import { call, type HeightRow, heightsEndpoint } from "../../app/shared/api/index.ts";
 import { bytesText, limits } from "../../core/base/index.ts";
 import { type Difference, type Leaf, noticesTree } from "../../core/mirror/index.ts";

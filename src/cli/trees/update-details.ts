@@ -1,15 +1,12 @@
 // Who published a height, and how much it changed. Both are verified: a server can withhold them, but not invent them.
 
+import { certifiedPolicy, compareTrees, requestStatus } from "../../app/client/publish/index.ts";
 import {
-  certifiedPolicy,
-  compareTrees,
   type EpochTrust,
   type MirrorClient,
   NoHonestServerError,
   requestAny,
-  requestStatus,
-  type VerifiedReceipt,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/verify/index.ts";
 import type { HeightRow } from "../../app/shared/api/index.ts";
 import { forEachConcurrent } from "../../app/shared/async/index.ts";
 import { bytesText, CodedError, type Digest, isDigest } from "../../core/base/index.ts";
@@ -19,6 +16,7 @@ import {
   type Policy,
   signedSource,
 } from "../../core/mirror/index.ts";
+import type { VerifiedReceipt } from "../../core/proof/index.ts";
 import { buildersText, withBuilders } from "../builders/builder-names.ts";
 
 /** Counting stops after about this many changes of one height. */

@@ -2,29 +2,29 @@ import { setTimeout as sleep } from "node:timers/promises";
 // Plans an update, sends it, and prints the result: the part that `publish`, `import`, `rm`, `cp` and `rollback` share.
 
 import { open, writeFile } from "node:fs/promises";
+import { filesNeededToDelete, refuseMassDeletion } from "../../app/client/local/index.ts";
 import {
   contentOf,
-  type EpochTrust,
   fetchNewestReceipt,
-  filesNeededToDelete,
   listEmbargoes,
-  type MirrorClient,
-  NoHonestServerError,
   type Published,
   publishEmbargoed,
   publishStream,
   refuseForeignKey,
-  refuseMassDeletion,
   refuseSecretFiles,
   type StreamOptions,
+} from "../../app/client/publish/index.ts";
+import {
+  type EpochTrust,
+  type MirrorClient,
+  NoHonestServerError,
   sortByResponsiveness,
-  type Trust,
-  type VerifiedHead,
-} from "../../app/client/trees/index.ts";
+} from "../../app/client/verify/index.ts";
 import { ConfigError, formatLink } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Signer } from "../../core/crypto/index.ts";
 import { isTreeName, releasedTreeName, sealedTreeName } from "../../core/mirror/index.ts";
+import type { Trust, VerifiedHead } from "../../core/proof/index.ts";
 import { probePendingBuilds } from "../builders/pending-builds.ts";
 import { publishBuild } from "../builders/publish-build.ts";
 import { warnOfWaitingRelease } from "../diagnostics/lost-releases.ts";

@@ -1,19 +1,13 @@
 import { stat } from "node:fs/promises";
 import { basename } from "node:path";
 import type { Command } from "commander";
-import {
-  compareLocal,
-  excludedBy,
-  LocalTreeError,
-  type MirrorClient,
-  Spool,
-  scanFile,
-  type VerifiedHead,
-  verifyReceipt,
-} from "../../app/client/trees/index.ts";
+import { compareLocal } from "../../app/client/copy/index.ts";
+import { excludedBy, LocalTreeError, Spool, scanFile } from "../../app/client/local/index.ts";
+import type { MirrorClient } from "../../app/client/verify/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Difference } from "../../core/mirror/index.ts";
+import { type VerifiedHead, verifyReceipt } from "../../core/proof/index.ts";
 import { readUserText } from "../../io/files/index.ts";
 import { printBuilders } from "../builders/builder-names.ts";
 import { pc } from "../lib/colours.ts";

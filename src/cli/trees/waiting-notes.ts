@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import type { EpochTrust } from "../../app/client/trees/index.ts";
+import type { EpochTrust } from "../../app/client/verify/index.ts";
 import type { PublicKey } from "../../core/base/index.ts";
 import { releasedTreeName } from "../../core/mirror/index.ts";
 import { printStderr } from "../lib/output.ts";

@@ -1,7 +1,8 @@
 // How `get` and `cat` follow takedown notices.
 
 import { Option } from "commander";
-import { NoticeBoard, type WithheldFile } from "../../app/client/trees/index.ts";
+import type { WithheldFile } from "../../app/client/copy/index.ts";
+import { NoticeBoard } from "../../app/client/verify/index.ts";
 import { exitCodes } from "../lib/exit-codes.ts";
 import { printStderr } from "../lib/output.ts";
 import { printableJson } from "../lib/printable.ts";

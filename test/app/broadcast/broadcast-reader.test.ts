@@ -10,7 +10,7 @@ import {
   type ReaderOptions,
   type VerifiedMessage,
 } from "../../../src/app/client/broadcast/index.ts";
-import type { Lie, NoHonestServerError } from "../../../src/app/client/trees/index.ts";
+import type { Lie, NoHonestServerError } from "../../../src/app/client/verify/index.ts";
 import { fromHex } from "../../../src/core/base/index.ts";
 import { segmentOf } from "../../../src/core/consensus/index.ts";
 import { messageKinds, signAppend } from "../../../src/core/mirror/index.ts";

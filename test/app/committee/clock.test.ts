@@ -13,8 +13,8 @@ import {
   type MirrorClient,
   readClocks,
   WritersClock,
-} from "../../../src/app/client/trees/index.ts";
-import { readAgreedOffset } from "../../../src/app/client/trees/trust/clock-reading.ts";
+} from "../../../src/app/client/verify/index.ts";
+import { readAgreedOffset } from "../../../src/app/client/verify/trust/clock-reading.ts";
 import {
   ClockWatch,
   RoughtimeService,

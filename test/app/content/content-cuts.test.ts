@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { createCipheriv } from "node:crypto";
 import { Readable } from "node:stream";
 import { test } from "node:test";
-import { findCopies, renamedBases, totalLength } from "../../../src/app/client/trees/index.ts";
 import {
   copiesMax,
   copiesTextMax,
@@ -11,6 +10,7 @@ import {
 } from "../../../src/app/shared/api/index.ts";
 import { runInSlices } from "../../../src/app/shared/async/index.ts";
 import { cutContent } from "../../../src/app/shared/chunk-sums/index.ts";
+import { findCopies, renamedBases, totalLength } from "../../../src/app/shared/delta/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import type { Change } from "../../../src/core/mirror/index.ts";
 

@@ -9,8 +9,7 @@ import { buffer } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FastifyReply } from "fastify";
-import { fetchCuts } from "../../../src/app/client/trees/index.ts";
-import { sendDelta } from "../../../src/app/client/trees/publish/delta-upload.ts";
+import { sendDelta } from "../../../src/app/client/publish/delta-upload.ts";
 import { DeltaDownload } from "../../../src/app/host/content/delta-download.ts";
 import { LargeContent } from "../../../src/app/host/content/index.ts";
 import { blobRoutes } from "../../../src/app/host/gateway/api/blob-routes.ts";
@@ -20,6 +19,7 @@ import {
   listenOn,
 } from "../../../src/app/host/gateway/index.ts";
 import { encodeCopies, uploadLargeRoute } from "../../../src/app/shared/api/index.ts";
+import { fetchCuts } from "../../../src/app/shared/delta/index.ts";
 import { openBlobStore, openStateStore } from "../../../src/io/storage/index.ts";
 import { bytesOf, digestOf, inPieces } from "../../support/storage/blob-rules.ts";
 import { largePath } from "../../support/storage/large-files.ts";

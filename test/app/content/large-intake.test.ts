@@ -6,7 +6,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
-import { hashChunks as listOf } from "../../../src/app/client/trees/publish/hash-file.ts";
+import { hashChunks as listOf } from "../../../src/app/client/local/hash-file.ts";
 import { ChunkedDownloads } from "../../../src/app/host/content/chunked-downloads.ts";
 import { LargeContent, LargeIntake } from "../../../src/app/host/content/index.ts";
 import { blobRoutes } from "../../../src/app/host/gateway/api/blob-routes.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { afterEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { downloadRemainder } from "../../../src/app/client/trees/read/large-blob.ts";
+import { downloadRemainder } from "../../../src/app/client/verify/read/large-blob.ts";
 import { LargeContent } from "../../../src/app/host/content/large-content.ts";
 import { enforceMinimumRate } from "../../../src/app/shared/http/index.ts";
 import { limits } from "../../../src/core/base/index.ts";

@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import v8 from "node:v8";
 import fc from "fast-check";
 import { SimBlobStore } from "../../../sim/index.ts";
-import { additionsOf, rootOfLeaves } from "../../../src/app/client/trees/publish/local-root.ts";
+import { additionsOf, rootOfLeaves } from "../../../src/app/client/local/local-root.ts";
 import { ChangeLists } from "../../../src/app/host/content/index.ts";
 import { tuneHeapGrowth } from "../../../src/cli/hosts/heap-growth.ts";
 import type { Digest } from "../../../src/core/base/index.ts";

@@ -5,7 +5,7 @@ import { json } from "node:stream/consumers";
 import { describe, type TestContext, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { SimBlobStore } from "../../../sim/index.ts";
-import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
+import { ContentClient } from "../../../src/app/client/verify/read/content-client.ts";
 import { BlobFetcher } from "../../../src/app/host/content/blob-fetcher.ts";
 import { type BlobNeed, bestEffort } from "../../../src/app/host/content/fetch-options.ts";
 import { runTransfers } from "../../../src/app/host/content/run-transfers.ts";

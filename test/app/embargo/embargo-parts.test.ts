@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { mock, test } from "node:test";
-import { listEmbargoes } from "../../../src/app/client/trees/index.ts";
+import { listEmbargoes } from "../../../src/app/client/publish/index.ts";
 import { OncePerCommit } from "../../../src/app/host/committee/once-per-commit.ts";
 import { ShareKeeper } from "../../../src/app/host/embargo/index.ts";
 

@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, readdir, readFile, rm, utimes, writeFile } from "node:f
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { scanDirectory } from "../../../src/app/client/trees/index.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { AptSource } from "../../../src/app/shared/import/apt/apt.ts";
 import { openSource, type SourceOptions } from "../../../src/app/shared/import/index.ts";
 import { aptBelow } from "../../support/clients/apt.ts";

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { deflateSync } from "node:zlib";
-import { scanDirectory } from "../../../src/app/client/trees/index.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { packsToMerge, packsToPublish } from "../../../src/app/shared/import/git/git-packs.ts";
 import { type Claim, openSource } from "../../../src/app/shared/import/index.ts";
 import { SourceError } from "../../../src/app/shared/import/source.ts";

@@ -12,7 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { scanDirectory } from "../../../src/app/client/trees/index.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { directoryPage } from "../../../src/app/host/gateway/pages/listing.ts";
 import { openSource, savedLogin } from "../../../src/app/shared/import/index.ts";
 import { loginIn } from "../../../src/app/shared/import/netrc.ts";

@@ -17,7 +17,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { excludedBy, scanDirectory } from "../../../src/app/client/trees/index.ts";
+import { excludedBy, scanDirectory } from "../../../src/app/client/local/index.ts";
 import { type Claim, openSource } from "../../../src/app/shared/import/index.ts";
 import { isTemporary } from "../../../src/app/shared/import/rsync/rsync-temporary.ts";
 import { endsWithUs } from "../../support/children.ts";

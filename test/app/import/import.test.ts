@@ -4,7 +4,7 @@ import { chmod, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { scanDirectory } from "../../../src/app/client/trees/index.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
 import { type Claim, openSource, type Source } from "../../../src/app/shared/import/index.ts";
 import { SourceError } from "../../../src/app/shared/import/source.ts";

@@ -6,7 +6,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { scanDirectory } from "../../../src/app/client/trees/index.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { openSource, type Source } from "../../../src/app/shared/import/index.ts";
 import { put } from "../../support/clients/ecosystem.ts";
 import { Upstream } from "../../support/http/upstream.ts";

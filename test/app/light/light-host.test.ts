@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import Fastify from "fastify";
-import { type MirrorClient, ServerPool } from "../../../src/app/client/trees/index.ts";
+import { type MirrorClient, ServerPool } from "../../../src/app/client/verify/index.ts";
 import { treeRoutes } from "../../../src/app/host/gateway/index.ts";
 import type { HeadCache } from "../../../src/app/host/light/head-cache.ts";
 import { LightHost } from "../../../src/app/host/light/light-host.ts";

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { scanDirectory } from "../../../src/app/client/trees/index.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import { Witness } from "../../../src/app/host/publishing/witness.ts";
 import { type Claim, openSource } from "../../../src/app/shared/import/index.ts";
 import { limits } from "../../../src/core/base/index.ts";

@@ -6,8 +6,9 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
-import { findOverlap, scanDirectory } from "../../../src/app/client/trees/index.ts";
-import { ServerPool } from "../../../src/app/client/trees/read/server-pool.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
+import { ServerPool } from "../../../src/app/client/verify/read/server-pool.ts";
+import { findOverlap } from "../../../src/app/shared/delta/index.ts";
 import { CodedError } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 

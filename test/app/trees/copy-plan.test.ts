@@ -16,15 +16,15 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import fc from "fast-check";
+import { copyName } from "../../../src/app/client/copy/copy-record.ts";
 import {
   applyPlan,
   CopyIndex,
   compareLocal,
-  type MirrorClient,
   planWholeCopy,
-} from "../../../src/app/client/trees/index.ts";
-import { copyName } from "../../../src/app/client/trees/read/copy-record.ts";
-import { ServerPool } from "../../../src/app/client/trees/read/server-pool.ts";
+} from "../../../src/app/client/copy/index.ts";
+import type { MirrorClient } from "../../../src/app/client/verify/index.ts";
+import { ServerPool } from "../../../src/app/client/verify/read/server-pool.ts";
 import { type Files, treesInMemory } from "../../support/trees-in-memory.ts";
 
 /** A local copy that is updated in small batches. */

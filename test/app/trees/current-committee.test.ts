@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import { shareRecipients } from "../../../src/app/client/trees/index.ts";
+import { shareRecipients } from "../../../src/app/client/publish/index.ts";
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";
 import { Mirror, startMs } from "../../support/mirror/embargo-mirror.ts";
 

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import type { ServerResponse } from "node:http";
 import { describe, type TestContext, test } from "node:test";
+import { publishChanges } from "../../../src/app/client/publish/index.ts";
 import { RegisterClient, type RegisterTransport } from "../../../src/app/client/registers/index.ts";
-import { MirrorClient, publishChanges } from "../../../src/app/client/trees/index.ts";
+import { MirrorClient } from "../../../src/app/client/verify/index.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { type Digest, defined, Height } from "../../../src/core/base/index.ts";
 import { applyChanges, DirectoryStore, lookup } from "../../../src/core/mirror/index.ts";

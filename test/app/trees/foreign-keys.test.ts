@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { foreignKeyIn } from "../../../src/app/client/trees/publish/foreign-keys.ts";
+import { foreignKeyIn } from "../../../src/app/client/publish/foreign-keys.ts";
 import { listFiles } from "../../support/local-files.ts";
 import { whenAll } from "../../support/scope.ts";
 import { needTools } from "../../support/tools.ts";

@@ -3,7 +3,7 @@ import { createServer, type Server } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { sortByResponsiveness } from "../../../src/app/client/trees/read/any-server.ts";
+import { sortByResponsiveness } from "../../../src/app/client/verify/read/any-server.ts";
 
 describe("ordering servers when some hang", () => {
   const servers: Server[] = [];

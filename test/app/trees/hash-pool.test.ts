@@ -7,10 +7,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { Tinypool } from "tinypool";
-import { scanDirectory } from "../../../src/app/client/trees/index.ts";
-import { hashFile } from "../../../src/app/client/trees/publish/hash-file.ts";
-import { HashPool } from "../../../src/app/client/trees/publish/hash-pool.ts";
-import { scanPaths } from "../../../src/app/client/trees/publish/local-tree.ts";
+import { hashFile } from "../../../src/app/client/local/hash-file.ts";
+import { HashPool } from "../../../src/app/client/local/hash-pool.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
+import { scanPaths } from "../../../src/app/client/local/local-tree.ts";
 import { type Digest, limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { chunksDigest } from "../../../src/core/mirror/index.ts";
@@ -74,7 +74,7 @@ describe("hashing large files", () => {
 
   test("large files are hashed in a program that Node got as an argument", async () => {
     await writeFile(join(directory, "a"), Buffer.alloc(2 ** 24));
-    const module = new URL("../../../src/app/client/trees/publish/local-tree.js", import.meta.url);
+    const module = new URL("../../../src/app/client/local/local-tree.js", import.meta.url);
     const program = `const { scanDirectory } = await import(${JSON.stringify(module)});
       console.log((await scanDirectory(process.argv[1])).has("a"));`;
     const said = execFileSync(process.execPath, ["--input-type=module", "-e", program, directory], {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { checkAge } from "../../../src/app/client/trees/index.ts";
+import { checkAge } from "../../../src/app/client/verify/index.ts";
 
 const signedS = 1_800_000_000;
 

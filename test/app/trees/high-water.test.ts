@@ -3,15 +3,15 @@ import { mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import type { VerifiedHead } from "../../../src/app/client/trees/index.ts";
 import {
   compareWithMark,
   MarkFile,
   markOf,
-} from "../../../src/app/client/trees/trust/high-water.ts";
+} from "../../../src/app/client/verify/trust/high-water.ts";
 import { judge } from "../../../src/core/accountability/index.ts";
 import { Digest } from "../../../src/core/base/index.ts";
 import { consistencyProof, rootOf } from "../../../src/core/crypto/index.ts";
+import type { VerifiedHead } from "../../../src/core/proof/index.ts";
 import { castOf } from "../../support/mirror/evidence-cast.ts";
 import { type Committee, Log } from "../../support/mirror/made-log.ts";
 

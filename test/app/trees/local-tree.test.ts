@@ -7,12 +7,12 @@ import { join } from "node:path";
 import { after, before, beforeEach, describe, test } from "node:test";
 import {
   LocalTreeError,
-  planPublish,
   refuseMassDeletion,
   scanDirectory,
-} from "../../../src/app/client/trees/index.ts";
-import { findChanged } from "../../../src/app/client/trees/publish/find-changed.ts";
-import { fileChangedError } from "../../../src/app/client/trees/publish/local-error.ts";
+} from "../../../src/app/client/local/index.ts";
+import { fileChangedError } from "../../../src/app/client/local/local-error.ts";
+import { findChanged } from "../../../src/app/client/publish/find-changed.ts";
+import { planPublish } from "../../../src/app/client/publish/index.ts";
 import type { Digest } from "../../../src/core/base/index.ts";
 import type { Difference, Leaf } from "../../../src/core/mirror/index.ts";
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, beforeEach, describe, test } from "node:test";
 import { Command } from "commander";
-import { ForkError } from "../../../src/app/client/trees/index.ts";
+import { ForkError } from "../../../src/app/client/verify/index.ts";
 import { formatGenesis, withSplit } from "../../../src/app/shared/genesis/index.ts";
 import { commandFor } from "../../../src/cli/command-table.ts";
 import { saveEvidence } from "../../../src/cli/lib/context.ts";

@@ -3,10 +3,10 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, describe, type TestContext, test } from "node:test";
-import { changePublisher, resubmit } from "../../../src/app/client/trees/index.ts";
-import { Upload } from "../../../src/app/client/trees/publish/upload.ts";
-import { UploadProgress } from "../../../src/app/client/trees/publish/upload-progress.ts";
-import { waitForWitnesses } from "../../../src/app/client/trees/publish/witnesses.ts";
+import { changePublisher, resubmit } from "../../../src/app/client/publish/index.ts";
+import { Upload } from "../../../src/app/client/publish/upload.ts";
+import { UploadProgress } from "../../../src/app/client/publish/upload-progress.ts";
+import { waitForWitnesses } from "../../../src/app/client/publish/witnesses.ts";
 import { Height, type PublicKey, toBase64 } from "../../../src/core/base/index.ts";
 import { inclusionProof, sha256 } from "../../../src/core/crypto/index.ts";
 import {

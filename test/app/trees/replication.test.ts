@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isAdvancing } from "../../../src/app/client/trees/publish/replication.ts";
+import { isAdvancing } from "../../../src/app/client/publish/replication.ts";
 
 /** Reads one report for each writer: kilobytes stored, `all`, or `-` for no response. */
 const sampleOf = (atMs: number, text: string) => ({

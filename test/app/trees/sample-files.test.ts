@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sampleFiles } from "../../../src/app/client/trees/audit/sample-files.ts";
+import { sampleFiles } from "../../../src/app/client/audit/sample-files.ts";
 import { treesInMemory } from "../../support/trees-in-memory.ts";
 
 /** A third of the files is in directories of 2, and the rest in directories of 10. */

@@ -3,23 +3,21 @@ import fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { type TestContext, test } from "node:test";
+import { Spool, scanDirectory } from "../../../src/app/client/local/index.ts";
+import { rootOfLeaves } from "../../../src/app/client/local/local-root.ts";
+import { SortedSpool } from "../../../src/app/client/local/spool.ts";
+import type { NodeClient } from "../../../src/app/client/publish/compare-tries.ts";
 import {
   compareIndex,
   compareListed,
-  findRenamedBases,
   indexDirectory,
   type ListedPath,
   type OrderedDifference,
   PathSet,
-  renamedBases,
   ScanFiles,
-  Spool,
-  scanDirectory,
   scanListed,
-} from "../../../src/app/client/trees/index.ts";
-import type { NodeClient } from "../../../src/app/client/trees/publish/compare-tries.ts";
-import { rootOfLeaves } from "../../../src/app/client/trees/publish/local-root.ts";
-import { SortedSpool } from "../../../src/app/client/trees/publish/spool.ts";
+} from "../../../src/app/client/publish/index.ts";
+import { findRenamedBases, renamedBases } from "../../../src/app/shared/delta/index.ts";
 import { compareText, type Digest, Prng } from "../../../src/core/base/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
 import {

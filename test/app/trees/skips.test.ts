@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
-import { EpochTrust, fetchSkips } from "../../../src/app/client/trees/index.ts";
+import { EpochTrust, fetchSkips } from "../../../src/app/client/verify/index.ts";
 import { toBase64 } from "../../../src/core/base/index.ts";
 import { successorOf } from "../../../src/core/committee/index.ts";
 import { append, emptyFrontier, inclusionProof, rootOf } from "../../../src/core/crypto/index.ts";

@@ -15,15 +15,12 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { gzipSync } from "node:zlib";
+import { auditMirror } from "../../../src/app/client/audit/index.ts";
 import { fetchVerified, genesisOf, lookUpVerified } from "../../../src/app/client/browser/index.ts";
+import { exportTree } from "../../../src/app/client/copy/index.ts";
 import { findMirror, parseLink } from "../../../src/app/client/links/index.ts";
-import {
-  auditMirror,
-  exportTree,
-  MetadataWriter,
-  MirrorClient,
-  streamChunksOf,
-} from "../../../src/app/client/trees/index.ts";
+import { MirrorClient, streamChunksOf } from "../../../src/app/client/verify/index.ts";
+import { MetadataWriter } from "../../../src/app/client/web-root/index.ts";
 import { openLight } from "../../../src/app/host/light/index.ts";
 import {
   encodeRecord,

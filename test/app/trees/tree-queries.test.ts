@@ -5,7 +5,7 @@ import {
   countLeaves,
   fetchDescents,
   streamDifferences,
-} from "../../../src/app/client/trees/read/tree-queries.ts";
+} from "../../../src/app/client/verify/read/tree-queries.ts";
 import { compareText } from "../../../src/core/base/index.ts";
 import { type Difference, descend, differences } from "../../../src/core/mirror/index.ts";
 import { treesInMemory } from "../../support/trees-in-memory.ts";

@@ -1,12 +1,15 @@
 import assert from "node:assert/strict";
 import { afterEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { requestSigned } from "../../../src/app/client/trees/audit/served-receipt.ts";
-import { MirrorClient } from "../../../src/app/client/trees/index.ts";
-import { ContentClient } from "../../../src/app/client/trees/read/content-client.ts";
-import { EpochTrust, verifyAcrossEpochs } from "../../../src/app/client/trees/trust/epoch-trust.ts";
-import { findConvicted } from "../../../src/app/client/trees/trust/evidence.ts";
-import { MemoryMarkStore } from "../../../src/app/client/trees/trust/high-water.ts";
+import { requestSigned } from "../../../src/app/client/audit/served-receipt.ts";
+import { MirrorClient } from "../../../src/app/client/verify/index.ts";
+import { ContentClient } from "../../../src/app/client/verify/read/content-client.ts";
+import {
+  EpochTrust,
+  verifyAcrossEpochs,
+} from "../../../src/app/client/verify/trust/epoch-trust.ts";
+import { findConvicted } from "../../../src/app/client/verify/trust/evidence.ts";
+import { MemoryMarkStore } from "../../../src/app/client/verify/trust/high-water.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { encodeEvidence, evidenceId } from "../../../src/core/accountability/index.ts";
 import { fail, ok } from "../../../src/core/base/index.ts";

@@ -1,11 +1,7 @@
 import { randomBytes } from "node:crypto";
-import {
-  MirrorClient,
-  planPublish,
-  publishChanges,
-  scanDirectory,
-  type Trust,
-} from "../../../src/app/client/trees/index.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
+import { planPublish, publishChanges } from "../../../src/app/client/publish/index.ts";
+import { MirrorClient } from "../../../src/app/client/verify/index.ts";
 import { loadGenesis } from "../../../src/app/host/config/index.ts";
 import { Ed25519Verifier, sha256 } from "../../../src/core/crypto/index.ts";
 import {
@@ -15,6 +11,7 @@ import {
   signUpdate,
   type UpdateRecord,
 } from "../../../src/core/mirror/index.ts";
+import type { Trust } from "../../../src/core/proof/index.ts";
 import { type LoadedKey, loadKeyFile } from "../../../src/io/files/index.ts";
 import type { Net } from "../hosts/net.ts";
 

@@ -1,6 +1,7 @@
 import { HttpRegisterTransport, RegisterClient } from "../../../src/app/client/registers/index.ts";
-import { EpochTrust, type Trust } from "../../../src/app/client/trees/index.ts";
+import { EpochTrust } from "../../../src/app/client/verify/index.ts";
 import type { Signer } from "../../../src/core/crypto/index.ts";
+import type { Trust } from "../../../src/core/proof/index.ts";
 import { isLater, type Timestamp, zeroTimestamp } from "../../../src/core/register/index.ts";
 
 /** A completed operation of a client, with its result. */

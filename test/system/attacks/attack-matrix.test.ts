@@ -5,13 +5,13 @@ import type { IncomingMessage } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { exportTree } from "../../../src/app/client/copy/index.ts";
 import {
-  exportTree,
   type HighWaterMark,
   type MarkStore,
   MirrorClient,
-} from "../../../src/app/client/trees/index.ts";
-import { markOf } from "../../../src/app/client/trees/trust/high-water.ts";
+} from "../../../src/app/client/verify/index.ts";
+import { markOf } from "../../../src/app/client/verify/trust/high-water.ts";
 import { put } from "../../support/clients/ecosystem.ts";
 import { type Net, startNet, until } from "../../support/hosts/net.ts";
 import { startTuned } from "../../support/hosts/repute.ts";

@@ -5,13 +5,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import {
-  exportTree,
-  MirrorClient,
-  planPublish,
-  publishChanges,
-  scanDirectory,
-} from "../../../src/app/client/trees/index.ts";
+import { exportTree } from "../../../src/app/client/copy/index.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
+import { planPublish, publishChanges } from "../../../src/app/client/publish/index.ts";
+import { MirrorClient } from "../../../src/app/client/verify/index.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import { drip, HostileServer, on, pour } from "../../support/http/hostile-server.ts";
 import { type Publisher, publisherOf } from "../../support/mirror/publisher.ts";

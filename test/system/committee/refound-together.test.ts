@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { EpochTrust } from "../../../src/app/client/trees/index.ts";
+import { EpochTrust } from "../../../src/app/client/verify/index.ts";
 import { loadGenesis } from "../../../src/app/host/config/index.ts";
 import { freePorts } from "../../../src/app/host/setup/ports.ts";
 import { Ed25519Verifier } from "../../../src/core/crypto/index.ts";

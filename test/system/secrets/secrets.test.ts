@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { link, mkdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { refuseSecret } from "../../../src/app/client/trees/index.ts";
+import { refuseSecret } from "../../../src/app/client/publish/index.ts";
 import { saveShare } from "../../../src/app/host/committee/saved-shares.ts";
 import { loadGenesis } from "../../../src/app/host/config/index.ts";
 import { redactSecrets } from "../../../src/cli/lib/redact.ts";

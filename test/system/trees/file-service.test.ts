@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
-import { verifyHead } from "../../../src/app/client/trees/index.ts";
 import { type Digest, fromHex } from "../../../src/core/base/index.ts";
 import { decode, encode, type Value } from "../../../src/core/codec/index.ts";
 import { commitDigest } from "../../../src/core/dag/commit.ts";
+import { verifyHead } from "../../../src/core/proof/index.ts";
 import { type FrontedNet, reach } from "../../support/hosts/fronted-net.ts";
 import { type HostProcess, type Net, startNet, until } from "../../support/hosts/net.ts";
 import { bytesOf, insteadOf, pretend } from "../../support/hosts/pretence.ts";

@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
 import {
   type PlannedChange,
   publishStream,
   type StreamOptions,
-  scanDirectory,
-} from "../../../src/app/client/trees/index.ts";
+} from "../../../src/app/client/publish/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { type Net, smalti } from "../../support/hosts/net.ts";
 import { startTuned } from "../../support/hosts/repute.ts";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import type { MirrorClient } from "../../../src/app/client/trees/index.ts";
+import type { MirrorClient } from "../../../src/app/client/verify/index.ts";
 import { defined, type Prng } from "../../../src/core/base/index.ts";
 import { until } from "../../support/until.ts";
 import { expectSignature } from "../minisign.ts";

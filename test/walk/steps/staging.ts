@@ -1,12 +1,9 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import {
-  EpochTrust,
-  type PlannedChange,
-  publishStream,
-  scanDirectory,
-} from "../../../src/app/client/trees/index.ts";
+import { scanDirectory } from "../../../src/app/client/local/index.ts";
+import { type PlannedChange, publishStream } from "../../../src/app/client/publish/index.ts";
+import { EpochTrust } from "../../../src/app/client/verify/index.ts";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { anyWriter, isCalm, type Publisher } from "../model.ts";
 import type { Operation } from "../operation.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { ByzantineRegisterClient, registerAttacks } from "../../../sim/index.ts";
 import { HttpRegisterTransport, registersOf } from "../../../src/app/client/registers/index.ts";
-import { checkReceipt, EpochTrust } from "../../../src/app/client/trees/index.ts";
+import { checkReceipt, EpochTrust } from "../../../src/app/client/verify/index.ts";
 import { signServed, stateTag } from "../../../src/core/accountability/index.ts";
 import { type Digest, defined, type Prng } from "../../../src/core/base/index.ts";
 import { type Signer, sha256 } from "../../../src/core/crypto/index.ts";

@@ -10,7 +10,7 @@ import {
   urlAt,
 } from "../../shared/api/index.ts";
 import { linkedAbort, ServerError } from "../../shared/http/index.ts";
-import { quorumOf } from "../trees/index.ts";
+import { quorumOf } from "../verify/index.ts";
 import { tailMessages } from "./broadcast-client.ts";
 
 /** Timeout for a silent writer, milliseconds. */

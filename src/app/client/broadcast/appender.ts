@@ -5,7 +5,7 @@ import { segmentOf } from "../../../core/consensus/index.ts";
 import { type Signer, sha256, sha256Bytes } from "../../../core/crypto/index.ts";
 import { messageKinds, numbersPerMs, signAppend } from "../../../core/mirror/index.ts";
 import { PeerBackoff, ServerError } from "../../shared/http/index.ts";
-import { sortByResponsiveness } from "../trees/index.ts";
+import { sortByResponsiveness } from "../verify/index.ts";
 import { appendOnce, type BatchPosition, byzantineMax, type SignedBatch } from "./append-once.ts";
 import { checkMessages } from "./broadcast-client.ts";
 import { type Attempt, type Batch, Pipeline } from "./pipeline.ts";

@@ -5,7 +5,7 @@ import { lineageOf, type Network } from "../../../core/committee/index.ts";
 import type { AcceptedBatch, BatchPoint, BatchRange } from "../../../core/consensus/index.ts";
 import { call, commitsEndpoint } from "../../shared/api/index.ts";
 import { linkedAbort, ServerError } from "../../shared/http/index.ts";
-import { type EpochTrust, NoHonestServerError, type ServerPool } from "../trees/index.ts";
+import { type EpochTrust, NoHonestServerError, type ServerPool } from "../verify/index.ts";
 
 /** Maximum number of concurrent requests, and the milliseconds of silence after which another one starts (hedging). */
 const concurrentRequestsMax = 3;

@@ -20,7 +20,7 @@ import {
   urlAt,
 } from "../../shared/api/index.ts";
 import { linkedAbort, readFrames, ServerError } from "../../shared/http/index.ts";
-import { requestAny } from "../trees/index.ts";
+import { requestAny } from "../verify/index.ts";
 
 /** One message of the total order. */
 export interface LoggedMessage {

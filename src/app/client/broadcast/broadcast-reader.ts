@@ -12,7 +12,7 @@ import {
   requestQuorum,
   ServerPool,
   StaleError,
-} from "../trees/index.ts";
+} from "../verify/index.ts";
 import {
   type BatchPollResult,
   BatchSource,

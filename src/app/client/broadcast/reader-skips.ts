@@ -3,7 +3,7 @@ import { CodedError } from "../../../core/base/index.ts";
 import type { AcceptedBatch } from "../../../core/consensus/index.ts";
 import type { SkipLeaf } from "../../../core/mirror/index.ts";
 import type { BroadcastSubscriber, DeliveredMessages } from "../../../core/replica/index.ts";
-import { type EpochTrust, fetchSkips, type ServerPool } from "../trees/index.ts";
+import { type EpochTrust, fetchSkips, type ServerPool } from "../verify/index.ts";
 
 /** How often, and at what interval, a reader checks whether the network skipped a batch part that failed locally. */
 const confirmation = { attempts: 20, intervalMs: 500 } as const;

@@ -14,7 +14,7 @@ import {
   invalidResponse,
   requestQuorum,
   type ServerPool,
-} from "../trees/index.ts";
+} from "../verify/index.ts";
 
 const offerTimeoutMs = 5000;
 

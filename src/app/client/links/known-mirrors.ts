@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { utf8 } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { ConfigError, parseGenesis } from "../../shared/genesis/index.ts";
-import { writeDurably } from "../trees/index.ts";
+import { writeDurably } from "../verify/index.ts";
 import type { LinkedMirror } from "./find-mirror.ts";
 import type { Link, Mount } from "./parse-link.ts";
 

@@ -1,9 +1,10 @@
 import { posix } from "node:path";
 import { limits } from "../../../core/base/index.ts";
 import { isTreeName } from "../../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { parsePin, snapshotsTree } from "../../shared/api/index.ts";
 import { ConfigError, formatLink } from "../../shared/genesis/index.ts";
-import { AbsentError, type MirrorClient, type VerifiedHead } from "../trees/index.ts";
+import { AbsentError, type MirrorClient } from "../verify/index.ts";
 import { delayedHead } from "../waiting-period/index.ts";
 import type { Link, Mount } from "./parse-link.ts";
 

@@ -5,7 +5,7 @@ import { verifyHop } from "../../../core/proof/index.ts";
 import { genesisEndpoint } from "../../shared/api/index.ts";
 import { type LoadedNetwork, parseGenesis } from "../../shared/genesis/index.ts";
 import { parseJsonObject } from "../../shared/http/index.ts";
-import { getMetadata } from "../trees/index.ts";
+import { getMetadata } from "../verify/index.ts";
 
 /** A genesis file, and the network that it defines. */
 export interface MirrorGenesis {

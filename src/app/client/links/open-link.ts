@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { CodedError } from "../../../core/base/index.ts";
 import { Ed25519Verifier } from "../../../core/crypto/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { LoadedNetwork } from "../../shared/genesis/index.ts";
 import {
   AbsentError,
@@ -8,8 +9,7 @@ import {
   MarkFile,
   MirrorClient,
   NoticeBoard,
-  type VerifiedHead,
-} from "../trees/index.ts";
+} from "../verify/index.ts";
 import { findMirror, serversFor } from "./find-mirror.ts";
 import { resolveTarget } from "./link-target.ts";
 import { parseLink } from "./parse-link.ts";

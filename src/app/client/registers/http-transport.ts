@@ -1,9 +1,10 @@
 import { randomBytes, randomInt } from "node:crypto";
 import { type Digest, toHex } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
+import type { Trust } from "../../../core/proof/index.ts";
 import { call, registersEndpoint } from "../../shared/api/index.ts";
 import { ServerError } from "../../shared/http/index.ts";
-import { EpochTrust, type Trust } from "../trees/index.ts";
+import { EpochTrust } from "../verify/index.ts";
 import { RegisterClient } from "./client.ts";
 import { RequestBatcher } from "./request-batcher.ts";
 import type { RegisterServerAddress, RegisterTransport } from "./transport.ts";

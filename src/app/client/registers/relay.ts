@@ -9,7 +9,7 @@ import {
 } from "../../../core/base/index.ts";
 import { type RegisterRecord, verifyReading } from "../../../core/register/index.ts";
 import { call, registerEndpoint } from "../../shared/api/index.ts";
-import { type EpochTrust, verifyAcrossEpochs } from "../trees/index.ts";
+import { type EpochTrust, verifyAcrossEpochs } from "../verify/index.ts";
 
 /** The record of a register, relayed by an untrusted host and proven by the writers' signatures. */
 export interface RelayedRegister {

@@ -1,4 +1,4 @@
-import { isIndexPath } from "../trees/index.ts";
+import { isIndexPath } from "../copy/index.ts";
 
 /** An empty file `expedited/TREE/HEIGHT` ends the wait of a tree up to that height. Every host has all directories. */
 export const expeditedTree = "expedited";

@@ -1,5 +1,6 @@
 import { BoundedMap } from "../../../core/base/index.ts";
-import { AbsentError, type MirrorClient, type VerifiedHead } from "../trees/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
+import { AbsentError, type MirrorClient } from "../verify/index.ts";
 import { DelayedView, expeditedTree } from "./delayed-view.ts";
 
 const cachedMax = 256;

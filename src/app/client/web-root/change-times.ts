@@ -1,5 +1,6 @@
 // The times of files are not part of the certified state, so they come from several servers, and are bounded.
 
+import type { VerifiedHead } from "../../../core/proof/index.ts";
 import {
   call,
   changeTimesEndpoint,
@@ -9,13 +10,8 @@ import {
 } from "../../shared/api/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
 import { ServerError, sendRequest } from "../../shared/http/index.ts";
-import {
-  batchesOf,
-  type MirrorClient,
-  requestAny,
-  requestQuorum,
-  type VerifiedHead,
-} from "../trees/index.ts";
+import { batchesOf } from "../local/index.ts";
+import { type MirrorClient, requestAny, requestQuorum } from "../verify/index.ts";
 
 /** A path that changes more than once a second runs ahead of order time. Milliseconds. */
 const leadMsMax = 3_600_000;

@@ -6,4 +6,5 @@
  * continue after a crash. `scan-files.ts` corrects the ledger from the disk.
  */
 
+export { MetadataWriter } from "./proofs/metadata-writer.ts";
 export { type UpdateTotals, WebRoot } from "./web-root.ts";

@@ -3,13 +3,8 @@
 import { lstatSync, lutimesSync, symlinkSync } from "node:fs";
 import type { Digest } from "../../../core/base/index.ts";
 import { isInForce, type Leaf, type Notice, noticeCovers } from "../../../core/mirror/index.ts";
-import {
-  contentRank,
-  exportTree,
-  locateContent,
-  type MirrorClient,
-  NoHonestServerError,
-} from "../trees/index.ts";
+import { contentRank, exportTree } from "../copy/index.ts";
+import { locateContent, type MirrorClient, NoHonestServerError } from "../verify/index.ts";
 import { contentKey, type PathRecord } from "./ledger.ts";
 import { linkOrCopy, type StagingArea } from "./staging-area.ts";
 import { type ExportedTree, isIntact, saveRecord, storedOf } from "./stored-files.ts";

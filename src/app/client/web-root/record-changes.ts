@@ -2,13 +2,8 @@
 
 import type { Digest } from "../../../core/base/index.ts";
 import { type Leaf, sameLeaf } from "../../../core/mirror/index.ts";
-import {
-  batchesOf,
-  NoHonestServerError,
-  ScratchFile,
-  Spool,
-  streamDifferences,
-} from "../trees/index.ts";
+import { batchesOf, ScratchFile, Spool } from "../local/index.ts";
+import { NoHonestServerError, streamDifferences } from "../verify/index.ts";
 import { fetchChangeTimes, type TreeSource } from "./change-times.ts";
 import { batchPaths, type PathRecord } from "./ledger.ts";
 import { type ExportedTree, schedule } from "./stored-files.ts";

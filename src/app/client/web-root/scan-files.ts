@@ -2,13 +2,8 @@
 
 import { Readable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
-import {
-  batchesOf,
-  pairDirectories,
-  refuseMassDeletion,
-  ScratchFile,
-  Spool,
-} from "../trees/index.ts";
+import { pairDirectories } from "../copy/index.ts";
+import { batchesOf, refuseMassDeletion, ScratchFile, Spool } from "../local/index.ts";
 import { batchPaths, type PathRecord, type Stored } from "./ledger.ts";
 import { type ExportedTree, isIntact, readContentKey, schedule, storedOf } from "./stored-files.ts";
 import { stagingName } from "./tree-directory.ts";

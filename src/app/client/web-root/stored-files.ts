@@ -4,7 +4,7 @@
 import { createHash } from "node:crypto";
 import { createReadStream, lutimesSync, readFileSync, readlinkSync, type Stats } from "node:fs";
 import { type Digest, limits } from "../../../core/base/index.ts";
-import { writeRank } from "../trees/index.ts";
+import { writeRank } from "../copy/index.ts";
 import { contentKey, type PathRecord, type Stored, type TreeLedger } from "./ledger.ts";
 import type { TreeDirectory } from "./tree-directory.ts";
 

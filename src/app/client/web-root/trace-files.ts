@@ -1,7 +1,8 @@
 // The files by which the mirror checkers of Debian and Arch Linux measure how current a mirror is.
 
 import { lutimesSync, readFileSync, writeFileSync } from "node:fs";
-import { directoriesAbove, type VerifiedHead } from "../trees/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
+import { directoriesAbove } from "../local/index.ts";
 import type { StagingArea } from "./staging-area.ts";
 import { type ExportedTree, saveRecord } from "./stored-files.ts";
 

@@ -10,7 +10,8 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import type { Leaf } from "../../../core/mirror/index.ts";
-import { directoriesAbove, ExportError } from "../trees/index.ts";
+import { ExportError } from "../copy/index.ts";
+import { directoriesAbove } from "../local/index.ts";
 
 /** The directory for unfinished files at the top of a tree, if the state directory is on another file system. */
 export const stagingName = ".smalti-export";

@@ -2,15 +2,15 @@ import { lstatSync } from "node:fs";
 import { join } from "node:path";
 import type { Digest } from "../../../core/base/index.ts";
 import { isPlainTreeName, type Notice } from "../../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
+import { ExportError } from "../copy/index.ts";
 import {
   AbsentError,
-  ExportError,
   type MirrorClient,
   NoHonestServerError,
   NoticeBoard,
-  type VerifiedHead,
-} from "../trees/index.ts";
+} from "../verify/index.ts";
 import { Ledger } from "./ledger.ts";
 import { addFiles, type Omission, type Placement, replaceFiles } from "./place-files.ts";
 import { recordChanges } from "./record-changes.ts";

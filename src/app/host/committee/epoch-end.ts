@@ -12,7 +12,7 @@ import {
 import { mirrorConfigOf } from "../../../core/replica/index.ts";
 import type { LoadedKey } from "../../../io/files/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { fetchHops } from "../../client/trees/index.ts";
+import { fetchHops } from "../../client/verify/index.ts";
 import { every, RecentActions, type Service } from "../../shared/async/index.ts";
 import type { SsrfGuard } from "../../shared/http/index.ts";
 import type { Config } from "../config/index.ts";

@@ -2,7 +2,7 @@ import { type Fault, limits } from "../../../core/base/index.ts";
 import type { Network } from "../../../core/committee/index.ts";
 import type { Verifier } from "../../../core/crypto/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import type { VerifiedHop } from "../../client/trees/index.ts";
+import type { VerifiedHop } from "../../client/verify/index.ts";
 import { hasLaterCommit, isRefoundingRefused, storeHop } from "../store/index.ts";
 import type { Heads } from "../sync/index.ts";
 import type { Log } from "../telemetry/index.ts";

@@ -1,6 +1,6 @@
 import { isIP } from "node:net";
 import * as v from "valibot";
-import { excludedBy } from "../../client/trees/index.ts";
+import { excludedBy } from "../../client/local/index.ts";
 import { parseRate } from "../../shared/http/index.ts";
 
 export const endpoint = v.pipe(

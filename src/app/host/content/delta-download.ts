@@ -7,15 +7,6 @@ import {
   type Splice,
 } from "../../../io/ports/index.ts";
 import {
-  claimedOverlap,
-  fetchCuts,
-  findCopies,
-  findOverlap,
-  mayShareMore,
-  type ReadLocal,
-  totalLength,
-} from "../../client/trees/index.ts";
-import {
   type BlobSums,
   blobRoute,
   call,
@@ -25,6 +16,15 @@ import {
   sumsEndpoint,
 } from "../../shared/api/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
+import {
+  claimedOverlap,
+  fetchCuts,
+  findCopies,
+  findOverlap,
+  mayShareMore,
+  type ReadLocal,
+  totalLength,
+} from "../../shared/delta/index.ts";
 import {
   enforceMinimumRate,
   isTooSlow,

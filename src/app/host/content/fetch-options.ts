@@ -1,7 +1,7 @@
 import { type Digest, limits, type Steps } from "../../../core/base/index.ts";
 import type { ChangeList } from "../../../core/mirror/index.ts";
 import { StorageError } from "../../../io/ports/index.ts";
-import { renamedBases } from "../../client/trees/index.ts";
+import { renamedBases } from "../../shared/delta/index.ts";
 import {
   defaultTimeoutMs,
   type MinimumRate,

@@ -4,7 +4,7 @@ import { open, realpath, stat } from "node:fs/promises";
 import { join, sep } from "node:path";
 import { CodedError, type Digest } from "../../../core/base/index.ts";
 import { SeedStore } from "../../../io/storage/index.ts";
-import { resolveDirectory } from "../../client/trees/index.ts";
+import { resolveDirectory } from "../../client/local/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
 import type { Home } from "../config/index.ts";
 

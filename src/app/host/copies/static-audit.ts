@@ -3,8 +3,8 @@ import { CodedError, limits, Prng } from "../../../core/base/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { drawFile } from "../../../core/durability/index.ts";
 import { lookup, MirroredSet, MissingNodeError } from "../../../core/mirror/index.ts";
+import type { Trust } from "../../../core/proof/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import type { Trust } from "../../client/trees/index.ts";
 import { every, type Service } from "../../shared/async/index.ts";
 import { readAll } from "../../shared/http/index.ts";
 import {

@@ -1,6 +1,6 @@
 import { CodedError, limits, PieceList } from "../../../core/base/index.ts";
 import { isPlainTreeName, releasedTreeName } from "../../../core/mirror/index.ts";
-import { type Trust, type VerifiedHead, verifyHead } from "../../client/trees/index.ts";
+import { type Trust, type VerifiedHead, verifyHead } from "../../../core/proof/index.ts";
 import {
   enforceMinimumRate,
   getJsonObject,

@@ -1,6 +1,6 @@
 import { type Digest, limits } from "../../../core/base/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { ContentClient } from "../../client/trees/index.ts";
+import { ContentClient } from "../../client/verify/index.ts";
 import { call, snapshotPieceEndpoint } from "../../shared/api/index.ts";
 import { defaultTimeoutMs } from "../../shared/http/index.ts";
 import { LargeContent } from "../content/index.ts";

@@ -1,6 +1,6 @@
 import { type Digest, isDigest } from "../../../core/base/index.ts";
 import { isInForce } from "../../../core/mirror/index.ts";
-import { type MirrorClient, NoticeBoard } from "../../client/trees/index.ts";
+import { type MirrorClient, NoticeBoard } from "../../client/verify/index.ts";
 import { every } from "../../shared/async/index.ts";
 import type { ContentCache } from "./content-cache.ts";
 import type { HeadCache } from "./head-cache.ts";

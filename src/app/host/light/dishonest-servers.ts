@@ -2,7 +2,9 @@ import { mkdir, readFile, rename, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import type { Digest } from "../../../core/base/index.ts";
-import { checkReceipt, type Lie, requestSigned, type Trust } from "../../client/trees/index.ts";
+import type { Trust } from "../../../core/proof/index.ts";
+import { requestSigned } from "../../client/audit/index.ts";
+import { checkReceipt, type Lie } from "../../client/verify/index.ts";
 import {
   callStreaming,
   type DishonestServerRow,

@@ -1,10 +1,10 @@
+import type { VerifiedHead } from "../../../core/proof/index.ts";
 import {
   checkAge,
   type MirrorClient,
   NoHonestServerError,
-  type VerifiedHead,
   type WritersClock,
-} from "../../client/trees/index.ts";
+} from "../../client/verify/index.ts";
 
 /** Age at which a head is refreshed in the background, and age at which requests wait for the refresh, milliseconds. */
 const freshMs = 2000;

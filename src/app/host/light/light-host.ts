@@ -9,14 +9,14 @@ import {
   type Notice,
   noticesAbout,
 } from "../../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
 import {
   AbsentError,
   isLocalIoError,
   locateContent,
   type MirrorClient,
   NoHonestServerError,
-  type VerifiedHead,
-} from "../../client/trees/index.ts";
+} from "../../client/verify/index.ts";
 import { type DelayedView, VerifiedHistory } from "../../client/waiting-period/index.ts";
 import { BusyError } from "../../shared/async/index.ts";
 import type { TreeHost } from "../gateway/index.ts";

@@ -1,13 +1,13 @@
 import type { FastifyInstance } from "fastify";
+import type { Trust } from "../../../core/proof/index.ts";
 import {
   type Lie,
   type LogWitnessOptions,
   MarkFile,
   type MarkStore,
   MirrorClient,
-  type Trust,
   WritersClock,
-} from "../../client/trees/index.ts";
+} from "../../client/verify/index.ts";
 import { apiPrefix, type LightStatus, lightStatusRoute } from "../../shared/api/index.ts";
 import { configureServer, listenOn, type TrafficObserver, treeRoutes } from "../gateway/index.ts";
 import { DishonestServers } from "./dishonest-servers.ts";

@@ -1,5 +1,5 @@
 import { tmpdir } from "node:os";
-import type { MirrorClient } from "../../client/trees/index.ts";
+import type { MirrorClient } from "../../client/verify/index.ts";
 import { CacheDirectory, type CacheOptions } from "./cache-directory.ts";
 import { removeTakenDown } from "./cache-takedowns.ts";
 import { ContentCache } from "./content-cache.ts";

@@ -2,13 +2,13 @@ import { createReadStream } from "node:fs";
 import { join } from "node:path";
 import { limits } from "../../../core/base/index.ts";
 import type { Leaf } from "../../../core/mirror/index.ts";
+import { exportTree } from "../../client/copy/index.ts";
 import {
   type ChunkedFile,
-  exportTree,
   type MirrorClient,
   NoHonestServerError,
   streamChunksOf,
-} from "../../client/trees/index.ts";
+} from "../../client/verify/index.ts";
 import type { Spool } from "./spool.ts";
 
 type File = Extract<Leaf, { kind: "file" }>;

@@ -1,7 +1,7 @@
 import type { Digest } from "../../../core/base/index.ts";
 import { missingApprovals } from "../../../core/mirror/index.ts";
 import { BucketError } from "../../../io/ports/index.ts";
-import { excludedBy } from "../../client/trees/index.ts";
+import { excludedBy } from "../../client/local/index.ts";
 import type { PendingReport } from "../../shared/api/index.ts";
 import { Offers } from "../content/index.ts";
 import { type GatewayHost, heightAt, type NeighbourHost, traceFile } from "../gateway/index.ts";

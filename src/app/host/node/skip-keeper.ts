@@ -1,4 +1,4 @@
-import { EpochTrust, fetchSkips } from "../../client/trees/index.ts";
+import { EpochTrust, fetchSkips } from "../../client/verify/index.ts";
 import type { Service } from "../../shared/async/index.ts";
 import type { Archive, KnownSkips } from "../store/index.ts";
 

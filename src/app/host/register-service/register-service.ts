@@ -23,7 +23,7 @@ import {
   HttpRegisterTransport,
   RegisterClient,
 } from "../../client/registers/index.ts";
-import { EpochTrust } from "../../client/trees/index.ts";
+import { EpochTrust } from "../../client/verify/index.ts";
 import type { RegisterReport } from "../../shared/api/index.ts";
 import type { Wait } from "../../shared/async/index.ts";
 import { type Service, YieldingQueue } from "../../shared/async/index.ts";

@@ -3,7 +3,7 @@ import { Prng } from "../../../core/base/index.ts";
 import type { SnapshotRef } from "../../../core/committee/index.ts";
 import { sha256 } from "../../../core/crypto/index.ts";
 import { type Trust, verifyOffer } from "../../../core/proof/index.ts";
-import { requestQuorum } from "../../client/trees/index.ts";
+import { requestQuorum } from "../../client/verify/index.ts";
 import { call, snapshotOfferEndpoint, snapshotPieceEndpoint } from "../../shared/api/index.ts";
 import { SourceRanking, snapshotPolicy } from "../../shared/transfer/index.ts";
 import { type EpochSnapshot, readPieceList, type SnapshotFiles } from "../store/index.ts";

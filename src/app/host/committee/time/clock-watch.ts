@@ -1,6 +1,6 @@
 import type { Network } from "../../../../core/committee/index.ts";
 import type { Verifier } from "../../../../core/crypto/index.ts";
-import { type HostClock, readClocks } from "../../../client/trees/index.ts";
+import { type HostClock, readClocks } from "../../../client/verify/index.ts";
 import { every, type Service } from "../../../shared/async/index.ts";
 import type { Log, Metrics } from "../../telemetry/index.ts";
 

@@ -8,7 +8,7 @@ import type {
   FollowerHost,
   FollowerInput,
 } from "../../../../core/replica/index.ts";
-import { fetchHops } from "../../../client/trees/index.ts";
+import { fetchHops } from "../../../client/verify/index.ts";
 import type { FollowedEpoch, OpinionRow } from "../../../shared/api/index.ts";
 import { FairQueue, fetchingBytesMax, type Service } from "../../../shared/async/index.ts";
 import { ServerError, type SsrfGuard } from "../../../shared/http/index.ts";

@@ -1,0 +1,8 @@
+/**
+ * Samples a mirror's files, and collects the writers' durability reports. Start with `audit.ts`.
+ */
+
+export { type AuditReport, auditMirror } from "./audit.ts";
+export { type FileAvailability, sampleAvailability } from "./availability.ts";
+export { type DurabilityReport, fetchDurabilityReport } from "./durability.ts";
+export { requestSigned } from "./served-receipt.ts";

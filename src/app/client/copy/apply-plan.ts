@@ -1,0 +1,130 @@
+import type { Leaf } from "../../../core/mirror/index.ts";
+import { batchesOf } from "../local/index.ts";
+import type { MirrorClient } from "../verify/index.ts";
+import type { CopyIndex, IndexWriter } from "./copy-index.ts";
+import type { CopyPlan, CopyStep } from "./copy-plan.ts";
+import type { OnFile, Target } from "./export-target.ts";
+import { type ExportResult, fillTarget, type MissingLeaf, withTarget } from "./export-tree.ts";
+import { itemOf, type Part, rowOf, type Stamp, stampOf } from "./listing.ts";
+import { writeRanks } from "./write-rank.ts";
+
+/** Entries that are in memory at once. The link is idle for a round trip between two batches. */
+const defaultBatchEntries = 16_384;
+
+/** Where a plan is applied. */
+interface ApplyOptions {
+  readonly directory: string;
+  /** The index to renew. The plan must cover the whole copy then. */
+  readonly index: CopyIndex | undefined;
+  /** Called with the bytes that are checked or written, out of {@link CopyPlan.bytes}. */
+  readonly onBytes?: (done: number) => void;
+  readonly batchEntries?: number;
+}
+
+/**
+ * Downloads what a plan lacks, in batches, as `exportTree` does; it deletes nothing. `isPlain` tells whether a later
+ * download of only the changes is safe. Throws ExportError, NoHonestServerError.
+ */
+export async function applyPlan(
+  client: MirrorClient,
+  plan: CopyPlan,
+  { directory, index, onBytes, batchEntries = defaultBatchEntries }: ApplyOptions,
+): Promise<{ readonly result: ExportResult; readonly isPlain: boolean }> {
+  const { files, links } = plan.current;
+  const result = { files: files + links, bytes: 0, unchanged: files };
+  const writer = plan.hasWork ? index?.rewrite() : undefined;
+  let doneBytes = 0;
+  const progress = { onBytes: (done: number) => onBytes?.(doneBytes + done) };
+  // Indices wait for the content of all batches. They get no stamps then, so the next run reads them once.
+  const deferred = writeRanks.map(() => plan.newList<MissingLeaf>());
+  const deferLeaf = (missing: MissingLeaf, rank: number): void => {
+    deferred[rank]?.push(missing);
+    doneBytes -= bytesOf([missing[1]]);
+  };
+  const fill = async (
+    target: Target,
+    leaves: ReadonlyMap<string, Leaf>,
+    defer?: typeof deferLeaf,
+  ): Promise<void> => {
+    const filled = await fillTarget({ client, leaves, target, progress, defer });
+    for (const key of ["files", "bytes", "unchanged"] as const) result[key] += filled[key];
+    doneBytes += bytesOf(leaves.values());
+  };
+  const applyAll = async (openTarget: (onFile?: OnFile) => Target): Promise<void> => {
+    for (const steps of stepBatches(plan.steps, batchEntries)) {
+      const stamps = new Map<string, Stamp>();
+      const target = openTarget((path, stat) => stamps.set(path, stampOf(stat)));
+      await fill(
+        target,
+        leavesOf(plan, steps),
+        steps.length < plan.steps.length ? deferLeaf : undefined,
+      );
+      if (writer !== undefined) record(writer, steps, stamps);
+    }
+    await applyDeferred(openTarget);
+  };
+  const applyDeferred = async (openTarget: () => Target): Promise<void> => {
+    for (const list of deferred)
+      for (const batch of batchesOf(list, batchEntries)) await fill(openTarget(), new Map(batch));
+  };
+  try {
+    const to = { directory, partName: plan.partName, findCollisions: () => plan.collisions };
+    const { isPlain } = await withTarget(to, applyAll);
+    writer?.commit();
+    return { result, isPlain };
+  } finally {
+    writer?.close();
+    for (const list of deferred) list.close();
+  }
+}
+
+function bytesOf(leaves: Iterable<Leaf>): number {
+  let bytes = 0;
+  for (const leaf of leaves) if (leaf.kind === "file") bytes += leaf.size;
+  return bytes;
+}
+
+function* stepBatches(
+  steps: Iterable<CopyStep>,
+  entriesMax: number,
+): Generator<readonly CopyStep[]> {
+  let [batch, entries]: [CopyStep[], number] = [[], 0];
+  for (const step of steps) {
+    batch.push(step);
+    entries += "part" in step ? step.part[3].length : 1;
+    if (entries < entriesMax) continue;
+    yield batch;
+    [batch, entries] = [[], 0];
+  }
+  yield batch;
+}
+
+/** Returns the leaves that must be checked or written, by path. */
+function leavesOf(plan: CopyPlan, steps: readonly CopyStep[]): ReadonlyMap<string, Leaf> {
+  const leaves = new Map<string, Leaf>();
+  for (const [prefix, , , rows] of steps.flatMap((step) => ("part" in step ? [step.part] : [])))
+    for (const { name, entry, stamp } of plan.selected({
+      prefix,
+      items: rows.map((row) => itemOf(row)),
+    }))
+      if (entry.kind !== "directory" && stamp === undefined) leaves.set(prefix + name, entry);
+  return leaves;
+}
+
+function record(
+  writer: IndexWriter,
+  steps: readonly CopyStep[],
+  stamps: ReadonlyMap<string, Stamp>,
+): void {
+  for (const step of steps)
+    if ("keep" in step) writer.keep(step.keep);
+    else writer.add(withStamps(step.part, stamps));
+}
+
+function withStamps([prefix, root, count, rows]: Part, stamps: ReadonlyMap<string, Stamp>): Part {
+  const stamped = rows.map((row) => {
+    const stamp = stamps.get(prefix + row[0]);
+    return stamp === undefined ? row : rowOf({ ...itemOf(row), stamp });
+  });
+  return [prefix, root, count, stamped];
+}

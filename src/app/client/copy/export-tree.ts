@@ -1,0 +1,233 @@
+import { mkdir } from "node:fs/promises";
+import { setImmediate } from "node:timers/promises";
+import { type Digest, limits } from "../../../core/base/index.ts";
+import { exportCollisions, type Leaf } from "../../../core/mirror/index.ts";
+import type { BulkItem } from "../../shared/http/index.ts";
+import { yieldIntervalMs } from "../local/index.ts";
+import { type MirrorClient, mediumBytesMax, poolOf } from "../verify/index.ts";
+import { ExportError, type File, type OnFile, Target } from "./export-target.ts";
+import { contentRank, writeRank, writeRanks } from "./write-rank.ts";
+
+/** Result of an export. */
+export interface ExportResult {
+  /** Number of files and links in the directory that belong to the export, including unchanged ones. */
+  readonly files: number;
+  /** Bytes of content written, without unchanged files. */
+  readonly bytes: number;
+  /** Files that already had the right content. */
+  readonly unchanged: number;
+}
+
+/** What an export reports while it runs. */
+interface ExportProgress {
+  /** Called with the number of finished files and links, and their total. */
+  readonly onProgress?: (done: number, total: number) => void;
+  /** Called with the bytes of all finished files, plus those received so far of the current large file. */
+  readonly onBytes?: (done: number) => void;
+}
+
+/** Name of the directory for unfinished files, unless the tree has that name. */
+export const defaultPartDirectory = ".smalti-part";
+/** With fewer medium files, a shared response saves less than resuming an interrupted download can. */
+const mediumFilesMin = 4;
+/** Files that are written at once. One at a time, the trips to the thread pool take longer than the download. */
+const concurrentWrites = 8;
+
+/**
+ * Downloads `leaves` into `directory`, and skips files that are already up to date. Each file gets its name only after
+ * its content is verified, and no write follows a symbolic link. Refuses names that would overwrite one another on a
+ * file system that ignores case or Unicode form. Throws {@link ExportError}, {@link NoHonestServerError}.
+ */
+export async function exportTree(
+  client: MirrorClient,
+  leaves: ReadonlyMap<string, Leaf>,
+  to: { readonly directory: string } & ExportProgress,
+): Promise<ExportResult> {
+  const { directory } = to;
+  const partName = partDirectory([...leaves.keys()].map((path) => path.split("/")[0] ?? ""));
+  const findCollisions = (): Collisions | undefined => {
+    const groups = exportCollisions(leaves.keys());
+    return groups[0] && { first: groups[0], count: groups.length };
+  };
+  const { result } = await withTarget({ directory, partName, findCollisions }, (openTarget) =>
+    fillTarget({ client, leaves, target: openTarget(), progress: to }),
+  );
+  return result;
+}
+
+/** Groups of paths that differ only in case or Unicode form: the first group, and their number. */
+export interface Collisions {
+  readonly first: readonly string[];
+  readonly count: number;
+}
+
+/**
+ * Creates a directory, refuses names that collide in it, runs `work`, and cleans up. `isPlain` tells whether a later
+ * export of only the changes is safe: no name can collide with another, or with the directory for unfinished files.
+ */
+export async function withTarget<T>(
+  to: {
+    readonly directory: string;
+    readonly partName: string;
+    readonly findCollisions: () => Collisions | undefined;
+  },
+  work: (openTarget: (onFile?: OnFile) => Target) => Promise<T>,
+): Promise<{ readonly result: T; readonly isPlain: boolean }> {
+  const { directory, partName } = to;
+  await mkdir(directory, { recursive: true });
+  const target = new Target(directory, partName);
+  try {
+    const distinguishesNames = await target.distinguishesNames();
+    if (!distinguishesNames) refuseCollisions(to.findCollisions());
+    const result = await work((onFile) => new Target(directory, partName, onFile));
+    return { result, isPlain: distinguishesNames && partName === defaultPartDirectory };
+  } finally {
+    await target.close();
+  }
+}
+
+/** Whether a path is below the directory for unfinished files. */
+export function isUnfinished(path: string): boolean {
+  return /^\.smalti-part_*\//.test(path);
+}
+
+/** Returns a name for the directory for unfinished files that is not among the names at the top of a tree. */
+export function partDirectory(names: Iterable<string>): string {
+  const topNames = new Set(names);
+  let name = defaultPartDirectory;
+  while (topNames.has(name)) name += "_";
+  return name;
+}
+
+/** A leaf that is not known to be in a target. */
+export type MissingLeaf = readonly [path: string, leaf: Leaf];
+
+/** Writes the leaves that a target lacks, in the order of their write ranks. */
+export async function fillTarget({
+  client,
+  leaves,
+  target,
+  progress,
+  defer,
+}: {
+  readonly client: MirrorClient;
+  readonly leaves: ReadonlyMap<string, Leaf>;
+  readonly target: Target;
+  readonly progress: ExportProgress;
+  /** Receives the missing links and indices instead, if more content follows in another call. */
+  readonly defer?: ((missing: MissingLeaf, rank: number) => void) | undefined;
+}): Promise<ExportResult> {
+  const result = { files: 0, bytes: 0, unchanged: 0 };
+  let unchangedBytes = 0;
+  const count = (bytes: number): void => {
+    result.files++;
+    result.bytes += bytes;
+    progress.onProgress?.(result.files, leaves.size);
+    progress.onBytes?.(unchangedBytes + result.bytes);
+  };
+  const missing = await prepareLeaves(target, leaves, (unchanged) => {
+    result.unchanged += 1;
+    unchangedBytes += unchanged.size;
+    count(0);
+  });
+  const onOffset = (offset: number): void =>
+    progress.onBytes?.(unchangedBytes + result.bytes + offset);
+  for (const [rank, ranked] of missing.entries())
+    if (defer !== undefined && rank !== contentRank) for (const one of ranked) defer(one, rank);
+    else if (ranked.length > 0) await writeLeaves(ranked, { client, target, count, onOffset });
+  return result;
+}
+
+async function writeLeaves(
+  missing: readonly MissingLeaf[],
+  {
+    client,
+    target,
+    count,
+    onOffset,
+  }: {
+    readonly client: MirrorClient;
+    readonly target: Target;
+    /** Called with the size of each finished leaf. */
+    readonly count: (bytes: number) => void;
+    /** Called with the bytes received so far of a large file. */
+    readonly onOffset: (offset: number) => void;
+  },
+): Promise<void> {
+  // Content that is not written yet → the files that have it.
+  const byDigest = new Map<Digest, { readonly path: string; readonly file: File }[]>();
+  const [small, medium] = [new Set<Digest>(), new Map<Digest, number>()];
+  for (const item of missing.flatMap(([path, file]) =>
+    file.kind === "file" ? [{ path, file }] : [],
+  )) {
+    const { digest, size } = item.file;
+    const copies = byDigest.get(digest) ?? [];
+    byDigest.set(digest, copies);
+    copies.push(item);
+    if (size <= limits.packedBlobBytesMax) small.add(digest);
+    else if (size <= mediumBytesMax) medium.set(digest, size);
+  }
+  const writeEach = async (blobs: AsyncIterable<BulkItem>): Promise<void> => {
+    for await (const { digest, bytes } of blobs) {
+      for (const { path, file } of byDigest.get(digest) ?? []) {
+        await target.write(path, bytes, file);
+        count(file.size);
+      }
+      byDigest.delete(digest);
+    }
+  };
+  const writeAll = async (blobs: AsyncGenerator<BulkItem>): Promise<void> => {
+    // They share the generator, so a failure of one ends all.
+    const writers = Array.from({ length: concurrentWrites }, () => writeEach(blobs));
+    await Promise.allSettled(writers);
+    await Promise.all(writers);
+  };
+  await poolOf(client).sources.hints.during(byDigest, async () => {
+    await writeAll(client.smallBlobs([...small]));
+    if (medium.size >= mediumFilesMin) {
+      const resumable = await target.partialNames();
+      await writeAll(
+        client.mediumBlobs(new Map([...medium].filter(([digest]) => !resumable.has(digest)))),
+      );
+    }
+    for (const { path, file } of [...byDigest.values()].flat()) {
+      await target.writeLarge({ client, path, file }, onOffset);
+      count(file.size);
+    }
+  });
+  for (const [path, leaf] of missing) {
+    if (leaf.kind !== "link") continue;
+    await target.link(path, leaf.target);
+    count(0);
+  }
+}
+
+/** Creates directories. Returns the links, and the files whose content is still missing, by write rank. */
+async function prepareLeaves(
+  target: Target,
+  leaves: ReadonlyMap<string, Leaf>,
+  onUnchanged: (file: File) => void,
+): Promise<readonly (readonly MissingLeaf[])[]> {
+  const missing = writeRanks.map((): MissingLeaf[] => []);
+  let yieldAtMs = 0;
+  for (const [path, leaf] of leaves) {
+    if (performance.now() >= yieldAtMs) {
+      await setImmediate();
+      yieldAtMs = performance.now() + yieldIntervalMs;
+    }
+    await target.prepare(path);
+    if (leaf.kind === "file" && (await target.has(path, leaf))) onUnchanged(leaf);
+    else missing[writeRank(path, leaf)]?.push([path, leaf]);
+  }
+  return missing;
+}
+
+function refuseCollisions(collisions: Collisions | undefined): void {
+  if (collisions === undefined) return;
+  const { first, count } = collisions;
+  const others = count > 1 ? ` (and ${count - 1} more such groups)` : "";
+  throw new ExportError(
+    "NAMES_COLLIDE",
+    `this file system ignores case or Unicode form, so these names collide: ${first.map((path) => JSON.stringify(path)).join(", ")}${others}; fetch them one by one with: smalti cat TREE/PATH`,
+  );
+}

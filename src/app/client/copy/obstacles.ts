@@ -1,0 +1,53 @@
+import { join } from "node:path";
+import { directoriesAbove, LocalPaths } from "../local/index.ts";
+import type { CopyPlan } from "./copy-plan.ts";
+import { lstatIfAny } from "./export-target.ts";
+import { itemOf } from "./listing.ts";
+
+/**
+ * Returns the extraneous files, sorted, that must go before a download: those that are taken down, or in the way of
+ * the tree. The others stay until no index names them.
+ */
+export function findObstacles(plan: CopyPlan, directory: string): ReadonlySet<string> {
+  const obstacles = new Set<string>();
+  if (plan.extraneous.length === 0) return obstacles;
+  const blocked = new Set([plan.partName, ...conflicts(plan, directory)]);
+  for (const { path } of plan.withheld) blocked.add(path);
+  for (const path of plan.extraneous)
+    if (
+      [...directoriesAbove(path), path].some((one) => blocked.has(one)) ||
+      hasAlias(directory, path)
+    )
+      obstacles.add(path);
+  return obstacles;
+}
+
+/** Yields the paths that are directories either in the tree or in the copy, and exist in both. */
+function* conflicts(plan: CopyPlan, directory: string): Generator<string> {
+  for (const step of plan.steps) {
+    if (!("part" in step)) continue;
+    const [prefix, , , rows] = step.part;
+    const local = new LocalPaths(directory);
+    yield* directoriesAbove(`${prefix}-`).filter(
+      (path) => local.stat(path)?.isDirectory() === false,
+    );
+    yield* rows
+      .map((row) => itemOf(row))
+      .filter(({ entry, stamp }) => entry.kind !== "directory" && stamp === undefined)
+      .map(({ name }) => prefix + name)
+      .filter((path) => local.stat(path)?.isDirectory());
+  }
+}
+
+/** Where case or Unicode form is ignored, deleting a file later could delete one of the tree. */
+function hasAlias(directory: string, path: string): boolean {
+  const spellings = [
+    path.toUpperCase(),
+    path.toLowerCase(),
+    path.normalize("NFC"),
+    path.normalize("NFD"),
+  ];
+  return spellings.some(
+    (other) => other !== path && lstatIfAny(join(directory, other)) !== undefined,
+  );
+}

@@ -1,0 +1,32 @@
+/**
+ * Reads local directories, and changes none. Start with `local-tree.ts`, which turns files into leaves.
+ *
+ * `select/` decides which paths count: filter rules of rsync, `.smaltiignore`, and links to follow. `spool.ts` keeps long
+ * lists in temporary files.
+ */
+
+export { directoriesAbove } from "./directories-above.ts";
+export { hashFile } from "./hash-file.ts";
+export { HashPool } from "./hash-pool.ts";
+export { fileChangedError, LocalTreeError, toLocalTreeError } from "./local-error.ts";
+export { LocalPaths } from "./local-paths.ts";
+export { additionsOf, rootOfLeaves } from "./local-root.ts";
+export {
+  filesByDigest,
+  type LocalLeaf,
+  resolveDirectory,
+  resolveFile,
+  type ScanOptions,
+  scanDirectory,
+  scanFile,
+  scanPaths,
+} from "./local-tree.ts";
+export { filesNeededToDelete, refuseMassDeletion } from "./mass-deletion.ts";
+export { readLeaf, scanConcurrency } from "./read-leaf.ts";
+export { type Extent, ScratchFile } from "./scratch-file.ts";
+export { excludedBy, type FilterRule } from "./select/filter-rules.ts";
+export { IgnoreFiles, ignoreFileName } from "./select/ignore-files.ts";
+export type { PathTest } from "./select/rsync-pattern.ts";
+export { isDefaultName, Selection } from "./select/selection.ts";
+export { batchesOf, SortedSpool, Spool } from "./spool.ts";
+export { countLocalFiles, readEntries, readNames, yieldIntervalMs } from "./walk-local.ts";

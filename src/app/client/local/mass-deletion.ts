@@ -1,0 +1,31 @@
+/** The update would delete so much of a tree that an empty or unmounted source is the likelier cause. */
+class TooManyDeletionsError extends Error {
+  override readonly name = "TooManyDeletionsError";
+  readonly code = "TOO_MANY_DELETIONS";
+}
+
+/** Number of deletions that is always allowed, whatever fraction of the tree it is. */
+const deletionsAlwaysAllowed = 10;
+
+/** Returns the number of files from which on so many deletions are allowed. */
+export function filesNeededToDelete(deleted: number, share: number): number {
+  return deleted <= deletionsAlwaysAllowed ? 0 : Math.ceil(deleted / share) + 1;
+}
+
+/**
+ * Throws {@link TooManyDeletionsError} if more than a few files, and more than the fraction `share` of all, would be
+ * deleted.
+ */
+export function refuseMassDeletion(
+  deleted: number,
+  {
+    total,
+    where,
+    share,
+  }: { readonly total: number; readonly where: string; readonly share: number },
+): void {
+  if (deleted <= deletionsAlwaysAllowed || deleted <= share * total) return;
+  throw new TooManyDeletionsError(
+    `${deleted} of ${total} files of ${where} would be deleted, more than ${Math.round(share * 100)} %; nothing was changed. If this is intended: --max-delete ${Math.ceil((100 * deleted) / total)}%`,
+  );
+}

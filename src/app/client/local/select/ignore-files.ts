@@ -1,0 +1,113 @@
+import { readFileSync, statSync } from "node:fs";
+import ignore, { type Ignore } from "ignore";
+import { BoundedMap, type Digest, decodeTextFile } from "../../../../core/base/index.ts";
+import { sha256 } from "../../../../core/crypto/index.ts";
+import { LocalTreeError, toLocalTreeError } from "../local-error.ts";
+
+/** The file that lists what `publish` leaves out. */
+export const ignoreFileName = ".smaltiignore";
+const fileBytesMax = 1024 * 1024;
+/** The library's time is exponential in the number of a rule's wildcards for any depth. */
+const globstarsMax = 3;
+const cachedDirectoriesMax = 1024;
+/** A matcher remembers every path that it has tested, so it is replaced after this many. */
+const testsPerMatcher = 4096;
+
+/** The rules of one file, and its directory with a final slash; empty at the top. */
+interface IgnoreFile {
+  readonly prefix: string;
+  readonly rules: Ignore;
+}
+
+const noRules = (): Ignore => ignore({ ignoreCase: false, allowRelativePaths: true });
+const prefixOf = (path: string): string => path.slice(0, path.lastIndexOf("/") + 1);
+
+/** The `.smaltiignore` files of a directory and its subdirectories, which follow gitignore(5). */
+export class IgnoreFiles {
+  readonly #root: string;
+  readonly #trusted: ReadonlyMap<string, Digest> | undefined;
+  /** Directory → the files that apply in it, the nearest first. */
+  readonly #files = new BoundedMap<string, readonly IgnoreFile[]>(cachedDirectoriesMax, "oldest");
+  #current: { readonly prefix: string; readonly matchers: readonly IgnoreFile[] } | undefined;
+  #tests = 0;
+
+  /** With `trusted`, a file counts only if it has the digest that is listed for its directory. */
+  constructor(root: string, trusted?: ReadonlyMap<string, Digest>) {
+    this.#trusted = trusted;
+    this.#root = root;
+  }
+
+  /** Whether a path is ignored, given that no directory above it is. Throws LocalTreeError. */
+  ignores(path: string, isDirectory: boolean): boolean {
+    for (const { prefix, rules } of this.#matchersIn(prefixOf(path))) {
+      const { ignored, unignored } = rules.test(
+        path.slice(prefix.length) + (isDirectory ? "/" : ""),
+      );
+      if (ignored || unignored) return ignored;
+    }
+    return false;
+  }
+
+  #matchersIn(prefix: string): readonly IgnoreFile[] {
+    if (this.#current?.prefix !== prefix || ++this.#tests % testsPerMatcher === 0)
+      this.#current = {
+        prefix,
+        matchers: this.#filesIn(prefix).map((file) => matcherIn(prefix, file)),
+      };
+    return this.#current.matchers;
+  }
+
+  #filesIn(prefix: string): readonly IgnoreFile[] {
+    const cached = this.#files.get(prefix);
+    if (cached !== undefined) return cached;
+    const above = prefix === "" ? [] : this.#filesIn(prefixOf(prefix.slice(0, -1)));
+    const rules = this.#readRules(prefix);
+    const files = rules === undefined ? above : [{ prefix, rules }, ...above];
+    this.#files.set(prefix, files);
+    return files;
+  }
+
+  #readRules(prefix: string): Ignore | undefined {
+    if (this.#trusted?.has(prefix) === false) return undefined;
+    const file = `${this.#root}/${prefix}${ignoreFileName}`;
+    const bytes = readIfPresent(file);
+    if (bytes === undefined) return undefined;
+    if (this.#trusted !== undefined && this.#trusted.get(prefix) !== sha256(bytes))
+      return undefined;
+    return parseRules(decodeTextFile(bytes, file), file);
+  }
+}
+
+function parseRules(text: string, file: string): Ignore {
+  const costly = text
+    .split("\n")
+    .findIndex(
+      (line) => !line.startsWith("#") && line.split(/\*\*\\?\//).length - 1 > globstarsMax,
+    );
+  if (costly < 0) return noRules().add(text);
+  throw new LocalTreeError(
+    `line ${costly + 1} of ${file} has **/ more than ${globstarsMax} times, which is too slow to match; simplify it, or use --exclude`,
+  );
+}
+
+/** The library also tests the directories above a path. A nearer file may have included those again, so they pass. */
+function matcherIn(directory: string, { prefix, rules }: IgnoreFile): IgnoreFile {
+  const depth = directory.slice(prefix.length).split("/").length - 1;
+  const parents = Array.from({ length: depth }, (_, i) => `!/${"*/".repeat(i + 1)}`);
+  return { prefix, rules: noRules().add(rules).add(parents) };
+}
+
+/** An unreadable file is an error: skipping it would publish what it lists. */
+function readIfPresent(file: string): Buffer | undefined {
+  try {
+    const stat = statSync(file, { throwIfNoEntry: false });
+    if (stat?.isFile() !== true) return undefined;
+    if (stat.size <= fileBytesMax) return readFileSync(file);
+  } catch (error) {
+    // The tree may have a directory where the disk has none.
+    if (/^(ENOTDIR|ELOOP|ENAMETOOLONG)$/.test(String((error as NodeJS.ErrnoException).code)))
+      return undefined;
+    throw toLocalTreeError(file, error);
+  }
+  throw new LocalTreeError(`${file} is larger than 1 MiB; shorten it with wildcards`);
+}

@@ -1,0 +1,104 @@
+import { lstatSync, realpathSync, type Stats, statSync } from "node:fs";
+import { join } from "node:path";
+import { directoriesAbove } from "../directories-above.ts";
+import { LocalTreeError, toLocalTreeError } from "../local-error.ts";
+import { excludedBy, type FilterRule, inherited } from "./filter-rules.ts";
+import { IgnoreFiles } from "./ignore-files.ts";
+import { compileRsyncPattern, type PathTest } from "./rsync-pattern.ts";
+
+/** Names that are left out unless an `include` rule spells them out. */
+const defaultNames: readonly string[] = [".git", "lost+found"];
+
+/** What to publish of a directory. By default: everything, with links as links. */
+interface SelectionOptions {
+  readonly rules?: readonly FilterRule[] | undefined;
+  /** Whether `.smaltiignore` files and the default names apply. */
+  readonly usesIgnores?: boolean;
+  /** Whether a link counts as the file or directory that it leads to. */
+  readonly followsLinks?: boolean;
+  /** Called for a path that only its default name excludes; possibly several times. */
+  readonly onDefault?: (path: string) => void;
+}
+
+/** The view of a local directory that is published. */
+export class Selection {
+  /** Whether a path is left out. It need not exist. */
+  readonly excludes: PathTest;
+  readonly #root: string;
+  readonly #followsLinks: boolean;
+
+  /** `root` is a real path. */
+  constructor(root: string, options: SelectionOptions = {}) {
+    this.#root = root;
+    this.#followsLinks = options.followsLinks === true;
+    const byRules = excludedBy(options.rules);
+    const byIgnores = options.usesIgnores === true ? ignoredIn(root, options) : () => false;
+    this.excludes = (path, isDirectory) =>
+      byRules(path, isDirectory) || byIgnores(path, isDirectory);
+  }
+
+  /** Looks at an existing path. Returns `undefined` if it is left out. Throws LocalTreeError. */
+  stat(path: string): Stats | undefined {
+    const file = `${this.#root}/${path}`;
+    try {
+      const stat = lstatSync(file);
+      if (this.#followsLinks && stat.isSymbolicLink()) return this.#follow(path);
+      return this.excludes(path, stat.isDirectory()) ? undefined : stat;
+    } catch (error) {
+      // Temporary files come and go during a scan.
+      if (this.excludes(path, false)) return undefined;
+      throw toLocalTreeError(file, error);
+    }
+  }
+
+  #follow(path: string): Stats | undefined {
+    const link = `${this.#root}/${path}`;
+    const stat = statTarget(link);
+    if (this.excludes(path, stat.isDirectory())) return undefined;
+    if (!stat.isDirectory()) return stat;
+    const real = (directory: string): string =>
+      join(realpathSync(join(this.#root, directory)), "/");
+    const target = real(path);
+    if (["", ...directoriesAbove(path)].some((above) => real(above).startsWith(target)))
+      throw unfollowable(link, "leads to a directory above itself");
+    return stat;
+  }
+}
+
+/** A broken link is an error: its target may only be unmounted, and skipping it would delete the published copy. */
+function statTarget(link: string): Stats {
+  try {
+    return statSync(link);
+  } catch (error) {
+    throw unfollowable(
+      link,
+      `leads to nothing readable (${(error as NodeJS.ErrnoException).code})`,
+    );
+  }
+}
+
+function unfollowable(link: string, problem: string): LocalTreeError {
+  return new LocalTreeError(
+    `the link ${link} ${problem}, so --copy-links cannot copy it; repair it, or leave it out with --exclude`,
+  );
+}
+
+function ignoredIn(root: string, { rules = [], onDefault }: SelectionOptions): PathTest {
+  const files = new IgnoreFiles(root);
+  // The common `--include '*/'` must not publish a repository.
+  const requested = rules
+    .filter(({ action, pattern }) => action === "include" && pattern.split("/").some(isDefaultName))
+    .map(({ pattern }) => compileRsyncPattern(pattern));
+  return inherited((path, isDirectory) => {
+    if (files.ignores(path, isDirectory)) return true;
+    if (!isDefaultName(path.slice(path.lastIndexOf("/") + 1))) return false;
+    if (requested.some((matches) => matches(path, isDirectory))) return false;
+    onDefault?.(path);
+    return true;
+  });
+}
+
+/** Whether a name is left out by default. */
+export function isDefaultName(name: string): boolean {
+  return defaultNames.includes(name);
+}

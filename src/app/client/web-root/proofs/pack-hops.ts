@@ -1,0 +1,31 @@
+import { CodedError, ok } from "../../../../core/base/index.ts";
+import { epochOf } from "../../../../core/committee/index.ts";
+import type { Trust } from "../../../../core/proof/index.ts";
+import type { Ref } from "../../../shared/static-layout/index.ts";
+import { fetchHops, type ServerPool } from "../../verify/index.ts";
+import type { PackStore } from "./pack-store.ts";
+
+/** Extends the list `old` of hops (epoch-change proofs), so that it leads from epoch 0 to the epoch of `trust`. */
+export async function packHops(
+  {
+    pool,
+    store,
+    old,
+  }: { readonly pool: ServerPool; readonly store: PackStore; readonly old: Ref | null },
+  { network, verifier, hops = [] }: Trust,
+): Promise<Ref | null> {
+  const kept: (Ref | null)[] = [];
+  for (const page of old === null ? [] : (await store.read(old)).children)
+    if (page !== null) kept.push(...(await store.read(page)).children);
+  const [count, from] = [network.epoch - kept.length, epochOf(network, kept.length)];
+  if (count <= 0 || from === undefined) return old;
+  if (count <= hops.length) return store.appendList(hops.slice(-count), kept);
+  // The client began with a genesis file that includes later epochs.
+  const wires = await pool.first("the epoch-change proofs", async (server, signal) => {
+    const fetched = await fetchHops(server, { network: from, verifier }, { signal });
+    if (fetched.length < count)
+      throw new CodedError("NOT_FOUND", `it does not prove epoch ${network.epoch}`);
+    return ok(fetched.slice(0, count).map(({ wire }) => wire));
+  });
+  return store.appendList(wires, kept);
+}
