@@ -7,7 +7,7 @@ import { buffer } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { CacheDirectory } from "../../../src/app/host/light/cache-directory.ts";
 import { ContentCache } from "../../../src/app/host/light/content-cache.ts";
-import { Spool } from "../../../src/app/host/light/spool.ts";
+import { ScratchSpace } from "../../../src/app/host/light/scratch-space.ts";
 import type { FileRange } from "../../../src/app/host/light/verified-bytes.ts";
 import { limits } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
@@ -127,7 +127,7 @@ test("content that is removed during its download is not stored", async (t) => {
 });
 
 test("temporary space is bounded", async (t) => {
-  const spool = new Spool((await setUp(t)).path, 10);
+  const spool = new ScratchSpace((await setUp(t)).path, 10);
   const use = () =>
     spool.use(11, async function* () {
       yield a;

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { describe, type TestContext, test } from "node:test";
 import { type MirrorClient, NoHonestServerError } from "../../../src/app/client/verify/index.ts";
 import { ContentClient } from "../../../src/app/client/verify/read/content-client.ts";
-import { Spool } from "../../../src/app/host/light/spool.ts";
+import { ScratchSpace } from "../../../src/app/host/light/scratch-space.ts";
 import { verifiedBytes } from "../../../src/app/host/light/verified-bytes.ts";
 import { ChunkSums } from "../../../src/app/shared/chunk-sums/index.ts";
 import { type Digest, limits } from "../../../src/core/base/index.ts";
@@ -59,7 +59,7 @@ async function collect(
   for await (const piece of verifiedBytes(
     client,
     { file, url: "/demo/f", start, end },
-    new Spool(tmpdir()),
+    new ScratchSpace(tmpdir()),
   ))
     got.push(piece);
   return Buffer.concat(got);
@@ -92,7 +92,8 @@ describe("large files through the proxy, verified chunk by chunk", () => {
     const got: Uint8Array[] = [];
     const passing = async (): Promise<void> => {
       const wanted = { file: fileOf(right, other), url: "/demo/f", start: 0, end: right.length };
-      for await (const piece of verifiedBytes(client, wanted, new Spool(tmpdir()))) got.push(piece);
+      for await (const piece of verifiedBytes(client, wanted, new ScratchSpace(tmpdir())))
+        got.push(piece);
     };
     await assert.rejects(passing(), NoHonestServerError);
     assert.ok(Buffer.concat(got).length < right.length, "the client received a whole false file");

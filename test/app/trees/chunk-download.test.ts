@@ -7,7 +7,7 @@ import { describe, type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type ChunkedFile, MirrorClient } from "../../../src/app/client/verify/index.ts";
 import { SourceShares } from "../../../src/app/client/verify/read/source-shares.ts";
-import { Spool } from "../../../src/app/host/light/spool.ts";
+import { ScratchSpace } from "../../../src/app/host/light/scratch-space.ts";
 import { verifiedBytes } from "../../../src/app/host/light/verified-bytes.ts";
 import { ChunkSums } from "../../../src/app/shared/chunk-sums/index.ts";
 import { limits } from "../../../src/core/base/index.ts";
@@ -87,7 +87,7 @@ describe("a download from several distant servers", () => {
       client,
       sent,
       download,
-      stream: () => verifiedBytes(client, whole, new Spool(tmpdir())),
+      stream: () => verifiedBytes(client, whole, new ScratchSpace(tmpdir())),
       total: () => sent.reduce((a, b) => a + b),
       liars: () => client.lies.map(({ server }) => behaviours[urls.indexOf(server)]),
     };

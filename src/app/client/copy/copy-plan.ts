@@ -10,7 +10,7 @@ import {
   NoHonestServerError,
   PathOrder,
   type TakedownLookup,
-  walkChanges,
+  walkRemoteChanges,
 } from "../verify/index.ts";
 import type { CopyIndex } from "./copy-index.ts";
 import { isLike, lstatIfAny } from "./export-target.ts";
@@ -260,7 +260,7 @@ function linksTo(path: string, target: string): boolean {
 export function planCopyChanges(goal: CopyGoal, base: Digest): Promise<CopyPlan> {
   const { client, root, directory } = goal;
   return buildPlan(goal, async (plan) => {
-    for await (const change of walkChanges(client, { before: base, after: root })) {
+    for await (const change of walkRemoteChanges(client, { before: base, after: root })) {
       const { prefix } = change;
       const differences = differencesIn(change).filter(
         ({ path }) => goal.excludes?.(path, false) !== true,

@@ -4,7 +4,7 @@ import {
   type DirectoryChange,
   type NodeClient,
   type WalkOptions,
-  walkChanges,
+  walkRemoteChanges,
 } from "../verify/index.ts";
 import type { FindListing } from "./copy-index.ts";
 import type { Item, Listing } from "./listing.ts";
@@ -31,7 +31,7 @@ export async function* treeListings(
   { find, base, ...options }: Saved & WalkOptions = {},
 ): AsyncGenerator<Listing> {
   const roots = { before: base, after: root };
-  const changes = walkChanges(client, roots, { ...options, skipsRemoved: true });
+  const changes = walkRemoteChanges(client, roots, { ...options, skipsRemoved: true });
   let change = await changes.next();
   // The next directory is the last element.
   const stack = [{ prefix: "", root }];

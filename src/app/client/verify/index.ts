@@ -41,8 +41,8 @@ export {
   type DirectoryChange,
   type NodeClient,
   type WalkOptions,
-  walkChanges,
-} from "./read/walk-changes.ts";
+  walkRemoteChanges,
+} from "./read/walk-remote-changes.ts";
 export { getMetadata } from "./static/plain-http.ts";
 export { type ClockReading, type HostClock, readClocks } from "./trust/clock-reading.ts";
 export { requireCurrentCommittee } from "./trust/current-committee.ts";

@@ -11,7 +11,7 @@ import {
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { MirrorClient } from "./read/mirror-client.ts";
 import { fetchDescents } from "./read/tree-queries.ts";
-import { walkChanges } from "./read/walk-changes.ts";
+import { walkRemoteChanges } from "./read/walk-remote-changes.ts";
 
 /** Finds the takedowns of many files. It fetches only the notices about their content. */
 export interface TakedownLookup {
@@ -55,7 +55,7 @@ export class NoticeBoard {
   async all(): Promise<readonly Notice[]> {
     const notices: Notice[] = [];
     if (this.root === undefined) return notices;
-    for await (const { after } of walkChanges(this.#client, {
+    for await (const { after } of walkRemoteChanges(this.#client, {
       before: undefined,
       after: this.root,
     }))

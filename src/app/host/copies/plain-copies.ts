@@ -3,8 +3,8 @@ import type { Digest } from "../../../core/base/index.ts";
 import type { BlobStore, SizedBlob } from "../../../io/ports/index.ts";
 import type { SeedStore } from "../../../io/storage/index.ts";
 import type { CopySource, PublishedFile, SizedFile } from "../content/index.ts";
+import type { StaticDownloader } from "./static-downloader.ts";
 import type { StaticMirrors } from "./static-mirrors.ts";
-import type { StaticSource } from "./static-source.ts";
 
 /** The small files of a batch are in memory together (32 MiB at most), and share one sync. */
 const batchSize = 256;
@@ -13,7 +13,7 @@ interface CopiesDeps {
   readonly blobs: BlobStore;
   readonly seeds: SeedStore;
   readonly mirrors: StaticMirrors;
-  readonly source: StaticSource;
+  readonly source: StaticDownloader;
 }
 
 /** Supplies published content from seeds, and then from static mirrors. */

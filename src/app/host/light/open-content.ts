@@ -4,7 +4,7 @@ import { CacheDirectory, type CacheOptions } from "./cache-directory.ts";
 import { removeTakenDown } from "./cache-takedowns.ts";
 import { ContentCache } from "./content-cache.ts";
 import type { HeadCache } from "./head-cache.ts";
-import { Spool } from "./spool.ts";
+import { ScratchSpace } from "./scratch-space.ts";
 import { verifiedBytes } from "./verified-bytes.ts";
 
 /** Temporary disk space of a caching proxy, besides the cache. */
@@ -27,7 +27,9 @@ export async function openContent(
   options: LightCacheOptions | undefined,
 ): Promise<LightContent> {
   const directory = options && new CacheDirectory(options);
-  const spool = directory ? new Spool(directory.scratch, spoolBytesMax) : new Spool(tmpdir());
+  const spool = directory
+    ? new ScratchSpace(directory.scratch, spoolBytesMax)
+    : new ScratchSpace(tmpdir());
   const upstream: ContentCache["read"] = (range) => verifiedBytes(client, range, spool);
   if (directory === undefined) return { read: upstream, close: async () => undefined };
   await directory.load();

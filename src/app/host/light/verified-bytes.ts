@@ -9,7 +9,7 @@ import {
   NoHonestServerError,
   streamChunksOf,
 } from "../../client/verify/index.ts";
-import type { Spool } from "./spool.ts";
+import type { ScratchSpace } from "./scratch-space.ts";
 
 type File = Extract<Leaf, { kind: "file" }>;
 
@@ -32,7 +32,7 @@ export interface FileRange {
 export async function* verifiedBytes(
   client: MirrorClient,
   range: FileRange,
-  spool: Spool,
+  spool: ScratchSpace,
 ): AsyncGenerator<Uint8Array> {
   const { file, start, end } = range;
   if (file.size <= limits.blobChunkBytes) {
@@ -74,7 +74,7 @@ async function fetchChunkList(
 async function* streamViaDisk(
   client: MirrorClient,
   range: FileRange,
-  spool: Spool,
+  spool: ScratchSpace,
 ): AsyncGenerator<Uint8Array> {
   const { file, end, viaWhole } = range;
   const start = viaWhole ? yield* viaWhole() : range.start;

@@ -1,6 +1,6 @@
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { SeedStore } from "../../../io/storage/index.ts";
-import { PlainCopies, StaticMirrors, StaticSource } from "../copies/index.ts";
+import { PlainCopies, StaticDownloader, StaticMirrors } from "../copies/index.ts";
 import type { Archive } from "../store/index.ts";
 import type { HostContext } from "./host-context.ts";
 
@@ -26,6 +26,6 @@ export function openCopies(
     servedHeight,
     lagMaxS,
   });
-  const source = new StaticSource({ mirrors, blobs, bandwidth, onBytes, log });
+  const source = new StaticDownloader({ mirrors, blobs, bandwidth, onBytes, log });
   return new PlainCopies({ blobs, seeds: new SeedStore(home.dataDirectory), mirrors, source });
 }

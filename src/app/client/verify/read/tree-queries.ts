@@ -19,8 +19,8 @@ import {
   namesOf,
   type Roots,
   type WalkOptions,
-  walkChanges,
-} from "./walk-changes.ts";
+  walkRemoteChanges,
+} from "./walk-remote-changes.ts";
 
 const leafOf = (entry: Entry | undefined): Leaf | undefined =>
   entry?.kind === "directory" ? undefined : entry;
@@ -49,7 +49,7 @@ export async function* streamDifferences(
   options?: WalkOptions,
 ): AsyncGenerator<readonly Difference[]> {
   const order = new PathOrder<Difference>();
-  for await (const change of walkChanges(client, roots, options))
+  for await (const change of walkRemoteChanges(client, roots, options))
     yield order.add(change.prefix, differencesIn(change));
   yield order.end();
 }

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { BusyError } from "../../shared/async/index.ts";
 
 /** Temporary disk space for large files that cannot be verified in parts. */
-export class Spool {
+export class ScratchSpace {
   readonly #directory: string;
   readonly #bytesMax: number;
   #bytes = 0;

@@ -33,7 +33,7 @@ interface SourceDeps {
 }
 
 /** Downloads files from static mirrors by path. It stores only bytes that match their digest. */
-export class StaticSource {
+export class StaticDownloader {
   readonly #deps: SourceDeps;
   readonly #backoff = new PeerBackoff({ firstMs: 30_000, longestMs: 3_600_000 });
 

@@ -54,7 +54,7 @@ interface Visit {
  * Yields the directories that differ, sorted by prefix, so each comes before its subdirectories. It fetches one level of
  * many directories in each request, and no node that both versions share.
  */
-export async function* walkChanges(
+export async function* walkRemoteChanges(
   client: NodeClient,
   roots: Roots,
   { skipsRemoved = false, windowEntries = defaultWindowEntries }: WalkOptions = {},
