@@ -199,7 +199,7 @@ export class SimDisk implements FileSystem {
   }
 
   async readdir(path: string): Promise<readonly string[]> {
-    if (!this.#directories.has(path)) throw ioError("ENOENT", path);
+    if (path !== "/" && !this.#directories.has(path)) throw ioError("ENOENT", path);
     const names = [...this.#files.keys(), ...this.#directories].filter(
       (name) => dirname(name) === path && name !== path,
     );

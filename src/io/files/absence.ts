@@ -24,8 +24,8 @@ export async function unlessAbsent<T>(
   } catch (error) {
     ignoreAbsent(error);
     const parent = dirname(path);
-    const isListed =
-      parent !== path && (await listIfPresent(parent, files)).includes(basename(path));
+    if (parent === path) throw error;
+    const isListed = (await listIfPresent(parent, files)).includes(basename(path));
     return isListed ? access(path) : undefined;
   }
 }

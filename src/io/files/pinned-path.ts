@@ -1,5 +1,6 @@
 import { statSync } from "node:fs";
 import { type FileSystem, StorageError } from "../ports/index.ts";
+import { ignoreAbsent } from "./absence.ts";
 
 /** Remembers which file or directory a path names. Open files outlive an unmount, but the path then leads elsewhere. */
 export class PinnedPath {
@@ -23,7 +24,12 @@ export class PinnedPath {
   /** Returns a file system that opens, creates and deletes nothing once the path has changed. */
   guard(files: FileSystem): FileSystem {
     const verify = (): void => {
-      if (inodeOf(this.#path) === this.#inode) return;
+      try {
+        if (inodeOf(this.#path) === this.#inode) return;
+      } catch (error) {
+        // The caller would take this ENOENT for the absence of its own file.
+        ignoreAbsent(error);
+      }
       const message = `${this.#path} is no longer the directory that this host opened: mount its volume, and start the host again`;
       throw new StorageError("STORAGE_WRITE_FAILED", message);
     };
