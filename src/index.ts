@@ -21,7 +21,14 @@ export {
   tailOfAny,
   type VerifiedMessage,
 } from "./app/client/broadcast/index.ts";
-export { ExportError, type ExportResult, exportTree } from "./app/client/copy/index.ts";
+export { type ExportResult, exportTree } from "./app/client/copy/index.ts";
+export { ExportError } from "./app/client/directory/index.ts";
+export {
+  type DownloadOptions,
+  type DownloadResult,
+  type DownloadSource,
+  download,
+} from "./app/client/download/index.ts";
 export { type LinkOptions, type OpenedLink, openLink, readLink } from "./app/client/links/index.ts";
 export { type LocalLeaf, scanDirectory } from "./app/client/local/index.ts";
 export {

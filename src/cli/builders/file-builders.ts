@@ -1,8 +1,8 @@
 import { certifiedPolicy } from "../../app/client/publish/index.ts";
 import { requestAny } from "../../app/client/verify/index.ts";
+import { splitTarget } from "../../app/client/view/index.ts";
 import { call, fileLocationsEndpoint, heightsEndpoint } from "../../app/shared/api/index.ts";
 import { CodedError, type Digest } from "../../core/base/index.ts";
-import { splitTarget } from "../trees/reading.ts";
 import { fetchPublisherReceipt, type Session } from "../trees/update-details.ts";
 import { leafReader } from "./leaf-reader.ts";
 

@@ -2,6 +2,7 @@ import type { Command } from "commander";
 import { listEmbargoes } from "../../app/client/publish/index.ts";
 import { HttpRegisterTransport, RegisterClient } from "../../app/client/registers/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
+import { splitTarget } from "../../app/client/view/index.ts";
 import type { Timeline } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError, isDigest } from "../../core/base/index.ts";
@@ -11,7 +12,6 @@ import { type CommonOptions, selectServers, withOutput, withTrust } from "../lib
 import { printJson, printLine, printStderr } from "../lib/output.ts";
 import { fetchEpochReport, loadNewestTrust } from "../members/change.ts";
 import { certifiedRules, unusableKeys } from "../threshold-keys/signing-obstacles.ts";
-import { splitTarget } from "../trees/reading.ts";
 import { compareCausally, fetchOutcome, fetchTimeline, isDone } from "./causality.ts";
 import { describeRefusedRelease } from "./lost-releases.ts";
 import { embargoText, isStillEncrypted } from "./secret-findings.ts";

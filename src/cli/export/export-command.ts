@@ -2,7 +2,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { metadataNames } from "../../app/shared/static-layout/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { secondsFlag, withOutput, withTrust } from "../lib/context.ts";
-import { maxDeleteOption } from "../trees/publish-commands.ts";
+import { maxDeleteOption } from "../lib/max-delete-flag.ts";
 import { maxAgeOption } from "../trees/reading.ts";
 import { Exporter } from "./exporter.ts";
 import { type ExportFlags, openExport } from "./open-export.ts";

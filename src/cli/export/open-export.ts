@@ -6,6 +6,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import * as v from "valibot";
 import { isLink } from "../../app/client/links/index.ts";
 import type { MirrorClient } from "../../app/client/verify/index.ts";
+import { parseDelayedTarget } from "../../app/client/view/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { parseJsonObject } from "../../app/shared/http/index.ts";
 import { metadataNames } from "../../app/shared/static-layout/index.ts";
@@ -21,7 +22,6 @@ import {
   stateDirectory,
 } from "../lib/context.ts";
 import { printStderr } from "../lib/output.ts";
-import { parseDelayedTarget } from "../trees/delayed-target.ts";
 import { openLinkTarget } from "../trees/open-target.ts";
 
 type MetadataName = (typeof metadataNames)[number];
@@ -185,7 +185,8 @@ async function openLink(link: string, flags: ExportFlags): Promise<Source> {
     throw usage(
       `${JSON.stringify(link)} is not a download link; to choose trees: smalti export DIR --tree NAME`,
     );
-  const { client, trust, target, linked } = await openLinkTarget(link, flags);
+  const { view, trust, linked } = await openLinkTarget(link, flags);
+  const { client, target } = view;
   const [first = ""] = linked.names;
   const periodMs = parseDelayedTarget(first)?.periodMs;
   if (target.includes("/") || (first.startsWith("@") && periodMs === undefined))

@@ -1,5 +1,4 @@
 import { existsSync } from "node:fs";
-import { NoticeBoard } from "../../app/client/verify/index.ts";
 import { homeOf } from "../../app/host/config/index.ts";
 import type { OperatorChoices } from "../../app/host/takedown/index.ts";
 import { noticeRow } from "../../app/shared/api/index.ts";
@@ -13,11 +12,11 @@ import { scopeText } from "./notice-signers.ts";
 
 /** `smalti takedown ls`. In a host's home, it also shows what that host does. */
 export async function listNotices(link: string | undefined, options: CommonOptions): Promise<void> {
-  const opened = await (link === undefined
+  const { view } = await (link === undefined
     ? openTarget("", options)
     : openLinkTarget(link, options));
-  const head = await opened.newest();
-  const notices = await (await NoticeBoard.open(opened.client, head)).all();
+  const head = await view.newest();
+  const notices = await (await view.notices()).all();
   const isHost = link === undefined && existsSync(homeOf(homeDirectory(options)).configFile);
   const choices = isHost ? await loadChoices(options) : undefined;
   const local = [...(choices?.local ?? [])].map(([sha256, reason]) => ({ sha256, reason }));

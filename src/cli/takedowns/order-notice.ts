@@ -1,5 +1,6 @@
 import { certifiedPolicy, fetchRuleContext, submitNotice } from "../../app/client/publish/index.ts";
 import { AbsentError, type MirrorClient, NoticeBoard } from "../../app/client/verify/index.ts";
+import { splitTarget } from "../../app/client/view/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import {
   isInForce,
@@ -15,7 +16,6 @@ import type { Trust, VerifiedHead } from "../../core/proof/index.ts";
 import { pc } from "../lib/colours.ts";
 import { openClient } from "../lib/context.ts";
 import { printJson, printLine } from "../lib/output.ts";
-import { splitTarget } from "../trees/reading.ts";
 import {
   loadSigningKeys,
   type SigningKeys,

@@ -1,11 +1,12 @@
 import { AbsentError, type MirrorClient, requestAny } from "../../app/client/verify/index.ts";
+import { splitTarget } from "../../app/client/view/index.ts";
 import { call, heightsEndpoint } from "../../app/shared/api/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { type Digest, isDigest } from "../../core/base/index.ts";
 import type { Entry } from "../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../core/proof/index.ts";
 import { printStderr } from "../lib/output.ts";
-import { type ReadOptions, splitTarget } from "../trees/reading.ts";
+import type { ReadOptions } from "../trees/reading.ts";
 
 /** The options of `takedown` and `takedown lift`. */
 export interface TakedownOptions extends ReadOptions {

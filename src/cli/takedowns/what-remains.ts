@@ -1,9 +1,9 @@
 import { type MirrorClient, requestAny } from "../../app/client/verify/index.ts";
+import { splitTarget } from "../../app/client/view/index.ts";
 import { call, fileLocationsEndpoint } from "../../app/shared/api/index.ts";
 import { MirroredSet } from "../../core/mirror/index.ts";
 import { pc } from "../lib/colours.ts";
 import { printLine } from "../lib/output.ts";
-import { splitTarget } from "../trees/reading.ts";
 import type { Subject } from "./notice-signers.ts";
 
 const searchTimeoutMs = 5000;

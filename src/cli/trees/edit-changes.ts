@@ -1,7 +1,7 @@
 // Finds the changes of `rm`, `cp` and `rollback`. It fetches only the directories that differ, and no content.
 
 import { posix } from "node:path";
-import { directoriesAbove, excludedBy } from "../../app/client/local/index.ts";
+import { directoriesAbove, excludedBy, refuseExcludedFile } from "../../app/client/local/index.ts";
 import {
   asDirectory,
   compareDestination,
@@ -15,7 +15,6 @@ import { CodedError } from "../../core/base/index.ts";
 import type { Entry } from "../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../core/proof/index.ts";
 import { type Compare, type CompareOptions, pushAll, type Remote, type Sink } from "./compared.ts";
-import { refuseExcludedFile } from "./filter-flags.ts";
 import { requireState } from "./listed-changes.ts";
 import type { TreeAddress } from "./tree-address.ts";
 

@@ -4,11 +4,11 @@ import type { Command } from "commander";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { isPlainTreeName } from "../../core/mirror/index.ts";
 import { withOutput, withTrust } from "../lib/context.ts";
+import { maxDeleteOption } from "../lib/max-delete-flag.ts";
 import type { Compare } from "./compared.ts";
 import { compareCopy, compareRemoval } from "./edit-changes.ts";
 import { withFilter } from "./filter-flags.ts";
 import { collectChanges, type LocalChanges } from "./local-changes.ts";
-import { maxDeleteOption } from "./publish-commands.ts";
 import { parseAddress, parseSource } from "./tree-address.ts";
 import { type UpdateFlags, updateTree } from "./update-tree.ts";
 

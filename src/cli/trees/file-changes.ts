@@ -1,9 +1,8 @@
 import { basename } from "node:path";
-import { resolveFile, scanFile } from "../../app/client/local/index.ts";
+import { refuseExcludedFile, resolveFile, scanFile } from "../../app/client/local/index.ts";
 import { compareDestination, findFileDestination } from "../../app/client/publish/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { type Compared, type CompareOptions, pushAll, type Remote } from "./compared.ts";
-import { refuseExcludedFile } from "./filter-flags.ts";
 
 /** Compares the single local file `name` with `path` of the tree, or with its namesake in that directory. */
 export async function compareFile(

@@ -75,12 +75,6 @@ export function filterIdentity({ filter = [], deleteExcluded = false }: FilterFl
   return filter.length === 0 ? "" : sha256Text(JSON.stringify([filter, deleteExcluded]));
 }
 
-/** Throws USAGE if the filter excludes the single file that a command was given. */
-export function refuseExcludedFile(name: string, { filter }: FilterFlags): void {
-  if (excludedBy(filter)(name, false))
-    throw new ConfigError("USAGE", `--exclude leaves out ${name}, the only file; omit the option`);
-}
-
 function parseRule(line: string, action: FilterRule["action"]): FilterRule {
   const rule: FilterRule = /^[+-] /.test(line)
     ? { action: line.startsWith("+") ? "include" : "exclude", pattern: line.slice(2) }

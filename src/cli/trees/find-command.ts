@@ -4,6 +4,7 @@ import { basename } from "node:path";
 import type { Command } from "commander";
 import { scanFile } from "../../app/client/local/index.ts";
 import type { MirrorClient } from "../../app/client/verify/index.ts";
+import { splitTarget } from "../../app/client/view/index.ts";
 import { call, fileLocationsEndpoint, type LocationHint } from "../../app/shared/api/index.ts";
 import { CodedError, type Digest, isDigest, shellQuote } from "../../core/base/index.ts";
 import type { VerifiedHead } from "../../core/proof/index.ts";
@@ -12,7 +13,7 @@ import { fetchFileBuilders } from "../builders/file-builders.ts";
 import { pc } from "../lib/colours.ts";
 import { openClient } from "../lib/context.ts";
 import { exitCodes, printJson, printLine } from "../lib/output.ts";
-import { fetchRequestedHead, type ReadOptions, splitTarget, withReadOptions } from "./reading.ts";
+import { fetchRequestedHead, type ReadOptions, withReadOptions } from "./reading.ts";
 
 /** A path that contains a file now, or did up to a height. */
 interface FileLocation {

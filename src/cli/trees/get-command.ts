@@ -1,23 +1,20 @@
-import { statSync } from "node:fs";
-import { mkdir } from "node:fs/promises";
-import { basename, dirname, extname, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import type { Command } from "commander";
+import type { WithheldFile } from "../../app/client/copy/index.ts";
+import { type DownloadResult, downloadView } from "../../app/client/download/index.ts";
+import { Spool } from "../../app/client/local/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { bytesText } from "../../core/base/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { pc } from "../lib/colours.ts";
-import { printJsonStream, printLine } from "../lib/output.ts";
-import { deleteExcludedOption, refuseExcludedFile, withFilter } from "./filter-flags.ts";
-import { type CopyFlags, type CopyReport, downloadLeaf, updateDirectory } from "./local-copy.ts";
-import { type OpenedTarget, openTarget } from "./open-target.ts";
-import { maxDeleteOption } from "./publish-commands.ts";
-import { type ReadOptions, splitTarget, withReadOptions } from "./reading.ts";
-import {
-  ignoreTakedownsOption,
-  openNotices,
-  reportWithheld,
-  type TakedownFlags,
-} from "./withheld-files.ts";
+import { homeDirectory } from "../lib/context.ts";
+import { maxDeleteOption } from "../lib/max-delete-flag.ts";
+import { printJsonStream, printLine, printStderr } from "../lib/output.ts";
+import { progressBar } from "../lib/progress.ts";
+import { deleteExcludedOption, type FilterFlags, withFilter } from "./filter-flags.ts";
+import { openTarget } from "./open-target.ts";
+import { checkOf, type ReadOptions, withReadOptions } from "./reading.ts";
+import { ignoreTakedownsOption, reportWithheld } from "./withheld-files.ts";
 
 /** `smalti get`: downloads and verifies files. */
 export function getCommand(program: Command): void {
@@ -43,70 +40,48 @@ export function getCommand(program: Command): void {
     .action(withBwlimit(get));
 }
 
-async function get(
-  argument: string,
-  to: string | undefined,
-  options: ReadOptions & CopyFlags & TakedownFlags,
-): Promise<void> {
-  if (options.checksum === true && options.trustCopy === true)
+interface GetFlags extends ReadOptions, FilterFlags {
+  readonly delete?: boolean;
+  readonly maxDelete: number;
+  readonly checksum?: boolean;
+  readonly trustCopy?: boolean;
+}
+
+async function get(argument: string, to: string | undefined, flags: GetFlags): Promise<void> {
+  if (flags.checksum === true && flags.trustCopy === true)
     throw new ConfigError(
       "USAGE",
       "--checksum reads every local file, and --trust-copy none; use one of them",
     );
-  const opened = await openTarget(argument, options);
-  const { client, head, target, lastName } = opened;
-  if (target === "")
-    throw new ConfigError("USAGE", "name a tree to download; smalti ls lists the trees");
-  const { tree, path } = splitTarget(target.replace(/\/+$/, ""));
-  const entry = await client.entry(head, tree, path);
-  const notices = await openNotices(opened, options);
-  if (entry.kind === "file") await notices.refuseTakenDown(target, entry.digest);
-  const isDirectory = entry.kind === "directory";
-  if (!isDirectory) refuseExcludedFile(lastName, options);
-  const { into, name } = isDirectory
-    ? { into: resolve(to ?? lastName), name: "" }
-    : fileDestination(lastName, to);
-  checkDestination(into, target);
-  await mkdir(into, { recursive: true });
-  const report: CopyReport = isDirectory
-    ? await updateDirectory(
-        {
-          client,
-          root: entry.root,
-          directory: into,
-          takedowns: await notices.lookupBelow(target),
-          noticesRoot: notices.root,
-        },
-        options,
-      )
-    : await downloadLeaf(client, entry, { directory: into, name });
-  await printResult(report, { ...opened, into, name }, options);
-}
-
-async function printResult(
-  report: CopyReport,
-  {
-    client,
-    head: { height },
-    target,
-    into,
-    name,
-  }: OpenedTarget & { readonly into: string; readonly name: string },
-  options: CopyFlags,
-): Promise<void> {
-  const { result, extraneous, withheld, isPartial } = report;
+  const { view } = await openTarget(argument, flags);
+  const isJson = flags.output === "json";
+  const extraneous = new Spool<string>();
+  const withheld = new Spool<WithheldFile>();
+  const bar = progressBar("fetch", "bytes");
   try {
+    const result = await downloadView(view, {
+      ...flags,
+      to,
+      cacheDirectory: resolve(homeDirectory(flags), "cache", "copies"),
+      check: checkOf(flags),
+      onProgress: (done, total) => bar.update(done, total),
+      onWarning: printStderr,
+      onExtraneous: isJson ? (path) => extraneous.push(path) : undefined,
+      onWithheld: (file) => withheld.push(file),
+    }).finally(() => bar.stop());
     reportWithheld(withheld);
-    if (options.output !== "json")
-      return printReport(report, `${target} at height ${height} in ${join(into, name)}`, options);
+    if (!isJson) return printReport(view.target, result, flags);
+    const { height, directory, files, bytes, unchanged, isPartial } = result;
     await printJsonStream({
       height,
-      directory: into,
-      ...result,
-      ...(options.delete === true ? { deleted: extraneous } : { kept: extraneous }),
+      directory,
+      files,
+      bytes,
+      unchanged,
+      ...(flags.delete === true ? { deleted: extraneous } : { kept: extraneous }),
       withheld,
       isPartial,
-      refused: client.lies,
+      refused: view.client.lies,
     });
   } finally {
     extraneous.close();
@@ -114,43 +89,17 @@ async function printResult(
   }
 }
 
-function printReport(
-  { result, extraneous, withheld, isPartial }: CopyReport,
-  what: string,
-  options: CopyFlags,
-): void {
+function printReport(target: string, result: DownloadResult, flags: GetFlags): void {
+  const { files, unchanged, bytes, extraneous, withheld, isPartial } = result;
+  const what = `${target} at height ${result.height} in ${join(result.directory, result.name)}`;
   printLine(
-    `${pc.green("verified")} ${result.files} ${isPartial ? "changed " : ""}files of ${what} (${result.unchanged} were up to date, ${bytesText(result.bytes)} fetched)`,
+    `${pc.green("verified")} ${files} ${isPartial ? "changed " : ""}files of ${what} (${unchanged} were up to date, ${bytesText(bytes)} fetched)`,
   );
-  if (extraneous.length === 0) return;
-  const cause = withheld.length === 0 ? "not in the tree" : "taken down or not in the tree";
+  if (extraneous === 0) return;
+  const cause = withheld === 0 ? "not in the tree" : "taken down or not in the tree";
   printLine(
-    options.delete === true
-      ? `deleted ${extraneous.length} files that are ${cause}`
-      : `kept ${extraneous.length} files that are ${cause} (--delete removes them)`,
+    flags.delete === true
+      ? `deleted ${extraneous} files that are ${cause}`
+      : `kept ${extraneous} files that are ${cause} (--delete removes them)`,
   );
-}
-
-function checkDestination(into: string, target: string): void {
-  if (statSync(into, { throwIfNoEntry: false })?.isDirectory() === false)
-    throw new ConfigError(
-      "USAGE",
-      `${into} is not a directory; choose another destination for ${target}`,
-    );
-}
-
-/**
- * Returns the directory and the name for a single file. `to` is the file's new name if it is an existing file, or has
- * the same name or extension. Otherwise it is a directory.
- */
-function fileDestination(name: string, to = "."): { readonly into: string; readonly name: string } {
-  const stats = statSync(to, { throwIfNoEntry: false });
-  const looksLikeFile =
-    basename(to) === name || (extname(name) !== "" && extname(to) === extname(name));
-  const isName = stats === undefined ? looksLikeFile && !to.endsWith("/") : !stats.isDirectory();
-  const isDirectory = !isName;
-  const absolute = resolve(to);
-  return isDirectory
-    ? { into: absolute, name }
-    : { into: dirname(absolute), name: basename(absolute) };
 }

@@ -20,6 +20,7 @@ import { bytesText, limits } from "../../core/base/index.ts";
 import type { UpdateSource } from "../../core/mirror/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { checkTree, loadTrust, secondsFlag, withOutput, withTrust } from "../lib/context.ts";
+import { maxDeleteOption } from "../lib/max-delete-flag.ts";
 import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { progressBar } from "../lib/progress.ts";
@@ -29,7 +30,7 @@ import { withImportCache } from "./import-cache.ts";
 import { withImportMetrics } from "./import-metrics.ts";
 import { fetchAndPublish } from "./import-run.ts";
 import { Omissions } from "./omissions.ts";
-import { maxDeleteOption, type PublishFlags, publish } from "./publish-commands.ts";
+import { type PublishFlags, publish } from "./publish-commands.ts";
 
 interface ImportFlags extends PublishFlags {
   readonly observers?: true | number;

@@ -5,6 +5,7 @@ import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { limits } from "../../core/base/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
 import { selectServers, withOutput, withTrust } from "../lib/context.ts";
+import { maxDeleteOption } from "../lib/max-delete-flag.ts";
 import { printStderr } from "../lib/output.ts";
 import { allowPrivateKeysOption } from "../lib/private-keys-flag.ts";
 import { futureTime } from "../lib/time-flag.ts";
@@ -59,21 +60,6 @@ export function publishCommand(program: Command): void {
     )
     .addOption(bwlimitOption())
     .action(withBwlimit(publish));
-}
-
-/** The option that limits the percentage of files that may be deleted at once. */
-export function maxDeleteOption(): Option {
-  return new Option(
-    "--max-delete <percent>",
-    "refuse to delete more than this percentage of the files",
-  )
-    .argParser((text: string): number => {
-      const [, number] = /^(\d+(?:\.\d+)?)%?$/.exec(text) ?? [];
-      if (number === undefined || Number(number) > 100)
-        throw new ConfigError("USAGE", `--max-delete takes a percentage such as 50%, not ${text}`);
-      return Number(number) / 100;
-    })
-    .default(0.5, "50%");
 }
 
 /** Publishes the directory or file `name` at `target`, a `TREE[/PATH]`, and prints the result. */

@@ -3,12 +3,17 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { scanDirectory } from "../../app/client/local/index.ts";
 import { planPublish, publishChanges } from "../../app/client/publish/index.ts";
+import type { EpochTrust, MirrorClient } from "../../app/client/verify/index.ts";
+import type { VerifiedHead } from "../../core/proof/index.ts";
 import { type CommonOptions, loadRoleKey, selectServers } from "../lib/context.ts";
-import type { OpenedTarget } from "./open-target.ts";
 
 /** Adds one small file to a tree. `head` is the newest state. Returns the height that published the file. */
 export async function publishText(
-  { trust, client, head }: Pick<OpenedTarget, "trust" | "client" | "head">,
+  {
+    trust,
+    client,
+    head,
+  }: { readonly trust: EpochTrust; readonly client: MirrorClient; readonly head: VerifiedHead },
   { tree, path, text }: { readonly tree: string; readonly path: string; readonly text: string },
   options: CommonOptions,
 ): Promise<number> {

@@ -1,5 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import type { MirrorClient } from "../../app/client/verify/index.ts";
+import { selectState } from "../../app/client/view/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { type Leaf, sameLeaf } from "../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../core/proof/index.ts";
@@ -9,6 +10,7 @@ import { logWitnessOption } from "../lib/log-witness-flag.ts";
 /** Options of commands that read trees. */
 export interface ReadOptions extends CommonOptions {
   readonly height?: number;
+  readonly ignoreTakedowns?: boolean;
 }
 
 export function heightFlag(text: string): number {
@@ -38,23 +40,20 @@ export function withReadOptions(command: Command): Command {
     .addOption(logWitnessOption());
 }
 
-/** Splits `TREE/path` at the first slash. Leading slashes, as in a URL, are ignored. */
-export function splitTarget(text: string): { readonly tree: string; readonly path: string } {
-  const target = text.replace(/^\/+/, "");
-  const slash = target.indexOf("/");
-  return slash < 0
-    ? { tree: target, path: "" }
-    : { tree: target.slice(0, slash), path: target.slice(slash + 1) };
-}
-
 export async function fetchRequestedHead(
   client: MirrorClient,
   options: ReadOptions,
-  prefetch?: string,
 ): Promise<VerifiedHead> {
-  return options.height === undefined
-    ? client.newestHead({ prefetch })
-    : client.head(options.height);
+  return (await selectState(client, "", options)).head;
+}
+
+/** Returns how `--checksum` and `--trust-copy` want local files checked. */
+export function checkOf(flags: {
+  readonly checksum?: boolean;
+  readonly trustCopy?: boolean;
+}): "content" | "metadata" | "none" {
+  if (flags.checksum === true) return "content";
+  return flags.trustCopy === true ? "none" : "metadata";
 }
 
 /** A path that is added, modified or deleted. */

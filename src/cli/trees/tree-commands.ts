@@ -25,11 +25,10 @@ import {
   heightFlag,
   type PathChange,
   type ReadOptions,
-  splitTarget,
   withReadOptions,
 } from "./reading.ts";
 import { detailCells, treeCell, withDetails } from "./update-details.ts";
-import { ignoreTakedownsOption, openNotices, type TakedownFlags } from "./withheld-files.ts";
+import { ignoreTakedownsOption } from "./withheld-files.ts";
 
 /** The commands that list and fetch files: `ls`, `cat` and `get`. */
 export function fileCommands(program: Command): void {
@@ -45,9 +44,9 @@ export function lsCommand(program: Command): void {
       .command("ls [target]")
       .description("list TREE, TREE/PATH or a link; without a target, list all trees"),
   ).action(async (argument: string | undefined, options: ReadOptions) => {
-    const { client, head, target } = await openTarget(argument ?? "", options);
-    const { tree, path } = splitTarget(target);
-    const entry = tree === "" ? undefined : await client.entry(head, tree, path);
+    const { view } = await openTarget(argument ?? "", options);
+    const { client, head, target, tree } = view;
+    const entry = tree === "" ? undefined : await view.describe();
     const isFile = entry !== undefined && entry.kind !== "directory";
     const entries = isFile
       ? [{ name: target, entry }]
@@ -83,13 +82,10 @@ export function catCommand(program: Command): void {
       .description("verify the file at TREE/PATH or at a link, and print it"),
   )
     .addOption(ignoreTakedownsOption())
-    .action(async (argument: string, options: ReadOptions & TakedownFlags) => {
-      const opened = await openTarget(argument, options);
-      const { client, head, target } = opened;
-      const { tree, path } = splitTarget(target);
-      const entry = await client.entry(head, tree, path);
-      if (entry.kind !== "file") throw new AbsentError(`${target} is a ${entry.kind}, not a file`);
-      await (await openNotices(opened, options)).refuseTakenDown(target, entry.digest);
+    .action(async (argument: string, options: ReadOptions) => {
+      const { view } = await openTarget(argument, options);
+      const { client, head, tree, path } = view;
+      const entry = await view.openFile();
       if (entry.size > limits.packedBlobBytesMax) return catLarge(client, entry);
       const url = `/@${head.height}/${tree}/${path.split("/").map(encodeURIComponent).join("/")}`;
       process.stdout.write(await client.small(entry.digest, url));

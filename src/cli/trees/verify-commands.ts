@@ -2,26 +2,26 @@ import { stat } from "node:fs/promises";
 import { basename } from "node:path";
 import type { Command } from "commander";
 import { compareLocal } from "../../app/client/copy/index.ts";
-import { excludedBy, LocalTreeError, Spool, scanFile } from "../../app/client/local/index.ts";
-import type { MirrorClient } from "../../app/client/verify/index.ts";
+import {
+  excludedBy,
+  LocalTreeError,
+  refuseExcludedFile,
+  Spool,
+  scanFile,
+} from "../../app/client/local/index.ts";
+import type { VerifiedView } from "../../app/client/view/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { CodedError } from "../../core/base/index.ts";
 import type { Difference } from "../../core/mirror/index.ts";
-import { type VerifiedHead, verifyReceipt } from "../../core/proof/index.ts";
+import { verifyReceipt } from "../../core/proof/index.ts";
 import { readUserText } from "../../io/files/index.ts";
 import { printBuilders } from "../builders/builder-names.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, checkTree, loadTrust } from "../lib/context.ts";
 import { exitCodeOf, printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";
-import { type FilterFlags, refuseExcludedFile, withFilter } from "./filter-flags.ts";
+import { type FilterFlags, withFilter } from "./filter-flags.ts";
 import { openTarget } from "./open-target.ts";
-import {
-  diffPath,
-  type PathChange,
-  type ReadOptions,
-  splitTarget,
-  withReadOptions,
-} from "./reading.ts";
+import { diffPath, type PathChange, type ReadOptions, withReadOptions } from "./reading.ts";
 
 /** `smalti verify`: compares local files with a tree, or checks a receipt with the genesis alone. */
 export function verifyCommand(program: Command): void {
@@ -91,26 +91,24 @@ const listedMax = 50;
  * it; a single file has its path in the tree.
  */
 async function compare(
-  { client, head }: { readonly client: MirrorClient; readonly head: VerifiedHead },
+  view: VerifiedView,
   {
     directory,
-    target,
     flags,
     onUnpublished,
   }: {
     readonly directory: string;
-    readonly target: string;
     readonly flags: FilterFlags;
     readonly onUnpublished: ((path: string) => void) | undefined;
   },
   onDifference: (difference: Difference) => void,
 ): Promise<number> {
-  const { tree, path } = splitTarget(target);
+  const { client, target, tree, path } = view;
   checkTree(tree);
   const local = await stat(directory).catch(() => undefined);
   if (local?.isFile() !== true && local?.isDirectory() !== true)
     throw new LocalTreeError(`${directory} is not a directory`);
-  const entry = await client.entry(head, tree, path);
+  const entry = await view.describe();
   if (local.isFile()) {
     if (entry.kind === "directory")
       throw new ConfigError("USAGE", `${directory} is a file, and ${target} is a directory`);
@@ -132,8 +130,9 @@ async function verifyDirectory(
   argument: string,
   options: ReadOptions & FilterFlags & { readonly strict?: boolean },
 ): Promise<void> {
-  const { client, head, target: tree } = await openTarget(argument, options);
-  const { height } = head;
+  const { view } = await openTarget(argument, options);
+  const { height } = view.head;
+  const tree = view.target;
   const isJson = options.output === "json";
   const mismatches = new Spool<PathChange>();
   const skipped = new Spool<string>();
@@ -141,8 +140,8 @@ async function verifyDirectory(
   let count = 0;
   try {
     const files = await compare(
-      { client, head },
-      { directory, target: tree, flags: options, onUnpublished },
+      view,
+      { directory, flags: options, onUnpublished },
       (difference) => {
         const { path, before, after } = difference;
         // A short list needs no temporary file.

@@ -8,3 +8,9 @@ export class CodedError extends Error {
     this.code = code;
   }
 }
+
+/** Returns the code of any thrown value; empty if it has none. */
+export function codeOf(error: unknown): string {
+  const code = (error as { readonly code?: unknown } | undefined)?.code;
+  return typeof code === "string" ? code : "";
+}

@@ -2,6 +2,7 @@ import { constants } from "node:fs";
 import { type FileHandle, mkdir, open, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { tryLock } from "fs-native-extensions";
+import { codeOf } from "../../core/base/index.ts";
 import type { Lock } from "./identity-lock.ts";
 
 /** How a platform or a file system says that it has no locks. Bound: constant. */
@@ -24,15 +25,24 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock | 
   const release = (): Promise<void> => file.close();
   try {
     await giveToOwner(file, directory);
-    if (tryLock(file.fd)) return { isEnforced: true, release };
+    const outcome = lockOpenFile(file);
+    if (outcome !== "busy") return { isEnforced: outcome === "locked", release };
   } catch (error) {
-    if (unsupportedCodes.has((error as NodeJS.ErrnoException).code))
-      return { isEnforced: false, release };
     await release();
     throw error;
   }
   await release();
   return undefined;
+}
+
+/** Locks a file that is open for writing, until it is closed. */
+export function lockOpenFile({ fd }: FileHandle): "locked" | "busy" | "unsupported" {
+  try {
+    return tryLock(fd) ? "locked" : "busy";
+  } catch (error) {
+    if (unsupportedCodes.has(codeOf(error))) return "unsupported";
+    throw error;
+  }
 }
 
 /** A file that root created would keep the directory's owner out. */

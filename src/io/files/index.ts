@@ -6,7 +6,7 @@
  */
 
 export { ignoreAbsent, listIfPresent, removeIfPresent, unlessAbsent } from "./absence.ts";
-export { lockDirectory } from "./directory-lock.ts";
+export { lockDirectory, lockOpenFile } from "./directory-lock.ts";
 export { diskSpace, isOutOfSpace } from "./disk-space.ts";
 export { nodeFiles, replaceFile, syncDirectory, writeFully } from "./durable.ts";
 export {

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { exportTree } from "../../../src/app/client/copy/index.ts";
+import { scratchName } from "../../../src/app/client/local/index.ts";
 import { MirrorClient } from "../../../src/app/client/verify/index.ts";
 import { bulkHeader } from "../../../src/app/shared/http/index.ts";
 import { type Digest, limits } from "../../../src/core/base/index.ts";
@@ -134,8 +135,8 @@ describe("bulk downloads", () => {
 
   test("an interrupted download of such a file is resumed", async () => {
     const [digest, bytes] = [...medium][0] as [Digest, Buffer];
-    await mkdir(join(directory, ".smalti-part"));
-    await writeFile(join(directory, ".smalti-part", digest), bytes.subarray(0, 1000));
+    await mkdir(join(directory, scratchName()));
+    await writeFile(join(directory, scratchName(), digest), bytes.subarray(0, 1000));
     const host = await mirror(medium);
     await exportAndCompare(clientOf(host));
     assert.deepEqual(host.requests, ["POST", "POST", `GET bytes=1000-${bytes.length - 1}`]);

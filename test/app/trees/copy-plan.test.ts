@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
-import {
+import fs, {
   mkdirSync,
   mkdtempSync,
-  promises,
   readdirSync,
   readFileSync,
   rmSync,
@@ -16,13 +15,12 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import fc from "fast-check";
+import { applyPlan } from "../../../src/app/client/copy/apply-plan.ts";
+import { CopyIndex } from "../../../src/app/client/copy/copy-index.ts";
+import { planWholeCopy } from "../../../src/app/client/copy/copy-plan.ts";
 import { copyName } from "../../../src/app/client/copy/copy-record.ts";
-import {
-  applyPlan,
-  CopyIndex,
-  compareLocal,
-  planWholeCopy,
-} from "../../../src/app/client/copy/index.ts";
+import { compareLocal } from "../../../src/app/client/copy/index.ts";
+import { withDestination } from "../../../src/app/client/directory/index.ts";
 import type { MirrorClient } from "../../../src/app/client/verify/index.ts";
 import { ServerPool } from "../../../src/app/client/verify/read/server-pool.ts";
 import { type Files, treesInMemory } from "../../support/trees-in-memory.ts";
@@ -44,12 +42,14 @@ function openCopy(t: TestContext) {
     const root = trees.rootOf(files) ?? assert.fail();
     trees.resetCounts();
     const index = new CopyIndex(caches, directory);
-    const goal = { client, root, directory, scratch: [caches] };
+    const goal = { client, root, directory, scratch: caches };
     const plan = await planWholeCopy(goal, { index, onUnreadable: assert.fail });
     try {
       const extraneous = [...plan.extraneous];
       for (const path of extraneous) rmSync(join(directory, path));
-      const { result } = await applyPlan(client, plan, { directory, index, batchEntries: 3 });
+      const result = await withDestination(directory, {}, (destination) =>
+        applyPlan(client, plan, { destination, index, batchEntries: 3 }),
+      );
       dateIndex(60);
       const { bytes: checkedBytes, collisions, hasWork } = plan;
       const nodes = trees.client.fetched.size;
@@ -171,12 +171,12 @@ test("an index that has lost a line does not mix two directories", async (t) => 
 
 test("a file that another process replaces right after its download is not taken as current", async (t) => {
   const copy = openCopy(t);
-  const { rename } = promises;
-  const mocked = t.mock.method(promises, "rename", async (from: string, to: string) => {
-    await rename(from, to);
+  const { renameSync: rename } = fs;
+  const mocked = t.mock.method(fs, "renameSync", (from: string, to: string) => {
+    rename(from, to);
     if (to !== join(copy.directory, "f")) return;
     copy.write("other", "!");
-    await rename(join(copy.directory, "other"), to);
+    rename(join(copy.directory, "other"), to);
   });
   syncBuiltinESMExports();
   await copy.get([["f", "x"]]).finally(() => {
@@ -192,11 +192,11 @@ test("a plan names the paths that would collide where case is ignored", async (t
   assert.deepEqual(collisions, { first: ["a/README", "a/readme"], count: 2 });
 });
 
-test("a long plan moves to the first directory that can hold it, and leaves no file", async (t) => {
-  const { client, rootOf, top, directory, write } = openCopy(t);
-  write("file", "");
+test("a long plan moves to the disk, and leaves no file", async (t) => {
+  const { client, rootOf, top, directory } = openCopy(t);
   const root = rootOf(Array.from({ length: 1100 }, (_, i) => [`${i}/f`, "x"])) ?? assert.fail();
-  const scratch = [join(directory, "file"), join(top, "scratch")];
+  const scratch = join(top, "scratch");
+  mkdirSync(scratch);
   const options = { index: undefined, onUnreadable: assert.fail };
   const plan = await planWholeCopy({ client, root, directory, scratch }, options);
   const rows = [...plan.steps].flatMap((step) => ("part" in step ? step.part[3] : []));
@@ -206,7 +206,7 @@ test("a long plan moves to the first directory that can hold it, and leaves no f
 
 test("indices wait for the content of later batches", async (t) => {
   const copy = openCopy(t);
-  const renames = t.mock.method(promises, "rename");
+  const renames = t.mock.method(fs, "renameSync");
   syncBuiltinESMExports();
   t.after(() => {
     renames.mock.restore();
@@ -215,7 +215,7 @@ test("indices wait for the content of later batches", async (t) => {
   const indices = ["a/main/Packages.xz", "a/Release", "a/InRelease"];
   await copy.get(new Map([...indices.map((path) => [path, path] as const), ...pool]));
   assert.deepEqual(
-    renames.mock.calls.slice(-3).map((call) => call.arguments[1]),
+    renames.mock.calls.slice(-4, -1).map((call) => call.arguments[1]),
     indices.map((path) => join(copy.directory, path)),
   );
 });

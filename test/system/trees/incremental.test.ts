@@ -17,7 +17,8 @@ import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { crc32 } from "node:zlib";
 import { copyName } from "../../../src/app/client/copy/copy-record.ts";
-import { CopyRecord } from "../../../src/app/client/copy/index.ts";
+import { withDestination } from "../../../src/app/client/directory/index.ts";
+import { scratchName } from "../../../src/app/client/local/index.ts";
 import { main } from "../../support/cli.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import { passOn, serveFor } from "../../support/http/local-server.ts";
@@ -241,19 +242,16 @@ describe("commands whose cost follows the change", () => {
     assert.equal(read("moved-copy/d/a"), "d/a 2");
   });
 
-  test("downloads that overlap record no version", async () => {
+  test("a second download into a directory is refused, and a killed one voids the record", async () => {
     write("shared", ["a"]);
     await publish("shared");
     await get("shared");
-    const open = () => new CopyRecord(at("cache/copies"), at("shared-copy"));
-    const slow = open();
-    const state = slow.read();
-    assert.ok(state);
-    slow.begin();
-    assert.equal((await get("shared")).code, 0);
-    assert.equal(open().read(), undefined);
-    slow.finish(state);
-    assert.equal(open().read(), undefined);
+    const refused = await withDestination(at("shared-copy"), {}, () => get("shared"));
+    assert.match(refused.stderr, /DESTINATION_BUSY/);
+    await get("shared");
+    mkdirSync(join(at("shared-copy"), scratchName()));
+    assert.match((await get("shared", "--trust-copy")).stderr, /checking the whole copy/);
+    assert.equal((await get("shared", "--trust-copy")).stderr, "");
   });
 
   test(

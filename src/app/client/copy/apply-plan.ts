@@ -1,10 +1,11 @@
 import type { Leaf } from "../../../core/mirror/index.ts";
+import type { OwnedDestination } from "../directory/index.ts";
 import { batchesOf } from "../local/index.ts";
 import type { MirrorClient } from "../verify/index.ts";
 import type { CopyIndex, IndexWriter } from "./copy-index.ts";
 import type { CopyPlan, CopyStep } from "./copy-plan.ts";
-import type { OnFile, Target } from "./export-target.ts";
-import { type ExportResult, fillTarget, type MissingLeaf, withTarget } from "./export-tree.ts";
+import { Target } from "./export-target.ts";
+import { type ExportResult, fillTarget, type MissingLeaf } from "./export-tree.ts";
 import { itemOf, type Part, rowOf, type Stamp, stampOf } from "./listing.ts";
 import { writeRanks } from "./write-rank.ts";
 
@@ -13,7 +14,7 @@ const defaultBatchEntries = 16_384;
 
 /** Where a plan is applied. */
 interface ApplyOptions {
-  readonly directory: string;
+  readonly destination: OwnedDestination;
   /** The index to renew. The plan must cover the whole copy then. */
   readonly index: CopyIndex | undefined;
   /** Called with the bytes that are checked or written, out of {@link CopyPlan.bytes}. */
@@ -22,14 +23,14 @@ interface ApplyOptions {
 }
 
 /**
- * Downloads what a plan lacks, in batches, as `exportTree` does; it deletes nothing. `isPlain` tells whether a later
- * download of only the changes is safe. Throws ExportError, NoHonestServerError.
+ * Downloads what a plan lacks, in batches, as `exportTree` does; it deletes nothing. Throws
+ * ExportError, NoHonestServerError.
  */
 export async function applyPlan(
   client: MirrorClient,
   plan: CopyPlan,
-  { directory, index, onBytes, batchEntries = defaultBatchEntries }: ApplyOptions,
-): Promise<{ readonly result: ExportResult; readonly isPlain: boolean }> {
+  { destination, index, onBytes, batchEntries = defaultBatchEntries }: ApplyOptions,
+): Promise<ExportResult> {
   const { files, links } = plan.current;
   const result = { files: files + links, bytes: 0, unchanged: files };
   const writer = plan.hasWork ? index?.rewrite() : undefined;
@@ -50,10 +51,10 @@ export async function applyPlan(
     for (const key of ["files", "bytes", "unchanged"] as const) result[key] += filled[key];
     doneBytes += bytesOf(leaves.values());
   };
-  const applyAll = async (openTarget: (onFile?: OnFile) => Target): Promise<void> => {
+  const applyAll = async (): Promise<void> => {
     for (const steps of stepBatches(plan.steps, batchEntries)) {
       const stamps = new Map<string, Stamp>();
-      const target = openTarget((path, stat) => stamps.set(path, stampOf(stat)));
+      const target = new Target(destination, (path, stat) => stamps.set(path, stampOf(stat)));
       await fill(
         target,
         leavesOf(plan, steps),
@@ -61,17 +62,17 @@ export async function applyPlan(
       );
       if (writer !== undefined) record(writer, steps, stamps);
     }
-    await applyDeferred(openTarget);
   };
-  const applyDeferred = async (openTarget: () => Target): Promise<void> => {
+  const applyDeferred = async (): Promise<void> => {
     for (const list of deferred)
-      for (const batch of batchesOf(list, batchEntries)) await fill(openTarget(), new Map(batch));
+      for (const batch of batchesOf(list, batchEntries))
+        await fill(new Target(destination), new Map(batch));
   };
   try {
-    const to = { directory, partName: plan.partName, findCollisions: () => plan.collisions };
-    const { isPlain } = await withTarget(to, applyAll);
+    await applyAll();
+    await applyDeferred();
     writer?.commit();
-    return { result, isPlain };
+    return result;
   } finally {
     writer?.close();
     for (const list of deferred) list.close();

@@ -1,6 +1,7 @@
 // The index of a local copy: the listings of the tree that it was last compared with, and the stamps of its files.
 // Each line is a CRC-32 and a `Part`, sorted by prefix. It is only a cache, and a reader takes damage as its end.
 
+import { randomUUID } from "node:crypto";
 import {
   closeSync,
   fstatSync,
@@ -14,7 +15,6 @@ import { basename, dirname, join } from "node:path";
 import { crc32 } from "node:zlib";
 import { compareText, type Digest } from "../../../core/base/index.ts";
 import { copyName } from "./copy-record.ts";
-import { isAlive } from "./export-target.ts";
 import { LineWriter, readLines, readPieces } from "./line-file.ts";
 import { type Item, itemOf, type Listing, type Part } from "./listing.ts";
 
@@ -101,7 +101,7 @@ export class IndexWriter {
   /** `earlier` is the descriptor of the index that it replaces. */
   constructor(file: string, earlier: number | undefined) {
     this.#file = file;
-    this.#temporary = `${file}.${process.pid}.tmp`;
+    this.#temporary = `${file}.${randomUUID()}.tmp`;
     this.#earlier = earlier;
     this.#output = attempt(() => {
       mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
@@ -149,12 +149,10 @@ export class IndexWriter {
   }
 }
 
-/** Removes the unfinished indexes of processes that were killed. In a container, one may have had this process's id. */
+/** Removes the unfinished indexes of runs that were killed. No other run owns the directory now. */
 function removeAbandoned(file: string): void {
-  for (const name of readdirSync(dirname(file))) {
-    const pid = Number(name.startsWith(basename(file)) && /\.(\d+)\.tmp$/.exec(name)?.[1]);
-    if (pid > 0 && (pid === process.pid || !isAlive(pid))) rmSync(join(dirname(file), name));
-  }
+  for (const name of readdirSync(dirname(file)))
+    if (name.startsWith(basename(file)) && name.endsWith(".tmp")) rmSync(join(dirname(file), name));
 }
 
 function attempt<T>(work: () => T): T | undefined {

@@ -1,8 +1,9 @@
 // Finds what a local copy lacks and what it has too much, without changing it.
 
-import { mkdirSync, readlinkSync } from "node:fs";
+import { readlinkSync } from "node:fs";
 import type { Digest } from "../../../core/base/index.ts";
 import { exportCollisions } from "../../../core/mirror/index.ts";
+import { lstatIfPresent } from "../directory/index.ts";
 import { LocalPaths, type PathTest, ScratchFile, Spool } from "../local/index.ts";
 import {
   differencesIn,
@@ -13,8 +14,8 @@ import {
   walkRemoteChanges,
 } from "../verify/index.ts";
 import type { CopyIndex } from "./copy-index.ts";
-import { isLike, lstatIfAny } from "./export-target.ts";
-import { type Collisions, isUnfinished, partDirectory } from "./export-tree.ts";
+import { isLike } from "./export-target.ts";
+import type { Collisions } from "./export-tree.ts";
 import { type Item, type Listing, type Part, partsOf } from "./listing.ts";
 import { type DirectoryPair, pairDirectories } from "./pair-directories.ts";
 import { IncompleteIndexError, treeListings } from "./tree-listings.ts";
@@ -27,8 +28,8 @@ export interface CopyGoal {
   readonly client: NodeClient;
   readonly root: Digest;
   readonly directory: string;
-  /** Directories for long lists. The first writable one is used. */
-  readonly scratch: readonly string[];
+  /** A directory for long lists. */
+  readonly scratch: string;
   /** Matches the paths that are neither fetched nor deleted. */
   readonly excludes?: PathTest | undefined;
   /** Whether excluded local files are extraneous instead. */
@@ -58,13 +59,12 @@ export class CopyPlan {
   localFiles = 0;
   /** Whether any step is more than a range of the index. */
   hasWork = false;
-  partName: string = partDirectory([]);
   /** Names that some file systems do not distinguish. */
   collisions: Collisions | undefined;
   readonly #order = new PathOrder<{ readonly path: string }>();
   readonly #excludes: PathTest | undefined;
   readonly #takedowns: TakedownLookup | undefined;
-  readonly #scratch: readonly string[];
+  readonly #scratch: string;
   #kept: readonly [number, number] | undefined;
 
   constructor({ scratch, excludes, takedowns }: CopyGoal) {
@@ -78,7 +78,7 @@ export class CopyPlan {
 
   /** Returns an empty list that may grow long. The caller closes it. */
   newList<T>(): Spool<T> {
-    return new Spool(() => openScratch(this.#scratch));
+    return new Spool(() => ScratchFile.temporary(this.#scratch));
   }
 
   /** Returns the items that belong in the copy. The steps have the others too, so that the index suits any filter. */
@@ -104,8 +104,7 @@ export class CopyPlan {
 
   /** Adds a directory. With a `span`, it is up to date. Call it in the order of the prefixes. */
   addListing(listing: Listing): void {
-    const { prefix, items, span } = listing;
-    if (prefix === "") this.partName = partDirectory(items.map(({ name }) => name));
+    const { span } = listing;
     for (const { entry, stamp } of this.selected(listing)) {
       if (entry.kind === "link") this.current.links += Number(span !== undefined);
       else if (stamp !== undefined) this.current.files++;
@@ -152,16 +151,6 @@ export class CopyPlan {
   #flushKept(): void {
     if (this.#kept !== undefined) this.steps.push({ keep: this.#kept });
     this.#kept = undefined;
-  }
-}
-
-function openScratch([directory, ...others]: readonly string[]): ScratchFile {
-  try {
-    if (directory !== undefined) mkdirSync(directory, { recursive: true, mode: 0o700 });
-    return ScratchFile.temporary(directory);
-  } catch (error) {
-    if (others.length === 0) throw error;
-    return openScratch(others);
   }
 }
 
@@ -217,17 +206,17 @@ export async function planWholeCopy(
 function addPair(plan: CopyPlan, directory: string, pair: DirectoryPair): void {
   const { prefix, listing, files } = pair;
   plan.localFiles += files.size;
-  const extraneous = isUnfinished(prefix) ? undefined : new Set(files);
+  const extraneous = new Set(files);
   const stale = new Set<Item>();
   for (const item of plan.selected({ prefix, items: listing?.items ?? [] })) {
     if (item.entry.kind === "directory") continue;
-    extraneous?.delete(item.name);
+    extraneous.delete(item.name);
     if (!files.has(item.name) || !isCurrent(`${directory}/${prefix}${item.name}`, item))
       stale.add(item);
   }
   plan.addExtraneous(
     prefix,
-    [...(extraneous ?? [])].map((name) => prefix + name),
+    [...extraneous].map((name) => prefix + name),
   );
   if (listing === undefined) return;
   const items = listing.items.map((item) =>
@@ -240,7 +229,7 @@ function addPair(plan: CopyPlan, directory: string, pair: DirectoryPair): void {
 function isCurrent(path: string, { entry, stamp }: Item): boolean {
   if (entry.kind === "link") return linksTo(path, entry.target);
   if (entry.kind !== "file" || stamp === undefined) return false;
-  const stat = lstatIfAny(path);
+  const stat = lstatIfPresent(path);
   if (stat === undefined || !isLike(stat, entry)) return false;
   return stamp[0] === stat.mtimeMs && stamp[1] === stat.ctimeMs && stamp[2] === stat.ino;
 }
@@ -278,8 +267,6 @@ export function planCopyChanges(goal: CopyGoal, base: Digest): Promise<CopyPlan>
         after ? [{ name: path.slice(prefix.length), entry: after, stamp: undefined }] : [],
       );
       plan.addListing({ prefix, root: change.roots.after ?? root, items });
-      // The top directory may have gained a subdirectory with that name.
-      if (prefix === "") plan.partName = partDirectory(change.after.keys());
     }
   });
 }

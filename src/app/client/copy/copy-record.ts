@@ -1,10 +1,10 @@
-import { createHash, randomUUID } from "node:crypto";
+import { createHash } from "node:crypto";
 import { mkdirSync, readFileSync, realpathSync, statSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
 import { dirname, join } from "node:path";
 import { type Digest, isDigest } from "../../../core/base/index.ts";
-import { isAlive } from "./export-target.ts";
-import { defaultPartDirectory } from "./export-tree.ts";
+import { lstatIfPresent } from "../directory/index.ts";
+import { scratchName } from "../local/index.ts";
 
 /** The state in which the last download left a directory. */
 export interface CopyState {
@@ -24,87 +24,52 @@ export function copyName(directory: string): string {
 }
 
 /**
- * Remembers which version of a tree a local copy holds, so that the next download can fetch only the changes. While
- * downloads run, the record lists their processes instead. Calls are synchronous, so that others rarely come between.
+ * Remembers which version of a tree a local copy holds, so that the next download can fetch only the changes. Every
+ * download changes the ctime of the directory or leaves its scratch directory, even one with another home. Either voids
+ * the record, so read it before taking the directory, and save it after giving that up.
  */
 export class CopyRecord {
   readonly #file: string;
   readonly #directory: string;
   readonly #filter: string;
-  /** The text of the record as this process has last read or written it. */
-  #text: string;
-  /** Whether no other download was seen. */
-  #isAlone = false;
 
-  /** Reads the record of an existing directory below `caches`. It holds only for the same `filter`. */
-  constructor(caches: string, directory: string, filter = "") {
+  /** The record of an existing directory below `caches`. It holds only for the same `filter`. */
+  constructor(caches: string, directory: string, filter: string) {
     this.#filter = filter;
     this.#file = join(caches, `copy-${copyName(directory)}.json`);
     this.#directory = directory;
-    this.#text = this.#load();
   }
 
   /** Returns `undefined` if the record is missing, damaged or outdated. */
   read(): CopyState | undefined {
-    const { identity, root, hasExtraneous } = parse(this.#text);
-    return identity === this.#identity() && isDigest(root)
+    const { identity, root, hasExtraneous } = load(this.#file);
+    return identity !== undefined && identity === this.#identity() && isDigest(root)
       ? { root, hasExtraneous: hasExtraneous !== false }
       : undefined;
   }
 
-  /** Call it before the directory is changed: an interrupted download leaves no single version. */
-  begin(): void {
-    const text = this.#load();
-    const others = [parse(text)["running"]]
-      .flat()
-      .filter((pid) => typeof pid === "number" && pid > 0 && pid !== process.pid && isAlive(pid));
-    this.#isAlone = text === this.#text && others.length === 0;
-    this.#save({ running: [...others, process.pid], id: randomUUID() });
-  }
-
-  /** Records the result, unless another download has overlapped with this one: the copy may then mix two versions. */
-  finish(state: CopyState): void {
-    if (this.#isAlone && this.#load() === this.#text)
-      this.#save({ ...state, identity: this.#identity() });
-  }
-
-  /**
-   * Tells the directory from a later one at the same path. Every download changes one of the two times, even one that
-   * has another home or cannot write the record.
-   */
-  #identity(): string {
-    return [this.#directory, join(this.#directory, defaultPartDirectory)]
-      .map((path) => statSync(path, { throwIfNoEntry: false }))
-      .map((stat) => `${stat?.ino} ${stat?.ctimeMs}`)
-      .join(" ")
-      .concat(this.#filter);
-  }
-
-  #load(): string {
+  /** Save `undefined` before the directory is changed: an interrupted download leaves no single version. */
+  save(state: CopyState | undefined): void {
     try {
-      return readFileSync(this.#file, "utf8");
-    } catch {
-      return "";
-    }
-  }
-
-  #save(fields: object): void {
-    const text = JSON.stringify({ ...fields, bootMs: bootedAtMs() });
-    try {
+      const fields = { ...state, identity: this.#identity(), bootMs: bootedAtMs() };
       mkdirSync(dirname(this.#file), { recursive: true, mode: 0o700 });
-      writeFileSync(this.#file, text, { mode: 0o600 });
-      this.#text = text;
+      writeFileSync(this.#file, JSON.stringify(fields), { mode: 0o600 });
     } catch {
       // Without a writable home, the next run only takes longer.
-      this.#isAlone = false;
     }
+  }
+
+  #identity(): string | undefined {
+    const { ino, ctimeMs } = statSync(this.#directory);
+    const isInUse = lstatIfPresent(join(this.#directory, scratchName())) !== undefined;
+    return isInUse ? undefined : `${ino} ${ctimeMs} ${this.#filter}`;
   }
 }
 
 /** Ignores a record from before the last boot: small files are not synced, so a power cut may have emptied them. */
-function parse(text: string): Readonly<Record<string, unknown>> {
+function load(file: string): Readonly<Record<string, unknown>> {
   try {
-    const fields = JSON.parse(text);
+    const fields = JSON.parse(readFileSync(file, "utf8"));
     return Math.abs(fields.bootMs - bootedAtMs()) < bootToleranceMs ? fields : {};
   } catch {
     return {};

@@ -1,11 +1,11 @@
-import { mkdir } from "node:fs/promises";
 import { setImmediate } from "node:timers/promises";
 import { type Digest, limits } from "../../../core/base/index.ts";
 import { exportCollisions, type Leaf } from "../../../core/mirror/index.ts";
 import type { BulkItem } from "../../shared/http/index.ts";
+import { type DestinationOptions, ExportError, withDestination } from "../directory/index.ts";
 import { yieldIntervalMs } from "../local/index.ts";
 import { type MirrorClient, mediumBytesMax, poolOf } from "../verify/index.ts";
-import { ExportError, type File, type OnFile, Target } from "./export-target.ts";
+import { type File, Target } from "./export-target.ts";
 import { contentRank, writeRank, writeRanks } from "./write-rank.ts";
 
 /** Result of an export. */
@@ -26,8 +26,6 @@ interface ExportProgress {
   readonly onBytes?: (done: number) => void;
 }
 
-/** Name of the directory for unfinished files, unless the tree has that name. */
-export const defaultPartDirectory = ".smalti-part";
 /** With fewer medium files, a shared response saves less than resuming an interrupted download can. */
 const mediumFilesMin = 4;
 /** Files that are written at once. One at a time, the trips to the thread pool take longer than the download. */
@@ -36,67 +34,44 @@ const concurrentWrites = 8;
 /**
  * Downloads `leaves` into `directory`, and skips files that are already up to date. Each file gets its name only after
  * its content is verified, and no write follows a symbolic link. Refuses names that would overwrite one another on a
- * file system that ignores case or Unicode form. Throws {@link ExportError}, {@link NoHonestServerError}.
+ * file system that ignores case or Unicode form. Waits while another download owns the directory. It knows no tree or
+ * state, so it applies no takedown notice and no waiting period: `download` does. Throws {@link ExportError},
+ * {@link NoHonestServerError}.
  */
 export async function exportTree(
   client: MirrorClient,
   leaves: ReadonlyMap<string, Leaf>,
   to: { readonly directory: string } & ExportProgress,
 ): Promise<ExportResult> {
-  const { directory } = to;
-  const partName = partDirectory([...leaves.keys()].map((path) => path.split("/")[0] ?? ""));
-  const findCollisions = (): Collisions | undefined => {
-    const groups = exportCollisions(leaves.keys());
-    return groups[0] && { first: groups[0], count: groups.length };
-  };
-  const { result } = await withTarget({ directory, partName, findCollisions }, (openTarget) =>
-    fillTarget({ client, leaves, target: openTarget(), progress: to }),
-  );
-  return result;
+  const [only] = leaves.size === 1 ? leaves.keys() : [];
+  return copyLeaves(client, leaves, { ...to, only });
+}
+
+/** Like {@link exportTree}, with control over the ownership of the directory. */
+export function copyLeaves(
+  client: MirrorClient,
+  leaves: ReadonlyMap<string, Leaf>,
+  to: { readonly directory: string } & ExportProgress & DestinationOptions,
+): Promise<ExportResult> {
+  return withDestination(to.directory, to, async (destination) => {
+    const groups = destination.distinguishesNames() ? [] : exportCollisions(leaves.keys());
+    refuseCollisions(groups[0] && { first: groups[0], count: groups.length });
+    const result = await fillTarget({
+      client,
+      leaves,
+      target: new Target(destination),
+      progress: to,
+    });
+    // Other partial files may belong to other leaves.
+    if (to.only !== undefined) destination.discard({ keepsPartial: false });
+    return result;
+  });
 }
 
 /** Groups of paths that differ only in case or Unicode form: the first group, and their number. */
 export interface Collisions {
   readonly first: readonly string[];
   readonly count: number;
-}
-
-/**
- * Creates a directory, refuses names that collide in it, runs `work`, and cleans up. `isPlain` tells whether a later
- * export of only the changes is safe: no name can collide with another, or with the directory for unfinished files.
- */
-export async function withTarget<T>(
-  to: {
-    readonly directory: string;
-    readonly partName: string;
-    readonly findCollisions: () => Collisions | undefined;
-  },
-  work: (openTarget: (onFile?: OnFile) => Target) => Promise<T>,
-): Promise<{ readonly result: T; readonly isPlain: boolean }> {
-  const { directory, partName } = to;
-  await mkdir(directory, { recursive: true });
-  const target = new Target(directory, partName);
-  try {
-    const distinguishesNames = await target.distinguishesNames();
-    if (!distinguishesNames) refuseCollisions(to.findCollisions());
-    const result = await work((onFile) => new Target(directory, partName, onFile));
-    return { result, isPlain: distinguishesNames && partName === defaultPartDirectory };
-  } finally {
-    await target.close();
-  }
-}
-
-/** Whether a path is below the directory for unfinished files. */
-export function isUnfinished(path: string): boolean {
-  return /^\.smalti-part_*\//.test(path);
-}
-
-/** Returns a name for the directory for unfinished files that is not among the names at the top of a tree. */
-export function partDirectory(names: Iterable<string>): string {
-  const topNames = new Set(names);
-  let name = defaultPartDirectory;
-  while (topNames.has(name)) name += "_";
-  return name;
 }
 
 /** A leaf that is not known to be in a target. */
@@ -185,7 +160,7 @@ async function writeLeaves(
   await poolOf(client).sources.hints.during(byDigest, async () => {
     await writeAll(client.smallBlobs([...small]));
     if (medium.size >= mediumFilesMin) {
-      const resumable = await target.partialNames();
+      const resumable = target.partialNames();
       await writeAll(
         client.mediumBlobs(new Map([...medium].filter(([digest]) => !resumable.has(digest)))),
       );
@@ -197,7 +172,7 @@ async function writeLeaves(
   });
   for (const [path, leaf] of missing) {
     if (leaf.kind !== "link") continue;
-    await target.link(path, leaf.target);
+    target.link(path, leaf.target);
     count(0);
   }
 }
@@ -215,14 +190,15 @@ async function prepareLeaves(
       await setImmediate();
       yieldAtMs = performance.now() + yieldIntervalMs;
     }
-    await target.prepare(path);
+    target.prepare(path);
     if (leaf.kind === "file" && (await target.has(path, leaf))) onUnchanged(leaf);
     else missing[writeRank(path, leaf)]?.push([path, leaf]);
   }
   return missing;
 }
 
-function refuseCollisions(collisions: Collisions | undefined): void {
+/** Throws NAMES_COLLIDE if there are any. */
+export function refuseCollisions(collisions: Collisions | undefined): void {
   if (collisions === undefined) return;
   const { first, count } = collisions;
   const others = count > 1 ? ` (and ${count - 1} more such groups)` : "";

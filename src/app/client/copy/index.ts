@@ -1,5 +1,5 @@
 /**
- * Makes a local directory equal to a directory of a tree.
+ * Makes a local directory equal to a directory of a tree. Start with `update-copy.ts`.
  *
  * 1. Plan: compare both, and change nothing (`copy-plan.ts`).
  * 2. Remove obstacles: files that are taken down, or in the way (`obstacles.ts`).
@@ -8,19 +8,9 @@
  * 5. Delete the files that the tree lacks.
  */
 
-export { applyPlan } from "./apply-plan.ts";
 export { compareLocal } from "./compare-local.ts";
-export { CopyIndex } from "./copy-index.ts";
-export {
-  type CopyGoal,
-  CopyPlan,
-  planCopyChanges,
-  planWholeCopy,
-  type WithheldFile,
-} from "./copy-plan.ts";
-export { CopyRecord, type CopyState } from "./copy-record.ts";
-export { ExportError } from "./export-target.ts";
-export { type ExportResult, exportTree } from "./export-tree.ts";
-export { findObstacles } from "./obstacles.ts";
+export type { WithheldFile } from "./copy-plan.ts";
+export { copyLeaves, type ExportResult, exportTree } from "./export-tree.ts";
 export { pairDirectories } from "./pair-directories.ts";
+export { type CopyOptions, type CopyResult, progressOf, updateCopy } from "./update-copy.ts";
 export { contentRank, isIndexPath, writeRank } from "./write-rank.ts";

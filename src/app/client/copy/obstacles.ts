@@ -1,7 +1,7 @@
 import { join } from "node:path";
+import { lstatIfPresent } from "../directory/index.ts";
 import { directoriesAbove, LocalPaths } from "../local/index.ts";
 import type { CopyPlan } from "./copy-plan.ts";
-import { lstatIfAny } from "./export-target.ts";
 import { itemOf } from "./listing.ts";
 
 /**
@@ -11,7 +11,7 @@ import { itemOf } from "./listing.ts";
 export function findObstacles(plan: CopyPlan, directory: string): ReadonlySet<string> {
   const obstacles = new Set<string>();
   if (plan.extraneous.length === 0) return obstacles;
-  const blocked = new Set([plan.partName, ...conflicts(plan, directory)]);
+  const blocked = new Set(conflicts(plan, directory));
   for (const { path } of plan.withheld) blocked.add(path);
   for (const path of plan.extraneous)
     if (
@@ -47,7 +47,14 @@ function hasAlias(directory: string, path: string): boolean {
     path.normalize("NFC"),
     path.normalize("NFD"),
   ];
-  return spellings.some(
-    (other) => other !== path && lstatIfAny(join(directory, other)) !== undefined,
-  );
+  return spellings.some((other) => other !== path && exists(join(directory, other)));
+}
+
+function exists(path: string): boolean {
+  try {
+    return lstatIfPresent(path) !== undefined;
+  } catch {
+    // The other spelling may be too long, or lead through a file.
+    return false;
+  }
 }

@@ -3,7 +3,7 @@ import { accessSync, constants } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { compareText } from "../../../core/base/index.ts";
-import { type PathTest, readEntries, yieldIntervalMs } from "../local/index.ts";
+import { isScratchName, type PathTest, readEntries, yieldIntervalMs } from "../local/index.ts";
 import type { Listing } from "./listing.ts";
 
 /** A directory that a tree has, or a local directory, or both. */
@@ -64,13 +64,17 @@ function readLocal(directory: string, prefix: string, excludes: PathTest | undef
   for (const entry of readEntries(join(directory, prefix))) {
     const name = entry.name.toString();
     if (excludes?.(prefix + name, entry.isDirectory()) === true) continue;
-    if (name === "lost+found" && entry.isDirectory() && !isReadable(join(directory, prefix, name)))
-      continue;
+    if (entry.isDirectory() && isForeign(join(directory, prefix), name)) continue;
     if (typeof entry.name !== "string" && !isUtf8(entry.name)) unreadable.push(name);
     else if (entry.isDirectory()) below.push(`${prefix}${name}/`);
     else files.add(name);
   }
   return { files, unreadable, below };
+}
+
+/** Whether a directory belongs to a download or to the file system. */
+function isForeign(parent: string, name: string): boolean {
+  return isScratchName(name) || (name === "lost+found" && !isReadable(join(parent, name)));
 }
 
 /** Only root can read the `lost+found` at the top of a file system. */

@@ -7,5 +7,11 @@
 export { findMirror, type LinkedMirror, serversFor } from "./find-mirror.ts";
 export { KnownMirrors } from "./known-mirrors.ts";
 export { resolveTarget } from "./link-target.ts";
-export { type LinkOptions, type OpenedLink, openLink, readLink } from "./open-link.ts";
+export {
+  type LinkOptions,
+  type OpenedLink,
+  openLink,
+  openLinkView,
+  readLink,
+} from "./open-link.ts";
 export { isLink, type Link, parseLink } from "./parse-link.ts";

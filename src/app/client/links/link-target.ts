@@ -5,11 +5,11 @@ import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { parsePin, snapshotsTree } from "../../shared/api/index.ts";
 import { ConfigError, formatLink } from "../../shared/genesis/index.ts";
 import { AbsentError, type MirrorClient } from "../verify/index.ts";
-import { delayedHead } from "../waiting-period/index.ts";
+import { selectState, VerifiedView, type ViewOptions } from "../view/index.ts";
 import type { Link, Mount } from "./parse-link.ts";
 
 /** What a link names in the certified state. */
-export interface LinkTarget {
+interface LinkTarget {
   readonly head: VerifiedHead;
   /** Empty for the list of trees. */
   readonly tree: string;
@@ -23,30 +23,29 @@ const symlinksMax = 8;
 /** Verifies the state that a link names, by default the newest, and finds its path. Throws USAGE, NOT_FOUND. */
 export async function resolveTarget(
   client: MirrorClient,
-  {
-    link,
-    mount,
-    height,
-  }: { readonly link: Link; readonly mount: Mount; readonly height?: number | undefined },
-): Promise<LinkTarget> {
+  { link, mount }: { readonly link: Link; readonly mount: Mount },
+  { height, ignoreTakedowns }: ViewOptions,
+): Promise<VerifiedView> {
   refuseUnstatedPrefix(link, mount);
   const [first = "", ...rest] = mount.names;
-  const pinned = first.startsWith("@")
-    ? await pinnedHeight(client, first.slice(1), rest[0])
-    : undefined;
-  if (pinned !== undefined && (height ?? pinned) !== pinned)
+  const isPinned = first.startsWith("@");
+  const named = (isPinned ? rest : mount.names).join("/");
+  const state = await selectState(
+    client,
+    named,
+    isPinned ? await resolvePin(client, first.slice(1)) : { height },
+  );
+  const { head } = state;
+  if ((height ?? head.height) !== head.height)
     throw new ConfigError(
       "USAGE",
-      `the link names height ${pinned}, but --height is ${height}; remove one of them`,
+      `the link names height ${head.height}, but --height is ${height}; remove one of them`,
     );
-  const target = (pinned === undefined ? mount.names : rest).join("/");
-  const wanted = pinned ?? height;
-  const head = await (wanted === undefined
-    ? client.newestHead({ prefetch: target })
-    : client.head(wanted));
   if (link.mounts.length > 1) await refuseAmbiguousPrefix(client, head, mount);
-  const [tree = "", ...names] = target.split("/");
-  return { head, tree, path: await followSymlinks(client, { head, tree, path: names.join("/") }) };
+  const [tree = "", ...names] = named.split("/");
+  const path = await followSymlinks(client, { head, tree, path: names.join("/") });
+  const target = path === "" ? tree : `${tree}/${path}`;
+  return new VerifiedView(client, { ...state, target, requested: named, ignoreTakedowns });
 }
 
 /**
@@ -76,20 +75,22 @@ async function refuseAmbiguousPrefix(
       );
 }
 
-async function pinnedHeight(client: MirrorClient, text: string, tree = ""): Promise<number> {
+async function resolvePin(
+  client: MirrorClient,
+  text: string,
+): Promise<{ readonly height: number } | { readonly periodMs: number }> {
   const pin = parsePin(text);
   if (pin === undefined)
     throw new ConfigError(
       "USAGE",
       `@${text} in the link is not a height, a time, a waiting period such as -7d, or the name of a snapshot`,
     );
-  if (pin.kind === "height") return pin.height;
-  if (pin.kind === "delay") return (await delayedHead(client, tree, pin.periodMs)).height;
+  if (pin.kind === "height" || pin.kind === "delay") return pin;
   const height = await (pin.kind === "time"
     ? client.heightAt(pin.tsMs)
     : snapshotHeight(client, pin.name));
   if (height === 0) throw new AbsentError(`no height matches @${text}`);
-  return height;
+  return { height };
 }
 
 /** Returns 0 if the snapshot's file holds no height. */

@@ -3,13 +3,8 @@ import { CodedError } from "../../../core/base/index.ts";
 import { Ed25519Verifier } from "../../../core/crypto/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { LoadedNetwork } from "../../shared/genesis/index.ts";
-import {
-  AbsentError,
-  type LogWitnessOptions,
-  MarkFile,
-  MirrorClient,
-  NoticeBoard,
-} from "../verify/index.ts";
+import { type LogWitnessOptions, MarkFile, MirrorClient } from "../verify/index.ts";
+import type { VerifiedView, ViewOptions } from "../view/index.ts";
 import { findMirror, serversFor } from "./find-mirror.ts";
 import { resolveTarget } from "./link-target.ts";
 import { parseLink } from "./parse-link.ts";
@@ -40,12 +35,21 @@ export interface OpenedLink {
 
 /**
  * Opens `https://mirror.example/TREE/PATH#smalti=ID`: fetches the genesis, checks it against the identity, and verifies
- * the state. Throws USAGE, IDENTITY_UNKNOWN, IDENTITY_MISMATCH, NETWORK_SPLIT, and the errors of {@link MirrorClient}.
+ * the state. The client that it returns applies no takedown notice; `download` and {@link readLink} do.
+ * Throws USAGE, IDENTITY_UNKNOWN, IDENTITY_MISMATCH, NETWORK_SPLIT, and the errors of {@link MirrorClient}.
  */
-export async function openLink(
+export async function openLink(url: string, options: LinkOptions = {}): Promise<OpenedLink> {
+  const { network, view } = await openLinkView(url, options);
+  const { client, head, tree, path } = view;
+  return { network, client, head, tree, path };
+}
+
+/** Like {@link openLink}, for a reader that applies all rules. */
+export async function openLinkView(
   url: string,
-  { stateDirectory, ...freshness }: LinkOptions = {},
-): Promise<OpenedLink> {
+  { stateDirectory, ...freshness }: LinkOptions,
+  options: ViewOptions = {},
+): Promise<{ readonly network: LoadedNetwork; readonly view: VerifiedView }> {
   const link = parseLink(url);
   if (link.identity === undefined)
     throw new CodedError(
@@ -60,7 +64,7 @@ export async function openLink(
     servers: serversFor(mirror, network),
     ...(stateDirectory === undefined ? {} : { marks: new MarkFile(stateDirectory, network.group) }),
   });
-  return { network, client, ...(await resolveTarget(client, { link, mount })) };
+  return { network, view: await resolveTarget(client, { link, mount }, options) };
 }
 
 /**
@@ -71,21 +75,16 @@ export async function readLink(
   url: string,
   { bytesMax = 256 * 1024 * 1024, ...options }: LinkOptions & { readonly bytesMax?: number } = {},
 ): Promise<Buffer> {
-  const { client, head, tree, path } = await openLink(url, options);
-  const file = await client.entry(head, tree, path);
-  if (file.kind !== "file") throw new AbsentError(`${tree}/${path} is a ${file.kind}, not a file`);
-  // Notices apply to all heights, so a pinned link needs those of a later state.
-  const later = await client.head();
-  const notices = await NoticeBoard.open(client, later.height > head.height ? later : head);
-  await notices.refuseTakenDown(`${tree}/${path}`, file.digest);
+  const { view } = await openLinkView(url, options);
+  const file = await view.openFile();
   if (file.size > bytesMax)
     throw new CodedError(
       "TOO_LONG",
-      `${tree}/${path} has ${file.size} bytes; raise bytesMax, or save the file with openLink and exportTree`,
+      `${view.target} has ${file.size} bytes; raise bytesMax, or save the file with download`,
     );
   const content = Buffer.alloc(file.size);
   let length = 0;
-  await client.large(file, {
+  await view.client.large(file, {
     offset: async () => length,
     hash: async () => createHash("sha256").update(content.subarray(0, length)),
     write: async (piece) => {

@@ -21,10 +21,12 @@ export {
   scanFile,
   scanPaths,
 } from "./local-tree.ts";
-export { filesNeededToDelete, refuseMassDeletion } from "./mass-deletion.ts";
+export { defaultMaxDelete, filesNeededToDelete, refuseMassDeletion } from "./mass-deletion.ts";
 export { readLeaf, scanConcurrency } from "./read-leaf.ts";
+export { isWithin } from "./real-path.ts";
 export { type Extent, ScratchFile } from "./scratch-file.ts";
-export { excludedBy, type FilterRule } from "./select/filter-rules.ts";
+export { isScratchName, scratchName } from "./scratch-name.ts";
+export { excludedBy, type FilterRule, refuseExcludedFile } from "./select/filter-rules.ts";
 export { IgnoreFiles, ignoreFileName } from "./select/ignore-files.ts";
 export type { PathTest } from "./select/rsync-pattern.ts";
 export { isDefaultName, Selection } from "./select/selection.ts";

@@ -4,6 +4,8 @@ class TooManyDeletionsError extends Error {
   readonly code = "TOO_MANY_DELETIONS";
 }
 
+/** The share of the files that one run may delete, unless the user says otherwise. */
+export const defaultMaxDelete = 0.5;
 /** Number of deletions that is always allowed, whatever fraction of the tree it is. */
 const deletionsAlwaysAllowed = 10;
 

@@ -10,8 +10,10 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { MirrorClient } from "./read/mirror-client.ts";
+import { NoHonestServerError } from "./read/server-pool.ts";
 import { fetchDescents } from "./read/tree-queries.ts";
 import { walkRemoteChanges } from "./read/walk-remote-changes.ts";
+import { StaleError } from "./trust/high-water.ts";
 
 /** Finds the takedowns of many files. It fetches only the notices about their content. */
 export interface TakedownLookup {
@@ -46,9 +48,21 @@ export class NoticeBoard {
     this.root = root;
   }
 
-  /** Notices apply to all heights, so `head` should be the newest. Without one, the board is empty. */
+  /**
+   * Notices apply to all heights, so `head` should be the newest. Without one, the board is empty. It is never older
+   * than one that the client has opened before. Throws ROLLED_BACK if no server has that one.
+   */
   static async open(client: MirrorClient, head: VerifiedHead | undefined): Promise<NoticeBoard> {
-    return new NoticeBoard(client, await client.rootOf(head, noticesTree));
+    const root = head && (await client.noticesRoot(head));
+    if (root !== undefined && root !== (await client.rootOf(head, noticesTree)))
+      await client.fetchNodes([root]).catch((error: unknown) => {
+        if (!(error instanceof NoHonestServerError)) throw error;
+        throw new StaleError(
+          "ROLLED_BACK",
+          `the servers show height ${head?.height}, but this client has seen later takedown notices; add a current server with --from`,
+        );
+      });
+    return new NoticeBoard(client, root);
   }
 
   /** Returns all notices, oldest first. */

@@ -59,10 +59,10 @@ export class VerifiedHistory {
 export async function delayedHead(
   client: MirrorClient,
   tree: string,
-  periodMs: number,
+  { newest, periodMs }: { readonly newest: VerifiedHead; readonly periodMs: number },
 ): Promise<VerifiedHead> {
   const history = new VerifiedHistory(client);
-  const height = await history.view(await client.newestHead(), periodMs).heightOf(tree);
+  const height = await history.view(newest, periodMs).heightOf(tree);
   const head = height === 0 ? undefined : await history.head(height);
   if (head === undefined || (tree !== "" && (await client.rootOf(head, tree)) === undefined))
     throw new AbsentError(

@@ -1,9 +1,9 @@
 // Gives the pending paths of a tree their content: other files first, and then all indices in quick succession.
 
-import { lstatSync, lutimesSync, symlinkSync } from "node:fs";
+import { lutimesSync, symlinkSync } from "node:fs";
 import type { Digest } from "../../../core/base/index.ts";
 import { isInForce, type Leaf, type Notice, noticeCovers } from "../../../core/mirror/index.ts";
-import { contentRank, exportTree } from "../copy/index.ts";
+import { contentRank, copyLeaves } from "../copy/index.ts";
 import { locateContent, type MirrorClient, NoHonestServerError } from "../verify/index.ts";
 import { contentKey, type PathRecord } from "./ledger.ts";
 import { linkOrCopy, type StagingArea } from "./staging-area.ts";
@@ -110,7 +110,7 @@ async function download(
   files: ReadonlyMap<string, Leaf>,
 ): Promise<void> {
   if (files.size > 0)
-    totals.bytes += (await exportTree(client, files, { directory: staging.open() })).bytes;
+    totals.bytes += (await copyLeaves(client, files, { directory: staging.open() })).bytes;
 }
 
 /** All hosts may have erased a file before its notice was lifted. That must not hold up the rest of the tree. */
@@ -148,8 +148,7 @@ function place(placement: Placement, path: string): void {
     ledger.setSharedTime(content, sharedS);
   }
   lutimesSync(temporary, sharedS, sharedS);
-  const stored = { ...storedOf(lstatSync(temporary), content), timeS };
-  directory.moveIn(temporary, path);
+  const stored = { ...storedOf(directory.moveIn(temporary, path), content), timeS };
   saveRecord(tree, { ...record, stored, status: "current", order: 0 });
   totals.files++;
 }

@@ -6,7 +6,6 @@ import { pairDirectories } from "../copy/index.ts";
 import { batchesOf, refuseMassDeletion, ScratchFile, Spool } from "../local/index.ts";
 import { batchPaths, type PathRecord, type Stored } from "./ledger.ts";
 import { type ExportedTree, isIntact, readContentKey, schedule, storedOf } from "./stored-files.ts";
-import { stagingName } from "./tree-directory.ts";
 
 interface ScanOptions {
   /** A directory for long lists. */
@@ -48,7 +47,7 @@ async function listUnrecorded(
   into: Spool<string>,
 ): Promise<void> {
   const isOwn = (path: string): boolean =>
-    path === stagingName || (ownPaths.includes(path) && ledger.get(path) === undefined);
+    ownPaths.includes(path) && ledger.get(path) === undefined;
   let [total, extraneous] = [0, 0];
   for await (const { prefix, files } of pairDirectories(Readable.from([]), directory.root, {
     excludes: isOwn,

@@ -8,13 +8,13 @@ import {
   renameSync,
   rmSync,
   statSync,
-  unlinkSync,
 } from "node:fs";
 import { join } from "node:path";
 import type { Leaf } from "../../../core/mirror/index.ts";
+import { removeFile } from "../directory/index.ts";
+import { scratchName } from "../local/index.ts";
 import { contentKey } from "./ledger.ts";
 import { type ExportedTree, findCopy, readContentKey } from "./stored-files.ts";
-import { stagingName } from "./tree-directory.ts";
 
 /** A private directory with files that wait for their paths, named by content key. They survive a crash. */
 export class StagingArea {
@@ -26,7 +26,7 @@ export class StagingArea {
     this.#tree = tree;
     this.#root = isSameMount(stateDirectory, tree.directory.root)
       ? join(stateDirectory, `staging-${tree.name}`)
-      : tree.directory.pathOf(stagingName);
+      : tree.directory.pathOf(scratchName("export"));
   }
 
   /** Creates the directory, and returns its path. */
@@ -78,16 +78,12 @@ export class StagingArea {
   }
 }
 
-function removeFile(file: string): void {
-  if (lstatSync(file, { throwIfNoEntry: false }) !== undefined) unlinkSync(file);
-}
-
-/** Makes a hard link, or a copy if the file system has none or the file has too many. */
+/** Makes a hard link, or a copy if the file system is another one or has none, or if the file has too many. */
 export function linkOrCopy(source: string, destination: string): void {
   try {
     linkSync(source, destination);
   } catch (error) {
-    if (!/^(EMLINK|EPERM|ENOTSUP|ENOSYS)$/.test((error as NodeJS.ErrnoException).code ?? ""))
+    if (!/^(EMLINK|EXDEV|EPERM|ENOTSUP|ENOSYS)$/.test((error as NodeJS.ErrnoException).code ?? ""))
       throw error;
     copyFileSync(source, destination, constants.COPYFILE_FICLONE | constants.COPYFILE_EXCL);
   }
@@ -96,7 +92,7 @@ export function linkOrCopy(source: string, destination: string): void {
 function isSameMount(a: string, b: string): boolean {
   try {
     // Bind mounts share a device number. Linux compares the mounts before it looks for the file.
-    renameSync(join(a, "absent"), join(b, stagingName));
+    renameSync(join(a, "absent"), join(b, scratchName("export")));
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "EXDEV") return false;
   }

@@ -1,29 +1,14 @@
-import {
-  lstatSync,
-  mkdirSync,
-  realpathSync,
-  renameSync,
-  rmdirSync,
-  rmSync,
-  type Stats,
-  unlinkSync,
-} from "node:fs";
-import { join } from "node:path";
+import { lstatSync, mkdirSync, realpathSync, type Stats } from "node:fs";
 import type { Leaf } from "../../../core/mirror/index.ts";
-import { ExportError } from "../copy/index.ts";
-import { directoriesAbove } from "../local/index.ts";
+import { ExportError, LocalDirectory } from "../directory/index.ts";
 
-/** The directory for unfinished files at the top of a tree, if the state directory is on another file system. */
-export const stagingName = ".smalti-export";
 const pathBytesMax = process.platform === "linux" ? 4095 : 1023;
 
-/** The directory of one tree in a web root. No method follows a symbolic link, or changes anything outside it. */
-export class TreeDirectory {
-  readonly root: string;
-
+/** The directory of one tree in a web root. The tree replaces whatever is in its way. */
+export class TreeDirectory extends LocalDirectory {
   /** Creates the directory. The path of its parent must have no links. Throws UNSAFE_TARGET. */
-  constructor(root: string) {
-    this.root = root;
+  constructor(root: string, beforeChange?: () => void) {
+    super(root, { clears: "anything", beforeChange });
     if (lstatSync(root, { throwIfNoEntry: false }) === undefined) mkdirSync(root);
     const stat = lstatSync(root);
     if (!stat.isDirectory())
@@ -36,7 +21,6 @@ export class TreeDirectory {
 
   /** Returns why a leaf cannot be written safely, or `undefined` if it can. */
   refusal(path: string, leaf: Leaf): string | undefined {
-    if (path.split("/")[0] === stagingName) return "its name is reserved for unfinished files";
     if (Buffer.byteLength(this.pathOf(path)) > pathBytesMax)
       return "its path is too long for this system";
     if (leaf.kind === "file") return undefined;
@@ -45,51 +29,8 @@ export class TreeDirectory {
     return staysInside(path, leaf.target) ? undefined : "the link may lead out of the tree";
   }
 
-  pathOf(path: string): string {
-    return join(this.root, path);
-  }
-
-  /** Returns `undefined` if the path does not exist, or only through a link. */
-  stat(path: string): Stats | undefined {
-    const isReachable = directoriesAbove(path).every((parent) =>
-      this.#lstat(parent)?.isDirectory(),
-    );
-    return isReachable ? this.#lstat(path) : undefined;
-  }
-
-  /** Renames a file or link to a path, in place of whatever is in its way. */
-  moveIn(source: string, path: string): void {
-    for (const parent of directoriesAbove(path)) {
-      const stat = this.#lstat(parent);
-      if (stat?.isDirectory()) continue;
-      if (stat !== undefined) unlinkSync(this.pathOf(parent));
-      mkdirSync(this.pathOf(parent));
-    }
-    if (this.#lstat(path)?.isDirectory()) rmSync(this.pathOf(path), { recursive: true });
-    renameSync(source, this.pathOf(path));
-  }
-
-  /** Removes a file or link, and the directories that are then empty. Returns whether there was one. */
-  remove(path: string): boolean {
-    if (this.stat(path)?.isDirectory() !== false) return false;
-    unlinkSync(this.pathOf(path));
-    for (const parent of [...directoriesAbove(path)].reverse())
-      if (!this.removeIfEmpty(parent)) break;
-    return true;
-  }
-
-  /** Removes a directory. Returns false if it has entries, or is a mount point. */
-  removeIfEmpty(path: string): boolean {
-    try {
-      rmdirSync(this.pathOf(path));
-      return true;
-    } catch {
-      return false;
-    }
-  }
-
-  #lstat(path: string): Stats | undefined {
-    const stat = lstatSync(this.pathOf(path), { throwIfNoEntry: false });
+  protected override lstat(path: string): Stats | undefined {
+    const stat = super.lstat(path);
     if (stat !== undefined) this.#refuseAlias(this.pathOf(path), stat);
     return stat;
   }

@@ -4,7 +4,7 @@ import type { Digest } from "../../../core/base/index.ts";
 import { isPlainTreeName, type Notice } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { forEachConcurrent } from "../../shared/async/index.ts";
-import { ExportError } from "../copy/index.ts";
+import { ExportError, removeIfEmpty } from "../directory/index.ts";
 import {
   AbsentError,
   type MirrorClient,
@@ -169,7 +169,7 @@ export class WebRoot {
       )
         continue;
       for (const path of tracePaths(tracer)) tree.directory.remove(path);
-      tree.directory.removeIfEmpty("");
+      removeIfEmpty(tree.directory.root);
       this.#visited.delete(tree.name);
     }
     return removed;

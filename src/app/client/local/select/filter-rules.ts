@@ -1,3 +1,4 @@
+import { CodedError } from "../../../../core/base/index.ts";
 import { compileRsyncPattern, type PathTest } from "./rsync-pattern.ts";
 
 /** One `--include` or `--exclude`, with a pattern of rsync. */
@@ -35,4 +36,13 @@ export function inherited(matches: PathTest): PathTest {
     }
     return true;
   };
+}
+
+/** Throws USAGE if the filter excludes the single file that a command was given. */
+export function refuseExcludedFile(
+  name: string,
+  { filter }: { readonly filter?: readonly FilterRule[] | undefined },
+): void {
+  if (excludedBy(filter)(name, false))
+    throw new CodedError("USAGE", `--exclude leaves out ${name}, the only file; omit the option`);
 }

@@ -2,6 +2,7 @@ import { lstatSync, realpathSync, type Stats, statSync } from "node:fs";
 import { join } from "node:path";
 import { directoriesAbove } from "../directories-above.ts";
 import { LocalTreeError, toLocalTreeError } from "../local-error.ts";
+import { isScratchName } from "../scratch-name.ts";
 import { excludedBy, type FilterRule, inherited } from "./filter-rules.ts";
 import { IgnoreFiles } from "./ignore-files.ts";
 import { compileRsyncPattern, type PathTest } from "./rsync-pattern.ts";
@@ -100,5 +101,5 @@ function ignoredIn(root: string, { rules = [], onDefault }: SelectionOptions): P
 
 /** Whether a name is left out by default. */
 export function isDefaultName(name: string): boolean {
-  return defaultNames.includes(name);
+  return defaultNames.includes(name) || isScratchName(name);
 }

@@ -7,6 +7,7 @@ import {
   type Entry,
   type Leaf,
   leavesOf,
+  noticesTree,
   parsePath,
 } from "../../../../core/mirror/index.ts";
 import {
@@ -92,7 +93,7 @@ export class MirrorClient extends ContentClient {
   #seenS = 0;
   readonly #nodes: FetchedNodes;
   /** Resolves once the heads so far are compared and stored. */
-  #markUpdates: Promise<void> = Promise.resolve();
+  #markUpdates: Promise<unknown> = Promise.resolve();
 
   constructor(
     options: PoolOptions & {
@@ -183,7 +184,7 @@ export class MirrorClient extends ContentClient {
     const witnessed = this.#witnessed && (await this.#witnessed.upTo(newest));
     const names = prefetch?.split("/").filter((name) => name !== "");
     if (names !== undefined) this.#nodes.expect((witnessed ?? newest).trees, names);
-    await this.#admit(newest, witnessed?.height);
+    await this.#serialise(() => this.#checkAndStoreMark(newest, witnessed?.height));
     const age = { maxAgeS: this.#maxAgeS, seenS: this.#seenS, nowMs: await now };
     checkAge(newest, age);
     if (witnessed !== undefined) checkAge(witnessed, { ...age, confirmers: "the log witnesses" });
@@ -228,26 +229,57 @@ export class MirrorClient extends ContentClient {
    * is older than one seen before. Sends no request.
    */
   remember(state: VerifiedHead): Promise<void> {
-    const stored = this.#markUpdates.then(async () => {
+    return this.#serialise(async () => {
       const [mark, receipt] = [await this.#marks?.read(), markOf(state)];
       if (mark === undefined) await this.#marks?.write(receipt);
       else if (state.logSize > (mark.receipt ?? mark).logSize)
         await this.#marks?.write({ ...mark, receipt });
     });
-    this.#markUpdates = stored.catch(() => undefined);
-    return stored;
   }
 
   /**
-   * Checks a head against the high-water mark, and stores it before it is used. Calls are serialised: a concurrent call
-   * with an older head must not replace a newer mark.
+   * Returns the newest state that any server proves, however old it is.
+   * @internal
    */
-  #admit(head: VerifiedHead, witnessed: number | undefined): Promise<void> {
-    const admitted = this.#markUpdates.then(() => this.#checkAndStoreMark(head, witnessed));
-    this.#markUpdates = admitted.catch(() => undefined);
-    return admitted;
+  async latestHead(): Promise<VerifiedHead> {
+    const latest = (await this.#newestReported()) ?? (await this.#certifiedHead());
+    return this.#witnessed?.upTo(latest) ?? latest;
   }
 
+  /**
+   * Returns the root of the takedown notices at a state or, if this client has read later ones, of those.
+   * @internal
+   */
+  async noticesRoot(head: VerifiedHead): Promise<Digest | undefined> {
+    const root = await this.rootOf(head, noticesTree);
+    // A committee that has ended could have invented the state.
+    const isFromPastEpoch = head.logSize < (this.#trust.network.parent?.at.size ?? 0);
+    return this.#serialise(async () => {
+      const mark = (await this.#marks?.read()) ?? markOf(head);
+      const seen = mark.notices;
+      if (seen !== undefined && seen.height >= head.height) return seen.root;
+      if (root !== undefined && root !== seen?.root && !isFromPastEpoch)
+        await this.#marks?.write({ ...mark, notices: { root, height: head.height } });
+      return root ?? seen?.root;
+    });
+  }
+
+  /**
+   * The time by this client's clock, POSIX milliseconds.
+   * @internal
+   */
+  async nowMs(): Promise<number> {
+    return this.#clock?.nowMs() ?? Date.now();
+  }
+
+  /** Runs one change of the mark at a time: a concurrent call with an older head must not replace a newer mark. */
+  #serialise<T>(change: () => Promise<T>): Promise<T> {
+    const changed = this.#markUpdates.then(change);
+    this.#markUpdates = changed.catch(() => undefined);
+    return changed;
+  }
+
+  /** Checks a head against the high-water mark, and stores it before it is used. */
   async #checkAndStoreMark(head: VerifiedHead, witnessed: number | undefined): Promise<void> {
     if (this.#marks === undefined) return;
     const mark = await this.#marks.read();
@@ -263,7 +295,10 @@ export class MirrorClient extends ContentClient {
       );
     await Promise.all([mark?.receipt ?? [], mark ?? []].flat().map(compare));
     const witnessedHeight = advanceWitnessed(mark, witnessed);
-    const next = mark === undefined || isNewer(head, mark) ? markOf(head) : mark;
+    const next =
+      mark === undefined || isNewer(head, mark)
+        ? { ...markOf(head), ...(mark?.notices && { notices: mark.notices }) }
+        : mark;
     if (next.witnessedHeight !== witnessedHeight)
       await this.#marks.write({ ...next, witnessedHeight });
     else if (next !== mark) await this.#marks.write(next);

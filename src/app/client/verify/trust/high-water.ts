@@ -9,6 +9,7 @@ import {
   equalBytes,
   fail,
   fromBase64,
+  isDigest,
   ok,
   type Result,
   toBase64,
@@ -31,6 +32,8 @@ export interface HighWaterMark {
   readonly note: string;
   /** The newest height that was used under a policy of log witnesses. */
   readonly witnessedHeight?: number | undefined;
+  /** The root of the newest takedown notices that were read, and a height at which they held. */
+  readonly notices?: { readonly root: Digest; readonly height: number } | undefined;
   /** A later state, from a receipt. The next head must extend both, which saves a publisher one consistency proof. */
   readonly receipt?: Omit<HighWaterMark, "receipt"> | undefined;
 }
@@ -120,6 +123,7 @@ const markSchema = v.object({
   version: v.literal(1),
   ...markFields,
   witnessedHeight: v.optional(markFields.height),
+  notices: v.optional(v.object({ root: v.custom<Digest>(isDigest), height: markFields.height })),
   receipt: v.optional(v.object(markFields)),
 });
 

@@ -1,6 +1,14 @@
-import { parsePin } from "../../app/shared/api/index.ts";
-import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { splitTarget } from "./reading.ts";
+import { parsePin } from "../../shared/api/index.ts";
+import { ConfigError } from "../../shared/genesis/index.ts";
+
+/** Splits `TREE/path` at the first slash. Leading slashes, as in a URL, are ignored. */
+export function splitTarget(text: string): { readonly tree: string; readonly path: string } {
+  const target = text.replace(/^\/+/, "");
+  const slash = target.indexOf("/");
+  return slash < 0
+    ? { tree: target, path: "" }
+    : { tree: target.slice(0, slash), path: target.slice(slash + 1) };
+}
 
 /** Parses `@-7d[/TREE[/PATH]]`. Returns `undefined` for an argument without a waiting period. Throws USAGE. */
 export function parseDelayedTarget(

@@ -1,0 +1,11 @@
+/**
+ * Changes a user's directory, for `get`, `export` and the library. Start with `local-directory.ts`.
+ *
+ * - Only the path of the directory itself is trusted. Nothing below it is followed through a link.
+ * - A file is replaced only by a rename, so an error leaves the old one.
+ * - One run owns a destination (`destination.ts`), and keeps its unfinished files under a name that no tree can have.
+ */
+
+export { type DestinationOptions, OwnedDestination, withDestination } from "./destination.ts";
+export { ExportError } from "./export-error.ts";
+export { LocalDirectory, lstatIfPresent, removeFile, removeIfEmpty } from "./local-directory.ts";

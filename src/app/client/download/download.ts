@@ -1,0 +1,94 @@
+import { join } from "node:path";
+import type { Leaf } from "../../../core/mirror/index.ts";
+import { ConfigError } from "../../shared/genesis/index.ts";
+import {
+  type CopyOptions,
+  type CopyResult,
+  copyLeaves,
+  progressOf,
+  updateCopy,
+} from "../copy/index.ts";
+import { type LinkOptions, openLinkView } from "../links/index.ts";
+import { refuseExcludedFile } from "../local/index.ts";
+import type { MirrorClient } from "../verify/index.ts";
+import { openView, type VerifiedView, type ViewOptions } from "../view/index.ts";
+import { chooseDestination, type LocalPlace } from "./choose-destination.ts";
+
+/** What {@link download} reads, and how it treats local files. */
+export interface DownloadOptions extends CopyOptions, ViewOptions {
+  /** A directory, or the new name of a single file. Default: the target's last name, in the working directory. */
+  readonly to?: string | undefined;
+}
+
+/** What {@link download} did, and where. */
+export interface DownloadResult extends CopyResult, LocalPlace {
+  readonly height: number;
+}
+
+/** A download link, or a client with `TREE/PATH` or `@-7d/TREE/PATH`. */
+export type DownloadSource =
+  | string
+  | ({ readonly link: string } & LinkOptions)
+  | { readonly client: MirrorClient; readonly target: string };
+
+/**
+ * Downloads a file or a directory as `smalti get` does, with takedowns, waiting periods and the limit on deletions.
+ * After any error, each file has its old or its new content. Throws NOT_FOUND, TAKEN_DOWN, DESTINATION_BUSY,
+ * UNSAFE_TARGET, NAMES_COLLIDE, TOO_MANY_DELETIONS, and the errors of {@link MirrorClient}.
+ */
+export async function download(
+  source: DownloadSource,
+  options: DownloadOptions = {},
+): Promise<DownloadResult> {
+  if (typeof source === "string") return download({ link: source }, options);
+  options.signal?.throwIfAborted();
+  const view =
+    "link" in source
+      ? (await openLinkView(source.link, source, options)).view
+      : await openView(source.client, source.target, options);
+  return downloadView(view, options).catch((error: unknown) => {
+    options.signal?.throwIfAborted();
+    throw error;
+  });
+}
+
+/** Like {@link download}, for a target that is open. */
+export async function downloadView(
+  view: VerifiedView,
+  options: Omit<DownloadOptions, keyof ViewOptions>,
+): Promise<DownloadResult> {
+  const { client, target } = view;
+  if (view.tree === "")
+    throw new ConfigError("USAGE", "name a tree to download; smalti ls lists the trees");
+  const entry = await view.open();
+  const place = chooseDestination(view, entry, options.to);
+  const result =
+    entry.kind === "directory"
+      ? await updateCopy(
+          { client, target, root: entry.root, notices: await view.notices() },
+          place.directory,
+          options,
+        )
+      : await downloadLeaf(view, { ...place, leaf: entry }, options);
+  return { height: view.head.height, ...place, ...result };
+}
+
+async function downloadLeaf(
+  view: VerifiedView,
+  { directory, name, leaf }: LocalPlace & { readonly leaf: Leaf },
+  options: CopyOptions,
+): Promise<CopyResult> {
+  refuseExcludedFile(view.name, options);
+  let waits = 0;
+  const result = await copyLeaves(view.client, new Map([[name, leaf]]), {
+    directory,
+    only: name,
+    onBytes: progressOf(leaf.kind === "file" ? leaf.size : 0, options),
+    onBusy: () => {
+      options.signal?.throwIfAborted();
+      if (waits++ === 0)
+        options.onWarning?.(`waiting for another download of ${join(directory, name)}`);
+    },
+  });
+  return { ...result, extraneous: 0, withheld: 0, isPartial: false };
+}
