@@ -194,6 +194,7 @@ await build({
     // Worker modules. The code that starts them looks for them in its own directory.
     "state-writer": "dist/src/io/storage/state-writer.js",
     "hash-file": "dist/src/app/client/local/hash-file.js",
+    "check-ledger": "dist/src/app/client/web-root/check-ledger.js",
     worker: "dist/sim/worker.js",
   },
   splitting: true,

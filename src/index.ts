@@ -67,6 +67,11 @@ export {
   NoHonestServerError,
   StaleError,
 } from "./app/client/verify/index.ts";
+export {
+  exportWebRoot,
+  type WebRootExportOptions,
+  type WebRootUpdate,
+} from "./app/client/web-root/index.ts";
 export { type Config, loadGenesis, version } from "./app/host/config/index.ts";
 export { type RunningNode, startNode } from "./app/host/node/index.ts";
 export { createTestnet, type Testnet, type TestnetOptions } from "./app/host/setup/index.ts";

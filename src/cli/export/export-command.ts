@@ -1,10 +1,14 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { exportWebRoot, type WebRootUpdate } from "../../app/client/web-root/index.ts";
+import { version } from "../../app/host/config/index.ts";
 import { metadataNames } from "../../app/shared/static-layout/index.ts";
+import { bytesText } from "../../core/base/index.ts";
 import { bwlimitOption, withBwlimit } from "../lib/bwlimit.ts";
-import { secondsFlag, withOutput, withTrust } from "../lib/context.ts";
+import { pc } from "../lib/colours.ts";
+import { secondsFlag, stateDirectory, withOutput, withTrust } from "../lib/context.ts";
 import { maxDeleteOption } from "../lib/max-delete-flag.ts";
-import { maxAgeOption } from "../trees/reading.ts";
-import { Exporter } from "./exporter.ts";
+import { printEvent, printLine, printStderr } from "../lib/output.ts";
+import { checkOf, maxAgeOption } from "../trees/reading.ts";
 import { type ExportFlags, openExport } from "./open-export.ts";
 
 /** `smalti export`: keeps a web root current, so that any web server is a verifiable mirror. */
@@ -71,13 +75,33 @@ async function runExport(
   link: string | undefined,
   flags: ExportFlags,
 ): Promise<void> {
-  const opened = await openExport(directory, link, flags);
-  try {
-    const exporter = new Exporter(opened, flags);
-    await (flags.follow === true ? exporter.follow() : exporter.once()).finally(() =>
-      exporter.close(),
-    );
-  } finally {
-    await opened.lock.release();
-  }
+  const source = await openExport(directory, link, flags);
+  const { follow, maxDelete, hook, metadataName, trace } = flags;
+  // An export may end at any moment.
+  if (follow === true)
+    for (const signal of ["SIGTERM", "SIGINT"] as const)
+      process.once(signal, () => process.exit(0));
+  await exportWebRoot({
+    ...source,
+    directory,
+    follow,
+    maxDelete,
+    hook,
+    metadataName,
+    stateDirectory: stateDirectory(flags),
+    keepDeletedMs: flags.keepDeleted * 1000,
+    check: checkOf(flags),
+    tracer: trace === undefined ? undefined : { host: trace, creator: `smalti ${version}` },
+    onWarning: printStderr,
+    onUpdate:
+      flags.output === "json"
+        ? (update) => printEvent({ event: "exported", ...update })
+        : printUpdate,
+  });
+}
+
+function printUpdate({ height, directory, files, deleted, bytes }: WebRootUpdate): void {
+  printLine(
+    `${pc.green("exported")} height ${height} to ${directory}: ${files} files written or adopted, ${deleted} deleted, ${bytesText(bytes)} fetched`,
+  );
 }

@@ -147,7 +147,9 @@ async function order(
     throw new CodedError(fault.code, `${fault.detail}; ${await passOn(notice, options)}`);
   if (fault !== undefined) throw new CodedError(fault.code, fault.detail);
   if (options.dryRun === true) return undefined;
-  const { height } = (await submitNotice(trust, client.servers, notice)).verified;
+  const { height, state } = (await submitNotice(trust, client.servers, notice)).verified;
+  // The client remembers the notices that it reads. The takedown is decided, whether or not that works.
+  await NoticeBoard.open(client, state).catch(() => undefined);
   if ((await board.about(subject.content)).every(({ id }) => id !== notice.id)) return height;
   throw new CodedError(
     "USAGE",

@@ -20,7 +20,7 @@ import { fetchVerified, genesisOf, lookUpVerified } from "../../../src/app/clien
 import { exportTree } from "../../../src/app/client/copy/index.ts";
 import { findMirror, parseLink } from "../../../src/app/client/links/index.ts";
 import { MirrorClient, streamChunksOf } from "../../../src/app/client/verify/index.ts";
-import { MetadataWriter } from "../../../src/app/client/web-root/index.ts";
+import { MetadataWriter } from "../../../src/app/client/web-root/proofs/metadata-writer.ts";
 import { openLight } from "../../../src/app/host/light/index.ts";
 import {
   encodeRecord,

@@ -94,7 +94,7 @@ describe("smalti export", () => {
       /--tree blog/,
     );
     assert.equal(readFileSync(join(root, "blog/index.html"), "utf8"), "mine");
-    assert.deepEqual(readdirSync(root).sort(), [".smalti", "blog"]);
+    assert.deepEqual(readdirSync(root).sort(), [".smalti", ".smalti-export", "blog"]);
   });
 
   test("it adopts what is right, repairs what is not, and deletes after the grace period", async () => {
@@ -189,7 +189,7 @@ describe("smalti export", () => {
     assert.deepEqual(
       [readdirSync(root).sort(), names()],
       [
-        [".smalti", "killed"],
+        [".smalti", ".smalti-export", "killed"],
         ["dists", "pool"],
       ],
     );
@@ -311,7 +311,13 @@ describe("smalti export", () => {
       "--metadata-name",
       "_smalti",
     );
-    assert.deepEqual([readdirSync(root).sort(), names()], [["_smalti", "mounted"], ["a"]]);
+    assert.deepEqual(
+      [readdirSync(root).sort(), names()],
+      [
+        [".smalti-export", "_smalti", "mounted"],
+        [".smalti-export", "a"],
+      ],
+    );
     await failureOf(net.run("export", root, "--metadata-name", ".smalti"), 2, /rename it/);
   });
 

@@ -8,4 +8,11 @@
 
 export { type DestinationOptions, OwnedDestination, withDestination } from "./destination.ts";
 export { ExportError } from "./export-error.ts";
-export { LocalDirectory, lstatIfPresent, removeFile, removeIfEmpty } from "./local-directory.ts";
+export {
+  LocalDirectory,
+  lstatIfPresent,
+  removeFile,
+  removeIfEmpty,
+  syncPath,
+} from "./local-directory.ts";
+export { tryLockFile } from "./lock-file.ts";

@@ -23,6 +23,8 @@ export interface LinkOptions {
 export interface OpenedLink {
   /** The network as of its genesis. */
   readonly network: LoadedNetwork;
+  /** The text of its genesis file. */
+  readonly genesis: string;
   /** Queries the link's mirror, and then the writers. */
   readonly client: MirrorClient;
   /** The state that the link pins, or else the newest. */
@@ -39,9 +41,9 @@ export interface OpenedLink {
  * Throws USAGE, IDENTITY_UNKNOWN, IDENTITY_MISMATCH, NETWORK_SPLIT, and the errors of {@link MirrorClient}.
  */
 export async function openLink(url: string, options: LinkOptions = {}): Promise<OpenedLink> {
-  const { network, view } = await openLinkView(url, options);
+  const { network, genesis, view } = await openLinkView(url, options);
   const { client, head, tree, path } = view;
-  return { network, client, head, tree, path };
+  return { network, genesis, client, head, tree, path };
 }
 
 /** Like {@link openLink}, for a reader that applies all rules. */
@@ -49,7 +51,7 @@ export async function openLinkView(
   url: string,
   { stateDirectory, ...freshness }: LinkOptions,
   options: ViewOptions = {},
-): Promise<{ readonly network: LoadedNetwork; readonly view: VerifiedView }> {
+): Promise<Pick<OpenedLink, "network" | "genesis"> & { readonly view: VerifiedView }> {
   const link = parseLink(url);
   if (link.identity === undefined)
     throw new CodedError(
@@ -64,7 +66,11 @@ export async function openLinkView(
     servers: serversFor(mirror, network),
     ...(stateDirectory === undefined ? {} : { marks: new MarkFile(stateDirectory, network.group) }),
   });
-  return { network, view: await resolveTarget(client, { link, mount }, options) };
+  return {
+    network,
+    genesis: mount.text,
+    view: await resolveTarget(client, { link, mount }, options),
+  };
 }
 
 /**

@@ -23,7 +23,7 @@ export {
 } from "./local-tree.ts";
 export { defaultMaxDelete, filesNeededToDelete, refuseMassDeletion } from "./mass-deletion.ts";
 export { readLeaf, scanConcurrency } from "./read-leaf.ts";
-export { isWithin } from "./real-path.ts";
+export { isWithin, realPath } from "./real-path.ts";
 export { type Extent, ScratchFile } from "./scratch-file.ts";
 export { isScratchName, scratchName } from "./scratch-name.ts";
 export { excludedBy, type FilterRule, refuseExcludedFile } from "./select/filter-rules.ts";

@@ -1,10 +1,12 @@
 /**
- * Keeps the trees of a web root current as plain files, for `smalti export`. Start with `web-root.ts`.
+ * Keeps the trees of a web root current as plain files, for `smalti export`. Start with `export-web-root.ts`, and then
+ * `exporter.ts`, which has the steps of an update.
  *
- * A private ledger (`ledger.ts`) says what each path should hold and what it does hold. An update records the changes
- * of a tree in it (`record-changes.ts`), and then works off the pending paths (`place-files.ts`), so a later run can
- * continue after a crash. `scan-files.ts` corrects the ledger from the disk.
+ * The web root records what belongs to the export (`ownership.ts`). A private ledger (`ledger.ts`) caches what each path
+ * should hold and what it does hold. An update records the changes of a tree in it (`record-changes.ts`), and then works
+ * off the pending paths (`place-files.ts`), so a later run can continue after a crash. `scan-files.ts` corrects the
+ * ledger from the disk. `proofs/` writes the metadata of a static mirror.
  */
 
-export { MetadataWriter } from "./proofs/metadata-writer.ts";
-export { type UpdateTotals, WebRoot } from "./web-root.ts";
+export type { WebRootExportOptions, WebRootUpdate } from "./export-options.ts";
+export { checkWebRoot, exportWebRoot } from "./export-web-root.ts";

@@ -41,6 +41,8 @@ export interface TreeState {
   readonly generation: number;
   /** The root of the takedown notices that were applied. */
   readonly notices?: Digest | undefined;
+  /** Whether the records have ever been compared with the directory. */
+  readonly isScanned?: boolean;
   /** Whether the last update ran to its end. */
   readonly isComplete: boolean;
 }
@@ -72,12 +74,12 @@ export class Ledger {
     this.#database = open({ path: directory, encoding: "json", noSubdir: false });
   }
 
-  /** `network` is the identity of the exported network, and `announced` the state that the hook last ran for. */
-  get(name: "network" | "announced"): string | undefined {
+  /** `network` is the identity of the exported network, and `id` that of the ledger. */
+  get(name: "network" | "id"): string | undefined {
     return this.#database.get(`setting|${name}`) as string | undefined;
   }
 
-  set(name: "network" | "announced", value: string): void {
+  set(name: "network" | "id", value: string): void {
     if (this.get(name) !== value) this.#database.putSync(`setting|${name}`, value);
   }
 

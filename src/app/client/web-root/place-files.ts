@@ -21,6 +21,7 @@ export interface Placement {
   readonly tree: ExportedTree;
   readonly client: MirrorClient;
   readonly staging: StagingArea;
+  readonly signal: AbortSignal | undefined;
   /** The takedown notices by content, lifted or not. */
   readonly notices: ReadonlyMap<Digest, readonly Notice[]>;
   readonly onOmitted: (omission: Omission) => void;
@@ -106,11 +107,16 @@ function omissionOf({ tree, notices }: Placement, path: string, leaf: Leaf): Omi
 }
 
 async function download(
-  { client, staging, totals }: Placement,
+  { client, staging, totals, signal }: Placement,
   files: ReadonlyMap<string, Leaf>,
 ): Promise<void> {
   if (files.size > 0)
-    totals.bytes += (await copyLeaves(client, files, { directory: staging.open() })).bytes;
+    totals.bytes += (
+      await copyLeaves(client, files, {
+        directory: staging.open(),
+        onBytes: () => signal?.throwIfAborted(),
+      })
+    ).bytes;
 }
 
 /** All hosts may have erased a file before its notice was lifted. That must not hold up the rest of the tree. */

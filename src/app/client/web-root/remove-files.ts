@@ -1,7 +1,24 @@
 // How files leave a web root: after a grace period, or at once by a takedown.
 
 import { isInForce, type Notice, noticeCovers } from "../../../core/mirror/index.ts";
+import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { type ExportedTree, removeStored } from "./stored-files.ts";
+
+/** Writers renew their lease every minute. */
+const unconfirmedMsMax = 60_000;
+
+/** Bounds on the current time, POSIX milliseconds. A grace period starts at the latest, and ends by the earliest. */
+export interface Moment {
+  readonly earliestMs: number;
+  readonly latestMs: number;
+}
+
+/** Bounds a clock by what the writers have signed, so that it shortens no grace period by more than a minute. */
+export function momentOf({ tsMs, leaseS }: VerifiedHead, clockMs: number): Moment {
+  const confirmedMs = Math.max(tsMs, leaseS * 1000);
+  const latestMs = Math.max(confirmedMs, clockMs);
+  return { earliestMs: Math.min(latestMs, confirmedMs + unconfirmedMsMax), latestMs };
+}
 
 /** Removes what the notices cover, including files that are in their grace period. Returns their number. */
 export function removeTakenDown(tree: ExportedTree, notices: readonly Notice[]): number {
@@ -17,9 +34,12 @@ export function removeTakenDown(tree: ExportedTree, notices: readonly Notice[]):
 }
 
 /** Removes the files whose grace period of `keepMs` has ended. Returns their number. */
-export function removeExpired(tree: ExportedTree, keepMs: number): number {
+export function removeExpired(tree: ExportedTree, keepMs: number, now: Moment): number {
   let removed = 0;
-  for (const batch of tree.ledger.withStatus("deleted", Date.now() - keepMs))
+  for (const batch of tree.ledger.withStatus(
+    "deleted",
+    keepMs === 0 ? undefined : now.earliestMs - keepMs,
+  ))
     tree.ledger.transact(batch, (record) => {
       removed += Number(removeStored(tree, record));
     });
@@ -27,9 +47,9 @@ export function removeExpired(tree: ExportedTree, keepMs: number): number {
 }
 
 /** Starts the grace period of the paths that have left the tree. Call it once no index in the web root names them. */
-export function startGracePeriods({ ledger }: ExportedTree): void {
+export function startGracePeriods({ ledger }: ExportedTree, now: Moment): void {
   for (const batch of ledger.withStatus("leaving"))
     ledger.transact(batch, (record) =>
-      ledger.put({ ...record, status: "deleted", order: Date.now() }),
+      ledger.put({ ...record, status: "deleted", order: now.latestMs }),
     );
 }

@@ -21,12 +21,14 @@ export class StagingArea {
   readonly #tree: ExportedTree;
   readonly #root: string;
 
-  /** It is below `stateDirectory`, where nothing is served, if files can be renamed from there into the tree. */
-  constructor(tree: ExportedTree, stateDirectory: string) {
+  /** It is below the first of `parents` from which files can be renamed into the tree, or else in the tree. */
+  constructor(tree: ExportedTree, parents: readonly string[]) {
     this.#tree = tree;
-    this.#root = isSameMount(stateDirectory, tree.directory.root)
-      ? join(stateDirectory, `staging-${tree.name}`)
-      : tree.directory.pathOf(scratchName("export"));
+    const parent = parents.find((one) => isSameMount(one, tree.directory.root));
+    this.#root =
+      parent === undefined
+        ? tree.directory.pathOf(scratchName("export"))
+        : join(parent, `staging-${tree.name}`);
   }
 
   /** Creates the directory, and returns its path. */

@@ -10,11 +10,14 @@ import {
   type MirrorClient,
   NoHonestServerError,
   NoticeBoard,
+  trustOfHead,
 } from "../verify/index.ts";
-import { Ledger } from "./ledger.ts";
+import type { Ledger } from "./ledger.ts";
+import { type Ownership, ownDirectoryName, positionOf } from "./ownership.ts";
 import { addFiles, type Omission, type Placement, replaceFiles } from "./place-files.ts";
 import { recordChanges } from "./record-changes.ts";
-import { removeExpired, removeTakenDown, startGracePeriods } from "./remove-files.ts";
+import type { Records } from "./records.ts";
+import { type Moment, removeExpired, removeTakenDown, startGracePeriods } from "./remove-files.ts";
 import { scanFiles } from "./scan-files.ts";
 import { StagingArea } from "./staging-area.ts";
 import { type ExportedTree, schedule } from "./stored-files.ts";
@@ -23,16 +26,15 @@ import { TreeDirectory } from "./tree-directory.ts";
 
 interface WebRootOptions {
   readonly client: MirrorClient;
-  /** The identity of the network. */
-  readonly network: string;
+  readonly ownership: Ownership;
+  readonly records: Records;
+  readonly signal: AbortSignal | undefined;
   /** An existing directory, by a path without links. */
   readonly directory: string;
   /** An existing private directory outside it, which no other process uses. */
   readonly stateDirectory: string;
   /** Default: all trees. */
   readonly trees: readonly string[] | undefined;
-  /** The trees that the directory has proofs for, if it has any proofs. Unlike the ledger, they stay with it. */
-  readonly earlierTrees: readonly string[] | undefined;
   /** How the first update checks the files that earlier runs left. */
   readonly check: "none" | "metadata" | "content";
   readonly keepDeletedMs: number;
@@ -62,7 +64,8 @@ const retryMs = 60_000;
 
 /** The trees of a web root. */
 export class WebRoot {
-  readonly ledger: Ledger;
+  readonly #ledger: Ledger;
+  readonly #ownDirectory: string;
   readonly #options: WebRootOptions;
   /** The trees that this process has checked against the disk, or reported as omitted. Bound: the network's trees. */
   readonly #visited = new Map<string, "checked" | "omitted">();
@@ -72,17 +75,43 @@ export class WebRoot {
   readonly #notices = new Map<Digest, Notice[]>();
   #noticesRoot: Digest | undefined;
 
-  /** Throws UNSAFE_TARGET if the directory belongs to another network. */
   constructor(options: WebRootOptions) {
     this.#options = options;
-    this.ledger = new Ledger(join(options.stateDirectory, "ledger.v1"));
-    const owner = this.ledger.get("network") ?? options.network;
-    if (owner === options.network) return;
-    void this.ledger.close();
-    throw new ExportError(
-      "UNSAFE_TARGET",
-      `${options.directory} is an export of another network, ${owner}; choose another directory, or remove ${options.stateDirectory} to replace its trees`,
-    );
+    this.#ledger = options.records.ledger;
+    this.#ownDirectory = join(options.directory, ownDirectoryName);
+  }
+
+  /** The trees whose directories belong to the export. */
+  get trees(): readonly string[] {
+    return this.#options.ownership.claim?.trees ?? this.#ledger.trees;
+  }
+
+  /** `undefined` before the first update. */
+  get #network(): string | undefined {
+    return this.#options.ownership.claim?.network ?? this.#ledger.get("network");
+  }
+
+  /**
+   * Records that these trees are about to be written from a state. Throws ROLLED_BACK, and UNSAFE_TARGET if the directory
+   * belongs to another network.
+   */
+  async claim(newest: VerifiedHead, names: readonly string[]): Promise<void> {
+    const { directory, stateDirectory, ownership, records } = this.#options;
+    const { group: network } = trustOfHead(newest).network;
+    if ((this.#network ?? network) !== network)
+      throw new ExportError(
+        "UNSAFE_TARGET",
+        `${directory} is an export of another network, ${this.#network}; choose another directory, or remove ${ownership.claim ? this.#ownDirectory : stateDirectory} to replace its trees`,
+      );
+    ownership.refuseRollback(newest);
+    const trees = [...new Set([...this.trees, ...names])];
+    await ownership.save({
+      network,
+      trees,
+      ledger: records.id,
+      newest: positionOf(newest.note, newest.height),
+    });
+    this.#ledger.set("id", records.id);
   }
 
   /** Returns the trees to export at either state, including those that the network has deleted. Throws NOT_FOUND. */
@@ -90,7 +119,7 @@ export class WebRoot {
     const { client, trees } = this.#options;
     const listed = [...(await client.list(head.trees)), ...(await client.list(delayed.trees))];
     const present = listed.map(({ name }) => name).filter(isPlainTreeName);
-    const known = new Set(this.ledger.trees);
+    const known = new Set(this.trees);
     const all = new Set([...present, ...known]);
     if (trees === undefined)
       return [...all].filter((name) => known.has(name) || this.#mayClaim(name)).sort();
@@ -105,8 +134,8 @@ export class WebRoot {
   /** A publisher must not take over a directory of the operator by creating a tree with its name. */
   #mayClaim(name: string): boolean {
     const path = join(this.#options.directory, name);
-    const isFirstRun = this.ledger.get("network") === undefined;
-    const mayAdopt = this.#options.earlierTrees?.includes(name) ?? true;
+    const isFirstRun = this.#network === undefined;
+    const mayAdopt = this.#options.ownership.provenTrees?.includes(name) ?? true;
     if ((isFirstRun && mayAdopt) || lstatSync(path, { throwIfNoEntry: false }) === undefined)
       return true;
     const detail = `${path} exists, and is not part of this export; to replace it, run once with --tree ${name} and your other trees`;
@@ -128,56 +157,73 @@ export class WebRoot {
         totals.deleted += this.#applyNotices(tree);
   }
 
-  /** The first half of an update: writes the new files. Adds to `totals`. */
-  async add(head: VerifiedHead, names: readonly string[], totals: UpdateTotals): Promise<void> {
+  /** Finds the paths that need work. Adds to `totals`. */
+  async plan(head: VerifiedHead, names: readonly string[], totals: UpdateTotals): Promise<void> {
     const trees = names.map((name) => this.#open(name));
-    for (const { ledger } of trees) if (ledger.state.generation === 0) ledger.update({});
-    this.ledger.set("network", this.#options.network);
     const skipped = await this.#skippedHeads(trees, head);
-    for (const tree of trees) {
-      totals.deleted += await this.#plan(tree, head, skipped);
-      this.#retryOmitted(tree);
-      await addFiles(this.#placement(tree, totals));
-    }
+    for (const tree of trees) totals.deleted += await this.#plan(tree, head, skipped);
+  }
+
+  /** The first half of an update: writes the new files. Adds to `totals`. */
+  async add(name: string, totals: UpdateTotals): Promise<void> {
+    const tree = this.#open(name);
+    this.#retryOmitted(tree);
+    await addFiles(this.#placement(tree, totals));
   }
 
   /** The second half of an update: writes the changed files, links, indices and trace files. Adds to `totals`. */
-  async replace(head: VerifiedHead, names: readonly string[], totals: UpdateTotals): Promise<void> {
+  async replace(head: VerifiedHead, name: string, totals: UpdateTotals): Promise<void> {
     const { tracer } = this.#options;
-    for (const tree of names.map((name) => this.#open(name))) {
-      const placement = this.#placement(tree, totals);
-      await replaceFiles(placement);
-      startGracePeriods(tree);
-      if (tracer !== undefined) writeTraces(placement, tracer, head);
-      placement.staging.clear();
-      const { isComplete, height } = tree.ledger.state;
-      if (!isComplete || height !== head.height)
-        tree.ledger.update({ height: head.height, isComplete: true });
-    }
+    const tree = this.#open(name);
+    const placement = this.#placement(tree, totals);
+    await replaceFiles(placement);
+    const { staging } = placement;
+    // The hook runs for each new state and lease anyway.
+    if (tracer !== undefined)
+      writeTraces(
+        { staging, tree: { ...tree, directory: new TreeDirectory(tree.directory.root) } },
+        tracer,
+        head,
+      );
+    staging.clear();
+    const { isComplete, height } = tree.ledger.state;
+    if (!isComplete || height !== head.height)
+      tree.ledger.update({ height: head.height, isComplete: true });
   }
 
-  /** Removes the files whose grace period has ended. Returns their number. */
-  expire(names: readonly string[]): number {
-    const { keepDeletedMs, trees, tracer } = this.#options;
+  /** Starts and ends the grace periods in trees that are up to date. Returns the number of removed files. */
+  async expire(names: readonly string[], now: Moment): Promise<number> {
+    const { keepDeletedMs, ownership } = this.#options;
+    const gone = new Set<string>();
     let removed = 0;
     for (const tree of names.map((name) => this.#open(name))) {
-      removed += removeExpired(tree, keepDeletedMs);
-      if (
-        trees !== undefined ||
-        tree.ledger.state.root !== undefined ||
-        !tree.ledger.forgetIfEmpty()
-      )
-        continue;
-      for (const path of tracePaths(tracer)) tree.directory.remove(path);
-      removeIfEmpty(tree.directory.root);
-      this.#visited.delete(tree.name);
+      startGracePeriods(tree, now);
+      removed += removeExpired(tree, keepDeletedMs, now);
+      if (this.#removeIfDeleted(tree)) gone.add(tree.name);
     }
+    const completed = new Set([...(ownership.claim?.completed ?? []), ...names]);
+    const trees = this.trees.filter((name) => !gone.has(name));
+    await ownership.save({ trees, completed: trees.filter((name) => completed.has(name)) });
     return removed;
   }
 
+  #removeIfDeleted({ name, ledger, directory }: ExportedTree): boolean {
+    const { trees, tracer } = this.#options;
+    if (trees !== undefined || ledger.state.root !== undefined || !ledger.forgetIfEmpty())
+      return false;
+    for (const path of tracePaths(tracer)) directory.remove(path);
+    removeIfEmpty(directory.root);
+    this.#visited.delete(name);
+    return true;
+  }
+
   #open(name: string): ExportedTree {
-    const directory = new TreeDirectory(join(this.#options.directory, name));
-    return { name, directory, ledger: this.ledger.tree(name) };
+    const { directory, records } = this.#options;
+    return {
+      name,
+      directory: new TreeDirectory(join(directory, name), records.requireHook),
+      ledger: this.#ledger.tree(name),
+    };
   }
 
   async #loadNotices(head: VerifiedHead): Promise<void> {
@@ -226,7 +272,7 @@ export class WebRoot {
     head: VerifiedHead,
     heads: readonly VerifiedHead[],
   ): Promise<number> {
-    const { client, check, tracer, stateDirectory: scratch } = this.#options;
+    const { client, check } = this.#options;
     const {
       name,
       ledger: { state },
@@ -245,14 +291,28 @@ export class WebRoot {
         tree: name,
         root,
         skipped,
-        scratch,
+        scratch: this.#ownDirectory,
         listsAll: checksum,
       });
     if (!isFirst) return 0;
-    if (check !== "none" || !state.isComplete)
-      await scanFiles(tree, { ...this.#options, scratch, checksum, ownPaths: tracePaths(tracer) });
+    if (check !== "none" || !state.isComplete) await this.#scan(tree, checksum);
     this.#visited.set(name, "checked");
     return this.#applyNotices(tree);
+  }
+
+  async #scan(tree: ExportedTree, checksum: boolean): Promise<void> {
+    const { ownership, keepDeletedMs, maxDelete, tracer, onExtraneous } = this.#options;
+    const { isScanned } = tree.ledger.state;
+    // Without the ledger, files in their grace period look like the operator's. They get a new one.
+    const hasLostLedger = !isScanned && ownership.claim?.completed.includes(tree.name);
+    await scanFiles(tree, {
+      scratch: this.#ownDirectory,
+      checksum,
+      onExtraneous,
+      ownPaths: tracePaths(tracer),
+      maxDelete: hasLostLedger && keepDeletedMs > 0 ? 1 : maxDelete,
+    });
+    if (!isScanned) tree.ledger.update({ isScanned: true });
   }
 
   #retryOmitted(tree: ExportedTree): void {
@@ -264,12 +324,12 @@ export class WebRoot {
   }
 
   #placement(tree: ExportedTree, totals: UpdateTotals): Placement {
-    const { client, stateDirectory } = this.#options;
+    const { client, stateDirectory, signal } = this.#options;
     const onOmitted = (omission: Omission): void => {
       if (omission.cause === "unavailable") this.#retryAtMs.set(tree.name, Date.now() + retryMs);
       this.#options.onOmitted({ ...omission, path: `${tree.name}/${omission.path}` });
     };
-    const staging = new StagingArea(tree, stateDirectory);
-    return { tree, client, staging, notices: this.#notices, onOmitted, totals };
+    const staging = new StagingArea(tree, [stateDirectory, this.#ownDirectory]);
+    return { tree, client, staging, signal, notices: this.#notices, onOmitted, totals };
   }
 }

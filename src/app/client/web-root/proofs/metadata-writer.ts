@@ -1,10 +1,11 @@
 import { createReadStream } from "node:fs";
-import { lstat, mkdir, readFile, rm } from "node:fs/promises";
+import { lstat, mkdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { CodedError, type Digest } from "../../../../core/base/index.ts";
 import { chunksDigest, noticesTree } from "../../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../../core/proof/index.ts";
+import { syncDirectory } from "../../../../io/files/index.ts";
 import { ChunkSums } from "../../../shared/chunk-sums/index.ts";
 import { parseJsonObject } from "../../../shared/http/index.ts";
 import {
@@ -25,7 +26,7 @@ import { packHops } from "./pack-hops.ts";
 import { packLog } from "./pack-log.ts";
 import { NodePacker } from "./pack-nodes.ts";
 import { fullPackBytes, listPacks, PackStore } from "./pack-store.ts";
-import { replacePublicFile, syncDirectory, undefinedIfMissing } from "./public-file.ts";
+import { readRegularFile, replacePublicFile, undefinedIfMissing } from "./public-file.ts";
 
 /** Unused packs are kept at most this long, milliseconds. A client that misses one reads the head again. */
 const graceMsMax = 600_000;
@@ -58,7 +59,7 @@ type State = v.InferOutput<ReturnType<typeof stateSchema>>;
 /** The metadata of a state, which is on disk but not yet current. */
 export interface PreparedMetadata {
   /** Replaces the head, atomically and durably. */
-  commit(): Promise<void>;
+  commit(nowMs?: number): Promise<void>;
 }
 
 interface Options {
@@ -124,17 +125,17 @@ export class MetadataWriter {
       for (const path of new Set(names.map((tree) => nextHeadPath(this.#path, tree))))
         await this.#replace(path, textOf(state));
     return {
-      commit: async () => {
-        const retired = state.bytes === old?.bytes ? old.retired : await this.#retire(state);
+      commit: async (nowMs = Date.now()) => {
+        const retired = state.bytes === old?.bytes ? old.retired : await this.#retire(state, nowMs);
         await this.#replace(join(this.#path, "head"), textOf({ ...state, retired }));
       },
     };
   }
 
   /** Deletes the packs that have been unused for `graceMs`, or for ten minutes. */
-  async prune(graceMs: number): Promise<void> {
+  async prune(graceMs: number, nowMs: number = Date.now()): Promise<void> {
     const state = await this.#readState();
-    const dueMs = Date.now() - Math.min(graceMs, graceMsMax);
+    const dueMs = nowMs - Math.min(graceMs, graceMsMax);
     const below = state?.retired.findLast(([, sinceMs]) => sinceMs <= dueMs)?.[0];
     if (below !== undefined) await this.#removePacks((id) => id < below);
   }
@@ -152,7 +153,7 @@ export class MetadataWriter {
   }
 
   async #readState(): Promise<State | undefined> {
-    const text = await readFile(join(this.#path, "head"), "utf8").catch(undefinedIfMissing);
+    const text = (await readRegularFile(join(this.#path, "head")))?.toString();
     const state = v.safeParse(stateSchema(), parseJsonObject(text ?? "")?.["static"]);
     return state.success ? state.output : undefined;
   }
@@ -248,18 +249,18 @@ export class MetadataWriter {
     return moved;
   }
 
-  async #retire(state: State): Promise<State["retired"]> {
+  async #retire(state: State, nowMs: number): Promise<State["retired"]> {
     const first = firstPack(state);
     const lowest = (await listPacks(this.#packs))[0]?.id ?? first;
     const waiting = ((await this.#readState())?.retired ?? []).filter(
       ([below]) => below > lowest && below <= first,
     );
     if (first === (waiting.at(-1)?.[0] ?? lowest)) return waiting;
-    return [...waiting.slice(0, retiredMax - 1), [first, Date.now()]];
+    return [...waiting.slice(0, retiredMax - 1), [first, nowMs]];
   }
 
   async #replace(path: string, text: string): Promise<void> {
-    if ((await readFile(path, "utf8").catch(undefinedIfMissing)) === text) return;
+    if ((await readRegularFile(path))?.toString() === text) return;
     // rsync and HTTP caches take two versions with the same size and second for one.
     const beforeMs = (await lstat(path).catch(undefinedIfMissing))?.mtimeMs ?? 0;
     const timeS = Math.floor(Math.max(Date.now(), beforeMs + 1000) / 1000);

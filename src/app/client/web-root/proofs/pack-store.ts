@@ -1,7 +1,8 @@
 import { randomInt } from "node:crypto";
-import { readdir, readFile, stat } from "node:fs/promises";
+import { lstat, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { BoundedMap } from "../../../../core/base/index.ts";
+import { syncDirectory } from "../../../../io/files/index.ts";
 import {
   decodeRecord,
   encodeRecord,
@@ -10,7 +11,7 @@ import {
   type ReadRecord,
   type Ref,
 } from "../../../shared/static-layout/index.ts";
-import { replacePublicFile, syncDirectory, undefinedIfMissing } from "./public-file.ts";
+import { readRegularFile, replacePublicFile } from "./public-file.ts";
 
 /** A pack of this many bytes is full. */
 export const fullPackBytes = 262_144;
@@ -24,7 +25,7 @@ export async function listPacks(
   const names = (await readdir(directory)).filter((name) => /^[1-9]\d{0,15}$/.test(name));
   const ids = names.map(Number).sort((a, b) => a - b);
   return Promise.all(
-    ids.map(async (id) => ({ id, size: (await stat(join(directory, `${id}`))).size })),
+    ids.map(async (id) => ({ id, size: (await lstat(join(directory, `${id}`))).size })),
   );
 }
 
@@ -58,9 +59,7 @@ export class PackStore {
 
   async #load(id: number): Promise<Uint8Array> {
     const pack =
-      this.#cache.get(id) ??
-      (await readFile(join(this.#directory, `${id}`)).catch(undefinedIfMissing)) ??
-      empty;
+      this.#cache.get(id) ?? (await readRegularFile(join(this.#directory, `${id}`))) ?? empty;
     this.#cache.set(id, pack);
     return pack;
   }

@@ -1,7 +1,8 @@
-import { open, rename, rm } from "node:fs/promises";
+import { open, readFile, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { lstatIfPresent } from "../../directory/index.ts";
 
-/** Atomically replaces a file that a web server reads. Call {@link syncDirectory} to make its name durable. */
+/** Atomically replaces a file that a web server reads. Call `syncDirectory` to make its name durable. */
 export async function replacePublicFile(
   path: string,
   content: Uint8Array | string,
@@ -21,12 +22,12 @@ export async function replacePublicFile(
   await rename(temporary, path);
 }
 
-export async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path, "r");
-  await directory.sync().finally(() => directory.close());
-}
-
 /** For `catch`: turns a missing file into `undefined`. */
 export function undefinedIfMissing(error: NodeJS.ErrnoException): undefined {
   if (error.code !== "ENOENT") throw error;
+}
+
+/** Returns `undefined` for anything but a file: a pipe would block, and a link could lead to private data. */
+export async function readRegularFile(path: string): Promise<Buffer | undefined> {
+  return lstatIfPresent(path)?.isFile() ? readFile(path) : undefined;
 }

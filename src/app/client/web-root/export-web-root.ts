@@ -1,0 +1,143 @@
+import { existsSync, mkdirSync, rmSync, statSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { CodedError } from "../../../core/base/index.ts";
+import { sha256Text } from "../../../core/crypto/index.ts";
+import { type Lock, tryLock } from "../../../io/files/index.ts";
+import { ConfigError } from "../../shared/genesis/index.ts";
+import { metadataNames } from "../../shared/static-layout/index.ts";
+import { LocalDirectory, tryLockFile } from "../directory/index.ts";
+import { isWithin, realPath } from "../local/index.ts";
+import type { WebRootExportOptions, WebRootUpdate } from "./export-options.ts";
+import { Exporter, type OpenedExport } from "./exporter.ts";
+import { Ownership, ownDirectoryName } from "./ownership.ts";
+import { hasSpace, Records } from "./records.ts";
+
+type MetadataName = (typeof metadataNames)[number];
+type LockedExport = Omit<OpenedExport, "records">;
+
+const usage = (message: string): ConfigError => new ConfigError("USAGE", message);
+
+/**
+ * Writes trees and their proofs into a directory that any web server can serve, as `smalti export` does. If a file
+ * cannot be fetched, it finishes the other trees before it throws. Throws USAGE, EXPORT_RUNNING, UNSAFE_TARGET,
+ * ROLLED_BACK, TOO_MANY_DELETIONS, HOOK_FAILED, and the errors of `MirrorClient`.
+ */
+export async function exportWebRoot(options: WebRootExportOptions): Promise<WebRootUpdate> {
+  options.signal?.throwIfAborted();
+  const directory = checkWebRoot(options.directory, { state: options.stateDirectory });
+  const metadataName = chooseMetadataName(directory, options.metadataName);
+  if (options.periodMs !== undefined) refuseProofs(join(directory, metadataName), options);
+  const id = sha256Text(directory).slice(0, 32);
+  const lock = await lockWebRoot(directory, id);
+  try {
+    const ownership = new Ownership(directory, metadataName);
+    const stateDirectory = resolve(options.stateDirectory, "exports", id);
+    const locked = { ...options, directory, metadataName, ownership, stateDirectory };
+    warnOfDroppedTrees(locked);
+    return await exportWhereSpaceIs(locked);
+  } finally {
+    await lock.release();
+  }
+}
+
+/** Returns the real path of a web root. `privateDirectories` are named by their flags. Throws USAGE. */
+export function checkWebRoot(
+  path: string,
+  privateDirectories: Readonly<Record<string, string>>,
+): string {
+  const directory = realPath(path);
+  if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() === false)
+    throw usage(`${directory} is not a directory; name the web root`);
+  for (const [flag, other] of Object.entries(privateDirectories))
+    if (isWithin(other, directory))
+      throw usage(
+        `${directory} contains the private directory ${other}, which must not be served; choose another web root, or another --${flag}`,
+      );
+  return directory;
+}
+
+/** With both directories, clients could find the one that is no longer renewed. */
+function chooseMetadataName(directory: string, requested: MetadataName | undefined): MetadataName {
+  const existing = metadataNames.filter((name) => existsSync(join(directory, name, "head")));
+  const chosen = requested ?? existing[0] ?? metadataNames[0];
+  const other = existing.find((name) => name !== chosen);
+  if (other !== undefined)
+    throw usage(
+      `${join(directory, other)} has the proofs of an earlier export; rename it to ${chosen}, or remove it`,
+    );
+  return chosen;
+}
+
+/** Nothing in a delayed export may claim that it is current. */
+function refuseProofs(metadata: string, { tracer, metadataName }: WebRootExportOptions): void {
+  if (tracer !== undefined || metadataName !== undefined)
+    throw usage(
+      "an export with a waiting period has no trace files or proofs; remove --trace and --metadata-name",
+    );
+  if (existsSync(metadata))
+    throw usage(
+      `${metadata} has the proofs of an export without a waiting period; choose a new directory`,
+    );
+}
+
+async function lockWebRoot(directory: string, id: string): Promise<Lock> {
+  const path = `${ownDirectoryName}/lock`;
+  mkdirSync(directory, { recursive: true });
+  new LocalDirectory(directory, { clears: "nothing" }).makeParents(path);
+  const file = await tryLockFile(join(directory, path));
+  // Release 0.3.0 takes only this lock.
+  const socket = file && (await tryLock(`export-${id}`));
+  if (file && socket) return { release: () => socket.release().finally(file.release) };
+  await file?.release();
+  throw new CodedError(
+    "EXPORT_RUNNING",
+    `another export is writing ${directory}; stop it, or wait until it ends`,
+  );
+}
+
+function warnOfDroppedTrees({ directory, ownership, trees, onWarning }: LockedExport): void {
+  for (const tree of ownership.provenTrees ?? [])
+    if (trees?.includes(tree) === false)
+      onWarning?.(
+        `warning: ${join(directory, tree)} loses its proofs, updates and takedowns; to keep them, add --tree ${tree}`,
+      );
+}
+
+/** If the disk of the state directory is or becomes full, continues with temporary records in the web root. */
+async function exportWhereSpaceIs(locked: LockedExport): Promise<WebRootUpdate> {
+  const { directory, stateDirectory, onWarning } = locked;
+  const temporary = join(directory, ownDirectoryName, "records");
+  const removeTemporary = (): void => rmSync(temporary, { recursive: true, force: true });
+  removeTemporary();
+  try {
+    if (hasSpace(stateDirectory)) return await exportWithRecords(locked);
+  } catch (error) {
+    if (hasSpace(stateDirectory)) throw error;
+  }
+  try {
+    if (!hasSpace(temporary))
+      throw new CodedError(
+        "DISK_FULL",
+        `${directory} and ${stateDirectory} have no space left; free some`,
+      );
+    onWarning?.(
+      `warning: ${stateDirectory} has no space left, so this run reads every file, and restarts the grace periods; free some, or choose another --state`,
+    );
+    return await exportWithRecords({ ...locked, stateDirectory: temporary });
+  } finally {
+    removeTemporary();
+  }
+}
+
+async function exportWithRecords(locked: LockedExport): Promise<WebRootUpdate> {
+  const records = await Records.open(locked.stateDirectory, locked.ownership.claim?.ledger);
+  let isSound = false;
+  try {
+    const exporter = new Exporter({ ...locked, records });
+    const update = await (locked.follow === true ? exporter.follow() : exporter.once());
+    isSound = true;
+    return update;
+  } finally {
+    await records.close({ isSound });
+  }
+}

@@ -1,0 +1,111 @@
+// The private records of an export: its ledger, and what its hook has seen. Whatever is doubtful is discarded.
+
+import { spawnSync } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { codeOf } from "../../../core/base/index.ts";
+import { lstatIfPresent, removeFile, syncPath } from "../directory/index.ts";
+import { Ledger } from "./ledger.ts";
+
+/** LMDB would create a sparse lock file and map it, which raises SIGBUS on a full disk. */
+const lockFileBytes = 16_384;
+/** LMDB crashes if it cannot write the first pages of a new database. */
+const probeBytes = 262_144;
+
+/** Creates a private directory. Returns whether records can be written there, which a quota can prevent too. */
+export function hasSpace(directory: string): boolean {
+  const probe = join(directory, "probe");
+  try {
+    mkdirSync(directory, { recursive: true, mode: 0o700 });
+    writeFileSync(probe, Buffer.alloc(probeBytes));
+    return true;
+  } catch (error) {
+    if (/^(ENOSPC|EDQUOT)$/.test(codeOf(error))) return false;
+    throw error;
+  } finally {
+    removeFile(probe);
+  }
+}
+
+/** The records in a private directory that {@link hasSpace}. */
+export class Records {
+  readonly ledger: Ledger;
+  readonly id: string;
+  readonly #path: string;
+  #announced: string | undefined;
+
+  private constructor(path: string, ledger: Ledger) {
+    this.#path = path;
+    this.ledger = ledger;
+    this.id = ledger.get("id") ?? randomUUID();
+    this.#announced = readIfPresent(join(path, "announced"));
+  }
+
+  /** `id` is the ledger that the web root names. Any other has missed changes. A ledger of 0.3.0 has no id. */
+  static async open(directory: string, id: string | undefined): Promise<Records> {
+    const path = join(directory, "ledger.v1");
+    if (isWhole(path)) {
+      const ledger = new Ledger(path);
+      if (ledger.get("id") === id) return new Records(path, ledger);
+      await ledger.close();
+    }
+    rmSync(path, { recursive: true, force: true });
+    mkdirSync(path);
+    renewLockFile(path);
+    return new Records(path, new Ledger(path));
+  }
+
+  /** The state for which the hook has last succeeded, unless a file has changed since. */
+  get announced(): string | undefined {
+    return this.#announced;
+  }
+
+  announce(state: string): void {
+    this.#announced = state;
+    writeFileSync(join(this.#path, "announced"), state);
+  }
+
+  /** Records durably that the hook must run. Call it before a file changes. */
+  readonly requireHook = (): void => {
+    if (this.#announced === undefined) return;
+    removeFile(join(this.#path, "announced"));
+    syncPath(this.#path);
+    this.#announced = undefined;
+  };
+
+  /** With `isSound`, the next run trusts the ledger's files as long as nothing touches them. */
+  async close({ isSound }: { readonly isSound: boolean }): Promise<void> {
+    await this.ledger.close();
+    try {
+      if (isSound) writeFileSync(join(this.#path, "seal"), stampOf(this.#path));
+    } catch {
+      // The next run checks the ledger.
+    }
+  }
+}
+
+function isWhole(path: string): boolean {
+  if (!lstatIfPresent(join(path, "data.mdb"))?.size) return false;
+  const seal = readIfPresent(join(path, "seal"));
+  removeFile(join(path, "seal"));
+  if (seal === stampOf(path)) return true;
+  renewLockFile(path);
+  const program = fileURLToPath(new URL("./check-ledger.js", import.meta.url));
+  return spawnSync(process.execPath, [program, path], { cwd: path, stdio: "ignore" }).status === 0;
+}
+
+function stampOf(path: string): string {
+  const stats = ["data.mdb", "lock.mdb"].map((name) => lstatIfPresent(join(path, name)));
+  return stats.map((stat) => `${stat?.ino} ${stat?.size} ${stat?.ctimeMs}\n`).join("");
+}
+
+function renewLockFile(path: string): void {
+  removeFile(join(path, "lock.mdb"));
+  writeFileSync(join(path, "lock.mdb"), Buffer.alloc(lockFileBytes));
+}
+
+function readIfPresent(file: string): string | undefined {
+  return lstatIfPresent(file) && readFileSync(file, "utf8");
+}
