@@ -1,4 +1,8 @@
 import type { Command } from "commander";
+import { InvalidArgumentError } from "commander";
+import { type LinkedMirror, parseLink } from "../../app/client/links/index.ts";
+import { NoHonestServerError } from "../../app/client/verify/index.ts";
+import { parseDelayedTarget } from "../../app/client/view/index.ts";
 import { splitEndpoint } from "../../app/host/config/index.ts";
 import { AccessLog } from "../../app/host/gateway/index.ts";
 import { openLight } from "../../app/host/light/index.ts";
@@ -17,11 +21,13 @@ import {
 import { loadLogWitnessFlag, logWitnessOption } from "../lib/log-witness-flag.ts";
 import { printEvent, printLine, printStderr } from "../lib/output.ts";
 import { type CacheFlags, cacheOptions, withCacheFlags } from "./light-cache-flags.ts";
+import { trustLink } from "./link-trust.ts";
 import { openLinkTarget } from "./open-target.ts";
 import { endpointFlag, maxAgeOption } from "./reading.ts";
 
 interface LightFlags extends CommonOptions, CacheFlags {
   readonly listen: string;
+  readonly external?: string;
   readonly accessLog?: string;
   readonly maxAge: number;
 }
@@ -44,6 +50,11 @@ export function lightCommand(program: Command): void {
       "127.0.0.1:8888",
     )
     .option(
+      "--external <url>",
+      "public URL of the proxy, if it differs from --listen",
+      externalFlag,
+    )
+    .option(
       "--access-log <file>",
       "log each request in the combined format (- for standard output); SIGHUP reopens the file",
     )
@@ -52,8 +63,24 @@ export function lightCommand(program: Command): void {
   withCacheFlags(command).action(runLight);
 }
 
+function externalFlag(text: string): string {
+  if (/^https?:\/\/[^\s?#@]+$/.test(text) && URL.canParse(text))
+    return new URL(text).href.replace(/\/+$/, "");
+  throw new InvalidArgumentError("Expected a URL such as https://host.example/cache.");
+}
+
+/** Returns the mirror of a link. A cache can start while that is down. */
+async function findLinked(link: string, flags: LightFlags): Promise<LinkedMirror> {
+  try {
+    return (await openLinkTarget(link, flags)).linked;
+  } catch (error) {
+    if (flags.cache === undefined || !(error instanceof NoHonestServerError)) throw error;
+    return trustLink(parseLink(link), flags);
+  }
+}
+
 async function runLight(link: string | undefined, flags: LightFlags): Promise<void> {
-  const linked = link === undefined ? undefined : (await openLinkTarget(link, flags)).linked;
+  const linked = link === undefined ? undefined : await findLinked(link, flags);
   const options = linked === undefined ? flags : { ...flags, linked };
   const { trust, marks } = await loadClientState(options);
   const accessLog = await openAccessLog(flags);
@@ -68,6 +95,8 @@ async function runLight(link: string | undefined, flags: LightFlags): Promise<vo
     maxAgeS: options.maxAge,
     logWitnesses: await loadLogWitnessFlag(options.logWitnesses),
     cache: cacheOptions(options, trust.network.group),
+    periodMs: parseDelayedTarget(linked?.names[0] ?? "")?.periodMs,
+    externalUrl: options.external,
     proxies: options.trustedProxy,
     onLie: ({ server, code, detail }) => {
       if (options.output === "json") printEvent({ event: "lie", server, code, detail });

@@ -8,27 +8,27 @@ import { LightHost } from "../../../src/app/host/light/light-host.ts";
 import { type Digest, Height } from "../../../src/core/base/index.ts";
 import type { Entry } from "../../../src/core/mirror/index.ts";
 
-test("a light proxy serves a file again after it evicted the file's entry", async () => {
+test("a light proxy verifies a file by its own leaf, whatever another says of the same content", async () => {
   const trees = "root" as Digest;
+  const digest = "0".repeat(64) as Digest;
   const get = (_: Digest, name: string): Entry =>
     name === "t"
       ? { kind: "directory", root: trees, count: 1 }
-      : { kind: "file", digest: name.padStart(64, "0") as Digest, size: 4, executable: false };
+      : { kind: "file", digest, chunks: name as Digest, size: 9, executable: false };
   const client = { directories: { get }, pool: new ServerPool({ servers: [] }) };
   const record = { height: Height(1), trees, tsMs: 1000 };
   const host = new LightHost({
     client: client as unknown as MirrorClient,
     heads: { last: record } as unknown as HeadCache,
-    read: async function* () {
-      yield Buffer.from("text");
+    read: async function* ({ file, url }) {
+      yield Buffer.from(`${file.chunks} ${url}`);
     },
   });
   const server = Fastify();
   treeRoutes(server, () => host);
   try {
-    assert.equal((await server.inject("/t/a")).body, "text");
-    for (let i = 0; i <= 50_000; i++) host.archive.entry(record, "t", [`${i}`]);
-    assert.equal((await server.inject("/t/a")).body, "text");
+    for (const name of ["a", "b", "a"])
+      assert.equal((await server.inject(`/t/${name}`)).body, `${name} /@1/t/${name}`);
   } finally {
     await server.close();
   }

@@ -36,7 +36,7 @@ export function referenceTo(
 export function downloadLink(
   host: TreeHost,
   request: FastifyRequest,
-  { tree, names, isPinned, record }: TreeLocation,
+  { tree, names, isPinned, delayed, record }: TreeLocation,
 ): string | undefined {
   const mirror = host.upstreamUrl ?? baseUrlFor(host, request);
   if (host.network === undefined || mirror === undefined || !URL.canParse(mirror)) return undefined;
@@ -44,6 +44,6 @@ export function downloadLink(
     mirror,
     identity: host.network.group,
     target: tree === "" ? "" : [tree, ...names, ""].join("/"),
-    height: isPinned ? record.height : undefined,
+    height: isPinned || delayed ? record.height : undefined,
   });
 }

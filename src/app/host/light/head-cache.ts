@@ -5,6 +5,7 @@ import {
   NoHonestServerError,
   type WritersClock,
 } from "../../client/verify/index.ts";
+import type { SavedHead } from "./saved-head.ts";
 
 /** Age at which a head is refreshed in the background, and age at which requests wait for the refresh, milliseconds. */
 const freshMs = 2000;
@@ -12,9 +13,16 @@ const usableMs = 15_000;
 /** The number of cached past heights. */
 const pinnedMax = 256;
 
+interface HeadCacheOptions {
+  readonly maxAgeS: number;
+  readonly clock: Pick<WritersClock, "nowMs">;
+  readonly saved: SavedHead;
+}
+
 /** Keeps the newest verified state up to date while there are requests, and caches past states that were requested. */
 export class HeadCache {
   readonly #client: MirrorClient;
+  readonly #saved: SavedHead;
   readonly #maxAgeS: number;
   readonly #clock: Pick<WritersClock, "nowMs">;
   /** Bound: `pinnedMax` (256) heights, cleared when full, besides heights that are being fetched. */
@@ -24,7 +32,8 @@ export class HeadCache {
   #refreshing: Promise<void> | undefined;
   #lastError: Error | undefined;
 
-  constructor(client: MirrorClient, maxAgeS: number, clock: Pick<WritersClock, "nowMs">) {
+  constructor(client: MirrorClient, { maxAgeS, clock, saved }: HeadCacheOptions) {
+    this.#saved = saved;
     this.#client = client;
     this.#maxAgeS = maxAgeS;
     this.#clock = clock;
@@ -33,6 +42,11 @@ export class HeadCache {
   /** The last verified state, whatever its age. */
   get last(): VerifiedHead | undefined {
     return this.#head;
+  }
+
+  /** The date of what changed in that state, POSIX milliseconds. */
+  get dateMs(): number {
+    return this.#saved.dateMs;
   }
 
   /** Why the last request for a newer state failed. */
@@ -63,10 +77,14 @@ export class HeadCache {
     try {
       const head = await this.#client.newestHead();
       const isLater = this.#head === undefined || head.logSize >= this.#head.logSize;
-      if (isLater) this.#head = head;
+      if (isLater) {
+        this.#head = head;
+        await this.#saved.advance(head);
+      }
       this.#lastError = undefined;
     } catch (error) {
       this.#lastError = error as Error;
+      if (error instanceof NoHonestServerError) this.#head ??= this.#saved.fallback;
     }
     this.#refreshedAtMs = performance.now();
     this.#refreshing = undefined;

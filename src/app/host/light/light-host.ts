@@ -1,7 +1,14 @@
 import type { FastifyRequest } from "fastify";
-import { BoundedMap, type Digest, Height, InvariantError } from "../../../core/base/index.ts";
+import {
+  BoundedMap,
+  type Digest,
+  defined,
+  Height,
+  InvariantError,
+} from "../../../core/base/index.ts";
 import {
   descend,
+  type Entry,
   isInForce,
   type Leaf,
   lookup,
@@ -18,6 +25,7 @@ import {
   NoHonestServerError,
 } from "../../client/verify/index.ts";
 import { type DelayedView, VerifiedHistory } from "../../client/waiting-period/index.ts";
+import { encodePath } from "../../shared/api/index.ts";
 import { BusyError } from "../../shared/async/index.ts";
 import type { TreeHost } from "../gateway/index.ts";
 import type { PinnedTrees } from "../store/index.ts";
@@ -28,7 +36,7 @@ type File = Extract<Leaf, { kind: "file" }>;
 
 /** The number of cached directory nodes. Each takes about a kilobyte. */
 const nodesMax = 50_000;
-/** The number of cached paths with the digest of their content, and of cached files. */
+/** The number of cached paths with the digest of their content. */
 const pathsMax = 50_000;
 /** The number of pairs of height and tree whose requested paths are counted. */
 const countedTreesMax = 1000;
@@ -42,6 +50,17 @@ const prefetchThresholds: ReadonlyMap<number, number> = new Map([
   [4, 5000],
 ]);
 
+interface Located {
+  readonly file: File;
+  readonly height: number;
+  /** `TREE/path`. */
+  readonly path: string;
+}
+
+function refuseDigest(): never {
+  throw new InvariantError("a proxy reads content by its leaf");
+}
+
 interface FirstSeen {
   readonly digest: Digest;
   readonly sinceMs: number;
@@ -52,14 +71,16 @@ export class LightHost implements TreeHost {
   readonly archive: TreeHost["archive"];
   readonly takedowns: TreeHost["takedowns"];
   readonly network: TreeHost["network"];
+  readonly externalUrl: string | undefined;
+  readonly enforcedPeriodMs: number | undefined;
+  /** All content can be fetched, through {@link readerFor}. */
+  readonly blobs: TreeHost["blobs"] = { has: () => true, stream: refuseDigest, lend: refuseDigest };
   readonly #client: MirrorClient;
   readonly #heads: HeadCache;
   readonly #history: VerifiedHistory;
   readonly #read: (range: CachedRange) => AsyncGenerator<Uint8Array>;
-  readonly #files = new BoundedMap<Digest, { readonly file: File; readonly url: string }>(
-    pathsMax,
-    "oldest",
-  );
+  /** Where each leaf was looked up. Bound: one weak entry per request or cached response. */
+  readonly #located = new WeakMap<object, Located>();
   readonly #firstSeen = new BoundedMap<string, FirstSeen>(pathsMax, "all");
   /** Height and tree → number of paths whose directories were fetched one by one. */
   readonly #fetchedPaths = new BoundedMap<string, number>(countedTreesMax, "all");
@@ -74,7 +95,11 @@ export class LightHost implements TreeHost {
     /** Yields verified content. */
     readonly read: (range: CachedRange) => AsyncGenerator<Uint8Array>;
     readonly network?: TreeHost["network"];
+    readonly externalUrl?: string | undefined;
+    readonly periodMs?: number | undefined;
   }) {
+    this.externalUrl = options.externalUrl;
+    this.enforcedPeriodMs = options.periodMs;
     this.network = options.network;
     this.#client = options.client;
     this.#heads = options.heads;
@@ -102,23 +127,16 @@ export class LightHost implements TreeHost {
     return { moniker: "smalti light" };
   }
 
-  /**
-   * Content is fetched on request. A blob counts as stored while the URL of its file is cached. After eviction, the
-   * file must be looked up again.
-   */
-  get blobs(): TreeHost["blobs"] {
-    const stream = (
-      digest: Digest,
-      range: Omit<CachedRange, "file" | "url">,
-    ): AsyncGenerator<Uint8Array> => {
-      const cached = this.#files.get(digest);
-      if (cached === undefined) throw new InvariantError("a file is looked up before it is read");
-      return this.#read({ ...cached, ...range });
-    };
+  readerFor(leaf: object): Pick<TreeHost["blobs"], "stream" | "lend"> {
+    const { file, height, path } = defined(
+      this.#located.get(leaf),
+      "a file is looked up before it is read",
+    );
+    locateContent(this.#client, file.digest, path);
+    const url = `/@${height}/${encodePath(path)}`;
     return {
-      has: (digest) => this.#files.has(digest),
-      stream: (digest, start, end) => stream(digest, { start, end }),
-      lend: (digest, { start, end }) => stream(digest, { start, end, isBorrowed: true }),
+      stream: (_, start, end) => this.#read({ file, url, start, end }),
+      lend: (_, { start, end }) => this.#read({ file, url, start, end, isBorrowed: true }),
     };
   }
 
@@ -134,38 +152,34 @@ export class LightHost implements TreeHost {
       },
       entry: (record, tree, names) => {
         const entry = lookup(client.directories, record.trees, [tree, ...names]);
-        if (entry?.kind === "file") this.#remember(entry, record, [tree, ...names]);
-        return entry;
+        return this.#locate(entry, record, [tree, ...names].join("/"));
       },
       descend: (record, path) => {
-        const found = descend(client.directories, record.trees, path);
-        if (found.entry?.kind === "file")
-          this.#remember(found.entry, record, path.slice(0, found.depth));
-        return found;
+        const { entry, depth } = descend(client.directories, record.trees, path);
+        if (depth < path.length) this.#locate(undefined, record, path.join("/"));
+        return { depth, entry: this.#locate(entry, record, path.slice(0, depth).join("/")) };
       },
       // A tree does not prove when a path last changed. The proxy gives the time of the state in which it first saw the
       // content. That is never before the change, so no client keeps an outdated file.
       changedMs: (tree, path, height) =>
-        (height === this.servedHeight ? firstSeen.get(`${tree}/${path}`)?.sinceMs : undefined) ??
-        this.#tsMs(height),
+        height === this.servedHeight
+          ? (firstSeen.get(`${tree}/${path}`)?.sinceMs ?? heads.dateMs)
+          : heads.pinned(height)?.tsMs,
     };
   }
 
-  #tsMs(height: number): number | undefined {
-    const { last } = this.#heads;
-    return (last?.height === height ? last : this.#heads.pinned(height))?.tsMs;
-  }
-
-  #remember(file: File, record: PinnedTrees, names: readonly string[]): void {
-    const path = names.map(encodeURIComponent).join("/");
-    locateContent(this.#client, file.digest, names.join("/"));
-    // Reinsert, so that the file that was looked up longest ago is evicted first.
-    this.#files.delete(file.digest);
-    this.#files.set(file.digest, { file, url: `/@${record.height}/${path}` });
-    if (record.height !== this.servedHeight) return;
-    const key = names.join("/");
-    if (this.#firstSeen.get(key)?.digest === file.digest) return;
-    this.#firstSeen.set(key, { digest: file.digest, sinceMs: this.#tsMs(record.height) ?? 0 });
+  /** Notes what a path holds. A file is returned as a copy, since equal directories share their entries. */
+  #locate(entry: Entry | undefined, { height }: PinnedTrees, path: string): Entry | undefined {
+    const isNewest = height === this.servedHeight;
+    if (entry?.kind !== "file") {
+      if (isNewest) this.#firstSeen.delete(path);
+      return entry;
+    }
+    if (isNewest && this.#firstSeen.get(path)?.digest !== entry.digest)
+      this.#firstSeen.set(path, { digest: entry.digest, sinceMs: this.#heads.dateMs });
+    const file = { ...entry };
+    this.#located.set(file, { file, height, path });
+    return file;
   }
 
   pin(height: number): Promise<void> {

@@ -1,3 +1,4 @@
+import { join } from "node:path";
 import type { FastifyInstance } from "fastify";
 import type { Trust } from "../../../core/proof/index.ts";
 import {
@@ -14,6 +15,7 @@ import { DishonestServers } from "./dishonest-servers.ts";
 import { HeadCache } from "./head-cache.ts";
 import { LightHost } from "./light-host.ts";
 import { type LightCacheOptions, openContent } from "./open-content.ts";
+import { SavedHead } from "./saved-head.ts";
 
 /** After this long without a response, another server is tried, milliseconds. */
 const timeoutMs = 3000;
@@ -35,6 +37,10 @@ export interface LightOptions {
   readonly usesLocalClock?: boolean;
   /** Called for each response, for an access log. */
   readonly onResponse?: TrafficObserver["log"];
+  /** A waiting period for all URLs. */
+  readonly periodMs?: number | undefined;
+  /** Base URL under which clients reach the proxy. */
+  readonly externalUrl?: string | undefined;
   readonly cache?: LightCacheOptions | undefined;
   /** Reverse proxies whose `X-Forwarded-For` names the client. */
   readonly proxies?: readonly string[] | undefined;
@@ -48,18 +54,19 @@ export interface RunningLight {
 
 /**
  * Starts a proxy for tools that verify nothing. It verifies everything against the genesis before it passes it on,
- * whatever server it came from. Throws if it cannot listen, or if no server proves a state.
+ * whatever server it came from. Throws if it cannot listen, or if neither a server nor its cache proves a state.
  */
 export async function openLight(options: LightOptions): Promise<RunningLight> {
   const { trust, servers, stateDirectory, maxAgeS, onLie } = options;
   const dishonest = new DishonestServers({ directory: stateDirectory, trust, servers });
   const recorded = await dishonest.load();
+  const { marks = new MarkFile(stateDirectory, trust.network.group) } = options;
   const client: MirrorClient = new MirrorClient({
     trust,
     servers,
     timeoutMs,
     logWitnesses: options.logWitnesses,
-    marks: options.marks ?? new MarkFile(stateDirectory, trust.network.group),
+    marks,
     // The head cache bounds the age of what is served.
     maxAgeS: Number.POSITIVE_INFINITY,
     onLie: (lie) => {
@@ -74,9 +81,20 @@ export async function openLight(options: LightOptions): Promise<RunningLight> {
   const clock = options.usesLocalClock
     ? { nowMs: async () => Date.now() }
     : new WritersClock(trust, {});
-  const heads = new HeadCache(client, maxAgeS, clock);
+  const saved = new SavedHead(
+    join(options.cache?.directory ?? stateDirectory, `${trust.network.group}.served`),
+  );
+  // The saved state has no cosignatures of witnesses.
+  await saved.load(trust, options.cache && !options.logWitnesses ? marks : undefined);
+  const heads = new HeadCache(client, { maxAgeS, clock, saved });
   const content = await openContent({ client, heads }, options.cache);
-  const host = new LightHost({ client, heads, read: content.read, network: trust.network });
+  const host = new LightHost({
+    ...options,
+    client,
+    heads,
+    read: content.read,
+    network: trust.network,
+  });
   const server = configureServer(
     options.proxies,
     options.onResponse && { log: options.onResponse },

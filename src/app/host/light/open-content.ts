@@ -1,9 +1,11 @@
 import { tmpdir } from "node:os";
+import { join } from "node:path";
 import type { MirrorClient } from "../../client/verify/index.ts";
 import { CacheDirectory, type CacheOptions } from "./cache-directory.ts";
 import { removeTakenDown } from "./cache-takedowns.ts";
 import { ContentCache } from "./content-cache.ts";
 import type { HeadCache } from "./head-cache.ts";
+import { SavedNodes } from "./saved-nodes.ts";
 import { ScratchSpace } from "./scratch-space.ts";
 import { verifiedBytes } from "./verified-bytes.ts";
 
@@ -31,14 +33,17 @@ export async function openContent(
     ? new ScratchSpace(directory.scratch, spoolBytesMax)
     : new ScratchSpace(tmpdir());
   const upstream: ContentCache["read"] = (range) => verifiedBytes(client, range, spool);
-  if (directory === undefined) return { read: upstream, close: async () => undefined };
+  if (options === undefined || directory === undefined)
+    return { read: upstream, close: async () => undefined };
   await directory.load();
-  const cache = new ContentCache(directory, upstream, options?.onProblem);
+  const nodes = new SavedNodes(join(options.directory, "nodes"), client.nodes);
+  await nodes.start();
+  const cache = new ContentCache(directory, upstream, options.onProblem);
   const stop = new AbortController();
   void removeTakenDown({ client, heads, cache }, stop.signal);
   const close = (): Promise<void> => {
     stop.abort();
-    return directory.close();
+    return nodes.close().then(() => directory.close());
   };
   return { read: (range) => cache.read(range), cache, close };
 }

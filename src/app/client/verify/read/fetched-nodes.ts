@@ -20,6 +20,9 @@ const transientNodesMax = 4096;
 
 /** Directory nodes fetched from untrusted servers. Each node is checked against its digest. */
 export class FetchedNodes {
+  /** Called for each node that is added. */
+  onNew: ((node: Uint8Array) => void) | undefined;
+  #isClearDue = false;
   readonly #pool: ServerPool;
   /**
    * Bound: the nodes that one client has fetched. `smalti light` calls `trim` (50 000) before each request, and any
@@ -35,6 +38,7 @@ export class FetchedNodes {
   }
 
   add(digest: Digest, node: Uint8Array): void {
+    if (!this.#nodes.has(digest)) this.onNew?.(node);
     this.#nodes.set(digest, node);
   }
 
@@ -49,7 +53,13 @@ export class FetchedNodes {
 
   /** Clears the fetched nodes if there are more than `nodesMax`. */
   trim(nodesMax: number): void {
-    if (this.#nodes.size > nodesMax) this.#nodes.clear();
+    if (this.#isClearDue || this.#nodes.size > nodesMax) this.#nodes.clear();
+    if (this.#isClearDue) this.#parsed.clear();
+    this.#isClearDue = false;
+  }
+
+  clearAtNextTrim(): void {
+    this.#isClearDue = true;
   }
 
   /** The nodes fetched so far. A lookup throws {@link MissingNodeError} if it needs another one. */
@@ -139,7 +149,7 @@ export class FetchedNodes {
     const related = isWhole && hasRoom() ? "directories" : undefined;
     for await (const { digest, bytes, node } of fetchBulk(this.#pool, "nodes", missing, related)) {
       found.set(digest, node);
-      if (hasRoom()) this.#nodes.set(digest, bytes);
+      if (hasRoom()) this.add(digest, bytes);
     }
     return (digest) => loadNode(digest, (root) => found.get(root));
   }
@@ -158,7 +168,7 @@ export class FetchedNodes {
 
   async #fetch(digests: Iterable<Digest>, related?: NodeHint): Promise<void> {
     for await (const { digest, bytes, node } of fetchBulk(this.#pool, "nodes", digests, related)) {
-      this.#nodes.set(digest, bytes);
+      this.add(digest, bytes);
       if (node !== undefined) this.#parsed.set(digest, node);
     }
   }

@@ -503,6 +503,14 @@ export class MirrorClient extends ContentClient {
     return this.fetchDirectory(root);
   }
 
+  /**
+   * The cache of directory nodes.
+   * @internal
+   */
+  get nodes(): FetchedNodes {
+    return this.#nodes;
+  }
+
   /** Clears the cache of directory nodes if it has more than `nodesMax`. A long-lived client must call it regularly. */
   trim(nodesMax: number): void {
     this.#nodes.trim(nodesMax);

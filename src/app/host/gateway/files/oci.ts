@@ -2,6 +2,7 @@ import type { FastifyReply } from "fastify";
 import type { Digest } from "../../../../core/base/index.ts";
 import type { Refusal } from "../refuse.ts";
 import type { TreeHost } from "./tree-host.ts";
+import { readerFor } from "./tree-host.ts";
 
 /** Largest manifest that is read, in bytes. Registries need not accept larger ones (OCI distribution specification). */
 const manifestBytesMax = 4 * 1024 * 1024;
@@ -65,13 +66,14 @@ function refersToDocker(manifest: object): boolean {
 /** Returns the headers by which OCI clients recognise a manifest: its digest, and the media type in it. */
 export async function manifestHeaders(
   host: TreeHost,
-  { digest, size }: { readonly digest: Digest; readonly size: number },
+  file: { readonly digest: Digest; readonly size: number },
 ): Promise<Readonly<Record<string, string>>> {
+  const { digest, size } = file;
   const digestHeader = { "docker-content-digest": `sha256:${digest}` };
   if (size > manifestBytesMax || !host.blobs.has(digest)) return digestHeader;
   try {
     const pieces: Uint8Array[] = [];
-    for await (const piece of host.blobs.stream(digest, 0, size)) pieces.push(piece);
+    for await (const piece of readerFor(host, file).stream(digest, 0, size)) pieces.push(piece);
     const type = manifestType(JSON.parse(Buffer.concat(pieces).toString()) as object);
     return type === undefined ? digestHeader : { ...digestHeader, "content-type": type };
   } catch {

@@ -3,6 +3,7 @@ import { type Pin, parsePin, snapshotsTree } from "../../../shared/api/index.ts"
 import type { PinnedTrees } from "../../store/index.ts";
 import { type Refusal, refusalIfDropped } from "../refuse.ts";
 import type { DelayedHeights, TreeHost } from "./tree-host.ts";
+import { readerFor } from "./tree-host.ts";
 
 /** Splits `/@PIN/rest`. Returns `undefined` for a URL without a pin. */
 function splitPin(
@@ -35,7 +36,8 @@ async function namedHeight(
   const entry = host.archive.entry(newest, snapshotsTree, [name]);
   if (entry?.kind !== "file" || entry.size > limits.nameBytesMax) return undefined;
   const pieces: Uint8Array[] = [];
-  for await (const piece of host.blobs.stream(entry.digest, 0, entry.size)) pieces.push(piece);
+  for await (const piece of readerFor(host, entry).stream(entry.digest, 0, entry.size))
+    pieces.push(piece);
   const text = Buffer.concat(pieces).toString().trim();
   return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
 }
@@ -57,9 +59,25 @@ export async function pinnedState(
   path: string,
 ): Promise<PinnedState | Refusal | undefined> {
   const pinned = splitPin(path);
+  if (host.enforcedPeriodMs !== undefined) return enforcedState(host, host.enforcedPeriodMs, path);
   if (pinned === undefined) return undefined;
   const { pin, rest } = pinned;
   return pin?.kind === "delay" ? delayedState(host, pin.periodMs, rest) : stateAt(host, pin, rest);
+}
+
+async function enforcedState(
+  host: TreeHost,
+  periodMs: number,
+  path: string,
+): Promise<PinnedState | Refusal> {
+  const { pin, rest } = splitPin(path) ?? { pin: { kind: "delay", periodMs }, rest: path };
+  if (pin?.kind === "delay") return delayedState(host, Math.max(periodMs, pin.periodMs), rest);
+  return {
+    status: 403,
+    code: "NOT_ALLOWED",
+    message:
+      "this proxy enforces a waiting period, and serves no other height; remove the @ part of the URL",
+  };
 }
 
 async function delayedState(

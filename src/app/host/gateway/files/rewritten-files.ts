@@ -9,6 +9,7 @@ import { clientOf, waitForFairShare } from "../limits/fair-share.ts";
 import { baseUrlFor } from "../references.ts";
 import { isFresh } from "./preconditions.ts";
 import type { TreeHost } from "./tree-host.ts";
+import { readerFor } from "./tree-host.ts";
 
 /**
  * Files that are rewritten for some clients, because the URLs in them must point to the server that the client used. A
@@ -35,6 +36,7 @@ export function rewriteKindFor(
 
 /** A file that is rewritten before it is served. */
 export interface RewrittenFile {
+  readonly leaf: object;
   readonly view: RewriteKind;
   readonly digest: Digest;
   readonly size: number;
@@ -65,7 +67,7 @@ export async function sendRewritten(
     return false;
   const read = async (): Promise<string | undefined> => {
     try {
-      const pieces = host.blobs.stream(file.digest, 0, file.size);
+      const pieces = readerFor(host, file.leaf).stream(file.digest, 0, file.size);
       return (await readAll(pieces, file.size, base)).toString();
     } catch {
       // The caller then tries to send the stored file, and reports the read error.

@@ -6,6 +6,7 @@ import { type Flow, outflow } from "../limits/outflow.ts";
 import { refuse } from "../refuse.ts";
 import { type Piece, streamResponse } from "./stream-response.ts";
 import type { TreeExchange, TreeHost } from "./tree-host.ts";
+import { readerFor } from "./tree-host.ts";
 
 /** Returns the requested byte range, `undefined` for the whole file, or `"unsatisfiable"` for a range past its end. */
 export function parseRange(
@@ -68,9 +69,9 @@ export async function sendBlob(
   try {
     if (blob.size > limits.packedBlobBytesMax)
       return await sendLarge(exchange, ({ stretchBytes, isAhead }) =>
-        host.blobs.lend(blob.digest, { start, end, stretchBytes, isAhead }),
+        readerFor(host, blob).lend(blob.digest, { start, end, stretchBytes, isAhead }),
       );
-    const body = await readSmall(host, blob.digest, { start, end });
+    const body = await readSmall({ blobs: readerFor(host, blob) }, blob.digest, { start, end });
     if (range === undefined) exchange.onBody?.(body);
     return reply.send(body);
   } catch (error) {
@@ -80,7 +81,7 @@ export async function sendBlob(
 
 /** Reads a range of a small blob. */
 export async function readSmall(
-  { blobs }: Pick<TreeHost, "blobs">,
+  { blobs }: { readonly blobs: Pick<TreeHost["blobs"], "stream"> },
   digest: Digest,
   { start, end }: { readonly start: number; readonly end: number },
 ): Promise<Buffer> {

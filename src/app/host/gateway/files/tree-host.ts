@@ -34,6 +34,8 @@ export interface TreeHost {
   /** Reads directory nodes that this host wrote or verified. Without it, all lookups go through `archive`. */
   readonly storedNodes?: NodeReader | undefined;
   readonly blobs: Pick<BlobStore, "has" | "stream" | "lend" | "cold">;
+  /** For a proxy, which verifies ranges by the chunk list in a leaf of `archive`. Trees can state different lists for one digest. */
+  readonly readerFor?: (leaf: object) => Pick<BlobStore, "stream" | "lend">;
   readonly takedowns?: ServedTakedowns | undefined;
   status(): { readonly moniker: string };
   /** Fetches a blob again that a client requested and the disk lost. */
@@ -44,6 +46,8 @@ export interface TreeHost {
   readonly pin?: (height: number) => Promise<void>;
   /** Like `pin`, and fetches the directories above a path. Returns false if no server supplies them. */
   readonly preparePath?: (height: number, tree: string, path: string) => Promise<boolean>;
+  /** A waiting period for all URLs, which no pin can shorten. */
+  readonly enforcedPeriodMs?: number | undefined;
   readonly delayed?: (periodMs: number) => DelayedHeights | undefined;
   /** Returns the newest height at or before a time in POSIX milliseconds, or 0 if there is none. */
   heightAt(tsMs: number): Promise<number> | number;
@@ -80,6 +84,14 @@ export interface TreeHost {
   readonly mapError?: (
     error: unknown,
   ) => { readonly status: number; readonly code: string } | undefined;
+}
+
+/** Returns the reader for the content of a leaf. */
+export function readerFor(
+  host: Pick<TreeHost, "blobs" | "readerFor">,
+  leaf: object,
+): Pick<BlobStore, "stream" | "lend"> {
+  return host.readerFor?.(leaf) ?? host.blobs;
 }
 
 /** A request for a path in a tree. */

@@ -34,7 +34,8 @@ export async function parseTreeLocation(
   if (record === undefined)
     return { status: 404, code: "NOTHING_PUBLISHED", message: "nothing is published yet" };
   const rest = (pinned?.rest ?? path).replace(/^\//, "");
-  const [isPinned, isImmutable] = [pinned !== undefined, pinned?.isImmutable === true];
+  const isPinned = pinned !== undefined && pinned.rest !== path;
+  const isImmutable = pinned?.isImmutable === true;
   const hasSlash = rest === "" || rest.endsWith("/");
   const trimmed = rest.replace(/\/$/, "");
   const isRegister = pinned?.isRegister === true;

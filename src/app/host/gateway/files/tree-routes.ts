@@ -57,7 +57,7 @@ export function treeRoutes(
         request,
         reply,
         sign,
-      }),
+      }).catch((error: unknown) => refuseUpstreamFailure(currentHost(), reply, error)),
   });
   // Refuses other methods before any body is parsed.
   server.addHook("onRequest", async (request, reply) => {
@@ -70,6 +70,15 @@ export function treeRoutes(
       "trees support only GET and HEAD",
     );
   });
+}
+
+/** On a proxy, any lookup can fail because of its servers. Other errors are thrown again. */
+function refuseUpstreamFailure(host: TreeHost, reply: FastifyReply, error: unknown): FastifyReply {
+  if (host.fetchNode === undefined || !(error instanceof Error) || "statusCode" in error)
+    throw error;
+  const mapped = host.mapError?.(error);
+  if (mapped === undefined) throw error;
+  return refuse(reply, mapped.status, mapped.code, error.message);
 }
 
 /** Serves a request. Fetches missing directory nodes and retries until none is missing. */
@@ -111,7 +120,6 @@ async function serve(context: RequestContext): Promise<FastifyReply> {
   // A height never changes, so its responses can be cached. The client chooses two parts of the key.
   const key = JSON.stringify([host.servedHeight, jsonAccept(request), path]);
   const cached = responses.get(key);
-  // A proxy may have evicted the URL of the file. Looking the path up again restores it.
   if (cached !== undefined && host.blobs.has(cached.file.digest))
     return sendFile(withHotCache(context, cached), cached);
   if (sendNotices(context, path)) return reply;
@@ -260,7 +268,7 @@ async function serveFile(
 function describeRewrite(
   { host, path }: PathContext,
   { names, tree, record, isPinned }: TreeLocation,
-  { digest, size }: File,
+  leaf: File,
   type: string | undefined,
 ): RewrittenFile | undefined {
   const view = rewriteKindFor(names, type);
@@ -270,7 +278,7 @@ function describeRewrite(
   const directory = `${urlPath([...(isPinned ? [pin] : []), tree, ...parentNames])}/`;
   const sibling = host.archive.entry(record, tree, [...parentNames, "-"]);
   const tarballs = sibling?.kind === "directory" ? sibling.root : undefined;
-  return { view, digest, size, directory, tarballs };
+  return { view, leaf, digest: leaf.digest, size: leaf.size, directory, tarballs };
 }
 
 /** Whether a URL means the same for as long as the served height does. */
