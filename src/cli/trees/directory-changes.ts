@@ -24,6 +24,7 @@ import {
   type Sink,
 } from "./compared.ts";
 import { refuseTooManyFiles } from "./early-refusal.ts";
+import { rulesFor, warnOfSlip } from "./filter-flags.ts";
 import { compareList, requireState } from "./listed-changes.ts";
 import { readPathList } from "./path-list.ts";
 
@@ -36,7 +37,8 @@ export async function compareDirectory(
   const { omissions } = options;
   const root = await resolveDirectory(name);
   const selection = new Selection(root, {
-    rules: options.filter,
+    rules: rulesFor(name, options),
+    onWarning: warnOfSlip,
     usesIgnores: options.isThirdParty !== true,
     followsLinks: options.copyLinks === true,
     onDefault: omissions.addDefault,
@@ -50,7 +52,7 @@ export async function compareDirectory(
     isStrict: options.strict === true,
     fetchRoot: () => into.fetchRoot(remote),
   };
-  const paths = await pathsToCompare(remote, options);
+  const paths = await pathsToCompare(root, remote, options);
   const compared = await (paths === undefined
     ? compareAll(local, remote, { ...options, into })
     : compareList({ ...local, paths }, remote, {
@@ -111,11 +113,16 @@ class Placement implements Sink {
 
 /** Returns `undefined` if the whole directory must be compared. */
 async function pathsToCompare(
+  directory: string,
   { client, tree, head }: Remote,
   { filesFrom, from0, importer, omissions }: CompareOptions,
 ): Promise<PathSet | undefined> {
   if (filesFrom !== undefined)
-    return readPathList(filesFrom, { isNulSeparated: from0 === true, onOmitted: omissions.add });
+    return readPathList(filesFrom, {
+      directory,
+      isNulSeparated: from0 === true,
+      onOmitted: omissions.add,
+    });
   const root = importer?.changedPaths && (await client.rootOf(await head, tree));
   return root && importer?.changedPaths?.(client, root);
 }

@@ -15,6 +15,7 @@ import { CodedError } from "../../core/base/index.ts";
 import type { Entry } from "../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../core/proof/index.ts";
 import { type Compare, type CompareOptions, pushAll, type Remote, type Sink } from "./compared.ts";
+import { rulesFor } from "./filter-flags.ts";
 import { requireState } from "./listed-changes.ts";
 import type { TreeAddress } from "./tree-address.ts";
 
@@ -71,8 +72,9 @@ export function compareCopy(
 }
 
 /** Drops the differences that the filter excludes. Its patterns are relative to `prefix`. */
-function selecting(prefix: string, { filter, into }: CompareOptions): Sink {
-  const excludes = excludedBy(filter);
+function selecting(prefix: string, options: CompareOptions): Sink {
+  const { into } = options;
+  const excludes = excludedBy(rulesFor(undefined, options));
   return {
     push: (difference) => {
       const { path, isReplaced } = difference;

@@ -1,8 +1,9 @@
-import { basename } from "node:path";
+import { basename, dirname } from "node:path";
 import { refuseExcludedFile, resolveFile, scanFile } from "../../app/client/local/index.ts";
 import { compareDestination, findFileDestination } from "../../app/client/publish/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { type Compared, type CompareOptions, pushAll, type Remote } from "./compared.ts";
+import { rulesFor } from "./filter-flags.ts";
 
 /** Compares the single local file `name` with `path` of the tree, or with its namesake in that directory. */
 export async function compareFile(
@@ -12,7 +13,7 @@ export async function compareFile(
 ): Promise<Compared> {
   if (options.filesFrom !== undefined)
     throw new ConfigError("USAGE", `--files-from needs a directory, and ${name} is a file`);
-  refuseExcludedFile(basename(name), options);
+  refuseExcludedFile(basename(name), { filter: rulesFor(dirname(name), options) });
   const { file, leaf } = await scanFile(await resolveFile(name));
   if (leaf.kind === "file") options.lost?.offer(file, leaf);
   const destination = await findFileDestination(

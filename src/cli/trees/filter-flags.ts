@@ -2,10 +2,16 @@
 
 import { closeSync, openSync, readSync } from "node:fs";
 import { type Command, Option } from "commander";
-import { excludedBy, type FilterRule } from "../../app/client/local/index.ts";
+import {
+  correctRules,
+  excludedBy,
+  type FilterRule,
+  textLines,
+} from "../../app/client/local/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
-import { decodeTextFile } from "../../core/base/index.ts";
+import { BoundedSet } from "../../core/base/index.ts";
 import { sha256Text } from "../../core/crypto/index.ts";
+import { printStderr } from "../lib/output.ts";
 
 const ruleFileBytesMax = 1024 * 1024;
 
@@ -44,9 +50,7 @@ export function withFilter(command: Command): Command {
     .on("option:exclude-from", (file: string) => {
       if (file === "-") command.setOptionValue("isFilterFromStdin", true);
       add(
-        readRuleFile(file)
-          .split(/[\r\n]/)
-          .filter((line) => !/^[#;]/.test(line)),
+        readRuleFile(file).filter((line) => !/^[#;]/.test(line)),
         "exclude",
       );
     });
@@ -70,6 +74,23 @@ export function deleteExcludedOption(): Option {
   ).implies({ delete: true });
 }
 
+/** Bound: a scan may read a `.smaltiignore` again, and `serve --watch` scans again and again. */
+const namedSlips = new BoundedSet<string>(4096, "all");
+
+/** Prints a slip in a pattern, once. */
+export function warnOfSlip(message: string): void {
+  if (!namedSlips.has(message)) printStderr(`warning: ${message}`);
+  namedSlips.add(message);
+}
+
+/** Returns the rules for a local directory, or else a tree, with their slips named and corrected. */
+export function rulesFor(
+  directory: string | undefined,
+  { filter }: FilterFlags,
+): readonly FilterRule[] {
+  return correctRules(filter, { directory, onWarning: warnOfSlip });
+}
+
 /** Identifies a filter, for records that hold only while it stays the same. Empty if there is none. */
 export function filterIdentity({ filter = [], deleteExcluded = false }: FilterFlags): string {
   return filter.length === 0 ? "" : sha256Text(JSON.stringify([filter, deleteExcluded]));
@@ -89,10 +110,10 @@ function parseRule(line: string, action: FilterRule["action"]): FilterRule {
   return rule;
 }
 
-function readRuleFile(file: string): string {
+function readRuleFile(file: string): readonly string[] {
   const buffer = Buffer.alloc(ruleFileBytesMax + 1);
   const length = readInto(buffer, file);
-  if (length <= ruleFileBytesMax) return decodeTextFile(buffer.subarray(0, length), file);
+  if (length <= ruleFileBytesMax) return textLines(buffer.subarray(0, length), file);
   throw new ConfigError(
     "USAGE",
     `--exclude-from: ${file} is larger than 1 MiB; shorten it with wildcards`,

@@ -2,7 +2,7 @@
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { Spool } from "../../app/client/local/index.ts";
+import { LocalTreeError, Spool } from "../../app/client/local/index.ts";
 import {
   compareListed,
   countListedFiles,
@@ -63,9 +63,7 @@ export async function compareList(
       unknown.add(path);
     };
     await pushAll(compareListed(listed, { client, root, onUnknown }), options.into);
-    unknown.print(
-      `it is neither in ${name} nor in the tree; list paths relative to that directory`,
-    );
+    reportUnknown(unknown, directory);
     if (!options.isQuiet)
       directoriesAlone(listed).print("the files in a directory count only if they are listed");
     return { localFiles, treeRoot: root };
@@ -73,6 +71,18 @@ export async function compareList(
     paths.close();
     listed.close();
   }
+}
+
+function reportUnknown(unknown: Skipped, { name, isStrict }: Directory): void {
+  if (unknown.first === undefined) return;
+  const advice = /^["'\s]|\s$|\\/.test(unknown.first)
+    ? "blanks, quotes and backslashes count as parts of a name"
+    : "list paths relative to that directory";
+  unknown.print(`it is neither in ${name} nor in the tree; ${advice}`);
+  if (isStrict)
+    throw new LocalTreeError(
+      "a listed path exists nowhere; nothing was published. Correct the list, or omit --strict",
+    );
 }
 
 async function readListed(
@@ -163,17 +173,17 @@ function refuseWrongBase(directory: string, path: string): void {
 
 /** The first of the paths that are skipped for one reason, and their number. */
 class Skipped {
-  #first: string | undefined;
+  first: string | undefined;
   #count = 0;
 
   add(path: string): void {
-    this.#first ??= path;
+    this.first ??= path;
     this.#count++;
   }
 
   print(reason: string): void {
     const more = this.#count > 1 ? ` and ${this.#count - 1} more` : "";
-    if (this.#count > 0) printStderr(`skipped ${JSON.stringify(this.#first)}${more}: ${reason}`);
+    if (this.#count > 0) printStderr(`skipped ${JSON.stringify(this.first)}${more}: ${reason}`);
   }
 }
 

@@ -1,29 +1,32 @@
 import { isUtf8 } from "node:buffer";
-import { createReadStream } from "node:fs";
+import { createReadStream, existsSync } from "node:fs";
+import { join } from "node:path";
+import { LineReader } from "../../app/client/local/index.ts";
 import { PathSet } from "../../app/client/publish/index.ts";
 import { ConfigError } from "../../app/shared/genesis/index.ts";
 import { parsePath } from "../../core/mirror/index.ts";
 
-/** A longer line is not a path, bytes. */
-const lineBytesMax = 1024 * 1024;
-
-type OnOmitted = (path: string, reason: string) => void;
+interface ListOptions {
+  /** The directory in which the paths are. */
+  readonly directory: string;
+  readonly isNulSeparated: boolean;
+  readonly onOmitted: (path: string, reason: string) => void;
+}
 
 /**
  * Reads the list of `--files-from`; `-` is standard input. Returns its distinct paths, without `.` and empty
  * components; the caller closes the set. Reports those that a tree cannot store to `onOmitted`.
  */
-export async function readPathList(
-  file: string,
-  {
-    isNulSeparated,
-    onOmitted,
-  }: { readonly isNulSeparated: boolean; readonly onOmitted: OnOmitted },
-): Promise<PathSet> {
+export async function readPathList(file: string, options: ListOptions): Promise<PathSet> {
   const paths = new PathSet();
+  const reader = new LineReader(`the list ${file}`, options);
+  const context = { ...options, file };
+  const add = (piece?: Buffer): void => {
+    for (const line of reader.read(piece)) addLine(paths, line, context);
+  };
   try {
-    for await (const lines of readLines(file, isNulSeparated))
-      for (const line of lines) addLine(paths, Buffer.from(line, "latin1"), { file, onOmitted });
+    for await (const piece of file === "-" ? process.stdin : createReadStream(file)) add(piece);
+    add();
     return paths;
   } catch (error) {
     paths.close();
@@ -31,37 +34,30 @@ export async function readPathList(
   }
 }
 
-/** Yields lines in Latin-1, which keeps every byte, so that one name that is not UTF-8 can be told from the others. */
-async function* readLines(
-  file: string,
-  isNulSeparated: boolean,
-): AsyncGenerator<readonly string[]> {
-  // A NUL marks the first line, which may begin with a byte order mark.
-  let rest = "\0";
-  for await (const piece of file === "-" ? process.stdin : createReadStream(file)) {
-    if (!isNulSeparated && piece.includes(0))
-      throw new ConfigError(
-        "USAGE",
-        `the list ${file} has NUL bytes; if they separate its paths, add --from0, and otherwise save it as UTF-8`,
-      );
-    const lines = (rest + piece.toString("latin1")).split(isNulSeparated ? "\0" : /[\r\n]/);
-    rest = lines.pop() ?? "";
-    if (rest.length > lineBytesMax)
-      throw new ConfigError("USAGE", `the list ${file} has a line of over 1 MiB, which is no path`);
-    yield lines.map(withoutStart);
-  }
-  yield [withoutStart(rest)];
-}
+/** The escapes of C for the bytes from 7 on. */
+const controlEscapes = "abtnvfr";
 
-function withoutStart(line: string): string {
-  return line.startsWith("\0") ? line.slice(1).replace(/^\xef\xbb\xbf/, "") : line;
+/** git writes a name with unusual bytes as a string of C. A file that really has such a name takes precedence. */
+function unquote(line: Buffer, directory: string): Buffer {
+  const quoted = line[0] === 0x22 && /^"(.*)"$/.exec(line.toString("latin1"))?.[1];
+  if (!quoted || !/[\\ ]/.test(quoted) || existsSync(join(directory, line.toString()))) return line;
+  const bytes = quoted.replace(
+    /\\(?:([0-3][0-7]{2})|([abtnvfr])|(["\\]))/g,
+    (...[, octal, control, plain]) =>
+      plain ??
+      String.fromCharCode(
+        control ? 7 + controlEscapes.indexOf(control) : Number.parseInt(octal, 8),
+      ),
+  );
+  return Buffer.from(bytes, "latin1");
 }
 
 function addLine(
   paths: PathSet,
-  line: Buffer,
-  { file, onOmitted }: { readonly file: string; readonly onOmitted: OnOmitted },
+  written: Buffer,
+  { file, directory, isNulSeparated, onOmitted }: ListOptions & { readonly file: string },
 ): void {
+  const line = isNulSeparated ? written : unquote(written, directory);
   const path = normalise(line.toString(), file);
   if (path === "") return;
   const names = parsePath(path);

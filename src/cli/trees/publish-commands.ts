@@ -40,7 +40,10 @@ export function publishCommand(program: Command): void {
       "look only at the paths that this file lists, one per line; - for standard input",
     )
     .option("--from0", "the paths of --files-from are separated by NUL bytes")
-    .option("--strict", "fail on paths that a tree cannot store, instead of skipping them")
+    .option(
+      "--strict",
+      "fail on paths that a tree cannot store, or that are listed but absent, instead of skipping them",
+    )
     .addOption(allowPrivateKeysOption())
     .addOption(
       new Option(

@@ -1,17 +1,17 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { refuseAllSecrets } from "../../app/client/publish/index.ts";
+import { codeOf } from "../../core/base/index.ts";
 // Plans an update, sends it, and prints the result: the part that `publish`, `import`, `rm`, `cp` and `rollback` share.
 
 import { open, writeFile } from "node:fs/promises";
 import { filesNeededToDelete, refuseMassDeletion } from "../../app/client/local/index.ts";
 import {
-  contentOf,
   fetchNewestReceipt,
   listEmbargoes,
   type Published,
   publishEmbargoed,
   publishStream,
   refuseForeignKey,
-  refuseSecretFiles,
   type StreamOptions,
 } from "../../app/client/publish/index.ts";
 import {
@@ -144,7 +144,7 @@ export async function updateTree(
     const { signer } = await loadKey();
     if (options.embargo !== undefined) await checkEmbargoAllowed(tree, trust, options);
     await checkReceiptFile(options);
-    const { allowPrivateKeys = false, embargo: untilMs } = options;
+    const { allowPrivateKeys = false } = options;
     const sender = {
       trust,
       ...(await rankedWriters()),
@@ -154,8 +154,7 @@ export async function updateTree(
       allowPrivateKeys,
       onForeignKey: foreignKeyHandler(options),
     };
-    if (untilMs === undefined) await publishNow(plan, sender, options);
-    else await publishLater(plan, sender, { ...options, untilMs });
+    await send(plan, sender, options);
   } finally {
     probing.abort();
     changes?.close();
@@ -188,6 +187,18 @@ function foreignKeyHandler({ isThirdParty }: UpdateFlags): Sender["onForeignKey"
       `warning: ${JSON.stringify(path)} of the source contains ${kind}, which is mirrored unless --exclude leaves it out${more}`,
     );
   };
+}
+
+async function send(plan: StreamedPlan, sender: Sender, options: UpdateFlags): Promise<void> {
+  const { embargo: untilMs } = options;
+  try {
+    if (untilMs === undefined) await publishNow(plan, sender, options);
+    else await publishLater(plan, sender, { ...options, untilMs });
+  } catch (error) {
+    // Searching all files beforehand would read them twice in every run.
+    if (codeOf(error) === "KEY_UNSAFE") await refuseAllSecrets(plan.changes(), sender);
+    throw error;
+  }
 }
 
 async function publishNow(plan: StreamedPlan, sender: Sender, options: UpdateFlags): Promise<void> {
@@ -270,8 +281,7 @@ async function publishLater(
 /** Shows what publishing would do, which includes refusing a secret, or a change without a grant. */
 async function dryRun(plan: StreamedPlan, remote: Remote, options: UpdateFlags): Promise<void> {
   const policy = { ...options, onForeignKey: foreignKeyHandler(options) };
-  for await (const change of plan.changes())
-    await refuseSecretFiles([change], contentOf([change]).local, policy);
+  await refuseAllSecrets(plan.changes(), policy);
   if (plan.total > 0) await refuseUngranted(plan.changes(), remote, options);
   await printPlan(plan, options);
 }

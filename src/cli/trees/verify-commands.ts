@@ -19,7 +19,7 @@ import { printBuilders } from "../builders/builder-names.ts";
 import { pc } from "../lib/colours.ts";
 import { type CommonOptions, checkTree, loadTrust } from "../lib/context.ts";
 import { exitCodeOf, printJson, printJsonStream, printLine, printStderr } from "../lib/output.ts";
-import { type FilterFlags, withFilter } from "./filter-flags.ts";
+import { type FilterFlags, rulesFor, withFilter } from "./filter-flags.ts";
 import { openTarget } from "./open-target.ts";
 import { diffPath, type PathChange, type ReadOptions, withReadOptions } from "./reading.ts";
 
@@ -120,7 +120,12 @@ async function compare(
     throw new ConfigError("USAGE", `${directory} is a directory, and ${target} is not`);
   return compareLocal(
     client,
-    { root: entry.root, directory, excludes: excludedBy(flags.filter), onUnpublished },
+    {
+      root: entry.root,
+      directory,
+      excludes: excludedBy(rulesFor(directory, flags)),
+      onUnpublished,
+    },
     onDifference,
   );
 }

@@ -189,7 +189,12 @@ describe("the clocks of four writers", () => {
     ahead = [yearMs, yearMs, yearMs, yearMs];
     const head = { height: 1, logSize: 5, leaseS: Math.floor(real() / 1000) - 100 };
     const client = { newestHead: async () => head } as unknown as MirrorClient;
-    const keeper = (maxAgeS: number) => new HeadCache(client, maxAgeS, new WritersClock(trust, {}));
+    const keeper = (maxAgeS: number) =>
+      new HeadCache(client, {
+        maxAgeS: maxAgeS,
+        clock: new WritersClock(trust, {}),
+        saved: { advance: () => undefined } as never,
+      });
     assert.equal((await keeper(200).newest()).height, 1);
     await assert.rejects(keeper(60).newest(), { code: "STALE" });
   });

@@ -120,4 +120,13 @@ test("the example in docs/guides/library.md reads a file from a link", async () 
     cwd: work,
   });
   assert.equal(ran.stdout, "linked", ran.stderr);
+  await writeFile(join(work, "download.mjs"), await blockOf("download.mjs"));
+  const saved = await runTool(
+    process.execPath,
+    [join(work, "download.mjs"), link.replace("#", "linked#")],
+    { cwd: directory },
+  );
+  assert.equal(saved.stdout, "1 files, 0 taken down\n", saved.stderr);
+  for (const path of ["copy/a", "www/linked/a"])
+    assert.equal(await readFile(join(directory, path), "utf8"), "linked");
 });

@@ -22,6 +22,7 @@ import { scratchName } from "../../../src/app/client/local/index.ts";
 import { main } from "../../support/cli.ts";
 import { type Net, startNet } from "../../support/hosts/net.ts";
 import { passOn, serveFor } from "../../support/http/local-server.ts";
+import { newKeyPair } from "../../support/key-pair.ts";
 import { whenAll } from "../../support/scope.ts";
 
 describe("commands whose cost follows the change", () => {
@@ -102,6 +103,31 @@ describe("commands whose cost follows the change", () => {
       await publish("listed", "--delete", "--dry-run"),
       /^A fresh\/a\nA via\nM unlisted\nwould/,
     );
+  });
+
+  test("a list may have git's quotes, and under --strict no path that exists nowhere", async () => {
+    write("quoted", ["café", "b"]);
+    const args = ["publish", at("quoted"), "quoted", "--files-from", at("list"), "--strict"];
+    writeFileSync(at("list"), "b \n");
+    const { code, stderr } = await net.run(...args);
+    assert.match(`${code} ${stderr}`, /^1 skipped "b ".*blanks/);
+    writeFileSync(at("list"), '\ufeff"caf\\303\\251"\r\n', "utf16le");
+    await net.must(...args);
+    assert.equal(await net.must("cat", "quoted/café"), read("quoted/café"));
+  });
+
+  test("one run names all private keys", async () => {
+    write("secrets", ["a"]);
+    const names = ["one.pem", "two.pem"];
+    for (const name of names)
+      writeFileSync(
+        at(`secrets/${name}`),
+        newKeyPair().privateKey.export({ format: "pem", type: "pkcs8" }),
+      );
+    for (const flags of [[], ["--dry-run"]]) {
+      const { code, stderr } = await net.run("publish", at("secrets"), "secrets", ...flags);
+      assert.deepEqual([code, stderr.match(/\w+\.pem/g)], [2, names]);
+    }
   });
 
   test("a bad list, or one that deletes most of a tree, publishes nothing", async () => {

@@ -14,7 +14,7 @@ export function unpublishedIn(
 ): (prefix: string, listing: Listing | undefined) => PathTest {
   /** Directory → its published ignore file. Bound: the depth of the current directory. */
   const published = new Map<string, Digest>();
-  const files = new IgnoreFiles(root, published);
+  const files = new IgnoreFiles(root, { trusted: published });
   return (prefix, listing) => {
     const items = listing?.items ?? [];
     for (const above of published.keys()) if (!prefix.startsWith(above)) published.delete(above);

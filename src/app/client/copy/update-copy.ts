@@ -3,10 +3,12 @@ import type { Digest } from "../../../core/base/index.ts";
 import { sha256Text } from "../../../core/crypto/index.ts";
 import { ExportError, type OwnedDestination, withDestination } from "../directory/index.ts";
 import {
+  correctRules,
   defaultMaxDelete,
   excludedBy,
   type FilterRule,
   filesNeededToDelete,
+  furtherPatterns,
   isWithin,
   refuseMassDeletion,
 } from "../local/index.ts";
@@ -88,7 +90,8 @@ export async function updateCopy(
   directory: string,
   options: CopyOptions,
 ): Promise<CopyResult> {
-  const { filter = [], deleteExcluded: deletesExcluded = false } = options;
+  const filter = filterFor(directory, options);
+  const deletesExcluded = options.deleteExcluded === true;
   const excludes = filter.length === 0 ? undefined : excludedBy(filter);
   const goal = {
     client,
@@ -121,6 +124,17 @@ export async function updateCopy(
   });
   record?.save(state);
   return result;
+}
+
+/** Corrects slips in the rules, unless a local file could be deleted on a guess. */
+function filterFor(
+  directory: string,
+  { filter = [], deleteExcluded, onWarning }: CopyOptions,
+): readonly FilterRule[] {
+  const options = { directory, onWarning: (message: string) => onWarning?.(`warning: ${message}`) };
+  if (deleteExcluded !== true) return correctRules(filter, options);
+  for (const { pattern } of filter) furtherPatterns(pattern, { ...options, isExclude: false });
+  return filter;
 }
 
 async function planAndApply(

@@ -33,7 +33,12 @@ export { fetchProtocol } from "./network-protocol.ts";
 export { type Overlay, overlayOf } from "./overlay.ts";
 export { changeOf, type Plan, planPublish } from "./plan.ts";
 export { certifiedPolicy } from "./policy-version.ts";
-export { refuseForeignKey, refuseSecret, refuseSecretFiles } from "./private-keys.ts";
+export {
+  refuseAllSecrets,
+  refuseForeignKey,
+  refuseSecret,
+  refuseSecretFiles,
+} from "./private-keys.ts";
 export { changePublisher, publishChanges, resubmit, type SignedContent } from "./publish.ts";
 export { ApprovalNeededError, ConflictError, RefusedError } from "./publish-errors.ts";
 export { publishFile } from "./publish-file.ts";

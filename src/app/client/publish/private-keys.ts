@@ -2,7 +2,7 @@ import { createPrivateKey, createPublicKey } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { isDigest } from "../../../core/base/index.ts";
+import { codeOf, isDigest } from "../../../core/base/index.ts";
 import { type LocalLeaf, LocalTreeError, yieldIntervalMs } from "../local/index.ts";
 import { foreignKeyIn } from "./foreign-keys.ts";
 import type { Plan } from "./plan.ts";
@@ -126,6 +126,29 @@ export async function refuseSecretFiles(
     await setImmediate();
     yieldAtMs = performance.now() + yieldIntervalMs;
   }
+}
+
+/** Most files that one error names. */
+const namedMax = 100;
+
+/** Like {@link refuseSecretFiles}, but reads on after a secret, so that one error names all. */
+export async function refuseAllSecrets(
+  changes: AsyncIterable<Plan["changes"][number] & { readonly local?: LocalLeaf | undefined }>,
+  policy: SecretPolicy,
+): Promise<void> {
+  const messages: string[] = [];
+  let count = 0;
+  for await (const change of changes)
+    await refuseSecretFiles(
+      [change],
+      new Map(change.local && [[change.path, change.local]]),
+      policy,
+    ).catch((error: Error) => {
+      if (codeOf(error) !== "KEY_UNSAFE") throw error;
+      if (++count <= namedMax) messages.push(error.message);
+    });
+  if (count > namedMax) messages.push(`and ${count - namedMax} more`);
+  if (count > 0) throw new LocalTreeError(messages.join("\n"), "KEY_UNSAFE");
 }
 
 /** A file that cannot be read cannot be uploaded either. The upload reports that, if the writers lack its content. */

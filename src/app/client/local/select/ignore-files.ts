@@ -1,8 +1,11 @@
-import { readFileSync, statSync } from "node:fs";
+import { lstatSync, readFileSync, statSync } from "node:fs";
+import { dirname } from "node:path";
 import ignore, { type Ignore } from "ignore";
-import { BoundedMap, type Digest, decodeTextFile } from "../../../../core/base/index.ts";
+import { BoundedMap, codeOf, type Digest } from "../../../../core/base/index.ts";
 import { sha256 } from "../../../../core/crypto/index.ts";
 import { LocalTreeError, toLocalTreeError } from "../local-error.ts";
+import { textLines } from "../text-lines.ts";
+import { furtherPatterns, type SlipOptions } from "./pattern-slips.ts";
 
 /** The file that lists what `publish` leaves out. */
 export const ignoreFileName = ".smaltiignore";
@@ -25,6 +28,7 @@ const prefixOf = (path: string): string => path.slice(0, path.lastIndexOf("/") +
 /** The `.smaltiignore` files of a directory and its subdirectories, which follow gitignore(5). */
 export class IgnoreFiles {
   readonly #root: string;
+  readonly #onWarning: SlipOptions["onWarning"];
   readonly #trusted: ReadonlyMap<string, Digest> | undefined;
   /** Directory → the files that apply in it, the nearest first. */
   readonly #files = new BoundedMap<string, readonly IgnoreFile[]>(cachedDirectoriesMax, "oldest");
@@ -32,7 +36,17 @@ export class IgnoreFiles {
   #tests = 0;
 
   /** With `trusted`, a file counts only if it has the digest that is listed for its directory. */
-  constructor(root: string, trusted?: ReadonlyMap<string, Digest>) {
+  constructor(
+    root: string,
+    {
+      trusted,
+      onWarning,
+    }: {
+      readonly trusted?: ReadonlyMap<string, Digest>;
+      readonly onWarning?: SlipOptions["onWarning"];
+    } = {},
+  ) {
+    this.#onWarning = onWarning;
     this.#trusted = trusted;
     this.#root = root;
   }
@@ -70,21 +84,43 @@ export class IgnoreFiles {
   #readRules(prefix: string): Ignore | undefined {
     if (this.#trusted?.has(prefix) === false) return undefined;
     const file = `${this.#root}/${prefix}${ignoreFileName}`;
+    // A comparison reports anything else as a difference.
+    if (
+      this.#trusted !== undefined &&
+      lstatSync(file, { throwIfNoEntry: false })?.isFile() !== true
+    )
+      return undefined;
     const bytes = readIfPresent(file);
     if (bytes === undefined) return undefined;
     if (this.#trusted !== undefined && this.#trusted.get(prefix) !== sha256(bytes))
       return undefined;
-    return parseRules(decodeTextFile(bytes, file), file);
+    const lines = textLines(bytes, file);
+    refuseCostly(lines, file);
+    const options = {
+      directory: dirname(file),
+      onWarning: (message: string) => this.#onWarning?.(`${file}: ${message}`),
+    };
+    return noRules().add(lines.flatMap((line) => [line, ...correctLine(line, options)]));
   }
 }
 
-function parseRules(text: string, file: string): Ignore {
-  const costly = text
-    .split("\n")
-    .findIndex(
-      (line) => !line.startsWith("#") && line.split(/\*\*\\?\//).length - 1 > globstarsMax,
+function correctLine(line: string, options: SlipOptions): readonly string[] {
+  if (/^\s*(#|$)/.test(line)) return [];
+  // git ignores final blanks.
+  const pattern = line.replace(/^!|(?<![\\ ]) +$/g, "");
+  if (/(?<!\\)\[[^\][]*$/.test(pattern))
+    options.onWarning?.(
+      `the pattern ${JSON.stringify(pattern)} has a [ without a ], and cannot match; write \\[`,
     );
-  if (costly < 0) return noRules().add(text);
+  const isExclude = !/^\s*["']?!/.test(line);
+  return furtherPatterns(pattern, { ...options, isExclude }).filter((one) => !one.startsWith("!"));
+}
+
+function refuseCostly(lines: readonly string[], file: string): void {
+  const costly = lines.findIndex(
+    (line) => !line.startsWith("#") && line.split(/\*\*\\?\//).length - 1 > globstarsMax,
+  );
+  if (costly < 0) return;
   throw new LocalTreeError(
     `line ${costly + 1} of ${file} has **/ more than ${globstarsMax} times, which is too slow to match; simplify it, or use --exclude`,
   );
@@ -100,14 +136,21 @@ function matcherIn(directory: string, { prefix, rules }: IgnoreFile): IgnoreFile
 /** An unreadable file is an error: skipping it would publish what it lists. */
 function readIfPresent(file: string): Buffer | undefined {
   try {
-    const stat = statSync(file, { throwIfNoEntry: false });
-    if (stat?.isFile() !== true) return undefined;
-    if (stat.size <= fileBytesMax) return readFileSync(file);
+    if (lstatSync(file, { throwIfNoEntry: false }) === undefined) return undefined;
   } catch (error) {
     // The tree may have a directory where the disk has none.
-    if (/^(ENOTDIR|ELOOP|ENAMETOOLONG)$/.test(String((error as NodeJS.ErrnoException).code)))
-      return undefined;
+    if (/^(ENOTDIR|ELOOP|ENAMETOOLONG)$/.test(codeOf(error))) return undefined;
     throw toLocalTreeError(file, error);
   }
-  throw new LocalTreeError(`${file} is larger than 1 MiB; shorten it with wildcards`);
+  let problem = "is not a file";
+  try {
+    const stat = statSync(file);
+    if (stat.isFile() && stat.size <= fileBytesMax) return readFileSync(file);
+    if (stat.isFile()) problem = "is larger than 1 MiB";
+  } catch (error) {
+    problem = `cannot be read (${codeOf(error)})`;
+  }
+  throw new LocalTreeError(
+    `${file} ${problem}, so what it leaves out is unknown; repair or remove it`,
+  );
 }

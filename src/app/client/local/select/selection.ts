@@ -19,6 +19,8 @@ interface SelectionOptions {
   readonly followsLinks?: boolean;
   /** Called for a path that only its default name excludes; possibly several times. */
   readonly onDefault?: (path: string) => void;
+  /** Called for a slip in a `.smaltiignore`; possibly several times. */
+  readonly onWarning?: (message: string) => void;
 }
 
 /** The view of a local directory that is published. */
@@ -84,8 +86,8 @@ function unfollowable(link: string, problem: string): LocalTreeError {
   );
 }
 
-function ignoredIn(root: string, { rules = [], onDefault }: SelectionOptions): PathTest {
-  const files = new IgnoreFiles(root);
+function ignoredIn(root: string, { rules = [], onDefault, onWarning }: SelectionOptions): PathTest {
+  const files = new IgnoreFiles(root, { onWarning });
   // The common `--include '*/'` must not publish a repository.
   const requested = rules
     .filter(({ action, pattern }) => action === "include" && pattern.split("/").some(isDefaultName))

@@ -1,0 +1,176 @@
+// Random trees, local interference, two runs at once, and a failure of the nth file operation.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import fs, { linkSync, mkdirSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { LocalDirectory } from "../../../src/app/client/directory/index.ts";
+import { isScratchName } from "../../../src/app/client/local/index.ts";
+import { Prng } from "../../../src/core/base/index.ts";
+import { download, exportWebRoot } from "../../../src/index.ts";
+import {
+  readTexts,
+  type Texts,
+  useSoleWriter,
+  writeTexts,
+} from "../../support/hosts/sole-writer.ts";
+import { draws } from "../../support/scope.ts";
+
+const operations = [
+  "rename",
+  "unlink",
+  "mkdir",
+  "rmdir",
+  "rm",
+  "symlink",
+  "link",
+  "lstat",
+  "readdir",
+  "open",
+  "writeFile",
+  "copyFile",
+  "lutimes",
+];
+const codes = ["EIO", "EACCES", "ENOSPC", "EMFILE", "EXDEV"];
+
+/** Runs `work`, and calls `strike` before its nth file operation below `top`. Returns their number. */
+async function atOperation(
+  { top, n, strike }: { top: string; n: number; strike: (path: string) => void },
+  work: () => Promise<unknown>,
+): Promise<number> {
+  let calls = 0;
+  const restores = operations.flatMap((name) =>
+    (
+      [
+        [fs, `${name}Sync`],
+        [fs.promises, name],
+      ] as const
+    ).map(([api, key]) => {
+      const real = Reflect.get(api, key);
+      const call = (path: unknown, ...rest: unknown[]) => {
+        if (String(path).startsWith(top) && calls++ === n) strike(String(path));
+        return real(path, ...rest);
+      };
+      Reflect.set(api, key, api === fs ? call : async (...args: [unknown]) => call(...args));
+      return () => Reflect.set(api, key, real);
+    }),
+  );
+  syncBuiltinESMExports();
+  await work().finally(() => {
+    for (const restore of restores) restore();
+    syncBuiltinESMExports();
+  });
+  return calls;
+}
+
+const isAbove = (a: string, b: string): boolean => b.startsWith(`${a}/`);
+const conflicts = (files: Texts, path: string): boolean =>
+  Object.keys(files).some((other) => isAbove(other, path) || isAbove(path, other));
+
+function drawFiles(random: Prng, texts: readonly string[]): Texts {
+  const names = ["a", "b", "c", "InRelease", ".smalti-part", ".smalti-export"];
+  const files: Record<string, string> = {};
+  for (let i = 0; i < 12; i++) {
+    const path = Array.from(
+      { length: 1 + random.below(3) },
+      () => names[random.below(names.length)],
+    ).join("/");
+    if (!conflicts(files, path)) files[path] = texts[random.below(texts.length)] ?? "";
+  }
+  return files;
+}
+
+/** Puts files, links, hard links, pipes and empty directories in the way. */
+function interfere(copy: string, outside: string, random: Prng): void {
+  const directory = new LocalDirectory(copy, { clears: "anything" });
+  const kinds = ["mine", `>${outside}`, `>${outside}/a`, "hard link", "pipe", "directory"];
+  for (const [path, kind] of Object.entries(drawFiles(random, kinds))) {
+    const made = `${outside}-made`;
+    if (kind === "hard link") linkSync(join(outside, "a"), made);
+    else if (kind === "pipe") execFileSync("mkfifo", [made]);
+    else if (kind === "directory") mkdirSync(join(made, "empty"), { recursive: true });
+    else writeTexts("/", { [made]: kind });
+    directory.remove(path);
+    directory.moveIn(made, path);
+  }
+}
+
+describe("whatever happens, each path holds its old or its new content", () => {
+  const { at, open, publish } = useSoleWriter();
+  const precious = { a: "precious", "b/a": "precious too" };
+  const commands = {
+    get: (top: string) =>
+      download(
+        { ...open(), target: "t" },
+        { to: `${top}/www/t`, delete: true, maxDelete: 1, cacheDirectory: `${top}/state` },
+      ),
+    export: (top: string) =>
+      exportWebRoot({
+        ...open(),
+        directory: `${top}/www`,
+        stateDirectory: `${top}/state`,
+        keepDeletedMs: 0,
+        maxDelete: 1,
+      }),
+  };
+
+  for (const [name, run] of Object.entries(commands))
+    test(name, async () => {
+      const random = new Prng(1);
+      const top = at(name);
+      const copy = `${top}/www/t`;
+      const outside = `${top}/outside`;
+      writeTexts(outside, precious);
+      mkdirSync(copy, { recursive: true });
+      const outcomes = new Set<string>();
+      let wanted: Texts = {};
+      let calls = 100;
+      for (let round = 0; round < draws(8, 48, 2000); round++) {
+        if (round % 8 === 0) {
+          wanted = drawFiles(random, [
+            "",
+            `${round}`,
+            `${round}`.repeat(300_000),
+            name === "get" ? `>${outside}` : ">a",
+          ]);
+          await publish("t", wanted);
+        }
+        interfere(copy, outside, random);
+        const old = readTexts(copy);
+        const strike = (path: string): never => {
+          throw Object.assign(new Error("injected"), {
+            code: codes[random.below(codes.length)],
+            syscall: "injected",
+            path,
+          });
+        };
+        let hasSucceeded = false;
+        const attempt = () =>
+          run(top).then(
+            () => {
+              hasSucceeded = true;
+            },
+            (error) => outcomes.add(error.syscall ?? error.code),
+          );
+        const count = await atOperation({ top, n: random.below(calls), strike }, () =>
+          Promise.all(Array.from({ length: 1 + random.below(2) }, attempt)),
+        );
+        calls = Math.max(calls, count);
+        const found = readTexts(copy);
+        for (const path of Object.keys({ ...old, ...wanted, ...found })) {
+          if (path.split("/").some(isScratchName)) continue;
+          assert.ok(
+            found[path] === wanted[path] || (!hasSucceeded && found[path] === old[path]),
+            `round ${round}: ${path}`,
+          );
+        }
+        await run(top);
+        assert.deepEqual(readTexts(copy), wanted, `round ${round}`);
+        assert.deepEqual(readTexts(outside), precious, `round ${round}`);
+      }
+      for (const outcome of ["injected", name === "get" ? "DESTINATION_BUSY" : "EXPORT_RUNNING"])
+        assert.ok(outcomes.has(outcome), outcome);
+    });
+});
