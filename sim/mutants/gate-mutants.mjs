@@ -300,14 +300,14 @@ export const gateMutants = [
     test: "app/accountability/possession-service",
   },
   {
-    file: "app/host/signing/signature-formats.js",
+    file: "app/shared/signatures/signature-formats.js",
     find: "ordered.length * store.length > limits.signedBytesMax",
     put: "false",
     says: "a small narinfo makes a huge message",
     test: "app/signing/narinfo",
   },
   {
-    file: "app/host/signing/openpgp-text.js",
+    file: "app/shared/signatures/openpgp-text.js",
     find: "names.indexOf(name) === names.lastIndexOf(name)",
     put: "true",
     says: "a second Valid-Until outlasts the rule's days",

@@ -5,12 +5,12 @@ import { readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { extendsSignatures } from "../../src/app/host/signing/index.ts";
+import { extendsSignatures } from "../../src/app/shared/signatures/index.ts";
 import {
   isSignedBy,
   publicKeyFormatters,
   signatureFormats,
-} from "../../src/app/host/signing/signature-formats.ts";
+} from "../../src/app/shared/signatures/signature-formats.ts";
 import { parsePrivateKey } from "../../src/cli/threshold-keys/private-key-formats.ts";
 import { fromHex } from "../../src/core/base/index.ts";
 import type { SignatureForm } from "../../src/core/mirror/index.ts";

@@ -1,11 +1,11 @@
 import { type EpochTrust, requestAny, requestQuorum } from "../../app/client/verify/index.ts";
+import { ServerError } from "../../app/shared/http/index.ts";
 import {
   certificateMessage,
   fingerprintOf,
   openpgpKey,
   publicKeyFormatters,
-} from "../../app/host/signing/index.ts";
-import { ServerError } from "../../app/shared/http/index.ts";
+} from "../../app/shared/signatures/index.ts";
 import { CodedError, fromBase64, fromHex, type PublicKey, toHex } from "../../core/base/index.ts";
 import { logRule, type SignatureForm } from "../../core/mirror/index.ts";
 import { type CommonOptions, selectServers } from "../lib/context.ts";

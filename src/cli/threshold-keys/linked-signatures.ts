@@ -1,4 +1,4 @@
-import { linksToSignedFile } from "../../app/host/signing/index.ts";
+import { linksToSignedFile } from "../../app/shared/signatures/index.ts";
 import { hasRule } from "../../core/base/index.ts";
 import {
   type Difference,

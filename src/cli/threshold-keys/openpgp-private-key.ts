@@ -1,4 +1,8 @@
-import { FieldReader, readPackets, readSignaturePacket } from "../../app/host/signing/index.ts";
+import {
+  FieldReader,
+  readPackets,
+  readSignaturePacket,
+} from "../../app/shared/signatures/index.ts";
 import { CodedError, concatBytes, readBigEndian, toHex } from "../../core/base/index.ts";
 import { dateText, type ImportedPrivateKey } from "./imported-key.ts";
 

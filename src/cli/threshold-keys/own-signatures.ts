@@ -2,7 +2,7 @@ import {
   extendsSignatures,
   readSignatureFile,
   whyUnsignable,
-} from "../../app/host/signing/index.ts";
+} from "../../app/shared/signatures/index.ts";
 import { CodedError, type Digest, defined, protocolVersions } from "../../core/base/index.ts";
 import {
   type Difference,

@@ -1,4 +1,4 @@
-import { dearmour, FieldReader } from "../../app/host/signing/index.ts";
+import { dearmour, FieldReader } from "../../app/shared/signatures/index.ts";
 import { CodedError, fromBase64, PublicKey, toHex } from "../../core/base/index.ts";
 import { ed25519Signer } from "../../core/crypto/index.ts";
 import type { ImportedPrivateKey } from "./imported-key.ts";

@@ -2,7 +2,7 @@ import { readFile } from "node:fs/promises";
 import type { LocalLeaf } from "../../app/client/local/index.ts";
 import { certifiedPolicy, fetchProtocol, type Plan } from "../../app/client/publish/index.ts";
 import type { EpochTrust } from "../../app/client/verify/index.ts";
-import { whyUnsignable } from "../../app/host/signing/index.ts";
+import { whyUnsignable } from "../../app/shared/signatures/index.ts";
 import { isCovered, type KeyRule, signingRules } from "../../core/mirror/index.ts";
 import { keyFindings, type SecretFinding } from "../diagnostics/secret-findings.ts";
 import { printStderr } from "../lib/output.ts";

@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
 import { sign } from "node:crypto";
 import { test } from "node:test";
-import { isSignedBy, signatureFormats } from "../../../src/app/host/signing/signature-formats.ts";
+import {
+  isSignedBy,
+  signatureFormats,
+} from "../../../src/app/shared/signatures/signature-formats.ts";
 import { newKeyPair } from "../../support/key-pair.ts";
 
 test("a narinfo whose references multiply its store directory yields no message", async () => {

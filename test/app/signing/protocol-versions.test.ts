@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
-import { type SignedChanges, signFiles } from "../../../src/app/host/signing/signed-files.ts";
+import { type SignedChanges, signFiles } from "../../../src/app/shared/signatures/signed-files.ts";
 import { defined, type PublicKey } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import { type Leaf, rulesForPath, signingRules } from "../../../src/core/mirror/index.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { withValidity } from "../../../src/app/host/signing/openpgp-text.ts";
+import { withValidity } from "../../../src/app/shared/signatures/openpgp-text.ts";
 
 const dated = (text: string) => withValidity({ path: "Release", text }, 1, 0);
 const forever = "Fri, 01 Jan 2100 00:00:00 UTC";

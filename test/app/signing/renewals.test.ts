@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
-import { ContentHashes } from "../../../src/app/host/signing/content-hashes.ts";
 import { DueGroups } from "../../../src/app/host/signing/due-groups.ts";
 import { Renewals } from "../../../src/app/host/signing/renewals.ts";
-import { CancelledError } from "../../../src/app/host/signing/signing.ts";
 import { StaleTrees } from "../../../src/app/host/signing/stale-trees.ts";
 import {
   type Publication,
   ThresholdPublisher,
 } from "../../../src/app/host/signing/threshold-publisher.ts";
+import { ContentHashes } from "../../../src/app/shared/signatures/content-hashes.ts";
+import { CancelledError } from "../../../src/app/shared/signatures/signing.ts";
 import { type Digest, defined, Height } from "../../../src/core/base/index.ts";
 import { sha256, taggedDigest } from "../../../src/core/crypto/index.ts";
 import {

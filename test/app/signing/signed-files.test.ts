@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
-import { ContentHashes } from "../../../src/app/host/signing/content-hashes.ts";
-import { signFiles } from "../../../src/app/host/signing/signed-files.ts";
+import { ContentHashes } from "../../../src/app/shared/signatures/content-hashes.ts";
+import { signFiles } from "../../../src/app/shared/signatures/signed-files.ts";
 import type { PublicKey } from "../../../src/core/base/index.ts";
 import { sha256 } from "../../../src/core/crypto/index.ts";
 import type { Change, Leaf, SignatureForm } from "../../../src/core/mirror/index.ts";

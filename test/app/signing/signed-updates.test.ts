@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { SignedUpdates } from "../../../src/app/host/signing/signed-updates.ts";
-import { CancelledError } from "../../../src/app/host/signing/signing.ts";
+import { CancelledError } from "../../../src/app/shared/signatures/signing.ts";
 import { Author } from "../../../src/core/base/index.ts";
 import {
   EncodedChanges,

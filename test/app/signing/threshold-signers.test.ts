@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { isSignedBy } from "../../../src/app/host/signing/signature-formats.ts";
+import { isSignedBy } from "../../../src/app/shared/signatures/signature-formats.ts";
 import { Author, defined } from "../../../src/core/base/index.ts";
 import {
   type Change,

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { SimBlobStore } from "../../../sim/kernel/blob-store.ts";
 import { ChangeLists } from "../../../src/app/host/content/index.ts";
 import { ThresholdSigner } from "../../../src/app/host/signing/index.ts";
-import type { SignerDeps } from "../../../src/app/host/signing/signing.ts";
+import type { SignerDeps } from "../../../src/app/host/signing/signer-deps.ts";
 import { Archive } from "../../../src/app/host/store/index.ts";
 import { Notifier } from "../../../src/app/shared/async/index.ts";
 import { Author, type Digest, defined } from "../../../src/core/base/index.ts";

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
+import { internalsOf } from "../../../src/app/client/verify/index.ts";
 import { sha256Text } from "../../../src/core/crypto/index.ts";
 import { exportWebRoot } from "../../../src/index.ts";
 import { follow } from "../../support/hosts/exporting.ts";
@@ -112,7 +113,8 @@ describe("an export after accidents", () => {
     await publish("clock", { a: "1" });
     writeTexts(at("www-clock/clock"), { mine: "mine" });
     await run("clock");
-    const client = Object.assign(open().client, { nowMs: async () => Date.now() + 4 * 86_400_000 });
+    const { client } = open();
+    Object.assign(internalsOf(client), { nowMs: async () => Date.now() + 4 * 86_400_000 });
     assert.equal((await run("clock", { client })).deleted, 0);
     assert.equal((await run("clock", { keepDeletedMs: 1 })).deleted, 1);
   });

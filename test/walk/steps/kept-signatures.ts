@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { readSignatureFile } from "../../../src/app/host/signing/index.ts";
-import { signRelease } from "../../../src/app/host/signing/release-signatures.ts";
+import { readSignatureFile } from "../../../src/app/shared/signatures/index.ts";
+import { signRelease } from "../../../src/app/shared/signatures/release-signatures.ts";
 import type { Prng } from "../../../src/core/base/index.ts";
 import { addFiles, recordFiles } from "../publishing.ts";
 import type { World } from "../world.ts";

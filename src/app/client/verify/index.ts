@@ -21,7 +21,7 @@ export { fetchBulk, mediumBytesMax } from "./read/fetch-bulk.ts";
 export type { ChunkedFile } from "./read/fetch-chunks.ts";
 export { FetchedNodes } from "./read/fetched-nodes.ts";
 export { isLocalIoError, withPath } from "./read/local-io.ts";
-export { AbsentError, MirrorClient } from "./read/mirror-client.ts";
+export { AbsentError, internalsOf, MirrorClient } from "./read/mirror-client.ts";
 export { PathOrder } from "./read/path-order.ts";
 export {
   invalidResponse,

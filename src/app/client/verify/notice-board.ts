@@ -10,6 +10,7 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import type { MirrorClient } from "./read/mirror-client.ts";
+import { internalsOf } from "./read/mirror-client.ts";
 import { NoHonestServerError } from "./read/server-pool.ts";
 import { fetchDescents } from "./read/tree-queries.ts";
 import { walkRemoteChanges } from "./read/walk-remote-changes.ts";
@@ -53,7 +54,7 @@ export class NoticeBoard {
    * than one that the client has opened before. Throws ROLLED_BACK if no server has that one.
    */
   static async open(client: MirrorClient, head: VerifiedHead | undefined): Promise<NoticeBoard> {
-    const root = head && (await client.noticesRoot(head));
+    const root = head && (await internalsOf(client).noticesRoot(head));
     if (root !== undefined && root !== (await client.rootOf(head, noticesTree)))
       await client.fetchNodes([root]).catch((error: unknown) => {
         if (!(error instanceof NoHonestServerError)) throw error;

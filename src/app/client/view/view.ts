@@ -1,7 +1,7 @@
 import type { Entry } from "../../../core/mirror/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { ConfigError } from "../../shared/genesis/index.ts";
-import { AbsentError, type MirrorClient, NoticeBoard } from "../verify/index.ts";
+import { AbsentError, internalsOf, type MirrorClient, NoticeBoard } from "../verify/index.ts";
 import { delayedHead } from "../waiting-period/index.ts";
 import { parseDelayedTarget, splitTarget } from "./parse-target.ts";
 
@@ -56,7 +56,7 @@ export class VerifiedView {
 
   /** Returns the newest state. For a pinned height it may be of any age, so that a network that has ended stays readable. */
   async newest(): Promise<VerifiedHead> {
-    this.#newest ??= await this.client.latestHead();
+    this.#newest ??= await internalsOf(this.client).latestHead();
     return this.#newest.height < this.head.height ? this.head : this.#newest;
   }
 

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf, defined } from "../../../core/base/index.ts";
 import type { VerifiedHead } from "../../../core/proof/index.ts";
 import { defaultMaxDelete } from "../local/index.ts";
-import { NoHonestServerError } from "../verify/index.ts";
+import { internalsOf, NoHonestServerError } from "../verify/index.ts";
 import { DelayedExport } from "./delayed-export.ts";
 import type { WebRootExportOptions, WebRootUpdate } from "./export-options.ts";
 import type { Ownership } from "./ownership.ts";
@@ -121,7 +121,7 @@ export class Exporter {
         : undefined;
     const current = await this.#forEachTree(added, (tree) => root.replace(head, tree, totals));
     if (this.#isStuck(current)) return this.#finish(head, current);
-    const now = momentOf(head, await client.nowMs());
+    const now = momentOf(head, await internalsOf(client).nowMs());
     await proofs?.commit(now.earliestMs);
     this.#proven = head;
     totals.deleted += await root.expire(current, now);
@@ -147,7 +147,7 @@ export class Exporter {
     });
     totals.deleted += await root.expire(
       current,
-      momentOf(newest, await this.#options.client.nowMs()),
+      momentOf(newest, await internalsOf(this.#options.client).nowMs()),
     );
     // Without proofs, only changed files are a reason to run the hook.
     return this.#finish({ height, logSize: 0, leaseS: 0 }, current);

@@ -1,6 +1,7 @@
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { MirrorClient } from "../../client/verify/index.ts";
+import { internalsOf } from "../../client/verify/index.ts";
 import { CacheDirectory, type CacheOptions } from "./cache-directory.ts";
 import { removeTakenDown } from "./cache-takedowns.ts";
 import { ContentCache } from "./content-cache.ts";
@@ -36,7 +37,7 @@ export async function openContent(
   if (options === undefined || directory === undefined)
     return { read: upstream, close: async () => undefined };
   await directory.load();
-  const nodes = new SavedNodes(join(options.directory, "nodes"), client.nodes);
+  const nodes = new SavedNodes(join(options.directory, "nodes"), internalsOf(client).nodes);
   await nodes.start();
   const cache = new ContentCache(directory, upstream, options.onProblem);
   const stop = new AbortController();

@@ -4,16 +4,10 @@
  *
  * Three components request signatures from it: `SignedUpdates` signs files before they are published, `Renewals` signs
  * published files, such as `Release` files every day, and `SignedLog` signs checkpoints of the transparency log.
- * `signature-formats.ts` lists the formats of apt, pacman, Nix, OpenSSH, minisign, signify and signed notes.
+ * The formats are in `app/shared/signatures`.
  * `ThresholdKeyService` lists the keys, and accepts the messages of shareholders that have left the committee.
  */
 
-export { whyUnsignable } from "./dry-run.ts";
-export { extendsSignatures, readSignatureFile } from "./kept-signatures.ts";
-export { certificateMessage, fingerprintOf, openpgpKey } from "./openpgp.ts";
-export { dearmour, FieldReader, readPackets, readSignaturePacket } from "./openpgp-packets.ts";
-export { publicKeyFormatters } from "./signature-formats.ts";
 export { newestSignedCheckpoint } from "./signed-log.ts";
 export { ThresholdKeyService, thresholdKeyRoutes } from "./threshold-key-service.ts";
 export { ThresholdSigner } from "./threshold-signer.ts";
-export { linksToSignedFile } from "./update-view.ts";

@@ -9,7 +9,7 @@ import {
   noticesAbout,
   PathHistory,
 } from "../../../core/mirror/index.ts";
-import type { SignerDeps } from "./signing.ts";
+import type { SignerDeps } from "./signer-deps.ts";
 
 /** Paths that are watched for one update. Each costs a lookup whenever the trees change. */
 const watchedMax = 1000;

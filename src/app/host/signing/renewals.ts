@@ -14,13 +14,18 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { UnsignedReport } from "../../shared/api/index.ts";
 import { FairQueue, Limiter, runInSlices } from "../../shared/async/index.ts";
-import type { ContentHashes } from "./content-hashes.ts";
+import {
+  CancelledError,
+  type ContentHashes,
+  isUnsignable,
+  type Signing,
+  signFiles,
+} from "../../shared/signatures/index.ts";
 import { DueGroups } from "./due-groups.ts";
 import { LiveTree } from "./live-tree.ts";
 import { type Attempt, type Obstacle, RenewalSchedule } from "./renewal-schedule.ts";
 import { dayMs, SignatureStatus, type UnsignedFile } from "./signature-status.ts";
-import { signFiles } from "./signed-files.ts";
-import { CancelledError, isUnsignable, type SignerDeps, type Signing } from "./signing.ts";
+import type { SignerDeps } from "./signer-deps.ts";
 import { StaleTrees } from "./stale-trees.ts";
 import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.ts";
 

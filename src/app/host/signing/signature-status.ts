@@ -1,10 +1,9 @@
 import { fromHex, hasRule, limits } from "../../../core/base/index.ts";
 import type { KeyRule, Leaf } from "../../../core/mirror/index.ts";
+import { isSignedBy, linksToSignedFile, type Signing } from "../../shared/signatures/index.ts";
 import type { LiveTree } from "./live-tree.ts";
 import type { Obstacle } from "./renewal-schedule.ts";
-import { isSignedBy } from "./signature-formats.ts";
-import type { SignerDeps, Signing } from "./signing.ts";
-import { linksToSignedFile } from "./update-view.ts";
+import type { SignerDeps } from "./signer-deps.ts";
 
 export const dayMs = 86_400_000;
 /** A signature occupies at most this many bytes at the end of its file. */

@@ -11,8 +11,8 @@ import {
   stateKeys,
 } from "../../../core/mirror/index.ts";
 import type { StateStore } from "../../../io/ports/index.ts";
-import { noteLine } from "./signature-formats.ts";
-import type { SignerDeps, Signing } from "./signing.ts";
+import { noteLine, type Signing } from "../../shared/signatures/index.ts";
+import type { SignerDeps } from "./signer-deps.ts";
 
 /**
  * A request for a checkpoint is stale if a newer height had existed for this long, milliseconds. An honest writer

@@ -22,10 +22,15 @@ import {
   updateOf,
 } from "../../../core/mirror/index.ts";
 import { FairQueue, Limiter, runInSlices } from "../../shared/async/index.ts";
-import type { ContentHashes } from "./content-hashes.ts";
+import {
+  CancelledError,
+  type ContentHashes,
+  isUnsignable,
+  type Signing,
+  signFiles,
+} from "../../shared/signatures/index.ts";
 import { LiveTree } from "./live-tree.ts";
-import { signFiles } from "./signed-files.ts";
-import { CancelledError, isUnsignable, type SignerDeps, type Signing } from "./signing.ts";
+import type { SignerDeps } from "./signer-deps.ts";
 import { scheduleSigning } from "./signing-scheduler.ts";
 import type { FileSigningDeps, ThresholdPublisher } from "./threshold-publisher.ts";
 

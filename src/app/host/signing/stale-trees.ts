@@ -1,6 +1,6 @@
 import type { Digest } from "../../../core/base/index.ts";
 import { lookup, noticesTree, updateOf } from "../../../core/mirror/index.ts";
-import type { SignerDeps } from "./signing.ts";
+import type { SignerDeps } from "./signer-deps.ts";
 
 /**
  * Finds the trees that may have unsigned files although their rules are unchanged. It reads only replicated state, so

@@ -13,9 +13,13 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
 import { runInSlices } from "../../shared/async/index.ts";
-import type { ContentHashes } from "./content-hashes.ts";
-import type { SignedChanges } from "./signed-files.ts";
-import { CancelledError, type SignerDeps, type Signing } from "./signing.ts";
+import {
+  CancelledError,
+  type ContentHashes,
+  type SignedChanges,
+  type Signing,
+} from "../../shared/signatures/index.ts";
+import type { SignerDeps } from "./signer-deps.ts";
 
 /** Small files that are stored with one write. */
 const smallAtOnce = 256;

@@ -12,14 +12,19 @@ import {
 } from "../../../core/mirror/index.ts";
 import type { UnsignedReport } from "../../shared/api/index.ts";
 import { Limiter, RecentActions, type Service } from "../../shared/async/index.ts";
+import {
+  CancelledError,
+  ContentHashes,
+  certificateMessage,
+  type NamedKey,
+  type Signing,
+} from "../../shared/signatures/index.ts";
 import { loadBlockKeys, loadSavedShares, MessageRelay, OrderClock } from "../committee/index.ts";
-import { ContentHashes } from "./content-hashes.ts";
-import { certificateMessage } from "./openpgp.ts";
 import { Renewals } from "./renewals.ts";
 import { ResendSchedule } from "./resend-schedule.ts";
 import { SignedLog } from "./signed-log.ts";
 import { SignedUpdates } from "./signed-updates.ts";
-import { CancelledError, type NamedKey, type SignerDeps, type Signing } from "./signing.ts";
+import type { SignerDeps } from "./signer-deps.ts";
 import { thresholdKeyChannel } from "./threshold-key-service.ts";
 import { ThresholdPublisher } from "./threshold-publisher.ts";
 

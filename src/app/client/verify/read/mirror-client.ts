@@ -1,4 +1,4 @@
-import { CodedError, type Digest, type Result } from "../../../../core/base/index.ts";
+import { CodedError, type Digest, defined, type Result } from "../../../../core/base/index.ts";
 import {
   type Difference,
   type DirectoryNode,
@@ -77,6 +77,25 @@ interface SmallRequestOptions {
 
 type Clock = Pick<WritersClock, "nowMs">;
 
+/** What other modules need of a client, and the library does not offer. */
+interface ClientInternals {
+  readonly nodes: FetchedNodes;
+  /** Returns the newest state that any server proves, however old it is. */
+  latestHead(): Promise<VerifiedHead>;
+  /** Returns the root of the takedown notices at a state or, if this client has read later ones, of those. */
+  noticesRoot(head: VerifiedHead): Promise<Digest | undefined>;
+  /** The time by this client's clock, POSIX milliseconds. */
+  nowMs(): Promise<number>;
+}
+
+/** Bound: one weak entry per client. */
+const internals = new WeakMap<MirrorClient, ClientInternals>();
+
+/** Returns the parts of a client that are not public. */
+export function internalsOf(client: MirrorClient): ClientInternals {
+  return defined(internals.get(client), "a client has been constructed");
+}
+
 /**
  * Reads trees from untrusted hosts and static mirrors.
  * Everything that it returns has been verified against the genesis. A server that
@@ -127,6 +146,12 @@ export class MirrorClient extends ContentClient {
     const { logWitnesses } = options;
     if (logWitnesses !== undefined && logWitnesses.policy.quorum !== "none")
       this.#witnessed = new WitnessedHeads(logWitnesses, this.pool, this.#trust);
+    internals.set(this, {
+      nodes: this.#nodes,
+      latestHead: () => this.#latestHead(),
+      noticesRoot: (head) => this.#noticesRoot(head),
+      nowMs: async () => this.#clock?.nowMs() ?? Date.now(),
+    });
   }
 
   /** Sends a hedged request for a small response, so that a hanging server does not delay the result. */
@@ -237,20 +262,12 @@ export class MirrorClient extends ContentClient {
     });
   }
 
-  /**
-   * Returns the newest state that any server proves, however old it is.
-   * @internal
-   */
-  async latestHead(): Promise<VerifiedHead> {
+  async #latestHead(): Promise<VerifiedHead> {
     const latest = (await this.#newestReported()) ?? (await this.#certifiedHead());
     return this.#witnessed?.upTo(latest) ?? latest;
   }
 
-  /**
-   * Returns the root of the takedown notices at a state or, if this client has read later ones, of those.
-   * @internal
-   */
-  async noticesRoot(head: VerifiedHead): Promise<Digest | undefined> {
+  async #noticesRoot(head: VerifiedHead): Promise<Digest | undefined> {
     const root = await this.rootOf(head, noticesTree);
     // A committee that has ended could have invented the state.
     const isFromPastEpoch = head.logSize < (this.#trust.network.parent?.at.size ?? 0);
@@ -262,14 +279,6 @@ export class MirrorClient extends ContentClient {
         await this.#marks?.write({ ...mark, notices: { root, height: head.height } });
       return root ?? seen?.root;
     });
-  }
-
-  /**
-   * The time by this client's clock, POSIX milliseconds.
-   * @internal
-   */
-  async nowMs(): Promise<number> {
-    return this.#clock?.nowMs() ?? Date.now();
   }
 
   /** Runs one change of the mark at a time: a concurrent call with an older head must not replace a newer mark. */
@@ -501,14 +510,6 @@ export class MirrorClient extends ContentClient {
   /** @deprecated Use {@link fetchDirectory}. */
   bringDirectory(root: Digest): Promise<void> {
     return this.fetchDirectory(root);
-  }
-
-  /**
-   * The cache of directory nodes.
-   * @internal
-   */
-  get nodes(): FetchedNodes {
-    return this.#nodes;
   }
 
   /** Clears the cache of directory nodes if it has more than `nodesMax`. A long-lived client must call it regularly. */

@@ -19,7 +19,7 @@ import {
   signatureFilePaths,
 } from "../../../core/mirror/index.ts";
 import type { BlobStore } from "../../../io/ports/index.ts";
-import { runInSlices } from "../../shared/async/index.ts";
+import { runInSlices } from "../async/index.ts";
 import type { ContentHashes } from "./content-hashes.ts";
 import { type GeneratedFiles, type SignedFile, UnsignableError } from "./signature-format.ts";
 import { signatureFormats } from "./signature-formats.ts";
